@@ -48,7 +48,7 @@ node_clients() {
         echo "setup: npm could not install the Node clients; their tests will be skipped" >&2
 }
 
-# Installs Redis and Valkey for the file exchange and replication tests, if micromamba is available. Their packages
+# Installs Redis and Valkey for the differential and interoperability tests, if micromamba is available. Their packages
 # conflict, so each gets its own directory.
 peer_servers() {
     [ "${1:-build}" = test ] && command -v micromamba >/dev/null 2>&1 || return 0
@@ -57,13 +57,13 @@ peer_servers() {
         "build/peers/$program/bin/$program" --version 2>/dev/null | grep -qF " v=${package#*=} " && continue
         rm -rf "build/peers/$program"
         micromamba create -y -q -p "$PWD/build/peers/$program" -c conda-forge "$package" >/dev/null 2>&1 ||
-            echo "setup: conda-forge's $program could not be installed; its tests will be skipped" >&2
+            echo "setup: conda-forge's $program could not be installed; recorded replies are used, and tests that need it running are skipped" >&2
     done
 }
 
-# The comparison tests expect the replies of Redis 7.0. Where the system's Redis is another version, Debian 12's packages
+# The interoperability tests use Redis 7.0 as the oldest peer. Where the system's Redis is another version, Debian 12's packages
 # are unpacked into build/redis-7.0, from the system's mirror, without changing apt's configuration or state.
-reference_redis() {
+oldest_redis() {
     [ "$1" = test ] && [ ! -d build/redis-7.0 ] || return 0
     case $(redis-server --version) in *" v=7.0."*) return 0 ;; esac
     echo "setup: unpacking Debian 12's Redis 7.0 into build/redis-7.0"
@@ -78,13 +78,13 @@ reference_redis() {
         for archive in "$work"/*.deb; do dpkg-deb --extract "$archive" "$work/files"; done
         mv "$work/files" build/redis-7.0
     else
-        echo "setup: no Redis 7.0, so comparison tests will fail; set BASALT_MIRROR to a mirror that has Debian 12" >&2
+        echo "setup: no Redis 7.0, so interoperability tests may fail; set BASALT_MIRROR to a mirror that has Debian 12" >&2
     fi
     rm -rf "$work"
 }
 
 extras() {
-    reference_redis "$1"
+    oldest_redis "$1"
     node_clients "$1"
     peer_servers "$1"
 }

@@ -17,6 +17,7 @@ import pytest
 from support import history
 from support.matrix import BACKENDS, select
 from support.pool import Pool, reset_server
+from support.reference import RECORD_COMMAND, Reference, find_peer
 from support.server import REDIS, Server, program_under_test, redis_server
 
 SHARDS = (1, 2, 7)
@@ -26,19 +27,27 @@ RESPS = (2, 3)
 def pytest_addoption(parser):
     parser.addoption("--matrix", type=int, default=0, metavar="N",
                      help="run each test in N combinations of shards, backend and protocol (default: all)")
+    parser.addoption("--record", action="store_true", help="run only the differential tests, and record the results of Redis 8.8")
+    parser.addoption("--replay", action="store_true", help="compare with the recorded results even if Redis 8.8 is installed")
 
 
 def pytest_configure(config):
     config.long = float(os.environ.get("BASALT_LONG", "1"))
+    config.redis_8 = None if config.getoption("replay") else find_peer("Redis server v=8.8.")
+    if config.getoption("record") and (not config.redis_8 or config.getoption("numprocesses", None)):
+        raise pytest.UsageError("--record needs Redis 8.8 (see BASALT_PEERS) and cannot be combined with -n or --replay")
 
 
-def pytest_report_header():
-    return f"server: {program_under_test()}, oracle: {REDIS}"
+def pytest_report_header(config):
+    return f"server: {program_under_test()}, reference: {config.redis_8 or 'recorded'}, oldest peer: {REDIS}"
 
 
 def pytest_collection_modifyitems(config, items):
-    if config.getoption("matrix"):
-        selected = select(items, config.getoption("matrix"), os.environ.get("BASALT_ROTATION", "0"))
+    if config.getoption("record") or config.getoption("matrix"):
+        if config.getoption("record"):
+            selected = select([item for item in items if "reference" in item.fixturenames], 1, "0", axes=("shards", "backend"))
+        else:
+            selected = select(items, config.getoption("matrix"), os.environ.get("BASALT_ROTATION", "0"))
         config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in selected])
         items[:] = [item for item in items if item.nodeid in selected]
     if program_under_test() is None:
@@ -127,10 +136,25 @@ def new_server():
 
 
 @pytest.fixture(scope="session")
-def redis_oracle():
-    """The reference Redis server, shared by all tests of a worker."""
+def redis_7():
+    """A Redis 7.0 server for interoperability tests, shared by all tests of a worker."""
     with redis_server() as server:
         yield server
+
+
+@pytest.fixture(scope="session")
+def shared_reference(request):
+    reference = Reference(request.config.redis_8, request.config.getoption("record"))
+    yield reference
+    reference.stop()
+
+
+@pytest.fixture
+def reference(request, shared_reference):
+    """Redis 8.8's results, live or recorded: support/reference.py."""
+    shared_reference.module, shared_reference.stale = request.path.stem.removeprefix("test_"), []
+    yield shared_reference
+    assert not shared_reference.stale, f"the recording of {shared_reference.stale} is out of date; run: {RECORD_COMMAND}"
 
 
 @pytest.fixture(scope="session")

@@ -3,16 +3,9 @@
  * Integers are formatted two digits at a time from a table. Parsing checks for overflow only at the 20th digit, since
  * 19 digits always fit a uint64_t.
  *
- * Doubles are formatted with the fewest digits that round-trip, choosing the closest such decimal. libc has no function
- * for this. These methods are tried in order:
- *
- *   integers up to 2^62    format as an integer
- *   at most 15 digits      n / 10^k with n < 10^15 and k <= 22. Both are exact doubles, so the rounded quotient
- *                          is what the decimal parses to. Use the first k that reproduces the value.
- *   1e-4 <= |v| < 2^53     v = m * 2^-s with m < 2^53 and 1 <= s <= 66. Round v * 10^k to 17 digits. k <= 20, so
- *                          m * 10^k < 2^120 is exact and its low s bits decide the rounding (ties to even).
- *                          Use 16 digits if they are within half an ULP.
- *   all others             try snprintf with 15, 16 and 17 digits until strtod returns the value
+ * Doubles are formatted with Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with Integers",
+ * 2010). Its digits always parse back to the value, and are the fewest possible for all but about one double in a
+ * thousand. Redis uses the same algorithm, so replies and DEBUG DIGEST agree for those too.
  *
  * Parsing uses strtod, with a fast path for plain decimals of up to 19 digits. Integers up to 2^53 and powers of ten up
  * to 10^22 are exact doubles, so their quotient is correctly rounded. Larger mantissas use 128-bit integer division. */
@@ -162,7 +155,6 @@ static const double powers_of_ten[] = {1e0,  1e1,  1e2,  1e3,  1e4,  1e5,  1e6, 
                                        1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22};
 
 enum {
-    EXACT_DIGITS_MAX = 15,
     EXACT_DECIMALS_MAX = 19, /* 10^19 is the largest power of ten of 64 bits */
     DECIMAL_TEXT_MAX = 64,   /* leading zeros included */
 };
@@ -245,6 +237,20 @@ bool num_parse_double(struct bytes text, double *value_out) {
     return true;
 }
 
+bool num_parse_double_lenient(struct bytes text, double *value_out) {
+    if (text.len != 0 && parse_decimal(text, value_out))
+        return true;
+    char copy[NUM_DOUBLE_TEXT_MAX];
+    if (text.len >= sizeof copy)
+        return false;
+    if (text.len != 0)
+        memcpy(copy, text.ptr, text.len);
+    copy[text.len] = '\0';
+    char *end;
+    *value_out = strtod(copy, &end);
+    return *end == '\0' && !isnan(*value_out);
+}
+
 bool num_parse_longdouble(struct bytes text, long double *value_out) {
     char copy[NUM_DOUBLE_TEXT_MAX];
     if (!copy_float_text(text, copy))
@@ -263,121 +269,123 @@ bool num_parse_longdouble(struct bytes text, long double *value_out) {
 /* ---- Printing floating point numbers ---- */
 
 enum {
-    DOUBLE_DIGITS = 17,         /* always enough to round-trip */
     DOUBLE_PLAIN_ZEROS = 7,     /* no exponent for integers with fewer trailing zeros, */
     DOUBLE_PLAIN_DECIMALS = 7,  /* for fractions with fewer decimals, */
     DOUBLE_PLAIN_MAGNITUDE = 4, /* or for fractions with a smaller absolute exponent */
-    DOUBLE_POWERS = 22,         /* 10^22 is the largest power of ten that is a double */
+    SCALE_POWER_MIN = -348,
+    SCALE_POWER_STEP = 8,
+    SCALED_EXPONENT_MIN = -60, /* leaves 4 to 32 bits before the binary point */
 };
 
-#define TEN_TO_15 1000000000000000.0
-#define TEN_TO_16 10000000000000000U
-#define TEN_TO_17 100000000000000000U
-#define TWO_TO_53 9007199254740992.0
 #define TWO_TO_62 4611686018427387904.0
 
-/* A decimal number: digits * 10^exponent, digits not ending in 0. */
+/* The leading 64 bits, rounded, of 10^(SCALE_POWER_MIN + SCALE_POWER_STEP * i). */
+static const uint64_t scales[] = {
+    0xfa8fd5a0081c0288, 0xbaaee17fa23ebf76, 0x8b16fb203055ac76, 0xcf42894a5dce35ea, 0x9a6bb0aa55653b2d,
+    0xe61acf033d1a45df, 0xab70fe17c79ac6ca, 0xff77b1fcbebcdc4f, 0xbe5691ef416bd60c, 0x8dd01fad907ffc3c,
+    0xd3515c2831559a83, 0x9d71ac8fada6c9b5, 0xea9c227723ee8bcb, 0xaecc49914078536d, 0x823c12795db6ce57,
+    0xc21094364dfb5637, 0x9096ea6f3848984f, 0xd77485cb25823ac7, 0xa086cfcd97bf97f4, 0xef340a98172aace5,
+    0xb23867fb2a35b28e, 0x84c8d4dfd2c63f3b, 0xc5dd44271ad3cdba, 0x936b9fcebb25c996, 0xdbac6c247d62a584,
+    0xa3ab66580d5fdaf6, 0xf3e2f893dec3f126, 0xb5b5ada8aaff80b8, 0x87625f056c7c4a8b, 0xc9bcff6034c13053,
+    0x964e858c91ba2655, 0xdff9772470297ebd, 0xa6dfbd9fb8e5b88f, 0xf8a95fcf88747d94, 0xb94470938fa89bcf,
+    0x8a08f0f8bf0f156b, 0xcdb02555653131b6, 0x993fe2c6d07b7fac, 0xe45c10c42a2b3b06, 0xaa242499697392d3,
+    0xfd87b5f28300ca0e, 0xbce5086492111aeb, 0x8cbccc096f5088cc, 0xd1b71758e219652c, 0x9c40000000000000,
+    0xe8d4a51000000000, 0xad78ebc5ac620000, 0x813f3978f8940984, 0xc097ce7bc90715b3, 0x8f7e32ce7bea5c70,
+    0xd5d238a4abe98068, 0x9f4f2726179a2245, 0xed63a231d4c4fb27, 0xb0de65388cc8ada8, 0x83c7088e1aab65db,
+    0xc45d1df942711d9a, 0x924d692ca61be758, 0xda01ee641a708dea, 0xa26da3999aef774a, 0xf209787bb47d6b85,
+    0xb454e4a179dd1877, 0x865b86925b9bc5c2, 0xc83553c5c8965d3d, 0x952ab45cfa97a0b3, 0xde469fbd99a05fe3,
+    0xa59bc234db398c25, 0xf6c69a72a3989f5c, 0xb7dcbf5354e9bece, 0x88fcf317f22241e2, 0xcc20ce9bd35c78a5,
+    0x98165af37b2153df, 0xe2a0b5dc971f303a, 0xa8d9d1535ce3b396, 0xfb9b7cd9a4a7443c, 0xbb764c4ca7a44410,
+    0x8bab8eefb6409c1a, 0xd01fef10a657842c, 0x9b10a4e5e9913129, 0xe7109bfba19c0c9d, 0xac2820d9623bf429,
+    0x80444b5e7aa7cf85, 0xbf21e44003acdd2d, 0x8e679c2f5e44ff8f, 0xd433179d9c8cb841, 0x9e19db92b4e31ba9,
+    0xeb96bf6ebadf77d9, 0xaf87023b9bf0ee6b};
+
+/* A decimal number: digits * 10^exponent. */
 struct decimal {
     uint64_t digits;
     int exponent;
 };
 
-static struct decimal decimal_of(uint64_t digits, int exponent) {
-    for (; digits % 10 == 0; digits /= 10)
-        exponent++;
-    return (struct decimal){digits, exponent};
-}
-
-/* Finds a decimal of at most 15 digits that round-trips; there is at most one. The scaled value is off by less than
- * 0.12, so rounding yields its digits. */
-static bool find_short(double value, struct decimal *out) {
-    for (int decimals = 1; decimals <= DOUBLE_POWERS; decimals++) {
-        double scaled = value * powers_of_ten[decimals];
-        if (scaled >= TEN_TO_15)
-            return false;
-        uint64_t digits = (uint64_t)(scaled + 0.5);
-        if (digits != 0 && (double)digits / powers_of_ten[decimals] == value) {
-            *out = (struct decimal){digits, -decimals};
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A double as mantissa * 2^-shift. */
-struct binary {
-    uint64_t mantissa;
-    unsigned shift;
+/* The numbers that parse to one double, in fixed point: all fields have `shift` bits after the binary point. */
+struct interval {
+    uint64_t upper;
+    uint64_t width;
+    uint64_t distance; /* from the double to `upper` */
+    int shift;
+    int exponent; /* the numbers were multiplied by 10^-exponent */
 };
 
-static uint128 times_power_of_ten(uint128 factor, int power) {
-    static const uint64_t small_powers[] = {1,      10,      100,      1000,      10000,
-                                            100000, 1000000, 10000000, 100000000, 1000000000};
-    for (; power >= 10; power -= 10)
-        factor *= 10000000000U;
-    return factor * small_powers[power];
+/* The binary exponent that goes with the leading 64 bits of 10^power. 217706 / 2^16 approximates log2(10). */
+static int scale_exponent(int power) {
+    return (power * 217706 >> 16) - 63;
 }
 
-/* value * 10^scale as an integer, rounded to nearest, ties to even; 0 <= scale <= 20. */
-static uint64_t scaled_digits(struct binary value, int scale) {
-    uint128 product = times_power_of_ten(value.mantissa, scale);
-    uint64_t whole = (uint64_t)(product >> value.shift);
-    uint128 rest = product - ((uint128)whole << value.shift);
-    uint128 half = (uint128)1 << (value.shift - 1);
-    return whole + (rest > half || (rest == half && (whole & 1)));
+static uint64_t high_product(uint64_t a, uint64_t b) {
+    return (uint64_t)(((uint128)a * b + (UINT64_C(1) << 63)) >> 64);
 }
 
-/* True if digits * 10^-scale is within half an ULP of `value`, and so parses back to it. */
-static bool round_trips(struct binary value, uint64_t digits, int scale) {
-    uint128 exact = times_power_of_ten(value.mantissa, scale);
-    uint128 tried = (uint128)digits << value.shift;
-    uint128 distance = tried > exact ? tried - exact : exact - tried;
-    bool is_power_of_two = value.mantissa == (uint64_t)1 << 52; /* the doubles below are twice as dense */
-    return distance * (is_power_of_two && tried < exact ? 4 : 2) < times_power_of_ten(1, scale);
-}
-
-/* Requires a non-integer in [1e-4, 2^53) for which find_short failed. */
-static struct decimal find_exact(double value) {
+/* Requires a positive finite value. The interval is narrowed by the rounding error of the scaling. */
+static struct interval scaled_interval(double value) {
+    const uint64_t hidden_bit = UINT64_C(1) << 52;
     uint64_t bits;
     memcpy(&bits, &value, sizeof bits);
-    struct binary v = {(bits & (((uint64_t)1 << 52) - 1)) | (uint64_t)1 << 52, 1075 - (unsigned)(bits >> 52)};
-    int magnitude; /* value has its first digit at 10^magnitude */
-    if (value < 1)
-        magnitude = value >= 0.1 ? -1 : value >= 0.01 ? -2 : value >= 0.001 ? -3 : -4;
-    else
-        for (magnitude = 0; value >= powers_of_ten[magnitude + 1];)
-            magnitude++;
-    /* The estimate may be off by one: 0.1 etc. are inexact, and rounding may add a digit. */
-    int scale = DOUBLE_DIGITS - 1 - magnitude;
-    uint64_t digits = scaled_digits(v, scale);
-    while (digits >= TEN_TO_17 || digits < TEN_TO_16) {
-        scale -= digits >= TEN_TO_17 ? 1 : -1;
-        digits = scaled_digits(v, scale);
-    }
-    if (scale > 0) {
-        uint64_t fewer = scaled_digits(v, scale - 1);
-        if (round_trips(v, fewer, scale - 1))
-            return decimal_of(fewer, 1 - scale);
-    }
-    return decimal_of(digits, -scale);
+    bool is_normal = bits >= hidden_bit;
+    uint64_t mantissa = is_normal ? (bits & (hidden_bit - 1)) | hidden_bit : bits;
+    int zeros = __builtin_clzll(mantissa);
+    int exponent = (is_normal ? (int)(bits >> 52) : 1) - 1075 - zeros;
+    uint64_t middle = mantissa << zeros;
+    uint64_t half_above = UINT64_C(1) << (zeros - 1);
+    uint64_t half_below = mantissa == hidden_bit ? half_above / 2 : half_above;
+
+    /* Takes the smallest scale that is large enough, starting from an estimate that is too low. */
+    int index = ((SCALED_EXPONENT_MIN - 1 - exponent) * 1233 / 4096 - 1 - SCALE_POWER_MIN) / SCALE_POWER_STEP;
+    while (exponent + scale_exponent(SCALE_POWER_MIN + SCALE_POWER_STEP * index) + 64 < SCALED_EXPONENT_MIN)
+        index++;
+    int power = SCALE_POWER_MIN + SCALE_POWER_STEP * index;
+    uint64_t upper = high_product(middle + half_above, scales[index]) - 1;
+    return (struct interval){.upper = upper,
+                             .width = upper - (high_product(middle - half_below, scales[index]) + 1),
+                             .distance = upper - high_product(middle, scales[index]),
+                             .shift = -(exponent + scale_exponent(power) + 64),
+                             .exponent = -power};
 }
 
-/* Slow path for any positive finite value: increases the precision until it round-trips. */
-static struct decimal find_with_libc(double value) {
-    char text[DOUBLE_DIGITS + 16];
-    bool is_normal = fpclassify(value) == FP_NORMAL; /* subnormals may need fewer digits */
-    for (int count = is_normal ? EXACT_DIGITS_MAX : 1;; count++) {
-        int len = snprintf(text, sizeof text, "%.*e", count - 1, value);
-        must(len > 0 && (size_t)len < sizeof text);
-        if (count < DOUBLE_DIGITS && strtod(text, NULL) != value)
-            continue;
-        uint64_t digits = 0;
-        const char *at = text;
-        for (; *at != 'e'; at++)
-            if (*at != '.')
-                digits = digits * 10 + (unsigned)(*at - '0');
-        return decimal_of(digits, (int)strtol(at + 1, NULL, 10) - (count - 1));
+/* `digits` is `rest` below the upper bound, and its last digit is worth `unit`. Lowers it towards the double. */
+static uint64_t closest_digits(uint64_t digits, uint64_t rest, uint64_t unit, const struct interval *in) {
+    while (rest < in->distance && in->width - rest >= unit &&
+           (rest + unit < in->distance || in->distance - rest > rest + unit - in->distance)) {
+        digits--;
+        rest += unit;
     }
+    return digits;
+}
+
+/* Takes as few leading digits of the upper bound as stay within the interval. */
+static struct decimal decimal_of(double value) {
+    struct interval in = scaled_interval(value);
+    uint64_t one = UINT64_C(1) << in.shift;
+    uint32_t whole = (uint32_t)(in.upper >> in.shift);
+    uint64_t rest = in.upper & (one - 1);
+    if (rest <= in.width) { /* the digits end before the binary point */
+        uint64_t unit = one;
+        while (whole >= 10 && rest + whole % 10 * unit <= in.width) {
+            rest += whole % 10 * unit;
+            whole /= 10;
+            unit *= 10;
+            in.exponent++;
+        }
+        return (struct decimal){closest_digits(whole, rest, unit, &in), in.exponent};
+    }
+    uint64_t digits = whole;
+    do {
+        rest *= 10;
+        in.width *= 10;
+        in.distance *= 10;
+        in.exponent--;
+        digits = digits * 10 + (rest >> in.shift);
+        rest &= one - 1;
+    } while (rest >= in.width);
+    return (struct decimal){closest_digits(digits, rest, one, &in), in.exponent};
 }
 
 /* Formats a decimal as Redis 7.2 and later do. */
@@ -413,25 +421,30 @@ static size_t put_decimal(char *text, struct decimal d) {
     return len + num_from_uint(text + len, (uint64_t)distance);
 }
 
-size_t num_from_double(char *text, double value) {
-    double magnitude = fabs(value);
-    size_t sign = signbit(value) ? 1 : 0;
-    if (sign)
-        text[0] = '-';
-    if (magnitude <= TWO_TO_62 && magnitude == (double)(int64_t)magnitude)
-        return sign + num_from_uint(text + sign, (uint64_t)magnitude);
+size_t num_from_double_digits(char *text, double value) {
     if (isnan(value)) {
         memcpy(text, "nan", 3);
         return 3;
     }
+    size_t sign = signbit(value) ? 1 : 0;
+    if (sign)
+        text[0] = '-';
     if (isinf(value)) {
         memcpy(text + sign, "inf", 3);
         return sign + 3;
     }
-    struct decimal d;
-    if (magnitude >= TWO_TO_53 || !find_short(magnitude, &d))
-        d = magnitude >= 1e-4 && magnitude < TWO_TO_53 ? find_exact(magnitude) : find_with_libc(magnitude);
-    return sign + put_decimal(text + sign, d);
+    bool is_zero = fpclassify(value) == FP_ZERO;
+    return sign + put_decimal(text + sign, is_zero ? (struct decimal){0, 0} : decimal_of(fabs(value)));
+}
+
+size_t num_from_double(char *text, double value) {
+    double magnitude = fabs(value);
+    if (!(magnitude <= TWO_TO_62) || magnitude != (double)(int64_t)magnitude)
+        return num_from_double_digits(text, value);
+    size_t sign = signbit(value) ? 1 : 0;
+    if (sign)
+        text[0] = '-';
+    return sign + num_from_uint(text + sign, (uint64_t)magnitude);
 }
 
 size_t num_from_longdouble(char *text, long double value) {

@@ -24,6 +24,10 @@ bool num_parse_uint(struct bytes text, uint64_t *value_out);
 bool num_parse_double(struct bytes text, double *value_out);
 bool num_parse_longdouble(struct bytes text, long double *value_out);
 
+/* Like num_parse_double, but accepts leading space, overflow and underflow, stops at a zero byte, and takes an empty
+ * text as 0. Redis parses the bounds of score ranges this way. */
+bool num_parse_double_lenient(struct bytes text, double *value_out);
+
 /* Parses "100", "64kb", "1g", "10mb": Redis's memory units (k = 1000, kb = 1024). */
 bool num_parse_memory(struct bytes text, uint64_t *bytes_out);
 
@@ -34,10 +38,13 @@ size_t num_from_uint(char *text, uint64_t value);
 /* Writes the first `digits` lower-case hex digits of `bytes`, high nibble first, without a NUL. */
 void num_hex(char *text, const void *bytes, size_t digits);
 
-/* Writes the shortest string that round-trips, in the format of Redis 7.2 and later: "3", "0.1", "1e-7", "1.5e+300",
+/* Writes a short string that round-trips, in the format of Redis 7.2 and later: "3", "0.1", "1e-7", "1.5e+300",
  * "100000000000000000", "inf", "-inf", "nan", "-0". Writes at most NUM_DOUBLE_SHORT_MAX bytes and no NUL; returns the
  * length. */
 size_t num_from_double(char *text, double value);
+
+/* Like num_from_double, but a round integer also gets an exponent: "1e+17". */
+size_t num_from_double_digits(char *text, double value);
 
 /* Formats as INCRBYFLOAT does: 17 decimals, trailing zeros removed, no exponent. Writes at most NUM_DOUBLE_TEXT_MAX
  * bytes and no NUL; returns the length. */

@@ -290,6 +290,11 @@ static bool has_keyword(int argc, const struct bytes *argv, int from, const char
     return false;
 }
 
+static bool has_comparison(int argc, const struct bytes *argv, int from) {
+    return has_keyword(argc, argv, from, "ifeq") || has_keyword(argc, argv, from, "ifne") ||
+           has_keyword(argc, argv, from, "ifdeq") || has_keyword(argc, argv, from, "ifdne");
+}
+
 static bool bitfield_only_reads(int argc, const struct bytes *argv) {
     int i = 2;
     while (i < argc) {
@@ -305,12 +310,12 @@ static bool bitfield_only_reads(int argc, const struct bytes *argv) {
 
 /* Resolves KEY_VARIABLE_FLAGS for the given arguments. */
 static uint16_t exact_flags(const struct command *c, int argc, const struct bytes *argv, uint16_t flags) {
-    if (c->id == COMMAND_SET) {
-        bool is_read = has_keyword(argc, argv, 3, "get") || has_keyword(argc, argv, 3, "ifeq") ||
-                       has_keyword(argc, argv, 3, "ifne") || has_keyword(argc, argv, 3, "ifdeq") ||
-                       has_keyword(argc, argv, 3, "ifdne");
-        return is_read ? KEY_RW | KEY_ACCESS | KEY_UPDATE : KEY_OW | KEY_UPDATE;
-    }
+    if (c->id == COMMAND_SET && has_keyword(argc, argv, 3, "get"))
+        return KEY_RW | KEY_ACCESS | KEY_UPDATE;
+    if (c->id == COMMAND_SET)
+        return (has_comparison(argc, argv, 3) ? KEY_RW : KEY_OW) | KEY_UPDATE;
+    if (c->id == COMMAND_DELEX)
+        return (has_comparison(argc, argv, 2) ? KEY_RW : KEY_RM) | KEY_DELETE;
     if (c->id == COMMAND_BITFIELD) {
         return bitfield_only_reads(argc, argv) ? KEY_RO | KEY_ACCESS : KEY_RW | KEY_ACCESS | KEY_UPDATE;
     }

@@ -9,6 +9,7 @@ struct command_docs {
     const char *tips;             /* separated by spaces */
     const char *deprecated_since; /* NULL if not deprecated */
     const char *replaced_by;
+    bool is_system; /* meant for servers and tests, not for applications */
 };
 
 /* Returns the command's documentation, with empty strings if it has none; never NULL. Uses linear search. */

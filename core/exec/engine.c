@@ -105,6 +105,8 @@ void engine_replace_dbs(struct engine *e, struct engine *from) {
 }
 
 void engine_swap_dbs(struct engine *e, int a, int b) {
+    if (a == b)
+        return;
     struct keyspace *ks = e->dbs[a];
     engine_set_db(e, a, e->dbs[b]);
     engine_set_db(e, b, ks);

@@ -57,11 +57,5 @@ struct entry *rdb_dump_load(struct bytes dump, const struct rdb_load *how, enum 
     rdb_reader_init(&r, bytes_of(dump.ptr, dump.len - FOOTER_BYTES));
     const unsigned char *version = (const unsigned char *)r.end;
     unsigned type = rdb_type_in(version[0] | (unsigned)version[1] << 8, rdb_reader_byte(&r));
-    struct entry *e = rdb_load_value(&r, type, how, result_out);
-    if (e != NULL && rdb_reader_left(&r) != 0) {
-        entry_free(e);
-        *result_out = RDB_LOAD_CORRUPT;
-        return NULL;
-    }
-    return e;
+    return rdb_load_value(&r, type, how, result_out);
 }

@@ -270,10 +270,12 @@ static enum unpack_end unpack_value(lua_State *L, struct bytes *data) {
     case KIND_ARRAY:
         lua_newtable(L);
         for (uint64_t i = 1; i <= number; i++) {
+            lib_reserve_stack(L, 1, "too many nested tables");
+            lua_pushinteger(L, (lua_Integer)i); /* two slots per level give the nesting limit of Redis */
             end = unpack_value(L, data);
             if (end != UNPACK_DONE)
                 return end;
-            lua_rawseti(L, -2, (int)i);
+            lua_rawset(L, -3);
         }
         break;
     case KIND_MAP:

@@ -1,6 +1,7 @@
-/* script_flags.c: parses the shebang line. Options are separated by whitespace; unlike in Redis, quotes are
- * not supported. */
+/* script_flags.c: parses the shebang line. It has the syntax of an inline command, including quotes. */
 #include "core/script/script_flags.h"
+
+#include "core/resp/resp_parse.h"
 
 static const struct {
     const char *word;
@@ -53,8 +54,27 @@ static bool read_flags(struct bytes list, uint32_t *flags, struct buf *error) {
     return true;
 }
 
-bool script_flags_read(struct bytes text, uint32_t *flags_out, size_t *skip_out, struct buf *error) {
+static bool read_options(const struct resp_parser *line, uint32_t *flags, struct buf *error) {
     const struct bytes option = BYTES_LIT("flags=");
+    struct bytes engine = line->argv[0];
+    if (!bytes_equal(engine, BYTES_LIT("#!lua"))) {
+        buf_printf(error, "ERR Unexpected engine in script shebang: %.*s", (int)engine.len, engine.ptr);
+        return false;
+    }
+    *flags = SCRIPT_HAS_FLAGS;
+    for (int i = 1; i < line->argc; i++) {
+        struct bytes word = line->argv[i];
+        if (word.len < option.len || memcmp(word.ptr, option.ptr, option.len) != 0) {
+            buf_printf(error, "ERR Unknown lua shebang option: %.*s", (int)word.len, word.ptr);
+            return false;
+        }
+        if (!read_flags(bytes_of(word.ptr + option.len, word.len - option.len), flags, error))
+            return false;
+    }
+    return true;
+}
+
+bool script_flags_read(struct bytes text, uint32_t *flags_out, size_t *skip_out, struct buf *error) {
     *flags_out = 0;
     *skip_out = 0;
     if (text.len < 2 || memcmp(text.ptr, "#!", 2) != 0)
@@ -64,23 +84,15 @@ bool script_flags_read(struct bytes text, uint32_t *flags_out, size_t *skip_out,
         BUF_PUT_LIT(error, "ERR Invalid script shebang");
         return false;
     }
-    struct bytes line = bytes_of(text.ptr, (size_t)(end - text.ptr));
-    *skip_out = line.len;
-    struct bytes engine = next_word(&line, " \t\r");
-    if (!bytes_equal(engine, BYTES_LIT("#!lua"))) {
-        buf_printf(error, "ERR Unexpected engine in script shebang: %.*s", (int)engine.len, engine.ptr);
-        return false;
-    }
-    *flags_out = SCRIPT_HAS_FLAGS;
-    for (;;) {
-        struct bytes word = next_word(&line, " \t\r");
-        if (word.len == 0)
-            return true;
-        if (word.len < option.len || memcmp(word.ptr, option.ptr, option.len) != 0) {
-            buf_printf(error, "ERR Unknown lua shebang option: %.*s", (int)word.len, word.ptr);
-            return false;
-        }
-        if (!read_flags(bytes_of(word.ptr + option.len, word.len - option.len), flags_out, error))
-            return false;
-    }
+    *skip_out = (size_t)(end - text.ptr);
+    struct resp_limits limits = {.inline_max_bytes = text.len, .args_max = INT32_MAX, .authenticated = true};
+    struct resp_parser line;
+    size_t used;
+    resp_parser_init(&line);
+    bool is_parsed = resp_parse(&line, &limits, text, &used) == RESP_COMMAND;
+    if (!is_parsed)
+        BUF_PUT_LIT(error, "ERR Invalid engine in script shebang");
+    bool ok = is_parsed && read_options(&line, flags_out, error);
+    resp_parser_deinit(&line);
+    return ok;
 }

@@ -210,7 +210,7 @@ static int redis_log(lua_State *L) {
         return script_lua_fail(L, "First argument must be a number (log level).");
     lua_Number level = lua_tonumber(L, 1);
     if (!(level > -1 && level < LOG_WARNING_LEVEL + 1))
-        return script_lua_fail(L, "Invalid debug level.");
+        return script_lua_fail(L, "Invalid log level.");
     buf_clear(&vm->reply, REPLY_KEEP_BYTES);
     for (int i = 2; i <= argc; i++) {
         size_t len;
@@ -221,7 +221,8 @@ static int redis_log(lua_State *L) {
             buf_put_char(&vm->reply, ' ');
         buf_put(&vm->reply, text, len);
     }
-    vm->host.log(vm->host.ctx, (int)level, buf_bytes(&vm->reply));
+    if (vm->run) /* otherwise a shard loads a library that has logged this when it was validated */
+        vm->host.log(vm->host.ctx, (int)level, buf_bytes(&vm->reply));
     return 0;
 }
 
@@ -243,7 +244,7 @@ static int redis_set_repl(lua_State *L) {
     if (!vm->run)
         return script_lua_fail(L, "redis.set_repl can only be called inside a script invocation");
     if (lua_gettop(L) != 1)
-        return script_lua_fail(L, "redis.set_repl() requires two arguments.");
+        return script_lua_fail(L, "redis.set_repl() requires one argument.");
     lua_Number flags = lua_tonumber(L, 1);
     if (!(flags > -1 && flags < SCRIPT_REPL_ALL + 1))
         return script_lua_fail(

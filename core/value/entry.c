@@ -252,10 +252,13 @@ size_t entry_bytes(const struct entry *e) {
 }
 
 const char *entry_encoding_name(const struct entry *e) {
+    enum { EMBSTR_MAX = 41 }; /* bytes of key and value that Redis 8.8 embeds in one object */
     switch (entry_payload(e)) {
     case ENTRY_INT: return "int";
     case ENTRY_INLINE:
-        return !(e->flags & ENTRY_FLAG_RAW) && entry__inline_len(e) <= ENTRY_EMBSTR_MAX ? "embstr" : "raw";
+        return !(e->flags & ENTRY_FLAG_RAW) && entry_key(e).len + entry__inline_len(e) <= EMBSTR_MAX
+                   ? "embstr"
+                   : "raw";
     case ENTRY_BIG: return "raw";
     case ENTRY_OBJECT:
         return value_ops(entry_type(e))->encoding_name(entry_object(e), entry_object_encoding(e));

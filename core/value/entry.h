@@ -26,7 +26,6 @@
 
 enum {
     ENTRY_INLINE_MAX = 4096, /* longest value stored inside the entry */
-    ENTRY_EMBSTR_MAX = 44,   /* longest string that OBJECT ENCODING calls embstr */
     ENTRY_LRU_BITS = 24,     /* width of the eviction field */
     ENTRY_HEADER_BYTES = 8,  /* fixed part */
     ENTRY_KEY_WIDE = 0xffff, /* key_len: see the wide part */

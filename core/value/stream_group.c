@@ -132,16 +132,20 @@ bool stream_group_deliver(const struct stream *s, struct stream_group *g, struct
     return true;
 }
 
-int64_t stream_group_lag(const struct stream *s, const struct stream_group *g) {
+bool stream_group_lag(const struct stream *s, const struct stream_group *g, int64_t *lag_out) {
+    *lag_out = 0;
     if (s->entries_added == 0 || s->length == 0)
-        return 0;
+        return true;
     if (stream_id_compare(g->last_id, s->first_id) < 0 &&
-        stream_id_compare(s->max_deleted_id, s->first_id) < 0)
-        return (int64_t)s->length;
+        stream_id_compare(s->max_deleted_id, s->first_id) < 0) {
+        *lag_out = (int64_t)s->length;
+        return true;
+    }
     int64_t read = g->entries_read;
     if (read == STREAM_ENTRIES_READ_UNKNOWN || stream_has_tombstones_from(s, g->last_id))
         read = stream_count_until(s, g->last_id);
-    return read == STREAM_ENTRIES_READ_UNKNOWN ? -1 : (int64_t)s->entries_added - read;
+    *lag_out = (int64_t)(s->entries_added - (uint64_t)read);
+    return read != STREAM_ENTRIES_READ_UNKNOWN;
 }
 
 /* ---- consumers ---- */
@@ -264,10 +268,12 @@ bool stream_is_referenced(const struct stream *s, struct stream_id id) {
     return false;
 }
 
-void stream_ack_all_groups(struct stream *s, struct stream_id id) {
+bool stream_ack_all_groups(struct stream *s, struct stream_id id) {
+    bool was_pending = false;
     struct ordset_iter pos;
     for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos))
-        stream_ack(stream_group_at(item), id);
+        was_pending |= stream_ack(stream_group_at(item), id);
+    return was_pending;
 }
 
 /* ---- lifecycle ---- */

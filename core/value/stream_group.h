@@ -73,8 +73,9 @@ void stream_remove_group(struct stream *s, struct stream_group *g);
 /* Records a delivery. If `id` is after g->last_id, advances last_id and entries_read and returns true. */
 bool stream_group_deliver(const struct stream *s, struct stream_group *g, struct stream_id id);
 
-/* Number of entries not yet delivered to the group, or -1 if it cannot be determined. */
-int64_t stream_group_lag(const struct stream *s, const struct stream_group *g);
+/* Counts the entries not yet delivered to the group; false if that cannot be determined. The count can be negative
+ * after XSETID has lowered the number of added entries. */
+bool stream_group_lag(const struct stream *s, const struct stream_group *g, int64_t *lag_out);
 
 /* Dereferences an item of s->groups or g->consumers. */
 struct stream_group *stream_group_at(const void *item);
@@ -110,8 +111,8 @@ const struct ordset *stream_by_time(struct stream_group *g);
 /* True if a group still needs the entry: it is pending there, or was not delivered yet. */
 bool stream_is_referenced(const struct stream *s, struct stream_id id);
 
-/* Removes `id` from the PEL of every group. */
-void stream_ack_all_groups(struct stream *s, struct stream_id id);
+/* Removes `id` from the PEL of every group. Returns whether any had it. */
+bool stream_ack_all_groups(struct stream *s, struct stream_id id);
 
 /* ---- for stream.c and stream_ops.c ---- */
 

@@ -1,10 +1,12 @@
 /* stream_id.c: parsing and formatting of stream IDs.
  *
- * Both parts are decimal. As in Redis, and unlike other integer arguments, leading zeros are allowed. Overflow is an
- * error. */
+ * Both parts are decimal. As in Redis, and unlike other integer arguments, a part may start with white space, a plus
+ * sign and zeros. Overflow is an error. */
 #include "core/value/stream_id.h"
 
 #include "core/base/num.h"
+
+#include <ctype.h>
 
 bool stream_id_increment(struct stream_id *id) {
     if (id->seq != UINT64_MAX) {
@@ -30,8 +32,11 @@ bool stream_id_decrement(struct stream_id *id) {
     return true;
 }
 
-/* Digits only, at least one, leading zeros allowed. */
 static bool parse_number(struct bytes text, uint64_t *value_out) {
+    while (text.len > 0 && isspace((unsigned char)text.ptr[0]))
+        text = bytes_of(text.ptr + 1, text.len - 1);
+    if (text.len > 0 && text.ptr[0] == '+')
+        text = bytes_of(text.ptr + 1, text.len - 1);
     uint64_t value = 0;
     for (size_t i = 0; i < text.len; i++) {
         unsigned digit = (unsigned)(text.ptr[i] - '0');

@@ -402,17 +402,15 @@ static struct zset as_zset(const void *object, uint8_t encoding) {
     return (struct zset){view.object, (enum zset_encoding)encoding};
 }
 
-/* The digest formats scores with 17 digits, unlike replies, to match Redis. */
 static void ops_digest(const void *object, uint8_t encoding, struct digest *digest) {
     struct zset z = as_zset(object, encoding);
     struct zset_iter w;
     zset_iter_begin(&w, &z, 0, false);
     while (zset_iter_next(&w)) {
         struct digest element = {{0}};
-        char text[64];
-        int len = snprintf(text, sizeof(text), "%.17g", w.score);
+        char text[NUM_DOUBLE_SHORT_MAX];
         digest_mix(&element, w.name);
-        digest_mix(&element, bytes_of(text, (size_t)len));
+        digest_mix(&element, bytes_of(text, num_from_double_digits(text, w.score)));
         digest_xor(digest, bytes_of(element.of, sizeof(element.of)));
     }
 }

@@ -17,8 +17,10 @@ enum { ADMISSION_QUOTE_MAX = 128 };
 static void admission_unknown(const struct conn_request *request, struct buf *error) {
     int argc = request->argc;
     const struct bytes *argv = request->argv;
-    buf_printf(error, "ERR unknown command '%.*s', with args beginning with: ",
+    buf_printf(error, "ERR unknown command '%.*s'",
                (int)(argv[0].len < ADMISSION_QUOTE_MAX ? argv[0].len : ADMISSION_QUOTE_MAX), argv[0].ptr);
+    if (argc > 1)
+        BUF_PUT_LIT(error, ", with args beginning with: ");
     size_t from = error->len;
     for (int i = 1; i < argc && error->len - from < ADMISSION_QUOTE_MAX; i++) {
         size_t room = ADMISSION_QUOTE_MAX - (error->len - from);

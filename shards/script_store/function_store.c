@@ -9,6 +9,7 @@
 #include "shards/script_store/function_store.h"
 
 #include "core/base/mem.h"
+#include "core/log/logger.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_reader.h"
 #include "core/resp/resp_parse.h"
@@ -57,6 +58,7 @@ void function_list_deinit(struct function_list *list) {
 
 struct validator {
     int64_t deadline_ms; /* 0: none */
+    const struct logger *logger;
 };
 
 static int64_t validator_now_ms(void) {
@@ -71,19 +73,19 @@ static bool validator_must_stop(void *ctx, struct script_run *run) {
     return validator->deadline_ms != 0 && validator_now_ms() > validator->deadline_ms;
 }
 
-/* Discards redis.log output; it appears when a shard loads the library. */
 static void validator_log(void *ctx, int level, struct bytes text) {
-    (void)ctx;
-    (void)level;
-    (void)text;
+    const struct validator *validator = ctx;
+    if (validator->logger)
+        logger_log(validator->logger, (enum loglevel)(LOGLEVEL_DEBUG + level), "%.*s", (int)text.len,
+                   text.ptr);
 }
 
 /* Finds out which functions the library has. */
-static bool validate_library(struct function_library *library, const char *redis_version, bool is_replay,
-                             struct buf *error) {
-    struct validator validator = {is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX};
+static bool validate_library(struct function_library *library, const struct function_store *store,
+                             bool is_replay, struct buf *error) {
+    struct validator validator = {is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX, store->logger};
     struct script_host host = {.ctx = &validator, .must_stop = validator_must_stop, .log = validator_log};
-    struct script_vm *vm = script_vm_new(&host, redis_version, STORE_LOAD_MEMORY_MAX);
+    struct script_vm *vm = script_vm_new(&host, store->redis_version, STORE_LOAD_MEMORY_MAX);
     struct script_run run = {0};
     struct bytes code = bytes_of(library->text.ptr + library->skip, library->text.len - library->skip);
     bool ok = script_library_run(vm, &run, code, &library->compiled, error);
@@ -115,7 +117,7 @@ static struct function_library *library_make(const struct function_store *store,
     library->text = bytes_of(copy + name.len, text.len);
     library->skip = skip;
     atomic_init(&library->refs, 1);
-    if (!validate_library(library, store->redis_version, is_replay, error)) {
+    if (!validate_library(library, store, is_replay, error)) {
         function_library_release(library);
         return NULL;
     }

@@ -30,8 +30,9 @@ struct function_library {
 
 struct function_store {
     pthread_mutex_t mutex;
-    const char *redis_version; /* what libraries see as redis.REDIS_VERSION; borrowed */
-    struct link libraries;     /* a reference each */
+    const char *redis_version;   /* what libraries see as redis.REDIS_VERSION; borrowed */
+    const struct logger *logger; /* gets redis.log of libraries that load; borrowed; NULL after init */
+    struct link libraries;       /* a reference each */
     struct function_index index;
     atomic_uint library_count; /* this and the next: read by any thread */
     atomic_uint function_count;

@@ -103,10 +103,9 @@ static bool scripting_may_call(void *ctx, struct script_run *run, const struct c
 }
 
 static void scripting_log(void *ctx, int level, struct bytes text) {
-    static const enum loglevel levels[] = {LOGLEVEL_DEBUG, LOGLEVEL_VERBOSE, LOGLEVEL_NOTICE,
-                                           LOGLEVEL_WARNING};
     const struct shard *shard = ctx;
-    logger_log(&shard->server->logger, levels[level], "%.*s", (int)text.len, text.ptr);
+    logger_log(&shard->server->logger, (enum loglevel)(LOGLEVEL_DEBUG + level), "%.*s", (int)text.len,
+               text.ptr);
 }
 
 /* A script that has missed subscribers continues only to show which others it needs, and not for long. */

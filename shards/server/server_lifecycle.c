@@ -177,6 +177,7 @@ struct server *server_new(struct config *config, const char *executable, char *w
     subscriber_index_init(server->subscribers, server->shard_count, server->hash_seed);
     script_store_init(server->scripts);
     function_store_init(server->functions, config->redis_version);
+    server->functions->logger = &server->logger;
     server->shards = mem_zalloc(server->shard_count * sizeof(struct shard *));
     for (unsigned i = 0; i < server->shard_count; i++)
         server->shards[i] = shard_new(server, i);

@@ -4,7 +4,8 @@
  *       it for CLIENT LIST.
  *   I2  WATCH is a pipeline barrier: later commands are routed only after the owners have registered it. An unwatch
  *       message therefore cannot overtake it.
- *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages. */
+ *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages.
+ *   I4  Keys of the connection's own shard are unwatched at once: the next WATCH could overtake a message. */
 #include "shards/txn/multi.h"
 
 #include "core/base/keyhash.h"
@@ -91,12 +92,9 @@ void multi_mark_aborted(struct conn *conn) {
 }
 
 uint32_t multi_flags(const struct conn *conn, const struct command *command) {
-    if (LIKELY(!conn->is_queueing))
-        return command->flags;
-    if (command->id == COMMAND_EXEC)
+    if (UNLIKELY(conn->is_queueing) && command->id == COMMAND_EXEC)
         return command->flags | conn->multi->queue->flags;
-    /* Queueing any command uses memory. */
-    return command->flags | (multi_should_queue(conn, command) ? CMD_DENYOOM : 0);
+    return command->flags;
 }
 
 bool multi_open(struct conn *conn) {
@@ -142,7 +140,10 @@ void multi_unwatch(struct conn *conn) {
         struct unwatch_message *unwatch = mem_zalloc(sizeof *unwatch);
         unwatch->message.run = multi_on_unwatch;
         unwatch->batch = of_owner[i];
-        shard_send(shard, i, &unwatch->message); /* I2 */
+        if (i == shard->index) /* I4 */
+            multi_on_unwatch(shard, &unwatch->message);
+        else
+            shard_send(shard, i, &unwatch->message); /* I2 */
     }
     mem_free(of_owner);
     multi->watched.count = 0;

@@ -91,8 +91,6 @@ STATEMENTS = [
     "return xpcall(function() return {v} {o} {v} end, id)", "return redis.call('ECHO', {n})", "return redis.pcall('ECHO', {v})",
     "local pieces = {{'return ', '7 % ', {s}}} return load(function() return table.remove(pieces, 1) end)()",
     "return cmsgpack.unpack(cmsgpack.pack({v}))", "return cjson.decode(cjson.encode({t}))",
-]
-ARRAY_STATEMENTS = [
     "local c = cjson.new() c.decode_array_with_array_mt({v}) local t = c.decode({J}) return t, getmetatable(t), c.encode(t)",
     "return cjson.encode({{{s}, setmetatable({t}, {{__is_cjson_array = {v}}}), '\\1', {t}}})",
 ]
@@ -101,11 +99,10 @@ TOKENS = ("local x y = , ; ( ) { } [ ] . : .. ... # % - not and if then else els
 
 
 class LuaGenerator:
-    """An endless source of scripts for `EVAL script 0 4`. `has_arrays`: the peer's cjson can mark arrays (Redis 8)."""
+    """An endless source of scripts for `EVAL script 0 4`."""
 
-    def __init__(self, seed, has_arrays):
+    def __init__(self, seed):
         self.random = random.Random(seed)
-        self.statements = STATEMENTS + (ARRAY_STATEMENTS if has_arrays else [])
         self.depth = 0
 
     def pick(self, *groups):
@@ -153,5 +150,5 @@ class LuaGenerator:
 
     def __next__(self):
         """Returns the script, and the part of it that varies."""
-        body = self.pick(self.statements, ["return {c}"], ["return loadstring({C})"] + self.statements * 2).format_map(self)
+        body = self.pick(STATEMENTS, ["return {c}"], ["return loadstring({C})"] + STATEMENTS * 2).format_map(self)
         return f"{PRELUDE}math.randomseed(1) return show(all(pcall(function() {body}\nend)), 0)", body

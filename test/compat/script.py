@@ -8,6 +8,7 @@ from pathlib import Path
 from support.resp import Client, Closed, Error, Map, SetReply, Status, encode, show, split_line
 
 SILENCE_SECONDS = 0.02
+PAYLOAD_FOOTER_BYTES = 10  # RDB version and checksum
 
 
 @dataclass
@@ -29,6 +30,10 @@ class Section:
     @property
     def name(self):
         return f"{Path(self.path).stem}:{re.sub(r'[^a-zA-Z0-9]+', '_', self.title).strip('_')}"
+
+    @property
+    def inputs(self):
+        return [line.text for line in self.lines]
 
 
 def read_script(path):
@@ -139,7 +144,10 @@ class SectionRunner:
         return self.clients[self.current]
 
     def step(self, line, expected=None):
-        """Runs one line; returns None if there is nothing to compare."""
+        """Runs one line and returns its comparable reply. `expected` is that of Redis, unless the server is Redis."""
+        return comparable(line, self.run(line, expected))
+
+    def run(self, line, expected):
         word = line.args[0]
         if word == b"@on":
             self.current = line.args[1].decode()
@@ -154,7 +162,7 @@ class SectionRunner:
             client.send_raw(line.args[1])
             if not expected:
                 wait_for_event_loop(self.server)
-            return drain(client, ExpectedOutput(len(expected.raw), expected.closed) if expected else None)
+            return drain(client, ExpectedOutput(*expected[:2]) if expected else None)
         try:
             if line.how == "scan":
                 return follow_scan(client, line.args)
@@ -189,7 +197,7 @@ class SectionRunner:
 
 
 def run_section(server, section, resp, expected=None):
-    """Runs a section and returns the replies."""
+    """Runs a section and returns the comparable replies."""
     with Client(server.port) as client:
         client("FLUSHALL")
     runner = SectionRunner(server, resp)
@@ -220,60 +228,61 @@ def shape(reply):
 def near(a, b, limit):
     if isinstance(a, list) and isinstance(b, list):
         return len(a) == len(b) and all(near(x, y, limit) for x, y in zip(a, b))
-    if isinstance(a, bytes) and isinstance(b, bytes) and a.isdigit() and b.isdigit():
-        return abs(int(a) - int(b)) <= limit
     if isinstance(a, int) and isinstance(b, int):
         return a == b or (min(a, b) >= 0 and abs(a - b) <= limit)
     return a == b
 
 
-def same_floats(a, b):
-    if isinstance(a, list) and isinstance(b, list):
-        return len(a) == len(b) and all(same_floats(x, y) for x, y in zip(a, b))
-    if kind(a) != kind(b):
-        return False
-    try:
-        return a == b or (isinstance(a, bytes) and float(a) == float(b))
-    except ValueError:
-        return False
+def with_numbers(reply):
+    """Returns a reply as nested lists of integers and texts."""
+    if isinstance(reply, (list, tuple)):
+        return [kind(reply), *map(with_numbers, reply)]
+    return reply if isinstance(reply, int) else repr(reply)
 
 
 def unordered(reply):
-    if isinstance(reply, (list, tuple)):
+    if isinstance(reply, tuple):
+        return [unordered(item) for item in reply]
+    if isinstance(reply, list):
         return [kind(reply)] + sorted((unordered(item) for item in reply), key=repr)
     return reply
 
 
-def same(how, ours, theirs):
-    """Compares two replies using the comparison mode `how`."""
-    if ours.closed != theirs.closed:
-        return False
-    if how == "exact" or not (ours.replies and theirs.replies):
-        return ours.raw == theirs.raw
-    a, b = (ours.replies, theirs.replies) if len(theirs.replies) > 1 else (ours.replies[0], theirs.replies[0])
-    if how == "unordered":
-        return unordered(a) == unordered(b)
-    if how == "float":
-        return same_floats(a, b)
-    if how.startswith("near:"):
-        return kind(a) == kind(b) and near(a, b, int(how[5:]))
-    if how == "type":
-        return kind(a) == kind(b)
-    if how == "shape":
-        return shape(a) == shape(b)
-    if how == "code":
-        return isinstance(a, Error) and isinstance(b, Error) and a.code == b.code
-    raise ValueError(f"unknown comparison mode: {how}")
+# What each comparison mode keeps of a parsed reply.
+MODES = {
+    "unordered": lambda reply: repr(unordered(reply)),
+    "near": with_numbers,
+    "type": kind,
+    "shape": lambda reply: repr(shape(reply)),
+    "code": lambda reply: reply.code if isinstance(reply, Error) else repr(reply),
+    "payload": lambda reply: repr(reply[:-PAYLOAD_FOOTER_BYTES] if isinstance(reply, bytes) else reply),
+    "hello": lambda reply: repr(without_server_details(reply)),
+}
+
+
+def without_server_details(reply):
+    """Returns the shape of a reply in which HELLO's list of modules is empty: Redis 8.8 has vector sets built in."""
+    if not isinstance(reply, (list, tuple)):
+        return kind(reply)
+    return [kind(reply)] + [without_server_details(item) for i, item in enumerate(reply) if i == 0 or reply[i - 1] != b"modules"]
+
+
+def comparable(line, reply):
+    """Returns what is compared of a line's reply, as data that can be recorded."""
+    if reply is None:
+        return None
+    if line.args[0] == b"@raw":
+        return [len(reply.raw), reply.closed, show(reply.raw)]
+    if line.how == "exact" or not reply.replies:
+        return show(reply.raw) + (" (closed)" if reply.closed else "")
+    return MODES[line.how.partition(":")[0]](reply.replies if len(reply.replies) > 1 else reply.replies[0])
+
+
+def same(line, a, b):
+    return near(a, b, int(line.how[5:])) if line.how.startswith("near:") else a == b
 
 
 def differences(section, ours, theirs):
-    """Describes each reply that differs."""
-    found = []
-    for line, a, b in zip(section.lines, ours, theirs):
-        if a is not None and not same(line.how, a, b):
-            found.append(f"{Path(section.path).name}:{line.number}: {line.text}\n"
-                         f"    Redis : {show(b.raw)[:600]}{' (closed)' if b.closed else ''}\n"
-                         f"    Basalt: {show(a.raw)[:600]}{' (closed)' if a.closed else ''}")
-    return found
-
-
+    """Describes each comparable reply that differs."""
+    return [f"{Path(section.path).name}:{line.number}: {line.text}\n    Redis : {str(b)[:900]}\n    Basalt: {str(a)[:900]}"
+            for line, a, b in zip(section.lines, ours, theirs) if not same(line, a, b)]

@@ -9,7 +9,7 @@ from binascii import crc_hqx
 import pytest
 
 from support.resp import info_dict, quote
-from support.server import Server, redis_server
+from support.server import Server
 
 SHARDS = 3
 SHORT_TTL_MS = 3  # TTL of keys that must expire before the command
@@ -38,7 +38,8 @@ FAMILIES = {
         "SORT a BY nosort GET # STORE t"),
     ("SET a abc", "SET b 12345678"): (
         "BITOP AND t a b", "BITOP XOR t b a", "BITOP NOT t a", "COPY a t", "COPY a t REPLACE", "RENAME a t", "RENAMENX a t",
-        "MSETNX a 1 t 2", "MSET a 1 t 2 a 3", "MGET a b t a", "DEL a b t a", "UNLINK a t", "EXISTS a b a t", "TOUCH a b t", "LCS a b"),
+        "MSETNX a 1 t 2", "MSET a 1 t 2 a 3", "MGET a b t a", "DEL a b t a", "UNLINK a t", "EXISTS a b a t", "TOUCH a b t", "LCS a b",
+        "MSETEX 2 a 1 t 2 EX 100", "MSETEX 2 t 1 a 2 NX", "MSETEX 2 a 1 t 2 XX KEEPTTL", "BITOP DIFF t a b", "BITOP ONE t a b a"),
     ("PFADD a 1 2 3", "PFADD b 3 4"): ("PFMERGE t a b", "PFMERGE t a", "PFCOUNT a b"),
     (f"GEOADD a {GEO_MEMBERS}", "GEOADD b 15 37 other"): (
         "GEOSEARCHSTORE t a FROMLONLAT 15 37 BYRADIUS 200 km ASC", "GEOSEARCHSTORE t a FROMLONLAT 15 37 BYBOX 400 400 km STOREDIST",
@@ -49,10 +50,8 @@ FAMILIES = {
     ("HSET a f v", "HSET b g w"): ("COPY a t REPLACE", "RENAME a t", "RENAMENX a t"),
 }
 
-# Commands that Redis 7.0 lacks; a single-shard Basalt is the reference for these.
+# Commands that Redis 8.8 lacks; a single-shard Basalt is the reference for these.
 NEWER = {
-    ("SET a abc", "SET b 12345678"): (
-        "MSETEX 2 a 1 t 2 EX 100", "MSETEX 2 t 1 a 2 NX", "MSETEX 2 a 1 t 2 XX KEEPTTL", "BITOP DIFF t a b", "BITOP ONE t a b a"),
     ("SADD a 1 2 x", "SADD b 2 x y"): ("SUNIONCARD 2 a b", "SDIFFCARD 2 a b"),
     ("RPUSH a 3 1 2", "RPUSH b 4"): (
         "LMOVEM a t LEFT RIGHT COUNT 2 BULK", "LMOVEM a t RIGHT LEFT EXACTLY 3 OBO", "BLMOVEM b t LEFT LEFT 0.001 EXACTLY 2 OBO"),
@@ -123,7 +122,7 @@ def events_by_key(subscriber, client):
 
 
 def run_cases(server, table):
-    """Runs all cases; returns the replies, events by key, final state and dirty count."""
+    """Runs all cases; returns the replies, events and final state of each as a text, and the dirty count."""
     client, subscriber = server.client(timeout=60), server.client()
     client("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     client.pipeline(*[command for db, (_, before, _) in enumerate(table) for command in (("SELECT", db), *before)])
@@ -136,25 +135,27 @@ def run_cases(server, table):
         ("SELECT", db), ("WATCH", TARGET), command, ("MULTI",), ("PING",), ("EXEC",))])
     changes += int(info_dict(client("INFO", "persistence"))["rdb_changes_since_last_save"])
     events = events_by_key(subscriber, client)
-    return [(replies[i + 2], replies[i + 5]) for i in range(0, len(replies), 6)], events, state(client, len(table)), changes
+    return [repr([replies[6 * db + 2], replies[6 * db + 5], {key: events.get((db, key)) for key in (A, B, TARGET)}, final])
+            for db, final in enumerate(state(client, len(table)))], changes
 
 
 @pytest.mark.parametrize("families, is_newer", [(FAMILIES, False), (NEWER, True)], ids=("redis", "one-shard"))
-def test_multi_key_commands_match_redis_for_every_key_state(families, is_newer, new_server):
+def test_multi_key_commands_match_redis_for_every_key_state(families, is_newer, new_server, reference):
     table = list(cases(families))
     common = {"databases": len(table), "enable-debug-command": "yes"}
     server = new_server(shards=SHARDS, args={"appendonly": "yes", **common})
-    # Redis checks blocking timeouts `hz` times per second.
-    with Server(args=common) if is_newer else redis_server({"hz": 500, **common}) as other:
-        theirs = run_cases(other, table)
-    ours = run_cases(server, table)
-    found = []
-    for db, (scenario, _, command) in enumerate(table):
-        a, b = ([*side[0][db], {key: side[1].get((db, key)) for key in (A, B, TARGET)}, side[2][db]] for side in (ours, theirs))
-        if a != b:
-            found.append(f"{quote(command)}, {scenario}\n    expected: {b}\n    actual:   {a}")
+    if is_newer:
+        with Server(args=common) as other:
+            theirs, their_changes = run_cases(other, table)
+    else:
+        # Redis checks blocking timeouts `hz` times per second.
+        theirs, their_changes = reference("cases", table, lambda redis: run_cases(redis, table), args={"hz": 500, **common})
+    ours, our_changes = run_cases(server, table)
+    found = [f"{quote(command)}, {scenario}\n    expected: {b}\n    actual:   {a}"
+             for (scenario, _, command), a, b in zip(table, ours, theirs) if a != b]
     assert not found, f"{len(found)} of {len(table)} cells differ:\n" + "\n".join(found)
-    assert ours[3] == theirs[3], "the dirty counters differ"
+    assert our_changes == their_changes, "the dirty counters differ"
     with server.client() as client:
+        before = state(client, len(table))
         assert client("DEBUG", "LOADAOF") == "OK"
-        assert state(client, len(table)) == ours[2], "the data differs after reloading the AOF"
+        assert state(client, len(table)) == before, "the data differs after reloading the AOF"

@@ -1,8 +1,7 @@
 """Runs all command scripts on Basalt and Redis and compares keyspace notifications and the dirty counter.
 
 Events are compared in order per key; a multi-key command may emit the events of different shards in any order. Not
-compared: the timing of expiry, duplicate keymiss events from Redis, and the consumer that XCLAIM creates eagerly
-since Redis 7.2.
+compared: the timing of expiry, and duplicate keymiss events from Redis.
 """
 
 from pathlib import Path
@@ -21,8 +20,6 @@ SECTIONS = [section for path in sorted(Path(__file__).parent.glob("scripts/*.txt
             if 2 in section.resps and section.name not in EXCLUDED and path.stem not in ("protocol", "cluster")]
 CHANNELS = "__key*@*__:*"
 END = b"end of a command"
-MORE_CHANGES = {"stream_group:claim": 1,  # XCLAIM creates the consumer eagerly
-                "stream_group:read_acknowledge": -6}  # since Redis 8.0, reading a consumer's history does not count as a change
 
 
 class EventCollector:
@@ -53,43 +50,46 @@ class EventCollector:
         self.client.close()
 
 
-def comparable(line, events):
+def comparable(events):
     """Filters out the events that are allowed to differ."""
     kept = []
     for channel, text in events:
         where, name = channel.split(":", 1)
         key, event = (text, name) if where.startswith("__keyevent") else (name, text)
         is_duplicate = event == "keymiss" and (key, channel, text) in kept
-        if event != "expired" and not is_duplicate and not (event == "xgroup-createconsumer" and line.args[0] == b"XCLAIM"):
+        if event != "expired" and not is_duplicate:
             kept.append((key, channel, text))
-    return [event[1:] for event in sorted(kept, key=lambda event: event[0])]
+    return "; ".join(" ".join(event[1:]) for event in sorted(kept, key=lambda event: event[0]))
 
 
 def run_with_events(server, section, expected=None):
-    """Returns the reply and events of each line, and the total dirty count."""
+    """Returns the events of each line, the total dirty count, and the output of the raw lines."""
     with server.client() as client:
         client("FLUSHALL")
     collector = EventCollector(server)
     runner = SectionRunner(server, 2)
-    results = []
+    events, outputs = [], []
     changes = -collector.changes()
     try:
-        for i, line in enumerate(section.lines):
-            reply = runner.step(line, expected[i][0] if expected else None)
-            results.append((reply, comparable(line, collector.received())))
+        for line in section.lines:
+            if line.args[0] == b"@raw":
+                outputs.append(runner.step(line, expected[len(outputs)] if expected else None)[:2])
+            else:
+                runner.step(line)
+            events.append(comparable(collector.received()))
         changes += collector.changes()
     finally:
         runner.close(section)
         collector.close()
-    return results, changes
+    return events, changes, outputs
 
 
 @pytest.mark.parametrize("server", [(7, "io_uring")], indirect=True, ids=["7-io_uring"])
 @pytest.mark.parametrize("section", [pytest.param(section, id=section.name) for section in SECTIONS])
-def test_notifications_match_redis(section, server, redis_oracle):
-    theirs, their_changes = run_with_events(redis_oracle, section)
-    ours, our_changes = run_with_events(server, section, theirs)
+def test_notifications_match_redis(section, server, reference):
+    theirs, their_changes, outputs = reference(section.name, section.inputs, lambda redis: run_with_events(redis, section))
+    ours, our_changes, _ = run_with_events(server, section, outputs)
     found = [f"{Path(section.path).name}:{line.number}: {line.text}\n    Redis : {b}\n    Basalt: {a}"
-             for line, (_, a), (_, b) in zip(section.lines, ours, theirs) if a != b]
+             for line, a, b in zip(section.lines, ours, theirs) if a != b]
     assert not found, f"the events of {len(found)} commands differ:\n" + "\n".join(found)
-    assert our_changes == their_changes + MORE_CHANGES.get(section.name, 0), "the dirty counters differ"
+    assert our_changes == their_changes, "the dirty counters differ"

@@ -1,12 +1,8 @@
-"""Compares boundary and out-of-range values for every numeric argument of the data type commands with Redis.
-
-is_known_difference() accepts the intentional differences listed in docs/guides/COMPATIBILITY.md.
-"""
+"""Compares boundary and out-of-range values for every numeric argument of the data type commands with Redis."""
 
 import pytest
 
 from support.resp import quote
-from support.server import redis_server
 
 INT64 = 2**63
 # Includes strings that Redis does not parse as numbers.
@@ -32,7 +28,7 @@ COMMANDS = {
         "BITPOS k 1 N", "BITPOS k 0 0 N", "GETBIT k N", "BITFIELD k GET uN 0", "BITFIELD k INCRBY i8 0 N", "SET k v EX N", "SET k v PX N",
         "SETEX k N v", "PSETEX k N v", "GETEX k EX N", "EXPIRE k N", "PEXPIRE k N", "EXPIREAT k N", "PEXPIREAT k N"),
     ("XADD k 1-1 f a", "XADD k 2-1 f b", "XGROUP CREATE k g 0", "XREADGROUP GROUP g c STREAMS k >"): (
-        "XADD k N-1 f v", "XADD k 5-N f v", "XADD k MAXLEN N 9-1 f v", "XTRIM k MAXLEN N", "XTRIM k MAXLEN ~ N", "XTRIM k MINID N",
+        "XADD k N-1 f v", "XADD k 5-+N f v", "XADD k MAXLEN N 9-1 f v", "XTRIM k MAXLEN N", "XTRIM k MAXLEN ~ N", "XTRIM k MINID N",
         "XTRIM k MAXLEN ~ 1 LIMIT N", "XRANGE k - + COUNT N", "XRANGE k N +", "XREVRANGE k N -", "XREAD COUNT N STREAMS k 0", "XREAD STREAMS k N",
         "XPENDING k g - + N", "XPENDING k g IDLE N - + 5", "XCLAIM k g d N 1-1 JUSTID", "XCLAIM k g d 0 1-1 RETRYCOUNT N JUSTID",
         "XAUTOCLAIM k g d 0 0 COUNT N JUSTID", "XSETID k N", "XDEL k N", "XACK k g N"),
@@ -40,19 +36,8 @@ COMMANDS = {
         "GEOSEARCH k FROMLONLAT 15 37 BYRADIUS N km ASC", "GEOSEARCH k FROMLONLAT 15 37 BYBOX N 400 km ASC",
         "GEOSEARCH k FROMLONLAT N 37 BYRADIUS 9 km", "GEOSEARCH k FROMLONLAT 15 37 BYRADIUS 300 km ASC COUNT N", "GEOADD k N 38 x"),
 }
-SMALL_ONLY = ("SETRANGE", "SETBIT", "BITFIELD k SET", "SORT", "SSCAN", "HSCAN", "XAUTOCLAIM")
-
-
-def is_known_difference(command, ours, theirs):
-    """Accepts differences in score formatting, in lenient number parsing and for the minimum integer."""
-    if isinstance(ours, list) and isinstance(theirs, list):
-        return len(ours) == len(theirs) and all(a == b or is_known_difference(command, a, b) for a, b in zip(ours, theirs))
-    if type(ours) is bytes and type(theirs) is bytes:
-        return command[0].startswith("Z") and float(ours) == float(theirs)
-    text = " ".join(command)
-    if ours in ("ERR min or max is not a float", "ERR Invalid stream ID specified as stream command argument"):
-        return any(odd in text for odd in ("  1", "( 1", "+1", "- 1", "--"))
-    return str(ours).startswith("ERR value is out of range, value must between") and str(-INT64) in text
+SMALL_ONLY = ("SETRANGE", "SETBIT", "BITFIELD k SET", "SORT", "SSCAN", "HSCAN", "XAUTOCLAIM",
+              "LSET")  # Redis 8.8 truncates this index to 32 bits
 
 
 def without_idle_times(command, result):
@@ -76,20 +61,17 @@ def run_cases(server, table):
     commands, asked = [], []
     for before, template, number in table:
         commands += ["FLUSHALL", *before]
-        asked += [len(commands), len(commands) + 1]
-        commands += [tuple(word.replace("N", str(number)) if word.strip("(-#iu15").startswith("N") else word for word in template.split()),
+        asked.append(len(commands))
+        commands += [tuple(word.replace("N", str(number)) if word.strip("(-+#iu15").startswith("N") else word for word in template.split()),
                      "DEBUG DIGEST-VALUE k"]
     replies = server.client(timeout=60).pipeline(*commands)
-    return list(zip(*[iter([replies[i] for i in asked])] * 2)), [commands[i] for i in asked[::2]]
+    return [f"{quote(commands[i])}: {without_idle_times(commands[i], replies[i:i + 2])}" for i in asked]
 
 
 @pytest.mark.parametrize("shards", [1, 3])
-def test_numeric_boundaries_match_redis(new_server, shards):
+def test_numeric_boundaries_match_redis(new_server, reference, shards):
     table = list(cases())
-    with redis_server({"enable-debug-command": "yes"}) as redis:
-        theirs, commands = run_cases(redis, table)
-    ours, _ = run_cases(new_server(shards=shards, args={"enable-debug-command": "yes"}), table)
-    ours, theirs = map(without_idle_times, commands, ours), map(without_idle_times, commands, theirs)
-    found = [f"{quote(command)}\n    Redis:  {b}\n    Basalt: {a}" for command, a, b in zip(commands, ours, theirs)
-             if a != b and (a[0] == b[0] or not is_known_difference(command, a[0], b[0]))]
+    theirs = reference("cases", table, lambda redis: run_cases(redis, table))
+    ours = run_cases(new_server(shards=shards, args={"enable-debug-command": "yes"}), table)
+    found = [f"    Redis:  {b}\n    Basalt: {a}" for a, b in zip(ours, theirs) if a != b]
     assert not found, f"{len(found)} of {len(table)} differ:\n" + "\n".join(found)

@@ -1,113 +1,67 @@
-"""Sends random commands to Basalt and Redis, and shrinks any mismatch to a short reproducer."""
+"""Sends random commands to Basalt and Redis, compares replies, events and data, and shrinks a mismatch to a short reproducer.
+
+By default the seeds are fixed, so that Redis's results can be recorded. With BASALT_SEED, or BASALT_LONG above 1, they are not.
+"""
 
 import pytest
 
-from random_commands import Generator
-from random_types import TypesGenerator
-from script import Reply, same
-from support.pool import reset_server
-from support.resp import Client, encode, quote, show
-from support.server import redis_server
+from random_commands import episode
+from random_replies import CHUNK_STEPS, run_steps
+from support.resp import quote
 
-COMMANDS = 12000
-CHUNK = 40
-SHRINK_RUNS_MAX = 300
+EPISODES = 10
+EPISODE_COMMANDS = 1000
+SHRINK_RUNS_MAX = 400
+REDIS_ARGS = {"hz": 500}  # Redis checks blocking timeouts that often
 
 
-def chunks(commands):
-    """Splits commands into pipelines of up to CHUNK. DEBUG DIGEST is not ordered across shards, so it is sent alone."""
-    chunk = []
-    for command in commands:
-        is_alone = command[1] == [b"DEBUG", b"DIGEST"]
-        if chunk and (is_alone or len(chunk) == CHUNK):
-            yield chunk
-            chunk = []
-        chunk.append(command)
-        if is_alone:
-            yield chunk
-            chunk = []
-    if chunk:
-        yield chunk
-
-
-def run_commands(server, commands, resp):
-    """Pipelines the commands to an empty server and returns the replies."""
-    replies = []
-    with Client(server.port, resp=resp) as client:
-        client("FLUSHALL")
-        for chunk in chunks(commands):
-            client.sock.sendall(b"".join(encode(*command) for _, command in chunk))
-            for _ in chunk:
-                reply = client.read()
-                replies.append(Reply(client.raw, [reply]))
-    return replies
-
-
-def first_difference(ours, theirs, commands, resp):
-    """Returns (index, Basalt's reply, Redis's reply) for the first mismatch, or None."""
-    for i, (a, b) in enumerate(zip(run_commands(ours, commands, resp), run_commands(theirs, commands, resp))):
-        if not same(commands[i][0], a, b):
-            return i, a, b
+def first_difference(ours, theirs, steps, resp):
+    """Returns the number of steps that show a mismatch and its description, or None."""
+    for chunk, ((commands, a), (_, b)) in enumerate(zip(run_steps(ours, steps, resp), run_steps(theirs, steps, resp))):
+        for i, (got, right) in enumerate(zip(a, b)):
+            if got != right:
+                what = quote(commands[i][1]) if i < len(commands) else "events or data"
+                return 1 + (chunk + 1) * CHUNK_STEPS, f"{what}\n  Redis:  {right[:900]}\n  Basalt: {got[:900]}"
     return None
 
 
-def shrink(ours, theirs, commands, resp):
-    """Removes the commands that are not needed to reproduce the mismatch in the last one."""
-    runs = 0
-    size = len(commands) // 2
+def reproducer(ours, theirs, steps, resp):
+    """Removes the steps that are not needed for a mismatch, and describes the rest. Returns None if there is no mismatch."""
+    found = first_difference(ours, theirs, steps, resp)
+    if not found:
+        return None
+    steps, runs = steps[:found[0]], 0
+    size = len(steps) // 2
     while size > 0:
-        begin = 0
-        while begin < len(commands) - 1 and runs < SHRINK_RUNS_MAX:
-            shorter = commands[:begin] + commands[min(begin + size, len(commands) - 1):]
+        begin = 1
+        while begin < len(steps) and runs < SHRINK_RUNS_MAX:
+            shorter = steps[:begin] + steps[begin + size:]
             runs += 1
-            found = first_difference(ours, theirs, shorter, resp)
-            if found:
-                commands = shorter[:found[0] + 1]
+            if still := first_difference(ours, theirs, shorter, resp):
+                steps, found = shorter[:still[0]], still
             else:
                 begin += size
         size //= 2
-    return commands
+    return "".join(f"  {quote(args)}\n" for step in steps for _, args in step) + f"differs in {found[1]}"
 
 
-@pytest.fixture(params=[(1, "io_uring"), (3, "epoll"), (8, "io_uring")], ids=lambda p: f"{p[0]}-{p[1]}")
-def random_server(request, pool):
-    server = pool.get(*request.param)
-    reset_server(server)
-    yield server
-    server.close_clients()
-    server.check()
+def summary(server, steps, resp):
+    return "\n".join(text for _, texts in run_steps(server, steps, resp) for text in texts)
 
 
-@pytest.fixture(scope="session")
-def debug_oracle():
-    """A Redis server with DEBUG enabled."""
-    with redis_server(args={"enable-debug-command": "yes"}) as server:
-        yield server
-
-
-def compare(server, oracle, commands, resp, title):
-    found = first_difference(server, oracle, commands, resp)
-    if found is None:
-        return
-    _, ours, theirs = found
-    commands = shrink(server, oracle, commands[:found[0] + 1], resp)
-    reproducer = "\n".join("  " + quote(command) for _, command in commands)
-    pytest.fail(f"{title}: after\n{reproducer}\nRedis says  {show(theirs.raw)[:500]}\n"
-                f"Basalt says {show(ours.raw)[:500]}", pytrace=False)
-
-
-@pytest.mark.parametrize("round_number", range(3))
-def test_random_commands_match_redis(random_server, redis_oracle, seed, resp, long, round_number):
-    generator = Generator(seed + round_number)
-    commands = [next(generator) for _ in range(int(COMMANDS * long))]
-    compare(random_server, redis_oracle, commands, resp, f"seed {seed}, round {round_number}")
-
-
-@pytest.mark.parametrize("round_number", range(3))
-def test_random_commands_on_all_types_match_redis(random_server, debug_oracle, seed, resp, long,
-                                                              round_number):
-    with Client(random_server.port) as client:
-        known = {name.decode() for name in client("COMMAND", "LIST")}
-    generator = TypesGenerator(seed + round_number, known)
-    commands = [next(generator) for _ in range(int(COMMANDS * long))]
-    compare(random_server, debug_oracle, commands, resp, f"seed {seed}, round {round_number}")
+@pytest.mark.parametrize("round_number", range(5))
+def test_random_commands_match_redis(random_server, reference, fresh_seed, resp, long, round_number):
+    if fresh_seed is None:
+        episodes = [episode(f"{round_number} {resp} {i}", EPISODE_COMMANDS) for i in range(EPISODES)]
+        theirs = reference(f"{round_number} {resp}", episodes, lambda redis: [summary(redis, steps, resp) for steps in episodes], REDIS_ARGS)
+        suspects = [steps for steps, right in zip(episodes, theirs) if summary(random_server, steps, resp) != right]
+        if not suspects:
+            return
+        assert reference.program, f"{len(suspects)} episodes differ from the recording; install Redis 8.8 to see where"
+    else:
+        suspects = (episode(f"{fresh_seed} {round_number} {i}", EPISODE_COMMANDS) for i in range(int(EPISODES * long)))
+    with reference.new_server(REDIS_ARGS) as redis:
+        for steps in suspects:
+            if text := reproducer(random_server, redis, steps, resp):
+                pytest.fail(text, pytrace=False)
+    assert fresh_seed is not None, "an episode differed from Redis once, but not when it was repeated"

@@ -9,15 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.resp import Closed, Error, Status, info_dict
-from support.server import redis_server
 from support.wait import wait_until
-
-
-@pytest.fixture(scope="module")
-def redis_debug():
-    """A Redis server with DEBUG enabled."""
-    with redis_server(args={"enable-debug-command": "yes"}) as server:
-        yield server
 
 
 # ---- DEBUG ----
@@ -28,19 +20,15 @@ DATA = [
 ]
 
 
-def test_digest_matches_redis(client, redis_debug):
-    other = redis_debug.client()
-    for c in (client, other):
-        c("FLUSHALL")
-        assert c("DEBUG", "DIGEST") == "0" * 40
-        for command in DATA:
-            c(*command)
-    assert client("DEBUG", "DIGEST") == other("DEBUG", "DIGEST")
-    keys = ("a", "b", "c", "e", "m2", "absent")
-    assert client("DEBUG", "DIGEST-VALUE", *keys) == other("DEBUG", "DIGEST-VALUE", *keys)
-    client("SET", "b", "hellp")
-    assert client("DEBUG", "DIGEST") != other("DEBUG", "DIGEST")
-    other("FLUSHALL")
+def test_digest_matches_redis(server, reference):
+    digest = ("DEBUG", "DIGEST")
+    commands = [("FLUSHALL",), digest, *DATA, digest, ("DEBUG", "DIGEST-VALUE", "a", "b", "c", "e", "m2", "absent"), ("SET", "b", "hellp"), digest]
+
+    def digests(target):
+        client = target.client()
+        return [client(*command) for command in commands]
+
+    assert digests(server) == reference("digests", commands, digests)
 
 
 def test_populate_makes_keys_on_all_shards(client):
@@ -101,13 +89,14 @@ def test_object_describes_a_value(client):
     assert client("DEBUG", "OBJECT", "absent") == Error("ERR no such key")
 
 
-def test_debug_protocol_returns_each_reply_type(client, resp, redis_debug):
-    other = redis_debug.client(resp)
-    kinds = "string integer double bignum null array set map attrib push verbatim true false nonsense".split()
-    for kind in kinds:
-        if kind in ("attrib", "push"):
-            continue
-        assert client("DEBUG", "PROTOCOL", kind) == other("DEBUG", "PROTOCOL", kind), kind
+def test_debug_protocol_returns_each_reply_type(server, resp, reference):
+    kinds = "string integer double bignum null array set map verbatim true false nonsense".split()
+
+    def replies(target):
+        client = target.client(resp)
+        return [repr(client("DEBUG", "PROTOCOL", kind)) for kind in kinds]
+
+    assert replies(server) == reference(f"protocol {resp}", kinds, replies)
 
 
 def test_debug_shards_reports_shard_state(server, client):

@@ -11,7 +11,7 @@ from support.resp import info_dict
 from support.rounds import Writer, check_rounds
 
 sys.path.append(str(Path(__file__).parent.parent / "compat"))
-from random_types import TypesGenerator  # noqa: E402
+from random_data import data_commands  # noqa: E402
 
 
 def persistence(client):
@@ -36,10 +36,10 @@ def files(server):
 def test_a_rewritten_aof_restores_the_same_data(new_server, seed):
     server = new_server(shards=3, args={"appendonly": "yes", "enable-debug-command": "yes"})
     client = server.client()
-    generator = TypesGenerator(seed, {name.decode() for name in client("COMMAND", "LIST")})
+    generator = data_commands(seed)
     for round_number in range(3):
         for _ in range(1000):
-            client(*next(generator)[1])
+            client(*next(generator))
         if round_number < 2:
             assert client("BGREWRITEAOF") == "Background append only file rewriting started"
             client("INCR", "meanwhile")

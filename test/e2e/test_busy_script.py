@@ -6,7 +6,6 @@ import time
 import pytest
 
 from support.resp import Closed, Error, Status, encode
-from support.server import redis_server
 from support.wait import wait_until
 
 BUSY = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
@@ -89,31 +88,28 @@ LINES = [
 ]
 
 
-def replies_while_busy(server, runner_line, lines):
+def replies_while_busy(server, runner_line, lines, is_pipelined=False):
     runner, client = server.client(timeout=8), server.client(timeout=8)
     client("FUNCTION", "LOAD", LIBRARY)
     runner.send(*runner_line)
     await_busy(client, "GET", "key")
     replies = [client(*line.split()) for line in lines]
     pipeline = server.client(timeout=8)
-    for line in lines:
-        pipeline.send(*line.split())
-    replies += [pipeline.reply() for _ in lines]
+    replies += pipeline.pipeline(*lines) if is_pipelined else [pipeline.do(line) for line in lines]
     replies.append(client("QUIT"))
     with pytest.raises((Closed, OSError)):
         client("PING")
     replies.append(pipeline(runner_line[0] == "EVAL" and "SCRIPT" or "FUNCTION", "KILL"))
     replies.append(runner.reply())
-    return replies
+    return [repr(reply) for reply in replies]
 
 
 @pytest.mark.parametrize("backend", ["io_uring", "epoll"])
 @pytest.mark.parametrize("line", [("EVAL", FOREVER, 1, "key"), ("FCALL", "forever", 1, "key")], ids=["script", "function"])
-def test_busy_replies_match_redis(new_server, backend, line):
+def test_busy_replies_match_redis(new_server, reference, backend, line):
     lines = [text for text in LINES if line[0] == "EVAL" or text != "FUNCTION STATS" and text != "FUNCTION KILL"]
-    with redis_server(args=THRESHOLD) as redis:
-        expected = replies_while_busy(redis, line, lines)
-    assert replies_while_busy(new_server(shards=1, backend=backend, args=THRESHOLD), line, lines) == expected
+    expected = reference(line[0], [line, lines], lambda redis: replies_while_busy(redis, line, lines), args=THRESHOLD)
+    assert replies_while_busy(new_server(shards=1, backend=backend, args=THRESHOLD), line, lines, is_pipelined=True) == expected
 
 
 def test_input_received_while_busy_stays_in_order(new_server, kind):
@@ -205,7 +201,7 @@ def start_endless_script(server, text=FOREVER):
 
 @pytest.mark.parametrize("text, save", [(FOREVER, ""), (FOREVER, "900 1"), ("redis.call('set', KEYS[1], 1) " + FOREVER, "900 1")],
                          ids=["reads", "reads-saved", "writes"])
-def test_a_signal_waits_for_the_script_but_a_following_sigint_does_not(new_server, text, save):
+def test_a_signal_waits_for_the_script_but_a_following_sigint_does_not(new_server, reference, text, save):
     def end(server):
         """Returns the reply that clients get after the signal, and the exit status."""
         start_endless_script(server, text)
@@ -217,11 +213,10 @@ def test_a_signal_waits_for_the_script_but_a_following_sigint_does_not(new_serve
         if received[-1].startswith("UNKILLABLE"):
             received.append(other("GET", "key"))
             server.process.send_signal(signal.SIGINT)
-        return received, server.wait_for_exit()
+        return [received, server.wait_for_exit()]
 
     args = {**BUSY_ARGS, "save": save}
-    with redis_server(args=args) as redis:
-        expected = end(redis)
+    expected = reference(f"signal {text} {save}", args, end, args=args)
     assert end(new_server(shards=2, args=args)) == expected
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from support.resp import Error
+from support.wait import wait_until
 
 WHO = "#!lua name=who\nredis.register_function('who', function(keys) return {%d, redis.call('incr', keys[1])} end)"
 KEYS = [f"key{i}" for i in range(20)]
@@ -24,6 +25,18 @@ def test_a_loaded_library_is_visible_on_all_shards(server):
         assert [other("FCALL", "who", "1", key) for key in KEYS] == [[version, version + 1]] * len(KEYS)
     assert client("FUNCTION", "DELETE", "who") == "OK"
     assert {other("FCALL", "who", "1", key) for key in KEYS} == {"ERR Function not found"}
+
+
+def test_a_library_logs_once_when_it_is_loaded(new_server):
+    """As in Redis 8.8, although each shard runs the library's code again."""
+    server = new_server(shards=4)
+    client = server.client()
+    client("FUNCTION", "LOAD", WHO % 0 + " redis.log(redis.LOG_WARNING, 'loading who')")
+    wait_until(lambda: "loading who" in server.log())
+    assert [client("FCALL", "who", "1", key) for key in KEYS] == [[0, 1]] * len(KEYS)
+    client("EVAL", "redis.log(redis.LOG_WARNING, 'all called')", 0)
+    wait_until(lambda: "all called" in server.log())
+    assert server.log().count("loading who") == 1
 
 
 def test_pipeline_order_is_preserved(server):
@@ -89,8 +102,8 @@ def test_function_writes_survive_a_restart(new_server, shards):
     assert [client("LRANGE", key, 0, -1) for key in KEYS] == [[b"a", b"b"]] * len(KEYS)
 
 
-def test_dump_payloads_round_trip_through_redis(server, redis_oracle):
-    ours, theirs = server.client(), redis_oracle.client()
+def test_dump_payloads_round_trip_through_redis(server, redis_7):
+    ours, theirs = server.client(), redis_7.client()
     theirs("FUNCTION", "FLUSH")
     try:
         for name in ("one", "two"):

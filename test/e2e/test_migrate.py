@@ -37,10 +37,10 @@ def manual():
 
 
 @pytest.mark.parametrize("peer", PEERS)
-def test_every_type_moves_to_a_peer_and_back(new_server, redis_oracle, peer):
+def test_every_type_moves_to_a_peer_and_back(new_server, redis_7, peer):
     ours, theirs = new_server(shards=3, args=DEBUG), new_server(program=peer, args=DEBUG)
     client = ours.client()
-    fill(client, commands_of(redis_oracle.client()))
+    fill(client, commands_of(redis_7.client()))
     client("SET", "large", bytes(range(256)) * 8000)
     keys = client("KEYS", "*")
     client.pipeline(*[("PERSIST", key) for key in keys])  # TTLs are sent as relative times

@@ -25,7 +25,7 @@ def test_renamed_commands_accept_only_the_new_name(new_server, shards, tmp_path)
     server.command = lambda: [plain()[0], str(config), *plain()[1:]]
     server.start()
     client = server.client()
-    assert client("FLUSHALL") == Error("ERR unknown command 'FLUSHALL', with args beginning with: ")
+    assert client("FLUSHALL") == Error("ERR unknown command 'FLUSHALL'")
     assert client("CONFIG", "GET", "port") == Error("ERR unknown command 'CONFIG', with args beginning with: 'GET' 'port' ")
     assert client("GUARDED", "GET", "port") == [b"port", str(server.port).encode()]
     assert client("guarded", "nonsense") == Error("ERR unknown subcommand 'nonsense'. Try CONFIG HELP.")

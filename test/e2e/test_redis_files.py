@@ -11,7 +11,7 @@ from support.resp import info_dict
 from support.server import redis_server, tool
 
 sys.path.append(str(Path(__file__).parent.parent / "compat"))
-from random_types import TypesGenerator  # noqa: E402
+from random_data import data_commands  # noqa: E402
 
 CORPUS = Path(__file__).parent.parent / "fuzz" / "corpus"
 DEBUG = {"enable-debug-command": "yes", "enable-protected-configs": "yes"}
@@ -21,9 +21,7 @@ SMALL = {"hash-max-listpack-entries": "3", "zset-max-listpack-entries": "3", "se
 
 def run(client, generator, count):
     for _ in range(count):
-        _, command = next(generator)
-        if command[0].upper() not in (b"FLUSHALL", b"FLUSHDB", b"SWAPDB"):
-            client(*command)
+        client(*next(generator))
 
 
 LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function() return '{0}' end)"
@@ -31,7 +29,7 @@ LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function() return '{0}
 
 def fill(client, seed, count=1500):
     """Writes every data type, in compact and large encodings, to several databases."""
-    generator = TypesGenerator(seed, {name.decode() for name in client("COMMAND", "LIST")})
+    generator = data_commands(seed)
     run(client, generator, count)
     for name, value in SMALL.items():
         client("CONFIG", "SET", name, value)

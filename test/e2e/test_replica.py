@@ -458,21 +458,21 @@ def test_a_replica_that_observes_maxmemory_evicts_and_refuses_nothing(node, fake
     assert (info(replica, "evicted_keys"), info(replica, "unexpected_error_replies")) == ("23", "1")
 
 
-def test_read_only_and_stale_modes_match_redis(node):
+def test_read_only_and_stale_modes_match_redis(node, reference):
     def script(flags, body):
         return ("EVAL", ("" if flags is None else f"#!lua flags={flags}\n") + f"return {body}", 1, "a")
     scripts = [script(flags, body) for flags in (None, "", "no-writes", "no-writes,allow-stale")
                for body in ("1", "redis.call('get', KEYS[1])", "redis.call('set', KEYS[1], 2)")]
     probes = ["GET a", "SET a 3", "MSET a 1 b 2", "PING", "PUBLISH c m", "WAIT 0 1", "FUNCTION FLUSH", "MULTI", "DEL a", "EXEC", *scripts]
 
-    def run(client):
-        other = client.server.client()
+    def run(server):
+        client, other = server.client(), server.client()
         replies = client.pipeline("SET a 1", "REPLICAOF h x", "FAILOVER", "FAILOVER ABORT")
         for queued, change in [("SET a 2", "SLAVEOF 127.0.0.1 1"), ("GET a", "CONFIG SET replica-serve-stale-data no"),
                                ("GET a", "CONFIG SET replica-serve-stale-data yes replica-read-only no")]:
             replies += other.pipeline("MULTI", queued) + client.pipeline(change, *probes, "REPLICAOF 127.0.0.1 1") + [other("EXEC")]
-        return [reply.code if isinstance(reply, Error) else reply for reply in replies]
-    assert run(node()) == run(node(REDIS))
+        return [reply.code if isinstance(reply, Error) else repr(reply) for reply in replies]
+    assert run(node().server) == reference("modes", probes, run, args={})
 
 
 def test_demotion_reaches_blocked_watching_and_tracking_clients(node, fake):

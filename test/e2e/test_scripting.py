@@ -193,19 +193,21 @@ COUNTED = ["return redis.call('select', 99)", "return redis.pcall('select', 99)"
            "return {{err='NOSPACE'}, 1}", "return {map={a=redis.pcall('incr', KEYS[1])}}"]
 
 
-def test_an_error_of_a_script_is_counted_once(server, redis_oracle):
+def test_an_error_of_a_script_is_counted_once(server, reference):
     def counted(client, text):
         client("SET", "k", "v")
         client("CONFIG", "RESETSTAT")
         client("EVAL", text, 1, "k")
         found = {**info_dict(client("INFO", "errorstats")), **info_dict(client("INFO", "stats"))}
         calls = info_dict(client("INFO", "commandstats"))
-        return ({name: value for name, value in found.items() if name.startswith("errorstat") or name == "total_error_replies"},
-                {name: value.split("rejected_calls")[1] for name, value in calls.items() if "config" not in name})
+        errors = [(name, value) for name, value in found.items() if name.startswith("errorstat") or name == "total_error_replies"]
+        failures = [(name, value.split("rejected_calls")[1].split(",")[:2]) for name, value in calls.items() if "config" not in name]
+        return repr([text, sorted(errors), sorted(failures)])
 
-    client, redis = server.client(), redis_oracle.client()
-    for text in COUNTED:
-        assert counted(client, text) == counted(redis, text), text
+    def run(target):
+        return [counted(target.client(), text) for text in COUNTED]
+
+    assert run(server) == reference("errors", COUNTED, run)
 
 
 def test_script_sort_is_deterministic_and_big_numbers_are_sanitized(server):

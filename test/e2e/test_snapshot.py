@@ -15,7 +15,7 @@ from support.server import redis_server
 from support.wait import wait_until
 
 sys.path.append(str(Path(__file__).parent.parent / "compat"))
-from random_types import TypesGenerator  # noqa: E402
+from random_data import data_commands  # noqa: E402
 
 
 class RdbReader:
@@ -69,12 +69,9 @@ def dump(server):
 
 def test_every_type_is_read_by_redis(server, rdb_reader, seed):
     client = server.client()
-    known = {name.decode() for name in client("COMMAND", "LIST")}
-    generator = TypesGenerator(seed, known)
+    generator = data_commands(seed)
     for _ in range(3000):
-        _, command = next(generator)
-        if command[0].upper() not in (b"FLUSHALL", b"FLUSHDB", b"SWAPDB"):
-            client(*command)
+        client(*next(generator))
     for db in (0, 5, 15):
         client("SELECT", db)
         client("SET", "soon", "x", "PX", 10_000_000)

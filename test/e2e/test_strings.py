@@ -82,7 +82,7 @@ def test_set_ifdeq_and_ifdne(client):
 
 
 def test_set_takes_one_condition_only(client):
-    for conditions in (("NX", "IFEQ", "v"), ("IFEQ", "v", "XX"), ("IFEQ", "v", "IFNE", "w"), ("IFEQ",)):
+    for conditions in (("NX", "IFEQ", "v"), ("XX", "IFEQ", "v"), ("IFEQ", "v", "IFNE", "w"), ("IFEQ",)):
         assert isinstance(client("SET", "k", "v", *conditions), Error), conditions
     assert client("EXISTS", "k") == 0
 

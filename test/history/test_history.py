@@ -51,9 +51,9 @@ def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs,
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_checker_accepts_redis(history_program, redis_oracle, seed):
+def test_checker_accepts_redis(history_program, redis_7, seed):
     for load in LOADS:
-        result = run_load(history_program, redis_oracle, load, 0.4, seed)
+        result = run_load(history_program, redis_7, load, 0.4, seed)
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 

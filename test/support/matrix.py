@@ -12,13 +12,13 @@ AXES = ("shards", "backend", "resp")
 BACKENDS = ("io_uring", "epoll")
 
 
-def split_parameters(item):
+def split_parameters(item, axes):
     """Returns a case's position in the matrix as {axis: value}, and a hashable key of its other parameters.
 
     A parameter belongs to the matrix if it is named after an axis or if its value is a (shards, backend) pair."""
     position, others = {}, []
     for name, value in item.callspec.params.items() if hasattr(item, "callspec") else ():
-        if name in AXES:
+        if name in axes:
             position[name] = value
         elif isinstance(value, tuple) and len(value) == 2 and isinstance(value[0], int) and value[1] in BACKENDS:
             position["shards"], position["backend"] = value
@@ -38,11 +38,11 @@ def choose(positions, count, rotation):
     return chosen
 
 
-def select(items, count, rotation):
+def select(items, count, rotation, axes=AXES):
     """Returns the ids of the pytest items to run: `count` per group, or one if the test is marked slow."""
     groups = defaultdict(dict)
     for item in items:
-        position, others = split_parameters(item)
+        position, others = split_parameters(item, axes)
         limit = 1 if item.get_closest_marker("slow") else count
         groups[item.nodeid.partition("[")[0], others, limit][item.nodeid] = position
     return {case for (_, _, limit), positions in groups.items() for case in choose(positions, limit, rotation)}

@@ -20,7 +20,7 @@ from support import tls as certificates
 from support.resp import Client, Closed, Error
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-# The comparison peer is Redis 7.0; cmake/setup.sh unpacks it into build/ where the system has another version.
+# The oldest peer is Redis 7.0; cmake/setup.sh unpacks it into build/ where the system has another version.
 REDIS = shutil.which(str(ROOT / "build/redis-7.0/usr/bin/redis-server")) or shutil.which("redis-server") or "/usr/bin/redis-server"
 # Redis 8.8 and Valkey 9.1: those that BASALT_PEERS lists, separated by colons, or else those that cmake/setup.sh could install.
 NEWER_PEERS = [path for path in os.environ.get("BASALT_PEERS", "").split(":") if path] or [
@@ -274,7 +274,7 @@ class Server:
 
 
 def redis_server(args=None):
-    """Returns a reference Redis server, not yet started."""
+    """Returns a Redis 7.0 server, not yet started."""
     return Server(program=REDIS, args=args)
 
 

@@ -15,11 +15,9 @@
 #include "core/cmd/generic/sort_elements.h"
 #include "core/value/hash.h"
 
-#include <errno.h>
-#include <math.h>
 #include <stdlib.h>
 
-enum { CHUNK_BYTES = 16 * 1024, NUMBER_TEXT_MAX = 512 };
+enum { CHUNK_BYTES = 16 * 1024 };
 
 struct sort_chunk {
     struct sort_chunk *next;
@@ -193,21 +191,6 @@ bool sort_job_begin(struct sort_job *job, struct exec *x) {
 
 /* ---- sorting ---- */
 
-/* Parses a number with strtod, accepting leading whitespace and the empty string. */
-static bool read_number(struct bytes text, double *number_out) {
-    char copy[NUMBER_TEXT_MAX];
-    char *end;
-    *number_out = 0;
-    if (text.len >= sizeof copy)
-        return false;
-    if (text.len)
-        memcpy(copy, text.ptr, text.len);
-    copy[text.len] = '\0';
-    errno = 0;
-    *number_out = strtod(copy, &end);
-    return *end == '\0' && errno != ERANGE && !isnan(*number_out);
-}
-
 /* Returns false if a numeric weight is invalid. A missing weight is 0, or sorts first with ALPHA. */
 static bool compute_weights(struct sort_job *job) {
     bool is_by = job->lookup_count != 0;
@@ -215,7 +198,7 @@ static bool compute_weights(struct sort_job *job) {
         struct sort_item *item = &job->items[i];
         item->has_weight = !is_by || job->lookups[i].has_value;
         item->weight = is_by ? job->lookups[i].value : item->text;
-        if (item->has_weight && !job->plan.is_alpha && !read_number(item->weight, &item->number))
+        if (item->has_weight && !job->plan.is_alpha && !num_parse_double(item->weight, &item->number))
             return false;
     }
     return true;

@@ -36,7 +36,7 @@ static bool parse_option(struct exec *x, const struct cmd_hash_grammar *grammar,
     struct bytes arg = x->argv[(*i)++];
     uint32_t bit = option_bit(arg) & grammar->allowed;
     if (bit == 0) {
-        resp_errorf(x->out, "ERR unknown argument: %.*s", arg.len > 128 ? 128 : (int)arg.len, arg.ptr);
+        resp_errorf(x->out, "ERR unknown argument: %.*s", (int)arg.len, arg.ptr);
         return false;
     }
     if ((bit & EXPIRY_OPTIONS) && (args->seen & EXPIRY_OPTIONS)) {
@@ -46,8 +46,6 @@ static bool parse_option(struct exec *x, const struct cmd_hash_grammar *grammar,
     }
     if ((bit & FIELD_CONDITIONS) && (args->seen & FIELD_CONDITIONS))
         return fail(x, "ERR Only one of FXX or FNX arguments can be specified");
-    if ((bit & TTL_CONDITIONS) && (args->seen & TTL_CONDITIONS & ~bit))
-        return fail(x, "ERR Multiple condition flags specified");
     args->seen |= bit;
     if (!(bit & OPT_TIMES))
         return true;
@@ -63,7 +61,9 @@ static bool parse_fields(struct exec *x, const struct cmd_hash_grammar *grammar,
     int64_t count;
     if (args->fields.count != 0)
         return fail(x, "ERR FIELDS keyword specified multiple times");
-    if (first >= x->argc) {
+    if (first >= x->argc && (grammar->allowed & OPT_GT)) /* the HEXPIRE family */
+        return fail(x, "ERR FIELDS requires at least numfields and one field argument");
+    if (first > x->argc) {
         cmd_reply_arity(x);
         return false;
     }
@@ -85,5 +85,8 @@ bool cmd_hash_args_parse(struct exec *x, const struct cmd_hash_grammar *grammar,
         if (!is_parsed)
             return false;
     }
-    return args_out->fields.count != 0 || fail(x, "ERR missing FIELDS argument");
+    if (args_out->fields.count == 0)
+        return fail(x, "ERR missing FIELDS argument");
+    return __builtin_popcount(args_out->seen & TTL_CONDITIONS) <= 1 ||
+           fail(x, "ERR Multiple condition flags specified");
 }

@@ -41,7 +41,8 @@ static void reply_command_flags(struct exec *x, uint32_t flags) {
 #undef X
     };
     flags &= (UINT32_C(1) << COMMAND_BIT_COUNT) - 1;
-    flags &= ~(uint32_t)(CMD_SENTINEL | CMD_ONLY_SENTINEL); /* Redis does not show these */
+    flags &=
+        ~(uint32_t)(CMD_MAY_REPLICATE | CMD_SENTINEL | CMD_ONLY_SENTINEL); /* Redis does not show these */
     resp_set(x->out, (size_t)__builtin_popcount(flags));
     for (int bit = 0; bit < COMMAND_BIT_COUNT; bit++) {
         if (flags >> bit & 1)
@@ -160,6 +161,29 @@ static void reply_keyspec(struct exec *x, const struct command_keyspec *spec) {
     }
 }
 
+static void reply_unknown_keyspec(struct exec *x, uint32_t flags) {
+    resp_map(x->out, 3);
+    resp_bulk_cstr(x->out, "flags");
+    reply_key_flags(x, flags);
+    reply_typed(x, "begin_search", "unknown", 0);
+    reply_typed(x, "find_keys", "unknown", 0);
+}
+
+/* A client cannot find the keys of SORT's BY and GET patterns, nor tell STORE from a pattern of that name. Their
+ * specifications are "unknown", which makes it ask COMMAND GETKEYS. */
+static void reply_keyspecs(struct exec *x, const struct command *c) {
+    bool is_sort = c->id == COMMAND_SORT || c->id == COMMAND_SORT_RO;
+    resp_set(x->out, (size_t)c->keyspec_count + is_sort);
+    for (int i = 0; i < c->keyspec_count; i++) {
+        if (is_sort && i > 0)
+            reply_unknown_keyspec(x, c->keys[i].flags);
+        else
+            reply_keyspec(x, &c->keys[i]);
+        if (is_sort && i == 0)
+            reply_unknown_keyspec(x, KEY_RO | KEY_ACCESS);
+    }
+}
+
 /* Writes a COMMAND INFO entry except for its last element, the subcommands. */
 static void reply_metadata(struct exec *x, const struct command *c) {
     resp_array(x->out, 10);
@@ -169,9 +193,7 @@ static void reply_metadata(struct exec *x, const struct command *c) {
     reply_legacy_range(x, c);
     reply_categories(x, c);
     reply_tips(x, c);
-    resp_set(x->out, c->keyspec_count);
-    for (int i = 0; i < c->keyspec_count; i++)
-        reply_keyspec(x, &c->keys[i]);
+    reply_keyspecs(x, c);
 }
 
 static void reply_info(struct exec *x, const struct command *c) {

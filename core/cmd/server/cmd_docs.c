@@ -13,6 +13,7 @@ struct reader {
 /* One parsed argument. */
 struct argument {
     struct bytes name;
+    struct bytes display; /* the name that hints show */
     struct bytes type;
     struct bytes token;
     const char *inner; /* start of the nested arguments after '(', or NULL */
@@ -83,6 +84,16 @@ static void read_name_and_type(struct argument *a, struct bytes word) {
     }
 }
 
+/* Splits "name/display". */
+static void read_display(struct argument *a) {
+    const char *slash = memchr(a->name.ptr, '/', a->name.len);
+    a->display = a->name;
+    if (slash == NULL)
+        return;
+    a->name.len = (size_t)(slash - a->name.ptr);
+    a->display = bytes_of(slash + 1, a->display.len - a->name.len - 1);
+}
+
 /* Skips a group whose '(' was just read. */
 static void skip_group(struct reader *r) {
     for (int depth = 1; depth > 0; r->at++) {
@@ -102,6 +113,7 @@ static struct argument read_argument(struct reader *r) {
         word = read_word(r);
     }
     read_name_and_type(&a, word);
+    read_display(&a);
     if (is_token(word)) {
         a.token = word;
         a.type = BYTES_LIT("pure-token");
@@ -145,22 +157,26 @@ static void reply_pair(struct exec *x, const char *name, struct bytes value) {
     resp_bulk(x->out, value);
 }
 
-static void reply_name(struct exec *x, const struct argument *a) {
+static void reply_name(struct exec *x, const char *field, struct bytes name) {
     char lower[64];
-    must(a->name.len <= sizeof(lower));
-    bool is_from_token = is_token(a->name);
-    for (size_t i = 0; i < a->name.len; i++) {
-        char c = a->name.ptr[i];
+    must(name.len <= sizeof(lower));
+    bool is_from_token = is_token(name);
+    for (size_t i = 0; i < name.len; i++) {
+        char c = name.ptr[i];
         lower[i] = (char)(is_from_token && c >= 'A' && c <= 'Z' ? c + 32 : c);
     }
-    reply_pair(x, "name", bytes_of(lower, a->name.len));
+    reply_pair(x, field, bytes_of(lower, name.len));
 }
 
 static void reply_argument(struct exec *x, const struct argument *a) {
     size_t mark = resp_defer(x->out);
     size_t pairs = 2;
-    reply_name(x, a);
+    reply_name(x, "name", a->name);
     reply_pair(x, "type", a->type);
+    if (a->inner == NULL) {
+        reply_name(x, "display_text", a->display);
+        pairs++;
+    }
     if (a->key_spec >= 0) {
         resp_bulk_cstr(x->out, "key_spec_index");
         resp_int(x->out, a->key_spec);
@@ -204,12 +220,14 @@ static void reply_arguments(struct exec *x, const char *syntax) {
     resp_defer_array(x->out, mark, count);
 }
 
-static size_t reply_deprecation(struct exec *x, const struct command_docs *docs) {
-    if (docs->deprecated_since == NULL)
+static size_t reply_doc_flags(struct exec *x, const struct command_docs *docs) {
+    if (docs->deprecated_since == NULL && !docs->is_system)
         return 0;
     resp_bulk_cstr(x->out, "doc_flags");
     resp_set(x->out, 1);
-    RESP_SIMPLE_LIT(x->out, "deprecated");
+    resp_simple(x->out, docs->is_system ? BYTES_LIT("syscmd") : BYTES_LIT("deprecated"));
+    if (docs->is_system)
+        return 1;
     reply_pair(x, "deprecated_since", bytes_cstr(docs->deprecated_since));
     reply_pair(x, "replaced_by", bytes_cstr(docs->replaced_by));
     return 3;
@@ -222,7 +240,7 @@ static size_t reply_metadata(struct exec *x, const struct command *c) {
     reply_pair(x, "since", bytes_cstr(c->since));
     reply_pair(x, "group", bytes_cstr(command_group_name((enum command_group)c->group)));
     reply_pair(x, "complexity", bytes_cstr(c->complexity));
-    size_t pairs = 4 + reply_deprecation(x, docs);
+    size_t pairs = 4 + reply_doc_flags(x, docs);
     if (docs->syntax[0] != '\0') {
         resp_bulk_cstr(x->out, "arguments");
         reply_arguments(x, docs->syntax);

@@ -94,14 +94,18 @@ bool cmd_stream_is_refs(struct exec *x, int i, enum stream_refs *refs_out) {
     return false;
 }
 
-bool cmd_stream_arg_refs_ids(struct exec *x, int from, enum stream_refs *refs_out, struct stream_ids *list) {
+bool cmd_stream_arg_refs_ids(struct exec *x, int from, bool has_target, enum stream_refs *refs_out,
+                             struct stream_ids *list) {
+    bool has_refs = false;
     int first = 0;
     int64_t count = 0;
     *refs_out = STREAM_KEEPREF;
     for (int i = from; i < x->argc; i++) {
-        if (cmd_stream_is_refs(x, i, refs_out))
+        if (!has_refs && cmd_stream_is_refs(x, i, refs_out)) {
+            has_refs = true;
             continue;
-        if (!bytes_is_word(x->argv[i], "ids") || i + 1 == x->argc || first != 0) {
+        }
+        if (!bytes_is_word(x->argv[i], "ids") || i + 1 == x->argc) {
             resp_err(x->out, REPLY_ERR_SYNTAX);
             return false;
         }
@@ -120,21 +124,23 @@ bool cmd_stream_arg_refs_ids(struct exec *x, int from, enum stream_refs *refs_ou
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }
-    return cmd_stream_arg_ids(x, first, first + (int)count, list);
+    if (has_target)
+        return cmd_stream_arg_ids(x, first, first + (int)count, list);
+    while (count-- > 0)
+        cmd_stream_ids_put(list, STREAM_ID_MIN);
+    return true;
 }
 
 /* ---- keys ---- */
 
-struct stream_group *cmd_stream_open_group(struct exec *x, int at_key, struct key_view *kv) {
-    struct stream_group *g = NULL;
-    bool exists = cmd_open_counted(x, x->argv[at_key], kv);
+struct stream_group *cmd_stream_group_of(struct key_view *kv) {
+    struct exec *x = kv->x;
     kv->is_metadata_only = true;
-    if (exists && !key_check_type(kv, VALUE_STREAM))
+    if (!key_check_type(kv, VALUE_STREAM))
         return NULL;
-    if (exists)
-        g = stream_find_group(cmd_stream(kv), x->argv[at_key + 1]);
+    struct stream_group *g = kv->entry == NULL ? NULL : stream_find_group(cmd_stream(kv), x->argv[2]);
     if (g == NULL)
-        cmd_stream_reply_no_group(x, x->argv[at_key], x->argv[at_key + 1], "");
+        cmd_stream_reply_no_group(x, x->argv[1], x->argv[2], "");
     return g;
 }
 

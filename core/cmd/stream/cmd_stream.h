@@ -32,8 +32,9 @@ bool cmd_stream_arg_ids(struct exec *x, int from, int to, struct stream_ids *lis
 bool cmd_stream_arg_start(struct exec *x, int i, struct stream_id *id_out) ATTR_MUST_USE;
 bool cmd_stream_arg_end(struct exec *x, int i, struct stream_id *id_out) ATTR_MUST_USE;
 
-/* Parses [KEEPREF | DELREF | ACKED] IDS numids id ... from argv[from..]. */
-bool cmd_stream_arg_refs_ids(struct exec *x, int from, enum stream_refs *refs_out,
+/* Parses [KEEPREF | DELREF | ACKED] IDS numids id ... from argv[from..]. Without `has_target` the IDs are only
+ * counted: the list gets 0-0 for each. */
+bool cmd_stream_arg_refs_ids(struct exec *x, int from, bool has_target, enum stream_refs *refs_out,
                              struct stream_ids *list) ATTR_MUST_USE;
 
 /* True, and *refs_out set, if argv[i] is KEEPREF, DELREF or ACKED. */
@@ -64,9 +65,9 @@ static inline void cmd_stream_changed(struct key_view *kv) {
     key_swap(kv, kv->entry);
 }
 
-/* Opens the stream argv[at_key] for writing and returns its group argv[at_key + 1]. Returns NULL after replying
- * WRONGTYPE, or NOGROUP if the key or group is missing. */
-struct stream_group *cmd_stream_open_group(struct exec *x, int at_key, struct key_view *kv_out) ATTR_MUST_USE;
+/* Returns the group argv[2] of the stream argv[1], which is open for writing. Returns NULL after replying WRONGTYPE, or
+ * NOGROUP if the key or group is missing. */
+struct stream_group *cmd_stream_group_of(struct key_view *kv) ATTR_MUST_USE;
 
 /* ---- replies ---- */
 

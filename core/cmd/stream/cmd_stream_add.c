@@ -20,6 +20,7 @@ struct add_args {
     int id_at; /* argv index of the ID */
     bool has_id;
     bool has_seq;
+    bool has_refs;
     bool is_no_mkstream;
     bool is_limit_given;
     int producer_at; /* argv index of the IDMP or IDMPAUTO producer; 0: none */
@@ -73,10 +74,6 @@ static bool read_idmp(struct exec *x, int *i, struct add_args *args) {
     bool is_auto = bytes_is_word(x->argv[*i], "idmpauto");
     if (args->producer_at != 0)
         return fail(x, "ERR syntax error, IDMP/IDMPAUTO specified multiple times");
-    if (*i + (is_auto ? 1 : 2) >= x->argc) {
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-        return false;
-    }
     args->producer_at = ++*i;
     args->iid_at = is_auto ? 0 : ++*i;
     if (x->argv[args->producer_at].len == 0) {
@@ -122,9 +119,10 @@ static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
         } else if (has_more && bytes_is_word(arg, "limit")) {
             if (!read_limit(x, ++i, args))
                 return false;
-        } else if (cmd_stream_is_refs(x, i, &args->trim.refs)) {
-            continue;
-        } else if (is_add && (bytes_is_word(arg, "idmp") || bytes_is_word(arg, "idmpauto"))) {
+        } else if (!args->has_refs && cmd_stream_is_refs(x, i, &args->trim.refs)) {
+            args->has_refs = true;
+        } else if (is_add && has_more &&
+                   ((i + 2 < x->argc && bytes_is_word(arg, "idmp")) || bytes_is_word(arg, "idmpauto"))) {
             if (!read_idmp(x, &i, args))
                 return false;
         } else if (is_add && bytes_is_word(arg, "nomkstream")) {
@@ -409,9 +407,9 @@ enum {
     DELEX_REFERENCED = 2, /* still referenced by a consumer group */
 };
 
-static int64_t delete_one(struct stream *s, struct stream_id id, enum stream_refs refs) {
-    if (refs == STREAM_DELREF)
-        stream_ack_all_groups(s, id);
+static int64_t delete_one(struct stream *s, struct stream_id id, enum stream_refs refs, bool *has_acked) {
+    if (refs == STREAM_DELREF && stream_ack_all_groups(s, id))
+        *has_acked = true;
     if (refs == STREAM_ACKED && stream_is_referenced(s, id))
         return DELEX_REFERENCED;
     return stream_delete(s, id) ? DELEX_DELETED : DELEX_NONE;
@@ -423,20 +421,22 @@ void cmd_xdelex(struct exec *x) {
     struct stream_ids removed;
     struct key_view kv;
     enum stream_refs refs;
+    bool has_acked = false;
     cmd_stream_ids_init(&ids);
     cmd_stream_ids_init(&removed);
     bool exists = key_open_write(x, x->argv[1], &kv);
-    if (key_check_type(&kv, VALUE_STREAM) && cmd_stream_arg_refs_ids(x, 2, &refs, &ids)) {
+    if (key_check_type(&kv, VALUE_STREAM) && cmd_stream_arg_refs_ids(x, 2, exists, &refs, &ids)) {
         resp_array(x->out, ids.count);
         for (size_t i = 0; i < ids.count; i++) {
-            int64_t result = exists ? delete_one(cmd_stream(&kv), ids.ids[i], refs) : DELEX_NONE;
+            int64_t result = exists ? delete_one(cmd_stream(&kv), ids.ids[i], refs, &has_acked) : DELEX_NONE;
             resp_int(x->out, result);
             if (result == DELEX_DELETED)
                 cmd_stream_ids_put(&removed, ids.ids[i]);
         }
         if (exists) {
             cmd_stream_changed(&kv);
-            if (refs == STREAM_DELREF)
+            kv.is_metadata_only = removed.count == 0;
+            if (refs == STREAM_DELREF && (has_acked || removed.count > 0))
                 effect_put_verbatim(&kv);
             else
                 cmd_stream_effect_ids(&kv, "XDEL", NULL, &removed);

@@ -147,7 +147,8 @@ void cmd_xclaim(struct exec *x) {
     struct stream_id id;
     struct stream_id last = STREAM_ID_MIN;
     struct claim c = {.kv = &kv, .delivery_ms = -1, .retries = -1};
-    c.group = cmd_stream_open_group(x, 1, &kv);
+    (void)cmd_open_counted(x, x->argv[1], &kv);
+    c.group = cmd_stream_group_of(&kv);
     if (c.group == NULL || !arg_int(x, 4, &c.min_idle_ms, "ERR Invalid min-idle-time argument for XCLAIM"))
         return;
     c.min_idle_ms = c.min_idle_ms < 0 ? 0 : c.min_idle_ms;
@@ -210,9 +211,10 @@ void cmd_xautoclaim(struct exec *x) {
     struct stream_id at;
     int64_t count;
     struct claim c = {.kv = &kv, .delivery_ms = x->engine->now_ms, .retries = -1};
+    (void)cmd_open_counted(x, x->argv[1], &kv);
     if (!read_autoclaim(x, &c, &at, &count))
         return;
-    c.group = cmd_stream_open_group(x, 1, &kv);
+    c.group = cmd_stream_group_of(&kv);
     if (c.group == NULL)
         return;
     /* The cursor comes first in the reply but is known last, so buffer the entries. */

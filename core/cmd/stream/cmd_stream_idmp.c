@@ -64,37 +64,48 @@ struct idmp_config {
     int64_t max_size;
 };
 
+/* Parses the value of the option at argv[i] into *value, which is 0 until then. */
+static bool read_setting(struct exec *x, int i, const char *name, int64_t max, const char *unit,
+                         int64_t *value) {
+    if (*value != 0) {
+        resp_errorf(x->out, "ERR %s specified multiple times", name);
+        return false;
+    }
+    if (!cmd_arg_int(x, i + 1, value))
+        return false;
+    if (*value >= 1 && *value <= max)
+        return true;
+    resp_errorf(x->out, "ERR %s must be between 1 and %lld %s", name, (long long)max, unit);
+    return false;
+}
+
 static bool read_config(struct exec *x, struct idmp_config *args) {
     *args = (struct idmp_config){0, 0};
     for (int i = 2; i < x->argc; i += 2) {
         bool has_value = i + 1 < x->argc;
-        if (has_value && bytes_is_word(x->argv[i], "idmp-duration")) {
-            if (!num_parse_int(x->argv[i + 1], &args->duration_s) || args->duration_s < 1 ||
-                args->duration_s > STREAM_IDMP_DURATION_S_MAX)
-                return fail(x, "ERR IDMP-DURATION must be between 1 and 86400 seconds");
-        } else if (has_value && bytes_is_word(x->argv[i], "idmp-maxsize")) {
-            if (!num_parse_int(x->argv[i + 1], &args->max_size) || args->max_size < 1 ||
-                args->max_size > STREAM_IDMP_MAX_SIZE_MAX)
-                return fail(x, "ERR IDMP-MAXSIZE must be between 1 and 10000 entries");
-        } else {
+        bool ok = false;
+        if (has_value && bytes_is_word(x->argv[i], "idmp-duration"))
+            ok =
+                read_setting(x, i, "IDMP-DURATION", STREAM_IDMP_DURATION_S_MAX, "seconds", &args->duration_s);
+        else if (has_value && bytes_is_word(x->argv[i], "idmp-maxsize"))
+            ok = read_setting(x, i, "IDMP-MAXSIZE", STREAM_IDMP_MAX_SIZE_MAX, "entries", &args->max_size);
+        else
             resp_err(x->out, REPLY_ERR_SYNTAX);
+        if (!ok)
             return false;
-        }
     }
-    return true;
+    return x->argc > 2 || fail(x, "ERR At least one parameter must be specified");
 }
 
 /* XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count] */
 void cmd_xcfgset(struct exec *x) {
     struct idmp_config args;
     struct key_view kv;
-    if (!read_config(x, &args))
-        return;
     if (!key_open_write(x, x->argv[1], &kv)) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
     }
-    if (!key_check_type(&kv, VALUE_STREAM))
+    if (!key_check_type(&kv, VALUE_STREAM) || !read_config(x, &args))
         return;
     struct stream *s = cmd_stream(&kv);
     int64_t duration_s = s->idmp == NULL ? STREAM_IDMP_DURATION_S : s->idmp->duration_s;

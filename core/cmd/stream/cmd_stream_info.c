@@ -31,6 +31,15 @@ static void put_int_or_null(struct exec *x, const char *name, int64_t value) {
         resp_int(x->out, value);
 }
 
+static void put_lag(struct exec *x, const struct stream *s, const struct stream_group *g) {
+    int64_t lag;
+    resp_bulk_cstr(x->out, "lag");
+    if (stream_group_lag(s, g, &lag))
+        resp_int(x->out, lag);
+    else
+        resp_null(x->out);
+}
+
 /* Opens the stream argv[2] for reading. Returns false after replying with an error. */
 static bool open_stream(struct exec *x, struct key_view *kv) {
     if (!key_open_read(x, x->argv[2], kv)) {
@@ -73,15 +82,25 @@ static void put_full_consumer(struct exec *x, const struct stream_group *g, cons
     put_pending(x, g, c, max);
 }
 
+/* Counts the pending messages that XNACK has released: those that no consumer owns. */
+static size_t count_released(const struct stream_group *g) {
+    struct ordset_iter iter;
+    size_t count = g->pel.count;
+    for (void *item = ordset_seek_first(&g->consumers, &iter); item != NULL; item = ordset_next(&iter))
+        count -= stream_consumer_at(item)->pel.count;
+    return count;
+}
+
 static void put_full_group(struct exec *x, const struct stream *s, const struct stream_group *g,
                            uint64_t max) {
     struct ordset_iter iter;
-    resp_map(x->out, 7);
+    resp_map(x->out, 8);
     put_name(x, g->name);
     put_id(x, "last-delivered-id", g->last_id);
     put_int_or_null(x, "entries-read", g->entries_read);
-    put_int_or_null(x, "lag", stream_group_lag(s, g));
+    put_lag(x, s, g);
     put_int(x, "pel-count", (int64_t)g->pel.count);
+    put_int(x, "nacked-count", (int64_t)count_released(g));
     put_pending(x, g, NULL, max);
     resp_bulk_cstr(x->out, "consumers");
     resp_array(x->out, g->consumers.count);
@@ -100,8 +119,6 @@ static void put_full(struct exec *x, const struct stream *s, uint64_t max) {
 }
 
 /* ---- XINFO STREAM ---- */
-
-enum { IDMP_FIELDS = 6 };
 
 /* Writes the idempotent producer settings and statistics. */
 static void put_idmp(struct exec *x, const struct stream_idmp *idmp) {
@@ -151,7 +168,9 @@ void cmd_xinfo_stream(struct exec *x) {
     if (!open_stream(x, &kv) || !read_full(x, &is_full, &max))
         return;
     const struct stream *s = cmd_stream(&kv);
-    resp_map(x->out, (is_full ? 9u : 10u) + (s->idmp == NULL ? 0u : IDMP_FIELDS));
+    const struct stream_idmp unused = {.duration_s = STREAM_IDMP_DURATION_S,
+                                       .max_size = STREAM_IDMP_MAX_SIZE};
+    resp_map(x->out, is_full ? 15 : 16);
     put_int(x, "length", (int64_t)s->length);
     put_int(x, "radix-tree-keys", (int64_t)s->log.count);
     put_int(x, "radix-tree-nodes", (int64_t)s->log.count + 1);
@@ -159,8 +178,7 @@ void cmd_xinfo_stream(struct exec *x) {
     put_id(x, "max-deleted-entry-id", s->max_deleted_id);
     put_int(x, "entries-added", (int64_t)s->entries_added);
     put_id(x, "recorded-first-entry-id", s->first_id);
-    if (s->idmp != NULL)
-        put_idmp(x, s->idmp);
+    put_idmp(x, s->idmp != NULL ? s->idmp : &unused);
     if (is_full) {
         put_full(x, s, max);
         return;
@@ -188,7 +206,7 @@ void cmd_xinfo_groups(struct exec *x) {
         put_int(x, "pending", (int64_t)g->pel.count);
         put_id(x, "last-delivered-id", g->last_id);
         put_int_or_null(x, "entries-read", g->entries_read);
-        put_int_or_null(x, "lag", stream_group_lag(s, g));
+        put_lag(x, s, g);
     }
 }
 

@@ -84,7 +84,7 @@ void cmd_xackdel(struct exec *x) {
     cmd_stream_ids_init(&ids);
     cmd_stream_ids_init(&done.acked);
     cmd_stream_ids_init(&done.deleted);
-    if (cmd_stream_arg_refs_ids(x, 3, &refs, &ids)) {
+    if (cmd_stream_arg_refs_ids(x, 3, g != NULL, &refs, &ids)) {
         resp_array(x->out, ids.count);
         for (size_t i = 0; i < ids.count; i++)
             resp_int(x->out,
@@ -114,20 +114,24 @@ struct nack_args {
     enum nack_mode mode;
     int64_t retries; /* RETRYCOUNT; -1: not given */
     bool is_force;
+    int ids_from; /* argv indexes; 0: no IDS block */
+    int ids_to;
 };
 
-/* Parses "numids id [id ...]" at argv[at]. */
-static bool read_nack_ids(struct exec *x, int at, struct stream_ids *ids) {
+/* Finds the IDs of "numids id [id ...]" at argv[at]. */
+static bool read_nack_ids(struct exec *x, int at, struct nack_args *args) {
     int64_t count;
     if (!num_parse_int(x->argv[at], &count) || count <= 0) {
-        resp_error(x->out, BYTES_LIT("ERR Number of IDs must be a positive integer"));
+        resp_error(x->out, BYTES_LIT("ERR numids must be a positive integer"));
         return false;
     }
     if (count > x->argc - at - 1) {
-        resp_error(x->out, BYTES_LIT("ERR The `numids` parameter must match the number of arguments"));
+        resp_error(x->out, BYTES_LIT("ERR number of IDs doesn't match numids"));
         return false;
     }
-    return cmd_stream_arg_ids(x, at + 1, at + 1 + (int)count, ids);
+    args->ids_from = at + 1;
+    args->ids_to = at + 1 + (int)count;
+    return true;
 }
 
 /* As in Redis 8.8, options may come before or after the IDS block. */
@@ -139,32 +143,32 @@ static bool read_nack(struct exec *x, struct nack_args *args, struct stream_ids 
     while (mode < COUNT_OF(modes) && !bytes_is_word(x->argv[3], modes[mode]))
         mode++;
     if (mode == COUNT_OF(modes)) {
-        resp_err(x->out, REPLY_ERR_SYNTAX);
+        resp_error(x->out, BYTES_LIT("ERR mode must be SILENT, FAIL, or FATAL"));
         return false;
     }
     args->mode = (enum nack_mode)mode;
     for (int i = 4; i < x->argc; i++) {
-        if (bytes_is_word(x->argv[i], "ids") && i + 1 < x->argc && ids->count == 0) {
-            if (!read_nack_ids(x, i + 1, ids))
+        if (bytes_is_word(x->argv[i], "ids") && i + 1 < x->argc) {
+            if (!read_nack_ids(x, i + 1, args))
                 return false;
-            i += 1 + (int)ids->count;
+            i = args->ids_to - 1;
         } else if (bytes_is_word(x->argv[i], "force")) {
             args->is_force = true;
         } else if (bytes_is_word(x->argv[i], "retrycount") && i + 1 < x->argc) {
             if (!cmd_arg_int(x, ++i, &args->retries))
                 return false;
             if (args->retries < 0) {
-                resp_error(x->out, BYTES_LIT("ERR RETRYCOUNT must be a non-negative integer"));
+                resp_error(x->out, BYTES_LIT("ERR Invalid RETRYCOUNT value, must be >= 0"));
                 return false;
             }
         } else {
-            resp_err(x->out, REPLY_ERR_SYNTAX);
+            resp_errorf(x->out, "ERR Unrecognized XNACK option '%.*s'", (int)x->argv[i].len, x->argv[i].ptr);
             return false;
         }
     }
-    if (ids->count == 0)
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-    return ids->count != 0;
+    if (args->ids_from == 0)
+        resp_error(x->out, BYTES_LIT("ERR syntax error, expected IDS keyword"));
+    return args->ids_from != 0 && cmd_stream_arg_ids(x, args->ids_from, args->ids_to, ids);
 }
 
 /* Returns a message's delivery count after XNACK. */
@@ -186,7 +190,10 @@ void cmd_xnack(struct exec *x) {
     struct stream_ids ids;
     int64_t released = 0;
     cmd_stream_ids_init(&ids);
-    struct stream_group *g = read_nack(x, &args, &ids) ? cmd_stream_open_group(x, 1, &kv) : NULL;
+    (void)key_open_write(x, x->argv[1], &kv);
+    struct stream_group *g = cmd_stream_group_of(&kv);
+    if (g != NULL && !read_nack(x, &args, &ids))
+        g = NULL;
     for (size_t i = 0; g != NULL && i < ids.count; i++) {
         struct stream_id id = ids.ids[i];
         const struct stream_pending *p = stream_find_pending(g, id);

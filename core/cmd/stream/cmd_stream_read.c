@@ -108,7 +108,7 @@ static bool read_limit(struct exec *x, int i, const char *keyword, uint64_t *lim
 static bool read_claim(struct exec *x, int i, struct read_args *args) {
     args->has_claim = true;
     if (!num_parse_int(x->argv[i], &args->min_idle_ms))
-        return fail(x, "ERR min-idle-time is not an integer");
+        return fail(x, "ERR min-idle-time is not an integer or out of range");
     return args->min_idle_ms >= 0 || fail(x, "ERR min-idle-time must be a positive integer");
 }
 

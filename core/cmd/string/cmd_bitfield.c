@@ -100,8 +100,9 @@ static bool apply_overflow(const struct field_op *op, wide_int sum, uint64_t *bi
     return op->overflow != OVERFLOW_FAIL;
 }
 
-/* Runs one SET or INCRBY and writes its result. Returns true if the field changed. */
-static bool run_write(struct exec *x, const struct field_op *op, struct entry *e, char *bits) {
+/* Runs one SET or INCRBY and writes its result. Returns true if it counts as a change: it changed the field, or
+ * did not fail after the string grew. */
+static bool run_write(struct exec *x, const struct field_op *op, struct entry *e, char *bits, bool grew) {
     uint64_t old_bits = bitops_get(bytes_of(bits, str_len(e)), op->offset, op->width);
     int64_t old = field_value(op, old_bits);
     uint64_t new_bits;
@@ -117,11 +118,11 @@ static bool run_write(struct exec *x, const struct field_op *op, struct entry *e
     str_prepare_write(e, (size_t)(op->offset / 8), (size_t)(op->offset % 8 + op->width + 7) / 8);
     bitops_set(bits, op->offset, op->width, new_bits);
     resp_int(x->out, op->verb == FIELD_SET ? old : field_value(op, new_bits));
-    return new_bits != old_bits;
+    return grew || new_bits != old_bits;
 }
 
-/* Runs all operations on bits[0..len) and returns the number that changed a field. */
-static uint64_t run_all(struct exec *x, struct entry *e, char *bits) {
+/* Runs all operations on bits[0..len) and returns the number that count as a change. */
+static uint64_t run_all(struct exec *x, struct entry *e, char *bits, bool grew) {
     size_t len = str_len(e);
     struct field_op op = {.overflow = OVERFLOW_WRAP};
     bool is_end;
@@ -129,7 +130,7 @@ static uint64_t run_all(struct exec *x, struct entry *e, char *bits) {
     for (int i = 2; read_op(x, &i, &op, &is_end) && !is_end;) {
         if (op.verb == FIELD_GET) {
             resp_int(x->out, field_value(&op, bitops_get(bytes_of(bits, len), op.offset, op.width)));
-        } else if (run_write(x, &op, e, bits)) {
+        } else if (run_write(x, &op, e, bits, grew)) {
             changes++;
         }
     }
@@ -184,12 +185,13 @@ static void bitfield(struct exec *x, bool is_ro) {
     if (bits == NULL)
         return;
     resp_array(x->out, count);
-    uint64_t changes = run_all(x, kv.entry, bits);
+    uint64_t changes = run_all(x, kv.entry, bits, grew);
     if (changes > 0 || grew) {
         effect_put_verbatim(&kv);
         *effect_dirty_counter(&kv) += changes > 0 ? changes - 1 : 0;
-        exec_event(&kv, EVENT_STRING, "setbit");
     }
+    if (changes > 0)
+        exec_event(&kv, EVENT_STRING, "setbit");
 }
 
 /* BITFIELD key [GET type offset] [[OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset n] ... */

@@ -31,14 +31,23 @@ static void reply_text(struct exec *x, const char *text) {
     resp_errorf(x->out, "ERR %s", text);
 }
 
-static bool read_ints(struct exec *x, const struct opts *opts, struct increx *r) {
+static bool read_increment(struct exec *x, const struct opts *opts, struct increx *r) {
+    const char *error = NULL;
     r->by_int = 1;
+    if ((opts->seen & INCREX_BYINT) && !num_parse_int(opts_value(x, opts, INCREX_BYINT), &r->by_int))
+        error = "Increment is not an integer or out of range";
+    else if (r->is_float && !num_parse_longdouble(opts_value(x, opts, INCREX_BYFLOAT), &r->by))
+        error = "Increment is not a valid float";
+    else if (r->is_float && isinf(r->by))
+        error = "BYFLOAT increment cannot be Infinity";
+    if (error != NULL)
+        reply_text(x, error);
+    return error == NULL;
+}
+
+static bool read_int_bounds(struct exec *x, const struct opts *opts, struct increx *r) {
     r->low_int = INT64_MIN;
     r->high_int = INT64_MAX;
-    if ((opts->seen & INCREX_BYINT) && !num_parse_int(opts_value(x, opts, INCREX_BYINT), &r->by_int)) {
-        reply_text(x, "Increment is not an integer or out of range");
-        return false;
-    }
     if ((opts->seen & INCREX_LBOUND) && !num_parse_int(opts_value(x, opts, INCREX_LBOUND), &r->low_int)) {
         reply_text(x, "LBOUND is not an integer or out of range");
         return false;
@@ -50,17 +59,9 @@ static bool read_ints(struct exec *x, const struct opts *opts, struct increx *r)
     return true;
 }
 
-static bool read_floats(struct exec *x, const struct opts *opts, struct increx *r) {
+static bool read_float_bounds(struct exec *x, const struct opts *opts, struct increx *r) {
     r->low = -LDBL_MAX;
     r->high = LDBL_MAX;
-    if (!num_parse_longdouble(opts_value(x, opts, INCREX_BYFLOAT), &r->by)) {
-        reply_text(x, "Increment is not a valid float");
-        return false;
-    }
-    if (isinf(r->by)) {
-        reply_text(x, "BYFLOAT increment cannot be Infinity");
-        return false;
-    }
     if ((opts->seen & INCREX_LBOUND) && !num_parse_longdouble(opts_value(x, opts, INCREX_LBOUND), &r->low)) {
         reply_text(x, "LBOUND is not a valid float");
         return false;
@@ -86,18 +87,23 @@ static bool read_request(struct exec *x, struct opts *opts, struct increx *r) {
         {"persist", OPT_PERSIST, OPT_TIMES | OPT_PERSIST | INCREX_ENX, false},
         {"enx", INCREX_ENX, INCREX_ENX | OPT_PERSIST, false},
     };
-    if (!opts_parse_or_reply(x, 2, options, COUNT_OF(options), opts))
-        return false;
+    bool is_parsed = opts_parse(x, 2, options, COUNT_OF(options), opts);
     r->seen = opts->seen;
     r->is_float = (opts->seen & INCREX_BYFLOAT) != 0;
-    if ((opts->seen & INCREX_ENX) && !(opts->seen & OPT_TIMES)) {
-        reply_text(x, "ENX flag requires an expiration option");
+    if (!read_increment(x, opts, r))
+        return false;
+    if (!is_parsed) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }
-    if (!(r->is_float ? read_floats(x, opts, r) : read_ints(x, opts, r)))
+    if (!(r->is_float ? read_float_bounds(x, opts, r) : read_int_bounds(x, opts, r)))
         return false;
     if (r->is_float ? r->low > r->high : r->low_int > r->high_int) {
         reply_text(x, "LBOUND can't be greater than UBOUND");
+        return false;
+    }
+    if ((opts->seen & INCREX_ENX) && !(opts->seen & OPT_TIMES)) {
+        reply_text(x, "ENX flag requires an expiration");
         return false;
     }
     return true;
@@ -146,11 +152,16 @@ static enum outcome add_floats(struct exec *x, const struct increx *r, long doub
     return OUTCOME_DONE;
 }
 
+/* RESP3 gets a double with the digits of the stored value. */
 static void reply_float(struct exec *x, long double value) {
-    if (x->out->proto >= 3)
-        resp_double(x->out, (double)value);
-    else
+    char text[NUM_DOUBLE_TEXT_MAX];
+    if (x->out->proto < 3) {
         resp_bulk_longdouble(x->out, value);
+        return;
+    }
+    resp_raw(x->out, BYTES_LIT(","));
+    resp_raw(x->out, bytes_of(text, num_from_longdouble(text, value)));
+    resp_raw(x->out, BYTES_LIT("\r\n"));
 }
 
 /* Computes the new value, writes the reply, and formats the value into `text`. */

@@ -59,7 +59,7 @@ static bool set_allowed(struct key_view *kv, const struct set_request *r, bool *
     uint32_t condition = r->seen & OPT_IF;
     bool exists = kv->entry != NULL;
     *allowed_out = !((r->seen & OPT_NX && exists) || (r->seen & OPT_XX && !exists));
-    if (condition == 0)
+    if (condition == 0 || !*allowed_out)
         return true;
     if (!exists) {
         *allowed_out = condition == OPT_IFNE || condition == OPT_IFDNE;
@@ -125,13 +125,13 @@ void cmd_set(struct exec *x) {
     static const struct opt options[] = {
         OPT_ROWS_TIMES(OPT_KEEPTTL),
         {"keepttl", OPT_KEEPTTL, OPT_TIMES, false},
-        {"nx", OPT_NX, OPT_XX | OPT_IF, false},
-        {"xx", OPT_XX, OPT_NX | OPT_IF, false},
+        {"nx", OPT_NX, OPT_XX, false},
+        {"xx", OPT_XX, OPT_NX, false},
         {"get", OPT_GET, 0, false},
-        {"ifeq", OPT_IFEQ, OPT_IF | OPT_NX | OPT_XX, true},
-        {"ifne", OPT_IFNE, OPT_IF | OPT_NX | OPT_XX, true},
-        {"ifdeq", OPT_IFDEQ, OPT_IF | OPT_NX | OPT_XX, true},
-        {"ifdne", OPT_IFDNE, OPT_IF | OPT_NX | OPT_XX, true},
+        {"ifeq", OPT_IFEQ, (OPT_IF & ~OPT_IFEQ) | OPT_NX | OPT_XX, true},
+        {"ifne", OPT_IFNE, (OPT_IF & ~OPT_IFNE) | OPT_NX | OPT_XX, true},
+        {"ifdeq", OPT_IFDEQ, (OPT_IF & ~OPT_IFDEQ) | OPT_NX | OPT_XX, true},
+        {"ifdne", OPT_IFDNE, (OPT_IF & ~OPT_IFDNE) | OPT_NX | OPT_XX, true},
     };
     struct set_request r = set_request_of(x, 2);
     if (x->argc > 3) {
@@ -259,13 +259,13 @@ void cmd_delex(struct exec *x) {
         return;
     }
     bool exists = x->argc == 4 ? cmd_open_counted(x, x->argv[1], &kv) : key_open_write(x, x->argv[1], &kv);
-    if (exists && x->argc == 4 && !opts_parse(x, 2, options, COUNT_OF(options), &opts)) {
-        resp_error(x->out, BYTES_LIT("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"));
-        return;
-    }
     if (exists && x->argc == 4) {
         if (entry_type(kv.entry) != VALUE_STRING) {
             resp_error(x->out, BYTES_LIT("ERR Key should be of string type if conditions are specified"));
+            return;
+        }
+        if (!opts_parse(x, 2, options, COUNT_OF(options), &opts)) {
+            resp_error(x->out, BYTES_LIT("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"));
             return;
         }
         if (!meets_condition(&kv, opts.seen, x->argv[3], &is_met))

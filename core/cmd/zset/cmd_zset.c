@@ -78,7 +78,7 @@ static bool read_score_bound(struct bytes text, bool is_low, struct rank_probe *
     double score = 0;
     if (is_open)
         text = bytes_of(text.ptr + 1, text.len - 1);
-    bool ok = text.len == 0 || num_parse_double(text, &score); /* empty means 0, as with strtod */
+    bool ok = num_parse_double_lenient(text, &score);
     *probe_out =
         (struct rank_probe){.side = is_low == is_open ? RANK_AFTER_SCORE : RANK_BEFORE_SCORE, .score = score};
     return ok;

@@ -40,7 +40,7 @@ static bool read_options(struct exec *x, const struct zrange_variant *variant, s
             if (!cmd_arg_int(x, i + 1, &r->offset) || !cmd_arg_int(x, i + 2, &r->limit))
                 return false;
             i += 2;
-        } else if (variant->kind == ZRANGE_ANY && bytes_is_word(arg, "rev")) {
+        } else if (variant->kind == ZRANGE_ANY && !r->is_reverse && bytes_is_word(arg, "rev")) {
             r->is_reverse = true;
         } else if (kind == ZRANGE_ANY && bytes_is_word(arg, "bylex")) {
             kind = ZRANGE_LEX;

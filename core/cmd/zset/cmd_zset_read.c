@@ -3,6 +3,8 @@
 #include "core/cmd/zset/cmd_zset.h"
 
 #include <limits.h>
+#include <math.h>
+#include <stdio.h>
 
 /* ZCARD key */
 void cmd_zcard(struct exec *x) {
@@ -224,7 +226,15 @@ struct zscan {
     const struct scan_args *args;
     struct resp_out out; /* buffers the elements until their number is known */
     size_t element_count;
+    bool is_listpack;
 };
+
+/* Unlike all other replies of Redis, ZSCAN of a large sorted set has 17 digits. */
+static struct bytes zscan_score(const struct zscan *scan, double score, char text[NUM_DOUBLE_SHORT_MAX]) {
+    if (scan->is_listpack || (fabs(score) < 1e17 && score == floor(score)))
+        return bytes_of(text, num_from_double(text, score));
+    return bytes_of(text, (size_t)snprintf(text, NUM_DOUBLE_SHORT_MAX, "%.17g", score));
+}
 
 static void zscan_visit(void *ctx, struct bytes name, double score) {
     struct zscan *scan = ctx;
@@ -233,7 +243,7 @@ static void zscan_visit(void *ctx, struct bytes name, double score) {
         return;
     resp_bulk(&scan->out, name);
     if (!scan->args->has_no_values)
-        resp_bulk(&scan->out, bytes_of(text, num_from_double(text, score)));
+        resp_bulk(&scan->out, zscan_score(scan, score, text));
     scan->element_count += scan->args->has_no_values ? 1 : 2;
 }
 
@@ -248,7 +258,7 @@ void cmd_zscan(struct exec *x) {
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
-    struct zscan scan = {.args = &args};
+    struct zscan scan = {.args = &args, .is_listpack = found == CMD_ZSET_OPEN && z.encoding == ZSET_LISTPACK};
     buf_init(&elements);
     resp_out_init(&scan.out, &elements, x->out->proto);
     uint64_t next = 0;

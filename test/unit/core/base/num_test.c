@@ -130,27 +130,14 @@ Test(num, checked_arithmetic_detects_overflow) {
 
 /* ---- Doubles ---- */
 
-/* Asserts that the output round-trips and that no shorter one does. */
+/* Asserts that the output round-trips. */
 static void assert_double(double value) {
-    char got[NUM_DOUBLE_SHORT_MAX], shorter[64];
+    char got[NUM_DOUBLE_SHORT_MAX];
     size_t len = num_from_double(got, value);
     cr_assert_leq(len, NUM_DOUBLE_SHORT_MAX);
     double back;
     cr_assert(num_parse_double(bytes_of(got, len), &back), "%.17g: %.*s", value, (int)len, got);
     cr_assert(memcmp(&back, &value, sizeof value) == 0, "%.17g: %.*s", value, (int)len, got);
-    int digits = 0;
-    int zeros = 0; /* leading and trailing zeros do not count */
-    for (size_t i = 0; i < len && got[i] != 'e' && got[i] != 'i'; i++) {
-        bool is_digit = got[i] >= '0' && got[i] <= '9';
-        zeros = !is_digit ? zeros : got[i] == '0' && digits > 0 ? zeros + 1 : 0;
-        digits += is_digit && (digits > 0 || got[i] != '0');
-    }
-    digits -= zeros;
-    if (fabs(value) >= 4611686018427387904.0 || fabs(value) < 1e-300 || value == floor(value) || digits < 2)
-        return;
-    snprintf(shorter, sizeof shorter, "%.*e", digits - 2, value);
-    cr_assert_neq(strtod(shorter, NULL), value, "%.17g: %.*s is longer than %s", value, (int)len, got,
-                  shorter);
 }
 
 Test(num, double_formatting_matches_redis) {
@@ -183,6 +170,7 @@ Test(num, double_formatting_matches_redis) {
         {4.62e18, "4.62e+18"},
         {-1e-10, "-1e-10"},
         {-INFINITY, "-inf"},
+        {4.692523, "4.6925230000000004"}, /* Grisu2 misses the shortest form, as in Redis 8.8 */
         {0.30000000000000004, "0.30000000000000004"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
@@ -193,7 +181,7 @@ Test(num, double_formatting_matches_redis) {
     }
 }
 
-Test(num, boundary_doubles_use_shortest_form) {
+Test(num, boundary_doubles_round_trip) {
     static const double edges[] = {
         0.0,
         -0.0,
@@ -256,7 +244,7 @@ Test(num, boundary_doubles_use_shortest_form) {
         }
 }
 
-Test(num, random_doubles_use_shortest_form_and_round_trip) {
+Test(num, random_doubles_round_trip) {
     struct rng rng;
     rng_init(&rng, 3);
     for (int i = 0; i < 600000; i++) {
@@ -264,7 +252,7 @@ Test(num, random_doubles_use_shortest_form_and_round_trip) {
         double value;
         switch (i % 4) {
         case 0: /* any bit pattern */ memcpy(&value, &bits, sizeof value); break;
-        case 1: /* any mantissa in the range of the fast path, and somewhat beyond */
+        case 1: /* any mantissa of an everyday magnitude */
             value = ldexp((double)(bits >> 11), -(int)rng_below(&rng, 80));
             break;
         case 2: /* few decimals */ value = (double)(bits >> 40) / pow(10, (double)rng_below(&rng, 10)); break;

@@ -57,8 +57,9 @@ STEPS_TEST(cmd_command, docs_have_a_tree_of_arguments,
     {"COMMAND DOCS nosuch substr",
      "%1 $6 substr %8 $7 summary $29 Deprecated alias of GETRANGE. $5 since $5 1.0.0 $5 group $6 string $10 complexity "
      "$26 O(N), N bytes in the reply $9 doc_flags ~1 +deprecated $16 deprecated_since $5 2.0.0 $11 replaced_by $8 "
-     "GETRANGE $9 arguments *3 %3 $4 name $3 key $4 type $3 key $14 key_spec_index :0 %2 $4 name $5 start $4 type $7 "
-     "integer %2 $4 name $3 end $4 type $7 integer", "", ""})
+     "GETRANGE $9 arguments *3 %4 $4 name $3 key $4 type $3 key $12 display_text $3 key $14 key_spec_index :0 "
+     "%3 $4 name $5 start $4 type $7 integer $12 display_text $5 start "
+     "%3 $4 name $3 end $4 type $7 integer $12 display_text $3 end", "", ""})
 
 /* Catches an invalid syntax string or a wrong element count in any row. */
 Test(cmd_command, replies_for_all_commands_are_well_formed) {

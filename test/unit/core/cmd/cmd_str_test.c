@@ -69,7 +69,7 @@ STEPS_TEST(cmd_str, set_compares_values_and_digests,
     {"SET d w IFDEQ 00006C38ADF31777", "+OK", "SET d w", "set"},
     {"SET none v IFDEQ 1", "$-1", "", ""},
     {"SET none v IFDNE 1", "+OK", "SET none v", ""  "set"},
-    {"SET k v IFEQ v NX", SYNTAX, "", ""},
+    {"SET k v NX IFEQ v", SYNTAX, "", ""},
     {"SET k v IFEQ v IFNE w", SYNTAX, "", ""},
     {"SET k v IFEQ", SYNTAX, "", ""})
 

@@ -145,8 +145,10 @@ STREAM_TEST(xdel_tracks_the_max_deleted_id,
     {"XDEL s 1-0 x", BAD_ID, "", ""},
     {"XDEL none 1-0", ":0", "", ""},
     {"XDEL s 1-0 3-0", ":2", "XDEL s 1-0 3-0", "xdel"},
-    {"XINFO STREAM s", "*20 $6 length :0 $15 radix-tree-keys :0 $16 radix-tree-nodes :1 $17 last-generated-id $3 3-0 "
-        "$20 max-deleted-entry-id $3 3-0 $13 entries-added :3 $23 recorded-first-entry-id $3 0-0 $6 groups :0 "
+    {"XINFO STREAM s", "*32 $6 length :0 $15 radix-tree-keys :0 $16 radix-tree-nodes :1 $17 last-generated-id $3 3-0 "
+        "$20 max-deleted-entry-id $3 3-0 $13 entries-added :3 $23 recorded-first-entry-id $3 0-0 "
+        "$13 idmp-duration :100 $12 idmp-maxsize :100 $12 pids-tracked :0 $12 iids-tracked :0 $10 iids-added :0 "
+        "$15 iids-duplicates :0 $6 groups :0 "
         "$11 first-entry $-1 $10 last-entry $-1", "", ""},
     {"XSETID s 2-0", "-ERR The ID specified in XSETID is smaller than current max_deleted_entry_id", "", ""},
     {"XSETID s 5-0 ENTRIESADDED 7 MAXDELETEDID 4-0", "+OK", "XSETID s 5-0 ENTRIESADDED 7 MAXDELETEDID 4-0", "xsetid"},
@@ -327,7 +329,7 @@ STREAM_TEST(xnack_releases_messages,
     {"XNACK s g FAIL IDS 1 4-0 FORCE RETRYCOUNT 3", ":1", "XNACK s g FAIL IDS 1 4-0 FORCE RETRYCOUNT 3", ""},
     {"XDEL s 4-0", NULL},
     {"XREADGROUP GROUP g d CLAIM 100 STREAMS s >", "*-1", "", ""},
-    {"XNACK s g WHAT IDS 1 4-0", SYNTAX, "", ""},
+    {"XNACK s g WHAT IDS 1 4-0", "-ERR mode must be SILENT, FAIL, or FATAL", "", ""},
     {"XNACK s x FAIL IDS 1 4-0", NO_GROUP, "", ""})
 
 STREAM_TEST(a_message_that_is_sent_twice_is_added_once,

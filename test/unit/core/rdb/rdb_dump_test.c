@@ -137,9 +137,6 @@ Test(rdb_dump, invalid_bodies_are_rejected) {
         {BYTES_LIT("\x00\x02"
                    "a"),
          RDB_LOAD_CORRUPT},
-        {BYTES_LIT("\x00\x01"
-                   "ab"),
-         RDB_LOAD_CORRUPT},
         {BYTES_LIT("\x07\x01"), RDB_LOAD_UNKNOWN},
         {BYTES_LIT("\xff\x01"), RDB_LOAD_UNKNOWN},
     };

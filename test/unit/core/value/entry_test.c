@@ -83,7 +83,7 @@ Test(entry, names_encodings_as_redis_does) {
     static const struct {
         size_t len;
         const char *name;
-    } lengths[] = {{44, "embstr"}, {45, "raw"}, {1024, "raw"}, {1025, "raw"}};
+    } lengths[] = {{40, "embstr"}, {41, "raw"}, {1024, "raw"}, {1025, "raw"}};
     for (size_t i = 0; i < COUNT_OF(lengths); i++) {
         struct entry *e = entry_new_str(BYTES_LIT("k"), filled(room, lengths[i].len, 'x'), ENTRY_NO_EXPIRE);
         cr_assert_str_eq(entry_encoding_name(e), lengths[i].name);

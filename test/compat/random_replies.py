@@ -1,0 +1,118 @@
+"""Runs the steps of random_commands.py on a server, and reduces its replies and events to what must be equal."""
+
+import re
+import time
+
+from script import MODES, unordered
+from support.resp import Client, Map, encode, parse
+
+CHUNK_STEPS = 40
+END = b"end of a chunk"
+EVENT = re.compile(rb"\*4\r\n\$8\r\npmessage\r\n\$3\r\n__\*\r\n\$\d+\r\n__(\w+)@(\d+)__:(.*?)\r\n\$\d+\r\n(.*?)\r\n(?=\*[34]\r\n\$)", re.DOTALL)
+# Extracts the key from the rest of the channel and the message, for each kind of channel.
+EVENT_KEYS = {
+    b"keyspace": lambda rest, message: rest,
+    b"keyevent": lambda rest, message: message,
+    b"subkeyspace": lambda rest, message: rest,
+    b"subkeyevent": lambda rest, message: message.split(b"|")[0].partition(b":")[2],
+    b"subkeyspaceitem": lambda rest, message: rest.split(b"\n")[0],
+    b"subkeyspaceevent": lambda rest, message: rest.partition(b"|")[2],
+}
+ABSOLUTE_SECONDS_MIN = 2e10  # the templates' absolute times are later; their TTLs end sooner
+CLOCK_MS_MIN = 1e12
+IDLE_FIELDS = (b"idle", b"inactive", b"seen-time", b"active-time")
+
+
+def ttl(reply, args):
+    """Rounds a TTL to the 1,000 seconds of which the templates' are multiples. Absolute times stay exact."""
+    if isinstance(reply, list):
+        return [ttl(item, args) for item in reply]
+    if not isinstance(reply, int) or reply < 0:
+        return reply
+    seconds = reply / 1000 if args[0].lstrip(b"H").startswith(b"P") else reply
+    if seconds > ABSOLUTE_SECONDS_MIN:
+        return "absolute" if args[0].endswith(b"TTL") else reply
+    return round((seconds if args[0].endswith(b"TTL") else seconds - time.time()) / 1000)
+
+
+def without_idle_times(reply):
+    """The third item of a pending or claimed entry is an idle time, unless it is -1."""
+    if not isinstance(reply, (list, tuple)):
+        return reply
+    if len(reply) == 4 and isinstance(reply[2], int):
+        return [*reply[:2], min(reply[2], 0), reply[3]]
+    return [without_idle_times(item) for item in reply]
+
+
+def xinfo(reply):
+    """Removes times, and the size of Redis's radix tree."""
+    if isinstance(reply, Map):
+        reply = [item for pair in reply for item in pair]
+    if not isinstance(reply, list):
+        return "time" if isinstance(reply, int) and CLOCK_MS_MIN < reply < 10 * CLOCK_MS_MIN else reply
+    return [min(item, 0) if name in (*IDLE_FIELDS, b"radix-tree-nodes") else xinfo(item) for name, item in zip([None, *reply], reply)]
+
+
+def flat(reply):
+    return [leaf for item in reply for leaf in flat(item)] if isinstance(reply, list) else [reply]
+
+
+REDUCERS = {
+    **{name: lambda reply, args, reduce=reduce: reduce(reply) for name, reduce in MODES.items()},
+    "exact": lambda reply, args: reply,
+    "ttl": ttl,
+    "flat": lambda reply, args: sorted(flat(reply), key=repr),
+    "pending": lambda reply, args: without_idle_times(reply),
+    "claimed": lambda reply, args: unordered(without_idle_times(reply)),  # ordered by the millisecond of delivery
+    "xinfo": lambda reply, args: xinfo(reply),
+}
+
+
+def read_until(client, end):
+    """Returns all data up to and including `end`, after which the server sends nothing."""
+    data = b""
+    while not data.endswith(end):
+        more = client.sock.recv(1 << 20)
+        assert more, "the server closed the connection"
+        data += more
+    return data
+
+
+def reduce_replies(commands, data):
+    """Returns a text for each command."""
+    texts, at, queued = [], 0, []
+    for mode, args in commands:
+        reply, end = parse(data, at)
+        if reply == "QUEUED":
+            queued.append((mode, args))
+        if mode == "exec" and isinstance(reply, list):
+            texts.append(repr([REDUCERS[how](item, words) for (how, words), item in zip(queued, reply, strict=True)]))
+        else:
+            texts.append(repr(data[at:end] if mode in ("exact", "exec") or isinstance(reply, str) else REDUCERS[mode](reply, args)))
+        queued = [] if mode == "exec" else queued
+        at = end
+    return texts
+
+
+def reduce_events(data):
+    """Returns the events in order for each key. Redis repeats `keymiss` where it looks a key up twice."""
+    by_key = {}
+    for event in EVENT.findall(data):
+        kind, _, rest, message = event
+        events = by_key.setdefault(EVENT_KEYS[kind](rest, message), [])
+        if b"keymiss" not in event or events[-1:] != [event]:
+            events.append(event)
+    return [repr((key, [b" ".join(event) for event in events])) for key, events in sorted(by_key.items())]
+
+
+def run_steps(server, steps, resp):
+    """Pipelines the steps in chunks. Yields for each its commands, and texts of its replies, its events and the data set."""
+    with Client(server.port, resp=resp) as client, Client(server.port) as subscriber:
+        client.pipeline(*(args for _, args in steps[0]))
+        subscriber.pipeline(("PSUBSCRIBE", "__*"), ("SUBSCRIBE", END))
+        for first in range(1, len(steps), CHUNK_STEPS):
+            commands = [command for step in steps[first:first + CHUNK_STEPS] for command in step]
+            client.send_raw(b"".join(encode(*args) for _, args in commands) + encode("ECHO", END))
+            replies = reduce_replies(commands, read_until(client, END + b"\r\n"))
+            digest, _ = client.pipeline(("DEBUG", "DIGEST"), ("PUBLISH", END, "."))
+            yield commands, [*replies, *reduce_events(read_until(subscriber, END + b"\r\n$1\r\n.\r\n")), f"digest {digest}"]

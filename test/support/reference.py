@@ -1,0 +1,131 @@
+"""Redis 8.8 as the reference of the differential tests, live or recorded.
+
+A test passes its inputs and a function that observes a server. The result is plain data: text, numbers, lists. With Redis 8.8
+installed the function runs against it, and the test also fails if the recording differs. Without it, the result is read from
+test/compat/recorded, which has one line per result: its name, a digest of the inputs, and JSON in which long texts are digests.
+"""
+
+import base64
+import hashlib
+import json
+import operator
+import subprocess
+
+from support.server import NEWER_PEERS, ROOT, Server
+
+RECORDED = ROOT / "test/compat/recorded"
+RECORD_COMMAND = "/usr/bin/python3 -m pytest test --record"
+TEXT_MAX = 12  # longer texts are recorded as digests
+DIGEST_MARK = "#"
+
+
+def find_peer(version):
+    """Returns the path of the server whose --version starts with this text, or None."""
+    for path in NEWER_PEERS:
+        if subprocess.run([path, "--version"], capture_output=True, check=False).stdout.startswith(version.encode()):
+            return path
+    return None
+
+
+def digest(text):
+    return DIGEST_MARK + base64.b64encode(hashlib.sha1(text.encode()).digest()[:6]).decode()
+
+
+class Digest:
+    """Stands for a recorded text, and equals it."""
+
+    def __init__(self, recorded):
+        self.recorded = recorded
+
+    def __eq__(self, text):
+        return isinstance(text, str) and digest(text) == self.recorded
+
+    def __repr__(self):
+        return f"(a text with the digest {self.recorded}; install Redis 8.8 to see it)"
+
+
+def map_texts(value, convert):
+    if isinstance(value, (list, tuple)):
+        return [map_texts(item, convert) for item in value]
+    return convert(value) if isinstance(value, str) else value
+
+
+def compact(value):
+    return map_texts(value, lambda text: digest(text) if len(text) > TEXT_MAX or text.startswith(DIGEST_MARK) else text)
+
+
+def expand(value):
+    return map_texts(value, lambda text: Digest(text) if text.startswith(DIGEST_MARK) else text)
+
+
+class Recording:
+    """The recorded results of one test module."""
+
+    def __init__(self, path):
+        self.path = path
+        lines = path.read_text().splitlines() if path.exists() else []
+        self.entries = {name: (inputs, text) for name, inputs, text in (line.split("\t") for line in lines)}
+
+    def find(self, name, inputs):
+        """Returns the result, or None if it was not recorded for these inputs."""
+        recorded_inputs, text = self.entries.get(name, (None, None))
+        return expand(json.loads(text)) if recorded_inputs == digest(repr(inputs)) else None
+
+    def put(self, name, inputs, result):
+        self.entries[name] = digest(repr(inputs)), json.dumps(compact(result), separators=(",", ":"))
+        self.path.parent.mkdir(exist_ok=True)
+        self.path.write_text("".join("\t".join((name, *entry)) + "\n" for name, entry in sorted(self.entries.items())))
+
+
+class Reference:
+    """What Redis 8.8 does. One instance serves all tests of a worker; the `reference` fixture sets `module`."""
+
+    def __init__(self, program, is_recording):
+        self.program = program
+        self.is_recording = is_recording
+        self.module = None
+        self.stale = []  # names of the current test's results that must be recorded again
+        self.recordings = {}
+        self.results = {}
+        self.shared = None
+
+    def new_server(self, args=None):
+        """Returns a Redis 8.8 server, not yet started."""
+        return Server(program=self.program, args={"enable-debug-command": "yes", **(args or {})})
+
+    def server(self):
+        """Returns the shared Redis 8.8 server."""
+        self.shared = self.shared or self.new_server().start()
+        return self.shared
+
+    def stop(self):
+        if self.shared:
+            self.shared.stop()
+
+    def observe(self, observe, args):
+        if args is not None:
+            with self.new_server(args) as server:
+                return observe(server)
+        try:
+            return observe(self.server())
+        finally:
+            self.shared.close_clients()
+
+    def __call__(self, name, inputs, observe, args=None, same=operator.eq):
+        """Returns observe(Redis). `inputs` is whatever determines that. With `args`, Redis is started just for this call.
+        `same(result, recorded)` decides whether the recording is current."""
+        if self.module not in self.recordings:
+            self.recordings[self.module] = Recording(RECORDED / f"{self.module}.tsv")
+        recording = self.recordings[self.module]
+        recorded = recording.find(name, inputs)
+        if not self.program:
+            assert recorded is not None, f"'{name}' is not recorded for these inputs; with Redis 8.8, run: {RECORD_COMMAND}"
+            return recorded
+        if (self.module, name) not in self.results:
+            result = self.results[self.module, name] = map_texts(self.observe(observe, args), str)
+            if recorded is None or not same(result, recorded):
+                if self.is_recording:
+                    recording.put(name, inputs, result)
+                else:
+                    self.stale.append(name)
+        return self.results[self.module, name]
