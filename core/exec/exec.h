@@ -36,8 +36,8 @@ struct engine_stats {
     uint64_t hits;
     uint64_t misses;
     uint64_t expired;
-    uint64_t expired_fields; /* hash fields */
-    uint64_t expired_stale_permille;
+    uint64_t expired_fields;   /* hash fields */
+    uint64_t restore_payloads; /* validated by RESTORE */
     uint64_t evicted;
     uint64_t dirty;  /* changes since the last save */
     uint64_t errors; /* error replies */

@@ -3,8 +3,8 @@
  * bucket.h, segment.c and directory.c implement the storage. This file decides when a segment grows, splits, shrinks or
  * merges.
  *
- * I1  count, expiring (key TTLs) and subexpiring (field TTLs) are exact. bytes is the sum of entry_bytes plus the
- *     keyspace_account adjustments.
+ * I1  count, expiring (key TTLs), subexpiring (field TTLs) and length_counts are exact. bytes is the sum of entry_bytes
+ *     plus the keyspace_account adjustments.
  * I2  A segment's visit_ms is at most any of its entries' due time plus EXPIRE_LATENESS_MS.
  *
  * A segment grows at 92% load or when an insert exceeds the maximum probe length. Below 45% it shrinks to about 70%
@@ -119,6 +119,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
         }
     }
     ks->count++;
+    ks->length_counts[entry_length_bin(e)]++;
     ks->expiring += entry_has_expire(e);
     ks->subexpiring += has_field_expiry(e);
     keyspace__add_bytes(ks, e, entry_bytes(e));
@@ -156,6 +157,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         must(old != e);
         keyspace__before_change(ks, old);
         keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
+        keyspace__move_length(ks, entry_length_bin(old), entry_length_bin(e));
         ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
         ks->subexpiring += (size_t)has_field_expiry(e) - (size_t)has_field_expiry(old);
         segment_replace(&handle.segment, pos, e);
@@ -173,6 +175,7 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     prefetch_cache_invalidate(&ks->prefetched, e);
     keyspace__before_change(ks, e);
     ks->count--;
+    ks->length_counts[entry_length_bin(e)]--;
     ks->expiring -= entry_has_expire(e);
     ks->subexpiring -= has_field_expiry(e);
     keyspace__add_bytes(ks, e, -entry_bytes(e));
@@ -231,6 +234,7 @@ ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, 
                                           struct keyspace_edit *edit_out) {
     keyspace__before_change(ks, e);
     edit_out->hash = hash;
+    edit_out->length_bin = entry_length_bin(e);
     keyspace_edit_record(edit_out, e);
 }
 
@@ -267,6 +271,11 @@ ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keys
 
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
     entry_set_snapshot_bit(now, ks->snapshot_bit);
+    unsigned length_bin = entry_length_bin(now);
+    if (length_bin != edit->length_bin) {
+        keyspace__move_length(ks, edit->length_bin, length_bin);
+        edit->length_bin = length_bin;
+    }
     if (now != edit->before || !edit->is_bare || !entry_is_bare(now))
         keyspace_edit_recount(ks, edit, now);
 }
@@ -285,6 +294,10 @@ size_t keyspace_expiring_count(const struct keyspace *ks) {
 
 size_t keyspace_subexpiring_count(const struct keyspace *ks) {
     return ks->subexpiring;
+}
+
+const uint32_t *keyspace_length_counts(const struct keyspace *ks) {
+    return ks->length_counts;
 }
 
 size_t keyspace_bytes(const struct keyspace *ks) {
@@ -355,12 +368,14 @@ struct keyspace_sums {
     size_t count;
     size_t expiring;
     size_t subexpiring;
+    uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
 };
 
 static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct keyspace_sums *sums = ctx;
     (void)hash;
     sums->count++;
+    sums->length_counts[entry_length_bin(e)]++;
     sums->expiring += entry_has_expire(e);
     sums->subexpiring += has_field_expiry(e);
     if (sums->ks->snapshot == NULL)
@@ -374,6 +389,7 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.count == ks->count); /* I1 */
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring);
+    must(memcmp(sums.length_counts, ks->length_counts, sizeof sums.length_counts) == 0);
     for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {
         const struct entry *e = keyspace_prefetched_entry(ks, i);
         /* I1 of prefetch_cache.h */

@@ -35,7 +35,7 @@ struct keyspace_options {
     bool has_slot_bytes; /* enables keyspace_slot_bytes */
 };
 
-/* Creates an empty keyspace (a few hundred bytes). */
+/* Creates an empty keyspace (under 2 KB). */
 struct keyspace *keyspace_new(const struct keyspace_options *options);
 
 /* Frees the keyspace and its entries; NULL is allowed. O(n); see keyspace_clear_step for the incremental way. */
@@ -106,6 +106,7 @@ struct keyspace_edit {
     uint64_t hash;
     size_t size;           /* entry_size */
     bool is_bare;          /* entry_is_bare */
+    unsigned length_bin;   /* entry_length_bin */
     size_t external_bytes; /* entry_external_bytes */
     int64_t expire_ms;
     int64_t field_expire_ms;
@@ -130,6 +131,9 @@ size_t keyspace_expiring_count(const struct keyspace *ks);
 
 /* Number of hashes with field TTLs. */
 size_t keyspace_subexpiring_count(const struct keyspace *ks);
+
+/* The number of entries for each entry_length_bin. Valid until the keyspace changes. */
+const uint32_t *keyspace_length_counts(const struct keyspace *ks);
 
 /* Bytes of all entries, and of the table itself. */
 size_t keyspace_bytes(const struct keyspace *ks);

@@ -6,6 +6,7 @@
 #include "core/keyspace/keyspace_snapshot.h"
 #include "core/keyspace/prefetch_cache.h"
 #include "core/keyspace/slot_index.h"
+#include "core/value/entry_length.h"
 
 struct keyspace {
     struct directory directory;
@@ -24,7 +25,14 @@ struct keyspace {
     const struct keyspace_snapshot *snapshot; /* active snapshot, or NULL */
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
     struct prefetch_cache prefetched;
+    uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
 };
+
+/* Accounts for an entry whose entry_length_bin has changed. */
+static inline void keyspace__move_length(struct keyspace *ks, unsigned from, unsigned to) {
+    ks->length_counts[from]--;
+    ks->length_counts[to]++;
+}
 
 /* Accounts for a change in the size of `e`; a decrease wraps around. */
 static inline void keyspace__add_bytes(struct keyspace *ks, const struct entry *e, size_t delta) {

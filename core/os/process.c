@@ -7,8 +7,10 @@
 #include "core/base/mem.h"
 #include "core/log/logger.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <link.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -218,4 +220,27 @@ bool process_title_show(const struct process_title *title, const struct config *
     }
     buf_deinit(&text);
     return is_valid;
+}
+
+/* Searches the notes of the first object, which is the executable. */
+static int find_build_id(struct dl_phdr_info *object, size_t size, void *id_out) {
+    (void)size;
+    for (const ElfW(Phdr) *part = object->dlpi_phdr; part < object->dlpi_phdr + object->dlpi_phnum; part++) {
+        const char *notes = (const char *)(object->dlpi_addr + part->p_vaddr);
+        for (size_t at = 0; part->p_type == PT_NOTE && at + sizeof(ElfW(Nhdr)) <= part->p_memsz;) {
+            ElfW(Nhdr) note;
+            memcpy(&note, notes + at, sizeof note);
+            at += sizeof note + (note.n_namesz + 3) / 4 * 4;
+            if (note.n_type == NT_GNU_BUILD_ID && note.n_descsz >= sizeof(uint64_t))
+                memcpy(id_out, notes + at, sizeof(uint64_t));
+            at += (note.n_descsz + 3) / 4 * 4;
+        }
+    }
+    return 1;
+}
+
+uint64_t process_build_id(void) {
+    uint64_t id = 0;
+    dl_iterate_phdr(find_build_id, &id);
+    return be64toh(id);
 }

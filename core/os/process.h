@@ -49,3 +49,6 @@ bool process_title_expand(const struct config *config, const char *name, struct 
 /* Sets the title from proc-title-template. Returns false, keeping the old title, if the template is invalid. Without
  * process_title_init it only validates the template. */
 bool process_title_show(const struct process_title *title, const struct config *config);
+
+/* The first eight bytes of the executable's GNU build ID, as a big-endian number; 0 if it has none. Any thread. */
+uint64_t process_build_id(void);

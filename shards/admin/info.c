@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/script/script_vm.h"
+#include "core/value/entry_length.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
@@ -34,6 +35,21 @@ enum { INFO_TTL_SAMPLES = 16 };
 
 /* ---- on every shard ---- */
 
+/* Each sample stands for an equal share of this shard's keys, so that shards count by their size in the sum. */
+static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, struct info_db *db) {
+    double weight = (double)db->expires / INFO_TTL_SAMPLES;
+    for (int i = 0; i < INFO_TTL_SAMPLES; i++) {
+        const struct entry *e = keyspace_random_expiring(ks, &engine->rng);
+        if (!e)
+            return;
+        int64_t ttl_ms = entry_expire_ms(e) - engine->now_ms;
+        if (ttl_ms > 0)
+            db->ttl_sum_ms += (double)ttl_ms * weight;
+        else
+            db->stale += weight;
+    }
+}
+
 static void info_read_dbs(struct shard *shard, struct info_shard *a) {
     struct engine *engine = &shard->engine;
     a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
@@ -48,14 +64,12 @@ static void info_read_dbs(struct shard *shard, struct info_shard *a) {
         a->entry_bytes += keyspace_bytes(ks);
         a->dbs[db].table_bytes = keyspace_table_bytes(ks);
         a->table_bytes += a->dbs[db].table_bytes;
-        for (int i = 0; i < INFO_TTL_SAMPLES && a->dbs[db].expires > 0; i++) {
-            const struct entry *e = keyspace_random_expiring(ks, &engine->rng);
-            int64_t ttl_ms = e ? entry_expire_ms(e) - engine->now_ms : 0;
-            if (!e)
-                break;
-            a->dbs[db].ttl_sum_ms += ttl_ms > 0 ? (uint64_t)ttl_ms : 0;
-            a->dbs[db].ttl_samples++;
-        }
+        info_sample_ttls(engine, ks, &a->dbs[db]);
+        if (a->dbs[db].keys == 0)
+            continue;
+        a->dbs[db].length_counts = mem_alloc(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
+        for (unsigned bin = 0; bin < ENTRY_LENGTH_NO_BIN; bin++)
+            a->dbs[db].length_counts[bin] = keyspace_length_counts(ks)[bin];
     }
     for (size_t i = 0; i < engine->dropped_count; i++)
         a->dropped_keys += keyspace_count(engine->dropped[i]);
@@ -85,6 +99,10 @@ static void info_read_rates(const struct stats *stats, struct info_rates *rates)
     rates->commands = (double)(newest->commands - oldest->commands) / s;
     rates->net_in_bytes = (double)(newest->net_in_bytes - oldest->net_in_bytes) / s;
     rates->net_out_bytes = (double)(newest->net_out_bytes - oldest->net_out_bytes) / s;
+    if (newest->repl_in_bytes >= oldest->repl_in_bytes && newest->repl_out_bytes >= oldest->repl_out_bytes) {
+        rates->repl_in_bytes = (double)(newest->repl_in_bytes - oldest->repl_in_bytes) / s;
+        rates->repl_out_bytes = (double)(newest->repl_out_bytes - oldest->repl_out_bytes) / s;
+    } /* otherwise they were reset between the samples */
     rates->iterations = (double)(newest->iterations - oldest->iterations) / s;
     rates->iteration_ticks = (double)(newest->iteration_ticks - oldest->iteration_ticks) / s;
 }
@@ -253,6 +271,31 @@ static void info_add_memory(struct info_shard *sum, const struct info_shard *a) 
         sum->defrag_running_ms = a->defrag_running_ms;
 }
 
+static void info_add_activity(struct info_shard *sum, const struct info_shard *a) {
+    sum->engine.restore_payloads += a->engine.restore_payloads;
+    sum->rates.repl_in_bytes += a->rates.repl_in_bytes;
+    sum->rates.repl_out_bytes += a->rates.repl_out_bytes;
+    sum->shard.expiry_keys += a->shard.expiry_keys;
+    sum->shard.expiry_fields += a->shard.expiry_fields;
+    sum->shard.slow_commands += a->shard.slow_commands;
+    sum->shard.slow_sum_us += a->shard.slow_sum_us;
+    if (a->shard.slow_max_us > sum->shard.slow_max_us)
+        sum->shard.slow_max_us = a->shard.slow_max_us;
+}
+
+static void info_add_db(struct info_db *sum, const struct info_db *a) {
+    sum->keys += a->keys;
+    sum->expires += a->expires;
+    sum->subexpiry += a->subexpiry;
+    sum->table_bytes += a->table_bytes;
+    sum->ttl_sum_ms += a->ttl_sum_ms;
+    sum->stale += a->stale;
+    if (a->length_counts && !sum->length_counts)
+        sum->length_counts = mem_zalloc(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
+    for (unsigned bin = 0; a->length_counts && bin < ENTRY_LENGTH_NO_BIN; bin++)
+        sum->length_counts[bin] += a->length_counts[bin];
+}
+
 static void info_add_errors(struct info_shard *sum, const struct info_shard *a) {
     for (unsigned e = 0; e < a->error_count; e++) {
         unsigned i = 0;
@@ -330,17 +373,12 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         info_add_counters(sum, a);
         info_add_global_stops(sum, a);
         info_add_memory(sum, a);
+        info_add_activity(sum, a);
         info_add_errors(sum, a);
         if (q->wants_commands)
             info_add_commands(sum, a);
-        for (int db = 0; db < server->config->databases; db++) {
-            sum->dbs[db].keys += a->dbs[db].keys;
-            sum->dbs[db].expires += a->dbs[db].expires;
-            sum->dbs[db].subexpiry += a->dbs[db].subexpiry;
-            sum->dbs[db].table_bytes += a->dbs[db].table_bytes;
-            sum->dbs[db].ttl_sum_ms += a->dbs[db].ttl_sum_ms;
-            sum->dbs[db].ttl_samples += a->dbs[db].ttl_samples;
-        }
+        for (int db = 0; db < server->config->databases; db++)
+            info_add_db(&sum->dbs[db], &a->dbs[db]);
     }
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
@@ -348,12 +386,13 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     info->used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
     info->uncounted_bytes = sum->aof_buffered_bytes + (uint64_t)replication_info(server).lagging_bytes;
     info->used_bytes += info->uncounted_bytes;
-    if (info->used_bytes > server->used_peak_bytes)
-        server->used_peak_bytes = info->used_bytes;
+    stats_update_peak(shard, info->used_bytes);
     info_read_process(info);
 }
 
-static void info_release_shard(struct info_shard *a) {
+static void info_release_shard(struct info_shard *a, int db_count) {
+    for (int db = 0; a->dbs && db < db_count; db++)
+        mem_free(a->dbs[db].length_counts);
     for (unsigned c = 0; a->commands && c < COMMAND_COUNT; c++)
         mem_free(a->commands[c].times);
     mem_free(a->commands);
@@ -362,7 +401,7 @@ static void info_release_shard(struct info_shard *a) {
 }
 
 void info_release(struct info *info, const struct scatter_gather *gather) {
-    info_release_shard(&info->sum);
+    info_release_shard(&info->sum, (int)info->config->databases);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        info_release_shard(scatter_gather_result(gather, s));
+        info_release_shard(scatter_gather_result(gather, s), (int)info->config->databases);
 }

@@ -17,8 +17,9 @@ struct info_db {
     uint64_t expires;
     uint64_t subexpiry; /* hashes with fields that expire */
     uint64_t table_bytes;
-    uint64_t ttl_sum_ms; /* over a sample of keys that expire */
-    uint64_t ttl_samples;
+    double ttl_sum_ms;       /* over the keys that expire, estimated from a sample */
+    double stale;            /* those of them that have expired, estimated likewise */
+    uint64_t *length_counts; /* by entry_length_bin; NULL without keys */
 };
 
 /* Rates per second over the last STATS_SAMPLES ticks. */
@@ -26,6 +27,8 @@ struct info_rates {
     double commands;
     double net_in_bytes;
     double net_out_bytes;
+    double repl_in_bytes;
+    double repl_out_bytes;
     double iterations;
     double iteration_ticks;
 };
@@ -155,6 +158,7 @@ void info_put_errorstats(const struct info *info, struct buf *text);
 void info_put_latencystats(const struct info *info, struct buf *text);
 void info_put_hotkeys(const struct info *info, struct buf *text);
 void info_put_keyspace(const struct info *info, struct buf *text);
+void info_put_keysizes(const struct info *info, struct buf *text);
 void info_put_shutdown(const struct info *info, struct buf *text);
 void info_put_primary(const struct info *info, struct buf *text);
 void info_put_replicas(const struct info *info, struct buf *text);

@@ -1,4 +1,5 @@
 /* info_lines.c: the sections of INFO that have a line for each command, error, shard or database. */
+#include "core/value/entry_length.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
 #include "shards/recovery/loading.h"
@@ -126,8 +127,39 @@ void info_put_keyspace(const struct info *info, struct buf *text) {
         const struct info_db *d = &info->sum.dbs[db];
         if (d->keys == 0)
             continue;
-        buf_printf(
-            text, "db%d:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=%" PRIu64 ",subexpiry=%" PRIu64 "\r\n",
-            db, d->keys, d->expires, d->ttl_samples ? d->ttl_sum_ms / d->ttl_samples : 0, d->subexpiry);
+        buf_printf(text,
+                   "db%d:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=%" PRIu64 ",subexpiry=%" PRIu64 "\r\n",
+                   db, d->keys, d->expires, d->expires ? (uint64_t)(d->ttl_sum_ms / (double)d->expires) : 0,
+                   d->subexpiry);
+    }
+}
+
+/* Appends a line such as "db0_distrib_lists_items:1=7,2K=1", unless all counts are 0. */
+static void info_put_lengths(int db, const char *name, const uint64_t *counts, struct buf *text) {
+    static const char *const units[] = {"", "K", "M", "G"};
+    size_t begin = text->len;
+    for (unsigned class = 0; class < ENTRY_LENGTH_CLASSES; class ++) {
+        if (counts[class] == 0)
+            continue;
+        if (text->len == begin)
+            buf_printf(text, "db%d_distrib_%s:", db, name);
+        else
+            buf_put_char(text, ',');
+        unsigned power = class ? class - 1 : 0;
+        buf_printf(text, "%u%s=%" PRIu64, class ? 1u << power % 10 : 0, units[power / 10], counts[class]);
+    }
+    if (text->len != begin)
+        BUF_PUT_LIT(text, "\r\n");
+}
+
+void info_put_keysizes(const struct info *info, struct buf *text) {
+    static const char *const names[ENTRY_LENGTH_TYPES] = {
+        [VALUE_STRING] = "strings_sizes", [VALUE_LIST] = "lists_items",  [VALUE_SET] = "sets_items",
+        [VALUE_ZSET] = "zsets_items",     [VALUE_HASH] = "hashes_items",
+    };
+    for (int db = 0; db < info->config->databases; db++) {
+        const uint64_t *counts = info->sum.dbs[db].length_counts;
+        for (size_t type = 0; counts && type < ENTRY_LENGTH_TYPES; type++)
+            info_put_lengths(db, names[type], counts + type * ENTRY_LENGTH_CLASSES, text);
     }
 }

@@ -1,6 +1,7 @@
 /* info_text.c: formats INFO. Each row of stats.def generates a getter and an entry in the field table. */
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/os/process.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
 #include "shards/control/version.h"
@@ -72,6 +73,20 @@ static double info_percent(uint64_t part, uint64_t whole) {
     return whole ? (double)part * 100 / (double)whole : 0;
 }
 
+static const char *info_build_id(struct info *i) {
+    snprintf(i->word, sizeof i->word, "%016" PRIx64, process_build_id());
+    return i->word;
+}
+
+static double info_stale_percent(const struct info *i) {
+    double stale = 0, expiring = 0;
+    for (int db = 0; db < i->config->databases; db++) {
+        stale += i->sum.dbs[db].stale;
+        expiring += (double)i->sum.dbs[db].expires;
+    }
+    return expiring > 0 ? stale * 100 / expiring : 0;
+}
+
 static uint64_t info_aof_bytes(const struct info *i) {
     return i->config->appendonly ? i->server->rewrite->closed_bytes + i->sum.aof_bytes : 0;
 }
@@ -132,7 +147,7 @@ static const struct info_field info_fields[] = {
 };
 /* clang-format on */
 
-enum info_set { INFO_DEFAULT, INFO_ALL, INFO_EVERYTHING };
+enum info_set { INFO_DEFAULT, INFO_ALL };
 
 static const struct {
     const char *title;
@@ -155,10 +170,8 @@ static unsigned info_sections_of(enum info_set set) {
 unsigned info_sections_named(struct bytes word) {
     if (bytes_is_word(word, "default"))
         return info_sections_of(INFO_DEFAULT);
-    if (bytes_is_word(word, "all"))
+    if (bytes_is_word(word, "all") || bytes_is_word(word, "everything"))
         return info_sections_of(INFO_ALL);
-    if (bytes_is_word(word, "everything"))
-        return info_sections_of(INFO_EVERYTHING);
     for (unsigned s = 0; s < INFO_SECTION_COUNT; s++)
         if (bytes_is_word(word, info_sections[s].title))
             return 1u << s;

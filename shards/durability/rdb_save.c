@@ -53,6 +53,7 @@ static void record_success(struct shard *shard, const struct rdb_save_run *run) 
     struct rdb_save *save = shard->server->save;
     save->saves++;
     save->is_last_ok = true;
+    save->failures = 0;
     atomic_store(&shard->server->save->is_failing, false);
     save->last_peak_bytes = atomic_load(&run->snapshot.peak_bytes);
     save->saved_dirty = run->dirty;
@@ -74,6 +75,7 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     }
     if (run->request.kind == RDB_SAVE_BACKGROUND) { /* other kinds report the error to their caller */
         save->is_last_ok = false;
+        save->failures++;
         atomic_store(&server->save->is_failing, true);
     }
     logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->path,

@@ -37,6 +37,7 @@ struct rdb_save {
     struct rdb_save_run *run;        /* NULL: none in progress */
     struct rdb_save_request next;    /* starts after the current one */
     bool is_last_ok;                 /* rdb_last_bgsave_status */
+    uint64_t failures;               /* of background saves, since the last success */
     atomic_int_fast64_t last_save_s; /* Unix time, initially of startup; any thread may read it */
     int64_t last_duration_s;         /* -1 before the first one */
     int64_t counted_from_ns;         /* monotonic time from which save points count; 0: not set yet */

@@ -29,6 +29,7 @@ static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
     t->shard->engine.stats.expired++;
+    t->shard->stats.expiry_keys++;
     effect_put_implicit_del(&kv);
     exec_event(&kv, EVENT_EXPIRED, "expired");
     exec_ready(&kv);
@@ -37,7 +38,10 @@ static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
 /* Expires hash fields. Returns true if the hash is now empty. */
 static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
-    return field_expiry_step(&t->x, t->db, e, hash);
+    uint64_t before = t->shard->engine.stats.expired_fields;
+    bool is_empty = field_expiry_step(&t->x, t->db, e, hash);
+    t->shard->stats.expiry_fields += t->shard->engine.stats.expired_fields - before;
+    return is_empty;
 }
 
 /* A locked key must not expire: the DEL would follow the reserved AOF slots of the waiting requests and undo their

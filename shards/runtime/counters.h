@@ -26,7 +26,13 @@ struct shard_stats {
     uint64_t coalesced_wakes; /* sleeps for several events (wake_coalescing.h) */
     uint64_t expiry_ns;       /* spent in active expiry */
     uint64_t expiry_overruns; /* expiry slices that ran out of time */
-    uint64_t defrag_hits;     /* blocks moved */
+    uint64_t expiry_keys;     /* removed by active expiry */
+    uint64_t expiry_fields;
+    uint64_t slow_commands; /* that reached slowlog-log-slower-than */
+    uint64_t slow_sum_us;
+    uint64_t slow_max_us;
+    uint64_t over_limit_ms; /* time above maxmemory; on shard 0 only */
+    uint64_t defrag_hits;   /* blocks moved */
     uint64_t defrag_misses;
     uint64_t defrag_key_hits;
     uint64_t defrag_key_misses;

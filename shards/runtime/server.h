@@ -80,6 +80,7 @@ struct server {
     struct sentinel_host *sentinel; /* NULL unless a sentinel is running */
     struct process_title title;
     uint64_t used_peak_bytes; /* highest observed used_bytes */
+    int64_t used_peak_ms;     /* Unix time at which it was observed */
 
     /* Any thread. */
     struct stamp_clock stamp_clock;

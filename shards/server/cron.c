@@ -127,6 +127,13 @@ static void cron_sample_memory(struct shard *shard) {
                             atomic_load(&server->scripts->bytes) + atomic_load(&server->functions->bytes);
 }
 
+static void cron_sample_server(struct shard *shard) {
+    struct replication_counters replication = replication_info(shard->server).counters;
+    struct stats_server_sample now = {replication.input_bytes, replication.output_bytes,
+                                      !eviction_fits(shard, 0)};
+    stats_tick_server(shard, &now);
+}
+
 void cron_run(struct shard *shard) {
     int hz = shard->engine.config->hz > 0 ? shard->engine.config->hz : 10;
     int64_t period_ns = 1000000000 / hz;
@@ -152,6 +159,8 @@ void cron_run(struct shard *shard) {
     defrag_tick(shard);
     cron_sample_memory(shard);
     stats_tick(shard);
+    if (shard->index == 0)
+        cron_sample_server(shard);
     atomic_store_explicit(&shard->published_dirty, shard->engine.stats.dirty, memory_order_relaxed);
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);
     aof_toggle_tick(shard);

@@ -115,6 +115,12 @@ static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
 void stats_record_slow(struct shard *shard, const struct request *r, uint64_t us) {
     bool is_fast = (r->command->flags & CMD_FAST) != 0;
     latency_record(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / 1000);
+    int64_t threshold_us = shard->engine.config->slowlog_log_slower_than;
+    if (threshold_us >= 0 && us >= (uint64_t)threshold_us && !(r->command->flags & CMD_SKIP_SLOWLOG)) {
+        shard->stats.slow_commands++;
+        shard->stats.slow_sum_us += us;
+        shard->stats.slow_max_us = us > shard->stats.slow_max_us ? us : shard->stats.slow_max_us;
+    }
     slowlog_record(shard, r, us);
 }
 
@@ -226,10 +232,11 @@ static void stats_end_client_scan(struct shard *shard) {
     *walk = (struct stats_client_scan){0};
 }
 
-static void stats_update_peak(struct server *server) {
-    uint64_t used = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
-    if (used > server->used_peak_bytes)
-        server->used_peak_bytes = used;
+void stats_update_peak(struct shard *shard, uint64_t used_bytes) {
+    if (used_bytes <= shard->server->used_peak_bytes)
+        return;
+    shard->server->used_peak_bytes = used_bytes;
+    shard->server->used_peak_ms = shard->engine.now_ms;
 }
 
 void stats_tick(struct shard *shard) {
@@ -244,8 +251,19 @@ void stats_tick(struct shard *shard) {
     stats_end_client_scan(shard);
     if (hotkeys_expire(shard))
         stats_configure(shard);
-    if (shard->index == 0)
-        stats_update_peak(shard->server);
+}
+
+void stats_tick_server(struct shard *shard, const struct stats_server_sample *now) {
+    struct stats *stats = shard->metrics;
+    struct stats_sample *sample = &stats->samples[(stats->sample_count - 1) % STATS_SAMPLES];
+    sample->repl_in_bytes = now->repl_in_bytes;
+    sample->repl_out_bytes = now->repl_out_bytes;
+    stats_update_peak(shard, atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed));
+    bool was_over_limit = stats->over_limit_at_ms != 0 && sample->at_ms > stats->over_limit_at_ms;
+    uint64_t over_ms = was_over_limit ? (uint64_t)(sample->at_ms - stats->over_limit_at_ms) : 0;
+    shard->stats.over_limit_ms += over_ms;
+    stats->over_limit_ms = now->is_over_limit ? stats->over_limit_ms + over_ms : 0;
+    stats->over_limit_at_ms = now->is_over_limit ? sample->at_ms : 0;
 }
 
 void stats_reset(struct shard *shard) {
@@ -258,6 +276,7 @@ void stats_reset(struct shard *shard) {
     stats->error_count = 0;
     stats->calls = 0;
     stats->sample_count = 0;
+    stats->over_limit_ms = 0;
     stats->net_in_before = shard->host.net_in_bytes;
     stats->net_out_before = shard->host.net_out_bytes;
     stats->reads_before = shard->host.reads;

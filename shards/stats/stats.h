@@ -42,6 +42,15 @@ struct stats_sample {
     uint64_t net_out_bytes;
     uint64_t iterations;
     uint64_t iteration_ticks;
+    uint64_t repl_in_bytes; /* this and the next: on shard 0 only */
+    uint64_t repl_out_bytes;
+};
+
+/* What shard 0 samples for the whole server. */
+struct stats_server_sample {
+    uint64_t repl_in_bytes;
+    uint64_t repl_out_bytes;
+    bool is_over_limit; /* maxmemory is exceeded */
 };
 
 /* Partial results of the incremental scan over the clients. */
@@ -73,6 +82,8 @@ struct stats {
     uint64_t reads_before;
     uint64_t writes_before;
     uint64_t protocol_errors_before;
+    int64_t over_limit_at_ms; /* on shard 0: the last tick, if maxmemory was exceeded then; else 0 */
+    uint64_t over_limit_ms;   /* how long it had been exceeded by then */
     struct stats_sample samples[STATS_SAMPLES];
     uint64_t sample_count;
     struct stats_client_scan walk;
@@ -128,6 +139,12 @@ void stats_sample_client(struct shard *shard, struct conn *conn);
 
 /* Samples the rates and publishes the largest client buffers. Call at each tick. */
 void stats_tick(struct shard *shard);
+
+/* On shard 0, after stats_tick. */
+void stats_tick_server(struct shard *shard, const struct stats_server_sample *now);
+
+/* On shard 0: raises the memory peak to `used_bytes`, if that is higher. */
+void stats_update_peak(struct shard *shard, uint64_t used_bytes);
 
 /* CONFIG RESETSTAT for one shard. */
 void stats_reset(struct shard *shard);

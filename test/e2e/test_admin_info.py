@@ -5,10 +5,12 @@ import time
 
 import pytest
 
+from support.placement import keys_of
 from support.resp import Error, Map, Verbatim
+from support.wait import wait_until
 
-DEFAULT = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats", "Replication", "CPU", "Hotkeys", "Errorstats",
-           "Cluster", "Keyspace"]
+DEFAULT = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
+           "Errorstats", "Cluster", "Keyspace", "Keysizes"]
 
 
 def sections(text):
@@ -34,8 +36,8 @@ def test_default_section_order(client):
 
 def test_all_and_everything_add_sections(client):
     everything = list(info(client, "everything"))
-    assert set(everything) == set(DEFAULT) | {"Modules", "Commandstats", "Latencystats"}
-    assert set(everything) - set(info(client, "ALL")) == {"Modules"}
+    assert set(everything) == set(DEFAULT) | {"Commandstats", "Latencystats"}
+    assert set(everything) - set(info(client, "ALL")) == set()
 
 
 def test_several_sections_may_be_named_and_unknown_ones_are_empty(client):
@@ -268,3 +270,68 @@ def test_global_stops_are_counted_by_cause(new_server):
     assert stats["global_stops_usec"] >= sum(stats[f"global_stops_{cause}_usec"] for cause in causes) > 0
     client("CONFIG", "RESETSTAT")
     assert info(client, "stats")["Stats"]["global_stops"] == "0"
+
+
+def test_keysizes_follow_every_kind_of_write(server):
+    """The format and the values are those of Redis 8.8.0."""
+    client = server.client()
+    client.pipeline("SET k v", 'SET e ""', "SET i 998", "INCRBY i 2", "SET n -100", "SETRANGE big 2999 x", "SET gone 1", "DEL gone",
+                    "RPUSH l 1 2 3 4", "LPOP l", "SADD s 1", "SADD t 1 2", "SUNIONSTORE k s t", "ZADD z 1 a", "RENAME z y",
+                    "XADD x * a 1", "HSET h a 1", "HSETEX h PX 1 FIELDS 1 b 1", "SET m bb", "MOVE m 1")
+    expected = {"db0_distrib_strings_sizes": "0=1,4=2,2K=1", "db0_distrib_lists_items": "2=1", "db0_distrib_sets_items": "1=1,2=2",
+                "db0_distrib_zsets_items": "1=1", "db0_distrib_hashes_items": "1=1", "db1_distrib_strings_sizes": "2=1"}
+    wait_until(lambda: info(client, "stats")["Stats"]["expired_subkeys_active"] != "0" and client("HLEN", "h") == 1)
+    assert info(client, "keysizes")["Keysizes"] == expected
+    client("FLUSHALL")
+    assert client("INFO", "keysizes") == b"# Keysizes\r\n"
+
+
+def test_keysizes_count_the_digits_of_numbers(server):
+    client = server.client()
+    for number in [sign * (10**digits - step) for sign in (1, -1) for digits in range(1, 19) for step in (0, 1)]:
+        client("SET", "k", number)
+        assert info(client, "keysizes")["Keysizes"] == {"db0_distrib_strings_sizes": f"{1 << len(str(number)).bit_length() - 1}=1"}
+
+
+def test_avg_ttl_weights_shards_by_their_keys(new_server):
+    client = new_server(shards=2).client()
+    client.pipeline(*(("SET", key, 1, "EX", 1000) for key in keys_of(0, 2, 99)), ("SET", keys_of(1, 2)[0], 1, "EX", 101_000))
+    assert 1_500_000 < int(re.search(r"avg_ttl=(\d+)", info(client, "keyspace")["Keyspace"]["db0"])[1]) <= 2_001_000
+
+
+def test_fields_that_redis_8_added(new_server):
+    server = new_server(shards=2, args={"enable-debug-command": "yes", "repl-diskless-sync-delay": 0})
+    client = server.client()
+
+    def field(name):
+        return next(fields[name] for fields in info(client).values() if name in fields)
+
+    assert int(field("redis_build_id"), 16) != 0
+    first = info(client, "server")["Server"]
+    assert int(first["lru_clock"]) == int(first["server_time_usec"]) // 10**6 % 2**24
+    assert 0 < int(field("used_memory_peak_time")) <= time.time() + 1
+
+    assert client.do("DEBUG SET-ACTIVE-EXPIRE 0") == client.do("SET a 1 PX 1") == "OK"
+    wait_until(lambda: field("expired_stale_perc") == "100.00")
+    client.do("DEBUG SET-ACTIVE-EXPIRE 1")
+    wait_until(lambda: field("expired_keys_active") == "1")
+
+    client("SET", "a", 1)
+    client("RESTORE", "b", 0, client("DUMP", "a"))
+    assert field("dump_payload_sanitizations") == "1"
+
+    client.pipeline("CONFIG SET slowlog-log-slower-than 0", "DEBUG SLEEP 0.01")
+    assert float(field("slowlog_commands_time_ms_max")) >= 9
+    assert int(field("slowlog_commands_count")) > 0 and float(field("slowlog_commands_time_ms_sum")) >= 9
+
+    assert field("total_eviction_exceeded_time") == "0"
+    client.do("CONFIG SET maxmemory 1")
+    wait_until(lambda: field("current_eviction_exceeded_time") != "0")
+    client.do("CONFIG SET maxmemory 0")
+    wait_until(lambda: field("current_eviction_exceeded_time") == "0")
+    assert field("total_eviction_exceeded_time") != "0"
+
+    replica = new_server(shards=1).client()
+    replica("REPLICAOF", "127.0.0.1", server.port)
+    wait_until(lambda: client("SET", "a", "x" * 1000) and float(field("instantaneous_output_repl_kbps")) > 0
+               and float(info(replica, "stats")["Stats"]["instantaneous_input_repl_kbps"]) > 0)

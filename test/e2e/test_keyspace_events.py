@@ -97,8 +97,8 @@ FIELD_EVENTS = [
 
 
 def test_events_of_fields(new_server):
-    events = Events(new_server(shards=3), "SA")
-    events.client.do("DEBUG SET-ACTIVE-EXPIRE 0")
+    events = Events(new_server(shards=3, args={"enable-debug-command": "yes"}), "SA")
+    assert events.client.do("DEBUG SET-ACTIVE-EXPIRE 0") == "OK"
     for lines, expected in FIELD_EVENTS:
         assert events.of_last("FLUSHALL ; " + lines) == ["subkeyspace:h " + event for event in expected], lines
 

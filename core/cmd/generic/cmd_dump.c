@@ -193,6 +193,7 @@ void cmd_restore(struct exec *x) {
     }
     if (!parse_ttl(x, &args))
         return;
+    x->engine->stats.restore_payloads++;
     struct entry *e = read_payload(x, &args);
     if (e == NULL)
         return;

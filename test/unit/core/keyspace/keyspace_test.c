@@ -321,7 +321,7 @@ Test(keyspace, matches_model_with_bad_hashes) {
 
 Test(keyspace, is_small_when_empty) {
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 1});
-    cr_assert_lt(keyspace_table_bytes(ks), 1200);
+    cr_assert_lt(keyspace_table_bytes(ks), 2000);
     cr_assert_null(keyspace_find(ks, BYTES_LIT("a"), keyspace_hash(ks, BYTES_LIT("a"))));
     cr_assert_not(keyspace_delete(ks, BYTES_LIT("a"), keyspace_hash(ks, BYTES_LIT("a"))));
     cr_assert_null(keyspace_random(ks, &(struct rng){{1, 2, 3, 4}}));
@@ -368,7 +368,7 @@ Test(keyspace, grows_to_millions_and_shrinks_back) {
         cr_assert(keyspace_delete(ks, key, keyspace_hash(ks, key)));
     }
     keyspace_check(ks);
-    cr_assert_lt(keyspace_table_bytes(ks), 1200);
+    cr_assert_lt(keyspace_table_bytes(ks), 2000);
     keyspace_free(ks);
 }
 
