@@ -9,6 +9,7 @@
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 #include "shards/admin/cmd_debug_state.h"
+#include "shards/clients/conn_move.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/recovery/reload.h"
 #include "shards/request/deferred.h"
@@ -320,6 +321,19 @@ static void debug_pause_cron(struct exec *x) {
     debug_switch(x, true);
 }
 
+/* DEBUG MOVE-CLIENT id shard */
+static void debug_move_client(struct exec *x) {
+    struct shard *shard = x->host;
+    int64_t id, to;
+    if (!cmd_arg_int(x, 2, &id) || !cmd_arg_int(x, 3, &to))
+        return;
+    if (to < 0 || to >= shard->server->shard_count || !pthread_equal(pthread_self(), shard->thread) ||
+        !conn_move_force(shard, (uint64_t)id, (unsigned)to))
+        resp_errorf(x->out, "ERR needs an idle client of this shard, and the number of another shard");
+    else
+        resp_ok(x->out);
+}
+
 static void debug_replybuffer(struct exec *x) {
     if (bytes_is_word(x->argv[2], "resizing"))
         debug_switch(x, false);
@@ -424,6 +438,8 @@ static void debug_help(struct exec *x) {
         "    List the locked keys and the requests waiting for them.",
         "LOG <message>",
         "    Write a message to the server's log.",
+        "MOVE-CLIENT <id> <shard>",
+        "    Move a client of shard 0 to another shard. The caller must be on shard 0 too.",
         "OBJECT <key>",
         "    Describe the representation of a key's value.",
         "OOM",
@@ -483,6 +499,7 @@ static const struct {
     {"loadaof", 2, 2, reload_begin},
     {"locks", 2, 2, cmd_debug_state_locks},
     {"log", 3, 3, debug_log},
+    {"move-client", 4, 4, debug_move_client},
     {"oom", 2, 2, debug_oom},
     {"panic", 2, 2, debug_panic},
     {"pause-cron", 3, 3, debug_pause_cron},

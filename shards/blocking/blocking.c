@@ -19,7 +19,7 @@
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/write_check.h"
 #include "shards/request/reply.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
 enum { BLOCKING_RETRY_MS = 1 }; /* delay before trying again to unblock a claimed client */
@@ -28,6 +28,7 @@ void blocking_init(struct blocking *blocking) {
     *blocking = (struct blocking){0};
     link_init_head(&blocking->all);
     link_init_head(&blocking->due);
+    link_init_head(&blocking->postponed);
     link_init_head(&blocking->ended);
     timer_wheel_init(&blocking->wheel, 0);
 }
@@ -208,6 +209,14 @@ void blocking_on_ready(struct shard *shard, struct message *message) {
     schedule_retry(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->client);
 }
 
+void blocking_resume_retries(struct shard *shard) {
+    link_move_all(&shard->blocking->due, &shard->blocking->postponed);
+}
+
+bool blocking_has_postponed_retries(const struct shard *shard) {
+    return !link_is_empty(&shard->blocking->postponed);
+}
+
 void blocking_check_retries(struct shard *shard) {
     if (shard->blocking->timed_retry_count == 0)
         return;
@@ -235,6 +244,10 @@ struct blocked_client *blocking_take_due(struct shard *shard) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, due);
         if (blocked_client_is_done(w)) {
             free_if_unused(w);
+            continue;
+        }
+        if (shard->server->hooks->postpones_retry(shard, &w->request)) {
+            link_push_back(&shard->blocking->postponed, node);
             continue;
         }
         w->is_running = true;

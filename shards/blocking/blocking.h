@@ -13,6 +13,7 @@ struct shard;
 struct blocking {
     struct link all;            /* blocked clients, by `link` */
     struct link due;            /* those to retry as transactions, by `due` */
+    struct link postponed;      /* due while writes are paused */
     struct link ended;          /* unblocked, with parts still to be returned */
     unsigned count;             /* of `all` */
     unsigned timed_count;       /* of these, with a timeout */
@@ -71,3 +72,7 @@ int64_t blocking_next_ms(const struct blocking *blocking);
 
 /* The next blocked command to retry as a transaction, or NULL. The caller runs it and calls blocking_txn_ran. */
 struct blocked_client *blocking_take_due(struct shard *shard);
+
+/* For the clients that blocking_take_due has skipped because writes were paused. The second makes them due again. */
+bool blocking_has_postponed_retries(const struct shard *shard);
+void blocking_resume_retries(struct shard *shard);

@@ -213,7 +213,7 @@ bool wait_queue_block(void *ctx, struct exec *x, const struct exec_block *how) {
     const struct request *r = shard->current;
     if (!r || r->argv != x->argv || !(r->command->flags & CMD_BLOCKING))
         return false; /* nested commands do not block */
-    x->needs_retry = (r->flags & REQUEST_FIRST_KEY) != 0;
+    x->needs_retry = (r->flags & REQUEST_ONE_KEY) != 0;
     if (x->is_block_retry || x->needs_retry)
         return true;
     bool is_any_key = !how->needs_all_keys && how->key_count == count_keys(x);

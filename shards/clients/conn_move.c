@@ -6,13 +6,15 @@
  *      after all messages that were sent before that input arrived.
  *
  * The losing interleaving: CLIENT KILL reaches the target, the connection moves, CLIENT KILL reaches the source. Step 2
- * therefore excludes scatter-gathers. One that begins later finds the message ahead of it in the target's inbox.
+ * therefore excludes scatter-gathers and global transactions. One that begins later finds the message ahead of it in
+ * the target's inbox.
  *
  * Sockets cost a shard more than commands do, so all clients of a hot key must not gather on its owner. A shard takes
  * one connection per tick, and only while it has neither much more work than the source nor too many connections.
  *
  *   I1  A connection is in the list of exactly one shard, or in a message that precedes every running scatter-gather.
- *   I2  A connection in `arrivals` is not freed: its socket has not been closed yet. */
+ *   I2  A connection in `arrivals` is not freed: its socket has not been closed yet.
+ *   I3  A script may become busy on either shard at any step. Its event loop then completes or cancels the move. */
 #include "shards/clients/conn_move.h"
 
 #include "core/base/mem.h"
@@ -21,6 +23,7 @@
 #include "shards/memory/client_eviction.h"
 #include "shards/request/busy.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
@@ -47,6 +50,7 @@ struct moved_conn {
 void conn_move_init(struct conn_move *move) {
     *move = (struct conn_move){0};
     link_init_head(&move->arrivals);
+    link_init_head(&move->held);
 }
 
 /* ---- choosing ---- */
@@ -61,7 +65,7 @@ void conn_move_tick(struct shard *shard) {
     move->work_ns = work_ns;
     move->tick_ns = now_ns;
     atomic_store_explicit(&shard->server->loads->work[shard->index], move->work, memory_order_relaxed);
-    if (!move->is_holding)
+    if (!move->is_holding && !move->is_forced)
         move->conn_id = 0; /* it was never idle */
 }
 
@@ -124,19 +128,38 @@ static void on_arrival(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
+bool conn_move_handle_while_busy(struct shard *shard, struct message *message) {
+    if (message->run != on_arrival)
+        return false;
+    on_arrival(shard, message);
+    return true;
+}
+
+static void resume_soon(struct shard *shard, struct conn *conn) {
+    link_remove(&conn->paused_link);
+    link_push_back(&shard->conn_move->held, &conn->paused_link);
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+void conn_move_resume(struct shard *shard) {
+    for (struct link *node; UNLIKELY((node = link_pop_front(&shard->conn_move->held)) != NULL);)
+        if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+            conn_resume(CONTAINER_OF(node, struct conn, paused_link));
+}
+
 static void start_arrivals(struct shard *shard) {
     for (struct link *node; (node = link_pop_front(&shard->conn_move->arrivals)) != NULL;) {
         struct conn *conn = CONTAINER_OF(node, struct moved_conn, link)->conn; /* I2 */
         mem_free(CONTAINER_OF(node, struct moved_conn, link));
-        if (conn_attach(conn))
-            link_push_back(&shard->resume, &conn->paused_link);
+        if (conn_attach(conn) && !INJECTED(MOVE_NO_RESUME))
+            resume_soon(shard, conn);
     }
 }
 
 /* ---- the source ---- */
 
 static bool is_idle(const struct conn *conn) {
-    return conn->in_flight == 0 && !conn->is_reading && conn_is_drained(conn) &&
+    return (conn->in_flight == 0 || INJECTED(MOVE_IN_FLIGHT)) && !conn->is_reading && conn_is_drained(conn) &&
            !io_stream_is_borrowing(&conn->stream) && !link_is_linked(&conn->output_link) &&
            !link_is_linked(&conn->paused_link);
 }
@@ -148,6 +171,7 @@ void conn_move_before_dispatch(struct shard *shard) {
     if (LIKELY(move->conn_id == 0) || move->is_holding)
         return;
     struct conn *conn = shard_find_conn(shard, move->conn_id);
+    move->is_forced &= conn != NULL && can_move(conn);
     if (conn == NULL || conn->is_blocked || !can_move(conn) || !is_idle(conn))
         return;
     move->is_holding = conn->is_blocked = true;
@@ -166,6 +190,14 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     shard_send(shard, to, &moved->message);
 }
 
+/* `conn` may be NULL. */
+static void end_move(struct shard *shard, struct conn *conn) {
+    shard->conn_move->is_holding = shard->conn_move->is_forced = false;
+    shard->conn_move->conn_id = 0;
+    if (conn != NULL)
+        resume_soon(shard, conn);
+}
+
 void conn_move_after_dispatch(struct shard *shard) {
     struct conn_move *move = shard->conn_move;
     if (LIKELY(!move->is_holding))
@@ -175,9 +207,9 @@ void conn_move_after_dispatch(struct shard *shard) {
     /* A reservation ends at the target's next tick, so other moves may have filled it since. */
     bool is_full = atomic_fetch_add(&server->loads->conns[move->to], 1) >= conns_max(server);
     bool is_detached = false;
-    bool is_cancelled = is_full || conn == NULL || !conn->is_blocked || !can_move(conn) || !is_idle(conn) ||
-                        busy_is_any(server) || atomic_load(&server->is_stopping) ||
-                        !scatter_gather_try_exclude(server);
+    bool is_cancelled = (!move->is_forced && (is_full || busy_is_any(server))) || conn == NULL ||
+                        !conn->is_blocked || !can_move(conn) || !is_idle(conn) ||
+                        atomic_load(&server->is_stopping) || !scatter_gather_try_exclude(server);
     if (!is_cancelled) {
         is_detached = conn_detach(conn);
         if (is_detached)
@@ -186,10 +218,25 @@ void conn_move_after_dispatch(struct shard *shard) {
     }
     if (!is_detached)
         atomic_fetch_sub(&server->loads->conns[move->to], 1);
-    if (!is_detached && !is_cancelled)
-        return;
-    move->is_holding = false;
-    move->conn_id = 0;
-    if (is_cancelled && conn != NULL && !link_is_linked(&conn->paused_link))
-        link_push_back(&shard->resume, &conn->paused_link);
+    if (is_detached || is_cancelled)
+        end_move(shard, is_cancelled ? conn : NULL);
+}
+
+/* I3 */
+void conn_move_while_busy(struct shard *shard) {
+    start_arrivals(shard);
+    if (shard->conn_move->is_holding)
+        end_move(shard, shard_find_conn(shard, shard->conn_move->conn_id));
+    conn_move_resume(shard);
+}
+
+bool conn_move_force(struct shard *shard, uint64_t conn_id, unsigned to) {
+    struct conn_move *move = shard->conn_move;
+    const struct conn *conn = shard_find_conn(shard, conn_id);
+    if (conn == NULL || !can_move(conn) || move->is_holding || to == shard->index)
+        return false;
+    move->conn_id = conn_id;
+    move->to = to;
+    move->is_forced = true;
+    return true;
 }

@@ -6,6 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "shards/migration/migration.h"
+#include "shards/request/client_pause.h"
 #include "shards/request/exec_batch.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -31,6 +32,7 @@ static void apply(struct shard *shard, const void *input, ATTR_UNUSED void *resu
         link_move_all(&shard->resume, &local->paused);
         migration__wake(shard);
     }
+    client_pause_recheck_retries(shard);
     shard_observe_changes(shard, &local->is_observing, local->pauses.len != 0);
 }
 
@@ -75,14 +77,21 @@ static bool is_command_paused(struct shard *shard, const struct command *command
     return is_paused;
 }
 
-bool migration_postpone_write(struct shard *shard, struct conn *conn, const struct conn_request *request) {
-    const struct exec_batch *queue =
-        conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
-    bool is_paused =
-        queue == NULL && is_command_paused(shard, request->command, request->argc, request->argv);
+bool migration_is_paused(struct shard *shard, const struct exec_batch *queue, const struct command *command,
+                         int argc, const struct bytes *argv) {
+    if (shard->migration->pauses.len == 0)
+        return false;
+    bool is_paused = queue == NULL && is_command_paused(shard, command, argc, argv);
     for (unsigned i = 0; queue != NULL && i < queue->count && !is_paused; i++)
         is_paused =
             is_command_paused(shard, queue->items[i].command, queue->items[i].argc, queue->items[i].argv);
+    return is_paused;
+}
+
+bool migration_postpone_write(struct shard *shard, struct conn *conn, const struct conn_request *request) {
+    const struct exec_batch *queue =
+        conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
+    bool is_paused = migration_is_paused(shard, queue, request->command, request->argc, request->argv);
     if (is_paused) {
         link_remove(&conn->paused_link);
         link_push_back(&shard->migration->paused, &conn->paused_link);

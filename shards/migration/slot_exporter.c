@@ -12,8 +12,8 @@
 #include "shards/replication/repl_tap.h"
 #include "shards/request/scatter_gather.h"
 
-/* A script that was admitted before the pause may be retried as a global transaction. Each round lets it advance one
- * step: its first run, the retry by its coordinator, and its second run. */
+/* A script that was admitted before the pause may run as a global transaction, which takes several steps. Each round
+ * lets it advance one. A retry that begins later waits for the pause (txn_retry.h). */
 enum { HANDOFF_ROUNDS = 3, PROBE_MS = 100, KEEPALIVE_MS = 1000 };
 
 struct export_channel {

@@ -5,6 +5,7 @@
 #include "core/base/keyhash.h"
 #include "core/cmd/cmd.h"
 #include "core/ds/glob.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/topics.h"
 #include "shards/request/deferred.h"
@@ -81,11 +82,15 @@ static void subscribe_announced(struct shard *shard, struct deferred *deferred) 
 
 static void announce(struct shard *shard);
 
-static void announce_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    (void)gather, (void)out;
+static void subscribe_all_announced(struct shard *shard) {
     for (struct link *node; (node = link_pop_front(&shard->pubsub->announcing)) != NULL;)
         subscribe_announced(shard, CONTAINER_OF(node, struct deferred, link));
     announce(shard);
+}
+
+static void announce_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    (void)gather, (void)out;
+    publish_txn_run_change(shard, &shard->pubsub->announced, subscribe_all_announced);
 }
 
 /* A shard has one scatter-gather at a time, for all topics that were pinned before it began. */

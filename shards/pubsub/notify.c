@@ -1,6 +1,7 @@
 /* notify.c: publishes an event on the channels that are enabled.
  *
- * The event is sent once per shard, and the receiving shard builds the messages.
+ * The event is sent once per shard, and the receiving shard builds the messages. A transaction's own messages travel in
+ * the same batches, so that they keep their order with its events.
  *
  *   I1  Collected events are sent before any other message of this shard, and before it writes to a socket.
  *   I2  collected[i] is a batch exactly if i is in collected_for. */
@@ -14,22 +15,25 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/undo_log.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
 
 enum { NOTIFY_KEEP_BYTES = 4096, NOTIFY_BATCH_BYTES_MAX = 16 << 10 };
 
-/* Followed by the key and the fields. */
+/* Followed by the key and the fields, or by the channel and payload of a message. */
 struct notify_event {
-    const char *name; /* constant text */
+    const char *name; /* constant text; NULL: a message */
     size_t key_len;
     size_t fields_len;
     int db;
+    enum conn_topic_kind kind; /* of a message */
 };
 
 /* The events for one shard. */
 struct notify_batch {
     struct message message;
+    struct message *then; /* runs after the events; may be NULL */
     size_t len;
     char events[];
 };
@@ -141,10 +145,16 @@ static void notify_arrive(struct shard *shard, struct message *message) {
         struct key_event e = {.db = header.db, .name = header.name};
         e.key = bytes_of(batch->events + at + sizeof header, header.key_len);
         e.fields = bytes_of(e.key.ptr + e.key.len, header.fields_len);
-        notify_deliver(shard, &e);
+        if (e.name != NULL)
+            notify_deliver(shard, &e);
+        else
+            (void)pubsub_deliver(shard, header.kind, e.key, e.fields);
         at += sizeof header + e.key.len + e.fields.len;
     }
+    struct message *then = batch->then;
     mem_free(batch);
+    if (then != NULL)
+        then->run(shard, then);
 }
 
 static void notify_send_collected(struct shard *shard) {
@@ -158,27 +168,48 @@ static void notify_send_collected(struct shard *shard) {
     }
 }
 
-/* Returns the size of the batch. */
-static size_t notify_collect(struct shard *shard, unsigned to, const struct key_event *e) {
-    struct notify_event header = {e->name, e->key.len, e->fields.len, e->db};
+/* Returns the batch for shard `to`, with room for `more_bytes`. */
+static struct notify_batch *notify_get_batch(struct shard *shard, unsigned to, size_t more_bytes) {
     struct pubsub *pubsub = shard->pubsub;
     if (pubsub->collected == NULL)
         pubsub->collected = mem_zalloc(shard->server->shard_count * sizeof(struct notify_batch *));
     struct notify_batch *batch = pubsub->collected[to];
-    size_t at = batch ? batch->len : 0;
-    size_t bytes = sizeof *batch + at + sizeof header + e->key.len + e->fields.len;
+    size_t len = batch ? batch->len : 0;
+    size_t bytes = sizeof *batch + len + more_bytes;
     if (batch == NULL || bytes > mem_usable(batch))
-        batch = pubsub->collected[to] = mem_realloc(batch, bytes + at);
-    batch->message = (struct message){.run = notify_arrive};
-    batch->len = bytes - sizeof *batch;
-    memcpy(batch->events + at, &header, sizeof header);
-    if (e->key.len)
-        memcpy(batch->events + at + sizeof header, e->key.ptr, e->key.len);
-    if (e->fields.len)
-        memcpy(batch->events + at + sizeof header + e->key.len, e->fields.ptr, e->fields.len);
+        batch = pubsub->collected[to] = mem_realloc(batch, bytes + len);
+    *batch = (struct notify_batch){.message.run = notify_arrive, .len = len};
     shard_set_add(&pubsub->collected_for, to);
     shard->outbox.send_collected = notify_send_collected; /* I1 */
-    return batch->len;
+    return batch;
+}
+
+static void notify_put(struct notify_batch *batch, struct bytes text) {
+    if (text.len)
+        memcpy(batch->events + batch->len, text.ptr, text.len);
+    batch->len += text.len;
+}
+
+/* Returns true if the batch is full. */
+static bool notify_collect(struct shard *shard, unsigned to, struct notify_event e, struct bytes key,
+                           struct bytes payload) {
+    e.key_len = key.len;
+    e.fields_len = payload.len;
+    struct notify_batch *batch = notify_get_batch(shard, to, sizeof e + key.len + payload.len);
+    notify_put(batch, bytes_of(&e, sizeof e));
+    notify_put(batch, key);
+    notify_put(batch, payload);
+    return batch->len >= NOTIFY_BATCH_BYTES_MAX;
+}
+
+void notify_collect_message(struct shard *shard, unsigned to, enum conn_topic_kind kind, struct bytes channel,
+                            struct bytes payload) {
+    if (notify_collect(shard, to, (struct notify_event){.kind = kind}, channel, payload))
+        shard_send_collected(shard);
+}
+
+void notify_collect_last(struct shard *shard, unsigned to, struct message *message) {
+    notify_get_batch(shard, to, 0)->then = message;
 }
 
 void notify_begin_batch(struct shard *shard) {
@@ -194,11 +225,17 @@ void notify_end_batch(struct shard *shard) {
 static void notify_publish(struct shard *shard, const struct key_event *event) {
     struct shard_set subscribed = {{0}};
     notify_messages(shard, event, &subscribed);
+    struct notify_event header = {.name = event->name, .db = event->db};
     bool must_send = !shard->pubsub->is_collecting;
     for (unsigned to = shard_set_next(&subscribed, 0); to < SHARDS_MAX;
-         to = shard_set_next(&subscribed, to + 1))
-        if (to != shard->index)
-            must_send |= notify_collect(shard, to, event) >= NOTIFY_BATCH_BYTES_MAX;
+         to = shard_set_next(&subscribed, to + 1)) {
+        if (to == shard->index)
+            continue;
+        if (shard->pubsub->is_global && !INJECTED(GLOBAL_EVENTS_QUEUE))
+            notify_deliver(shard->server->shards[to], event);
+        else
+            must_send |= notify_collect(shard, to, header, event->key, event->fields);
+    }
     if (must_send)
         shard_send_collected(shard);
     if (shard_set_has(&subscribed, shard->index))

@@ -17,9 +17,10 @@
  * The caller holds the shard's baton. */
 #pragma once
 
-#include "core/base/bytes.h"
+#include "net/conn.h"
 
 struct command;
+struct message;
 struct shard;
 struct undo;
 
@@ -27,6 +28,14 @@ struct undo;
  * write to a socket in between. */
 void notify_begin_batch(struct shard *shard);
 void notify_end_batch(struct shard *shard);
+
+/* Adds a copy of a transaction's message to the events for shard `to`. It does not wait for the subscribers' lock. */
+void notify_collect_message(struct shard *shard, unsigned to, enum conn_topic_kind kind, struct bytes channel,
+                            struct bytes payload);
+
+/* Takes a message, which runs on shard `to` after what was collected for it. Call shard_send_collected before
+ * collecting more for that shard. */
+void notify_collect_last(struct shard *shard, unsigned to, struct message *message);
 
 /* Applies notify-keyspace-events to the shard. */
 void notify_configure(struct shard *shard);

@@ -2,14 +2,19 @@
  *
  *   I1  The request runs only while all parts hold their locks. Every message that is earlier in the serial order has
  *       then been delivered there, and no later one is delivered before these.
- *   I2  Only the runner changes `pending` and `messages`. After publish_txn_end they are constant.
+ *   I2  From a part's grant until its messages are delivered, its shard's subscriptions change only by this request
+ *       or by closing. So all counts in the request are of one moment, and equal the receivers.
  *   I3  Each part holds a reference, and so does the runner.
+ *
+ * UNSUBSCRIBE waits in its connection's input. If it queued for the lock it would have a reply slot, and the messages
+ * would follow its reply.
  *
  * There is no deadlock, because these locks are requested in the same order as all others (key_locks.h). A runner that
  * owns the keys has no part: its request may wait as a barrier, which excludes the part's lock. */
 #include "shards/pubsub/publish_txn.h"
 
 #include "core/base/mem.h"
+#include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/callback.h"
 #include "shards/runtime/injected_bugs.h"
@@ -23,19 +28,11 @@ struct publish_part {
     unsigned shard;
 };
 
-/* Followed by the channel and the payload. */
-struct publish_message {
-    enum conn_topic_kind kind;
-    size_t channel_bytes;
-    size_t payload_bytes;
-};
-
 struct publish_txn {
     struct shard_set shards;
     struct publish_txn_runner runner;
     unsigned pending; /* parts that do not hold their lock yet */
     atomic_uint refs;
-    struct buf messages;
     unsigned part_count;
     struct publish_part parts[];
 };
@@ -52,10 +49,8 @@ void publish_txn_get_shards(const struct publish_txn *txn, struct shard_set *sha
 }
 
 static void release(struct publish_txn *txn) {
-    if (atomic_fetch_sub_explicit(&txn->refs, 1, memory_order_acq_rel) != 1)
-        return;
-    buf_deinit(&txn->messages);
-    mem_free(txn);
+    if (atomic_fetch_sub_explicit(&txn->refs, 1, memory_order_acq_rel) == 1)
+        mem_free(txn);
 }
 
 /* ---- locking ---- */
@@ -70,6 +65,8 @@ static void on_lock_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct publish_part *part = CONTAINER_OF(waiter, struct publish_part, waiter);
     if (INJECTED(NO_SUBSCRIBER_LOCK))
         key_locks_leave(&shard->locks, waiter);
+    else
+        shard->pubsub->is_counted = !INJECTED(NO_SUBSCRIPTION_WAIT); /* I2 */
     part->message.run = on_granted;
     shard_send(shard, part->txn->runner.shard, &part->message);
 }
@@ -99,20 +96,21 @@ bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publi
 
 /* ---- running ---- */
 
-static bool is_direct(const struct exec *x, unsigned shard) {
-    return x->lent == NULL && shard == x->engine->shard_index;
+static bool can_reach(const struct exec *x, unsigned shard) {
+    const struct publish_txn *txn = ((const struct shard *)x->host)->current->publish;
+    return (x->lent == NULL && shard == x->engine->shard_index) ||
+           (txn != NULL && shard_set_has(&txn->shards, shard));
 }
 
 uint64_t publish_txn_count(const struct exec *x, const struct command *command, struct bytes channel,
                            struct shard_set *missed) {
     const struct shard *shard = x->host;
-    const struct publish_txn *txn = shard->current->publish;
     struct shard_set subscribed;
     uint64_t count = 0;
     (void)pubsub_find_shards(shard, command, channel, &subscribed);
     for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX;
          i = shard_set_next(&subscribed, i + 1)) {
-        if (is_direct(x, i) || (txn != NULL && shard_set_has(&txn->shards, i)))
+        if (can_reach(x, i))
             count += pubsub_count(shard->server->shards[i], pubsub_kind(command), channel);
         else
             shard_set_add(missed, i);
@@ -124,41 +122,79 @@ void publish_txn_send(const struct exec *x, const struct command *command, struc
                       struct bytes payload) {
     struct shard *shard = x->host;
     struct publish_txn *txn = shard->current->publish;
-    if (is_direct(x, shard->index))
+    struct shard_set subscribed = {{0}};
+    if (txn != NULL)
+        (void)pubsub_find_shards(shard, command, channel, &subscribed);
+    for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX; i = shard_set_next(&subscribed, i + 1))
+        if (i != shard->index && shard_set_has(&txn->shards, i))
+            notify_collect_message(shard, i, pubsub_kind(command), channel, payload);
+    if (can_reach(x, shard->index))
         (void)pubsub_deliver(shard, pubsub_kind(command), channel, payload);
-    if (txn == NULL)
-        return;
-    struct publish_message header = {pubsub_kind(command), channel.len, payload.len};
-    buf_put(&txn->messages, &header, sizeof header);
-    buf_put_bytes(&txn->messages, channel);
-    buf_put_bytes(&txn->messages, payload);
 }
 
-/* ---- delivery ---- */
+/* ---- unlocking ---- */
 
-static void on_messages(struct shard *shard, struct message *message) {
-    struct publish_part *part = CONTAINER_OF(message, struct publish_part, message);
-    const struct buf *messages = &part->txn->messages;
-    for (size_t at = 0; at < messages->len;) {
-        struct publish_message header;
-        memcpy(&header, messages->ptr + at, sizeof header);
-        struct bytes channel = bytes_of(messages->ptr + at + sizeof header, header.channel_bytes);
-        (void)pubsub_deliver(shard, header.kind, channel,
-                             bytes_of(channel.ptr + channel.len, header.payload_bytes));
-        at += sizeof header + header.channel_bytes + header.payload_bytes;
-    }
+static void unlock(struct shard *shard, struct publish_part *part) {
     if (!INJECTED(NO_SUBSCRIBER_LOCK))
         key_locks_leave(&shard->locks, &part->waiter);
     release(part->txn);
     key_locks_run_ready(shard, &shard->locks);
 }
 
+/* If connections wait, the lock is kept for them. The next transaction would otherwise take it first, every time. */
+static void on_delivered(struct shard *shard, struct message *message) {
+    struct publish_part *part = CONTAINER_OF(message, struct publish_part, message);
+    struct pubsub *pubsub = shard->pubsub;
+    pubsub->is_counted = false;
+    for (struct link *node; (node = link_pop_front(&pubsub->waiting_changes)) != NULL;)
+        CONTAINER_OF(node, struct pubsub_change, link)->run(shard);
+    if (link_is_empty(&pubsub->waiting_conns)) {
+        unlock(shard, part);
+        return;
+    }
+    pubsub->finished = part;
+    publish_txn_resume_conns(shard);
+}
+
 void publish_txn_end(struct shard *shard, struct publish_txn *txn) {
     if (LIKELY(txn == NULL))
         return;
     for (unsigned i = 0; i < txn->part_count; i++) {
-        txn->parts[i].message.run = on_messages;
-        shard_send(shard, txn->parts[i].shard, &txn->parts[i].message);
+        txn->parts[i].message.run = on_delivered;
+        notify_collect_last(shard, txn->parts[i].shard, &txn->parts[i].message);
     }
+    shard_send_collected(shard);
     release(txn);
+}
+
+/* ---- changes of subscriptions (I2) ---- */
+
+bool publish_txn_postpone(struct shard *shard, struct conn *conn) {
+    if (!shard->pubsub->is_counted)
+        return false;
+    link_remove(&conn->paused_link);
+    link_push_back(&shard->pubsub->waiting_conns, &conn->paused_link);
+    return true;
+}
+
+void publish_txn_resume_conns(struct shard *shard) {
+    link_move_all(&shard->resume, &shard->pubsub->waiting_conns);
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+void publish_txn_after_resume(struct shard *shard) {
+    struct publish_part *part = shard->pubsub->finished;
+    if (LIKELY(part == NULL))
+        return;
+    shard->pubsub->finished = NULL;
+    unlock(shard, part);
+}
+
+void publish_txn_run_change(struct shard *shard, struct pubsub_change *change,
+                            void (*run)(struct shard *shard)) {
+    change->run = run;
+    if (!shard->pubsub->is_counted)
+        run(shard);
+    else if (!link_is_linked(&change->link))
+        link_push_back(&shard->pubsub->waiting_changes, &change->link);
 }

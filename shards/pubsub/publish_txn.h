@@ -1,10 +1,10 @@
 /* publish_txn.h: PUBLISH from a script or EXEC on one shard, the *runner*, to subscribers on others (ADR 84).
  *
- * Each shard with subscribers takes part in the transaction by locking KEY_LOCKS_SUBSCRIBERS, which later messages wait
- * for. Its keys stay available.
+ * Each shard with subscribers takes part in the transaction by locking KEY_LOCKS_SUBSCRIBERS, which later messages
+ * and changes of subscriptions wait for. Its keys stay available.
  *
  *   lock     the coordinator asks these shards, in the ordered multicast that carries the request
- *   run      when all have granted it, the runner runs the request and collects its messages
+ *   run      when all have granted it, the runner runs the request and sends its messages
  *   deliver  each shard delivers the messages and unlocks
  *
  * A runner that owns the keys serves its own subscribers directly, under the request's locks. The object is in
@@ -14,7 +14,9 @@
 #include "core/base/shard_set.h"
 #include "core/exec/exec.h"
 
+struct conn;
 struct publish_txn;
+struct pubsub_change;
 struct shard;
 
 /* Gives an object for the subscribers of these shards. */
@@ -44,6 +46,22 @@ void publish_txn_end(struct shard *shard, struct publish_txn *txn);
 uint64_t publish_txn_count(const struct exec *x, const struct command *command, struct bytes channel,
                            struct shard_set *missed);
 
-/* Delivers the message, now or at publish_txn_end. */
+/* Delivers the message, at publish_txn_end at the latest. */
 void publish_txn_send(const struct exec *x, const struct command *command, struct bytes channel,
                       struct bytes payload);
+
+/* ---- on a shard with subscribers ---- */
+
+/* Call before a command changes the connection's subscriptions. If it returns true, the command must stay in the input;
+ * the connection is resumed later. */
+bool publish_txn_postpone(struct shard *shard, struct conn *conn);
+
+/* Resumes those connections now. They may be postponed again. */
+void publish_txn_resume_conns(struct shard *shard);
+
+/* Call in each event loop iteration, after resuming connections. */
+void publish_txn_after_resume(struct shard *shard);
+
+/* Calls `run`, which changes subscriptions, now or as soon as it may. Calls with the same `change` are merged. */
+void publish_txn_run_change(struct shard *shard, struct pubsub_change *change,
+                            void (*run)(struct shard *shard));

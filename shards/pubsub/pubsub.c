@@ -40,6 +40,8 @@ void pubsub_init(struct pubsub *pubsub) {
     *pubsub = (struct pubsub){.mutex = PTHREAD_MUTEX_INITIALIZER};
     link_init_head(&pubsub->announcing);
     link_init_head(&pubsub->unannounced);
+    link_init_head(&pubsub->waiting_conns);
+    link_init_head(&pubsub->waiting_changes);
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         topics_init(&pubsub->of[kind], (enum conn_topic_kind)kind);
 }

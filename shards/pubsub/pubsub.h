@@ -20,6 +20,12 @@
 
 struct shard;
 
+/* A change of subscriptions that no command is running for (publish_txn_run_change). */
+struct pubsub_change {
+    struct link link;
+    void (*run)(struct shard *shard);
+};
+
 struct pubsub {
     /* Held to change the channels or patterns, and by other threads to count their subscribers. */
     pthread_mutex_t mutex;
@@ -30,6 +36,14 @@ struct pubsub {
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
     struct link announcing;
     struct link unannounced;
+    /* While a transaction counts the subscribers, changes wait (publish_txn.h). */
+    bool is_counted;
+    struct link waiting_conns;   /* by paused_link */
+    struct link waiting_changes; /* of the next two */
+    struct pubsub_change announced;
+    struct pubsub_change view_changed;
+    struct publish_part *finished; /* keeps its lock until the waiting connections have run; may be NULL */
+    bool is_global; /* a global transaction holds all batons, so events are delivered directly */
     /* Between notify_begin_batch and notify_end_batch. */
     bool is_collecting;
     struct shard_set collected_for;

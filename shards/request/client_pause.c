@@ -9,8 +9,7 @@
 #include "shards/runtime/shard.h"
 
 void client_pause_init(struct client_pause *pause) {
-    pause->until_ms = 0;
-    pause->is_for_all = false;
+    *pause = (struct client_pause){0};
     link_init_head(&pause->waiting);
 }
 
@@ -27,11 +26,17 @@ void client_pause_wait(struct shard *shard, struct conn *conn) {
     link_push_back(&shard->pause->waiting, &conn->paused_link); /* I1 */
 }
 
+void client_pause_recheck_retries(struct shard *shard) {
+    shard->pause->may_have_ended = true;
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
 /* I2 */
 static void client_pause_resume_all(struct shard *shard) {
     struct link *node;
     while ((node = link_pop_front(&shard->pause->waiting)) != NULL)
         link_push_back(&shard->resume, node);
+    client_pause_recheck_retries(shard);
 }
 
 void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all) {

@@ -17,6 +17,7 @@ struct conn;
 struct client_pause {
     int64_t until_ms;    /* wall clock; 0: no pause */
     bool is_for_all;     /* false: only writes are paused */
+    bool may_have_ended; /* this or another pause of writes: postponed retries are due (txn_retry.h) */
     struct link waiting; /* connections, by paused_link */
 };
 
@@ -34,6 +35,9 @@ void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all);
 
 /* Ends the pause, if any. */
 void client_pause_end(struct shard *shard);
+
+/* Has the postponed retries checked again. Call it when any pause of writes ends or may have ended. */
+void client_pause_recheck_retries(struct shard *shard);
 
 /* Ends the pause if it has expired. Called once per event loop iteration. */
 void client_pause_check(struct shard *shard);

@@ -41,6 +41,12 @@ void escalations_put(const struct shard *shard, uint64_t subject, struct bytes k
     (void)put(shard, hash_of(shard, subject, key), ttl_ms);
 }
 
+void escalations_remove(const struct shard *shard, uint64_t subject, struct bytes key) {
+    uint64_t hash = hash_of(shard, subject, key);
+    if (exists(shard, hash))
+        atomic_store_explicit(record_of(shard, hash), 0, memory_order_relaxed);
+}
+
 bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes key) {
     return exists(shard, hash_of(shard, subject, key));
 }

@@ -29,6 +29,8 @@ struct escalations {
 /* Adds a record for the key's slot. Of two records that collide, the one that lasts longer stays. */
 void escalations_put(const struct shard *shard, uint64_t subject, struct bytes key, int64_t ttl_ms);
 
+void escalations_remove(const struct shard *shard, uint64_t subject, struct bytes key);
+
 bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes key);
 
 /* A separate kind of record: the request has published to subscribers on these shards. Adds to an existing record. */

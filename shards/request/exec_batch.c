@@ -37,6 +37,7 @@ void exec_batch_add(struct exec_batch *batch, const struct command *command, int
     batch->bytes += mem_usable(copy);
     batch->flags |= command->flags;
     batch->publishes |= command->scope == SCOPE_SUBSCRIBERS;
+    batch->subscribes |= command->scope == SCOPE_CONN && command->group == GROUP_PUBSUB;
 }
 
 struct exec_batch *exec_batch_of(int argc, const struct bytes *argv) {
@@ -50,7 +51,8 @@ unsigned exec_batch_key_hashes(const struct exec_batch *batch, uint64_t seed, ui
                                unsigned max) {
     for (unsigned i = 0; i < batch->keys.count && i < max; i++)
         hashes[i] = keyhash_hash(batch->keys.items[i].name, seed);
-    if (batch->publishes && batch->keys.count < max)
+    bool needs_subscribers = batch->publishes || batch->subscribes;
+    if (needs_subscribers && batch->keys.count < max)
         hashes[batch->keys.count] = KEY_LOCKS_SUBSCRIBERS;
-    return batch->keys.count + batch->publishes;
+    return batch->keys.count + needs_subscribers;
 }

@@ -38,6 +38,7 @@ struct exec_batch {
     struct key_list watched;    /* owns the key names */
     bool has_changed;           /* a watched key has changed; set when keys are lent */
     bool publishes;             /* it has a PUBLISH or SPUBLISH */
+    bool subscribes;            /* it changes the connection's subscriptions */
     uint64_t retry_subject;     /* for escalations.h, if a script may need a retry; else 0 */
     int64_t clock_us;           /* the time at which to run it; 0: the shard's */
 };

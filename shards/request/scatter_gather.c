@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
@@ -40,7 +41,8 @@ struct scatter_gather {
 #define GATE_EXCLUSION (UINT64_C(1) << 32)
 
 bool scatter_gather_try_exclude(struct server *server) {
-    bool is_excluded = atomic_fetch_add(&server->gather_gate, GATE_EXCLUSION) % GATE_EXCLUSION == 0;
+    bool is_excluded = atomic_fetch_add(&server->gather_gate, GATE_EXCLUSION) % GATE_EXCLUSION == 0 ||
+                       INJECTED(MOVE_IN_GATHER);
     if (!is_excluded)
         scatter_gather_end_exclusion(server);
     return is_excluded;
@@ -50,14 +52,18 @@ void scatter_gather_end_exclusion(struct server *server) {
     atomic_fetch_sub(&server->gather_gate, GATE_EXCLUSION);
 }
 
-static void scatter_gather_enter_gate(struct server *server) {
+void scatter_gather_enter_gate(struct server *server) {
     atomic_fetch_add(&server->gather_gate, 1);
     for (unsigned spins = 0; atomic_load(&server->gather_gate) >= GATE_EXCLUSION; spins++)
         baton_pause(spins);
 }
 
+void scatter_gather_leave_gate(struct server *server) {
+    atomic_fetch_sub(&server->gather_gate, 1);
+}
+
 static void scatter_gather_free(struct shard *shard, struct scatter_gather *g) {
-    atomic_fetch_sub(&shard->server->gather_gate, 1);
+    scatter_gather_leave_gate(shard->server);
     if (g->ops->free_input)
         g->ops->free_input(g->input);
     mem_free(g->results);

@@ -71,3 +71,7 @@ const struct request *scatter_gather_request(const struct scatter_gather *gather
  * ones follow what the caller sends meanwhile. They spin: do nothing slow in between. Any thread. */
 bool scatter_gather_try_exclude(struct server *server);
 void scatter_gather_end_exclusion(struct server *server);
+
+/* The time between these calls counts as a running scatter-gather. Any thread. */
+void scatter_gather_enter_gate(struct server *server);
+void scatter_gather_leave_gate(struct server *server);

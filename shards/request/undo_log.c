@@ -13,6 +13,7 @@
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 #include "shards/request/escalations.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
@@ -181,7 +182,8 @@ int64_t undo_rollback(struct undo *undo) {
     int64_t ttl_ms = 0;
     undo_counts(undo);
     undo_output(undo);
-    for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n))
+    for (struct hashtable_node *n = hashtable_first(&undo->keys); n && !INJECTED(NO_ROLLBACK);
+         n = hashtable_next(&undo->keys, n))
         ttl_ms += undo_restore_key(undo, CONTAINER_OF(n, struct undo_key, node));
     undo->messages.len = 0; /* including events caused by the rollback */
     repl_log_rollback(((struct shard *)x->host)->repl_log, undo->repl_savepoint);

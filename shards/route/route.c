@@ -19,6 +19,7 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/output_limit.h"
 #include "shards/migration/migration.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/busy.h"
@@ -42,8 +43,8 @@
 #include "shards/txn/multi.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_pop.h"
 #include "shards/txn/txn_publishing.h"
-#include "shards/txn/txn_retry.h"
 
 /* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a slot now dropped? */
 static bool route_is_muted(struct conn *conn) {
@@ -172,13 +173,18 @@ uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn) {
 /* Routes keys with several owners, as a fan-out or a transaction. */
 static void route_cross_shard(struct shard *shard, struct conn *conn, struct request *r,
                               const struct command_keys *keys) {
-    struct bytes first_key = r->argv[keys->index[0]];
-    if (txn_retry_may_try_first_key(shard, r->command, first_key)) {
-        r->flags |= REQUEST_FIRST_KEY;
-        route_to(shard, conn, shard_of_key(shard->server, first_key), r);
+    int tried_key = txn_pop_choose_key(shard, r, keys);
+    if (tried_key == 0) {
+        r->flags |= REQUEST_ONE_KEY;
+        route_to(shard, conn, shard_of_key(shard->server, r->argv[keys->index[0]]), r);
         return;
     }
     uint64_t slot = route_open_ordered_slot(shard, conn);
+    if (tried_key > 0) {
+        r->to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
+        txn_pop_begin(shard, r, keys, tried_key);
+        return;
+    }
     if (r->command->merge != MERGE_NONE) {
         fanout_split(shard, conn, slot, r, keys);
         return;
@@ -214,7 +220,8 @@ static void route_script(struct shard *shard, struct conn *conn, struct request 
         txn_publishing_begin(shard, conn, route_open_ordered_slot(shard, conn), &how);
         key_list_deinit(&keys);
     }
-    conn->barrier = conn->order.next; /* required by txn_retry.h */
+    if (!INJECTED(NO_RETRY_BARRIER))
+        conn->barrier = conn->order.next; /* required by txn_retry.h */
 }
 
 void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
@@ -531,6 +538,12 @@ static bool route_waits_for_migration(struct shard *shard, struct conn *conn,
     return route_may_write(shard, conn, parsed) && migration_postpone_write(shard, conn, parsed);
 }
 
+/* Subscriptions do not change while a transaction counts them. */
+static bool route_waits_for_publisher(struct shard *shard, struct conn *conn, const struct command *command) {
+    bool is_change = route_is_push(command) || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
+    return UNLIKELY(is_change) && !multi_should_queue(conn, command) && publish_txn_postpone(shard, conn);
+}
+
 /* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
@@ -569,8 +582,11 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         buf_deinit(&error);
         return false;
     }
+    bool is_refused = UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error);
+    if (!is_refused && route_waits_for_publisher(shard, conn, command))
+        return false;
     conn->commands++;
-    if (UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error)) {
+    if (is_refused) {
         route_reject(shard, conn, command, &error);
         return true;
     }

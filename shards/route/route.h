@@ -19,6 +19,9 @@ struct shard;
 /* conn_host.on_command: routes one command. Returns false if the connection must retry it later. */
 bool route_command(struct conn *conn, const struct conn_request *request);
 
+/* True if a request of this shard's connection, admitted earlier, must not start again now: writes are paused. */
+bool route_postpones_retry(struct shard *shard, const struct request *request);
+
 /* ---- shared by the files of route/ ---- */
 
 /* Sends the request to one shard, or runs it here if that keeps the order. */

@@ -6,11 +6,15 @@
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 #include "core/cmd/generic/sort_plan.h"
+#include "shards/durability/aof_state.h"
+#include "shards/migration/migration.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/request/client_pause.h"
 #include "shards/request/escalations.h"
 #include "shards/request/exec_batch.h"
 #include "shards/request/himport.h"
 #include "shards/request/key_list.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
 #include "shards/txn/multi.h"
@@ -35,7 +39,6 @@ struct exec_needs {
     bool all_shards;
     bool own_thread;     /* a script is not known to be fast */
     bool conn;           /* they read or change connection state, so later commands must wait for EXEC */
-    bool subscriptions;  /* they change the connection's */
     bool several_owners; /* within one command */
 };
 
@@ -52,7 +55,6 @@ static void exec_add_scope(struct exec_needs *needs, const struct shard *shard,
     case SCOPE_CONN:
         needs->all_shards |= command_queries_all_shards(item->command);
         needs->conn = true;
-        needs->subscriptions |= item->command->group == GROUP_PUBSUB;
         break;
     case SCOPE_SUBSCRIBERS:
         (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
@@ -89,6 +91,8 @@ static struct exec_needs exec_find_needs(struct shard *shard, struct exec_batch 
         key_list_add(&batch->keys, shard->server, batch->watched.items[i].name, batch->watched.items[i].db);
     for (unsigned k = 0; k < batch->keys.count; k++)
         shard_set_add(&needs.owners, batch->keys.items[k].owner);
+    if (batch->subscribes) /* not while another transaction counts them */
+        shard_set_add(&needs.subscribers, shard->index);
     if (batch->retry_subject != 0) {
         batch->retry_subject ^= 2; /* an escalation of the transaction does not apply to the script alone */
         needs.all_shards |= escalations_has(shard, batch->retry_subject, exec_batch_first_key(batch));
@@ -112,13 +116,14 @@ static enum exec_mode exec_plan(const struct shard *shard, const struct exec_bat
         return EXEC_MODE_GLOBAL;
     if (fits_owner && !has_other_subscribers)
         return EXEC_MODE_SINGLE_SHARD;
-    if (fits_owner && (shard->slots || needs->subscriptions))
+    if (fits_owner && (shard->slots || batch->subscribes))
         return EXEC_MODE_PUBLISHING;
-    /* In cluster mode keys stay on their owner, where slots are checked and counted. With lent keys, messages are
-     * delivered after the transaction, when its own subscriptions would have changed. */
-    if (shard->slots || (needs->subscriptions && batch->publishes))
+    if (shard->slots) /* keys stay on their owner, where slots are checked and counted */
         return EXEC_MODE_GLOBAL;
-    if (!batch->watcher && !needs->conn && !needs->several_owners && !may_retry)
+    /* Only a transaction that runs on one shard keeps the order of its messages and keyspace events. */
+    bool has_events = shard->engine.ops.on_event != NULL && !shard_set_is_empty(&needs->subscribers) &&
+                      !INJECTED(ONE_PHASE_EVENTS);
+    if (!batch->watcher && !needs->conn && !needs->several_owners && !may_retry && !has_events)
         return EXEC_MODE_ONE_PHASE;
     return shard_set_is_empty(&needs->subscribers) ? EXEC_MODE_LENT : EXEC_MODE_PUBLISHING;
 }
@@ -127,7 +132,10 @@ static void multi_send(struct shard *shard, struct conn *conn, struct request *r
     struct exec_needs needs = exec_find_needs(shard, batch, r->user != 0);
     unsigned owner = batch->keys.count != 0 ? batch->keys.items[0].owner : shard->index;
     enum exec_mode mode = exec_plan(shard, batch, &needs, owner);
-    bool is_barrier = needs.conn || (batch->retry_subject != 0 && mode != EXEC_MODE_GLOBAL);
+    /* The event of a later command does not wait for the subscribers' lock. */
+    bool may_be_overtaken = mode == EXEC_MODE_PUBLISHING && shard->engine.ops.on_event != NULL;
+    bool is_barrier =
+        needs.conn || may_be_overtaken || (batch->retry_subject != 0 && mode != EXEC_MODE_GLOBAL);
     struct bytes argv[2] = {r->argv[0], bytes_of(&batch, sizeof batch)};
     r->argv = argv;
     r->argc = 2;
@@ -175,12 +183,28 @@ void route_multi(struct shard *shard, struct conn *conn, struct request *r) {
     }
 }
 
+static bool exec_may_write(struct shard *shard, const struct exec_batch *batch) {
+    for (unsigned i = 0; i < batch->count; i++)
+        if (scripting_may_write(shard, batch->items[i].command, batch->items[i].argv))
+            return true;
+    return false;
+}
+
 bool route_may_write(struct shard *shard, const struct conn *conn, const struct conn_request *request) {
     if (!conn->is_queueing || request->command->id != COMMAND_EXEC)
         return scripting_may_write(shard, request->command, request->argv);
-    const struct exec_batch *queue = multi_queued(conn);
-    for (unsigned i = 0; i < queue->count; i++)
-        if (scripting_may_write(shard, queue->items[i].command, queue->items[i].argv))
-            return true;
-    return false;
+    return exec_may_write(shard, multi_queued(conn));
+}
+
+bool route_postpones_retry(struct shard *shard, const struct request *r) {
+    const struct conn *conn = r->to.conn;
+    const struct exec_batch *batch = r->command->id == COMMAND_EXEC ? exec_batch_of(r->argc, r->argv) : NULL;
+    if ((r->flags & REQUEST_FROM_PRIMARY) || INJECTED(RETRY_IN_PAUSE) ||
+        (conn->close_asap && atomic_load(&shard->server->is_stopping)))
+        return false;
+    bool is_paused = client_pause_applies(shard, conn, true) ||
+                     atomic_load(&shard->server->aof->repl_pause_count) != 0 ||
+                     migration_is_paused(shard, batch, r->command, r->argc, r->argv);
+    return is_paused &&
+           (batch ? exec_may_write(shard, batch) : scripting_may_write(shard, r->command, r->argv));
 }

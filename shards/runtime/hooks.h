@@ -10,6 +10,7 @@ struct command;
 struct conn;
 struct conn_request;
 struct rdb_file_info;
+struct request;
 struct server;
 struct shard;
 struct slot_set;
@@ -42,6 +43,8 @@ struct hooks {
     void (*on_view_changed)(struct shard *shard);
     /* True if this script call accesses only the keys that its arguments name. */
     bool (*has_declared_keys)(struct shard *shard, const struct command *command, const struct bytes *argv);
+    /* See route_postpones_retry. */
+    bool (*postpones_retry)(struct shard *shard, const struct request *request);
     /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */
     void (*yield_global)(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);
 

@@ -31,6 +31,17 @@ enum injected {
     INJECTED_NO_CLOCK_RECHECK,   /* 18: a stamp that closes while the baton is released wakes nobody */
     INJECTED_NO_SUBSCRIBER_LOCK, /* 19: later messages overtake those of a transaction */
     INJECTED_NO_SHARED_CLOCK,    /* 20: each part of a one-phase EXEC uses its own shard's time */
+    INJECTED_NO_SUBSCRIPTION_WAIT, /* 21: subscriptions change while a transaction counts them */
+    INJECTED_ONE_PHASE_EVENTS,     /* 22: an EXEC that publishes is split although its commands send events */
+    INJECTED_GLOBAL_EVENTS_QUEUE,  /* 23: a global transaction sends its events, but delivers its messages */
+    INJECTED_NO_ROLLBACK,          /* 24: the writes of a failed attempt stay */
+    INJECTED_NO_RETRY_BARRIER,     /* 25: the next command of a pipeline overtakes a script's retry */
+    INJECTED_RETRY_IN_PAUSE,       /* 26: a retry starts while writes are paused */
+    INJECTED_NO_POP_PROBE,         /* 27: a pop takes a later key although an earlier one has elements */
+    INJECTED_MOVE_IN_GATHER,       /* 28: a connection moves during a scatter-gather */
+    INJECTED_MOVE_IN_GLOBAL,       /* 29: a connection moves during a global transaction */
+    INJECTED_MOVE_IN_FLIGHT,       /* 30: a connection moves before it has all its replies */
+    INJECTED_MOVE_NO_RESUME,       /* 31: the input that was held during a move does not run */
 };
 
 #ifdef BASALT_INJECT_AT_RUN_TIME

@@ -33,7 +33,7 @@ enum request_flag {
     REQUEST_MAY_BE_LONG = 1 << 5,  /* a script not known to be fast: wake, do not visit */
     REQUEST_FROM_PRIMARY = 1 << 6, /* from the replication stream: never refused */
     REQUEST_CALLBACK = 1 << 7,     /* not a command; see callback.h */
-    REQUEST_FIRST_KEY = 1 << 8,    /* a blocking pop that tries its first key only; see txn_retry.h */
+    REQUEST_ONE_KEY = 1 << 8,      /* a blocking pop that tries only `tried_key`; see txn_pop.h */
     REQUEST_SHARES_CLOCK = 1 << 9, /* a part of EXEC that reports its time; see txn_one_phase.h */
 };
 
@@ -52,6 +52,7 @@ struct request {
     int db;
     uint64_t hash; /* of the first key; 0 when there is none */
     uint8_t proto;
+    uint8_t tried_key;   /* with REQUEST_ONE_KEY: its position among the keys; in a batch always 0 */
     uint16_t flags;      /* enum request_flag */
     uint16_t slot_check; /* in cluster mode: its slot and enum request_slot_mode; 0: never redirected */
     uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */

@@ -84,6 +84,7 @@ struct shard {
     struct undo *undo;                  /* undo log of the running script or EXEC, or NULL */
     struct shard_set retry_subscribers; /* between a rollback and txn_retry: what the retry needs */
     struct link retries;                /* requests to start again (txn_retry.h) */
+    struct link postponed_retries;      /* those that wait for the end of a pause */
     const struct request *current;      /* the request that is running, for handlers that answer later */
     bool is_retry;                      /* `current` was blocked and is running again */
     int change_observers;               /* see shard_observe_changes */

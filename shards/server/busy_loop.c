@@ -8,6 +8,7 @@
 
 #include "core/exec/exec.h"
 #include "shards/clients/accept.h"
+#include "shards/clients/conn_move.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
@@ -63,6 +64,11 @@ void busy_loop_resume(struct conn *conn) {
         link_push_back(&shard->resume, &conn->paused_link);
 }
 
+/* The owners of its keys must run WATCH. A subscriber's RESET would lose messages that have been counted. */
+static bool must_wait(const struct conn *conn, const struct command *command) {
+    return command->id == COMMAND_WATCH || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
+}
+
 /* conn_host.on_command (I1) */
 static bool serve_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
@@ -83,7 +89,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
     }
     if (multi_should_queue(conn, command)) {
         route_queue(shard, conn, command, parsed);
-    } else if (command->id == COMMAND_WATCH) { /* the owners of its keys must run it */
+    } else if (must_wait(conn, command)) {
         busy_loop_resume(conn);
         return false;
     } else {
@@ -111,7 +117,7 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
         bool is_first = loop->is_message_drained && loop->postponed == NULL;
         if (!batch_handle_while_busy(shard, message, error) && !deferred_handle_while_busy(shard, message) &&
             !accept_handle_while_busy(shard, message) && !script_busy_handle_notice(shard, message) &&
-            !aof_handle_while_busy(shard, message) &&
+            !aof_handle_while_busy(shard, message) && !conn_move_handle_while_busy(shard, message) &&
             !(is_first && aof_epoch_handle_while_busy(shard, message))) { /* I4 */
             message->next = NULL;
             if (loop->postponed)
@@ -194,6 +200,7 @@ static void run_iteration(struct shard *shard) {
     host->now_ms = io_wall_ms(shard->io);
     serve_inbox(shard);
     accept_open_pending(shard);
+    conn_move_while_busy(shard);
     io_dispatch(shard->io);
     serve_aof(shard);
     outbox_wake(shard);

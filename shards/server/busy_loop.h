@@ -8,8 +8,8 @@
  * no engine (replies, new connections, AOF progress). It runs no timers or tasks and makes no visits. The shared
  * buffers that the outer command uses are saved and restored.
  *
- * These wait for the script to end: later commands of its own connection, WATCH, parts of multi-shard commands that
- * have already started, and replies whose effects are not yet in the AOF.
+ * These wait for the script to end: later commands of its own connection, WATCH, a subscriber's RESET, parts of
+ * multi-shard commands that have already started, and replies whose effects are not yet in the AOF.
  *
  * If the script runs during a visit (baton.h), the visitor serves its own clients. The visited shard's thread serves
  * its clients too: when it has work, the script pauses and lets it run one restricted iteration. */

@@ -37,6 +37,7 @@
 #include "shards/scripting/scripting.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/stats/stats.h"
+#include "shards/txn/txn_retry.h"
 
 enum {
     CRON_SLICE_NS = 500 * 1000, /* times active-expire-effort */
@@ -154,6 +155,7 @@ void cron_run(struct shard *shard) {
     functions_tick(shard);
     wait_queue_check_retries(shard);
     blocking_check_retries(shard);
+    txn_retry_tick(shard);
     blocking_check_acks(shard);
     memory_trim_tick(shard);
     defrag_tick(shard);

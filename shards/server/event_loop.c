@@ -28,6 +28,7 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/memory_trim.h"
 #include "shards/migration/migration.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
 #include "shards/request/client_pause.h"
@@ -206,9 +207,11 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     blocking_tick(shard);
     accept_open_pending(shard);
     scatter_gather_run_waiting(shard);
+    conn_move_resume(shard);
     event_loop_resume(shard);
-    txn_retry_blocked(shard);
+    publish_txn_after_resume(shard);
     txn_retry_start_due(shard);
+    txn_retry_blocked(shard);
     txn_global_run_due(shard);
     conn_move_before_dispatch(shard);
     io_dispatch(shard->io);

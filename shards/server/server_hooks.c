@@ -15,6 +15,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
 #include "shards/migration/migration.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
@@ -42,7 +43,7 @@ static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash)
 static void server_on_view_changed(struct shard *shard) {
     migration_note_view(shard);
     wait_queue_redirect(shard);
-    pubsub_drop_foreign_channels(shard);
+    publish_txn_run_change(shard, &shard->pubsub->view_changed, pubsub_drop_foreign_channels);
 }
 
 static bool server_end_visit(struct shard *shard) {
@@ -67,6 +68,7 @@ const struct hooks *server_hooks(void) {
         .on_key_changed = shard_on_changed,
         .on_view_changed = server_on_view_changed,
         .has_declared_keys = scripting_is_declared,
+        .postpones_retry = route_postpones_retry,
         .yield_global = txn_global_yield,
         .busy_loop = {busy_loop_begin, busy_loop_poll, busy_loop_end, busy_loop_inbox},
     };

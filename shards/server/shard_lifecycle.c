@@ -153,6 +153,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     link_init_head(&shard->accepted_sockets);
     link_init_head(&shard->global_txns->ready);
     link_init_head(&shard->retries);
+    link_init_head(&shard->postponed_retries);
     link_init_head(&shard->waiting_for_keys);
     client_pause_init(shard->pause);
     memory_reclaim_init(shard->reclaim);

@@ -6,7 +6,6 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
-#include "core/exec/lent.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
@@ -24,6 +23,7 @@
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_one_phase.h"
+#include "shards/txn/txn_pop.h"
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
@@ -56,18 +56,6 @@ static struct conn *execute_conn(const struct shard *shard, const struct request
     return r->command->scope == SCOPE_CONN || UNLIKELY(is_exec) ? r->to.conn : NULL;
 }
 
-/* Runs the handler as if all keys but the first were missing. */
-ATTR_NOINLINE static void execute_on_first_key(struct exec *x) {
-    struct command_keys keys;
-    command_keys_init(&keys);
-    must(command_keys_find(x->command, x->argc, x->argv, &keys));
-    struct lent_set first = {.only_key = &x->argv[keys.index[0]]};
-    x->lent = &first;
-    exec_run(x);
-    x->lent = NULL;
-    command_keys_deinit(&keys);
-}
-
 static bool execute_now(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
     struct resp_out reply;
     struct exec_part part = {0};
@@ -85,8 +73,8 @@ static bool execute_now(struct shard *shard, const struct request *r, struct buf
     if (UNLIKELY(is_logged))
         aof_begin(shard, r);
     repl_log_next_request(shard->repl_log);
-    if (UNLIKELY(r->flags & REQUEST_FIRST_KEY))
-        execute_on_first_key(&x);
+    if (UNLIKELY(r->flags & REQUEST_ONE_KEY))
+        txn_pop_run(&x, r);
     else
         exec_run(&x);
     repl_log_next_request(shard->repl_log);

@@ -13,6 +13,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/request/busy.h"
+#include "shards/request/callback.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/request/request_keys.h"
@@ -58,6 +59,7 @@ void lock_wait_refuse_all(struct shard *shard) {
         lock_wait_refuse(shard, &p->request, buf_bytes(&error));
         p->is_refused = true;
     }
+    publish_txn_resume_conns(shard);
     buf_deinit(&error);
 }
 
@@ -150,6 +152,24 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p) {
 void lock_wait_enter(struct shard *shard, struct deferred *p) {
     lock_wait_queue(shard, p);
     key_locks_run_ready(shard, &shard->locks);
+}
+
+struct arrival {
+    struct callback callback;
+    struct deferred *deferred;
+};
+
+static void on_arrival(struct shard *shard, struct callback *callback) {
+    struct arrival *arrival = CONTAINER_OF(callback, struct arrival, callback);
+    lock_wait_enter(shard, arrival->deferred);
+    mem_free(arrival);
+}
+
+void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferred, unsigned part) {
+    struct arrival *arrival = mem_alloc(sizeof *arrival);
+    *arrival = (struct arrival){{on_arrival}, deferred};
+    shard->stats.txns++;
+    callback_send(shard, owner, &arrival->callback, part, deferred->request.flags & REQUEST_MAY_BE_LONG);
 }
 
 void lock_wait_begin(struct shard *shard, const struct request *request) {

@@ -18,6 +18,10 @@ void lock_wait_begin(struct shard *shard, const struct request *request);
  * not be locked. With deferred->conditions, the request keeps its locks until these are met. */
 void lock_wait_enter(struct shard *shard, struct deferred *deferred);
 
+/* Calls lock_wait_enter on shard `owner`, as a part of this iteration's ordered multicast (callback.h). Takes the
+ * request when the outbox is pushed. */
+void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferred, unsigned part);
+
 /* Reports that one of deferred->conditions is met, also before lock_wait_enter. Only from a message handler. */
 void lock_wait_meet_condition(struct shard *shard, struct deferred *deferred);
 

@@ -7,6 +7,9 @@
  *   I3  All shards use the latest of their clocks while the handler runs.
  *   I4  A command that may write reserves an AOF slot on each shard on arrival. The slots are filled together, and
  *       recovery keeps all parts or none.
+ *   I5  The handler delivers messages and keyspace events directly, so no older event may be in transit. With events
+ *       on, one more message therefore passes through every inbox after the grants.
+ *   I6  No connection is in transit: moves are excluded from before the barriers are sent.
  *
  * A thread that wakes during the handler cannot use its engine, because it must first reacquire its baton (I2).
  *
@@ -19,10 +22,13 @@
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/output_limit.h"
+#include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/callback.h"
 #include "shards/request/reply.h"
+#include "shards/request/scatter_gather.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
@@ -57,6 +63,7 @@ struct txn_global {
     unsigned coordinator;
     unsigned part_count;
     unsigned pending;
+    bool is_flushed; /* I5 */
     struct txn_global_part *parts;
 };
 
@@ -76,6 +83,8 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
     txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
     shard->stats.txns++;
+    if (!INJECTED(MOVE_IN_GLOBAL))
+        scatter_gather_enter_gate(shard->server); /* I6 */
     txn->begun_ticks = cycles_now();
     for (unsigned i = 0; i < txn->part_count; i++)
         shard_set_add(&txn->participants, i);
@@ -88,20 +97,35 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
 
 /* ---- on every shard: the barrier ---- */
 
+static void txn_global_grant(struct shard *shard, struct message *message);
+
 static void txn_global_on_granted(struct shard *shard, struct message *message) {
     struct txn_global *txn = CONTAINER_OF(message, struct txn_global_part, message)->txn;
     must(txn->pending > 0);
     if (--txn->pending != 0)
         return;
+    if (shard->engine.ops.on_event != NULL && !txn->is_flushed) { /* I5 */
+        txn->is_flushed = true;
+        txn->pending = txn->part_count;
+        for (unsigned i = 0; i < txn->part_count; i++) {
+            txn->parts[i].message.run = txn_global_grant;
+            shard_send(shard, i, &txn->parts[i].message);
+        }
+        return;
+    }
     link_push_back(&shard->global_txns->ready, &txn->due); /* I2: for our own thread */
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-static void txn_global_barrier_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct txn_global_part *part = CONTAINER_OF(waiter, struct txn_global_part, waiter);
+static void txn_global_grant(struct shard *shard, struct message *message) {
+    struct txn_global_part *part = CONTAINER_OF(message, struct txn_global_part, message);
     part->clock_us = shard->engine.now_us;
     part->message.run = txn_global_on_granted;
     shard_send(shard, part->txn->coordinator, &part->message);
+}
+
+static void txn_global_barrier_ready(struct shard *shard, struct lock_waiter *waiter) {
+    txn_global_grant(shard, &CONTAINER_OF(waiter, struct txn_global_part, waiter)->message);
 }
 
 static void txn_global_barrier(struct shard *shard, struct callback *arrival) {
@@ -133,6 +157,11 @@ void txn_global_safepoint(struct shard *shard) {
     baton_reacquire(&shard->baton);
 }
 
+static void txn_global_mark(const struct server *server, bool is_global) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        server->shards[i]->pubsub->is_global = is_global;
+}
+
 static void txn_global_take_batons(struct shard *shard) {
     struct server *server = shard->server;
     atomic_fetch_add_explicit(&server->all_batons_wanted, 1, memory_order_seq_cst); /* I2 */
@@ -148,11 +177,13 @@ static void txn_global_take_batons(struct shard *shard) {
         }
     }
     server->actor = shard;
+    txn_global_mark(server, true);
 }
 
 /* Releases the other batons. Shards that have work are woken instead of visited, so that they do it in parallel. */
 static void txn_global_release_batons(struct shard *shard) {
     struct server *server = shard->server;
+    txn_global_mark(server, false);
     mem_use_heap(shard->engine.heap);
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct shard *other = server->shards[i];
@@ -313,6 +344,8 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_resume(shard, server->shards[i]);
     txn_global_release_batons(shard);
+    if (!INJECTED(MOVE_IN_GLOBAL))
+        scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
     conn_note_delivered(txn->conn, output_limit_count_reply(shard, txn->conn, &reply, 0));
     reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&reply), sources, txn->part_count);

@@ -1,25 +1,12 @@
 /* txn_publishing.c: on its owner, the request takes its key locks and keeps them until the subscribers are locked. */
 #include "shards/txn/txn_publishing.h"
 
-#include "core/base/mem.h"
 #include "shards/pubsub/publish_txn.h"
-#include "shards/request/callback.h"
 #include "shards/request/deferred.h"
 #include "shards/request/key_list.h"
 #include "shards/runtime/shard.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_cross_shard.h"
-
-struct arrival {
-    struct callback callback;
-    struct deferred *deferred;
-};
-
-static void on_arrival(struct shard *shard, struct callback *callback) {
-    struct arrival *arrival = CONTAINER_OF(callback, struct arrival, callback);
-    lock_wait_enter(shard, arrival->deferred);
-    mem_free(arrival);
-}
 
 static void on_subscribers_locked(struct shard *shard, void *deferred) {
     lock_wait_meet_condition(shard, deferred);
@@ -37,10 +24,7 @@ void txn_publishing_begin(struct shard *shard, struct conn *conn, uint64_t slot,
         return;
     }
     struct deferred *deferred = deferred_new(shard, &r);
-    struct arrival *arrival = mem_alloc(sizeof *arrival);
-    *arrival = (struct arrival){{on_arrival}, deferred};
-    shard->stats.txns++;
-    callback_send(shard, owner, &arrival->callback, 0, r.flags & REQUEST_MAY_BE_LONG);
+    lock_wait_send(shard, owner, deferred, 0);
     struct publish_txn_runner runner = {owner, true, on_subscribers_locked, deferred};
     deferred->conditions = publish_txn_lock(shard, r.publish, runner);
 }

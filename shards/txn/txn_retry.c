@@ -4,21 +4,21 @@
 #include "shards/txn/txn_retry.h"
 
 #include "core/base/mem.h"
+#include "shards/blocking/blocking.h"
 #include "shards/durability/write_check.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
+#include "shards/request/client_pause.h"
 #include "shards/request/deferred.h"
 #include "shards/request/escalations.h"
 #include "shards/request/exec_batch.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_pop.h"
 #include "shards/txn/txn_publishing.h"
-
-/* A miss costs three messages. A queue with a backlog is never empty, so it is tried again soon. */
-enum { FIRST_KEY_TTL_MS = 100 };
 
 struct retry {
     struct message message;
@@ -78,18 +78,6 @@ void txn_retry(struct shard *shard, const struct request *request) {
 
 /* ---- on the coordinator ---- */
 
-bool txn_retry_may_try_first_key(const struct shard *shard, const struct command *command, struct bytes key) {
-    switch (command->id) {
-    case COMMAND_BLPOP:
-    case COMMAND_BRPOP:
-    case COMMAND_BLMPOP:
-    case COMMAND_BZPOPMIN:
-    case COMMAND_BZPOPMAX:
-    case COMMAND_BZMPOP: return !escalations_has(shard, command->id, key);
-    default: return false;
-    }
-}
-
 static void start(struct shard *shard, struct request *r, const struct shard_set *subscribers) {
     if ((r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY) &&
         write_check_is_read_only(shard)) {
@@ -102,9 +90,9 @@ static void start(struct shard *shard, struct request *r, const struct shard_set
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-    if (r->flags & REQUEST_FIRST_KEY) {
-        r->flags &= (uint16_t)~REQUEST_FIRST_KEY;
-        escalations_put(shard, r->command->id, keys.items[0].name, FIRST_KEY_TTL_MS);
+    if (r->flags & REQUEST_ONE_KEY) {
+        txn_pop_note_miss(shard, r, &keys);
+        r->flags &= (uint16_t)~REQUEST_ONE_KEY;
         txn_begin(shard, conn, r->to.slot, r, &keys);
     } else if (shard_set_is_empty(subscribers)) {
         txn_global_begin(shard, conn, r->to.slot, r);
@@ -118,11 +106,25 @@ static void start(struct shard *shard, struct request *r, const struct shard_set
 }
 
 void txn_retry_start_due(struct shard *shard) {
+    if (UNLIKELY(shard->pause->may_have_ended)) {
+        shard->pause->may_have_ended = false;
+        link_move_all(&shard->retries, &shard->postponed_retries);
+        blocking_resume_retries(shard);
+    }
     struct link *node;
     while (UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
         struct retry *retry = CONTAINER_OF(node, struct retry, link);
+        if (shard->server->hooks->postpones_retry(shard, &retry->deferred->request)) {
+            link_push_back(&shard->postponed_retries, node);
+            continue;
+        }
         start(shard, &retry->deferred->request, &retry->subscribers);
         deferred_free(retry->deferred);
         mem_free(retry);
     }
+}
+
+void txn_retry_tick(struct shard *shard) {
+    if (!link_is_empty(&shard->postponed_retries) || blocking_has_postponed_retries(shard))
+        client_pause_recheck_retries(shard);
 }

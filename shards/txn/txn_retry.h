@@ -3,10 +3,11 @@
  *   first attempt                                 fails if                     retry
  *   a script, or an EXEC with one, on its keys    it uses another shard's key  global transaction
  *                                                 it misses subscribers        the same, with those (publish_txn.h)
- *   a blocking pop on its first key's owner       that key is empty            with all keys lent
+ *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
  *
- * A failed attempt changes nothing. Its connection must not route a later command until the request has a reply. The
- * caller holds the shard's baton. */
+ * A failed attempt changes nothing. Its connection must not route a later command until the request has a reply. A
+ * retry has a new place in the serial order, so it waits like a new command while writes are paused. The caller holds
+ * the shard's baton. */
 #pragma once
 
 #include "shards/request/undo_log.h"
@@ -25,6 +26,5 @@ void txn_retry(struct shard *shard, const struct request *request);
 /* Starts the requests that have come back. Once per event loop iteration, on the shard's own thread. */
 void txn_retry_start_due(struct shard *shard);
 
-/* True if this command, whose keys have several owners, should be sent to the owner of its first key, `key`, with
- * REQUEST_FIRST_KEY. */
-bool txn_retry_may_try_first_key(const struct shard *shard, const struct command *command, struct bytes key);
+/* Checks again the requests that wait because writes are paused. Once per tick. */
+void txn_retry_tick(struct shard *shard);

@@ -10,6 +10,7 @@ import pytest
 
 from support.counts import counting
 from support.server import Server
+from support.wait import wait_until
 
 NODE = Path(__file__).parent / "node"
 REPEATS = 200
@@ -88,6 +89,18 @@ def test_function_on_a_large_value(client):
 def test_blocking_pop_with_work_in_its_first_queue(client):
     client("LPUSH", "critical", *range(REPEATS))
     check_count(client, "BRPOP of three", 2, ["BRPOP critical default low 0"], lambda reply: reply[0] == b"critical")
+
+
+def test_blocking_pop_with_work_in_a_later_queue(client):
+    """The empty queue is tried again every 100 ms, which costs more."""
+    def count_ten_pops():
+        client("LPUSH", "default", *range(10))
+        with counting(client) as counted:
+            replies = client.pipeline(*["BRPOP critical default low 0"] * 10)
+        assert [reply[0] for reply in replies] == [b"default"] * 10
+        return counted.messages / 10
+
+    wait_until(lambda: count_ten_pops() == 6)
 
 
 @pytest.mark.slow

@@ -149,3 +149,16 @@ def test_move_clients_no(start):
     assert shard_of(client) == 0
     client("CONFIG", "SET", "move-clients", "yes")
     move(client, 2)
+
+
+@pytest.mark.smoke
+@every_backend
+def test_a_client_that_arrives_at_a_busy_script_can_kill_it(start, backend):
+    server = start(backend, **{"busy-reply-threshold": 1, "visiting": "no", "enable-debug-command": "yes"})
+    caller, client = client_on(server, 0), client_on(server, 0)
+    (home,), (busy,) = keys_of(0, SHARDS), keys_of(2, SHARDS)
+    caller.send_raw(encode("EVAL", "while true do end", 1, busy) + encode("DEBUG", "MOVE-CLIENT", client("CLIENT", "ID"), 2))
+    wait_until(lambda: isinstance(client("GET", home), Error))  # shard 0 would still serve it
+    assert client("SCRIPT", "KILL") == "OK"
+    assert "killed" in caller.reply() and caller.reply() == "OK"
+    assert shard_of(client) == 2

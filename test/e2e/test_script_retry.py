@@ -160,3 +160,13 @@ def test_a_global_transaction_replies_before_other_shards_run_their_backlog(new_
         ["MULTI"], ["DBSIZE"], ["EXEC"], ["EVAL", "while true do end", 1, key])))
     assert [client.reply() for _ in range(3)][-1] == [0]
     server.kill()
+
+
+def test_the_log_names_a_script_that_stops_all_shards(new_server):
+    server = new_server(shards=4)
+    client = server.client()
+    sha = client("SCRIPT", "LOAD", RUN).decode()
+    for key in "ab":
+        client("EVALSHA", sha, 1, key, 1)
+    wait_until(lambda: f"Script {sha} stops all shards" in server.log())
+    assert server.log().count("key-placement-prefixes (") == 1

@@ -12,6 +12,7 @@ enum {
     SHARDS_QUIET_STEPS = 2000,
     SHARDS_CLUSTER_ONE_IN = 10,
     SHARDS_MOVES_ONE_IN = 10,
+    SHARDS_RARE_ONE_IN = 10,
     SHARDS_REPLICA_ONE_IN = 5
 };
 
@@ -31,6 +32,15 @@ static void add_workloads(struct harness *h) {
     }
     if (h->options.is_ticking_fast)
         harness_add_workload(h, &workload_moves, 100);
+    if (h->options.is_ticking_fast && h->seed / SHARDS_MOVES_ONE_IN % 2 == 0)
+        return; /* so that it knows the number of clients */
+    static const struct workload *const rare[] = {&workload_receivers, &workload_events, &workload_pause,
+                                                  &workload_priority};
+    if (h->seed % SHARDS_RARE_ONE_IN ==
+        2) { /* alone: other workloads unpause clients and change the settings */
+        harness_add_workload(h, rare[h->seed / SHARDS_RARE_ONE_IN % COUNT_OF(rare)], 60);
+        return;
+    }
     unsigned count = 0;
     while (harness_workloads[count])
         count++;

@@ -96,7 +96,8 @@ struct harness {
 /* NULL-terminated. */
 extern const struct workload *const harness_workloads[];
 extern const struct workload workload_registers, workload_causal, workload_replica, workload_cache,
-    workload_slots, workload_counters, workload_queues, workload_channels, workload_moves;
+    workload_slots, workload_counters, workload_queues, workload_channels, workload_moves, workload_receivers,
+    workload_events, workload_pause, workload_priority;
 
 /* ---- running (harness.c) ---- */
 

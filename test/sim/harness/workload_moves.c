@@ -1,6 +1,8 @@
 /* workload_moves.c: clients that use the keys of one shard for a while, so that their connections move. No command may
- * be lost, repeated or reordered, and CLIENT LIST must show each connection exactly once. */
+ * be lost, repeated or reordered, and CLIENT LIST and INFO must count each connection exactly once. */
 #include "test/sim/harness/harness.h"
+
+#include <stdlib.h>
 
 enum { MOVES_CLIENTS_MAX = 5, MOVES_PIPELINE_MAX = 6, MOVES_SWITCH_ONE_IN = 12 };
 
@@ -13,11 +15,21 @@ struct moves_client {
     unsigned key;
     int64_t counts[HARNESS_KEYS];
     int64_t listed_id;
+    unsigned known_count; /* connections when INFO was sent */
 };
 
 static void moves_request(struct client *c) {
     const struct moves *shared = c->shared;
     struct moves_client *own = c->own;
+    if (c->role == 0 && client_pick(c, 2)) {
+        own->known_count = 1;
+        for (unsigned i = 0; i < MOVES_CLIENTS_MAX; i++)
+            own->known_count += shared->ids[i] != 0;
+        client_command(c, "MULTI");
+        client_command(c, "INFO clients");
+        client_command(c, "EXEC");
+        return;
+    }
     if (c->role == 0) {
         own->listed_id = shared->ids[client_pick(c, MOVES_CLIENTS_MAX)];
         client_command(c, "CLIENT LIST ID %lld", (long long)own->listed_id);
@@ -40,11 +52,20 @@ static void moves_check_list(struct client *c) {
         harness_fail(c->harness, "client %lld is listed %u times", (long long)own->listed_id, lines);
 }
 
+static void moves_check_info(struct client *c) {
+    static const char field[] = "connected_clients:";
+    const struct moves_client *own = c->own;
+    struct bytes text = client_reply(c, 2);
+    const char *line = memmem(text.ptr, text.len, field, sizeof field - 1);
+    if (line == NULL || strtoul(line + sizeof field - 1, NULL, 10) < own->known_count)
+        harness_fail(c->harness, "INFO inside EXEC misses one of %u clients", own->known_count);
+}
+
 static void moves_check(struct client *c) {
     struct moves *shared = c->shared;
     struct moves_client *own = c->own;
     if (c->role == 0) {
-        moves_check_list(c);
+        (c->got == 1 ? moves_check_list : moves_check_info)(c);
         return;
     }
     shared->ids[c->role] = client_number(c, client_reply(c, 0));
