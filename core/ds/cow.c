@@ -4,6 +4,7 @@
  *       block, and the new one is not copied.
  *   I2  The lock guards all other fields until is_finished is set. Afterwards the writer reads only that flag.
  *   I3  The slot and the reader each hold one reference.
+ *   I4  Only the writer uses `journal`. While it is set the slot is not reset; without a reader, is_finished is set.
  *
  * The lock is contended only if the key has been lent or renamed to another shard. */
 #include "core/ds/cow.h"
@@ -25,6 +26,7 @@ struct cow {
     atomic_uint refs;
     bool is_finished;
     bool is_abandoned;
+    struct journal *journal; /* I4 */
     size_t bytes;
     struct cow_record *newest;
     struct hashtable records;
@@ -61,8 +63,10 @@ static struct cow *lock_slot(struct cow **slot) {
     if (!cow->is_finished)
         return cow;
     cow_unlock(cow);
-    release(cow);
-    *slot = NULL;
+    if (cow->journal == NULL) { /* I4 */
+        release(cow);
+        *slot = NULL;
+    }
     return NULL;
 }
 
@@ -84,24 +88,37 @@ static void record_and_unlock(struct cow *cow, const void *block, void *contents
     cow_unlock(cow);
 }
 
-void cow_preserve_bytes(struct cow **slot, const void *start, size_t bytes) {
+static void copy_for_reader(struct cow **slot, const void *start, size_t bytes) {
     struct cow *cow = lock_if_unrecorded(slot, start);
     if (cow != NULL)
         record_and_unlock(cow, start, memcpy(mem_alloc(bytes), start, bytes));
 }
 
+void cow_preserve_bytes(struct cow **slot, const void *block, const void *start, size_t bytes) {
+    if (cow_journal(slot) != NULL)
+        journal_preserve_bytes(cow_journal(slot), block, start, bytes);
+    copy_for_reader(slot, start, bytes);
+}
+
 ATTR_NOINLINE void cow__preserve(struct cow **slot, const void *block) {
-    if (block != NULL)
-        cow_preserve_bytes(slot, block, mem_usable(block));
+    if (block == NULL)
+        return;
+    if ((*slot)->journal != NULL)
+        journal_preserve((*slot)->journal, block);
+    copy_for_reader(slot, block, mem_usable(block));
 }
 
 ATTR_NOINLINE void cow__note_new(struct cow **slot, const void *block) {
+    if ((*slot)->journal != NULL && block != NULL)
+        journal_note_new((*slot)->journal, block);
     struct cow *cow = lock_if_unrecorded(slot, block);
     if (cow != NULL)
         record_and_unlock(cow, block, NULL);
 }
 
 ATTR_NOINLINE void cow__free(struct cow **slot, void *block) {
+    if ((*slot)->journal != NULL && journal_keep((*slot)->journal, block))
+        return;
     struct cow *cow = lock_if_unrecorded(slot, block);
     if (cow != NULL)
         record_and_unlock(cow, block, block);
@@ -109,14 +126,47 @@ ATTR_NOINLINE void cow__free(struct cow **slot, void *block) {
         mem_free(block);
 }
 
+/* A block that the journal keeps is unchanged, so the reader needs no copy before the commit frees it. */
+ATTR_NOINLINE void *cow__take(struct cow **slot, void *block) {
+    if (block == NULL)
+        return NULL;
+    if ((*slot)->journal == NULL)
+        copy_for_reader(slot, block, mem_usable(block));
+    else if (journal_keep((*slot)->journal, block))
+        return memcpy(mem_alloc(mem_usable(block)), block, mem_usable(block));
+    return block;
+}
+
+struct journal *cow__journal(const struct cow *cow) {
+    return cow->journal;
+}
+
+void cow_begin_journal(struct cow **slot, struct journal *journal) {
+    if (*slot == NULL) {
+        *slot = mem_zalloc(sizeof **slot);
+        atomic_init(&(*slot)->refs, 1);
+        (*slot)->is_finished = true; /* I4 */
+    }
+    (*slot)->journal = journal;
+}
+
+void cow_end_journal(struct cow **slot) {
+    (*slot)->journal = NULL;
+    (void)cow_is_frozen(slot); /* resets it now, instead of at the next write */
+}
+
 bool cow_is_frozen(struct cow **slot) {
     struct cow *cow = lock_slot(slot);
     if (cow != NULL)
         cow_unlock(cow);
-    return cow != NULL;
+    return *slot != NULL;
 }
 
 bool cow_abandon(struct cow **slot) {
+    if (cow_journal(slot) != NULL) {
+        cow_journal(slot)->is_abandoned = true;
+        return true;
+    }
     struct cow *cow = lock_slot(slot);
     if (cow == NULL)
         return false;

@@ -5,10 +5,14 @@
  * that the structure had when it was frozen, passing each through cow_read.
  *
  * Invariant: a block that the reader can reach is either unchanged and allocated, or has an immutable copy. The copy is
- * made under a lock that the reader holds while it reads, so the two may be different threads. */
+ * made under a lock that the reader holds while it reads, so the two may be different threads.
+ *
+ * The same calls fill the structure's journal (journal.h), if it has one, with or without a reader. For that the writer
+ * must report every block that it changes, gains or loses, except the one that holds the slot. */
 #pragma once
 
 #include "core/base/mem.h"
+#include "core/ds/journal.h"
 
 struct cow;
 
@@ -18,24 +22,25 @@ struct cow;
 void cow__preserve(struct cow **slot, const void *block);
 void cow__note_new(struct cow **slot, const void *block);
 void cow__free(struct cow **slot, void *block);
+void *cow__take(struct cow **slot, void *block);
+struct journal *cow__journal(const struct cow *cow);
 
-/* Call before changing, reallocating or freeing a block from mem.h. NULL is allowed. */
+/* Call before changing a block from mem.h in place. NULL is allowed. */
 static inline void cow_preserve(struct cow **slot, const void *block) {
     if (UNLIKELY(*slot != NULL))
         cow__preserve(slot, block);
 }
 
 /* The same for a part of a block, which the reader looks up by the same address. */
-void cow_preserve_bytes(struct cow **slot, const void *start, size_t bytes);
+void cow_preserve_bytes(struct cow **slot, const void *block, const void *start, size_t bytes);
 
-/* Declares a block new, so that it is neither copied nor kept. Optional. */
+/* Declares a block new, so that it is neither copied nor kept. */
 static inline void cow_note_new(struct cow **slot, const void *block) {
     if (UNLIKELY(*slot != NULL))
         cow__note_new(slot, block);
 }
 
-/* mem_free, except that an unchanged block goes to the reader instead of being copied. Use it for kinds of blocks that
- * are declared with cow_note_new. */
+/* mem_free, except that an unchanged block goes to the reader instead of being copied. */
 static inline void cow_free(struct cow **slot, void *block) {
     if (UNLIKELY(*slot != NULL))
         cow__free(slot, block);
@@ -43,10 +48,25 @@ static inline void cow_free(struct cow **slot, void *block) {
         mem_free(block);
 }
 
-/* True while the reader needs the structure. */
+/* Gives the block, which may be NULL, or a copy of it, for the caller to change, reallocate or free without further
+ * calls. If the structure gets it back, declare it with cow_note_new. */
+static inline void *cow_take(struct cow **slot, void *block) {
+    return UNLIKELY(*slot != NULL) ? cow__take(slot, block) : block;
+}
+
+/* The structure's journal, or NULL. Blocks that no reader needs are reported only to it. */
+static inline struct journal *cow_journal(struct cow *const *slot) {
+    return UNLIKELY(*slot != NULL) ? cow__journal(*slot) : NULL;
+}
+
+/* Between these calls the structure has this journal, which it borrows. */
+void cow_begin_journal(struct cow **slot, struct journal *journal);
+void cow_end_journal(struct cow **slot);
+
+/* True while the reader or a journal needs the structure. */
 bool cow_is_frozen(struct cow **slot);
 
-/* Call before freeing the structure. If it returns true, the reader has taken it: do not touch it again. */
+/* Call before freeing the structure. If it returns true, the reader or journal has taken it: leave it alone. */
 bool cow_abandon(struct cow **slot) ATTR_MUST_USE;
 
 /* ---- the reader ---- */

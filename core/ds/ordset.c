@@ -72,12 +72,18 @@ static void preserve_path(const struct ordset *set, const struct ordset_iter *pa
         cow_preserve(set->cow, path->nodes[level]);
 }
 
+static void count_node(struct ordset *set, const struct ordset_node *node) {
+    *set->bytes += mem_usable(node); /* I4 */
+    if (is_frozen(set))
+        cow_note_new(set->cow, node);
+}
+
 static struct ordset_node *leaf_new(struct ordset *set, size_t cap) {
     struct ordset_node *leaf = mem_alloc(sizeof(*leaf) + cap * set->type->item_bytes);
     leaf->count = 0;
     leaf->cap = (uint16_t)cap;
     leaf->keys_bytes = 0;
-    *set->bytes += mem_usable(leaf); /* I4 */
+    count_node(set, leaf);
     return leaf;
 }
 
@@ -88,22 +94,26 @@ static struct ordset_node *inner_new(struct ordset *set) {
     node->count = 0;
     node->cap = ORDSET_NODE_ITEMS;
     node->keys_bytes = (uint32_t)keys_bytes;
-    *set->bytes += mem_usable(node); /* I4 */
+    count_node(set, node);
     return node;
 }
 
 static void node_free(struct ordset *set, struct ordset_node *node) {
     *set->bytes -= mem_usable(node); /* I4 */
-    preserve(set, node);
-    mem_free(node);
+    if (is_frozen(set))
+        cow_free(set->cow, node);
+    else
+        mem_free(node);
 }
 
 /* Reallocates a leaf with a larger capacity. The caller updates the parent. */
 static struct ordset_node *leaf_grow(struct ordset *set, struct ordset_node *leaf, size_t cap) {
     *set->bytes -= mem_usable(leaf);
+    if (is_frozen(set))
+        leaf = cow_take(set->cow, leaf);
     leaf = mem_realloc(leaf, sizeof(*leaf) + cap * set->type->item_bytes);
     leaf->cap = (uint16_t)cap;
-    *set->bytes += mem_usable(leaf); /* I4 */
+    count_node(set, leaf);
     return leaf;
 }
 

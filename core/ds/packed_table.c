@@ -91,15 +91,15 @@ static void node_put(struct packed_table *t, size_t index, struct packed_node *n
 
 /* Returns a node and subtracts it from the accounting. Call node_put after modifying it. */
 static struct packed_node *node_take(struct packed_table *t, size_t index) {
-    struct packed_node *n = *node_ref(t, index);
+    struct packed_node *n = cow_take(&t->cow, *node_ref(t, index));
     cow_preserve(&t->cow, t->chunks[index / CHUNK]);
-    cow_preserve(&t->cow, n);
     t->bytes -= packed_node_bytes(n);
     return n;
 }
 
 static void *counted_alloc(struct packed_table *t, size_t bytes) {
     void *block = mem_alloc(bytes);
+    cow_note_new(&t->cow, block);
     t->bytes += mem_usable(block);
     return block;
 }
@@ -107,8 +107,8 @@ static void *counted_alloc(struct packed_table *t, size_t bytes) {
 static void *counted_realloc(struct packed_table *t, void *block, size_t bytes) {
     if (block != NULL)
         t->bytes -= mem_usable(block);
-    cow_preserve(&t->cow, block);
-    block = mem_realloc(block, bytes);
+    block = mem_realloc(cow_take(&t->cow, block), bytes);
+    cow_note_new(&t->cow, block);
     t->bytes += mem_usable(block);
     return block;
 }
@@ -116,6 +116,12 @@ static void *counted_realloc(struct packed_table *t, void *block, size_t bytes) 
 static void counted_free(struct packed_table *t, void *block) {
     t->bytes -= mem_usable(block);
     cow_free(&t->cow, block);
+}
+
+static void set_chunk_min(struct packed_table *t, size_t chunk, int64_t expire_ms) {
+    if (cow_journal(&t->cow) != NULL)
+        journal_preserve_bytes(cow_journal(&t->cow), t->chunk_mins, &t->chunk_mins[chunk], sizeof expire_ms);
+    t->chunk_mins[chunk] = expire_ms;
 }
 
 static void directory_set_cap(struct packed_table *t, size_t cap) {
@@ -137,7 +143,7 @@ static void directory_push(struct packed_table *t) {
             t->first_cap = cap;
         t->chunks[t->chunk_count] = counted_alloc(t, cap * sizeof(struct packed_node *));
         if (t->chunk_mins != NULL)
-            t->chunk_mins[t->chunk_count] = PACKED_NO_EXPIRE;
+            set_chunk_min(t, t->chunk_count, PACKED_NO_EXPIRE);
         t->chunk_count++;
     } else if (index == t->first_cap && index < CHUNK) {
         t->first_cap *= 2;
@@ -168,8 +174,8 @@ static void lower_expire_bound(struct packed_table *t, size_t node, int64_t expi
         for (size_t c = 0; c < t->chunk_count; c++)
             t->chunk_mins[c] = PACKED_NO_EXPIRE;
     }
-    int64_t *min = &t->chunk_mins[node / CHUNK];
-    *min = expire_ms < *min ? expire_ms : *min;
+    if (expire_ms < t->chunk_mins[node / CHUNK])
+        set_chunk_min(t, node / CHUNK, expire_ms);
     t->expire_min = expire_ms < t->expire_min ? expire_ms : t->expire_min; /* I4 */
 }
 
@@ -625,7 +631,7 @@ static bool sweep_chunk(struct packed_table *t, size_t chunk, int64_t now_ms, si
             ++*removed;
         }
     }
-    t->chunk_mins[chunk] = min;
+    set_chunk_min(t, chunk, min);
     return true;
 }
 

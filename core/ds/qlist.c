@@ -51,6 +51,7 @@ struct cow **qlist_cow(struct qlist *q) {
 static struct qlist_span *span_new(struct qlist *q, uint32_t capacity) {
     struct qlist_span *span = mem_alloc(sizeof *span + capacity * sizeof span->nodes[0]);
     *span = (struct qlist_span){.capacity = capacity};
+    cow_note_new(&q->memory.cow, span);
     q->memory.bytes += mem_usable(span);
     return span;
 }
@@ -58,6 +59,7 @@ static struct qlist_span *span_new(struct qlist *q, uint32_t capacity) {
 static void span_link(struct qlist *q, struct qlist_span *span, struct qlist_span *prev,
                       struct qlist_span *next) {
     cow_preserve(&q->memory.cow, prev);
+    cow_preserve(&q->memory.cow, next);
     span->prev = prev;
     span->next = next;
     *(prev ? &prev->next : &q->head) = span;
@@ -66,17 +68,19 @@ static void span_link(struct qlist *q, struct qlist_span *span, struct qlist_spa
 
 static void span_free(struct qlist *q, struct qlist_span *span) {
     cow_preserve(&q->memory.cow, span->prev);
+    cow_preserve(&q->memory.cow, span->next);
     *(span->prev ? &span->prev->next : &q->head) = span->next;
     *(span->next ? &span->next->prev : &q->tail) = span->prev;
     q->memory.bytes -= mem_usable(span);
-    mem_free(span);
+    cow_free(&q->memory.cow, span);
 }
 
 /* Doubles the span's capacity and returns its new address. */
 static struct qlist_span *span_grow(struct qlist *q, struct qlist_span *span) {
     q->memory.bytes -= mem_usable(span);
     uint32_t capacity = 2 * span->capacity;
-    span = mem_realloc(span, sizeof *span + capacity * sizeof span->nodes[0]);
+    span = mem_realloc(cow_take(&q->memory.cow, span), sizeof *span + capacity * sizeof span->nodes[0]);
+    cow_note_new(&q->memory.cow, span);
     q->memory.bytes += mem_usable(span);
     span->capacity = capacity;
     span_link(q, span, span->prev, span->next);
@@ -164,8 +168,9 @@ struct qlist_pos qlist__add_node(struct qlist *q, struct qlist_pos at, struct ql
 
 struct qlist_pos qlist__drop_node(struct qlist *q, struct qlist_pos at) {
     struct qlist_span *span = at.span;
-    qlist__count(q, at, 0, qlist__node(at)->count);
-    qlist_node_free(qlist__edit(q, at), &q->memory);
+    struct qlist_node *node = qlist__edit(q, at);
+    qlist__count(q, at, 0, node->count);
+    qlist_node_free(node, &q->memory);
     q->nodes--;
     struct qlist_pos next = qlist__next(at);
     if (--span->used == 0) { /* I1 */

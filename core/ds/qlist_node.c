@@ -202,7 +202,7 @@ void qlist_node_pop(struct qlist_node *node, enum qlist_end end, struct qlist_me
 
 unsigned char *qlist_node_take(struct qlist_node *node, struct qlist_memory *memory) {
     size_t usable = mem_usable(node->block);
-    cow_preserve(&memory->cow, node->block);
+    node->block = cow_take(&memory->cow, node->block);
     if (node->gap != 0)
         move_inside(node, QLIST_TAIL, usable);
     memory->bytes -= usable;

@@ -53,7 +53,7 @@ struct rank_tree {
     size_t count;
     size_t bytes;    /* of leaves and nodes */
     unsigned depth;  /* levels of nodes above the leaves */
-    struct cow *cow; /* covers the members, and the words, count and `prev` of the leaves */
+    struct cow *cow; /* a reader gets the members and leaves; only a journal gets the inner nodes */
 };
 
 struct rank_cursor {

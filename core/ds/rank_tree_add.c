@@ -21,6 +21,7 @@ struct rank_leaf *rank_tree__leaf_new(struct rank_tree *t) {
 static struct rank_node *node_new(struct rank_tree *t) {
     struct rank_node *node = mem_alloc(sizeof(*node));
     node->count = 0;
+    cow_note_new(&t->cow, node);
     t->bytes += mem_good_size(sizeof(*node));
     return node;
 }
@@ -193,6 +194,7 @@ static void add_at(struct rank_tree *t, struct rank_path *path, struct zset_memb
     struct rank_leaf *leaf = path->leaf;
     unsigned at = path->at;
     cow_preserve(&t->cow, leaf);
+    rank_tree__preserve_path(t, path);
     t->count++;
     for (unsigned level = 0; level < t->depth; level++)
         path->steps[level].node->sizes[path->steps[level].at]++;
@@ -251,6 +253,7 @@ void rank_tree_rescore(struct rank_tree *t, struct zset_member *e, double score)
     cow_preserve(&t->cow, e);
     if (paths[0].leaf == paths[1].leaf) {
         cow_preserve(&t->cow, paths[0].leaf);
+        rank_tree__preserve_path(t, &paths[0]);
         move_within(t, &paths[0], paths[1].at, score);
         return;
     }

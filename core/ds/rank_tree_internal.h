@@ -27,6 +27,12 @@ struct rank_path {
     unsigned at;
 };
 
+/* Call before changing the inner nodes of a path. */
+static inline void rank_tree__preserve_path(const struct rank_tree *t, const struct rank_path *path) {
+    for (unsigned level = 0; cow_journal(&t->cow) != NULL && level < t->depth; level++)
+        journal_preserve(cow_journal(&t->cow), path->steps[level].node);
+}
+
 /* Maps a score to an integer, preserving order; -0 equals 0. */
 static inline uint64_t rank_tree__ordered(double score) {
     double plain = score + 0.0;

@@ -1,4 +1,4 @@
-/* rank_tree_remove.c: removal, freeing and validation. See rank_tree.c for the invariants.
+/* rank_tree_remove.c: removal, freeing, defragmentation and validation. See rank_tree.c for the invariants.
  *
  * An underfull node merges with a sibling if the result is at most three quarters full; the margin prevents repeated
  * splitting and merging. Otherwise it stays underfull until it is empty. */
@@ -14,6 +14,7 @@ enum {
 };
 
 static void leaf_free(struct rank_tree *t, struct rank_leaf *leaf) {
+    cow_preserve(&t->cow, leaf->prev);
     cow_preserve(&t->cow, leaf->next);
     if (leaf->prev != NULL) /* I5 */
         leaf->prev->next = leaf->next;
@@ -29,7 +30,7 @@ static void leaf_free(struct rank_tree *t, struct rank_leaf *leaf) {
 
 static void node_free(struct rank_tree *t, struct rank_node *node) {
     t->bytes -= mem_good_size(sizeof(*node));
-    mem_free(node);
+    cow_free(&t->cow, node);
 }
 
 static void node_remove(struct rank_node *node, unsigned at) {
@@ -57,6 +58,7 @@ static void join_leaves(struct rank_tree *t, struct rank_node *node, unsigned ri
 static void join_nodes(struct rank_tree *t, struct rank_node *node, unsigned right) {
     struct rank_node *to = node->children[right - 1];
     struct rank_node *from = node->children[right];
+    cow_preserve(&t->cow, to);
     memcpy(to->children + to->count, from->children, from->count * sizeof(to->children[0]));
     memcpy(to->sizes + to->count, from->sizes, from->count * sizeof(to->sizes[0]));
     memcpy(to->scores + to->count, from->scores, from->count * sizeof(to->scores[0]));
@@ -135,6 +137,7 @@ bool rank_tree__remove_at(struct rank_tree *t, struct rank_path *path, unsigned 
     struct rank_leaf *leaf = path->leaf;
     must(path->at + count <= leaf->count);
     cow_preserve(&t->cow, leaf);
+    rank_tree__preserve_path(t, path);
     memmove(leaf->words + path->at, leaf->words + path->at + count,
             (leaf->count - path->at - count) * sizeof(leaf->words[0]));
     leaf->count = (uint16_t)(leaf->count - count);
@@ -220,6 +223,45 @@ bool rank_tree_free_step(struct rank_tree *t, size_t elements_max) {
 void rank_tree_deinit(struct rank_tree *t) {
     while (t->root != NULL)
         drop_last_leaf(t);
+}
+
+/* ---- defragmentation ---- */
+
+/* The pointer to the path's node at `level`, or to its leaf if that is the tree's depth. */
+static void **path_ref(struct rank_tree *t, const struct rank_path *path, unsigned level) {
+    return level == 0 ? &t->root : &path->steps[level - 1].node->children[path->steps[level - 1].at];
+}
+
+/* Moves the leaf, and the inner nodes of which it is the first leaf. */
+static void path_defrag(struct rank_tree *t, struct rank_path *path, struct mem_defrag *defrag) {
+    struct rank_leaf *leaf = mem_defrag(defrag, path->leaf);
+    *path_ref(t, path, t->depth) = path->leaf = leaf;
+    *(leaf->prev ? &leaf->prev->next : &t->first) = leaf;
+    *(leaf->next ? &leaf->next->prev : &t->last) = leaf;
+    for (unsigned level = t->depth; level-- > 0 && path->steps[level].at == 0;)
+        *path_ref(t, path, level) = path->steps[level].node = mem_defrag(defrag, path->steps[level].node);
+}
+
+size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag *defrag,
+                             void (*on_moved)(void *ctx, const struct zset_member *from,
+                                              struct zset_member *to),
+                             void *ctx) {
+    struct rank_path path;
+    rank_tree__descend_rank(t, rank, &path);
+    if (path.at == 0)
+        path_defrag(t, &path, defrag);
+    do {
+        uint64_t *word = &path.leaf->words[path.at];
+        struct zset_member *from = zset_member_of_word(*word);
+        struct zset_member *to = mem_defrag(defrag, from);
+        if (to != from) {
+            *word = zset_member_word(to, zset_member_word_tag(*word));
+            on_moved(ctx, from, to);
+        }
+        rank++;
+    } while (++path.at < path.leaf->count && defrag->effort_left > 0);
+    rank_tree__fix_first(t, &path);
+    return rank;
 }
 
 /* ---- validation and debugging ---- */

@@ -28,6 +28,7 @@
 #include "core/ds/zset_dict.h"
 
 #include "core/base/num.h"
+#include "core/ds/journal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -54,18 +55,35 @@ _Static_assert(sizeof(struct zset_dict_segment) == HEADER_BYTES, "the header is 
 static const uint16_t segment_sizes[] = {64,  96,  128,  160,  192,  224,  256,  320,  384,  448,  512, 640,
                                          768, 896, 1024, 1280, 1536, 1792, 2048, 2560, 3072, 3584, 4096};
 
+static void *block_new(struct zset_dict *dict, size_t bytes) {
+    void *block = mem_zalloc(bytes);
+    dict->bytes += mem_good_size(bytes); /* I5 */
+    if (dict->journal != NULL)
+        journal_note_new(dict->journal, block);
+    return block;
+}
+
+static void block_free(struct zset_dict *dict, void *block, size_t bytes) {
+    dict->bytes -= mem_good_size(bytes);
+    if (dict->journal == NULL || !journal_keep(dict->journal, block))
+        mem_free(block);
+}
+
+static void segment_preserve(const struct zset_dict *dict, const struct zset_dict_segment *s) {
+    if (UNLIKELY(dict->journal != NULL))
+        journal_preserve(dict->journal, s);
+}
+
 static struct zset_dict_segment *segment_new(struct zset_dict *dict, unsigned size, unsigned depth) {
-    struct zset_dict_segment *s = mem_zalloc(segment_sizes[size]);
+    struct zset_dict_segment *s = block_new(dict, segment_sizes[size]);
     s->cap = (uint16_t)((segment_sizes[size] - HEADER_BYTES) / sizeof(uint64_t));
     s->size = (uint8_t)size;
     s->depth = (uint8_t)depth;
-    dict->bytes += mem_good_size(segment_sizes[size]);
     return s;
 }
 
 static void segment_free(struct zset_dict *dict, struct zset_dict_segment *s) {
-    dict->bytes -= mem_good_size(segment_sizes[s->size]);
-    mem_free(s);
+    block_free(dict, s, segment_sizes[s->size]);
 }
 
 /* I2 */
@@ -121,12 +139,15 @@ static struct zset_dict_segment **directory_at(const struct zset_dict *dict, uin
     return &dict->directory[dict->depth == 0 ? 0 : hash >> (64 - dict->depth)];
 }
 
-/* The first directory slot of the hash's segment, and the number of its slots (I4). */
+/* The first directory slot of the hash's segment, and the number of its slots (I4), which are about to change. */
 static struct zset_dict_segment **directory_range(const struct zset_dict *dict, uint64_t hash,
                                                   size_t *len_out) {
     struct zset_dict_segment **at = directory_at(dict, hash);
     *len_out = (size_t)1 << (dict->depth - (*at)->depth);
     size_t first = (size_t)(at - dict->directory) & ~(*len_out - 1);
+    if (dict->journal != NULL)
+        journal_preserve_bytes(dict->journal, dict->directory, dict->directory + first,
+                               *len_out * sizeof *at);
     return dict->directory + first;
 }
 
@@ -281,11 +302,11 @@ static struct zset_dict_segment *segment_resize(struct zset_dict *dict, uint64_t
 
 static void directory_double(struct zset_dict *dict) {
     size_t len = dict->directory_len;
-    dict->bytes -= mem_good_size(len * sizeof(*dict->directory));
-    dict->directory = mem_realloc(dict->directory, 2 * len * sizeof(*dict->directory));
-    dict->bytes += mem_good_size(2 * len * sizeof(*dict->directory));
-    for (size_t i = len; i-- > 0;)
-        dict->directory[2 * i] = dict->directory[2 * i + 1] = dict->directory[i];
+    struct zset_dict_segment **old = dict->directory;
+    dict->directory = block_new(dict, 2 * len * sizeof *old);
+    for (size_t i = 0; i < len; i++)
+        dict->directory[2 * i] = dict->directory[2 * i + 1] = old[i];
+    block_free(dict, old, len * sizeof *old);
     dict->directory_len = 2 * len;
     dict->depth++;
 }
@@ -328,6 +349,7 @@ void zset_dict_add(struct zset_dict *dict, struct zset_member *e, uint64_t hash)
             s = *directory_at(dict, hash);
         }
     }
+    segment_preserve(dict, s);
     segment_put(s, zset_member_word(e, segment_tag(hash, s->depth)));
     dict->count++;
 }
@@ -365,6 +387,7 @@ bool zset_dict_defrag(struct zset_dict *dict, uint64_t *cursor, struct mem_defra
 void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint64_t hash) {
     struct zset_dict_segment *s = *directory_at(dict, hash);
     unsigned at = segment_locate(s, e, hash);
+    segment_preserve(dict, s);
     for (;;) { /* backward-shift deletion (I1) */
         unsigned next = segment_next(s, at);
         uint64_t moved = s->words[next];

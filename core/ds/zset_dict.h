@@ -19,6 +19,7 @@ struct zset_dict {
     size_t count;
     size_t bytes; /* of the directory and the segments */
     uint64_t seed;
+    struct journal *journal; /* set by the caller around a change that must be recorded; else NULL */
     unsigned depth;
 };
 

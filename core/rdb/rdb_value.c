@@ -133,23 +133,3 @@ struct entry *rdb_load_value(struct rdb_reader *r, unsigned type, const struct r
     must(e != NULL);
     return e;
 }
-
-struct entry *rdb_copy_frozen(const struct rdb_frozen *frozen, const struct rdb_rules *rules) {
-    struct buf body;
-    struct rdb_writer w;
-    struct rdb_saver saver;
-    buf_init(&body);
-    rdb_writer_init(&w, &body, false);
-    rdb_saver_begin_frozen(&saver, frozen);
-    while (!rdb_saver_step(&saver, &w, SIZE_MAX)) {
-    }
-    struct rdb_reader r;
-    enum rdb_loaded result;
-    struct rdb_load how = {entry_key(frozen->value.entry), entry_expire_ms(frozen->value.entry), rules};
-    rdb_reader_init(&r, buf_bytes(&body));
-    struct entry *e = rdb_load_value(&r, frozen->type, &how, &result);
-    must(result == RDB_LOADED);
-    e->flags |= frozen->value.entry->flags & ENTRY_FLAG_LOCAL;
-    buf_deinit(&body);
-    return e;
-}

@@ -116,9 +116,6 @@ enum rdb_loaded {
     RDB_LOAD_NO_MEMORY, /* allocation failed */
 };
 
-/* Gives an ordinary entry with the key, expiry and value that were frozen. Takes time proportional to its size. */
-struct entry *rdb_copy_frozen(const struct rdb_frozen *frozen, const struct rdb_rules *rules);
-
 /* Reads one body of the type. Gives the entry, NULL unless RDB_LOADED. */
 struct entry *rdb_load_value(struct rdb_reader *r, unsigned type, const struct rdb_load *how,
                              enum rdb_loaded *result_out);

@@ -20,11 +20,6 @@ bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e) {
     return true;
 }
 
-bool frozen_entry_is_frozen(const struct entry *e) {
-    struct cow **slot = entry__cow(e);
-    return slot != NULL && cow_is_frozen(slot);
-}
-
 size_t frozen_entry_finish(struct frozen_entry *frozen) {
     if (frozen->object != NULL) {
         mem_free(entry_object(frozen->entry));
@@ -43,16 +38,4 @@ bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max) {
         return false;
     frozen->entry = NULL;
     return cow_free_step(frozen->cow, effort_max);
-}
-
-void frozen_entry_discard(struct frozen_entry *frozen, struct lazyfree *lazyfree) {
-    struct cow **slot =
-        frozen->object == NULL
-            ? entry__cow(frozen->entry)
-            : value_ops(entry_type(frozen->entry))->cow(frozen->object, entry_object_encoding(frozen->entry));
-    (void)frozen_entry_finish(frozen);
-    if (frozen->entry == NULL)
-        (void)cow_is_frozen(slot); /* resets it now, instead of at the next write */
-    lazyfree_put(lazyfree, frozen->entry);
-    (void)cow_free_step(frozen->cow, SIZE_MAX);
 }

@@ -6,7 +6,6 @@
 
 #include "core/ds/cow.h"
 #include "core/value/entry.h"
-#include "core/value/lazyfree.h"
 
 struct frozen_entry {
     /* A shallow copy, with a copy of the object's own block: the key, expiry, encoding and counts can be read as usual,
@@ -19,15 +18,8 @@ struct frozen_entry {
 /* Returns false, doing nothing, if the value is inline, a single listpack or intset, or frozen already. */
 bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e) ATTR_MUST_USE;
 
-/* True if the value of this original is frozen. */
-bool frozen_entry_is_frozen(const struct entry *e);
-
 /* Ends reading. Returns the memory that was kept only for it, in bytes. */
 size_t frozen_entry_finish(struct frozen_entry *frozen);
 
 /* After frozen_entry_finish: frees about `effort_max` allocations. Returns true when done. */
 bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max);
-
-/* Ends reading and frees everything at once, on the thread that has the original. If that was deleted meanwhile, it
- * goes to `lazyfree`. */
-void frozen_entry_discard(struct frozen_entry *frozen, struct lazyfree *lazyfree);

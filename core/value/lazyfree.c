@@ -2,6 +2,7 @@
 #include "core/value/lazyfree.h"
 
 #include "core/base/mem.h"
+#include "core/value/entry_internal.h"
 
 void lazyfree_deinit(struct lazyfree *list) {
     while (!lazyfree_step(list, SIZE_MAX))
@@ -10,8 +11,14 @@ void lazyfree_deinit(struct lazyfree *list) {
     *list = (struct lazyfree){0};
 }
 
+/* Freeing such a value only hands it to the journal's owner (entry_undo.h), who must know of that at once. */
+static bool has_journal(const struct entry *e) {
+    struct cow **slot = entry__cow(e);
+    return slot != NULL && cow_journal(slot) != NULL;
+}
+
 void lazyfree_put(struct lazyfree *list, struct entry *e) {
-    if (e == NULL || list == NULL || LIKELY(entry_free_effort(e) <= LAZYFREE_THRESHOLD)) {
+    if (e == NULL || list == NULL || LIKELY(entry_free_effort(e) <= LAZYFREE_THRESHOLD) || has_journal(e)) {
         entry_free(e);
         return;
     }

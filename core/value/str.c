@@ -3,8 +3,8 @@
  * A string is an integer, inline or separately allocated (entry.h). Replacing it picks the smallest representation.
  * Growing it only moves forward through that list, so repeated appends do not convert back and forth.
  *
- * I1  A separate block doubles up to 1 MiB and then grows by 1 MiB, to amortise appends. The first write to an empty
- *     value allocates the exact size.
+ * I1  A separate block doubles up to 1 MiB and then grows by 1 MiB, to amortise appends; if it must be copied, by
+ *     at least a 32nd. The first write to an empty value allocates the exact size.
  * I2  Allocation comes before any modification, so a failure changes nothing.
  * I3  After any mutation other than str_replace and str_set_int, OBJECT ENCODING reports raw.
  * I4  A shared blob is never written: it is replaced or copied first.
@@ -14,8 +14,9 @@
 #include "core/base/copy.h"
 #include "core/value/entry_internal.h"
 
-#define STR_GROW_AHEAD_MAX ((size_t)1 << 20)
-#define STR_PAGE_BYTES     ((size_t)4096)
+#define STR_GROW_AHEAD_MAX  ((size_t)1 << 20)
+#define STR_COPY_AHEAD_PART 32
+#define STR_PAGE_BYTES      ((size_t)4096)
 
 struct bytes str_view(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]) {
     enum entry_payload payload = entry_payload(e);
@@ -111,11 +112,17 @@ static size_t str_grow_ahead(size_t len) {
     return len + (len < STR_GROW_AHEAD_MAX ? len : STR_GROW_AHEAD_MAX); /* I1 */
 }
 
+/* For a block that must be copied to grow. */
+static size_t str_copy_ahead(size_t len) {
+    return len / STR_COPY_AHEAD_PART > STR_GROW_AHEAD_MAX ? len + len / STR_COPY_AHEAD_PART
+                                                          : str_grow_ahead(len);
+}
+
 /* Moves the value to a separate block with capacity for `len` bytes. */
 static struct entry *str_move_out(struct entry *e, size_t len) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = str_view(e, scratch);
-    struct blob *blob = blob_try_new(text.len > 0 && len > text.len ? str_grow_ahead(len) : len);
+    struct blob *blob = blob_try_new(text.len > 0 && len > text.len ? str_copy_ahead(len) : len);
     if (!blob)
         return NULL;
     if (text.len > 0)
@@ -217,7 +224,7 @@ void str_prepare_write(struct entry *e, size_t offset, size_t len) {
     struct blob *blob = str_blob(e);
     for (size_t at = offset - offset % STR_PAGE_BYTES; blob && blob->cow && at < offset + len;
          at += STR_PAGE_BYTES)
-        cow_preserve_bytes(&blob->cow, blob->data + at, str_page_bytes(entry__big(e), at)); /* I5 */
+        cow_preserve_bytes(&blob->cow, blob, blob->data + at, str_page_bytes(entry__big(e), at)); /* I5 */
 }
 
 struct bytes str_frozen_page(const struct entry *e, const struct cow *cow, size_t at) {

@@ -36,13 +36,14 @@ struct stream *stream_new(void) {
 
 /* ---- nodes ---- */
 
-/* Prepares a node for a change and returns the usable size of its listpack. Call node_put afterwards. */
-static size_t node_edit(struct stream *s, const struct stream_node *node) {
+/* Prepares a node for a change, which may move its listpack, and returns its old usable size. Call node_put next. */
+static size_t node_edit(struct stream *s, struct stream_node *node) {
+    size_t before = mem_usable(node->lp);
     if (UNLIKELY(s->cow != NULL)) {
         ordset_preserve_item(&s->log, &node->first);
-        cow_preserve(&s->cow, node->lp);
+        node->lp = cow_take(&s->cow, node->lp);
     }
-    return mem_usable(node->lp);
+    return before;
 }
 
 /* Stores a node's new listpack. `before` is the usable size of the old one. */
@@ -144,8 +145,9 @@ bool stream_delete(struct stream *s, struct stream_id id) {
     if (head.live == 1) {
         node_remove(s, node); /* I1 */
     } else {
+        ptrdiff_t offset = it.flags - node->lp;
         size_t before = node_edit(s, node);
-        unsigned char *flags = (unsigned char *)it.flags;
+        unsigned char *flags = node->lp + offset;
         unsigned char *lp = stream_node_mark_deleted(node->lp, &flags);
         node_put(s, node, stream_node_set_counts(lp, head.live - 1, head.deleted + 1), before);
     }

@@ -35,7 +35,7 @@ struct stream {
     struct ordset groups;            /* struct stream_group *, by name */
     struct stream_idmp *idmp;        /* XADD IDMP state, or NULL */
     size_t bytes;
-    struct cow *cow; /* covers everything except `idmp` and the indexes by time */
+    struct cow *cow; /* a reader gets everything except `idmp` and the indexes by time */
 };
 
 /* Creates an empty stream. */

@@ -127,7 +127,7 @@ static void rebind_sets(struct stream *s) {
     for (void *item = ordset_seek_first(&s->groups, &iter); item; item = ordset_next(&iter)) {
         struct stream_group *g = stream_group_at(item);
         g->pel.bytes = g->by_time.bytes = g->consumers.bytes = &s->bytes;
-        g->cow = g->pel.cow = g->consumers.cow = &s->cow;
+        g->cow = g->pel.cow = g->by_time.cow = g->consumers.cow = &s->cow;
         for (void *c = ordset_seek_first(&g->consumers, &inner); c; c = ordset_next(&inner)) {
             stream_consumer_at(c)->pel.bytes = &s->bytes;
             stream_consumer_at(c)->pel.cow = &s->cow;
@@ -136,8 +136,11 @@ static void rebind_sets(struct stream *s) {
     if (!s->idmp)
         return;
     s->idmp->producers.bytes = &s->bytes;
-    for (void *item = ordset_seek_first(&s->idmp->producers, &iter); item; item = ordset_next(&iter))
+    s->idmp->producers.cow = &s->cow;
+    for (void *item = ordset_seek_first(&s->idmp->producers, &iter); item; item = ordset_next(&iter)) {
         stream_producer_at(item)->iids.bytes = &s->bytes;
+        stream_producer_at(item)->iids.cow = &s->cow;
+    }
 }
 
 bool stream_defrag(void **object, uint8_t encoding, struct value_cursor *cursor, struct mem_defrag *defrag) {

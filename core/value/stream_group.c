@@ -60,6 +60,7 @@ struct stream_group *stream_add_group(struct stream *s, struct bytes name, struc
                                       int64_t entries_read) {
     struct stream_group *g = mem_zalloc(sizeof(*g) + name.len);
     s->bytes += mem_usable(g);
+    cow_note_new(&s->cow, g);
     if (name.len > 0)
         memcpy(g->name_text, name.ptr, name.len);
     g->name = bytes_of(g->name_text, name.len);
@@ -70,6 +71,7 @@ struct stream_group *stream_add_group(struct stream *s, struct bytes name, struc
     ordset_init(&g->by_time, &delivery_type, &s->bytes);
     g->cow = &s->cow;
     ordset_use_cow(&g->pel, g->cow);
+    ordset_use_cow(&g->by_time, g->cow);
     ordset_use_cow(&g->consumers, g->cow);
     ordset_add(&s->groups, &g->name, &g);
     return g;
@@ -87,7 +89,7 @@ static bool group_free_step(struct stream *s, struct stream_group *g, size_t *ef
             return false;
         ordset_pop_last(&g->consumers, NULL);
         s->bytes -= mem_usable(c);
-        mem_free(c);
+        cow_free(&s->cow, c);
         --*effort;
     }
     while (*effort > 0 && !ordset_clear_step(&g->by_time, 1))
@@ -97,7 +99,7 @@ static bool group_free_step(struct stream *s, struct stream_group *g, size_t *ef
     if (g->pel.count > 0 || g->by_time.count > 0 || *effort == 0)
         return false;
     s->bytes -= mem_usable(g);
-    mem_free(g);
+    cow_free(&s->cow, g);
     --*effort;
     return true;
 }
@@ -161,6 +163,7 @@ struct stream_consumer *stream_add_consumer(struct stream *s, struct stream_grou
                                             int64_t now_ms) {
     struct stream_consumer *c = mem_zalloc(sizeof(*c) + name.len);
     s->bytes += mem_usable(c);
+    cow_note_new(&s->cow, c);
     if (name.len > 0)
         memcpy(c->name_text, name.ptr, name.len);
     c->name = bytes_of(c->name_text, name.len);
@@ -182,7 +185,7 @@ size_t stream_remove_consumer(struct stream *s, struct stream_group *g, struct s
     bool was_present = ordset_remove(&g->consumers, &c->name, NULL);
     must(was_present);
     s->bytes -= mem_usable(c);
-    mem_free(c);
+    cow_free(&s->cow, c);
     return pending;
 }
 

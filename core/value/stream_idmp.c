@@ -39,12 +39,13 @@ struct stream_iid *stream_iid_at(const void *item) {
 static void *counted_alloc(struct stream *s, size_t bytes) {
     void *block = mem_zalloc(bytes);
     s->bytes += mem_usable(block);
+    cow_note_new(&s->cow, block);
     return block;
 }
 
 static void counted_free(struct stream *s, void *block) {
     s->bytes -= mem_usable(block);
-    mem_free(block);
+    cow_free(&s->cow, block);
 }
 
 static struct stream_idmp *get_idmp(struct stream *s) {
@@ -53,7 +54,9 @@ static struct stream_idmp *get_idmp(struct stream *s) {
         s->idmp->duration_s = STREAM_IDMP_DURATION_S;
         s->idmp->max_size = STREAM_IDMP_MAX_SIZE;
         ordset_init(&s->idmp->producers, &named_type, &s->bytes);
+        ordset_use_cow(&s->idmp->producers, &s->cow);
     }
+    cow_preserve(&s->cow, s->idmp);
     return s->idmp;
 }
 
@@ -70,9 +73,17 @@ static struct stream_producer *add_producer(struct stream *s, struct bytes name)
         memcpy(p->name_text, name.ptr, name.len);
     p->name = bytes_of(p->name_text, name.len);
     ordset_init(&p->iids, &named_type, &s->bytes);
+    ordset_use_cow(&p->iids, &s->cow);
     link_init_head(&p->oldest);
     ordset_add(&s->idmp->producers, &p->name, &p);
     return p;
+}
+
+/* Call before changing a producer and one link of its list. */
+static void preserve(struct stream *s, const struct stream_producer *p, const struct link *link) {
+    cow_preserve(&s->cow, p);
+    if (link != &p->oldest)
+        cow_preserve(&s->cow, CONTAINER_OF(link, const struct stream_iid, link));
 }
 
 static void add_iid(struct stream *s, struct stream_producer *p, struct bytes name, struct stream_id id) {
@@ -81,12 +92,16 @@ static void add_iid(struct stream *s, struct stream_producer *p, struct bytes na
         memcpy(iid->name_text, name.ptr, name.len);
     iid->name = bytes_of(iid->name_text, name.len);
     iid->id = id;
+    preserve(s, p, p->oldest.prev);
     ordset_add(&p->iids, &iid->name, &iid);
     link_push_back(&p->oldest, &iid->link); /* I1 */
     s->idmp->iids_count++;
 }
 
 static void remove_iid(struct stream *s, struct stream_producer *p, struct stream_iid *iid) {
+    preserve(s, p, iid->link.prev);
+    preserve(s, p, &iid->link);
+    preserve(s, p, iid->link.next);
     link_remove(&iid->link);
     ordset_remove(&p->iids, &iid->name, NULL); /* I1 */
     counted_free(s, iid);
@@ -138,6 +153,7 @@ bool stream_idmp_find(struct stream *s, struct bytes producer, struct bytes name
                       struct stream_id *id_out) {
     struct stream_producer *p = find_producer(s, producer);
     *id_out = STREAM_ID_MIN;
+    cow_preserve(&s->cow, s->idmp);
     if (p == NULL || expire_iids(s, p, now_ms))
         return false;
     void *item = ordset_find(&p->iids, &name);

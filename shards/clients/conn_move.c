@@ -115,7 +115,8 @@ static void on_arrival(struct shard *shard, struct message *message) {
     conn_set_host(conn, &shard->host);
     conn->routed_iteration = conn->output_iteration = 0;
     conn->votes = (struct conn_votes){0}; /* they name this shard as a remote one */
-    accept_add_conn(shard, conn);         /* I1 */
+    if (!INJECTED(MOVE_LISTED_LATE))
+        accept_add_conn(shard, conn); /* I1 */
     shard->stats.moved_clients++;
     if (atomic_load_explicit(&shard->server->is_stopping, memory_order_acquire)) {
         conn_close(conn, CONN_CLOSED_BY_SHUTDOWN); /* the shard may have closed its clients already */
@@ -151,7 +152,9 @@ static void start_arrivals(struct shard *shard) {
     for (struct link *node; (node = link_pop_front(&shard->conn_move->arrivals)) != NULL;) {
         struct conn *conn = CONTAINER_OF(node, struct moved_conn, link)->conn; /* I2 */
         mem_free(CONTAINER_OF(node, struct moved_conn, link));
-        if (conn_attach(conn) && !INJECTED(MOVE_NO_RESUME))
+        if (INJECTED(MOVE_LISTED_LATE))
+            accept_add_conn(shard, conn);
+        if (conn_attach(conn))
             resume_soon(shard, conn);
     }
 }
@@ -159,9 +162,9 @@ static void start_arrivals(struct shard *shard) {
 /* ---- the source ---- */
 
 static bool is_idle(const struct conn *conn) {
-    return (conn->in_flight == 0 || INJECTED(MOVE_IN_FLIGHT)) && !conn->is_reading && conn_is_drained(conn) &&
-           !io_stream_is_borrowing(&conn->stream) && !link_is_linked(&conn->output_link) &&
-           !link_is_linked(&conn->paused_link);
+    bool is_answered = (conn->in_flight == 0 && conn_is_drained(conn)) || INJECTED(MOVE_IN_FLIGHT);
+    return is_answered && !conn->is_reading && !io_stream_is_borrowing(&conn->stream) &&
+           !link_is_linked(&conn->output_link) && !link_is_linked(&conn->paused_link);
 }
 
 void conn_move_before_dispatch(struct shard *shard) {

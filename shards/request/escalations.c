@@ -27,9 +27,8 @@ static bool exists(const struct shard *shard, uint64_t hash) {
     return (record ^ hash) >> TIME_BITS == 0 && ttl_ms_of(shard, record) != 0;
 }
 
-/* The longer record stays, because it prevents the more expensive rollback. Returns false if that is the old one. */
+/* The longer record stays. Returns false if that is the old one. */
 static bool put(const struct shard *shard, uint64_t hash, int64_t ttl_ms) {
-    ttl_ms = ttl_ms < ESCALATIONS_TTL_MS_MAX ? ttl_ms : ESCALATIONS_TTL_MS_MAX;
     if (ttl_ms_of(shard, atomic_load_explicit(record_of(shard, hash), memory_order_relaxed)) > ttl_ms)
         return false;
     uint64_t record = (hash & ~TIME_MASK) | ((uint64_t)(shard->engine.now_ms + ttl_ms) & TIME_MASK);
@@ -52,11 +51,11 @@ bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes k
 }
 
 void escalations_put_subscribers(const struct shard *shard, uint64_t subject, struct bytes key,
-                                 const struct shard_set *shards, int64_t ttl_ms) {
+                                 const struct shard_set *shards) {
     uint64_t hash = hash_of(shard, ~subject, key);
     atomic_uint_fast64_t *words = shard->server->escalations->subscribers[hash % ESCALATIONS_RECORDS];
     bool is_known = exists(shard, hash);
-    if (!put(shard, hash, ttl_ms) && !is_known)
+    if (!put(shard, hash, ESCALATIONS_TTL_MS) && !is_known)
         return;
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
         uint64_t before = is_known ? atomic_load_explicit(&words[w], memory_order_relaxed) : 0;
@@ -64,18 +63,14 @@ void escalations_put_subscribers(const struct shard *shard, uint64_t subject, st
     }
 }
 
-static void add_subscribers(const struct shard *shard, uint64_t hash, struct shard_set *shards) {
+void escalations_get_subscribers(const struct shard *shard, uint64_t subject, struct bytes key,
+                                 struct shard_set *shards) {
+    uint64_t hash = hash_of(shard, ~subject, key);
     if (LIKELY(!exists(shard, hash)))
         return;
     const atomic_uint_fast64_t *words = shard->server->escalations->subscribers[hash % ESCALATIONS_RECORDS];
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         shards->words[w] |= atomic_load_explicit(&words[w], memory_order_relaxed);
-}
-
-void escalations_get_subscribers(const struct shard *shard, uint64_t subject, struct bytes key,
-                                 struct shard_set *shards) {
-    add_subscribers(shard, hash_of(shard, ~subject, key), shards);
-    add_subscribers(shard, hash_of(shard, ~subject, BYTES_NONE), shards);
 }
 
 bool escalations_may_log(const struct shard *shard) {

@@ -13,8 +13,8 @@
 
 enum {
     ESCALATIONS_RECORDS = 1024,
-    ESCALATIONS_TTL_MS = 1000, /* after a script's cheap rollback */
-    ESCALATIONS_TTL_MS_MAX = 3600 * 1000,
+    ESCALATIONS_TTL_MS = 1000,     /* after a script's rollback */
+    ESCALATIONS_TTL_MS_MAX = 2000, /* allows for the differences between the shards' clocks */
 };
 
 struct shard;
@@ -35,9 +35,9 @@ bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes k
 
 /* A separate kind of record: the request has published to subscribers on these shards. Adds to an existing record. */
 void escalations_put_subscribers(const struct shard *shard, uint64_t subject, struct bytes key,
-                                 const struct shard_set *shards, int64_t ttl_ms);
+                                 const struct shard_set *shards);
 
-/* Adds the shards recorded for the key's slot, and those for the empty key, to `shards`. */
+/* Adds the shards recorded for the key's slot to `shards`. */
 void escalations_get_subscribers(const struct shard *shard, uint64_t subject, struct bytes key,
                                  struct shard_set *shards);
 

@@ -9,27 +9,19 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
-#include "core/cmd/generic/cmd_dump.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
-#include "shards/request/escalations.h"
+#include "core/value/entry_undo.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 
-enum {
-    UNDO_LARGE_BYTES = 64 * 1024, /* from this size on, copying or rebuilding a value is worth avoiding */
-    /* Rebuilding a value takes about 10 ns per byte. An escalation this long keeps that near 0.1 % of the time. */
-    UNDO_BYTES_PER_TTL_MS = 100,
-};
-
 struct undo_key {
     struct hashtable_node node;
     int db;
-    size_t value_bytes;
     struct entry *copy;
-    struct rdb_frozen frozen; /* instead of the copy, if frozen.value.entry is not NULL */
+    struct entry_undo large; /* instead of the copy, if large.entry is not NULL */
     size_t name_bytes;
     char name[];
 };
@@ -75,20 +67,14 @@ static bool undo_has(const struct undo *undo, const struct key_ref *ref, uint64_
     return false;
 }
 
-/* Freezes or copies the view's entry. */
 static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_view *kv) {
-    key->value_bytes = entry_bytes(kv->entry);
-    bool is_large = key->value_bytes >= UNDO_LARGE_BYTES;
-    if (is_large && escalations_has(undo->x->host, undo->subject, kv->key))
-        return false;
-    if (key->value_bytes >= UNDO_FREEZE_BYTES_MIN) {
+    size_t bytes = entry_bytes(kv->entry);
+    if (bytes >= UNDO_JOURNAL_BYTES_MIN) {
         key_edit(kv); /* a snapshot that needs the value must freeze it first */
-        if (rdb_freeze(&key->frozen, kv->entry, RDB_TARGET_BASALT))
+        if (entry_undo_begin(&key->large, kv->entry))
             return true;
-        if (is_large && frozen_entry_is_frozen(kv->entry))
-            return false;
     }
-    undo->bytes += key->value_bytes;
+    undo->bytes += bytes;
     key->copy = entry_dup(kv->entry, kv->key);
     return key->copy != NULL;
 }
@@ -120,34 +106,28 @@ bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     return !undo->has_refused;
 }
 
-static void undo_discard_frozen(const struct undo *undo, struct undo_key *key) {
-    if (key->frozen.value.entry == NULL)
-        return;
-    frozen_entry_discard(&key->frozen.value, &undo->x->engine->lazyfree);
-    buf_deinit(&key->frozen.tail);
-    key->frozen.value.entry = NULL;
-}
-
-/* Returns a result for undo_rollback. */
-static int64_t undo_restore_key(const struct undo *undo, struct undo_key *key) {
-    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = key->db};
-    if (key->frozen.value.entry != NULL) {
-        struct rdb_rules rules = cmd_dump_rules(x.engine);
-        key->copy = rdb_copy_frozen(&key->frozen, &rules);
-        undo_discard_frozen(undo, key);
-    }
-    int64_t ttl_ms =
-        key->value_bytes < UNDO_LARGE_BYTES ? 0 : (int64_t)(key->value_bytes / UNDO_BYTES_PER_TTL_MS);
-    if (ttl_ms != 0 && shard_set_is_empty(&undo->missed_subscribers))
-        escalations_put(undo->x->host, undo->subject, undo_name(key), ttl_ms);
+/* All keys are deleted first, because a large value may have been renamed to any of them. */
+static void undo_restore_keys(struct undo *undo) {
+    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent};
     struct key_view kv;
-    bool exists = key_open_write(&x, undo_name(key), &kv);
-    if (key->copy)
-        key_put(&kv, key->copy);
-    else if (exists)
-        key_delete(&kv);
-    key->copy = NULL;
-    return ttl_ms;
+    for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
+        const struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
+        x.db = key->db;
+        if (key_open_write(&x, undo_name(key), &kv))
+            key_delete(&kv);
+    }
+    for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
+        struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
+        struct entry *e = key->large.entry != NULL ? entry_undo_rollback(&key->large) : key->copy;
+        if (e == NULL)
+            continue;
+        uint32_t lru = entry_lru(e);
+        key->copy = NULL;
+        x.db = key->db;
+        (void)key_open_write(&x, undo_name(key), &kv);
+        key_put(&kv, e);
+        entry_set_lru(e, lru);
+    }
 }
 
 void undo_shift_effects(struct undo *undo, size_t bytes) {
@@ -177,28 +157,25 @@ static void undo_output(const struct undo *undo) {
     shard->monitor->lines.len = undo->monitor_bytes;
 }
 
-int64_t undo_rollback(struct undo *undo) {
+void undo_rollback(struct undo *undo) {
     struct exec *x = undo->x;
-    int64_t ttl_ms = 0;
     undo_counts(undo);
     undo_output(undo);
-    for (struct hashtable_node *n = hashtable_first(&undo->keys); n && !INJECTED(NO_ROLLBACK);
-         n = hashtable_next(&undo->keys, n))
-        ttl_ms += undo_restore_key(undo, CONTAINER_OF(n, struct undo_key, node));
+    if (!INJECTED(NO_ROLLBACK))
+        undo_restore_keys(undo);
     undo->messages.len = 0; /* including events caused by the rollback */
     repl_log_rollback(((struct shard *)x->host)->repl_log, undo->repl_savepoint);
     if (!x->lent) { /* I2 */
         x->engine->effects.len = undo->positions[0].len;
         x->engine->effects_db = undo->positions[0].db;
         x->engine->stats.dirty = undo->positions[0].dirty;
-        return ttl_ms;
+        return;
     }
     for (unsigned i = 0; i < x->lent->owner_count; i++) {
         x->lent->effects[i].text.len = undo->positions[i].len;
         x->lent->effects[i].db = undo->positions[i].db;
         x->lent->effects[i].dirty = undo->positions[i].dirty;
     }
-    return ttl_ms;
 }
 
 void undo_end(struct undo *undo) {
@@ -210,7 +187,8 @@ void undo_end(struct undo *undo) {
     for (struct hashtable_node *n = hashtable_first(&undo->keys), *next; n; n = next) {
         struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
         next = hashtable_next(&undo->keys, n);
-        undo_discard_frozen(undo, key);
+        if (key->large.entry != NULL)
+            entry_undo_commit(&key->large, &undo->x->engine->lazyfree);
         entry_free(key->copy);
         mem_free(key);
     }

@@ -1,8 +1,7 @@
 /* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be retried with more shards (ADR 85).
  *
- * Each value is saved before the first write to it. A small one is copied. A large one is frozen
- * (core/value/frozen_entry.h), which costs nothing per element. Rolling that back takes time proportional to its size,
- * so the same script then gives up before it changes the value, for long enough to make this cost negligible.
+ * Each value is saved before the first write to it. A small one is copied. A large one gets a journal
+ * (core/value/entry_undo.h), so the commit and the rollback take time proportional to the changes.
  *
  * Only multi-shard servers need this. The undo log lives on the stack of the thread that runs the script. */
 #pragma once
@@ -13,8 +12,8 @@
 #include "shards/request/key_list.h"
 
 enum {
-    UNDO_FREEZE_BYTES_MIN = 4096, /* smaller values are copied */
-    UNDO_BYTES_MAX = 64 << 20,    /* of all copies */
+    UNDO_JOURNAL_BYTES_MIN = 4096, /* smaller values are copied */
+    UNDO_BYTES_MAX = 64 << 20,     /* of all copies */
 };
 
 struct undo {
@@ -39,15 +38,14 @@ struct undo {
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject);
 
 /* Saves the values of keys that are about to be written. Returns false if the command must run in a global transaction
- * instead: the copies exceed UNDO_BYTES_MAX, a snapshot has frozen the value, or it was rolled back recently. */
+ * instead: the copies exceed UNDO_BYTES_MAX. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
 
 /* Records that `bytes` were removed from the front of the shard's effects buffer. */
 void undo_shift_effects(struct undo *undo, size_t bytes);
 
-/* Undoes all writes, and discards the reply, effects, held messages and statistics. Call undo_end next. Returns for how
- * many milliseconds such a rollback should be avoided; 0 if it was cheap. */
-int64_t undo_rollback(struct undo *undo);
+/* Undoes all writes, and discards the reply, effects, held messages and statistics. Call undo_end next. */
+void undo_rollback(struct undo *undo);
 
 /* Frees the saved values; x->undo is NULL again. */
 void undo_end(struct undo *undo);

@@ -41,12 +41,13 @@ enum injected {
     INJECTED_MOVE_IN_GATHER,       /* 28: a connection moves during a scatter-gather */
     INJECTED_MOVE_IN_GLOBAL,       /* 29: a connection moves during a global transaction */
     INJECTED_MOVE_IN_FLIGHT,       /* 30: a connection moves before it has all its replies */
-    INJECTED_MOVE_NO_RESUME,       /* 31: the input that was held during a move does not run */
+    INJECTED_MOVE_LISTED_LATE,     /* 31: a moved connection is listed only when its socket is started */
 };
 
-#ifdef BASALT_INJECT_AT_RUN_TIME
-/* Defined by the simulator, and by the benchmark that models many cores. */
+/* Defined only by the simulator, and by the benchmark that models many cores. */
 enum injected injected_bugs_current(void);
+
+#ifdef BASALT_INJECT_AT_RUN_TIME
 #define INJECTED(bug) (injected_bugs_current() == INJECTED_##bug)
 #else
 #define INJECTED(bug) (BASALT_INJECTED_BUG == INJECTED_##bug)

@@ -31,19 +31,16 @@ struct retry {
 
 static void roll_back_for_global(struct undo *undo, struct bytes key) {
     undo->missed_subscribers = (struct shard_set){{0}};
-    (void)undo_rollback(undo);
-    if (!undo->has_refused)
-        escalations_put(undo->x->host, undo->subject, key, ESCALATIONS_TTL_MS);
+    undo_rollback(undo);
+    escalations_put(undo->x->host, undo->subject, key, ESCALATIONS_TTL_MS);
 }
 
 static void roll_back_for_subscribers(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
-    int64_t ttl_ms = undo_rollback(undo);
+    undo_rollback(undo);
     shard->retry_subscribers = undo->missed_subscribers;
     publish_txn_get_shards(shard->current->publish, &shard->retry_subscribers);
-    escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers, ESCALATIONS_TTL_MS);
-    if (ttl_ms != 0) /* calls with other first keys may change the same large value */
-        escalations_put_subscribers(shard, undo->subject, BYTES_NONE, &shard->retry_subscribers, ttl_ms);
+    escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers);
 }
 
 void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_global) {

@@ -39,7 +39,7 @@ CHANGES = {
     "zset": ["ZINCRBY K N M", "ZPOPMIN K 200", "ZREMRANGEBYRANK K 10 400", "ZADD K N N"],
     "stream": ["XADD K 9999-* f v", "XTRIM K MAXLEN N", "XDEL K N-0", "XACK K g N-0", "XREADGROUP GROUP g d COUNT 7 STREAMS K >"],
 }
-GENERIC = [f"PEXPIREAT K {FAR}", "RENAME K K:2", "DEL K", "COPY K K:2", "SET K small"]
+GENERIC = [f"PEXPIREAT K {FAR}", "RENAME K K:2", "DEL K", "COPY K K:2", "SET K small", "UNLINK K"]
 
 
 def describe(client, key):
@@ -82,6 +82,14 @@ def test_changes_to_a_large_value_are_applied_once(new_server, kind, seed, long)
     assert [describe(client, key) for key in keys] == [describe(client, key + "plain") for key in keys]
 
 
+@pytest.mark.parametrize("command", ["MOVE {k} 1", "COPY {k} {k} DB 1"])
+def test_a_large_value_returns_from_another_database(new_server, command):
+    client = new_server(shards=4).client()
+    client.pipeline(*(with_key(fill, "{k}") for fill in FILL["set"]))
+    client("EVAL", RUN, 1, "{k}", 2, "SPOP", "{k}", len(command.split()), *command.split(), 1)
+    assert client.pipeline("SELECT 1", "SCARD {k}") == ["OK", SIZE - 1]
+
+
 def test_a_snapshot_keeps_the_value_from_before_the_script(new_server):
     server = new_server(shards=4, args={"enable-debug-command": "yes"})
     client = server.client()
@@ -90,7 +98,9 @@ def test_a_snapshot_keeps_the_value_from_before_the_script(new_server):
     client("CONFIG", "SET", "rdb-key-save-delay", 100_000)
     client("BGSAVE")
     for escalates in (0, 1, 0):
-        client("EVAL", RUN, 1, "{q}", 3, "LPOP", "{q}", 100, escalates)
+        stops = global_stops(client)
+        client("EVAL", f"{RUN} -- {stops}", 1, "{q}", 3, "LPOP", "{q}", 100, escalates)
+        assert global_stops(client) == stops + escalates
     assert client("LLEN", "{q}") == 200
     client("CONFIG", "SET", "rdb-key-save-delay", 0)
     wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
@@ -99,11 +109,13 @@ def test_a_snapshot_keeps_the_value_from_before_the_script(new_server):
 
 
 def test_an_escalation_applies_to_one_slot_and_expires(new_server):
+    """It lasts no longer if a large value was rolled back."""
     client = new_server(shards=4).client()
+    client("SETRANGE", "a", 20_000_000, "x")
 
     def stops_all_shards(key, escalates):
         before = global_stops(client)
-        client("EVAL", RUN, 1, key, 2, "INCR", key, escalates)
+        client("EVAL", RUN, 1, key, 4, "SETRANGE", key, 0, "y", escalates)
         return global_stops(client) != before
 
     assert stops_all_shards("a", 1)

@@ -3,6 +3,7 @@
  *
  * At the end nothing may be in flight or locked, memory accounting must balance, and the server must shut down
  * cleanly, sometimes under load. See seeds.h for usage. */
+#include "shards/runtime/injected_bugs.h"
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/seeds.h"
 
@@ -12,6 +13,7 @@ enum {
     SHARDS_QUIET_STEPS = 2000,
     SHARDS_CLUSTER_ONE_IN = 10,
     SHARDS_MOVES_ONE_IN = 10,
+    SHARDS_MOVES_STEP_NS = 100000,
     SHARDS_RARE_ONE_IN = 10,
     SHARDS_REPLICA_ONE_IN = 5
 };
@@ -32,13 +34,15 @@ static void add_workloads(struct harness *h) {
     }
     if (h->options.is_ticking_fast)
         harness_add_workload(h, &workload_moves, 100);
-    if (h->options.is_ticking_fast && h->seed / SHARDS_MOVES_ONE_IN % 2 == 0)
-        return; /* so that it knows the number of clients */
+    if (h->options.is_ticking_fast && h->seed / SHARDS_MOVES_ONE_IN % 2 == 0) {
+        h->step_ns_max = SHARDS_MOVES_STEP_NS; /* many ticks, so many moves */
+        return;                                /* alone, so that it knows the number of clients */
+    }
     static const struct workload *const rare[] = {&workload_receivers, &workload_events, &workload_pause,
                                                   &workload_priority};
     if (h->seed % SHARDS_RARE_ONE_IN ==
         2) { /* alone: other workloads unpause clients and change the settings */
-        harness_add_workload(h, rare[h->seed / SHARDS_RARE_ONE_IN % COUNT_OF(rare)], 60);
+        harness_add_workload(h, rare[h->seed / SHARDS_RARE_ONE_IN % COUNT_OF(rare)], 40);
         return;
     }
     unsigned count = 0;
@@ -105,7 +109,24 @@ static void shards_stop(struct harness *h) {
     }
 }
 
+/* An injected bug that only one workload can find is run with the seeds of that workload. */
+static uint64_t shards_focus(uint64_t seed) {
+    static const struct {
+        enum injected bug;
+        unsigned period, first;
+    } rows[] = {
+        {INJECTED_RETRY_IN_PAUSE, 40, 22}, {INJECTED_NO_POP_PROBE, 40, 32},
+        {INJECTED_MOVE_IN_GATHER, 20, 3},  {INJECTED_MOVE_IN_GLOBAL, 20, 3},
+        {INJECTED_MOVE_IN_FLIGHT, 20, 3},  {INJECTED_MOVE_LISTED_LATE, 20, 3},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++)
+        if (rows[i].bug == injected_bugs_current())
+            return seed * rows[i].period + rows[i].first;
+    return seed;
+}
+
 static bool shards_one(uint64_t seed) {
+    seed = shards_focus(seed);
     struct rng rng;
     struct harness h;
     rng_init(&rng, seed ^ 0x09710115);

@@ -5,7 +5,13 @@
 
 enum { PAUSE_READS = 4 };
 
-enum pause_role { PAUSE_ADMIN, PAUSE_PRODUCER, PAUSE_MOVER, PAUSE_SCRIPT, PAUSE_EXEC, PAUSE_ROLES };
+enum pause_role {
+    PAUSE_ADMIN,
+    PAUSE_PRODUCER,
+    PAUSE_MOVER,
+    PAUSE_EXEC,
+    PAUSE_ROLES = 10
+}; /* the rest: scripts */
 
 struct pause_client {
     unsigned step; /* of the admin: 0 pauses, then it reads, and the last unpauses */
@@ -19,10 +25,11 @@ static void pause_request(struct client *c) {
         client_command(c, "RPUSH source%s x", other);
     } else if (c->role == PAUSE_MOVER) {
         client_command(c, "BLMOVE source%s paused%s LEFT RIGHT 0", other, list);
-    } else if (c->role != PAUSE_ADMIN) { /* a new script has no recorded escalation */
+    } else if (c->role != PAUSE_ADMIN) { /* each script is new, and queues behind the others for its keys */
         if (c->role == PAUSE_EXEC)
             client_command(c, "MULTI");
-        client_command(c, "EVAL redis.call('rpush',ARGV[1],%u) 1 %s paused%s", c->ops_left, other, list);
+        client_command(c, "EVAL redis.call('rpush',ARGV[1],'%u:%u') 2 %s %s paused%s", c->role, c->ops_left,
+                       other, c->harness->keys[2], list);
         if (c->role == PAUSE_EXEC)
             client_command(c, "EXEC");
     } else if (own->step == 0) {

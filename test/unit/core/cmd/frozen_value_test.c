@@ -1,9 +1,11 @@
-/* A frozen value of every type saves the same bytes, whichever commands run between the steps. */
+/* A frozen value of every type saves the same bytes, whichever commands run between the steps. A rollback
+ * restores those bytes. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 #include "core/base/keyhash.h"
 #include "core/keyspace/keyspace_defrag.h"
 #include "core/rdb/rdb_value.h"
+#include "core/value/entry_undo.h"
 
 /* In a command, # is a random number below the size, ? one below 4, @ a counter and ~ a text of random length. */
 static const struct kind {
@@ -123,12 +125,59 @@ static void defragment(struct run *r) {
     keyspace_defrag_reset(&pass);
 }
 
+static struct buf save_now(struct run *r) {
+    struct buf out = {0};
+    struct rdb_writer w;
+    struct rdb_saver saver;
+    rdb_writer_init(&w, &out, false);
+    rdb_saver_begin(&saver, find(r), RDB_TARGET_BASALT);
+    while (!rdb_saver_step(&saver, &w, SIZE_MAX))
+        continue;
+    return out;
+}
+
+/* Changes the value under a journal, and commits that or rolls it back. */
+static void attempt(struct run *r, const struct kind *kind, unsigned mask, unsigned count,
+                    bool is_committed) {
+    struct entry_undo undo;
+    if (find(r) == NULL || !entry_undo_begin(&undo, find(r)))
+        return;
+    struct buf wanted = save_now(r);
+    size_t bytes = entry_bytes(find(r));
+    if (!is_committed && pick(r, 3) == 0)
+        command(r, kind->shrink);
+    change(r, kind, mask, count);
+    if (is_committed) {
+        entry_undo_commit(&undo, NULL);
+    } else {
+        command(r, "DEL k");
+        keyspace_put(r->h.engine.dbs[0], keyhash_hash(BYTES_LIT("k"), r->h.engine.hash_seed),
+                     entry_undo_rollback(&undo));
+        struct buf found = save_now(r);
+        cr_assert(bytes_equal(buf_bytes(&found), buf_bytes(&wanted)), "%s, commands %x", kind->fill[0], mask);
+        cr_assert_eq(entry_bytes(find(r)), bytes);
+        buf_deinit(&found);
+    }
+    if (find(r) != NULL)
+        entry_check(find(r));
+    buf_deinit(&wanted);
+}
+
+static void run_attempts(struct run *r, const struct kind *kind, unsigned mask) {
+    attempt(r, kind, mask, 1, false);
+    attempt(r, kind, mask, r->size / 8, false);
+    attempt(r, kind, mask, 10, true);
+    attempt(r, kind, mask, 10, false);
+}
+
 static void run_round(struct run *r, const struct kind *kind, unsigned mask) {
     struct rdb_frozen frozen;
+    run_attempts(r, kind, mask);
     defragment(r);
     cr_assert(rdb_freeze(&frozen, find(r), RDB_TARGET_BASALT), "%s", kind->fill[0]);
     struct buf wanted = save(r, &frozen, kind, 0);
     defragment(r);
+    run_attempts(r, kind, mask);
     expect_unchanged(r, &frozen, kind, mask, buf_bytes(&wanted));
     if (pick(r, 2)) {
         engine_set_clock(&r->h.engine, r->h.engine.now_us + 100000000);
@@ -169,5 +218,28 @@ Test(frozen_value, commands_do_not_change_what_is_saved) {
                 run_case(kind, 1u << i, seed);
             run_case(kind, ~0u, seed);
         }
+    }
+}
+
+/* Enough commands to split and merge inner nodes, and to resize directories. */
+Test(frozen_value, a_rollback_restores_the_structure) {
+    for (const struct kind *kind = kinds; kind < kinds + COUNT_OF(kinds); kind++) {
+        struct run r = {.size = 4000};
+        rng_init(&r.rng, getenv("BASALT_SEED") ? strtoull(getenv("BASALT_SEED"), NULL, 10) : 1);
+        harness_init(&r.h);
+        r.h.engine.effects_on = false;
+        r.h.engine.ops.on_event = NULL;
+        r.h.config.list_max_listpack_size = 4;
+        r.h.config.stream_node_max_entries = 2;
+        for (unsigned i = 1; i <= r.size; i++) {
+            for (size_t f = 0; kind->fill[f] != NULL; f++)
+                command(&r, kind->fill[f]);
+            if (i % 1000 == 300)
+                attempt(&r, kind, ~0u, r.size / 2, false);
+        }
+        attempt(&r, kind, ~0u, r.size / 2, true);
+        for (unsigned i = 0; kind->changes[i] != NULL; i++)
+            attempt(&r, kind, 1u << i, r.size / 8, false);
+        harness_deinit(&r.h);
     }
 }

@@ -74,7 +74,7 @@ Test(undo, a_message_is_sent_when_the_script_has_ended) {
 Test(undo, a_rolled_back_message_is_never_sent) {
     struct stage s;
     stage_begin(&s);
-    cr_expect_eq(undo_rollback(&s.undo), 0);
+    undo_rollback(&s.undo);
     notify_release_held(&s.undo);
     undo_end(&s.undo);
     cr_expect_eq(s.conn.out.len, 0);
