@@ -33,7 +33,9 @@ void __tsan_release(void *address);
 #define INBOX_ACQUIRE(address) ((void)(address))
 #endif
 
-enum { INBOX_BACKOFF_MIN = 32, INBOX_BACKOFF_MAX = 256 }; /* pauses */
+/* In pauses. The longest wait must leave every other shard time for one attempt. Otherwise an inbox that many senders
+ * reach at once accepts ever fewer pushes, until all shards wait for it. */
+enum { INBOX_BACKOFF_MIN = 32, INBOX_BACKOFF_MAX = 2048 };
 
 struct inbox {
     _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
