@@ -6,6 +6,7 @@
 #include "bench/model/costs.h"
 #include "bench/model/kernel.h"
 #include "bench/model/machine.h"
+#include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/shard_ports.h"
 
@@ -14,12 +15,12 @@
 
 enum { KEY_BYTES = 16, FILL_PIPELINE = 32 };
 
-enum phase { PHASE_FILL, PHASE_WARM_UP, PHASE_MEASURE };
+enum phase { PHASE_FILL, PHASE_LIMIT, PHASE_WARM_UP, PHASE_MEASURE };
 
 struct key_group {
     struct buf numbers; /* of uint32_t */
     size_t count;
-    size_t filled;
+    size_t filled, fill_count;
 };
 
 struct client {
@@ -32,6 +33,7 @@ struct client {
 
 static struct {
     const struct settings *settings;
+    const struct server *server;
     void (*on_mark)(const struct clients_progress *progress);
     struct rng rng;
     struct key_format format;
@@ -39,9 +41,10 @@ static struct {
     struct key_group groups[MACHINE_CORES_MAX];
     struct client *clients;
     enum phase phase;
-    uint64_t filled;
+    uint64_t filled, fill_count;
     uint64_t replies; /* to the workload, in this phase */
 
+    struct peer admin;
     struct peer replica;
     struct buf snapshot; /* what the replica has received, until the stream starts */
     bool is_replica_online;
@@ -58,7 +61,9 @@ static uint64_t next_key(void *owner) {
 static void send_request(struct client *client, int64_t now) {
     struct template_source source = {next_key, client, &run.rng};
     struct buf *request = &client->peer.request;
-    uint64_t unfilled = client->keys->count - client->keys->filled;
+    uint64_t unfilled = client->keys->fill_count - client->keys->filled;
+    if (unfilled == 0 && run.settings->is_cache_full && run.phase < PHASE_WARM_UP)
+        return; /* until on_limit_set */
     client->is_filling = unfilled != 0;
     const struct template *template = client->is_filling ? &run.fill : &run.workload;
     uint64_t count = unfilled == 0              ? run.settings->pipeline
@@ -71,23 +76,35 @@ static void send_request(struct client *client, int64_t now) {
                    now + DELAY_ROUND_TRIP * 9 / 10 + (int64_t)rng_below(&run.rng, DELAY_ROUND_TRIP / 5));
 }
 
+/* Makes the cache exactly full with the keys written so far, whatever the shards and connections need beside them. */
+static void set_limit(int64_t now) {
+    uint64_t bytes = run.server->base_bytes;
+    for (unsigned i = 0; i < run.server->shard_count; i++)
+        bytes += eviction_used_bytes(run.server->shards[i]);
+    buf_printf(&run.admin.request, "CONFIG SET maxmemory %llu\r\n", (unsigned long long)bytes);
+    kernel_deliver(&run.admin, now);
+}
+
 static void advance_phase(int64_t now) {
     const struct settings *s = run.settings;
     struct clients_progress progress = {now, run.replies / run.workload.reply_count, run.replicated.replies};
     const bool is_done[] = {
-        [PHASE_FILL] = run.filled == s->keys,
+        [PHASE_FILL] = run.filled == run.fill_count,
+        [PHASE_LIMIT] = false,
         [PHASE_WARM_UP] = progress.operations >= s->operations / 2,
         [PHASE_MEASURE] = progress.operations >= s->operations,
     };
     if (!is_done[run.phase])
         return;
+    if (run.phase == PHASE_FILL && s->is_cache_full)
+        set_limit(now);
     if (run.phase != PHASE_FILL)
         run.on_mark(&progress);
     if (run.phase == PHASE_MEASURE)
         machine_stop();
     machine.is_tracing = true;
     run.replies = 0;
-    run.phase++;
+    run.phase += run.phase == PHASE_FILL && !s->is_cache_full ? 2 : 1;
 }
 
 static void on_replies(struct peer *peer, struct bytes data, int64_t now) {
@@ -109,6 +126,13 @@ static void on_replies(struct peer *peer, struct bytes data, int64_t now) {
 static void start_requests(int64_t now) {
     for (uint64_t i = 0; i < run.settings->shards * run.settings->connections; i++)
         send_request(&run.clients[i], now);
+}
+
+static void on_limit_set(struct peer *peer, struct bytes data, int64_t now) {
+    (void)peer;
+    must(bytes_equal(data, BYTES_LIT("+OK\r\n")));
+    run.phase = PHASE_WARM_UP;
+    start_requests(now);
 }
 
 /* Skips "+FULLRESYNC ...\r\n$LENGTH\r\n" and the snapshot, then counts commands. */
@@ -137,6 +161,9 @@ static void make_key_groups(const struct server *server, bool is_by_shard) {
             &run.groups[is_by_shard ? shard_of_key(server, bytes_of(key, sizeof key)) : 0];
         buf_put(&group->numbers, &number, sizeof number);
         group->count++;
+        bool is_filled = !run.settings->is_cache_full || number < run.settings->keys / 2;
+        group->fill_count += is_filled;
+        run.fill_count += is_filled;
     }
 }
 
@@ -149,6 +176,7 @@ void clients_start(const struct settings *s, const struct server *server,
                            .data_bytes_max = s->value_bytes};
     bool is_by_shard = s->has_shard_ports || s->has_affinity;
     run.settings = s;
+    run.server = server;
     run.on_mark = on_mark;
     rng_init(&run.rng, s->seed);
     key_format_init(&run.format, &load);
@@ -164,6 +192,9 @@ void clients_start(const struct settings *s, const struct server *server,
         kernel_connect(&client->peer,
                        s->has_shard_ports ? shard_ports_port(server->config, shard) : server->config->port);
     }
+    run.admin.on_data = on_limit_set;
+    if (s->is_cache_full)
+        kernel_connect(&run.admin, server->config->port);
     if (!s->has_replica) {
         start_requests(0);
         return;

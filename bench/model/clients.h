@@ -1,7 +1,8 @@
 /* clients.h: closed-loop clients, which take no time on the modelled cores, and the phases of a run.
  *
- * The clients write every key once, with tracing off. They then send the workload: half of `operations` to warm up,
- * and `operations` to measure. An error reply ends the program. */
+ * The clients write every key once, with tracing off. For a full cache they write half of the keys, and maxmemory is
+ * set to the memory in use. They then send the workload: half of `operations` to warm up, and `operations` to measure.
+ * An error reply ends the program. */
 #pragma once
 
 #include "bench/model/settings.h"

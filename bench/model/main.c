@@ -18,9 +18,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-/* Estimates for sizing a full cache. */
-enum { KEY_OVERHEAD_BYTES = 34, CONNECTION_BYTES = 8 << 10, SHARD_BYTES = 128 << 10 };
-
 /* Sums over all cores. */
 struct totals {
     struct clients_progress progress;
@@ -52,16 +49,13 @@ static void apply_args(struct config *config, int argc, char **argv) {
 }
 
 static void configure(struct config *config, const struct settings *s) {
-    uint64_t cache_bytes = s->keys / 2 * (s->value_bytes + KEY_OVERHEAD_BYTES) +
-                           s->shards * (SHARD_BYTES + s->connections * CONNECTION_BYTES);
     struct buf line = {0};
     buf_printf(&line, "-- --shards %u --bind 127.0.0.1 --maxclients 100000 --loglevel warning",
                (unsigned)s->shards);
     if (s->has_shard_ports)
         buf_printf(&line, " --shard-ports yes");
     if (s->is_cache_full)
-        buf_printf(&line, " --maxmemory-policy allkeys-lru --maxmemory %llu",
-                   (unsigned long long)cache_bytes);
+        buf_printf(&line, " --maxmemory-policy allkeys-lru"); /* clients.c sets the limit */
     if (s->has_aof)
         buf_printf(&line, " --appendonly yes --appendfsync everysec --auto-aof-rewrite-percentage 0");
     if (s->has_replica)

@@ -29,8 +29,9 @@ WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75
     "64 connections": ("--connections 64", POINTS),
     "64 connections, shard ports": ("--connections 64 --shard-ports", POINTS),
     "64 connections, full cache": ("--connections 64 --full-cache --keys 1000000", POINTS),
+    "64 connections, full cache of 4 million keys": ("--connections 64 --full-cache --keys 8000000", [1, 64]),
     "64 connections, AOF everysec": ("--connections 64 --aof", POINTS),
-    "64 connections, a replica": ("--connections 64 --replica --operations 700000", POINTS),
+    "64 connections, a replica": ("--connections 64 --replica --operations 2000000", POINTS),
 }
 CALIBRATION_CONNECTIONS = 50
 
@@ -41,6 +42,8 @@ def run(program, arguments):
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(argv)} failed")
     result = json.loads(done.stdout)
+    if "--full-cache" in arguments and not 0.4 < result["evictions_per_op"] < 0.8:
+        raise SystemExit(f"{' '.join(argv)}: about half of the writes should evict a key: {result}")
     if "--replica" in arguments:  # a rate that the stream does not keep up with cannot last
         result["million_ops_per_s"] *= min(1, result["replicated_per_op"])
     return result

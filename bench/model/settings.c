@@ -29,7 +29,7 @@ static const struct option options[] = {
     {"--value-bytes", OPTION_NUMBER, AT(value_bytes), "(32)"},
     {"--shard-ports", OPTION_FLAG, AT(has_shard_ports), "clients send each key to its owner's port"},
     {"--affinity", OPTION_FLAG, AT(has_affinity), "each client uses the keys of one shard, on the main port"},
-    {"--full-cache", OPTION_FLAG, AT(is_cache_full), "allkeys-lru, with memory for about half of the keys"},
+    {"--full-cache", OPTION_FLAG, AT(is_cache_full), "allkeys-lru, with memory for half of the keys"},
     {"--aof", OPTION_FLAG, AT(has_aof), "appendfsync everysec"},
     {"--replica", OPTION_FLAG, AT(has_replica), "attach a replica that keeps up with any stream"},
     {"--unordered", OPTION_FLAG, AT(is_unordered), "no order between the commands of a pipeline"},

@@ -29,7 +29,7 @@ enum {
     EVICTION_MARGIN_BYTES_MIN = 128 * 1024,
 };
 
-static uint64_t eviction_used_bytes(const struct shard *shard) {
+uint64_t eviction_used_bytes(const struct shard *shard) {
     return engine_used_bytes(&shard->engine) + shard->eviction->lent_bytes + shard->host.conn_bytes +
            shard->sampled_bytes + hit_model_bytes(shard->engine.evict.model);
 }

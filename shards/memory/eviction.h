@@ -60,6 +60,9 @@ void eviction_publish(struct shard *shard);
 /* The same if the change matters to other shards. Call after a batch, a visit and an event loop iteration. */
 void eviction_publish_change(struct shard *shard);
 
+/* This shard's accounted bytes. */
+uint64_t eviction_used_bytes(const struct shard *shard);
+
 /* The server's accounted bytes. Exact for this shard; each other shard's part may be off by its slack. */
 uint64_t eviction_total_bytes(struct shard *shard);
 

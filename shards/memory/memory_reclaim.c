@@ -20,6 +20,7 @@ enum {
     RECLAIM_KEYS_PER_STEP = 24, /* up to the default tenacity */
     RECLAIM_TENACITY_DEFAULT = 10,
     RECLAIM_TENACITY_FULL = 100,
+    RECLAIM_BUDGETS_MAX = 8,
     RECLAIM_ROOM_DIVISOR = 1024,              /* a run frees this fraction of maxmemory in advance */
     RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024, /* at most, so that freed blocks are reused while cached */
     RECLAIM_WAIT_MS = 1000,
@@ -38,6 +39,21 @@ static int64_t reclaim_budget_keys(int tenacity) {
     for (int i = 0; i < tenacity; i++)
         keys += i < RECLAIM_TENACITY_DEFAULT ? RECLAIM_KEYS_PER_STEP : keys * 15 / 100;
     return keys;
+}
+
+/* A run waits in the inboxes of busy shards for about an iteration each, so with a fixed budget eviction could not keep
+ * up with long iterations. It may also evict a key for each write on its shard while the previous run was active. */
+static int64_t reclaim_next_budget(struct shard *shard) {
+    struct memory_reclaim *reclaim = shard->reclaim;
+    int64_t keys = reclaim_budget_keys(shard->engine.config->maxmemory_eviction_tenacity);
+    uint64_t dirty = shard->engine.stats.dirty;
+    uint64_t writes =
+        (reclaim->state == RECLAIM_UNFINISHED ? dirty : reclaim->returned_dirty) - reclaim->started_dirty;
+    reclaim->started_dirty = dirty;
+    if (keys == INT64_MAX)
+        return keys;
+    uint64_t writes_max = (RECLAIM_BUDGETS_MAX - 1) * (uint64_t)keys;
+    return keys + (int64_t)(writes < writes_max ? writes : writes_max);
 }
 
 static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run *run) {
@@ -66,6 +82,7 @@ static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
 static void reclaim_on_return(struct shard *shard, struct message *message) {
     struct memory_reclaim *reclaim = shard->reclaim;
     must(message == &reclaim->run.message);
+    reclaim->returned_dirty = shard->engine.stats.dirty;
     if (eviction_fits(shard, 0) || !eviction_is_allowed(shard)) {
         reclaim->state = RECLAIM_IDLE;
     } else if (reclaim->run.budget_keys <= 0) {
@@ -104,13 +121,13 @@ static void reclaim_on_arrival(struct shard *shard, struct message *message) {
 
 static void reclaim_begin(struct shard *shard) {
     struct memory_reclaim *reclaim = shard->reclaim;
-    reclaim->state = RECLAIM_RUNNING;
-    reclaim->started_ms = shard->engine.now_ms;
     reclaim->run = (struct memory_reclaim_run){
         .message.run = reclaim_on_arrival,
         .origin = shard->index,
-        .budget_keys = reclaim_budget_keys(shard->engine.config->maxmemory_eviction_tenacity),
+        .budget_keys = reclaim_next_budget(shard),
     };
+    reclaim->state = RECLAIM_RUNNING;
+    reclaim->started_ms = shard->engine.now_ms;
     eviction_publish(shard);
     reclaim_advance(shard, &reclaim->run);
     uint64_t used = shard->eviction->published_bytes;

@@ -32,7 +32,8 @@ struct memory_reclaim {
     struct memory_reclaim_run run;
     enum memory_reclaim_state state;
     int64_t started_ms;
-    struct link waiting; /* connections, by paused_link */
+    uint64_t started_dirty, returned_dirty; /* engine.stats.dirty at the start and return of the last run */
+    struct link waiting;                    /* connections, by paused_link */
 };
 
 void memory_reclaim_init(struct memory_reclaim *reclaim);

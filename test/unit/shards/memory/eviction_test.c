@@ -2,6 +2,7 @@
 #include "shards/memory/eviction.h"
 
 #include "shards/control/live_config.h"
+#include "shards/memory/memory_reclaim.h"
 #include "test/unit/shards/aof_fixture.h"
 
 enum { SHARDS = 4 };
@@ -72,6 +73,41 @@ Test(eviction, no_messages_are_sent_when_nothing_can_be_evicted) {
         eviction_tick(shard);
         cr_assert(shard_set_is_empty(&shard->outbox.to_notify));
     }
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+static void write_keys(struct aof_fixture *fixture, int first, int count) {
+    char key[16];
+    for (int i = first; i < first + count; i++) {
+        snprintf(key, sizeof key, "%d", i);
+        RUN(fixture, 0, "SET", key, "1", "EX", "1000");
+    }
+}
+
+static uint64_t evicted_by_next_run(struct shard *shard) {
+    uint64_t before = shard->engine.stats.evicted;
+    memory_reclaim_continue(shard);
+    return shard->engine.stats.evicted - before;
+}
+
+Test(eviction, an_unfinished_run_continues_with_a_budget_for_the_writes_since) {
+    struct aof_fixture fixture;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, 1));
+    struct shard *shard = fixture.server->shards[0];
+    write_keys(&fixture, 0, 1000);
+    struct config config = *shard->engine.config;
+    config.maxmemory = 1;
+    config.maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
+    live_config_install(shard, &config);
+    eviction_enforce(shard);
+    cr_assert_eq(shard->engine.stats.evicted, 256);
+    write_keys(&fixture, 1000, 500);
+    cr_assert_eq(evicted_by_next_run(shard), 256 + 500);
+    cr_assert_eq(evicted_by_next_run(shard), 256);
+    write_keys(&fixture, 2000, 2500);
+    cr_assert_eq(evicted_by_next_run(shard), 8 * 256);
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
