@@ -141,16 +141,26 @@ static bool aof_epoch_is_on(const struct shard *shard) {
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
-void aof_epoch_check_lag(struct shard *shard) {
-    uint64_t common = UINT64_MAX;
-    if (!shard->aof)
-        return;
-    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+/* The last epoch that all shards have appended. The shared value is a minimum that some shard has computed, so it is at
+ * most the true one, which is at most the caller's own epoch. If the two bounds are equal, no scan is needed: once a
+ * marker has reached all shards, only the first to tick reads their epochs. */
+static uint64_t aof_epoch_common(const struct shard *shard) {
+    const struct server *server = shard->server;
+    uint64_t common = atomic_load(&shard->aof_status->appended_epoch);
+    if (common == atomic_load(&server->aof->common_epoch))
+        return common;
+    for (unsigned i = 0; i < server->shard_count; i++) {
         uint64_t one =
-            atomic_load_explicit(&shard->server->shards[i]->aof_status->appended_epoch, memory_order_acquire);
+            atomic_load_explicit(&server->shards[i]->aof_status->appended_epoch, memory_order_acquire);
         common = one < common ? one : common;
     }
-    aof_check_marker_lag(shard, common, aof_epoch_is_on(shard));
+    atomic_store(&server->aof->common_epoch, common);
+    return common;
+}
+
+void aof_epoch_check_lag(struct shard *shard) {
+    if (shard->aof)
+        aof_check_marker_lag(shard, aof_epoch_common(shard), aof_epoch_is_on(shard));
 }
 
 void aof_epoch_tick(struct shard *shard) {

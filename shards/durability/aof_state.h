@@ -20,6 +20,7 @@ struct aof_shared {
     atomic_bool is_lost;                /* the error lasts until a new AOF is complete (aof_toggle.h) */
     atomic_bool is_dirty;               /* a frame was appended since the last marker */
     atomic_uint_fast64_t epoch;         /* the last marker sent by shard 0 */
+    atomic_uint_fast64_t common_epoch;  /* the lowest appended_epoch, as last computed (aof_epoch.c) */
     atomic_uint_fast64_t durable_epoch; /* all writes before this marker are durable */
     atomic_bool is_always;              /* every acknowledged write is durable */
     /* The epoch at which appendfsync always began; UINT64_MAX under other policies. */

@@ -5,6 +5,7 @@
 #include "core/base/rng.h"
 #include "persist/aof/segment_reader.h"
 #include "shards/durability/aof_internal.h"
+#include "shards/durability/aof_state.h"
 #include "shards/durability/snapshot_pipe.h"
 #include "test/unit/shards/aof_fixture.h"
 
@@ -140,6 +141,33 @@ Test(aof, frames_before_always_are_acknowledged_once_all_shards_have_the_marker)
     fixture_iterate(&fixture);
     frame = write_on_first(&fixture);
     cr_assert(frame.is_always && frame.known > 0);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+/* The shards share the lowest epoch that one of them has computed, which must not hide a shard that stalls later. */
+Test(aof, is_full_while_one_shard_appends_no_markers) {
+    struct aof_fixture fixture;
+    fixture_begin(&fixture);
+    fixture.is_everysec = true;
+    cr_assert(fixture_start(&fixture, 3));
+    struct shard **shards = fixture.server->shards;
+    for (int i = 0; i < 4; i++) {
+        RUN(&fixture, 0, "SET", "b", "1");
+        fixture_iterate(&fixture);
+        cr_assert_not(aof_is_full(shards[0]));
+    }
+    cr_assert_eq(atomic_load(&fixture.server->aof->common_epoch), atomic_load(&fixture.server->aof->epoch));
+    RUN(&fixture, 0, "SET", "b", "2");
+    for (int ms = 0; ms < 1200; ms += 10) {
+        cr_assert(ms > 700 || !aof_is_full(shards[0]));
+        event_loop_run_once(shards[0], false);
+        event_loop_run_once(shards[1], false);
+        io_sim_advance(fixture.sim, 10000000);
+    }
+    cr_assert(aof_is_full(shards[0]));
+    fixture_iterate(&fixture);
+    cr_assert_not(aof_is_full(shards[0]));
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
