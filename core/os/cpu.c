@@ -149,6 +149,14 @@ bool cpu_pin(int cpu) {
     return sched_setaffinity(0, sizeof set, &set) == 0;
 }
 
+void cpu_run_on(int cpu, void (*run)(void *ctx), void *ctx) {
+    cpu_set_t before;
+    bool is_pinned = cpu >= 0 && sched_getaffinity(0, sizeof before, &before) == 0 && cpu_pin(cpu);
+    run(ctx);
+    if (is_pinned)
+        (void)sched_setaffinity(0, sizeof before, &before);
+}
+
 int64_t cpu_run_delay_ns(void) {
     char line[96];
     FILE *file = fopen("/proc/thread-self/schedstat", "re");

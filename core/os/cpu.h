@@ -32,6 +32,10 @@ bool cpu_choose(struct topology_cpu *cpus, unsigned count, unsigned shard_count)
 /* Pins the calling thread; cpu -1 does nothing. False when the system refuses. */
 bool cpu_pin(int cpu);
 
+/* Calls `run` with the calling thread pinned to `cpu`, and then restores its affinity. The pages that `run` writes
+ * first are on that CPU's NUMA node. It is called unpinned if `cpu` is -1 or the system refuses. */
+void cpu_run_on(int cpu, void (*run)(void *ctx), void *ctx);
+
 /* Returns the total time that the calling thread has waited in the run queue (/proc/thread-self/schedstat), or 0 if
  * unavailable. Takes a few microseconds. */
 int64_t cpu_run_delay_ns(void);

@@ -105,6 +105,7 @@ static int main_serve(struct server *server) {
     }
     main_tune_kernel(server);
     main_probe_syscalls(server);
+    server_add_shards(server);
     if (config->crash_log_enabled)
         crash_start(server);
     else
@@ -171,7 +172,7 @@ static int main_run(struct config *config, int argc, char **argv) {
     }
     if (config->cluster_enabled && !main_open_cluster(config, &gossip))
         goto out;
-    struct server *server = server_new(config, argv[0], why, sizeof why);
+    struct server *server = server_new_empty(config, argv[0], why, sizeof why);
     if (!server) {
         gossip_host_close(gossip);
         fprintf(stderr, "basalt-server: %s\n", why);

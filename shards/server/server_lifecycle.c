@@ -132,7 +132,7 @@ static struct server *server_alloc(void) {
     return server;
 }
 
-struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
+struct server *server_new_empty(struct config *config, const char *executable, char *why, size_t why_size) {
     const char *conflict = slots_prepare_config(config);
     if (conflict) {
         snprintf(why, why_size, "%s", conflict);
@@ -179,16 +179,42 @@ struct server *server_new(struct config *config, const char *executable, char *w
     function_store_init(server->functions, config->redis_version);
     server->functions->logger = &server->logger;
     server->shards = mem_zalloc(server->shard_count * sizeof(struct shard *));
-    for (unsigned i = 0; i < server->shard_count; i++)
-        server->shards[i] = shard_new(server, i);
     server->base_bytes = server->shard_count * shard_base_bytes();
     server->used_peak_bytes = server->base_bytes;
     atomic_init(&server->used_bytes, server->base_bytes);
     return server;
 }
 
-void server_free(struct server *server) {
+struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
+    struct server *server = server_new_empty(config, executable, why, why_size);
+    for (unsigned i = 0; server && i < server->shard_count; i++)
+        server->shards[i] = shard_new(server, i);
+    return server;
+}
+
+struct shard_place {
+    struct server *server;
+    unsigned index;
+};
+
+/* A heap shares no page with other shards, so the shard's small blocks are on its NUMA node too. */
+static void server_add_shard(void *ctx) {
+    const struct shard_place *place = ctx;
+    struct server *server = place->server;
+    struct heap *heap = CONTAINER_OF(server, struct server_block, server)->heaps[place->index] = heap_new();
+    struct heap *outer = mem_use_heap(heap);
+    server->shards[place->index] = shard_new(server, place->index);
+    shard_set_heap(server->shards[place->index], heap);
+    mem_use_heap(outer);
+}
+
+void server_add_shards(struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++)
+        cpu_run_on(server->cpus.cpus[i].id, server_add_shard, &(struct shard_place){server, i});
+}
+
+void server_free(struct server *server) {
+    for (unsigned i = 0; i < server->shard_count && server->shards[i]; i++)
         shard_free(server->shards[i]);
     mem_free(server->shards);
     subscriber_index_deinit(server->subscribers);
@@ -392,12 +418,9 @@ static bool server_start_metrics(struct server *server) {
 }
 
 int server_run(struct server *server) {
-    struct heap **heaps = CONTAINER_OF(server, struct server_block, server)->heaps;
     if (!server->config->is_sentinel && recovery_is_needed(server))
         server_prepare_recovery(server);
     disk_stall_tick(server);
-    for (unsigned i = 0; i < server->shard_count; i++)
-        shard_set_heap(server->shards[i], heaps[i] = heap_new());
     unsigned thread_count = server_create_threads(server);
     bool ok = server_wait_started(server) && server_start_metrics(server);
     if (ok)

@@ -7,8 +7,13 @@ struct config;
 struct server;
 struct shard;
 
-/* Gives a server with its shards, without starting threads. Borrows `config` until server_free. Returns NULL with
- * the reason in `why` on failure. */
+/* Gives a server without shards. Borrows `config` until server_free. On failure: NULL, and the reason in `why`. */
+struct server *server_new_empty(struct config *config, const char *executable, char *why, size_t why_size);
+
+/* Creates each shard of an empty server in its own heap, on the CPU that server->cpus gives it. Precedes server_run. */
+void server_add_shards(struct server *server);
+
+/* Like server_new_empty, with shards that have no heap. For tools and simulators, which start no threads. */
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size);
 
 void server_free(struct server *server);

@@ -4,6 +4,7 @@
 #include "core/base/buf.h"
 
 #include <criterion/criterion.h>
+#include <sched.h>
 #include <stdlib.h>
 
 /* Two nodes of four cores. As on Linux, CPU n + 8 is the second hardware thread of CPU n. */
@@ -51,4 +52,20 @@ Test(cpu, a_small_or_oversubscribed_server_is_not_pinned) {
 
 Test(cpu, unknown_cpus_count_as_cores_of_one_node) {
     cr_expect_str_eq(place("package:2 [numa] core:1 pu:1", 0x13, 3), "0/0 1/0 4/0");
+}
+
+static void get_affinity(void *set) {
+    cr_assert_eq(sched_getaffinity(0, sizeof(cpu_set_t), set), 0);
+}
+
+Test(cpu, a_function_runs_pinned_and_the_affinity_is_restored) {
+    cpu_set_t before, during, after;
+    int cpu = sched_getcpu();
+    get_affinity(&before);
+    cpu_run_on(cpu, get_affinity, &during);
+    get_affinity(&after);
+    cr_assert(CPU_COUNT(&during) == 1 && CPU_ISSET((size_t)cpu, &during));
+    cr_assert(CPU_EQUAL(&before, &after));
+    cpu_run_on(-1, get_affinity, &during);
+    cr_assert(CPU_EQUAL(&before, &during));
 }
