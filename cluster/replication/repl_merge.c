@@ -8,6 +8,9 @@
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 
+/* Other cores wrote the logs, and the merge reads more of them at once than a CPU's prefetcher can follow. */
+enum { PREFETCH_BYTES = 512 };
+
 struct cursor {
     const struct link *chunks, *chunk;
     const char *next, *end; /* the rest of the chunk */
@@ -46,6 +49,8 @@ static void cursor_advance(struct cursor *c) {
     memcpy(&c->record, c->next, sizeof c->record);
     c->command = c->next + sizeof c->record;
     c->next = c->command + c->record.bytes;
+    size_t left = (size_t)(c->end - c->next);
+    prefetch_lines(c->next, left < PREFETCH_BYTES ? left : PREFETCH_BYTES);
 }
 
 /* ---- binary min-heap ---- */

@@ -1,12 +1,13 @@
 /* repl_replica.c: replies to PSYNC, keepalives and timeouts.
  *
  *   I1  a bare newline is never sent after the RDB file: the replica would count it in its offset.
- *   I2  a replica is never sent a command above its level. */
+ *   I2  a replica is never sent a command above its level.
+ *   I3  owed_bytes is at most the unsent stream. */
 #include "cluster/replication/repl_replica.h"
 
 #include <inttypes.h>
 
-enum { KEEPALIVE_MS = 1000, PIECE_BYTES_MAX = 4 << 20 };
+enum { KEEPALIVE_MS = 1000 };
 
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
                        int64_t now_ms) {
@@ -15,7 +16,8 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
                                      .ack = {-1, -1},
                                      .attached_ms = now_ms,
                                      .alive_ms = now_ms,
-                                     .keepalive_ms = now_ms};
+                                     .keepalive_ms = now_ms,
+                                     .piece_ms = -1};
     replica->is_tool = replica->peer.is_rdb_only || (!is_psync && peer->port == 0);
     if (replica->is_tool)
         replica->peer.level = REPL_LEVEL_BASALT;
@@ -82,10 +84,17 @@ void repl_replica_refuse(struct repl_replica *replica, const char *reason, struc
     buf_printf(out, "-NOMASTERLINK Can't SYNC: %s\r\n", reason);
 }
 
+static bool is_streaming(const struct repl_replica *replica) {
+    return replica->state == REPL_STATE_ONLINE && !replica->is_awaiting_ack;
+}
+
 void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
                        struct buf *out) {
-    if (replica->state == REPL_STATE_ONLINE && !replica->is_awaiting_ack && replica->offset < backlog->end) {
-        replica->offset += (int64_t)repl_backlog_read(backlog, replica->offset, PIECE_BYTES_MAX, out);
+    if (is_streaming(replica) && replica->offset < backlog->end) {
+        int64_t bytes = (int64_t)repl_backlog_read(backlog, replica->offset, REPL_PIECE_BYTES, out);
+        replica->offset += bytes;
+        replica->owed_bytes -= bytes < replica->owed_bytes ? bytes : replica->owed_bytes; /* I3 */
+        replica->piece_ms = now_ms;
     } else if (replica->state < REPL_STATE_SENDING &&
                now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */
         replica->keepalive_ms = replica->alive_ms = now_ms;
@@ -113,4 +122,38 @@ const char *repl_replica_find_fault(const struct repl_replica *replica, const st
     if (!may_be_silent && now_ms - replica->alive_ms > timeout_ms + KEEPALIVE_MS)
         return "it has not responded within repl-timeout";
     return NULL;
+}
+
+/* ---- pacing ---- */
+
+static bool is_keeping_up(const struct repl_replica *replica, int64_t now_ms) {
+    return is_streaming(replica) && (replica->piece_ms < 0 || now_ms - replica->piece_ms < REPL_PIECE_MS);
+}
+
+void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_t begun_ms, int64_t now_ms) {
+    if (!is_keeping_up(replica, begun_ms))
+        return;
+    if (replica->owed_bytes > REPL_OWED_BYTES_MAX) /* INFO and snapshots start rounds that do not wait */
+        replica->owed_bytes = REPL_OWED_BYTES_MAX;
+    replica->owed_bytes += bytes;
+    if (replica->piece_ms >= 0)
+        replica->piece_ms += now_ms - begun_ms;
+}
+
+void repl_replica_note_sent(struct repl_replica *replica) {
+    replica->piece_ms = -1;
+}
+
+int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_backlog *backlog,
+                               int64_t now_ms) {
+    if (!is_keeping_up(replica, now_ms))
+        replica->owed_bytes = 0;
+    dcheck(replica->owed_bytes <= backlog->end - replica->offset); /* I3 */
+    return backlog->end - replica->offset - replica->owed_bytes;
+}
+
+int64_t repl_replica_next_round_ms(const struct repl_replica *replica) {
+    return replica->owed_bytes > REPL_PIECE_BYTES && replica->piece_ms >= 0
+               ? replica->piece_ms + REPL_PIECE_MS
+               : 0;
 }

@@ -34,6 +34,8 @@ struct repl_replica {
     struct repl_ack ack;
     int64_t alive_ms;     /* last input, or progress of the transfer */
     int64_t keepalive_ms; /* last newline sent */
+    int64_t piece_ms;     /* when the piece that is being sent was produced; -1: none */
+    int64_t owed_bytes;   /* unsent through no fault of the replica; see "pacing" */
 };
 
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
@@ -73,3 +75,28 @@ bool repl_replica_can_follow(const struct repl_replica *replica, const struct re
 /* NULL, or the reason why the link must be closed. Call before repl_replica_poll. */
 const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
                                     int64_t now_ms, int64_t timeout_ms);
+
+/* ---- pacing (ADR 50) ----
+ *
+ * One round can add more to the stream than the output limit allows, and nothing is sent while it is merged. Those
+ * bytes are owed to a replica that keeps up: they do not count against its limit, and the next round waits until they
+ * are sent. A replica that takes longer than REPL_PIECE_MS for a piece is owed nothing. */
+
+enum {
+    REPL_PIECE_BYTES = 4 << 20, /* at most */
+    REPL_PIECE_MS = 25,
+    REPL_OWED_BYTES_MAX = 256 << 20, /* beside the latest round */
+};
+
+/* A round has added `bytes` to the backlog. Merging it took from `begun_ms` to `now_ms`. */
+void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_t begun_ms, int64_t now_ms);
+
+/* The last output of repl_replica_poll has been handed to the socket. */
+void repl_replica_note_sent(struct repl_replica *replica);
+
+/* The unsent bytes that count against its output limit. Requires repl_replica_needs_stream. */
+int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_backlog *backlog,
+                               int64_t now_ms);
+
+/* The time until which the next round waits for this replica, unless a piece is sent earlier; 0: it does not wait. */
+int64_t repl_replica_next_round_ms(const struct repl_replica *replica);

@@ -66,8 +66,10 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
         repl_primary__drop(shard, session, NULL);
         return;
     }
-    if (progress->has_sent)
+    if (progress->has_sent) {
         session->is_sending = false;
+        repl_replica_note_sent(&session->replica);
+    }
     if (progress->has_ack)
         session->replica.is_awaiting_ack = false;
     /* During a transfer only reading counts, or a stuck replica could keep the snapshot open for ever. */

@@ -1,7 +1,8 @@
 /* repl_primary.c: shard 0's list of replicas: attaching, feeding and dropping them.
  *
  *   I1  the backlog holds every byte that a listed replica still needs. The output limit bounds that.
- *   I2  at most one piece of output per replica is on its way to the socket, and nothing ever waits for it.
+ *   I2  at most one piece of output per replica is on its way to the socket. Only the next round may wait for it
+ *       (repl_replica.h, "pacing").
  *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on.
  *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond redis_8_0_end. */
 #include "core/base/mem.h"
@@ -123,8 +124,8 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
         return false;
     if (limit.hard_bytes != 0 && limit.hard_bytes <= config->repl_backlog_size)
         limit.hard_bytes = config->repl_backlog_size + 1;
-    size_t unsent_bytes = (size_t)(shard->server->primary->backlog.end - session->replica.offset);
-    return output_limit_is_over(&limit, unsent_bytes, now_ms, &session->soft_limit_since_ms);
+    int64_t lag_bytes = repl_replica_lag_bytes(&session->replica, &shard->server->primary->backlog, now_ms);
+    return output_limit_is_over(&limit, (size_t)lag_bytes, now_ms, &session->soft_limit_since_ms);
 }
 
 static void serve(struct shard *shard, struct repl_session *session, int64_t now_ms) {

@@ -16,6 +16,9 @@
 /* The minimum time between rounds bounds what a crash loses. It grows with the cost of a round: 1 ms at 64 shards. */
 enum { ROUND_INTERVAL_NS = 200000, ROUND_INTERVAL_PER_SHARD_NS = 12500 };
 
+/* Writes wait when a shard's log exceeds its share. This bounds a round, during whose merge shard 0 serves nobody. */
+enum { LOG_PROCESS_BYTES = 64 << 20, LOG_BYTES_MIN = 2 << 20 };
+
 struct round_part {
     struct message message;
     struct repl_round *round;
@@ -40,10 +43,15 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
     unsigned count = shard->server->shard_count;
     for (unsigned i = 0; i < count; i++)
         segments[i] = round->parts[i].segment;
+    int64_t begun_ms = repl_now_ms(shard), offset = primary->backlog.end;
     if (primary->is_active && !repl_merge(&primary->backlog, segments, count))
         repl_primary__deactivate(shard, "the shards' logs are inconsistent; please report this bug");
     for (unsigned i = 0; i < count; i++)
         repl_log_free_segment(segments[i]);
+    REPL_EACH_SESSION(session, primary) {
+        repl_replica_note_round(&session->replica, primary->backlog.end - offset, begun_ms,
+                                repl_now_ms(shard));
+    }
     primary->merged_round = round->number;
     primary->has_news = true;
     if (round->on_merged != NULL)
@@ -149,7 +157,8 @@ void replication_report_log(struct shard *shard) {
     if (LIKELY(local->log.segment == NULL && local->written_round <= local->sealed_round) ||
         atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
         return;
-    if (local->log.bytes > shard->server->write_buffer_bytes && !local->is_full) {
+    if (local->log.bytes > LOG_BYTES_MIN && !local->is_full &&
+        local->log.bytes > server_budget_share(shard->server, LOG_PROCESS_BYTES, LOG_BYTES_MIN)) {
         local->is_full = true;
         repl_round__pause_writes(shard->server);
     }
@@ -204,7 +213,14 @@ int64_t replication_next_ns(const struct shard *shard) {
     const struct repl_primary *primary = shard->server->primary;
     if (shard->index != 0 || !primary->is_active || !link_is_empty(&primary->rounds))
         return INT64_MAX;
-    if (primary->urgent_round > primary->started_round || primary->drain_round > primary->started_round)
-        return 0;
-    return primary->wanted_round > primary->started_round ? primary->next_round_ns : INT64_MAX;
+    bool is_urgent =
+        primary->urgent_round > primary->started_round || primary->drain_round > primary->started_round;
+    if (!is_urgent && primary->wanted_round <= primary->started_round)
+        return INT64_MAX;
+    int64_t at_ns = is_urgent ? 0 : primary->next_round_ns;
+    REPL_EACH_SESSION(session, primary) {
+        int64_t paced_ns = repl_replica_next_round_ms(&session->replica) * 1000000;
+        at_ns = paced_ns > at_ns ? paced_ns : at_ns;
+    }
+    return at_ns;
 }

@@ -362,7 +362,7 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
     route_reply(shard, conn, BYTES_LIT("+QUEUED\r\n"), 0);
 }
 
-/* Writes wait while an AOF buffer is full, and cron resumes them. While a script is busy they are rejected instead. */
+/* Writes wait while an AOF buffer is full, until the event loop resumes them. A busy script rejects them instead. */
 static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     bool may_write = parsed->command->id == COMMAND_EXEC ? route_may_write(shard, conn, parsed)
                                                          : command_may_write(parsed->command);

@@ -23,7 +23,7 @@ struct server {
     struct shard **shards;
     unsigned shard_count;
     struct placement placement;
-    size_t write_buffer_bytes; /* per shard: pending AOF, replication or snapshot data at which writes wait */
+    size_t write_buffer_bytes; /* per shard: pending AOF or snapshot data at which writes wait */
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
     char repl_id[RUN_ID_CHARS + 1]; /* replication ID; shard 0 only */

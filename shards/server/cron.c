@@ -107,13 +107,10 @@ static void cron_clients(struct shard *shard, int hz) {
     }
 }
 
-/* Resumes the connections whose writes waited for AOF buffer space. */
+/* Resumes the connections whose writes wait for buffer space if they are now to get an error instead. */
 static void cron_stalled(struct shard *shard) {
-    struct link *node;
-    if (aof_is_full(shard) && !busy_is_any(shard->server) && !disk_stall_is_any(shard->server))
-        return;
-    while ((node = link_pop_front(&shard->stalled)) != NULL)
-        link_push_back(&shard->resume, node);
+    if (busy_is_any(shard->server) || disk_stall_is_any(shard->server))
+        link_move_all(&shard->resume, &shard->stalled);
 }
 
 /* Measures the slowly changing parts of used_memory. As in Redis, what the backlog holds beyond its size for lagging

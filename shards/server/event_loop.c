@@ -48,9 +48,10 @@
 #include <stdio.h>
 
 enum {
-    EVENT_LOOP_SPINS = 400,         /* inbox checks for outstanding replies: about 20 us */
-    EVENT_LOOP_LOCAL_ROUNDS = 8,    /* maximum rounds of step 4 */
-    EVENT_LOOP_TIMER_MAX_MS = 1000, /* a cron tick always precedes later timers */
+    EVENT_LOOP_SPINS = 400,              /* inbox checks for outstanding replies: about 20 us */
+    EVENT_LOOP_LOCAL_ROUNDS = 8,         /* maximum rounds of step 4 */
+    EVENT_LOOP_TIMER_MAX_MS = 1000,      /* a cron tick always precedes later timers */
+    EVENT_LOOP_STALLED_NS = 1000 * 1000, /* between checks whether writes may continue */
 };
 
 bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
@@ -108,6 +109,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = task_next_ns(shard);
     if (shard->aof && aof_next_ns(shard) < at_ns)
         at_ns = aof_next_ns(shard);
+    if (UNLIKELY(!link_is_empty(&shard->stalled)) && now_ns + EVENT_LOOP_STALLED_NS < at_ns)
+        at_ns = now_ns + EVENT_LOOP_STALLED_NS;
     if (replication_next_ns(shard) < at_ns)
         at_ns = replication_next_ns(shard);
     return at_ns - now_ns;
@@ -160,6 +163,8 @@ static void event_loop_resume(struct shard *shard) {
     struct link waiting;
     struct link *node;
     link_init_head(&waiting);
+    if (UNLIKELY(!link_is_empty(&shard->stalled)) && !aof_is_full(shard))
+        link_move_all(&shard->resume, &shard->stalled);
     while ((node = link_pop_front(&shard->resume)) != NULL)
         link_push_back(&waiting, node);
     while ((node = link_pop_front(&waiting)) != NULL)

@@ -45,3 +45,43 @@ Test(repl_replica, a_partial_resync_never_covers_a_command_above_its_level) {
     expect_output(&out, "+CONTINUE\r\nold");
     repl_backlog_clear(&backlog);
 }
+
+/* An online replica, after a round of four pieces that was merged at time 0. */
+static void begin_owed(struct repl_replica *r, struct repl_backlog *backlog, struct buf *out) {
+    static const char block[1 << 16];
+    repl_replica_init(r, &(struct repl_peer){0}, true, 0);
+    cr_assert(repl_replica_continue(r, backlog, "id", 1, out));
+    while (backlog->end < 4 * REPL_PIECE_BYTES)
+        repl_backlog_append(backlog, bytes_of(block, sizeof block));
+    repl_replica_note_round(r, backlog->end, 0, 0);
+}
+
+Test(repl_replica, the_next_round_waits_for_a_replica_that_keeps_up) {
+    struct repl_backlog backlog = {0};
+    struct repl_replica r;
+    struct buf out = {0};
+    begin_owed(&r, &backlog, &out);
+    for (int64_t piece = 0, now_ms = 0; piece < 4; piece++, now_ms += REPL_PIECE_MS - 1) {
+        cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, now_ms), 0);
+        repl_replica_note_sent(&r);
+        repl_replica_poll(&r, &backlog, now_ms, &out);
+        cr_assert_eq(repl_replica_next_round_ms(&r), piece < 2 ? now_ms + REPL_PIECE_MS : 0);
+        buf_deinit(&out);
+    }
+    repl_backlog_clear(&backlog);
+}
+
+Test(repl_replica, a_slow_replica_is_owed_nothing_but_merging_is_not_its_time) {
+    struct repl_backlog backlog = {0};
+    struct repl_replica r;
+    struct buf out = {0};
+    begin_owed(&r, &backlog, &out);
+    repl_replica_poll(&r, &backlog, 0, &out);
+    repl_replica_note_round(&r, 0, 1, 501);
+    cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, 500 + REPL_PIECE_MS - 1), 0);
+    cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, 500 + REPL_PIECE_MS), 3 * REPL_PIECE_BYTES);
+    repl_replica_note_round(&r, 2 * REPL_PIECE_BYTES, 600, 700);
+    cr_assert_eq(repl_replica_next_round_ms(&r), 0);
+    buf_deinit(&out);
+    repl_backlog_clear(&backlog);
+}
