@@ -185,13 +185,19 @@ ATTR_LINK_INLINE bool cmd_str_try_store(struct key_view *kv, struct bytes value,
     return true;
 }
 
-ATTR_LINK_INLINE bool cmd_str_try_overwrite(struct key_view *kv, struct bytes value, int64_t expire_ms) {
-    bool must_publish = UNLIKELY(kv->x->engine->ops.on_event != NULL) && kv->entry != NULL &&
-                        entry_type(kv->entry) == VALUE_STRING; /* for other types key_put does it */
+ATTR_NOINLINE static bool str_try_store_and_publish(struct key_view *kv, struct bytes value,
+                                                    int64_t expire_ms) {
+    bool must_publish = kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING; /* else key_put does it */
     bool is_stored = cmd_str_try_store(kv, value, expire_ms);
     if (must_publish && is_stored)
         key_publish_overwrite(kv, KEY_OVERWRITTEN);
     return is_stored;
+}
+
+ATTR_LINK_INLINE bool cmd_str_try_overwrite(struct key_view *kv, struct bytes value, int64_t expire_ms) {
+    if (UNLIKELY(kv->x->engine->ops.on_event != NULL))
+        return str_try_store_and_publish(kv, value, expire_ms);
+    return cmd_str_try_store(kv, value, expire_ms);
 }
 
 bool cmd_str_store(struct key_view *kv, struct bytes value, int64_t expire_ms) {

@@ -269,10 +269,10 @@ ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keys
     keyspace_edit_record(edit, now);
 }
 
-void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
+ATTR_LINK_INLINE void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
     entry_set_snapshot_bit(now, ks->snapshot_bit);
     unsigned length_bin = entry_length_bin(now);
-    if (length_bin != edit->length_bin) {
+    if (UNLIKELY(length_bin != edit->length_bin)) {
         keyspace__move_length(ks, edit->length_bin, length_bin);
         edit->length_bin = length_bin;
     }

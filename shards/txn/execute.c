@@ -27,6 +27,7 @@
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
+enum { EXECUTE_TXN_STEP_FLAGS = REQUEST_LEND | REQUEST_CALLBACK | REQUEST_SHARES_CLOCK };
 enum { EXECUTE_HASHES = 64 };
 
 /* Must the request wait for a lent key? */
@@ -170,16 +171,33 @@ ATTR_NOINLINE static bool execute_txn_step(struct shard *shard, const struct req
     return false;
 }
 
-bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
-    *lsn_out = 0;
-    if (UNLIKELY(r->flags & (REQUEST_LEND | REQUEST_CALLBACK | REQUEST_SHARES_CLOCK)) &&
-        !execute_txn_step(shard, r))
+ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct request *r, struct buf *out,
+                                               uint64_t *lsn_out) {
+    return !execute_check_maxmemory(shard, r, out) || execute_request_unlocked(shard, r, out, lsn_out);
+}
+
+static inline bool execute_admitted(struct shard *shard, const struct request *r, struct buf *out,
+                                    uint64_t *lsn_out) {
+    if (UNLIKELY(shard->engine.config->maxmemory != 0))
+        return execute_within_limit(shard, r, out, lsn_out);
+    return execute_request_unlocked(shard, r, out, lsn_out);
+}
+
+ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct request *r, struct buf *out,
+                                              uint64_t *lsn_out) {
+    if ((r->flags & EXECUTE_TXN_STEP_FLAGS) && !execute_txn_step(shard, r))
         return false;
-    if (UNLIKELY(!key_locks_is_empty(&shard->locks)) && execute_must_wait(shard, r)) {
+    if (!key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r)) {
         lock_wait_begin(shard, r);
         return false;
     }
-    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !execute_check_maxmemory(shard, r, out))
-        return true;
-    return execute_request_unlocked(shard, r, out, lsn_out);
+    return execute_admitted(shard, r, out, lsn_out);
+}
+
+/* Every branch is a tail call, so that the common path saves no registers. */
+bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
+    *lsn_out = 0;
+    if (UNLIKELY((r->flags & EXECUTE_TXN_STEP_FLAGS) || !key_locks_is_empty(&shard->locks)))
+        return execute_beside_txns(shard, r, out, lsn_out);
+    return execute_admitted(shard, r, out, lsn_out);
 }
