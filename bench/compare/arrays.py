@@ -41,7 +41,7 @@ SHAPES = {
     "dense, written in random order": scattered(1),
     "sparse, 1 index in 10": scattered(10),
     "sparse, 1 index in 1,000": scattered(1000),
-    "sparse, 1 index in 10 million": scattered(10**7),
+    "sparse, 1 index in 10 million": lambda rng, count: scattered(10**7)(rng, count // 50),
     "small, 1 element per key": small(1),
     "small, 10 elements per key": small(10),
 }

@@ -11,7 +11,7 @@
  *   I3  `pool` accounts for every node and every cell's block. */
 #include "core/ds/sparse_array.h"
 
-enum { INNER_BITS = 7, INNER_COUNT_MAX = 1 << INNER_BITS };
+enum { INNER_BITS = 7, INNER_COUNT_MAX = 1 << INNER_BITS, PREFETCH_TEXT_BYTES = 48 };
 
 struct child {
     uint64_t bound;
@@ -57,12 +57,17 @@ uint64_t sparse_array_length(const struct sparse_array *a) {
     return a->root == NULL ? 0 : leaf_for(a, UINT64_MAX)->last + 1;
 }
 
-void sparse_array_prefetch(const struct sparse_array *a, uint64_t index, bool is_leaf_cached) {
+void sparse_array_prefetch(const struct sparse_array *a, uint64_t index, unsigned stage) {
     const struct array_leaf *leaf = leaf_for(a, index);
-    if (is_leaf_cached && leaf != NULL)
-        array_leaf_prefetch(leaf, index);
-    else
+    if (stage == 0 || leaf == NULL) {
         prefetch_line(leaf);
+    } else if (stage == 1) {
+        array_leaf_prefetch(leaf, index);
+    } else if (leaf->cell_bytes >= ARRAY_CELL_ADDRESS_BYTES) {
+        uint64_t cell = array_leaf_find(leaf, index);
+        if (array_cell_has_block(cell))
+            prefetch_lines(array_cell_block(cell), PREFETCH_TEXT_BYTES);
+    }
 }
 
 /* Positions the iterator on the first element at or after `index` in a subtree. Returns false if there is none. */
@@ -97,6 +102,25 @@ void sparse_array__next_leaf(struct sparse_array_iter *it) {
     it->leaf = NULL;
     if (it->step > 0 || edge > 0)
         (void)seek(it, it->array->root, it->array->height, edge + (uint64_t)it->step);
+}
+
+size_t sparse_array_iter_cells(struct sparse_array_iter *it, uint64_t cells_out[ARRAY_LEAF_COUNT_MAX]) {
+    if (!sparse_array_iter_next(it))
+        return 0;
+    const struct array_leaf *leaf = it->leaf;
+    int step = it->step;
+    int last = array_leaf_seek(leaf, step > 0 ? it->low + it->span : it->low, step > 0);
+    const unsigned char *end = leaf->data + array_leaf_row_at(leaf, it->row - step + 1);
+    ptrdiff_t stride = step * (ptrdiff_t)array_leaf_row_at(leaf, 1);
+    unsigned cell_bytes = leaf->cell_bytes;
+    size_t count = 0;
+    for (ptrdiff_t i = 0, rows = (last - it->row) * step + 2; i < rows; i++) {
+        uint64_t cell = array_leaf__load(end + i * stride, cell_bytes);
+        cells_out[count] = cell;
+        count += cell != ARRAY_CELL_EMPTY;
+    }
+    it->row = last + step;
+    return count;
 }
 
 /* ---- changing the tree ---- */

@@ -32,8 +32,10 @@ uint64_t sparse_array_find(const struct sparse_array *a, uint64_t index);
 /* The greatest index plus one; 0 if the array is empty. */
 uint64_t sparse_array_length(const struct sparse_array *a);
 
-/* Prefetches for a lookup: the leaf or, some time later, its row. */
-void sparse_array_prefetch(const struct sparse_array *a, uint64_t index, bool is_leaf_cached);
+enum { SPARSE_ARRAY_PREFETCH_STAGES = 3 };
+
+/* Prefetches for a lookup: in stage 0 the leaf, then the row, then the cell's block. Do other work in between. */
+void sparse_array_prefetch(const struct sparse_array *a, uint64_t index, unsigned stage);
 
 /* Any change invalidates an iterator, as does cow_unlock. */
 struct sparse_array_iter {
@@ -73,6 +75,9 @@ static inline bool sparse_array_iter_next(struct sparse_array_iter *it) {
     }
     return false;
 }
+
+/* Instead of sparse_array_iter_next: writes the cells of the next elements and returns their number, or 0 at the end. */
+size_t sparse_array_iter_cells(struct sparse_array_iter *it, uint64_t cells_out[ARRAY_LEAF_COUNT_MAX]);
 
 /* ---- modifying ---- */
 

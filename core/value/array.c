@@ -103,16 +103,13 @@ static size_t ops_free_effort(const void *object, uint8_t encoding) {
     return 1 + a->elements.pool.blocks;
 }
 
+_Static_assert((int)SPARSE_ARRAY_PREFETCH_STAGES == (int)VALUE_PREFETCH_STAGES, "the stages correspond");
+
 static void ops_prefetch(const void *object, uint8_t encoding, struct value_search *search, unsigned stage) {
-    const struct array *a = object;
     (void)encoding;
-    if (stage > 0) {
-        sparse_array_prefetch(&a->elements, search->hash, stage > 1);
-        return;
-    }
-    prefetch_line(a);
-    if (!num_parse_uint(search->element, &search->hash))
+    if (stage == 0 && !num_parse_uint(search->element, &search->hash))
         search->hash = 0;
+    sparse_array_prefetch(&((const struct array *)object)->elements, search->hash, stage);
 }
 
 static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,

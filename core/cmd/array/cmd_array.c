@@ -3,7 +3,10 @@
  * The order of checks, which decides the error for a command with several faults, is that of Redis 8.8. */
 #include "core/cmd/array/cmd_array.h"
 
-enum { RANGE_COUNT_MAX = 1000000 }; /* ARGETRANGE replies even for empty positions */
+enum {
+    RANGE_COUNT_MAX = 1000000, /* ARGETRANGE replies even for empty positions */
+    PREFETCH_COUNT_MIN = 1024, /* a smaller array has only a few leaves */
+};
 
 /* ---- arguments ---- */
 
@@ -44,6 +47,14 @@ uint64_t cmd_array_index(const struct cmd_array_indexes *indexes, int nth) {
     bool is_valid = array_parse_index(indexes->x->argv[2 + nth * indexes->step], &index);
     must(is_valid);
     return index;
+}
+
+void cmd_array_prefetch(const struct array *a, const struct cmd_array_indexes *indexes) {
+    int count = indexes->count < CMD_ARRAY_ARGS_KEPT ? indexes->count : CMD_ARRAY_ARGS_KEPT;
+    for (unsigned stage = 0; stage < SPARSE_ARRAY_PREFETCH_STAGES && a->elements.count > PREFETCH_COUNT_MIN;
+         stage++)
+        for (int i = 0; i < count; i++)
+            sparse_array_prefetch(&a->elements, indexes->kept[i], stage);
 }
 
 /* ---- keys ---- */
@@ -149,6 +160,7 @@ void cmd_armget(struct exec *x) {
     const struct array *a = cmd_array_open_read(x);
     if (a == NULL || !cmd_array_arg_indexes(x, 1, &indexes))
         return;
+    cmd_array_prefetch(a, &indexes);
     resp_array(x->out, (size_t)indexes.count);
     for (int i = 0; i < indexes.count; i++)
         cmd_array_reply_cell(x, sparse_array_find(&a->elements, cmd_array_index(&indexes, i)));

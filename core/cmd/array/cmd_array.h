@@ -24,6 +24,9 @@ struct cmd_array_indexes {
 bool cmd_array_arg_indexes(struct exec *x, int step, struct cmd_array_indexes *indexes_out) ATTR_MUST_USE;
 uint64_t cmd_array_index(const struct cmd_array_indexes *indexes, int nth);
 
+/* Prefetches the elements at the first few indexes, so that their cache misses overlap. */
+void cmd_array_prefetch(const struct array *a, const struct cmd_array_indexes *indexes);
+
 /* Opens argv[1] for reading. A missing key reads as an empty array. */
 const struct array *cmd_array_open_read(struct exec *x);
 

@@ -11,6 +11,7 @@ enum {
     REGEX_BYTES_MAX = 2048,
     STEPS_PER_COMMAND = 10 * 1000 * 1000,
     STEPS_PER_BYTE = 256,
+    SHORT_TEXT_BYTES = 24, /* up to here a plain loop is faster than the setup of memmem */
 };
 
 enum kind { KIND_EXACT, KIND_MATCH, KIND_GLOB, KIND_RE, KIND_COUNT };
@@ -133,11 +134,23 @@ static bool prepare(struct exec *x, struct search *s) {
 
 /* ---- searching ---- */
 
+static bool contains(struct bytes text, struct bytes part) {
+    if (part.len == 0)
+        return true;
+    if (text.len > SHORT_TEXT_BYTES)
+        return memmem(text.ptr, text.len, part.ptr, part.len) != NULL;
+    for (size_t at = 0; at + part.len <= text.len; at++)
+        if (text.ptr[at] == part.ptr[0] && text.ptr[at + part.len - 1] == part.ptr[part.len - 1] &&
+            memcmp(text.ptr + at, part.ptr, part.len) == 0)
+            return true;
+    return false;
+}
+
 static bool satisfies(struct search *s, const struct predicate *p, struct bytes text) {
     if (p->kind == KIND_EXACT)
         return bytes_equal(text, p->pattern);
     if (p->kind == KIND_MATCH)
-        return p->pattern.len == 0 || memmem(text.ptr, text.len, p->pattern.ptr, p->pattern.len) != NULL;
+        return contains(text, p->pattern);
     s->steps_left += STEPS_PER_BYTE * (text.len + 1);
     if (p->kind == KIND_RE)
         return regex_search(p->regex, text, &s->steps_left);

@@ -16,37 +16,45 @@ static void reply_number(struct exec *x, long double number) {
         resp_bulk(x->out, bytes_of(text, (size_t)snprintf(text, sizeof text, "%.17Lg", number)));
 }
 
-/* The next element that is a number. */
-static inline bool next_number(struct sparse_array_iter *it, long double *number_out) {
-    while (sparse_array_iter_next(it)) {
-        int64_t integer;
-        long double parsed;
-        if (array_cell_is_int(it->cell, &integer)) {
-            *number_out = (long double)integer;
-            return true;
-        }
-        if (array_cell_number(it->cell, &parsed)) {
-            *number_out = parsed;
-            return true;
-        }
+/* Applies the operation to the leading integers while that is exact, and returns how many it has used. */
+static size_t combine_integers(const uint64_t *cells, size_t count, enum operation op, long double *result) {
+    int64_t value, sum;
+    if (!(fabsl(*result) < 0x1p62L) || *result != (long double)(int64_t)*result)
+        return 0;
+    int64_t total = (int64_t)*result;
+    size_t i = 0;
+    if (op == OP_SUM) {
+        for (; i < count && array_cell_is_int(cells[i], &value) && num_add(total, value, &sum); i++)
+            total = sum;
+    } else {
+        for (; i < count && array_cell_is_int(cells[i], &value); i++)
+            total = (op == OP_MIN ? value < total : value > total) ? value : total;
     }
-    *number_out = 0;
-    return false;
+    if ((op == OP_SUM && i != 0) || (long double)total != *result) /* otherwise -0 stays */
+        *result = (long double)total;
+    return i;
 }
 
 static void reply_arithmetic(struct exec *x, struct sparse_array_iter *it, enum operation op) {
-    long double result, number;
-    if (!next_number(it, &result)) {
+    uint64_t cells[ARRAY_LEAF_COUNT_MAX];
+    long double result = 0, number;
+    bool has_result = false;
+    while (!has_result && sparse_array_iter_next(it))
+        has_result = array_cell_number(it->cell, &result);
+    for (size_t count; (count = sparse_array_iter_cells(it, cells)) != 0;) {
+        for (size_t i = combine_integers(cells, count, op, &result); i < count; i++) {
+            if (!array_cell_number(cells[i], &number))
+                continue;
+            if (op == OP_SUM)
+                result += number;
+            else if (op == OP_MIN ? number < result : number > result)
+                result = number;
+        }
+    }
+    if (has_result)
+        reply_number(x, result);
+    else
         resp_null(x->out);
-        return;
-    }
-    while (next_number(it, &number)) {
-        if (op == OP_SUM)
-            result += number;
-        else if (op == OP_MIN ? number < result : number > result)
-            result = number;
-    }
-    reply_number(x, result);
 }
 
 /* The whole part of a number, if that has 64 bits. */
@@ -64,12 +72,15 @@ static bool whole_part(uint64_t cell, int64_t *value_out) {
 static void reply_bitwise(struct exec *x, struct sparse_array_iter *it, enum operation op) {
     int64_t result = op == OP_AND ? -1 : 0;
     bool has_result = false;
-    while (sparse_array_iter_next(it)) {
-        int64_t value;
-        if (!whole_part(it->cell, &value))
-            continue;
-        result = op == OP_AND ? result & value : op == OP_OR ? result | value : result ^ value;
-        has_result = true;
+    uint64_t cells[ARRAY_LEAF_COUNT_MAX];
+    for (size_t count; (count = sparse_array_iter_cells(it, cells)) != 0;) {
+        for (size_t i = 0; i < count; i++) {
+            int64_t value;
+            if (!whole_part(cells[i], &value))
+                continue;
+            result = op == OP_AND ? result & value : op == OP_OR ? result | value : result ^ value;
+            has_result = true;
+        }
     }
     if (has_result)
         resp_int(x->out, result);
@@ -79,10 +90,12 @@ static void reply_bitwise(struct exec *x, struct sparse_array_iter *it, enum ope
 
 static void reply_count(struct exec *x, struct sparse_array_iter *it, enum operation op) {
     char scratch[ARRAY_CELL_TEXT_MAX];
-    int64_t count = 0;
-    while (sparse_array_iter_next(it))
-        count += op == OP_USED || bytes_equal(array_cell_text(it->cell, scratch), x->argv[5]);
-    resp_int(x->out, count);
+    uint64_t cells[ARRAY_LEAF_COUNT_MAX];
+    int64_t total = 0;
+    for (size_t count; (count = sparse_array_iter_cells(it, cells)) != 0;)
+        for (size_t i = 0; i < count; i++)
+            total += op == OP_USED || bytes_equal(array_cell_text(cells[i], scratch), x->argv[5]);
+    resp_int(x->out, total);
 }
 
 /* AROP key start end SUM | MIN | MAX | AND | OR | XOR | MATCH value | USED */

@@ -34,6 +34,7 @@ void cmd_armset(struct exec *x) {
         return;
     if (!cmd_array_write_begin(x, 3, 2, &w))
         return;
+    cmd_array_prefetch(w.array, &indexes);
     int64_t added = 0;
     for (int i = 0; i < indexes.count; i++)
         added += sparse_array_put_cell(&w.array->elements, cmd_array_index(&indexes, i), w.cells[i]);

@@ -96,6 +96,14 @@ static void compare_range(const struct model *m, const struct sparse_array *a, u
         must(sparse_array_find(a, it.index) == it.cell);
     }
     must(!sparse_array_iter_next(&it));
+    uint64_t cells[ARRAY_LEAF_COUNT_MAX];
+    size_t seen = 0;
+    sparse_array_iter_init(&it, a, NULL, from, to);
+    for (size_t count; (count = sparse_array_iter_cells(&it, cells)) != 0;)
+        for (size_t i = 0; i < count; i++, seen++)
+            must(cells[i] ==
+                 sparse_array_find(a, m->items[from <= to ? first + seen : end - 1 - seen].index));
+    must(seen == end - first);
     must(from != to || end != first || sparse_array_find(a, from) == ARRAY_CELL_EMPTY);
 }
 
