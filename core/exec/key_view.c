@@ -48,7 +48,9 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct k
     if (UNLIKELY(x->engines != NULL))
         engine = key_enter_owner(kv);
     kv->ks = engine_find_db(engine, db);
-    if (LIKELY(x->first_key_hash != 0 && x->argc > 1 && key.ptr == x->argv[1].ptr))
+    /* In copied arguments, an empty key has the address of the next one. */
+    if (LIKELY(x->first_key_hash != 0 && x->argc > 1 && key.ptr == x->argv[1].ptr &&
+               key.len == x->argv[1].len))
         kv->hash = x->first_key_hash;
     else
         kv->hash = keyhash_hash(key, x->engine->hash_seed);

@@ -107,3 +107,17 @@ STEPS_TEST(cmd_key, expire_times_do_not_overflow,
     {"TTL k", ":9223372036853776", "", ""},
     {"EXPIRE k 9223372036854775808", NOT_INT, "", ""},
     {"PEXPIREAT k -9223372036854775808", ":1", "DEL k", "del"})
+
+/* A command that has waited for a lock has its arguments side by side, without separators. */
+Test(cmd_key, the_hash_of_an_empty_first_key_is_not_used_for_the_next_key) {
+    static const char text[] = "k";
+    struct bytes argv[] = {BYTES_LIT("EXISTS"), bytes_of(text, 0), bytes_of(text, 1)};
+    struct harness h;
+    struct key_view kv;
+    harness_init(&h);
+    struct exec x = {.engine = &h.engine, .argv = argv, .argc = 3};
+    x.first_key_hash = keyhash_hash(argv[1], h.engine.hash_seed);
+    (void)key_open_no_effects(&x, argv[2], &kv);
+    cr_assert_eq(kv.hash, keyhash_hash(argv[2], h.engine.hash_seed));
+    harness_deinit(&h);
+}
