@@ -110,6 +110,7 @@ def test_slots_move_there_and_back_under_load(new_server, peer):
     samples = new_server(args={"enable-debug-command": "yes"}).client()
     fill(samples)
     samples("RPUSH", "large", *[b"%d" % i * 100 for i in range(8000)])
+    samples("ARINSERT", "array", *range(300), *["x" * 100] * 3000)
     for key in samples("KEYS", "*"):
         assert a("RESTORE", b"{b}" + key, max(0, samples("PEXPIRETIME", key)), samples("DUMP", key), "ABSTTL") == "OK"
     a.client.pipeline(("FUNCTION", "LOAD", LIBRARY), "SET {c} stays")
