@@ -76,7 +76,7 @@ static inline bool sparse_array_iter_next(struct sparse_array_iter *it) {
     return false;
 }
 
-/* Instead of sparse_array_iter_next: writes the cells of the next elements and returns their number, or 0 at the end. */
+/* Writes the cells of the next elements and returns their number; 0 at the end. */
 size_t sparse_array_iter_cells(struct sparse_array_iter *it, uint64_t cells_out[ARRAY_LEAF_COUNT_MAX]);
 
 /* ---- modifying ---- */
