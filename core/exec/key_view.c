@@ -260,9 +260,14 @@ void exec_ready(struct key_view *kv) {
         engine->ops.on_ready(engine->ops.ctx, kv->db, kv->key, kv->hash);
 }
 
-void exec_event(struct key_view *kv, enum event_class event_class, const char *name) {
-    struct engine *engine = kv->x->engine;
-    if (UNLIKELY(engine->ops.on_event != NULL))
-        engine->ops.on_event(engine->ops.ctx,
-                             &(struct key_event){kv->db, event_class, name, kv->key, BYTES_NONE});
+ATTR_NOINLINE static void key_send_event(const struct key_view *kv, enum event_class event_class,
+                                         const char *name) {
+    const struct engine *engine = kv->x->engine;
+    engine->ops.on_event(engine->ops.ctx,
+                         &(struct key_event){kv->db, event_class, name, kv->key, BYTES_NONE});
+}
+
+ATTR_LINK_INLINE void exec_event(struct key_view *kv, enum event_class event_class, const char *name) {
+    if (UNLIKELY(kv->x->engine->ops.on_event != NULL))
+        key_send_event(kv, event_class, name);
 }

@@ -20,13 +20,7 @@ static unsigned bin_of(enum value_type type, size_t length) {
            (class < ENTRY_LENGTH_CLASSES ? class : ENTRY_LENGTH_CLASSES - 1);
 }
 
-unsigned entry_length__bin(const struct entry *e) {
-    switch (entry_payload(e)) {
-    case ENTRY_INT: return class_of_int(entry__int(e));
-    case ENTRY_INLINE: return entry_length_class(entry__inline_len(e));
-    case ENTRY_BIG: return bin_of(VALUE_STRING, entry__big(e).len);
-    case ENTRY_OBJECT: break;
-    }
+ATTR_NOINLINE static unsigned bin_of_object(const struct entry *e) {
     if (entry_type(e) == VALUE_HASH)
         return bin_of(VALUE_HASH, hash_count(e));
     if (entry_type(e) == VALUE_SET)
@@ -39,4 +33,12 @@ unsigned entry_length__bin(const struct entry *e) {
         return ENTRY_LENGTH_NO_BIN;
     struct zset zset = zset_of(e);
     return bin_of(VALUE_ZSET, zset_count(&zset));
+}
+
+unsigned entry_length__bin(const struct entry *e) {
+    if (entry_payload(e) == ENTRY_INT)
+        return class_of_int(entry__int(e));
+    if (entry_payload(e) == ENTRY_OBJECT)
+        return bin_of_object(e);
+    return bin_of(VALUE_STRING, entry_payload(e) == ENTRY_BIG ? entry__big(e).len : entry__inline_len(e));
 }

@@ -102,7 +102,8 @@ void hash_enable_ttls(struct entry *e) {
 size_t hash_count(const struct entry *e) {
     if (is_table(e))
         return packed_table_count(table_of(e));
-    return listpack_count(rows_of(e)) / hash__width(hash_has_ttls(e));
+    size_t elements = listpack_count(rows_of(e)); /* constant divisors: every write gets here */
+    return hash_has_ttls(e) ? elements / hash__width(true) : elements / hash__width(false);
 }
 
 bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item_out) {

@@ -95,8 +95,11 @@ static bool execute_now(struct shard *shard, const struct request *r, struct buf
     if (UNLIKELY(r->flags & REQUEST_TRACK))
         tracking_note_read(shard, r);
     shard->current = outer;
-    if (UNLIKELY(r->flags & REQUEST_IS_PART) && !x.is_deferred)
+    if (UNLIKELY(r->flags & REQUEST_IS_PART) && !x.is_deferred) {
         fanout_clock_append(&part, shard->engine.now_ms, out);
+        if (r->to.part != 0 && r->command->scope != SCOPE_MULTI) /* the client gets one error */
+            shard->engine.stats.errors -= reply.errors;
+    }
     return !x.is_deferred && !x.needs_retry;
 }
 

@@ -133,11 +133,13 @@ static void nested_run_all(const struct exec *outer, const struct nested_call *c
         x.host = host;
         x.part = &part;
         exec_run(&x);
+        x.engine->stats.errors -= part_out.errors; /* the merged reply counts instead */
         host->current = current;
         fanout_clock_append(&part, outer->engine->now_ms, &f.parts[i].reply);
         f.parts[i].text = buf_bytes(&f.parts[i].reply);
     }
     fanout_merge(&f, out, &outer->engine->rng);
+    outer->engine->stats.errors += out->errors;
     for (unsigned i = 0; i < count; i++)
         buf_deinit(&f.parts[i].reply);
     mem_free(f.parts);

@@ -335,3 +335,12 @@ def test_fields_that_redis_8_added(new_server):
     replica("REPLICAOF", "127.0.0.1", server.port)
     wait_until(lambda: client("SET", "a", "x" * 1000) and float(field("instantaneous_output_repl_kbps")) > 0
                and float(info(replica, "stats")["Stats"]["instantaneous_input_repl_kbps"]) > 0)
+
+
+@pytest.mark.parametrize("lines", [["FLUSHDB x"], ["MULTI", "FLUSHDB x", "EXEC"], ["EVAL \"redis.pcall('swapdb', 0, 99)\" 0"]])
+def test_a_command_that_fails_on_every_shard_is_one_error(server, lines):
+    client = server.client()
+    client("CONFIG", "RESETSTAT")
+    client.pipeline(*lines)
+    found = info(client)
+    assert (found["Stats"]["total_error_replies"], found["Errorstats"]) == ("1", {"errorstat_ERR": "count=1"})
