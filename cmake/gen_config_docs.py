@@ -33,8 +33,8 @@ How to read the tables:
 
 * **Set** says when: *any time*, *start* (file or command line only), or *protected* (by CONFIG SET only as
   `enable-protected-configs` allows).
-* **Effect** is *yes*; *none* (accepted so that Redis configuration files load, but ignored; the server logs this
-  at startup); or *refused* (the feature is not supported, so any value but the default is an error).
+* **Effect** is *yes*; *none* (accepted so that files of Redis and Valkey load, but ignored; the server logs this
+  at startup and on CONFIG SET); or *refused* (the feature is not supported, so any value but the default is an error).
 * Memory sizes take the units `k`, `m`, `g` (powers of 1000) and `kb`, `mb`, `gb` (powers of 1024).
 
 Besides the directives below, a file may hold `include PATH` (a pattern may match several files, or none),
@@ -121,11 +121,12 @@ class Row:
 SPECIAL_VALUES = {
     "cluster-slot-stats-enabled": "yes, no, cpu, net, mem",
     "bind": "addresses",
+    "rdma-bind": "addresses",
     "replicaof": "host and port, or `no one`",
     "unixsocketperm": "octal, 0 to 777",
     "oom-score-adj-values": "three numbers, -2000 to 2000",
-    "shutdown-on-sigint": "default, or some of save, nosave, now, force",
-    "shutdown-on-sigterm": "default, or some of save, nosave, now, force",
+    "shutdown-on-sigint": "default, or some of save, nosave, now, force, safe, failover",
+    "shutdown-on-sigterm": "default, or some of save, nosave, now, force, safe, failover",
     "client-output-buffer-limit": "class (normal, replica, pubsub), bytes, bytes, seconds; repeated",
     "maxmemory-clients": "bytes, or 0% to 100%",
     "save": "seconds, changes; repeated",

@@ -153,7 +153,8 @@ void cmd_hello(struct exec *x) {
         conn_set_text(&conn->name, h.name);
     conn->proto = x->out->proto = (uint8_t)h.proto;
     bool is_sentinel = x->engine->config->is_sentinel;
-    resp_map(x->out, is_sentinel ? 6 : 7);
+    const char *zone = x->engine->config->availability_zone;
+    resp_map(x->out, (is_sentinel ? 6U : 7U) + (zone != NULL));
     resp_bulk_cstr(x->out, "server");
     resp_bulk_cstr(x->out, "redis");
     resp_bulk_cstr(x->out, "version");
@@ -170,6 +171,10 @@ void cmd_hello(struct exec *x) {
     }
     resp_bulk_cstr(x->out, "modules");
     resp_array(x->out, 0);
+    if (zone) {
+        resp_bulk_cstr(x->out, "availability_zone");
+        resp_bulk_cstr(x->out, zone);
+    }
 }
 
 /* MONITOR lasts until RESET, QUIT or a disconnect. */

@@ -101,3 +101,10 @@ void conn_describe(const struct conn *conn, struct buf *text) {
     buf_printf(text, " tot-net-in=%" PRIu64 " tot-net-out=%" PRIu64 " tot-cmds=%" PRIu64, conn->net_in_bytes,
                conn->net_out_bytes, conn->commands);
 }
+
+void conn_describe_for_log(const struct conn *conn, const struct config *config, struct buf *text) {
+    if (config->hide_user_data_from_log)
+        buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s", conn->id, conn->addr, conn->laddr);
+    else
+        conn_describe(conn, text);
+}

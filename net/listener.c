@@ -4,6 +4,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <grp.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -17,6 +18,8 @@
 /* Half a second in all. */
 #define LISTENER_TRIES_MAX 100
 #define LISTENER_RETRY_NS  5000000
+
+enum { LISTENER_GROUP_BYTES = 64 << 10 }; /* for a group's entry, with the names of its members */
 
 static enum err listener_fail(int fd, const char *what, const char *where, int port, char *why,
                               size_t why_size) {
@@ -99,8 +102,30 @@ enum err listener_open_tcp(struct listener *listener, const char *address, int p
     return ERR_OK;
 }
 
-enum err listener_open_unix(struct listener *listener, const char *path, unsigned mode, int backlog,
-                            char *why, size_t why_size) {
+enum err listener_mark(struct listener *listener, uint32_t mark, char *why, size_t why_size) {
+    if (mark == 0 || setsockopt(listener->io.fd, SOL_SOCKET, SO_MARK, &mark, sizeof mark) == 0)
+        return ERR_OK;
+    snprintf(why, why_size, "cannot apply socket-mark-id, which needs CAP_NET_ADMIN: %s", strerror(errno));
+    listener_close(listener);
+    return ERR_INVALID;
+}
+
+bool listener_find_group(const char *name, gid_t *group_out) {
+    char members[LISTENER_GROUP_BYTES];
+    struct group entry, *found = NULL;
+    (void)getgrnam_r(name, &entry, members, sizeof members, &found);
+    *group_out = found ? found->gr_gid : (gid_t)-1;
+    return found != NULL;
+}
+
+enum err listener_open_unix(struct listener *listener, const struct config *config, char *why,
+                            size_t why_size) {
+    const char *path = config->unixsocket;
+    gid_t group = (gid_t)-1;
+    if (config->unixsocketgroup && !listener_find_group(config->unixsocketgroup, &group)) {
+        snprintf(why, why_size, "unixsocketgroup: there is no group '%s'", config->unixsocketgroup);
+        return ERR_INVALID;
+    }
     struct sockaddr_un where = {.sun_family = AF_UNIX};
     if (strlen(path) >= sizeof where.sun_path) {
         snprintf(why, why_size, "unixsocket path '%s' is too long", path);
@@ -113,9 +138,11 @@ enum err listener_open_unix(struct listener *listener, const char *path, unsigne
     unlink(path);
     if (bind(fd, (struct sockaddr *)&where, sizeof where) != 0)
         return listener_fail(fd, "bind", path, 0, why, why_size);
-    if (mode && chmod(path, (mode_t)mode) != 0)
+    if (config->unixsocketgroup && chown(path, (uid_t)-1, group) != 0)
+        return listener_fail(fd, "chown", path, 0, why, why_size);
+    if (config->unixsocketperm && chmod(path, (mode_t)config->unixsocketperm) != 0)
         return listener_fail(fd, "chmod", path, 0, why, why_size);
-    if (listen(fd, backlog) != 0)
+    if (listen(fd, config->tcp_backlog) != 0)
         return listener_fail(fd, "listen on", path, 0, why, why_size);
     listener->io.fd = fd;
     listener->is_unix = true;

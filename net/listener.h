@@ -2,7 +2,10 @@
 #pragma once
 
 #include "core/base/err.h"
+#include "core/config/config.h"
 #include "core/io/io.h"
+
+#include <sys/types.h>
 
 enum { LISTENERS_MAX = 33 }; /* two ports on 16 addresses, and a UNIX socket */
 
@@ -22,10 +25,16 @@ enum err listener_open_tcp(struct listener *listener, const char *address, int p
 /* True if listener_open_tcp understands the address, whether or not this host has it. */
 bool listener_is_address(const char *address);
 
-/* Listens on a UNIX socket, replacing an existing file. `mode` 0 keeps the default permissions. On failure writes
- * the reason to `why`. */
-enum err listener_open_unix(struct listener *listener, const char *path, unsigned mode, int backlog,
-                            char *why, size_t why_size) ATTR_MUST_USE;
+/* Sets SO_MARK, which accepted sockets inherit, unless `mark` is 0. On failure closes the listener and writes `why`. */
+enum err listener_mark(struct listener *listener, uint32_t mark, char *why, size_t why_size) ATTR_MUST_USE;
+
+/* Listens on `unixsocket`, replacing an existing file, and applies unixsocketperm and unixsocketgroup. On failure
+ * writes the reason to `why`. */
+enum err listener_open_unix(struct listener *listener, const struct config *config, char *why,
+                            size_t why_size) ATTR_MUST_USE;
+
+/* Looks up a group of the operating system. May block. */
+bool listener_find_group(const char *name, gid_t *group_out);
 
 /* Closes the socket. */
 void listener_close(struct listener *listener);

@@ -7,6 +7,7 @@
  *       of a client without a certificate must not be accepted on the cluster bus. */
 #include "net/tls_context.h"
 
+#include "core/base/crc64.h"
 #include "core/base/mem.h"
 #include "core/log/logger.h"
 
@@ -15,6 +16,7 @@
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <pthread.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { WARNING_PAUSE_MS = 10000 };
@@ -24,11 +26,13 @@ struct tls_settings {
     SSL_CTX *connect;
     int client_verify_mode;
     unsigned steps_max;
+    uint64_t files_digest; /* of the files as they were before loading */
 };
 
 struct tls_context {
     const struct logger *logger;
     struct tls_settings prepared;
+    int64_t checked_ms;    /* for changed files; like `prepared`, used by one thread at a time */
     pthread_mutex_t mutex; /* guards the rest */
     struct tls_settings current;
     int64_t warned_ms;
@@ -189,6 +193,24 @@ static bool load_context(const struct config *config, const struct identity *id,
     return load_dh_params(ctx, config->tls_dh_params_file, error_out);
 }
 
+/* Changes when one of the files is written or replaced, also through a symbolic link. */
+static uint64_t digest_files(const struct config *config) {
+    const char *const paths[] = {config->tls_cert_file,        config->tls_key_file,
+                                 config->tls_client_cert_file, config->tls_client_key_file,
+                                 config->tls_ca_cert_file,     config->tls_ca_cert_dir,
+                                 config->tls_dh_params_file};
+    uint64_t digest = 0;
+    for (size_t i = 0; i < COUNT_OF(paths); i++) {
+        struct stat file;
+        if (!is_set(paths[i]) || stat(paths[i], &file) != 0)
+            continue;
+        const int64_t facts[] = {(int64_t)file.st_ino, file.st_size, file.st_ctim.tv_sec,
+                                 file.st_ctim.tv_nsec};
+        digest = crc64_feed(digest, facts, sizeof facts);
+    }
+    return digest;
+}
+
 static bool load_settings(const struct config *config, struct tls_settings *settings, struct buf *error_out) {
     static const int verify_modes[] = {
         [TLS_AUTH_CLIENTS_NO] = SSL_VERIFY_NONE,
@@ -200,6 +222,7 @@ static bool load_settings(const struct config *config, struct tls_settings *sett
     const struct identity client = {"tls-client-cert-file", config->tls_client_cert_file,
                                     "tls-client-key-file", config->tls_client_key_file,
                                     config->tls_client_key_file_pass};
+    settings->files_digest = digest_files(config);
     settings->client_verify_mode = verify_modes[config->tls_auth_clients];
     settings->steps_max = (unsigned)config->max_new_tls_connections_per_cycle;
     return load_context(config, &server, &settings->accept, error_out) &&
@@ -247,6 +270,27 @@ void tls_context_finish(struct tls_context *context, bool is_accepted) {
         context->prepared = replaced;
     }
     clear_settings(&context->prepared);
+}
+
+void tls_context_tick(struct tls_context *context, const struct config *config, int64_t now_ms) {
+    if (config->tls_auto_reload_interval == 0 ||
+        now_ms - context->checked_ms < (int64_t)config->tls_auto_reload_interval * 1000)
+        return;
+    context->checked_ms = now_ms;
+    pthread_mutex_lock(&context->mutex);
+    struct tls_settings loaded = context->current;
+    pthread_mutex_unlock(&context->mutex);
+    if (!loaded.accept || loaded.files_digest == digest_files(config))
+        return;
+    struct buf error = {0};
+    if (!tls_context_prepare(context, config, &error))
+        logger_log(context->logger, LOGLEVEL_WARNING,
+                   "The TLS files have changed, but the old ones stay in use: %.*s", (int)error.len,
+                   error.ptr);
+    else if (context->prepared.accept)
+        logger_log(context->logger, LOGLEVEL_NOTICE, "Reloading the changed TLS files");
+    tls_context_finish(context, true);
+    buf_deinit(&error);
 }
 
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,

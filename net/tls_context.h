@@ -30,6 +30,9 @@ bool tls_context_prepare(struct tls_context *context, const struct config *confi
  * the sessions that clients could resume. */
 void tls_context_finish(struct tls_context *context, bool is_accepted);
 
+/* Applies tls-auto-reload-interval; prepares and finishes if a file has changed. `now_ms` is monotonic. */
+void tls_context_tick(struct tls_context *context, const struct config *config, int64_t now_ms);
+
 /* Starts TLS on a stream that was just started (io_stream_secure). On the stream's thread. */
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
                         enum tls_role role);

@@ -75,7 +75,7 @@ static void run_forget(struct gossip *g, const struct gossip_request *r) {
         if (!node || REFUSES(r, node == g->myself, "I tried hard but I can't forget myself...") ||
             REFUSES(r, node == g->myself->primary, "Can't forget my master!"))
             return;
-        gossip_ban(g, node->id, GOSSIP_BAN_S);
+        gossip_ban(g, node->id, (uint64_t)g->settings.ban_s);
         gossip_node_remove(g, node);
     }
     resp_ok(r->out);

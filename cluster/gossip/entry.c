@@ -79,6 +79,8 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     g->version += s->requires_coverage != config->cluster_require_full_coverage;
     s->timeout_ms = gossip_clamp(config->cluster_node_timeout, 0, INT32_MAX); /* products cannot overflow */
     s->ping_interval_ms = config->cluster_ping_interval ? config->cluster_ping_interval : s->timeout_ms / 2;
+    s->manual_timeout_ms = config->cluster_manual_failover_timeout;
+    s->ban_s = config->cluster_blacklist_ttl;
     s->data_age_max_ms =
         factor ? (int64_t)config->repl_ping_replica_period * 1000 + s->timeout_ms * (factor + 1) : 0;
     s->migration_barrier = (unsigned)config->cluster_migration_barrier;

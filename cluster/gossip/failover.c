@@ -18,7 +18,6 @@ enum {
     ELECTION_DELAY_MS = 500, /* for FAIL to reach the voters; as much again is random */
     RANK_DELAY_MS = 1000,
     ELECTION_MS_MIN = 2000,
-    MANUAL_MS = 5000, /* the primary pauses twice as long, to outlast the replica's attempt */
     ORPHAN_MS = 5000,
 };
 
@@ -144,7 +143,7 @@ static void on_vote(struct gossip *g, struct gossip_node *voter, uint64_t epoch)
 /* ---- manual failover ---- */
 
 void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
-    g->manual = (struct gossip_manual_failover){.deadline_ms = g->now_ms + MANUAL_MS,
+    g->manual = (struct gossip_manual_failover){.deadline_ms = g->now_ms + g->settings.manual_timeout_ms,
                                                 .is_ready = mode == FAILOVER_FORCE};
     g->election = (struct gossip_election){0};
     if (mode == FAILOVER_TAKEOVER) {
@@ -154,6 +153,21 @@ void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
         gossip_packet_init(g, BUS_MANUAL_START, &packet);
         gossip_link_send(g->myself->primary->outbound, &packet);
     }
+}
+
+/* The other nodes believe a FAIL message from any node, so the replicas need not wait for the node timeout. */
+bool gossip_resign(struct gossip *g) {
+    bool has_candidate = false;
+    GOSSIP_EACH_REPLICA(node, g->myself) {
+        has_candidate |= !(node->flags & (NODE_FAILING | NODE_NO_FAILOVER));
+    }
+    if (!has_candidate || g->myself->slot_count == 0)
+        return false;
+    struct bus_packet packet;
+    gossip_packet_init(g, BUS_FAIL, &packet);
+    memcpy(packet.subject, g->myself->id, BUS_ID_CHARS);
+    gossip_link_broadcast(g, &packet);
+    return true;
 }
 
 void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender,
@@ -169,8 +183,8 @@ void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender,
         on_vote(g, sender, packet->current_epoch);
     } else if (packet->type == BUS_MANUAL_START && sender->primary == me && !gossip_is_replica(me)) {
         gossip_log(g, LOGLEVEL_NOTICE, "Pausing writes for a manual failover to %s", sender->id);
-        g->manual =
-            (struct gossip_manual_failover){.deadline_ms = g->now_ms + 2 * MANUAL_MS, .replica = sender};
+        g->manual = (struct gossip_manual_failover){
+            .deadline_ms = g->now_ms + 2 * g->settings.manual_timeout_ms, .replica = sender};
     }
 }
 

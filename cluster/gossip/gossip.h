@@ -59,6 +59,10 @@ void gossip_free(struct gossip *g);
 /* Closes all links at once, as gossip_free does. */
 void gossip_disconnect(struct gossip *g);
 
+/* Announces that this primary has failed, just before it stops. Returns false, and sends nothing, if it has no slots or
+ * no replica that could take them. */
+bool gossip_resign(struct gossip *g);
+
 /* Reads a nodes.conf of Basalt, Redis or Valkey. False: the reason is appended, and `g` must be freed. */
 bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out);
 

@@ -11,7 +11,7 @@
 #include "core/base/rng.h"
 #include "core/ds/hashtable.h"
 
-enum { GOSSIP_NODES_MAX = 16384, GOSSIP_BAN_S = 60 };
+enum { GOSSIP_NODES_MAX = 16384 };
 
 struct gossip_link {
     struct gossip *gossip;
@@ -86,6 +86,8 @@ struct gossip_manual_failover {
 /* The cluster-* directives. */
 struct gossip_settings {
     int64_t timeout_ms, ping_interval_ms;
+    int64_t manual_timeout_ms; /* the primary pauses twice as long, to outlast the replica's attempt */
+    int64_t ban_s;
     int64_t data_age_max_ms; /* 0: no limit */
     unsigned migration_barrier;
     bool allows_migration, requires_coverage, announces_ip;

@@ -160,14 +160,18 @@ void config_get(const struct config *cfg, const struct bytes *patterns, size_t c
     buf_deinit(&get.text);
 }
 
+bool config_print_note(const struct config *cfg, enum config_id id, struct buf *line_out) {
+    if (!(config__rows[id].flags & CONFIG_ACCEPTED) || config__is_default(cfg, id))
+        return false;
+    buf_printf(line_out, "The directive '%s' is accepted but has no effect in this server%s", config_name(id),
+               id == CONFIG_io_threads ? "; set 'shards' instead" : "");
+    return true;
+}
+
 void config_print_notes(const struct config *cfg, struct buf *lines_out) {
-    for (unsigned i = 0; i < CONFIG_COUNT; i++) {
-        enum config_id id = (enum config_id)i;
-        bool is_honoured = id == CONFIG_save && cfg->save.count == 0; /* disabling snapshots is honoured */
-        if ((config__rows[id].flags & CONFIG_ACCEPTED) && !config__is_default(cfg, id) && !is_honoured)
-            buf_printf(lines_out, "The directive '%s' is accepted but has no effect in this server%s\n",
-                       config_name(id), id == CONFIG_io_threads ? "; set 'shards' instead" : "");
-    }
+    for (unsigned id = 0; id < CONFIG_COUNT; id++)
+        if (config_print_note(cfg, (enum config_id)id, lines_out))
+            buf_put_char(lines_out, '\n');
 }
 
 struct config *config_clone(const struct config *config) {

@@ -126,6 +126,8 @@ enum config_shutdown {
     CONFIG_SHUTDOWN_NOSAVE = 2,
     CONFIG_SHUTDOWN_NOW = 4,
     CONFIG_SHUTDOWN_FORCE = 8,
+    CONFIG_SHUTDOWN_SAFE = 16,
+    CONFIG_SHUTDOWN_FAILOVER = 32,
 };
 
 /* Bits of cluster_slot_stats_enabled. */
@@ -187,7 +189,7 @@ enum config_flag {
     CONFIG_ACCEPTED = 1 << 4,      /* accepted for compatibility, but has no effect */
     CONFIG_ONLY_DEFAULT = 1 << 5,  /* unsupported feature: only the default value is accepted */
     CONFIG_OWN = 1 << 6,           /* Basalt-specific */
-    CONFIG_HIDDEN = 1 << 7,        /* for tests: CONFIG GET matches it by exact name only */
+    CONFIG_HIDDEN = 1 << 7,        /* CONFIG GET matches it by exact name only */
     CONFIG_AFTER_LOADING = 1 << 8, /* CONFIG SET rejects it while the dataset is loading */
     CONFIG_TLS = 1 << 9,           /* a change reloads the certificates */
     CONFIG_REAPPLIED = 1 << 10,    /* names a file: CONFIG SET applies it even if the value is the same */
@@ -321,6 +323,9 @@ bool config_is_host(struct bytes text);
 /* Appends a line for the startup log for each directive that has a non-default value but no effect in Basalt. */
 void config_print_notes(const struct config *cfg, struct buf *lines_out);
 
+/* The same for one directive, without the newline. Returns false, and appends nothing, if it needs no line. */
+bool config_print_note(const struct config *cfg, enum config_id id, struct buf *line_out);
+
 /* The text of --help. */
 void config_print_help(FILE *out);
 
@@ -332,6 +337,12 @@ static inline const char *config_mode_name(const struct config *cfg, bool is_sha
     if (cfg->is_sentinel)
         return "sentinel";
     return cfg->cluster_enabled || is_shard_port ? "cluster" : "standalone";
+}
+
+/* True if a replica frees its data before it loads a full sync from the socket. */
+static inline bool config_flushes_before_sync(const struct config *cfg) {
+    return cfg->repl_diskless_load == REPL_DISKLESS_LOAD_FLUSHDB ||
+           cfg->repl_diskless_load == REPL_DISKLESS_LOAD_FLUSH_BEFORE_LOAD;
 }
 
 /* The port that INFO and the log show. 0: the server has no TCP port. */

@@ -78,6 +78,7 @@ static bool bind_set(struct config *cfg, void *field, const struct bytes *args, 
 }
 
 const struct config__special config__special_bind = {bind_set, list_print, list_deinit};
+const struct config__special config__special_rdma_bind = {bind_set, list_print, list_deinit};
 
 bool config_is_host(struct bytes text) {
     for (size_t i = 0; i < text.len; i++)
@@ -262,6 +263,8 @@ static const struct config__enum_value shutdown_words[] = {
     {"nosave", CONFIG_SHUTDOWN_NOSAVE},
     {"now", CONFIG_SHUTDOWN_NOW},
     {"force", CONFIG_SHUTDOWN_FORCE},
+    {"safe", CONFIG_SHUTDOWN_SAFE},
+    {"failover", CONFIG_SHUTDOWN_FAILOVER},
 };
 
 static bool shutdown_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
@@ -270,8 +273,9 @@ static bool shutdown_set(struct config *cfg, void *field, const struct bytes *ar
     (void)source;
     int bits = flags_parse(shutdown_words, COUNT_OF(shutdown_words), args, count);
     if (bits < 0)
-        return reject(error_out,
-                      "argument(s) must be one of the following: default, save, nosave, now, force");
+        return reject(
+            error_out,
+            "argument(s) must be one of the following: default, save, nosave, now, force, safe, failover");
     if ((bits & CONFIG_SHUTDOWN_SAVE) && (bits & CONFIG_SHUTDOWN_NOSAVE))
         return reject(error_out, "shutdown options SAVE and NOSAVE can't be used simultaneously");
     *(unsigned *)field = (unsigned)bits;

@@ -104,6 +104,8 @@ static bool check_string(enum config_id id, const char *text, enum config__sourc
         return check_file_name(id, text, error_out);
     if (id == CONFIG_dir && source != CONFIG__RESTORE)
         return check_directory(text, error_out);
+    if (id == CONFIG_availability_zone && strpbrk(text, "\r\n"))
+        return reject(error_out, "argument must not contain a line break");
     if (id == CONFIG_cluster_announce_ip)
         return check_announced_ip(text, error_out);
     if (id == CONFIG_cluster_announce_human_nodename)

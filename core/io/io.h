@@ -220,6 +220,9 @@ const char *io_stream_tls_error(const struct io_stream *stream);
 /* Appends the common name in the peer's verified certificate, as UTF-8. False if there is none. From on_secured on. */
 bool io_stream_peer_name(const struct io_stream *stream, struct buf *name);
 
+/* The same for the n-th URI among its subject alternative names, counted from 0. */
+bool io_stream_peer_uri(const struct io_stream *stream, unsigned n, struct buf *uri);
+
 /* The memory that TLS uses for the stream, apart from unsent_bytes; OpenSSL's part is an estimate. Requires `tls`. */
 size_t io_stream_tls_bytes(const struct io_stream *stream);
 

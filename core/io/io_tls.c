@@ -21,6 +21,7 @@
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 
 enum {
     RECORD_BYTES = 16 << 10,    /* the most plaintext in a record */
@@ -467,6 +468,24 @@ bool io_stream_peer_name(const struct io_stream *stream, struct buf *name) {
     OPENSSL_free(text);
     ERR_clear_error(); /* I4 */
     return len > 0;
+}
+
+bool io_stream_peer_uri(const struct io_stream *stream, unsigned n, struct buf *uri) {
+    const X509 *certificate = SSL_get0_peer_certificate(stream->tls->ssl);
+    GENERAL_NAMES *names =
+        certificate ? X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL) : NULL;
+    const ASN1_STRING *found = NULL;
+    for (int i = 0; i < sk_GENERAL_NAME_num(names) && !found; i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        if (name->type == GEN_URI && n-- == 0)
+            found = name->d.uniformResourceIdentifier;
+    }
+    bool is_found = found != NULL;
+    if (is_found)
+        buf_put(uri, ASN1_STRING_get0_data(found), (size_t)ASN1_STRING_length(found));
+    GENERAL_NAMES_free(names);
+    ERR_clear_error(); /* I4 */
+    return is_found;
 }
 
 size_t io_stream_tls_bytes(const struct io_stream *stream) {

@@ -6,21 +6,33 @@
 #include "core/log/logger.h"
 
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { LOGGER_LINE_MAX = 2048 };
+enum {
+    LOGGER_MESSAGE_MAX = 2048,
+    LOGGER_LINE_MAX = 6 * LOGGER_MESSAGE_MAX + 256, /* JSON may need six bytes for one */
+};
 
 static const char LOGGER_SYSTEM_SOCKET[] = "/dev/log";
 
 void logger_set_level(struct logger *logger, enum loglevel level) {
-    atomic_store_explicit(&logger->level, (int)level, memory_order_relaxed);
+    atomic_store(&logger->level, (int)level);
+}
+
+void logger_configure(struct logger *logger, const struct config *config) {
+    logger_set_level(logger, config->loglevel);
+    atomic_store(&logger->format, (int)config->log_format);
+    atomic_store(&logger->timestamp, (int)config->log_timestamp_format);
+    atomic_store(&logger->hides_user_data, config->hide_user_data_from_log);
 }
 
 bool logger_open(struct logger *logger, const struct config *config) {
-    logger_set_level(logger, config->loglevel);
+    logger_configure(logger, config);
     if (config->syslog_enabled)
         logger->system = system_log_open(LOGGER_SYSTEM_SOCKET, config->syslog_ident, config->syslog_facility);
     logger->is_sentinel = config->is_sentinel;
@@ -54,37 +66,112 @@ void logger_put(const struct logger *logger, struct bytes text) {
     logger_end(logger, fd);
 }
 
-static char logger_level_symbol(enum loglevel level) {
-    switch (level) {
-    case LOGLEVEL_DEBUG: return '.';
-    case LOGLEVEL_VERBOSE: return '-';
-    case LOGLEVEL_NOTICE: return '*';
-    case LOGLEVEL_WARNING:
-    case LOGLEVEL_NOTHING: return '#';
+/* ---- formats ---- */
+
+static const struct {
+    char symbol;
+    const char *name;
+} logger_levels[] = {
+    [LOGLEVEL_DEBUG] = {'.', "debug"},     [LOGLEVEL_VERBOSE] = {'-', "info"},
+    [LOGLEVEL_NOTICE] = {'*', "notice"},   [LOGLEVEL_WARNING] = {'#', "warning"},
+    [LOGLEVEL_NOTHING] = {'#', "warning"},
+};
+
+static void logger_format_time(enum log_timestamp format, char *to, size_t size) {
+    struct timespec now;
+    struct tm local;
+    char date[32];
+    clock_gettime(CLOCK_REALTIME, &now);
+    localtime_r(&now.tv_sec, &local);
+    int ms = (int)(now.tv_nsec / 1000000), offset_minutes = (int)(local.tm_gmtoff / 60);
+    switch (format) {
+    case LOG_TIMESTAMP_LEGACY:
+        strftime(date, sizeof date, "%d %b %Y %H:%M:%S", &local);
+        snprintf(to, size, "%s.%03d", date, ms);
+        break;
+    case LOG_TIMESTAMP_ISO8601:
+        strftime(date, sizeof date, "%Y-%m-%dT%H:%M:%S", &local);
+        snprintf(to, size, "%s.%03d%c%02d:%02d", date, ms, offset_minutes < 0 ? '-' : '+',
+                 abs(offset_minutes) / 60, abs(offset_minutes) % 60);
+        break;
+    case LOG_TIMESTAMP_MILLISECONDS: snprintf(to, size, "%" PRId64, (int64_t)now.tv_sec * 1000 + ms); break;
     }
-    return ' ';
 }
+
+/* Writes the message as a quoted string of JSON or logfmt, which share these escapes. Bytes above ASCII count as
+ * Latin-1, so that the line is valid whatever the message holds. Returns the length. */
+static size_t logger_quote(const char *message, char *to) {
+    char *at = to;
+    *at++ = '"';
+    for (const unsigned char *c = (const unsigned char *)message; *c; c++) {
+        if (*c < ' ' || *c > '~') {
+            at += snprintf(at, sizeof "\\u0000", "\\u%04x", *c);
+            continue;
+        }
+        if (*c == '"' || *c == '\\')
+            *at++ = '\\';
+        *at++ = (char)*c;
+    }
+    *at++ = '"';
+    return (size_t)(at - to);
+}
+
+static void logger_write(const struct logger *logger, enum loglevel level, const char *message) {
+    char line[LOGGER_LINE_MAX], time[80] = "";
+    bool is_replica = atomic_load(&logger->is_replica);
+    const char *role = logger->is_sentinel ? "sentinel" : is_replica ? "replica" : "primary";
+    size_t len = 0;
+    logger_format_time((enum log_timestamp)atomic_load(&logger->timestamp), time, sizeof time);
+    switch ((enum log_format)atomic_load(&logger->format)) {
+    case LOG_FORMAT_LEGACY:
+        len = (size_t)snprintf(line, sizeof line, "%d:%c %s %c %s", (int)getpid(),
+                               logger->is_sentinel ? 'X'
+                               : is_replica        ? 'S'
+                                                   : 'M',
+                               time, logger_levels[level].symbol, message);
+        break;
+    case LOG_FORMAT_LOGFMT:
+        len = (size_t)snprintf(line, sizeof line,
+                               "pid=%d role=%s timestamp=\"%s\" level=%s message=", (int)getpid(), role, time,
+                               logger_levels[level].name);
+        len += logger_quote(message, line + len);
+        break;
+    case LOG_FORMAT_JSON:
+        len = (size_t)snprintf(
+            line, sizeof line,
+            "{\"pid\":%d,\"role\":\"%s\",\"timestamp\":\"%s\",\"level\":\"%s\",\"message\":", (int)getpid(),
+            role, time, logger_levels[level].name);
+        len += logger_quote(message, line + len);
+        line[len++] = '}';
+        break;
+    }
+    line[len++] = '\n';
+    if (logger->system)
+        system_log_send(logger->system, level, bytes_cstr(message));
+    logger_put(logger, bytes_of(line, len));
+}
+
+/* ---- logging ---- */
 
 void logger_log(const struct logger *logger, enum loglevel level, const char *format, ...) {
     if ((int)level < atomic_load_explicit(&logger->level, memory_order_relaxed) || logger->fd < 0)
         return;
-    char line[LOGGER_LINE_MAX];
-    struct timespec now;
-    struct tm local;
-    clock_gettime(CLOCK_REALTIME, &now);
-    localtime_r(&now.tv_sec, &local);
-    char date[32];
-    strftime(date, sizeof date, "%d %b %Y %H:%M:%S", &local);
-    int at = snprintf(line, sizeof line, "%d:%c %s.%03ld %c ", (int)getpid(), logger->is_sentinel ? 'X' : 'M',
-                      date, now.tv_nsec / 1000000, logger_level_symbol(level));
+    char message[LOGGER_MESSAGE_MAX];
     va_list args;
     va_start(args, format);
-    int more = vsnprintf(line + at, sizeof line - (size_t)at - 1, format, args);
+    (void)vsnprintf(message, sizeof message, format, args);
     va_end(args);
-    size_t len = strnlen(line, sizeof line - 2);
-    if (logger->system)
-        system_log_send(logger->system, level, bytes_of(line + at, len - (size_t)at));
-    (void)more;
-    line[len++] = '\n';
-    logger_put(logger, bytes_of(line, len));
+    logger_write(logger, level, message);
+}
+
+void logger_log_detail(const struct logger *logger, enum loglevel level, const char *detail,
+                       const char *format, ...) {
+    char subject[LOGGER_MESSAGE_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(subject, sizeof subject, format, args);
+    va_end(args);
+    size_t shown = strcspn(detail, atomic_load(&logger->hides_user_data) ? "'(" : "");
+    logger_log(logger, level, "%s: %.*s%s", subject, (int)shown, detail,
+               detail[shown] ? "[hidden by hide-user-data-from-log]" : "");
 }

@@ -17,6 +17,11 @@ void rdb_dump_put_footer(struct buf *out, size_t from, unsigned version) {
     rdb_writer_u64(&w, crc64_feed(0, out->ptr + from, out->len - from));
 }
 
+unsigned rdb_dump_version(struct bytes dump) {
+    const unsigned char *version = (const unsigned char *)dump.ptr + dump.len - FOOTER_BYTES;
+    return version[0] | (unsigned)version[1] << 8;
+}
+
 bool rdb_dump_strip_footer(struct bytes dump, struct bytes *rest_out) {
     *rest_out = BYTES_NONE;
     if (dump.len < FOOTER_BYTES)
@@ -55,7 +60,5 @@ struct entry *rdb_dump_load(struct bytes dump, const struct rdb_load *how, enum 
     struct rdb_reader r;
     must(rdb_dump_has_min_length(dump));
     rdb_reader_init(&r, bytes_of(dump.ptr, dump.len - FOOTER_BYTES));
-    const unsigned char *version = (const unsigned char *)r.end;
-    unsigned type = rdb_type_in(version[0] | (unsigned)version[1] << 8, rdb_reader_byte(&r));
-    return rdb_load_value(&r, type, how, result_out);
+    return rdb_load_value(&r, rdb_type_in(rdb_dump_version(dump), rdb_reader_byte(&r)), how, result_out);
 }

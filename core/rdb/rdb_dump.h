@@ -26,3 +26,6 @@ bool rdb_dump_has_min_length(struct bytes dump);
 /* Gives the entry for a payload that passed either check; NULL unless *result_out is RDB_LOADED. Trailing
  * bytes are ignored, as in Redis. */
 struct entry *rdb_dump_load(struct bytes dump, const struct rdb_load *how, enum rdb_loaded *result_out);
+
+/* The RDB version of a payload, which must have the minimum length. */
+unsigned rdb_dump_version(struct bytes dump);

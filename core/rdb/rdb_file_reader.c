@@ -271,6 +271,8 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
     struct rdb_window *w = &f->window;
     if (f->version == 0 && !file_read_magic(f))
         return file_refuse(f, 0, "not an RDB file: wrong signature");
+    if (f->is_strict && !rdb_format_is_known_version(f->version))
+        return file_refuse(f, 0, "the RDB version is too new for rdb-version-check strict");
     if (!file_skip_value(f))
         return file_refuse_value(f, "is truncated or corrupt");
     file_free_strings(f);

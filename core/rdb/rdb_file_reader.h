@@ -31,6 +31,7 @@ size_t rdb_file_module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]);
 
 struct rdb_file_reader {
     struct rdb_window window;
+    bool is_strict;   /* set by the caller: an unknown version is an error */
     unsigned version; /* of the file */
     uint64_t db;      /* of the last entry */
     uint64_t db_keys; /* untrusted key count of that database; 0: unknown */

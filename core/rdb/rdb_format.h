@@ -55,6 +55,7 @@ enum {
     RDB_VERSION_OLDEST = 6,
     RDB_VERSION_COMMON = 10,    /* what Redis 7.0 reads: written unless a value needs more */
     RDB_VERSION_FIELD_TTL = 12, /* the first with hash field TTLs */
+    RDB_VERSION_NEWEST = 14,    /* that of Redis 8.8 */
     RDB_VERSION_VALKEY = 80,    /* from here on the numbers are Valkey's */
 
     RDB_LENGTH_32 = 0x80,
@@ -76,6 +77,10 @@ enum rdb_element {
     RDB_ELEMENT_DOUBLE, /* stands for its shortest text, with ".0" after a whole number */
     RDB_ELEMENT_SHORT,  /* a string of up to 7 bytes */
 };
+
+static inline bool rdb_format_is_known_version(unsigned version) {
+    return version <= RDB_VERSION_NEWEST || version == RDB_VERSION_VALKEY;
+}
 
 /* Opcodes. A record is [expiry] [access] type key body; the other opcodes come between records.
  *

@@ -363,6 +363,7 @@ static void read_input(struct worker *w) {
     l->db_keys = mem_zalloc((size_t)w->options->engines[0]->db_count * sizeof *l->db_keys);
     w->presize_budget = w->options->trusted_bytes / RECORD_BYTES_MIN;
     rdb_file_open(&f, (struct rdb_source){read_source, w});
+    f.is_strict = w->options->engines[0]->config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
     do
         item = rdb_file_next(&f);
     while (read_item(w, &f, item) && item != RDB_ITEM_END);

@@ -95,6 +95,17 @@ static bool config_ids_is_empty(const struct config_ids *ids) {
     return true;
 }
 
+static void config_log_notes(const struct server *server, const struct config_ids *changed) {
+    struct buf line = {0};
+    for (unsigned id = 0; id < CONFIG_COUNT; id++) {
+        line.len = 0;
+        if (config_ids_has(changed, (enum config_id)id) &&
+            config_print_note(server->config, (enum config_id)id, &line))
+            logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)line.len, line.ptr);
+    }
+    buf_deinit(&line);
+}
+
 /* The result of CONFIG SET on shard 0. */
 struct config_outcome {
     struct buf error;             /* the reply, if it failed */
@@ -117,6 +128,7 @@ static void config_change_master(struct shard *shard, const struct request *r,
     bool is_set = config_set(server->config, pairs, count, &apply, &changed, &outcome->error);
     live_config_finish(server, is_set);
     if (is_set && !config_ids_is_empty(&changed)) {
+        config_log_notes(server, &changed);
         if (config_ids_has(&changed, CONFIG_dir))
             config_resolve_dir(server->config);
         outcome->change = mem_alloc(sizeof *outcome->change);

@@ -117,6 +117,10 @@ void cmd_shutdown(struct exec *x) {
         shutdown_abort(x);
         return;
     }
+    if ((options & CONFIG_SHUTDOWN_FAILOVER) && !shard->server->gossip) {
+        resp_errorf(x->out, "ERR SHUTDOWN FAILOVER is only supported in cluster mode.");
+        return;
+    }
     logger_log(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
     shutdown_by_command(shard, options, deferred_begin(x));
 }

@@ -150,6 +150,7 @@ void info_put_human(struct buf *text, uint64_t bytes);
 
 /* ---- sections with a variable number of lines (info_lines.c) ---- */
 
+void info_put_zone(const struct info *info, struct buf *text);
 void info_put_listeners(const struct info *info, struct buf *text);
 void info_put_loading(const struct info *info, struct buf *text);
 void info_put_shards(const struct info *info, struct buf *text);

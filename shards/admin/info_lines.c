@@ -9,6 +9,11 @@
 
 #include <inttypes.h>
 
+void info_put_zone(const struct info *info, struct buf *text) {
+    if (info->config->availability_zone)
+        buf_printf(text, "availability_zone:%s\r\n", info->config->availability_zone);
+}
+
 static void info_put_listener(const struct config *config, unsigned n, const char *name, int port,
                               struct buf *text) {
     buf_printf(text, "listener%u:name=%s", n, name);

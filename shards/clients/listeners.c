@@ -22,8 +22,9 @@ static bool listeners_open_one(struct server *server, const char *address, int p
     struct listener *listener = shard ? &all->ports[all->port_count].listener : &all->items[all->count];
     enum err e =
         port ? listener_open_tcp(listener, address, port, server->config->tcp_backlog, why, sizeof why)
-             : listener_open_unix(listener, address, server->config->unixsocketperm,
-                                  server->config->tcp_backlog, why, sizeof why);
+             : listener_open_unix(listener, server->config, why, sizeof why);
+    if (e == ERR_OK && port)
+        e = listener_mark(listener, (uint32_t)server->config->socket_mark_id, why, sizeof why);
     if (e == ERR_NOTFOUND && address[0] == '-')
         return true;
     if (e != ERR_OK) {

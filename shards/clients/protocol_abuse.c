@@ -12,7 +12,7 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
     struct shard *shard = conn->host->ctx;
     struct buf line;
     buf_init(&line);
-    conn_describe(conn, &line);
+    conn_describe_for_log(conn, shard->engine.config, &line);
     switch (what) {
     case CONN_ERROR_PROTOCOL:
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Protocol error (%s) from client: %.*s", detail,

@@ -59,9 +59,9 @@ void live_config_install(struct shard *shard, const struct config *config) {
 
 typedef bool live_config_fn(struct server *server, const struct config *config, struct buf *error_out);
 
-static bool apply_loglevel(struct server *server, const struct config *config, struct buf *error_out) {
+static bool apply_logging(struct server *server, const struct config *config, struct buf *error_out) {
     (void)error_out;
-    logger_set_level(&server->logger, config->loglevel);
+    logger_configure(&server->logger, config);
     return true;
 }
 
@@ -168,7 +168,10 @@ static const struct {
     enum config_id id;
     live_config_fn *apply;
 } settings_table[] = {
-    {CONFIG_loglevel, apply_loglevel},
+    {CONFIG_loglevel, apply_logging},
+    {CONFIG_log_format, apply_logging},
+    {CONFIG_log_timestamp_format, apply_logging},
+    {CONFIG_hide_user_data_from_log, apply_logging},
     {CONFIG_visiting, apply_visiting},
     {CONFIG_maxclients, apply_maxclients},
     {CONFIG_dir, apply_dir},

@@ -22,6 +22,7 @@
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
+#include "shards/slots/slots.h"
 #include "shards/stats/stats.h"
 
 #include <inttypes.h>
@@ -53,7 +54,17 @@ bool shutdown_must_save(const struct server *server, unsigned options) {
     return (options & CONFIG_SHUTDOWN_SAVE) || server->config->save.count > 0;
 }
 
-bool shutdown_may_begin(struct server *server, unsigned options) {
+bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
+    if (!shard->slots || (options & (CONFIG_SHUTDOWN_SAFE | CONFIG_SHUTDOWN_FORCE)) != CONFIG_SHUTDOWN_SAFE)
+        return false;
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (slots_view(shard)->owner[slot] == CLUSTER_VIEW_MYSELF)
+            return true;
+    return false;
+}
+
+/* Returns false and logs the reason if the AOF is not loadable yet and FORCE is not set. */
+static bool shutdown_may_begin(struct server *server, unsigned options) {
     bool is_forced = (options & CONFIG_SHUTDOWN_FORCE) != 0;
     if (!server->config->appendonly || atomic_load(&server->is_loading) ||
         aof_rewrite_is_aof_loadable(server))
@@ -68,8 +79,10 @@ bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *option
         const char *word;
         unsigned bit;
     } words[] = {
-        {"save", CONFIG_SHUTDOWN_SAVE},   {"nosave", CONFIG_SHUTDOWN_NOSAVE}, {"now", CONFIG_SHUTDOWN_NOW},
-        {"force", CONFIG_SHUTDOWN_FORCE}, {"abort", SHUTDOWN_ABORT},
+        {"save", CONFIG_SHUTDOWN_SAVE}, {"nosave", CONFIG_SHUTDOWN_NOSAVE},
+        {"now", CONFIG_SHUTDOWN_NOW},   {"force", CONFIG_SHUTDOWN_FORCE},
+        {"safe", CONFIG_SHUTDOWN_SAFE}, {"failover", CONFIG_SHUTDOWN_FAILOVER},
+        {"abort", SHUTDOWN_ABORT},
     };
     unsigned both = CONFIG_SHUTDOWN_SAVE | CONFIG_SHUTDOWN_NOSAVE;
     unsigned seen = 0;
@@ -120,6 +133,7 @@ static void stop_refuse(struct shard *shard, struct stop *stop) {
 
 static void stop_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
+    server->shutdown->wants_failover = (stop->options & CONFIG_SHUTDOWN_FAILOVER) != 0;
     if (!shutdown_may_begin(server, stop->options)) {
         stop_refuse(shard, stop);
     } else if (!shutdown_must_save(server, stop->options)) {
@@ -148,7 +162,11 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     struct shutdown *shutdown = server->shutdown;
     bool may_wait = !(stop->options & CONFIG_SHUTDOWN_NOW) && server->config->shutdown_timeout != 0;
-    if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
+    if (shutdown_is_unsafe(shard, stop->options)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "This node owns slots, so SAFE forbids the shutdown. Fail over first.");
+        stop_refuse(shard, stop);
+    } else if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
         drain_join(shutdown, stop);
     } else if (may_wait && shutdown->draining == NULL && replication_begin_drain(shard)) {
         stop->has_paused_writes = true;
@@ -246,7 +264,7 @@ void shutdown_by_command(struct shard *shard, unsigned options, struct deferred 
 /* Handles a SHUTDOWN received before the script became busy like one received now (busy_loop.c). */
 static void stop_handle_busy(struct shard *shard, struct stop *stop) {
     struct buf error;
-    if (stop->options & CONFIG_SHUTDOWN_NOSAVE) {
+    if ((stop->options & CONFIG_SHUTDOWN_NOSAVE) && !shutdown_is_unsafe(shard, stop->options)) {
         shutdown_while_busy(shard->server);
         return;
     }

@@ -13,7 +13,7 @@ struct deferred;
 struct server;
 struct shard;
 
-enum { SHUTDOWN_ABORT = CONFIG_SHUTDOWN_FORCE << 1 }; /* extends enum config_shutdown */
+enum { SHUTDOWN_ABORT = CONFIG_SHUTDOWN_FAILOVER << 1 }; /* extends enum config_shutdown */
 
 /* Per server. Any thread may use the atomic fields. */
 struct shutdown {
@@ -23,6 +23,7 @@ struct shutdown {
     pthread_t signal_thread;
     struct stop *draining; /* shard 0: the requests that wait for replicas, oldest first, or NULL */
     int64_t drain_deadline_ns;
+    bool wants_failover; /* shard 0: the last shutdown that began had FAILOVER */
 };
 
 /* Parses the options of SHUTDOWN into a bit mask. Returns false on a syntax error. */
@@ -47,8 +48,8 @@ void shutdown_tick(struct shard *shard);
 /* Whether a stop with these options saves a snapshot first. On shard 0. */
 bool shutdown_must_save(const struct server *server, unsigned options);
 
-/* Returns false and logs the reason if the AOF is not loadable yet and FORCE is not set. On shard 0. */
-bool shutdown_may_begin(struct server *server, unsigned options);
+/* True if SAFE forbids the shutdown: this cluster node owns slots, and FORCE is not set. The caller holds the baton. */
+bool shutdown_is_unsafe(const struct shard *shard, unsigned options);
 
 /* SHUTDOWN NOSAVE during a busy script: kills all busy scripts and stops the server. If one has written, the process
  * exits immediately so that its partial writes stay out of the AOF. Any thread. */

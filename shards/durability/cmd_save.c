@@ -23,10 +23,20 @@ static void reply_in_progress(struct exec *x, const char *started, const char *w
         resp_errorf(x->out, "ERR Background %s already in progress", what);
 }
 
+static void bgsave_cancel(struct exec *x) {
+    const char *reply = rdb_save_cancel(((struct shard *)x->host)->server);
+    if (reply)
+        resp_simple(x->out, bytes_cstr(reply));
+    else
+        resp_errorf(x->out, "ERR Background saving is currently not in progress or scheduled");
+}
+
 void cmd_bgsave(struct exec *x) {
     struct shard *shard = x->host;
     bool may_wait = x->argc == 2 && bytes_is_word(x->argv[1], "schedule");
-    if (x->argc > 1 && !may_wait) {
+    if (x->argc == 2 && bytes_is_word(x->argv[1], "cancel")) {
+        bgsave_cancel(x);
+    } else if (x->argc > 1 && !may_wait) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
     } else if (shard->server->rewrite->run == NULL && !rdb_save_can_request(shard->server)) {
         reply_in_progress(x, "Background saving started", "save");

@@ -116,6 +116,22 @@ void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct defer
     rdb_save_start_pending(shard);
 }
 
+static bool can_cancel(const struct rdb_save_request *request) {
+    return request->kind == RDB_SAVE_BACKGROUND && !request->follows_flush;
+}
+
+const char *rdb_save_cancel(struct server *server) {
+    struct rdb_save *save = server->save;
+    if (save->run != NULL && can_cancel(&save->run->request)) {
+        snapshot_fail(&save->run->snapshot, ERR_CANCELED);
+        return "Background saving cancelled";
+    }
+    if (!can_cancel(&save->next) || save->next.caller != NULL)
+        return NULL;
+    save->next = (struct rdb_save_request){0};
+    return "Scheduled background saving cancelled";
+}
+
 /* ---- save points ---- */
 
 static int64_t seconds_since(int64_t ns, int64_t now_ns) {
@@ -148,6 +164,7 @@ void rdb_save_on_flushed(void *ctx, struct exec *x) {
         return;
     if (save->next.kind == RDB_SAVE_NONE)
         save->next = (struct rdb_save_request){.kind = RDB_SAVE_BACKGROUND, .is_for_flush = true};
+    save->next.follows_flush = true;
     if (flushall_can_wait(server, x)) {
         struct deferred *deferred = deferred_begin(x);
         link_push_back(&save->flushall_waiters, &deferred->link);

@@ -31,6 +31,7 @@ struct rdb_save_request {
     struct deferred *caller; /* NULL: no client is waiting */
     bool is_forced;          /* RDB_SAVE_FINAL: stop even if the save fails */
     bool is_for_flush;       /* triggered by FLUSHALL, and therefore short */
+    bool follows_flush;      /* it must replace a file that has the flushed keys */
 };
 
 struct rdb_save {
@@ -67,6 +68,10 @@ bool rdb_save_can_request(const struct server *server);
 /* Starts or queues a save; requires rdb_save_can_request. Takes `caller` (may be NULL) and replies according to
  * `kind`. */
 void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct deferred *caller, bool is_forced);
+
+/* BGSAVE CANCEL: abandons the running background save, or else the scheduled one. The save that follows FLUSHALL is
+ * never canceled. Returns the reply, or NULL if there is nothing to cancel. */
+const char *rdb_save_cancel(struct server *server);
 
 /* Starts the queued save unless a save or rewrite is running. */
 void rdb_save_start_pending(struct shard *shard);

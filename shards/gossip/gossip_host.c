@@ -57,6 +57,8 @@ bool gossip_host_check(const struct config *config, struct buf *error_out) {
             "The cluster bus port follows port, or tls-port with tls-cluster yes; set that or cluster-port";
     else if (config->replicaof.count != 0)
         error = "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE";
+    else if (config->cluster_databases != 1)
+        error = "cluster-databases must be 1: a cluster has only database 0";
     else if (gossip_host_bus_port(config) > UINT16_MAX)
         error = "The cluster bus port, port + 10000, exceeds 65535; lower port or set cluster-port";
     else if (!config->cluster_config_file || !config->cluster_config_file[0])
@@ -163,6 +165,9 @@ static bool open_listeners(struct gossip_host *host) {
         char why[256] = "";
         enum err e = listener_open_tcp(&host->listeners[host->listener_count], address, host->bus_port,
                                        config->tcp_backlog, why, sizeof why);
+        if (e == ERR_OK)
+            e = listener_mark(&host->listeners[host->listener_count], (uint32_t)config->socket_mark_id, why,
+                              sizeof why);
         host->listener_count += e == ERR_OK;
         if (e != ERR_OK && (e != ERR_NOTFOUND || address[0] != '-')) {
             logger_log(&host->server->logger, LOGLEVEL_WARNING, "Cannot listen on the cluster bus port: %s",
@@ -221,9 +226,13 @@ void gossip_host_join(struct shard *shard) {
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
-void gossip_host_stop(struct shard *shard) {
+void gossip_host_stop(struct shard *shard, bool wants_failover) {
     struct gossip_host *host = shard->server->gossip;
-    gossip_host__lock(host);
+    struct gossip *g = gossip_host__lock(host);
+    if (wants_failover && host->state == GOSSIP_BUS_JOINED)
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+                   gossip_resign(g) ? "Asking the replicas to fail over."
+                                    : "No replica needs to or can fail over.");
     host->state = GOSSIP_BUS_STOPPED;
     pthread_cond_broadcast(&host->changed);
     gossip_host__unlock(host);

@@ -37,8 +37,9 @@ void gossip_host_join(struct shard *shard);
 /* Applies saved changes and reports replication progress. Once per event loop iteration. */
 void gossip_host_run(struct shard *shard);
 
-/* Ends the thread and answers all waiting commands. Before replication_stop. */
-void gossip_host_stop(struct shard *shard);
+/* Ends the thread and answers all waiting commands. Before replication_stop. With `wants_failover` the replicas
+ * start an election at once. */
+void gossip_host_stop(struct shard *shard, bool wants_failover);
 
 /* ---- any thread ---- */
 

@@ -105,7 +105,7 @@ static struct conn *client_eviction_find(struct shard *shard) {
 static void client_eviction_close(struct shard *shard, struct conn *conn) {
     struct buf line;
     buf_init(&line);
-    conn_describe(conn, &line);
+    conn_describe_for_log(conn, shard->engine.config, &line);
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Evicting client: %.*s", (int)line.len, line.ptr);
     buf_deinit(&line);
     shard->stats.evicted_clients++;

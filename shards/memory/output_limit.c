@@ -50,7 +50,7 @@ void output_limit_check(struct conn *conn) {
         return;
     struct buf line;
     buf_init(&line);
-    conn_describe(conn, &line);
+    conn_describe_for_log(conn, shard->engine.config, &line);
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Client %.*s closed for overcoming of output buffer limits.", (int)line.len, line.ptr);
     buf_deinit(&line);

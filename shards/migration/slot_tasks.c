@@ -15,11 +15,15 @@ enum { RETRY_MS = 1000, ANNOUNCE_MS = 1000, ANNOUNCEMENTS_BYTES_MAX = 1 << 20 };
 static void report(struct shard *shard, const struct slot_task *task) {
     struct buf *announcements = &shard->migration->tasks->announcements;
     bool has_failed = slot_task_has_ended(task) && task->state != SLOT_TASK_COMPLETED;
-    logger_log(&shard->server->logger, has_failed ? LOGLEVEL_WARNING : LOGLEVEL_NOTICE,
-               "Slot migration %s %s %s: %s%s%s", task->id, task->is_import ? "from" : "to",
-               task->is_import ? task->source : task->dest,
-               slot_task_has_ended(task) ? slot_task_state_name(task->state) : "started",
-               has_failed ? ": " : "", has_failed ? task->last_error : "");
+    const char *direction = task->is_import ? "from" : "to",
+               *peer = task->is_import ? task->source : task->dest;
+    const char *state = slot_task_has_ended(task) ? slot_task_state_name(task->state) : "started";
+    if (has_failed)
+        logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, task->last_error,
+                          "Slot migration %s %s %s: %s", task->id, direction, peer, state);
+    else
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Slot migration %s %s %s: %s", task->id,
+                   direction, peer, state);
     if (announcements->len > ANNOUNCEMENTS_BYTES_MAX)
         announcements->len = 0;
     slot_task_put_announcement(task, announcements);

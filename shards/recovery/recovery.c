@@ -106,7 +106,7 @@ bool recovery__fail(struct recovery *r, const char *file, const char *why) {
     atomic_store(&r->has_failed, true);
     if (recovery_must_end(r))
         return false; /* recovery_is_interrupted logs it */
-    logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s cannot be loaded: %s: %s", r->what, file, why);
+    logger_log_detail(&r->server->logger, LOGLEVEL_WARNING, why, "%s cannot be loaded: %s", r->what, file);
     return true;
 }
 

@@ -129,7 +129,7 @@ static void rdb_on_empty(void *ctx, struct bytes key) {
     if (atomic_fetch_add(&r->rdb->empty_logged, 1) >= EMPTY_LOGGED_MAX)
         return;
     buf_init(&name);
-    rdb_file_put_name(&name, key);
+    rdb_file_put_name(&name, r->config->hide_user_data_from_log ? BYTES_LIT("[hidden]") : key);
     logger_log(&r->server->logger, LOGLEVEL_WARNING,
                "The RDB file has a value without elements: skipping empty key: %.*s", (int)name.len,
                name.len ? name.ptr : "");

@@ -27,7 +27,8 @@ static bool may_skip_failure(void *ctx, const char *failure) {
         !can_evict(config))
         return false;
     shard->server->primary->counters.apply_errors++;
-    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Skipping a command from the primary: %s", failure);
+    logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, failure,
+                      "Skipping a command from the primary");
     return true;
 }
 

@@ -69,8 +69,8 @@ void replica_link__report(struct shard *shard, const char *reason) {
     for (size_t i = 0; reason[i] != '\0' && i + 1 < sizeof text; i++)
         text[i] = isprint((unsigned char)reason[i]) ? reason[i] : '?';
     if (strcmp(text, replica->error) != 0)
-        logger_log(&shard->server->logger, LOGLEVEL_WARNING, "The link to primary %s:%d is down: %s",
-                   replica->host, replica->port, text);
+        logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, text, "The link to primary %s:%d is down",
+                          replica->host, replica->port);
     memcpy(replica->error, text, sizeof text);
     replica_role__end_failover(shard, text);
 }
@@ -114,8 +114,8 @@ static void open_link(struct shard *shard) {
             config->replica_announce_port ? config->replica_announce_port : config_replication_port(config),
         .id = server->primary->is_active ? server->repl_id : NULL,
         .offset = server->primary->backlog.end,
-        .is_uncompressed = config->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
-                           config->repl_diskless_load == REPL_DISKLESS_LOAD_FLUSHDB,
+        .is_uncompressed =
+            config->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB || config_flushes_before_sync(config),
         .is_failover = replica->failover == REPLICA_FAILOVER_IN_PROGRESS,
     };
     repl_handshake_init(&replica->handshake, &options, &out);

@@ -310,7 +310,7 @@ static void end_loading(struct shard *shard, struct replica_load *load) {
 
 static void begin_loading(struct shard *shard, struct replica_load *load) {
     struct server *server = shard->server;
-    bool must_flush = load->config->repl_diskless_load == REPL_DISKLESS_LOAD_FLUSHDB;
+    bool must_flush = config_flushes_before_sync(load->config);
     if (must_flush && !aof_toggle_suspend(shard)) /* I3 */
         return;
     if (must_flush) {

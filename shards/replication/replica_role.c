@@ -53,6 +53,7 @@ static void publish_role(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
     buf_deinit(&value);
     atomic_store(&server->is_replica, replica->host[0] != '\0');
+    atomic_store(&server->logger.is_replica, replica->host[0] != '\0');
 }
 
 void replica_role__set(struct shard *shard, const char *host, int port) {
@@ -171,7 +172,7 @@ void replica_role__end_failover(struct shard *shard, const char *failure) {
     server->replica->failover = REPLICA_FAILOVER_NONE;
     if (failure == NULL)
         return;
-    logger_log(&server->logger, LOGLEVEL_WARNING, "FAILOVER aborted: %s", failure);
+    logger_log_detail(&server->logger, LOGLEVEL_WARNING, failure, "FAILOVER aborted");
     replica_role__set(shard, "", 0);
 }
 

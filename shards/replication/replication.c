@@ -21,6 +21,7 @@ static void init_replica(struct shard *shard) {
     replica->port = (int)strtol(server->config->replicaof.items[1], NULL, 10);
     server->primary->is_following = true;
     atomic_store(&server->is_replica, true);
+    atomic_store(&server->logger.is_replica, true);
 }
 
 void replication_init(struct shard *shard) {

@@ -24,6 +24,8 @@ static void route_busy_shutdown(struct shard *shard, struct conn *conn, const st
         buf_init(&error);
         busy_put_error(shard->server, &error);
         route_reject(shard, conn, r->command, &error);
+    } else if (shutdown_is_unsafe(shard, options)) {
+        route_fail(shard, conn, r->command, "ERR Errors trying to SHUTDOWN. This node owns slots.");
     } else {
         logger_log(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
         shutdown_while_busy(shard->server);

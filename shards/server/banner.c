@@ -10,7 +10,8 @@
 static bool banner_is_wanted(const struct server *server) {
     const struct config *config = server->config;
     bool has_file = config->syslog_enabled || server->logger.path;
-    return config->always_show_logo || (!has_file && isatty(STDOUT_FILENO));
+    return config->log_format == LOG_FORMAT_LEGACY &&
+           (config->always_show_logo || (!has_file && isatty(STDOUT_FILENO)));
 }
 
 void banner_log_start(const struct server *server) {

@@ -7,6 +7,7 @@
  * Each tick checks only part of the client list, so ten thousand connections cause no latency spike. A client is
  * checked about once a second for its timeout and for unused buffers. */
 #include "shards/server/cron.h"
+#include "net/tls_context.h"
 
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
@@ -169,6 +170,7 @@ void cron_run(struct shard *shard) {
         return;
     aof_epoch_tick(shard);
     disk_stall_tick(shard->server);
+    tls_context_tick(shard->server->tls, shard->server->config, io_now_ns(shard->io) / 1000000);
     shutdown_tick(shard);
     rdb_save_tick(shard);
     aof_rewrite_tick(shard);

@@ -154,7 +154,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->placement = engine_placement(config, server->shard_count);
     server->write_buffer_bytes =
         server_budget_share(server, WRITE_BUFFER_PROCESS_BYTES, WRITE_BUFFER_BYTES_MIN);
-    server->hash_seed = server_random();
+    server->hash_seed = config->hash_seed ? keyhash_hash(bytes_cstr(config->hash_seed), 0) : server_random();
     server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();
     server->backend = server_backend(config);
@@ -277,7 +277,7 @@ void server_end_shard(struct shard *shard) {
     if (shard->index == 0) {
         metrics_http_stop(CONTAINER_OF(server, struct server_block, server)->http, shard);
         if (server->gossip)
-            gossip_host_stop(shard);
+            gossip_host_stop(shard, server->shutdown->wants_failover);
         migration_stop_tasks(shard);
         rdb_save_end(shard);
         aof_rewrite_end(shard);

@@ -57,6 +57,10 @@ static void check_addresses(const struct config *config, struct buf *errors) {
     for (size_t i = 0; config_main_port(config) && i < config->bind.count; i++)
         if (!listener_is_address(config->bind.items[i]))
             buf_printf(errors, "bind: '%s' is not an IP address\n", config->bind.items[i]);
+    gid_t group;
+    if (config->unixsocket && config->unixsocketgroup &&
+        !listener_find_group(config->unixsocketgroup, &group))
+        buf_printf(errors, "unixsocketgroup: there is no group '%s'\n", config->unixsocketgroup);
     if (config->metrics_port && !listener_is_address(metrics))
         buf_printf(errors, "metrics-bind: '%s' is not an IP address\n", metrics);
 }

@@ -88,8 +88,8 @@ def test_more_effort_finds_more_expired_keys(new_server):
 
 
 def test_ignored_directives_are_logged_at_startup(new_server):
-    server = new_server(shards=1, args={"io-threads": "4", "aof-disable-auto-gc": "yes"})
+    server = new_server(shards=1, args={"io-threads": "4", "key-memory-histograms": "yes"})
     log = server.log_since_start()
     assert "The directive 'io-threads' is accepted but has no effect in this server; set 'shards' instead\n" in log
-    assert "The directive 'aof-disable-auto-gc' is accepted but has no effect in this server\n" in log
+    assert "The directive 'key-memory-histograms' is accepted but has no effect in this server\n" in log
     assert "'save'" not in log  # save "" is honoured

@@ -169,6 +169,25 @@ def test_the_certificate_names_the_user(new_server, program):
     assert info_dict(admin("INFO"))["acl_access_denied_tls_cert"] == "2"
 
 
+def test_a_uri_of_the_certificate_names_the_user(new_server):
+    """As in Valkey 9.1.0. Each certificate has the URIs urn:any and urn:NAME."""
+    server = new_server(tls=True, args={"tls-auth-clients-user": "URI"})
+    assert server.client().pipeline("ACL SETUSER urn:alice on +@all", "ACL SETUSER bob on +@all") == ["OK", "OK"]
+    assert Client(server.tls_port, tls=tls.context("alice"))("ACL", "WHOAMI") == b"urn:alice"
+    assert Client(server.tls_port, tls=tls.context("bob"))("ACL", "WHOAMI") == b"default"
+
+
+def test_changed_files_are_reloaded_once_they_match(new_server, tmp_path):
+    old, new = tls.identity("server"), tls.identity("alice")
+    files = {"tls-cert-file": shutil.copy(old.cert, tmp_path / "cert"), "tls-key-file": shutil.copy(old.key, tmp_path / "key")}
+    server = new_server(tls=True, args={**files, "tls-auto-reload-interval": 1})
+    shutil.copy(new.cert, tmp_path / "cert")
+    wait_until(lambda: "the old ones stay in use" in server.log_since_start())
+    assert common_name(server.client()) == "server"
+    shutil.copy(new.key, tmp_path / "key")
+    wait_until(lambda: common_name(server.client()) == "alice")
+
+
 def connect_with_session(port, tls_context, session=None):
     """Returns the session, and whether it was resumed."""
     with tls_context.wrap_socket(socket.create_connection(("127.0.0.1", port), 30), server_hostname="localhost", session=session) as sock:

@@ -91,7 +91,9 @@ class Server:
 
     With `tls`, it also listens on `tls_port`, which client() then uses."""
 
-    def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False, tls=False):
+    def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False, tls=False,
+                 config_file=None):
+        self.config_file = config_file
         self.program = str(Path(program).absolute()) if program else program_under_test()
         if not self.program:
             raise RuntimeError("no server: build it or set BASALT_SERVER")
@@ -117,7 +119,7 @@ class Server:
         if self.has_tls:
             flags.update(certificates.server_args() | {"tls-port": self.tls_port})
         flags.update(self.args)
-        command = [self.program]
+        command = [self.program, *([str(self.config_file)] if self.config_file else [])]
         for name, value in flags.items():
             command.append(f"--{name}")
             command += [str(v) for v in value] if isinstance(value, (list, tuple)) else [str(value)]

@@ -32,7 +32,7 @@ def identity(name, authority="ca"):
     if authority:
         signer = identity(authority, None)
         signing = ["-CA", signer.cert, "-CAkey", signer.key, "-addext", "basicConstraints=CA:FALSE",
-                   "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost"]
+                   "-addext", f"subjectAltName=IP:127.0.0.1,DNS:localhost,URI:urn:any,URI:urn:{name}"]
     openssl(*NEW_CERTIFICATE, "-subj", f"/CN={name}", "-keyout", files.key, "-out", files.cert, *signing)
     return files
 

@@ -131,7 +131,9 @@ static bool reply_module(struct exec *x) {
 /* Gives the entry deserialized from argv[3]. Returns NULL after replying with an error. */
 static struct entry *read_payload(struct exec *x, const struct restore *args) {
     if (!(x->engine->is_checksum_skipped ? rdb_dump_has_min_length(x->argv[3])
-                                         : rdb_dump_is_valid(x->argv[3]))) {
+                                         : rdb_dump_is_valid(x->argv[3])) ||
+        (x->engine->config->rdb_version_check == RDB_VERSION_CHECK_STRICT && !exec_is_replay(x) &&
+         !rdb_format_is_known_version(rdb_dump_version(x->argv[3])))) {
         resp_err(x->out, REPLY_ERR_DUMP_PAYLOAD);
         return NULL;
     }

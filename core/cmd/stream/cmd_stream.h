@@ -6,6 +6,7 @@
 
 #include "core/cmd/opts.h"
 #include "core/value/stream_group.h"
+#include "core/value/stream_idmp.h"
 #include "core/value/stream_iter.h"
 
 /* ---- IDs ---- */
@@ -58,6 +59,16 @@ void cmd_stream_effect_record(struct key_view *kv, struct bytes producer, struct
 /* The stream of an open key. */
 static inline struct stream *cmd_stream(const struct key_view *kv) {
     return entry_object(kv->entry);
+}
+
+/* Gives an empty stream with the configured IDMP limits. */
+static inline struct stream *cmd_stream_new(const struct exec *x) {
+    const struct config *config = x->engine->config;
+    struct stream *s = stream_new();
+    if (config->stream_idmp_duration != STREAM_IDMP_DURATION_S ||
+        config->stream_idmp_maxsize != STREAM_IDMP_MAX_SIZE)
+        stream_idmp_configure(s, config->stream_idmp_duration, (uint64_t)config->stream_idmp_maxsize);
+    return s;
 }
 
 /* Commits an in-place modification of the stream. */

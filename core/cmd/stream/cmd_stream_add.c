@@ -282,7 +282,7 @@ static bool is_duplicate(struct key_view *kv, const struct add_args *args) {
 static void add_entry(struct key_view *kv, const struct add_args *args, struct stream_id id) {
     struct exec *x = kv->x;
     bool is_new = kv->entry == NULL;
-    struct stream *s = is_new ? stream_new() : cmd_stream(kv);
+    struct stream *s = is_new ? cmd_stream_new(x) : cmd_stream(kv);
     if (!append(x, s, id, args->id_at + 1)) {
         if (is_new)
             stream_free(s);

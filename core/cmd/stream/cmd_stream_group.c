@@ -112,7 +112,7 @@ void cmd_xgroup_create(struct exec *x) {
         return;
     }
     bool is_new = kv.entry == NULL;
-    struct stream *s = is_new ? stream_new() : cmd_stream(&kv);
+    struct stream *s = is_new ? cmd_stream_new(x) : cmd_stream(&kv);
     struct stream_group *g = stream_add_group(s, x->argv[3], id, clamp_entries_read(x, s, args.entries_read));
     if (is_new)
         key_put(&kv, entry_new_object(kv.key, VALUE_STREAM, STREAM_ENCODING, s));

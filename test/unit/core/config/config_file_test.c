@@ -106,9 +106,8 @@ Test(config_file, an_error_is_reported_with_its_line) {
                  "appenddirname can't be a path, just a dirname");
     expect_error("slaveof a b", 1, "slaveof a b", "Invalid master port");
     expect_error("slaveof a/b 6379", 1, "slaveof a/b 6379", "Invalid master host");
-    expect_error(
-        "cluster-compatibility-sample-ratio 1", 1, "cluster-compatibility-sample-ratio 1",
-        "'cluster-compatibility-sample-ratio' is not supported by this server; leave it at its default");
+    expect_error("rdma-port 1", 1, "rdma-port 1",
+                 "'rdma-port' is not supported by this server; leave it at its default");
     expect_error("rename-command a", 1, "rename-command a", bad);
     expect_error("loadmodule /x.so", 1, "loadmodule /x.so", "this server cannot load modules");
     expect_error("sentinel x", 1, "sentinel x", "sentinel directive while not in sentinel mode");

@@ -93,13 +93,14 @@ Test(config_set, errors_match_redis) {
         {"proc-title-template", "{foo}",
          FAILED("proc-title-template", "template format is invalid or contains unknown variables")},
         {"shutdown-on-sigterm", "",
-         FAILED("shutdown-on-sigterm",
-                "argument(s) must be one of the following: default, save, nosave, now, force")},
+         FAILED(
+             "shutdown-on-sigterm",
+             "argument(s) must be one of the following: default, save, nosave, now, force, safe, failover")},
         {"shutdown-on-sigterm", "save nosave",
          FAILED("shutdown-on-sigterm", "shutdown options SAVE and NOSAVE can't be used simultaneously")},
-        {"cluster-compatibility-sample-ratio", "1",
-         FAILED("cluster-compatibility-sample-ratio", "'cluster-compatibility-sample-ratio' is not supported "
-                                                      "by this server; leave it at its default")},
+        {"rdma-port", "1",
+         FAILED("rdma-port", "'rdma-port' is not supported "
+                             "by this server; leave it at its default")},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++)
         SET(NULL, table[i].error, table[i].name, table[i].value);

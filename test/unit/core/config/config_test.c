@@ -153,13 +153,13 @@ Test(config, notes_list_only_changed_directives_without_effect) {
     config_print_notes(&cfg, &lines);
     cr_expect_eq(lines.len, 0);
     cr_assert(config_load_text(
-        &cfg, BYTES_LIT("io-threads 4\nport 1\nrepl-timeout 60\naof-disable-auto-gc yes\nsave \"\""),
+        &cfg, BYTES_LIT("io-threads 4\nport 1\nrepl-timeout 60\nkey-memory-histograms yes\nsave \"\""),
         &error));
     config_print_notes(&cfg, &lines);
     cr_expect(bytes_equal(buf_bytes(&lines),
                           BYTES_LIT("The directive 'io-threads' is accepted but has no effect in "
                                     "this server; set 'shards' instead\n"
-                                    "The directive 'aof-disable-auto-gc' is accepted but has no effect in "
+                                    "The directive 'key-memory-histograms' is accepted but has no effect in "
                                     "this server\n")),
               "%.*s", (int)lines.len, lines.ptr);
     buf_deinit(&lines);
