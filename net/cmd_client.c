@@ -53,6 +53,23 @@ void cmd_client_info(struct exec *x) {
     buf_deinit(&line);
 }
 
+/* Unknown capabilities are ignored. As in Valkey, RESET keeps the known ones. */
+void cmd_client_capa(struct exec *x) {
+    for (int i = 2; i < x->argc; i++)
+        x->conn->follows_redirects |= bytes_is_word(x->argv[i], "redirect");
+    resp_ok(x->out);
+}
+
+/* Answers like a Valkey server without import-mode, which Basalt refuses. */
+void cmd_client_import_source(struct exec *x) {
+    if (bytes_is_word(x->argv[2], "off"))
+        resp_ok(x->out);
+    else
+        resp_errorf(
+            x->out,
+            "ERR Server is not in import mode, which Basalt does not support; use replication instead");
+}
+
 /* Parses argv[2] as ON or OFF into *is_on and replies. */
 static void client_switch(struct exec *x, bool *is_on) {
     bool enable = bytes_is_word(x->argv[2], "on");

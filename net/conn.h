@@ -41,10 +41,13 @@ struct conn_request {
 /* Pipelined commands are parsed in batches (windows), so that the host can prefetch their keys before running them. */
 enum { CONN_WINDOW = 32, CONN_WINDOW_ARGS = 256, CONN_WINDOW_ARGC_MAX = 32 };
 
+enum { CONN_LARGE_REQUEST_BYTES = 100000 };
+
 struct conn_window {
     int count;
     int arg_count;
     bool is_fast_path; /* set by the host: simple requests may take the fast path */
+    bool may_be_large; /* set if a request may have CONN_LARGE_REQUEST_BYTES; cleared by the host */
     struct conn_request requests[CONN_WINDOW];
     struct bytes args[CONN_WINDOW_ARGS];
 };
@@ -275,15 +278,18 @@ struct conn {
     bool is_primary;         /* runs the replication stream; it has no socket and no user */
     atomic_bool is_no_evict; /* any shard reads it */
     bool is_no_touch;
-    bool is_asking;     /* ASKING applies to the next command or transaction */
-    bool is_readonly;   /* READONLY, in cluster mode */
-    bool is_shard_port; /* accepted on the port of its shard; constant */
+    bool is_asking;         /* ASKING applies to the next command or transaction */
+    bool is_readonly;       /* READONLY, in cluster mode or with follows_redirects */
+    bool follows_redirects; /* CLIENT CAPA redirect */
+    bool is_shard_port;     /* accepted on the port of its shard; constant */
     bool is_unix;
     bool is_tls; /* constant */
     bool is_exempt_from_pause;
     int64_t created_ms;
-    int64_t last_ms; /* last interaction */
-    uint64_t commands;
+    int64_t last_ms;   /* last interaction */
+    uint64_t commands; /* accepted, including one that is still running */
+    uint64_t reads;
+    uint64_t empty_reads; /* those that completed no command */
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
     const char *last_command; /* full name of the last command, e.g. "client|list", for CLIENT LIST */
@@ -322,12 +328,17 @@ void conn_resume(struct conn *conn);
 /* Moves `out` to the queue of full blocks. */
 void conn_queue_output(struct conn *conn);
 
+/* conn_schedule_flush for a caller that knows that `out` is smaller than a block. */
+static inline void conn_link_output(struct conn *conn) {
+    if (!conn->close_asap && !link_is_linked(&conn->output_link))
+        link_push_back(&conn->host->with_output, &conn->output_link);
+}
+
 /* Schedules a flush at the end of the iteration, unless the connection is closing. Call after appending to `out`. */
 static inline void conn_schedule_flush(struct conn *conn) {
     if (UNLIKELY(buf_size(&conn->out) >= CONN_OUTPUT_BLOCK_BYTES))
         conn_queue_output(conn);
-    if (!conn->close_asap && !link_is_linked(&conn->output_link))
-        link_push_back(&conn->host->with_output, &conn->output_link);
+    conn_link_output(conn);
 }
 
 /* Queues a copy of a RESP-encoded push message. It follows the replies to earlier requests, except that of a blocked

@@ -26,7 +26,7 @@ bool conn_class_from_name(struct bytes name, enum config_client_class *class_out
     return false;
 }
 
-static void conn_put_flags(const struct conn *conn, struct buf *text) {
+void conn_describe_flags(const struct conn *conn, struct buf *text) {
     size_t before = text->len;
     if (conn->is_primary)
         buf_put_char(text, 'M');
@@ -62,13 +62,16 @@ static void conn_put_flags(const struct conn *conn, struct buf *text) {
         buf_put_char(text, 'N');
 }
 
+static bool conn_is_running(const struct conn *conn) {
+    return conn->is_reading || !reply_order_is_idle(&conn->order);
+}
+
 /* The qbuf field: unparsed input, or else the size of the running command, which is parsed in place. A blocked
  * command has been copied and does not count. */
 static size_t conn_input_bytes(const struct conn *conn) {
     if (conn->query.len)
         return conn->query.len - conn->query_start - conn->parser.at + conn_large_arg_bytes(conn);
-    bool is_running = conn->is_reading || !reply_order_is_idle(&conn->order);
-    return is_running && !conn->blocked_client ? conn->taken_bytes : 0;
+    return conn_is_running(conn) && !conn->blocked_client ? conn->taken_bytes : 0;
 }
 
 static const char *conn_text(const char *text) {
@@ -80,10 +83,11 @@ void conn_describe(const struct conn *conn, struct buf *text) {
     /* After a short send, all output is waiting. */
     size_t fresh = conn->stream.unsent_bytes ? 0 : conn->out.len;
     size_t waiting = conn_output_bytes(conn) - fresh;
+    size_t shared = out_queue_shared_bytes(&conn->waiting) + buf_size(&conn->out) - conn->out.len;
     buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRId64 " idle=%" PRId64 " flags=",
                conn->id, conn->addr, conn->laddr, conn->stream.fd, conn_text(conn->name),
                (host->now_ms - conn->created_ms) / 1000, (host->now_ms - conn->last_ms) / 1000);
-    conn_put_flags(conn, text);
+    conn_describe_flags(conn, text);
     buf_printf(text, " db=%d sub=%u psub=%u ssub=%u multi=%d watch=%d", conn->db,
                conn->subscribed[CONN_CHANNELS], conn->subscribed[CONN_PATTERNS],
                conn->subscribed[CONN_SHARD_CHANNELS], conn->is_queueing ? conn->multi_count : -1,
@@ -92,14 +96,17 @@ void conn_describe(const struct conn *conn, struct buf *text) {
                conn_input_bytes(conn), conn->query.cap - conn->query.len,
                resp_parser_memory(&conn->parser) + conn->parser.at, conn->multi_bytes, conn->out.cap,
                conn->out.cap);
-    buf_printf(text, " obl=%zu oll=%u omem=%zu tot-mem=%zu events=%s%s", fresh,
-               waiting ? 1U + conn->waiting.count : 0U, waiting, conn_memory(conn),
-               conn->is_blocked ? "" : "r", conn->stream.unsent_bytes ? "w" : "");
+    buf_printf(text, " obl=%zu oll=%u omem=%zu omem-shared=%zu omem-unshared=%zu tot-mem=%zu events=%s%s",
+               fresh, waiting ? 1U + conn->waiting.count : 0U, waiting, shared, waiting - shared,
+               conn_memory(conn), conn->is_blocked ? "" : "r", conn->stream.unsent_bytes ? "w" : "");
     buf_printf(text, " cmd=%s user=%s redir=%" PRId64 " resp=%d lib-name=%s lib-ver=%s io-thread=%u",
                conn->last_command, conn->user ? conn->user->name : "(superuser)", conn_redirect(conn),
                conn->proto, conn_text(conn->lib_name), conn_text(conn->lib_ver), host->index);
     buf_printf(text, " tot-net-in=%" PRIu64 " tot-net-out=%" PRIu64 " tot-cmds=%" PRIu64, conn->net_in_bytes,
-               conn->net_out_bytes, conn->commands);
+               conn->net_out_bytes, conn->commands - (conn->commands != 0 && conn_is_running(conn)));
+    buf_printf(text,
+               " read-events=%" PRIu64 " avg-pipeline-len-sum=%" PRIu64 " avg-pipeline-len-cnt=%" PRIu64,
+               conn->reads, conn->commands, conn->reads - conn->empty_reads);
 }
 
 void conn_describe_for_log(const struct conn *conn, const struct config *config, struct buf *text) {

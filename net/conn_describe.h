@@ -6,7 +6,10 @@
 /* Appends "id=7 addr=127.0.0.1:5000 ..." without a newline. Shard's own thread only: it reads the socket state. */
 void conn_describe(const struct conn *conn, struct buf *text);
 
-/* The same for the log. Under hide-user-data-from-log it has only the ID and the addresses. */
+/* Appends only the letters of the field `flags`. */
+void conn_describe_flags(const struct conn *conn, struct buf *text);
+
+/* Like conn_describe, for the log. Under hide-user-data-from-log it has only the ID and the addresses. */
 void conn_describe_for_log(const struct conn *conn, const struct config *config, struct buf *text);
 
 /* Parses a client type, ignoring case; "slave" means "replica". Returns false for unknown names and for "master". */

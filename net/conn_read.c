@@ -24,6 +24,9 @@ enum {
 _Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
                "a window has room for the next command");
 
+_Static_assert(RESP_PARSE_FAST_ARGS_MAX *(RESP_PARSE_FAST_ARG_BYTES_MAX + 16) < CONN_LARGE_REQUEST_BYTES,
+               "only the general parser sees large requests");
+
 static void conn_close_over_query_limit(struct conn *conn) {
     if (conn->close_asap)
         return;
@@ -66,6 +69,7 @@ static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, st
     enum resp_status status = resp_parse(&conn->parser, &conn->host->limits, data, used_out);
     if (status != RESP_COMMAND)
         return status;
+    conn->host->window.may_be_large |= *used_out >= CONN_LARGE_REQUEST_BYTES;
     r->argc = p->argc;
     r->argv = p->argv;
     if (data.ptr[0] != '*' || p->argc > CONN_WINDOW_ARGC_MAX)
@@ -137,6 +141,7 @@ ATTR_NOINLINE static size_t conn_run_large_window(struct conn *conn, size_t from
     struct conn_window *w = &host->window;
     if (w->count == 0)
         return at;
+    w->may_be_large = true;
     large_args_resolve(conn->large_args, w->requests[0].argv == w->args ? w->args : conn->parser.argv);
     const struct blob_list *outer = host->arg_blobs;
     host->arg_blobs = &conn->large_args->blobs;
@@ -278,10 +283,13 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
     if (conn->query.len == 0 && !conn->is_blocked) {
         size_t used = conn_read_commands(conn, data);
         struct bytes rest = bytes_of(data.ptr + used, data.len - used);
-        if (rest.len != 0) /* I1 */
+        if (rest.len != 0) { /* I1 */
+            conn->empty_reads += used == 0;
             buf_put(&conn->query, rest.ptr,
                     conn_is_at_large_arg(conn) ? conn_begin_large_arg(conn, rest) : rest.len);
+        }
     } else {
+        uint64_t commands = conn->commands;
         conn_keep_input(conn, data);
         if (!conn->is_blocked && conn->query.len >= conn->parser.need_bytes) {
             if (!conn_defer_for_eviction(conn))
@@ -289,6 +297,7 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
         } else if (conn_is_over_query_limit(conn) && !conn->is_blocked) {
             conn_close_over_query_limit(conn);
         }
+        conn->empty_reads += conn->commands == commands;
     }
     conn->is_reading = false;
     if (UNLIKELY(conn->is_blocked))
@@ -325,6 +334,7 @@ static inline void conn_end_reading(struct conn *conn) {
 void conn_read_data(struct io_stream *stream, struct bytes data) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     conn->host->reads++;
+    conn->reads++;
     conn->host->senders += conn->read_period != conn->host->period;
     conn->read_period = conn->host->period;
     conn->host->net_in_bytes += data.len;

@@ -104,3 +104,10 @@ size_t out_queue_charged_bytes(const struct out_queue *queue) {
     }
     return bytes;
 }
+
+size_t out_queue_shared_bytes(const struct out_queue *queue) {
+    size_t text_bytes = 0;
+    for (uint32_t i = 0; i < queue->count; i++)
+        text_bytes += queue->ring[(queue->head + i) & (queue->cap - 1)].len;
+    return queue->count ? queue->bytes - (text_bytes - queue->sent.text) : 0;
+}

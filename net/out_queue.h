@@ -40,5 +40,8 @@ size_t out_queue_peek(const struct out_queue *queue, struct iovec *pieces, size_
 /* Drops `bytes` from the front. */
 void out_queue_consume(struct out_queue *queue, size_t bytes);
 
+/* Unsent bytes that are references to blobs. */
+size_t out_queue_shared_bytes(const struct out_queue *queue);
+
 /* Memory of the text, plus buf_charged_bytes. */
 size_t out_queue_charged_bytes(const struct out_queue *queue);

@@ -98,6 +98,7 @@ struct config__row {
 
 extern const struct config__row config__rows[CONFIG_COUNT];
 
+extern const struct config__special config__special_rdma_bind;
 extern const struct config__special config__special_bind;
 extern const struct config__special config__special_cluster_slot_stats_enabled;
 extern const struct config__special config__special_unixsocketperm;

@@ -2,8 +2,9 @@
  *
  *   12345:M 22 Nov 2026 16:01:02.345 * Ready to accept connections
  *
- * The symbol is the level: . debug, - verbose, * notice, # warning. Any thread; each line is one write. log-format selects
- * logfmt or JSON instead, with the fields of Valkey. With syslog-enabled, lines also go to syslog (system_log.h). */
+ * The symbol is the level: . debug, - verbose, * notice, # warning. Any thread; each line is one write.
+ * log-format selects logfmt or JSON instead, with the fields of Valkey. With syslog-enabled, lines also go to syslog
+ * (system_log.h). */
 #pragma once
 
 #include "core/base/attr.h"

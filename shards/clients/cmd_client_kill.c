@@ -3,25 +3,16 @@
  * Every shard closes its matching connections, on its own thread because that touches sockets. If the caller
  * matches, it is closed after its reply. */
 #include "core/base/mem.h"
-#include "net/conn_describe.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
+#include "shards/clients/client_filter.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 
-struct kill_filter {
+struct kill_input {
     uint64_t self; /* the caller's client id */
     bool is_old_form;
-    bool is_skipping_self;
-    bool is_primary_only; /* TYPE master */
-    bool has_class;
-    enum config_client_class client_class;
-    uint64_t id;       /* 0: any */
-    int64_t age_min_s; /* 0: any */
-    struct bytes addr; /* NULL: any; these three point into `text` */
-    struct bytes laddr;
-    struct bytes user;
-    char text[];
+    struct client_filter *filter;
 };
 
 struct kill_result {
@@ -29,28 +20,14 @@ struct kill_result {
     bool is_self_hit;
 };
 
-static bool kill_matches(const struct kill_filter *f, const struct conn *conn) {
+static bool kill_matches(const struct kill_input *f, const struct conn *conn) {
     if (conn->close_asap || (conn->close_after_reply && conn_is_drained(conn)))
         return false;
-    if (conn->is_primary && (f->has_class || f->user.ptr || conn->close_reason != CONN_OPEN))
-        return false;
-    if ((f->is_primary_only && !conn->is_primary) || (f->is_skipping_self && conn->id == f->self))
-        return false;
-    if (f->id && f->id != conn->id)
-        return false;
-    if (f->addr.ptr && !bytes_equal(f->addr, bytes_cstr(conn->addr)))
-        return false;
-    if (f->laddr.ptr && !bytes_equal(f->laddr, bytes_cstr(conn->laddr)))
-        return false;
-    if (f->user.ptr && !bytes_equal(f->user, acl_user_name(conn->user)))
-        return false;
-    if (f->has_class && conn->client_class != f->client_class)
-        return false;
-    return f->age_min_s == 0 || (conn->host->now_ms - conn->created_ms) / 1000 >= f->age_min_s;
+    return !(conn->is_primary && conn->close_reason != CONN_OPEN) && client_filter_matches(f->filter, conn);
 }
 
 static void kill_collect(struct shard *shard, const void *input, void *result) {
-    const struct kill_filter *f = input;
+    const struct kill_input *f = input;
     struct kill_result *a = result;
     if (shard->primary_conn != NULL && kill_matches(f, shard->primary_conn)) {
         shard->primary_conn->close_reason = CONN_CLOSED_BY_KILL;
@@ -73,7 +50,7 @@ static void kill_collect(struct shard *shard, const void *input, void *result) {
 }
 
 static void kill_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    const struct kill_filter *f = scatter_gather_input(gather);
+    const struct kill_input *f = scatter_gather_input(gather);
     uint64_t count = 0;
     (void)shard;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
@@ -90,120 +67,26 @@ static void kill_finish(struct shard *shard, struct scatter_gather *gather, stru
         resp_err(out, REPLY_ERR_NO_CLIENT);
 }
 
+static void kill_free(void *input) {
+    mem_free(((struct kill_input *)input)->filter);
+    mem_free(input);
+}
+
 static const struct scatter_gather_ops kill_ops = {
     .result_bytes = sizeof(struct kill_result),
     .collect = kill_collect,
     .finish = kill_finish,
-    .free_input = mem_free,
+    .free_input = kill_free,
     .needs_thread = true,
 };
 
-/* ---- arguments ---- */
-
-/* Parses a positive integer. Returns false after replying with `error`. */
-static bool kill_read_positive(struct exec *x, int i, const char *error, int64_t *value_out) {
-    *value_out = 0;
-    if (num_parse_int(x->argv[i], value_out) && *value_out > 0)
-        return true;
-    resp_errorf(x->out, "ERR %s", error);
-    return false;
-}
-
-static bool kill_read_type(struct exec *x, int i, struct kill_filter *f) {
-    if (bytes_is_word(x->argv[i], "master")) {
-        f->is_primary_only = true;
-        return true;
-    }
-    f->has_class = true;
-    if (conn_class_from_name(x->argv[i], &f->client_class))
-        return true;
-    resp_errorf(x->out, "ERR Unknown client type '%.*s'", (int)x->argv[i].len, x->argv[i].ptr);
-    return false;
-}
-
-static bool kill_read_user(struct exec *x, int i, struct kill_filter *f) {
-    f->user = x->argv[i];
-    if (acl_users_find(x->conn->host->users, f->user))
-        return true;
-    resp_errorf(x->out, "ERR No such user '%.*s'", (int)x->argv[i].len, x->argv[i].ptr);
-    return false;
-}
-
-static bool kill_read_age(struct exec *x, int i, struct kill_filter *f) {
-    if (!num_parse_int(x->argv[i], &f->age_min_s)) {
-        resp_errorf(x->out, "ERR maxage is not an integer or out of range");
-        return false;
-    }
-    return kill_read_positive(x, i, "maxage should be greater than 0", &f->age_min_s);
-}
-
-/* Parses the option at argv[i] and its value. Returns false after replying with an error. */
-static bool kill_read_option(struct exec *x, int i, struct kill_filter *f) {
-    struct bytes word = x->argv[i];
-    struct bytes value = i + 1 < x->argc ? x->argv[i + 1] : BYTES_NONE;
-    if (i + 1 == x->argc) {
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-        return false;
-    }
-    if (bytes_is_word(word, "id")) {
-        int64_t id;
-        if (!kill_read_positive(x, i + 1, "client-id should be greater than 0", &id))
-            return false;
-        f->id = (uint64_t)id;
-        return true;
-    }
-    if (bytes_is_word(word, "maxage"))
-        return kill_read_age(x, i + 1, f);
-    if (bytes_is_word(word, "type"))
-        return kill_read_type(x, i + 1, f);
-    if (bytes_is_word(word, "user"))
-        return kill_read_user(x, i + 1, f);
-    if (bytes_is_word(word, "addr")) {
-        f->addr = value;
-        return true;
-    }
-    if (bytes_is_word(word, "laddr")) {
-        f->laddr = value;
-        return true;
-    }
-    bool is_yes = bytes_is_word(value, "yes");
-    if (!bytes_is_word(word, "skipme") || (!is_yes && !bytes_is_word(value, "no"))) {
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-        return false;
-    }
-    f->is_skipping_self = is_yes;
-    return true;
-}
-
-/* Copies `text` to *at, points it at the copy and advances *at. */
-static void kill_move(struct bytes *text, char **at) {
-    if (text->len)
-        memcpy(*at, text->ptr, text->len);
-    if (text->ptr)
-        text->ptr = *at;
-    *at += text->len;
-}
-
-/* Returns a deep copy in one allocation, because the filter outlives the command's arguments. */
-static struct kill_filter *kill_copy(const struct kill_filter *f) {
-    struct kill_filter *copy = mem_alloc(sizeof *f + f->addr.len + f->laddr.len + f->user.len + 1);
-    *copy = *f;
-    char *at = copy->text;
-    kill_move(&copy->addr, &at);
-    kill_move(&copy->laddr, &at);
-    kill_move(&copy->user, &at);
-    return copy;
-}
-
 void cmd_client_kill(struct exec *x) {
-    struct kill_filter f = {
-        .self = x->conn->id, .is_skipping_self = x->argc > 3, .is_old_form = x->argc == 3};
-    if (f.is_old_form)
-        f.addr = x->argv[2];
-    for (int i = 2; i < x->argc && !f.is_old_form; i += 2)
-        if (!kill_read_option(x, i, &f))
-            return;
-    scatter_gather_start(x, &kill_ops, kill_copy(&f));
+    struct client_filter *filter = client_filter_parse(x);
+    if (!filter)
+        return;
+    struct kill_input *input = mem_alloc(sizeof *input);
+    *input = (struct kill_input){.self = x->conn->id, .is_old_form = x->argc == 3, .filter = filter};
+    scatter_gather_start(x, &kill_ops, input);
 }
 
 /* ---- CLIENT UNBLOCK ---- */

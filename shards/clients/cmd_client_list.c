@@ -5,18 +5,11 @@
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "net/conn_describe.h"
+#include "shards/clients/client_filter.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
 
 #include <stdlib.h>
-
-struct list_filter {
-    bool has_class;
-    bool is_primary_only; /* TYPE master */
-    enum config_client_class client_class;
-    size_t id_count; /* 0: all */
-    uint64_t ids[];
-};
 
 struct list_line {
     uint64_t id;
@@ -30,18 +23,8 @@ struct list_result {
     struct buf lines; /* struct list_line */
 };
 
-static bool list_matches(const struct list_filter *filter, const struct conn *conn) {
-    if (filter->has_class &&
-        (conn->is_primary != filter->is_primary_only || conn->client_class != filter->client_class))
-        return false;
-    for (size_t i = 0; i < filter->id_count; i++)
-        if (filter->ids[i] == conn->id)
-            return true;
-    return filter->id_count == 0;
-}
-
-static void list_add(const struct list_filter *input, const struct conn *conn, struct list_result *a) {
-    if (conn->close_asap || !list_matches(input, conn))
+static void list_add(const struct client_filter *filter, const struct conn *conn, struct list_result *a) {
+    if (conn->close_asap || !client_filter_matches(filter, conn))
         return;
     struct list_line line = {.id = conn->id, .at = a->text.len};
     conn_describe(conn, &a->text);
@@ -98,52 +81,26 @@ static const struct scatter_gather_ops list_ops = {
     .needs_thread = true,
 };
 
-/* Parses the arguments into `filter`. Returns false after replying with an error. */
-static bool list_read(struct exec *x, struct list_filter *filter) {
-    if (x->argc == 2)
-        return true;
-    if (x->argc == 4 && bytes_is_word(x->argv[2], "type")) {
-        filter->has_class = true;
-        filter->is_primary_only = bytes_is_word(x->argv[3], "master");
-        if (!filter->is_primary_only && !conn_class_from_name(x->argv[3], &filter->client_class)) {
-            resp_errorf(x->out, "ERR Unknown client type '%.*s'", (int)x->argv[3].len, x->argv[3].ptr);
-            return false;
-        }
-        return true;
-    }
-    if (x->argc == 3 || !bytes_is_word(x->argv[2], "id")) {
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-        return false;
-    }
-    for (int i = 3; i < x->argc; i++) {
-        int64_t id;
-        if (!num_parse_int(x->argv[i], &id)) {
-            resp_errorf(x->out, "ERR Invalid client ID");
-            return false;
-        }
-        filter->ids[filter->id_count++] = (uint64_t)id;
-    }
-    return true;
-}
-
 void cmd_client_list(struct exec *x) {
-    struct list_filter *filter = mem_zalloc(sizeof *filter + (size_t)x->argc * sizeof filter->ids[0]);
-    if (list_read(x, filter))
+    struct client_filter *filter = client_filter_parse(x);
+    if (filter)
         scatter_gather_start(x, &list_ops, filter);
-    else
-        mem_free(filter);
 }
 
 void cmd_client_help(struct exec *x) {
     static const char *const lines[] = {
         "CACHING (YES|NO)",
         "    Say whether the client will cache what the next command reads.",
+        "CAPA <capability> [<capability> ...]",
+        "    With REDIRECT, a replica answers commands on keys with the address of its primary.",
         "GETNAME",
         "    Show the name of this connection.",
         "GETREDIR",
         "    Show the id of the client that receives this client's invalidations.",
         "ID",
         "    Show the id of this connection.",
+        "IMPORT-SOURCE (ON|OFF)",
+        "    Not supported: ON is an error.",
         "INFO",
         "    Describe this connection in one line.",
         "KILL <ip:port>",
@@ -158,14 +115,19 @@ void cmd_client_help(struct exec *x) {
         "      The kind of client.",
         "    * USER <username>",
         "      The user it has authenticated as.",
-        "    * ID <client-id>",
-        "      The client id.",
-        "    * MAXAGE <seconds>",
-        "      The minimum connection age.",
+        "    * ID <client-id> [<client-id> ...]",
+        "      One of these client ids.",
+        "    * MAXAGE <seconds>, IDLE <seconds>",
+        "      The minimum connection age or idle time.",
+        "    * NAME <name>, LIB-NAME <name>, LIB-VER <version>, IP <ip>, DB <number>",
+        "      The exact value.",
+        "    * FLAGS <letters>, CAPA <letters>",
+        "      All of these flags or capabilities (r: redirect).",
         "    * SKIPME (YES|NO)",
         "      Whether to skip this connection (default: yes).",
-        "LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID <client-id> [...]]",
-        "    Describe connections, one per line.",
+        "    NOT- before an option other than MAXAGE, IDLE and SKIPME inverts it.",
+        "LIST [<option> <value> [...]]",
+        "    Describe connections, one per line. The options are those of KILL; SKIPME defaults to no.",
         "NO-EVICT (ON|OFF)",
         "    Exempt this connection from client eviction.",
         "NO-TOUCH (ON|OFF)",

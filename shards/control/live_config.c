@@ -20,7 +20,7 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_stats.h"
-#include "shards/stats/slowlog.h"
+#include "shards/stats/commandlog.h"
 #include "shards/stats/stats.h"
 
 #include <errno.h>
@@ -50,7 +50,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     client_eviction_configure(shard);
     eviction_configure(shard);
     tracking_enforce_limit(shard);
-    slowlog_trim(shard);
+    commandlog_configure(shard);
     if (shard->index == 0 && shard->server->gossip)
         gossip_host_configure(shard->server, config);
 }

@@ -52,8 +52,7 @@ static void publish_role(struct server *server) {
     must(is_valid);
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
     buf_deinit(&value);
-    atomic_store(&server->is_replica, replica->host[0] != '\0');
-    atomic_store(&server->logger.is_replica, replica->host[0] != '\0');
+    server_set_primary(server, replica->host, replica->port);
 }
 
 void replica_role__set(struct shard *shard, const char *host, int port) {
@@ -91,12 +90,22 @@ static void end_change(struct shard *shard) {
 
 /* ---- demotion ---- */
 
+static bool redirect_blocked(struct shard *shard, struct conn *conn) {
+    struct buf error = {0};
+    bool is_redirected =
+        conn->follows_redirects && !shard->slots && server_put_redirect(shard->server, &error);
+    if (is_redirected)
+        blocking_refuse(shard, conn->blocked_client, buf_bytes(&error), false);
+    buf_deinit(&error);
+    return is_redirected;
+}
+
 static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
     shard->engine.is_replica = true;
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
-        if (conn->blocked_client == NULL)
+        if (conn->blocked_client == NULL || redirect_blocked(shard, conn))
             continue;
         conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
         blocking_refuse(shard, conn->blocked_client,

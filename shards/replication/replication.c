@@ -20,8 +20,7 @@ static void init_replica(struct shard *shard) {
     snprintf(replica->host, sizeof replica->host, "%s", server->config->replicaof.items[0]);
     replica->port = (int)strtol(server->config->replicaof.items[1], NULL, 10);
     server->primary->is_following = true;
-    atomic_store(&server->is_replica, true);
-    atomic_store(&server->logger.is_replica, true);
+    server_set_primary(server, replica->host, replica->port);
 }
 
 void replication_init(struct shard *shard) {

@@ -9,6 +9,7 @@
 #include "shards/request/fanout_merge.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/commandlog.h"
 
 /* One allocation: the fan-out, `part_max` parts, and a part index for each of `key_count` keys. */
 struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
@@ -21,6 +22,7 @@ struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
         .command = request->command,
         .proto = request->proto,
         .txn_id = shard_next_txn_id(shard),
+        .argc = request->argc,
         .key_count = key_count,
     };
     f->parts = (struct fanout_part *)(f + 1);
@@ -110,6 +112,19 @@ void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, con
         fanout_send(shard, f, part, request);
 }
 
+/* The parts have taken the arguments, so the entry has only the name. */
+static void fanout_log_large_reply(struct shard *shard, const struct fanout *f, size_t bytes) {
+    const struct command *c = f->command;
+    struct bytes names[] = {
+        bytes_cstr(command_get(c->parent ? (enum command_id)c->parent : (enum command_id)c->id)->name),
+        bytes_cstr(c->name)};
+    struct request r = {.command = c,
+                        .argv = names,
+                        .argc = c->parent ? 2 : 1,
+                        .to = {.conn = f->conn, .coordinator = (uint16_t)shard->index}};
+    commandlog_record(shard, COMMANDLOG_LARGE_REPLY, &r, bytes, f->argc - r.argc);
+}
+
 void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct buf_span reply,
                     unsigned from, uint64_t lsn) {
     must(part < f->part_count && f->pending > 0);
@@ -134,6 +149,8 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
         f->merge(f, &out);
     else
         fanout_merge(f, &out, &shard->engine.rng);
+    if (UNLIKELY(buf_size(&shard->scratch) >= shard->large_output_bytes))
+        fanout_log_large_reply(shard, f, buf_size(&shard->scratch));
     reply_deliver_merged(shard, f->conn, f->slot, buf_span_all(&shard->scratch), sources, f->part_count);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     fanout_free(f);

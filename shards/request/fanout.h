@@ -34,6 +34,7 @@ struct fanout {
     uint8_t proto;
     unsigned part_count;
     unsigned pending;
+    int argc;
     int key_count;
     struct fanout_part *parts;
     uint16_t *key_part; /* MERGE_KEYS: which part holds the n-th key */

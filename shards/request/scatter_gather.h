@@ -8,7 +8,7 @@
  *   static void len_collect(struct shard *shard, const void *input, void *result) {...}
  *   static void len_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {...}
  *   static const struct scatter_gather_ops len_ops = {sizeof(struct len_result), len_collect, len_finish};
- *   void cmd_slowlog_len(struct exec *x) { scatter_gather_start(x, &len_ops, NULL); }
+ *   void cmd_example_len(struct exec *x) { scatter_gather_start(x, &len_ops, NULL); }
  *
  * Shards run the callback at different times, so the result is not a consistent snapshot. The only ordering guarantee
  * is that what a shard did before its callback returned happens before the reply.

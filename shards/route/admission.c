@@ -136,6 +136,12 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     return command;
 }
 
+bool admission_check_role(struct shard *shard, const struct conn *conn, const struct command *command,
+                          struct buf *error) {
+    uint32_t redirected = conn->is_readonly ? CMD_WRITE : CMD_WRITE | CMD_READONLY;
+    return !(multi_flags(conn, command) & redirected) || !server_put_redirect(shard->server, error);
+}
+
 /* Applies replica-serve-stale-data. */
 static bool admission_stale(const struct shard *shard, const struct conn *conn, const struct command *command,
                             struct buf *error) {

@@ -17,3 +17,8 @@ bool admission_allows_fast_path(const struct shard *shard, const struct conn *co
 /* The checks that follow: maxmemory, RDB, AOF and replication state. False after appending the error. */
 bool admission_check_server(struct shard *shard, struct conn *conn, const struct command *command,
                             struct buf *error);
+
+/* For a client with CLIENT CAPA redirect: a standalone replica refuses its writes, and its reads unless it has sent
+ * READONLY, with REDIRECT and the primary's address. */
+bool admission_check_role(struct shard *shard, const struct conn *conn, const struct command *command,
+                          struct buf *error);

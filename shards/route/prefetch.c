@@ -94,16 +94,24 @@ static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct
 }
 
 /* Sends the commands that a replica may refuse to the slow path. */
-static void prefetch_restrict_for_replica(const struct shard *shard, struct conn_window *window) {
-    bool is_stale = write_check_is_stale(shard);
+static void prefetch_restrict_for_replica(const struct shard *shard, const struct conn *conn,
+                                          struct conn_window *window) {
+    bool refuses_reads = write_check_is_stale(shard) || conn->follows_redirects;
     for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
-        p->is_simple = p->is_simple && !is_stale && !(p->command->flags & CMD_WRITE);
+        p->is_simple = p->is_simple && !refuses_reads && !(p->command->flags & CMD_WRITE);
 }
 
 /* Sends the commands that a shard port redirects to the slow path. */
 static void prefetch_restrict_for_port(const struct shard *shard, struct conn_window *window) {
     for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
         p->is_simple = p->is_simple && p->owner == shard->index;
+}
+
+/* Only the slow path measures requests for COMMANDLOG. */
+static void prefetch_restrict_for_sizes(const struct shard *shard, struct conn_window *window) {
+    for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
+        p->is_simple = false;
+    window->may_be_large = shard->large_request_bytes < CONN_LARGE_REQUEST_BYTES;
 }
 
 static void prefetch_place(const struct shard *shard, struct conn_request *p) {
@@ -150,9 +158,11 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         prefetch_elements(ks, window, local_count);
     keyspace_plan_init(&shard->prefetch->plan);
     if (UNLIKELY(atomic_load(&shard->server->is_replica)) && !conn->is_primary)
-        prefetch_restrict_for_replica(shard, window);
+        prefetch_restrict_for_replica(shard, conn, window);
     if (UNLIKELY(conn->is_shard_port))
         prefetch_restrict_for_port(shard, window);
+    if (UNLIKELY(window->may_be_large))
+        prefetch_restrict_for_sizes(shard, window);
     window->is_fast_path = false;
     shard->ticks = cycles_now();
 }

@@ -106,9 +106,14 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
         return;
     }
     if (is_direct && LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, lsn))) {
-        conn_schedule_flush(conn);
+        if (UNLIKELY(buf_size(out) >= shard->large_output_bytes)) {
+            commandlog_measure_reply(shard, r, out, before);
+            conn_schedule_flush(conn);
+        }
+        conn_link_output(conn);
         return;
     }
+    commandlog_measure_reply(shard, r, out, before);
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && route_is_push(r->command)) {
         conn_push_span(conn, buf_span_all(out));
         (void)route_is_muted(conn);
@@ -498,11 +503,13 @@ static inline struct request route_request_of(const struct conn *conn, const str
 }
 
 /* Returns false after replying with a redirection. That of EXEC discards the transaction, but is no EXECABORT. */
-static bool route_admit_slot(struct shard *shard, struct conn *conn, struct request *r) {
+static bool route_admit_here(struct shard *shard, struct conn *conn, struct request *r) {
     bool is_exec = conn->is_queueing && r->command->id == COMMAND_EXEC;
     struct buf error;
     buf_init(&error);
-    if (slot_check_admit(shard, conn, r, is_exec ? multi_queued(conn) : NULL, &error))
+    if (shard->slots || conn->is_shard_port
+            ? slot_check_admit(shard, conn, r, is_exec ? multi_queued(conn) : NULL, &error)
+            : admission_check_role(shard, conn, r->command, &error))
         return true;
     if (is_exec)
         (void)multi_discard(conn);
@@ -516,7 +523,8 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
     struct buf error;
     buf_init(&error);
     if (admission_check_client(shard, conn, parsed, &error)) {
-        if (UNLIKELY(shard->slots || conn->is_shard_port) && !route_admit_slot(shard, conn, r))
+        if (UNLIKELY(shard->slots || conn->is_shard_port || conn->follows_redirects) &&
+            !route_admit_here(shard, conn, r))
             return false;
         if (admission_check_server(shard, conn, r->command, &error))
             return true;
@@ -542,6 +550,15 @@ static bool route_waits_for_migration(struct shard *shard, struct conn *conn,
 static bool route_waits_for_publisher(struct shard *shard, struct conn *conn, const struct command *command) {
     bool is_change = route_is_push(command) || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
     return UNLIKELY(is_change) && !multi_should_queue(conn, command) && publish_txn_postpone(shard, conn);
+}
+
+/* Counts an accepted command and measures it for COMMANDLOG. */
+static void route_count(struct shard *shard, struct conn *conn, struct request *r) {
+    conn->commands++;
+    if (LIKELY(conn->taken_bytes < shard->large_request_bytes && !conn->large_args))
+        return;
+    r->to = (struct reply_to){.conn = conn, .coordinator = (uint16_t)shard->index};
+    commandlog_record(shard, COMMANDLOG_LARGE_REQUEST, r, stats_command_bytes(r->argc, r->argv), 0);
 }
 
 /* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
@@ -585,7 +602,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     bool is_refused = UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error);
     if (!is_refused && route_waits_for_publisher(shard, conn, command))
         return false;
-    conn->commands++;
+    route_count(shard, conn, &r);
     if (is_refused) {
         route_reject(shard, conn, command, &error);
         return true;

@@ -1,6 +1,7 @@
-/* server.c: random identifiers and the stop request. */
+/* server.c: random identifiers, the stop request and the published role. */
 #include "shards/runtime/server.h"
 
+#include <stdio.h>
 #include <sys/random.h>
 #include <unistd.h>
 
@@ -29,4 +30,26 @@ void server_stop(struct server *server) {
 
 bool server_cancel_stop_signal(struct server *server) {
     return atomic_exchange(&server->stop_signal, 0) != 0;
+}
+
+void server_set_primary(struct server *server, const char *host, int port) {
+    bool is_replica = host[0] != '\0';
+    pthread_mutex_lock(&server->primary_mutex);
+    server->primary_address[0] = '\0';
+    if (is_replica)
+        snprintf(server->primary_address, sizeof server->primary_address, "%.255s:%d", host, port);
+    pthread_mutex_unlock(&server->primary_mutex);
+    atomic_store(&server->is_replica, is_replica);
+    atomic_store(&server->logger.is_replica, is_replica);
+}
+
+bool server_put_redirect(struct server *server, struct buf *error) {
+    if (!atomic_load(&server->is_replica))
+        return false;
+    pthread_mutex_lock(&server->primary_mutex);
+    bool is_replica = server->primary_address[0] != '\0';
+    if (is_replica)
+        buf_printf(error, "REDIRECT %s", server->primary_address);
+    pthread_mutex_unlock(&server->primary_mutex);
+    return is_replica;
 }

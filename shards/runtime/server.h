@@ -91,8 +91,10 @@ struct server {
     atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_loading;
     atomic_bool is_stopping;
-    atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
-    atomic_bool is_link_up; /* to the primary; shard 0 writes both */
+    atomic_bool is_replica;        /* the role that clients see; engine.is_replica follows it */
+    atomic_bool is_link_up;        /* to the primary; shard 0 writes both */
+    pthread_mutex_t primary_mutex; /* guards primary_address */
+    char primary_address[272];     /* "host:port"; empty on a primary */
     /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,
      * so the handover of the key orders it before any command that reads the key. */
     atomic_bool has_unpropagated_writes;
@@ -137,3 +139,9 @@ static inline size_t server_budget_share(const struct server *server, size_t pro
     size_t bytes = process_bytes / server->shard_count;
     return bytes > bytes_min ? bytes : bytes_min;
 }
+
+/* Publishes the role that clients and the log see. An empty `host` makes it that of a primary. On shard 0. */
+void server_set_primary(struct server *server, const char *host, int port);
+
+/* On a replica, appends the error "REDIRECT host:port" and returns true. Any thread. */
+bool server_put_redirect(struct server *server, struct buf *error);

@@ -43,7 +43,7 @@ struct shard {
     _Alignas(CACHE_LINE_BYTES) struct stats *metrics;
     struct repl_log *repl_log;
     struct replication *replication;
-    struct slowlog *slowlog;
+    struct commandlog *commandlog;
     struct latency *latency;
     struct monitor *monitor;
     struct pending_replies *pending_replies;
@@ -92,6 +92,10 @@ struct shard {
     struct buf scratch;                 /* replies that go through a slot */
     struct bytes *argv;                 /* decoded arguments of a batch item */
     int argv_cap;
+    /* Sizes from which COMMANDLOG or other rare handling may apply (commandlog_configure). */
+    size_t large_output_bytes; /* of a connection's output buffer */
+    size_t large_batch_reply_bytes;
+    size_t large_request_bytes;
     struct shard_stats stats;
     uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
     struct aof *aof;    /* NULL: appendonly no */

@@ -148,6 +148,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->config = config;
     server->tls = tls_context_new(&server->logger);
     server->aof->lock = -1;
+    pthread_mutex_init(&server->primary_mutex, NULL);
     server->snapshot = config_clone(config);
     acl_update_init(server);
     server->shard_count = server->cpus.shard_count;
@@ -231,6 +232,7 @@ void server_free(struct server *server) {
     config_free(server->snapshot);
     cpu_plan_free(&server->cpus);
     pthread_mutex_destroy(&server->start_mutex);
+    pthread_mutex_destroy(&server->primary_mutex);
     pthread_mutex_destroy(&server->scripting->busy_mutex);
     pthread_cond_destroy(&server->start_changed);
     for (unsigned i = 0; i < server->shard_count; i++)

@@ -32,9 +32,9 @@
 #include "shards/scripting/scripting.h"
 #include "shards/server/busy_loop.h"
 #include "shards/slots/slots.h"
+#include "shards/stats/commandlog.h"
 #include "shards/stats/latency.h"
 #include "shards/stats/monitor.h"
-#include "shards/stats/slowlog.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/batch_run.h"
 #include "shards/txn/txn_global.h"
@@ -67,7 +67,7 @@ static void shard_on_corrupt_payload(void *ctx, const char *what) {
 struct shard_block {
     struct shard shard;
     struct stats metrics;
-    struct slowlog slowlog;
+    struct commandlog commandlog;
     struct latency latency;
     struct monitor monitor;
     struct pending_replies pending_replies;
@@ -98,7 +98,7 @@ static struct shard *shard_alloc(void) {
     struct shard_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
     struct shard *shard = &block->shard;
     shard->metrics = &block->metrics;
-    shard->slowlog = &block->slowlog;
+    shard->commandlog = &block->commandlog;
     shard->latency = &block->latency;
     shard->monitor = &block->monitor;
     shard->pending_replies = &block->pending_replies;
@@ -144,7 +144,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     tracking_init(shard->tracking);
     hashtable_init(&shard->conns_by_id);
     stats_init(shard);
-    slowlog_init(shard->slowlog);
+    commandlog_init(shard->commandlog);
     acl_log_init(shard->acl_log);
     link_init_head(&shard->conns);
     link_init_head(&shard->resume);
@@ -212,7 +212,7 @@ void shard_free(struct shard *shard) {
     buf_deinit(&shard->host.held);
     mem_free(shard->argv);
     stats_deinit(shard);
-    slowlog_deinit(shard->slowlog);
+    commandlog_deinit(shard->commandlog);
     acl_log_deinit(shard->acl_log);
     latency_deinit(shard->latency);
     inbox_free(shard->inbox);

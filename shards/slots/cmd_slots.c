@@ -26,9 +26,10 @@ void cmd_asking(struct exec *x) {
 
 /* READONLY, READWRITE */
 void cmd_readonly(struct exec *x) {
-    if (!require_cluster_or_port(x))
+    bool follows_redirects = x->conn && x->conn->follows_redirects;
+    if (!follows_redirects && !require_cluster_or_port(x))
         return;
-    if (x->conn && x->engine->config->cluster_enabled)
+    if (follows_redirects || (x->conn && x->engine->config->cluster_enabled))
         x->conn->is_readonly = x->command->id == COMMAND_READONLY;
     resp_ok(x->out);
 }

@@ -9,9 +9,9 @@
 
 #include "core/base/mem.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/commandlog.h"
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/latency.h"
-#include "shards/stats/slowlog.h"
 
 enum { STATS_JOURNAL_MAX = 4 * 1024 * 1024 }; /* half a million commands; later ones cannot be rolled back */
 
@@ -121,7 +121,7 @@ void stats_record_slow(struct shard *shard, const struct request *r, uint64_t us
         shard->stats.slow_sum_us += us;
         shard->stats.slow_max_us = us > shard->stats.slow_max_us ? us : shard->stats.slow_max_us;
     }
-    slowlog_record(shard, r, us);
+    commandlog_record(shard, COMMANDLOG_SLOW, r, us, 0);
 }
 
 /* The size of a line such as "$12\r\n". */
@@ -170,11 +170,17 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
         stats_journal_append(shard->metrics, r->command, error, false, ticks);
 }
 
-ATTR_LINK_INLINE void stats_record(struct shard *shard, const struct request *r, const struct resp_out *reply,
-                                   uint64_t ticks, bool is_answered) {
+ATTR_LINK_INLINE void stats_record_execution(struct shard *shard, const struct request *r,
+                                             const struct resp_out *reply, uint64_t ticks, bool is_answered) {
     stats_count(shard, r, reply, ticks);
     if (UNLIKELY(ticks >= shard->metrics->inspect_ticks))
         stats_inspect(shard, r, reply->buf, reply->begin, ticks, is_answered);
+}
+
+void stats_record(struct shard *shard, const struct request *r, const struct resp_out *reply, uint64_t ticks,
+                  bool is_answered) {
+    stats_record_execution(shard, r, reply, ticks, is_answered);
+    commandlog_measure_reply(shard, r, reply->buf, reply->begin);
 }
 
 void stats_record_nested(struct shard *shard, const struct request *r, const struct resp_out *reply,
@@ -182,6 +188,10 @@ void stats_record_nested(struct shard *shard, const struct request *r, const str
     stats_count(shard, r, reply, ticks);
     if (UNLIKELY(ticks >= shard->metrics->inspect_ticks))
         stats_inspect(shard, r, is_in_script ? NULL : reply->buf, reply_at, ticks, true);
+    if (!is_in_script && UNLIKELY(buf_size(reply->buf) >= shard->large_output_bytes) &&
+        reply_at < reply->buf->len)
+        commandlog_record(shard, COMMANDLOG_LARGE_REPLY, r,
+                          buf_span_size(buf_span_from(reply->buf, reply_at)), 0);
 }
 
 /* Returns the index of the error code in stats.errors. */

@@ -7,6 +7,7 @@
 #include "core/base/histogram.h"
 #include "core/exec/exec.h"
 #include "shards/runtime/request.h"
+#include "shards/stats/commandlog.h"
 
 #include <stdatomic.h>
 
@@ -95,7 +96,7 @@ struct stats {
 
 /* Per server; any thread. */
 struct stats_shared {
-    atomic_uint_fast64_t next_slowlog_id;
+    atomic_uint_fast64_t next_commandlog_ids[COMMANDLOG_KINDS];
     atomic_uint monitor_count; /* of all shards */
 };
 
@@ -109,6 +110,10 @@ void stats_configure(struct shard *shard);
  * check. */
 void stats_record(struct shard *shard, const struct request *request, const struct resp_out *reply,
                   uint64_t ticks, bool is_answered);
+
+/* The same without the check for a large reply, which the caller merges with its own check of the size. */
+void stats_record_execution(struct shard *shard, const struct request *request, const struct resp_out *reply,
+                            uint64_t ticks, bool is_answered);
 
 /* Records a command of a script or of EXEC, whose reply starts at offset `reply_at`. HOTKEYS charges the work of a
  * script to the script's declared keys instead. */

@@ -12,6 +12,7 @@
 #include "shards/runtime/batch.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/commandlog.h"
 #include "shards/txn/batch_prefetch.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/lock_wait.h"
@@ -130,8 +131,11 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
     size_t before = batch->replies.len;
     if (!execute_request(shard, &request, &batch->replies, &result->lsn))
         return;
-    if (UNLIKELY(batch->replies.len - before >= BLOB_SHARE_MIN_BYTES || batch->replies.refs != NULL))
+    if (UNLIKELY(batch->replies.len - before >= shard->large_batch_reply_bytes ||
+                 batch->replies.refs != NULL)) {
+        commandlog_measure_reply(shard, &request, &batch->replies, before);
         batch_note_large_reply(shard, batch, item, before);
+    }
     result->reply_bytes = batch->replies.len - before;
 }
 

@@ -81,7 +81,7 @@ static bool execute_now(struct shard *shard, const struct request *r, struct buf
     repl_log_next_request(shard->repl_log);
     shard->ticks = cycles_now();
     if (LIKELY(!x.is_waiting && !x.needs_retry && !x.is_gathering))
-        stats_record(shard, r, &reply, shard->ticks - begun, !x.is_deferred);
+        stats_record_execution(shard, r, &reply, shard->ticks - begun, !x.is_deferred);
     if (UNLIKELY(x.needs_retry))
         txn_retry(shard, r);
     bool has_woken = wait_queue_is_due(shard->wait_queue);

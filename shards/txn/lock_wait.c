@@ -1,5 +1,6 @@
 /* lock_wait.c: queues a request on its key locks, and runs or refuses it later. */
 #include "shards/txn/lock_wait.h"
+#include "shards/stats/commandlog.h"
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
@@ -107,6 +108,7 @@ static void lock_wait_run(struct shard *shard, struct deferred *p) {
     repl_log_leave(shard->repl_log, outer);
     repl_log_close(p->repl_slot);
     key_locks_leave(&shard->locks, waiter);
+    commandlog_measure_reply(shard, &p->request, &p->reply, 0);
     p->undelivered_bytes = output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0);
     if (is_answered)
         deferred_reply(shard, p);

@@ -7,7 +7,8 @@ import pytest
 from support.resp import Error, Status, Verbatim
 
 FIELDS = ("id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem multi-mem rbs rbp "
-          "obl oll omem tot-mem events cmd user redir resp lib-name lib-ver io-thread tot-net-in tot-net-out tot-cmds").split()
+          "obl oll omem omem-shared omem-unshared tot-mem events cmd user redir resp lib-name lib-ver io-thread tot-net-in tot-net-out tot-cmds "
+          "read-events avg-pipeline-len-sum avg-pipeline-len-cnt").split()
 
 
 def rows(text):
@@ -65,7 +66,7 @@ def test_fields_reflect_the_connection_state(server):
     assert (row["addr"], row["laddr"]) == (address(client), f"127.0.0.1:{server.port}")
     assert (row["name"], row["lib-name"], row["lib-ver"], row["db"]) == ("me", "lib(x)", "1.2", "3")
     assert (row["flags"], row["cmd"], row["resp"], row["user"]) == ("eT", "client|list", "2", "default")
-    assert int(row["tot-cmds"]) == 8
+    assert int(row["tot-cmds"]) == 7
     assert int(row["tot-net-in"]) > 100 and int(row["tot-net-out"]) > 6 * 5
     assert int(row["tot-mem"]) > 0
 

@@ -210,10 +210,29 @@ def test_manual_failover_in_all_three_modes(new_server):
     wait_until(lambda: a.follows(replica))
 
 
+@pytest.mark.parametrize("backend", ["io_uring", "epoll"])
+def test_shutdown_safe_and_failover(new_server, backend):
+    """The node timeout is far longer than the test, so only the announcement can start the election."""
+    a, b, c, replica = create_cluster(new_server, 3, 1, shards=1, backend=backend, args={"cluster-node-timeout": 600000})
+    assert a("SHUTDOWN", "SAFE") == "ERR Errors trying to SHUTDOWN. Check logs."
+    assert a("SET", "{b}", "kept") == "OK"
+    a.client.send("SHUTDOWN", "FAILOVER")
+    assert a.server.wait_for_exit() == 0
+    wait_until(lambda: replica("GET", "{b}") == b"kept")
+    b.client.send("SHUTDOWN", "SAFE", "FORCE")
+    assert b.server.wait_for_exit() == 0
+
+
+def test_a_forgotten_node_returns_after_the_blacklist_ttl(new_server):
+    a, b, c = create_cluster(new_server, 3, shards=1, args={"cluster-blacklist-ttl": 0})
+    assert a("CLUSTER", "FORGET", b.id) == "OK"
+    wait_until(lambda: b.id in a.nodes() and c.id in a.nodes())
+
+
 def test_writes_resume_when_a_manual_failover_times_out(new_server, long):
     if long <= 1:
-        pytest.skip("the pause lasts 10 s")
-    primary, replica = create_cluster(new_server, 1, 1)
+        pytest.skip("the pause lasts 4 s")
+    primary, replica = create_cluster(new_server, 1, 1, args={"cluster-manual-failover-timeout": 2000})
     assert replica("DEBUG", "DROP-CLUSTER-PACKET-FILTER", VOTE) == replica("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: "granted" in primary.server.log())
     assert primary("GET", KEY) is None
