@@ -27,7 +27,8 @@ def test_each_filter_and_its_negation(own):
                  "CLIENT NO-TOUCH ON", "CLIENT CAPA unknown redirect")
     address = fields(odd.do("CLIENT INFO"))["addr"]
     admin_id, other_id, odd_id = (client("CLIENT", "ID") for client in (admin, other, odd))
-    odd.do("SUBSCRIBE c")
+    odd.send("SUBSCRIBE", "c")
+    odd.read()
     wait_until(lambda: listed(admin, "") == {admin_id, other_id, odd_id})
     for condition in ("USER u", "NAME odd", "LIB-NAME lib", "LIB-VER 1", "DB 2", "FLAGS TP", "CAPA r", "TYPE pubsub",
                       f"ADDR {address}", f"ID 99999 {odd_id}"):

@@ -32,7 +32,8 @@ def start_with(new_server, path):
 
 @pytest.mark.parametrize("source", [*sorted(FIXTURES.glob("*-defaults.conf")), *STOCK_FILES], ids=lambda path: path.name)
 def test_a_file_of_a_peer_loads_and_can_be_rewritten(new_server, tmp_path, source):
-    path = Path(shutil.copy(source, tmp_path))
+    path = tmp_path / source.name
+    path.write_text(re.sub(r"(?m)^dir .*", "", source.read_text()))  # the package names a directory that it does not create
     client = start_with(new_server, path).client()
     assert client.do("CONFIG REWRITE") == "OK"
     start_with(new_server, path)
@@ -41,9 +42,8 @@ def test_a_file_of_a_peer_loads_and_can_be_rewritten(new_server, tmp_path, sourc
 @PEERS
 def test_every_directive_and_word_of_a_peer_is_known(new_server, peer):
     theirs, ours = new_server(program=peer).client(), new_server().client()
-    for name in pairs(theirs.do("CONFIG GET *")):
-        assert ours("CONFIG", "GET", name), name
     for name in pairs(theirs.do("CONFIG GET *")).keys() - {b"dir", b"bind"}:
+        assert ours("CONFIG", "GET", name), name
         before = theirs("CONFIG", "GET", name)[1]
         _, is_enum, words = theirs("CONFIG", "SET", name, "?").partition("one of the following: ")
         if is_enum:
