@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from support.resp import info_dict
 from support.wait import wait_for_info, wait_until
 
 
@@ -98,3 +99,15 @@ def test_unread_large_values_count_as_shared_output(own):
     wait_until(lambda: int(fields(client.do("CLIENT LIST NAME reader"))["omem-shared"]) > 1 << 20)
     line = fields(client.do("CLIENT LIST NAME reader"))
     assert int(line["omem"]) == int(line["omem-shared"]) + int(line["omem-unshared"])
+
+
+def test_a_command_with_many_arguments_leaves_no_memory_behind(own):
+    client = own.client()
+
+    def used():
+        client.pipeline(*[f"GET k{n}" for n in range(8)])  # the shards stay active
+        return int(info_dict(client.do("INFO memory"))["used_memory"])
+
+    before = used()
+    assert client("DEL", *range(100000)) == 0
+    wait_until(lambda: used() < before + 200000)
