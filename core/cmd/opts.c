@@ -15,6 +15,9 @@ static const struct opt *find_row(const struct opt *table, size_t count, struct 
 }
 
 bool opts_parse(struct exec *x, int from, const struct opt *table, size_t count, struct opts *opts_out) {
+    opts_out->table = table;
+    opts_out->count = count;
+    opts_out->from = from;
     opts_out->seen = 0;
     for (int i = from; i < x->argc; i++) {
         const struct opt *row = find_row(table, count, x->argv[i]);
@@ -43,6 +46,19 @@ int opts_value_at(const struct opts *opts, uint32_t bit) {
 
 struct bytes opts_value(const struct exec *x, const struct opts *opts, uint32_t bit) {
     return x->argv[opts_value_at(opts, bit)];
+}
+
+bool opts_next_value(const struct exec *x, const struct opts *opts, uint32_t bit, int *at) {
+    if (!(opts->seen & bit) || *at == opts_value_at(opts, bit))
+        return false;
+    for (int i = *at == 0 ? opts->from : *at + 1;; i++) {
+        const struct opt *row = find_row(opts->table, opts->count, x->argv[i]);
+        i += row->has_value;
+        if (row->bit == bit) {
+            *at = i;
+            return true;
+        }
+    }
 }
 
 void opts_reply_expire_error(struct exec *x) {

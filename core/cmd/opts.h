@@ -48,6 +48,9 @@ struct opt {
     }
 
 struct opts {
+    const struct opt *table; /* this and the next two: as given to opts_parse */
+    size_t count;
+    int from;
     uint32_t seen;
     int stopped_at;         /* after a failure, argv index of the offending argument */
     int value_at[OPTS_MAX]; /* argv index of each option's value, by bit position */
@@ -66,6 +69,10 @@ bool opts_parse_or_reply(struct exec *x, int from, const struct opt *table, size
 /* Return the value, or its argv index, of an option that must be present. */
 struct bytes opts_value(const struct exec *x, const struct opts *opts, uint32_t bit);
 int opts_value_at(const struct opts *opts, uint32_t bit);
+
+/* Advances *at, which starts as 0, to the argv index of the option's next value. Returns false after the last. For
+ * commands that validate every value of a repeated option. */
+bool opts_next_value(const struct exec *x, const struct opts *opts, uint32_t bit, int *at);
 
 /* Parses argv[i] as the positive value of option `bit` (OPT_EX, OPT_PX, OPT_EXAT or OPT_PXAT) and converts it to
  * Unix milliseconds. Returns false after replying with an error. */

@@ -50,8 +50,9 @@ bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
         opts_parse(x, from, options, COUNT_OF(options) - (x->command->id != COMMAND_SCAN), &opts);
     args->pattern = BYTES_NONE;
     args->has_no_values = (opts.seen & (SCAN_ARGS_NOVALUES | SCAN_ARGS_NOSCORES)) != 0;
-    if ((opts.seen & SCAN_ARGS_COUNT) && !cmd_arg_int(x, opts_value_at(&opts, SCAN_ARGS_COUNT), &count))
-        return false;
+    for (int at = 0; count >= 1 && opts_next_value(x, &opts, SCAN_ARGS_COUNT, &at);)
+        if (!cmd_arg_int(x, at, &count))
+            return false;
     if (count < 1 || !is_parsed) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;

@@ -50,7 +50,7 @@ def xinfo(reply):
         reply = [item for pair in reply for item in pair]
     if not isinstance(reply, list):
         return "time" if isinstance(reply, int) and CLOCK_MS_MIN < reply < 10 * CLOCK_MS_MIN else reply
-    return [min(item, 0) if name in (*IDLE_FIELDS, b"radix-tree-nodes") else xinfo(item) for name, item in zip([None, *reply], reply)]
+    return [min(item, 0) if name in (*IDLE_FIELDS, b"radix-tree-keys", b"radix-tree-nodes") else xinfo(item) for name, item in zip([None, *reply], reply)]
 
 
 def flat(reply):
@@ -95,7 +95,7 @@ def reduce_replies(commands, data):
 
 
 def reduce_events(data):
-    """Returns the events in order for each key. Redis repeats `keymiss` where it looks a key up twice."""
+    """Returns the events in order for each key. XREAD of Redis repeats `keymiss`."""
     by_key = {}
     for event in EVENT.findall(data):
         kind, _, rest, message = event

@@ -23,50 +23,50 @@ void cmd_dump(struct exec *x) {
     buf_deinit(&dump);
 }
 
-enum {
-    RESTORE_REPLACE = OPT_OWN,
-    RESTORE_ABSTTL = OPT_OWN << 1,
-    RESTORE_IDLETIME = OPT_OWN << 2,
-    RESTORE_FREQ = OPT_OWN << 3,
-    FREQ_MAX = 255,
-};
+enum { FREQ_MAX = 255 };
 
 struct restore {
-    struct opts opts;
+    bool is_replace;
+    bool is_absolute;
+    int access_at;        /* argv index of IDLETIME or FREQ; 0: none */
     int64_t idle_seconds; /* -1: not given */
     int64_t frequency;    /* -1: not given */
     int64_t expire_ms;
 };
 
+static bool parse_bounded(struct exec *x, int i, int64_t max, const char *error, int64_t *value_out) {
+    if (!cmd_arg_int(x, i, value_out))
+        return false;
+    if (*value_out >= 0 && *value_out <= max)
+        return true;
+    resp_error(x->out, bytes_cstr(error));
+    return false;
+}
+
 /* Parses the options, reporting errors in argument order. Returns false after replying with an error. */
 static bool parse_options(struct exec *x, struct restore *args) {
-    static const struct opt options[] = {
-        {"replace", RESTORE_REPLACE, 0, false},
-        {"absttl", RESTORE_ABSTTL, 0, false},
-        {"idletime", RESTORE_IDLETIME, RESTORE_FREQ, true},
-        {"freq", RESTORE_FREQ, RESTORE_IDLETIME, true},
-    };
-    bool is_parsed = opts_parse(x, 4, options, COUNT_OF(options), &args->opts);
-    args->idle_seconds = args->frequency = -1;
-    if (args->opts.seen & RESTORE_IDLETIME) {
-        if (!cmd_arg_int(x, opts_value_at(&args->opts, RESTORE_IDLETIME), &args->idle_seconds))
-            return false;
-        if (args->idle_seconds < 0) {
-            resp_errorf(x->out, "ERR Invalid IDLETIME value, must be >= 0");
-            return false;
+    *args = (struct restore){.idle_seconds = -1, .frequency = -1};
+    bool ok = true;
+    for (int i = 4; ok && i < x->argc; i++) {
+        bool has_value = i + 1 < x->argc;
+        if (bytes_is_word(x->argv[i], "replace")) {
+            args->is_replace = true;
+        } else if (bytes_is_word(x->argv[i], "absttl")) {
+            args->is_absolute = true;
+        } else if (has_value && args->frequency < 0 && bytes_is_word(x->argv[i], "idletime")) {
+            args->access_at = i;
+            ok = parse_bounded(x, ++i, INT64_MAX, "ERR Invalid IDLETIME value, must be >= 0",
+                               &args->idle_seconds);
+        } else if (has_value && args->idle_seconds < 0 && bytes_is_word(x->argv[i], "freq")) {
+            args->access_at = i;
+            ok = parse_bounded(x, ++i, FREQ_MAX, "ERR Invalid FREQ value, must be >= 0 and <= 255",
+                               &args->frequency);
+        } else {
+            resp_err(x->out, REPLY_ERR_SYNTAX);
+            ok = false;
         }
     }
-    if (args->opts.seen & RESTORE_FREQ) {
-        if (!cmd_arg_int(x, opts_value_at(&args->opts, RESTORE_FREQ), &args->frequency))
-            return false;
-        if (args->frequency < 0 || args->frequency > FREQ_MAX) {
-            resp_errorf(x->out, "ERR Invalid FREQ value, must be >= 0 and <= 255");
-            return false;
-        }
-    }
-    if (!is_parsed)
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-    return is_parsed;
+    return ok;
 }
 
 /* Parses the TTL in argv[2], where 0 means none. Returns false after replying with an error. */
@@ -81,7 +81,7 @@ static bool parse_ttl(struct exec *x, struct restore *args) {
     }
     if (time == 0)
         return true;
-    if (!(args->opts.seen & RESTORE_ABSTTL) && !num_add(time, x->engine->now_ms, &time)) {
+    if (!args->is_absolute && !num_add(time, x->engine->now_ms, &time)) {
         opts_reply_expire_error(x);
         return false;
     }
@@ -173,11 +173,9 @@ static void put_effect(struct key_view *kv, const struct restore *args) {
                             BYTES_LIT("ABSTTL"),
                             BYTES_LIT("REPLACE")};
     int argc = 6;
-    uint32_t access = args->opts.seen & (RESTORE_IDLETIME | RESTORE_FREQ);
-    if (access != 0) {
-        int at = opts_value_at(&args->opts, access);
-        argv[argc++] = x->argv[at - 1];
-        argv[argc++] = x->argv[at];
+    if (args->access_at != 0) {
+        argv[argc++] = x->argv[args->access_at];
+        argv[argc++] = x->argv[args->access_at + 1];
     }
     effect_put(kv, argc, argv);
 }
@@ -189,7 +187,7 @@ void cmd_restore(struct exec *x) {
     if (!parse_options(x, &args))
         return;
     bool dest_exists = key_open_write(x, x->argv[1], &kv);
-    if (dest_exists && !(args.opts.seen & RESTORE_REPLACE)) {
+    if (dest_exists && !args.is_replace) {
         resp_err(x->out, REPLY_ERR_BUSYKEY);
         return;
     }

@@ -118,8 +118,9 @@ void cmd_copy(struct exec *x) {
     struct key_view to;
     int db = x->db;
     bool is_parsed = opts_parse(x, 3, options, COUNT_OF(options), &opts);
-    if ((opts.seen & COPY_DB) && !cmd_arg_db(x, opts_value_at(&opts, COPY_DB), &db))
-        return;
+    for (int at = 0; opts_next_value(x, &opts, COPY_DB, &at);)
+        if (!cmd_arg_db(x, at, &db))
+            return;
     if (!is_parsed) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;

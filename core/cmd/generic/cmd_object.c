@@ -78,8 +78,9 @@ void cmd_memory_usage(struct exec *x) {
     int64_t samples = 0;
     if (!opts_parse_or_reply(x, 3, options, COUNT_OF(options), &opts))
         return;
-    if ((opts.seen & USAGE_SAMPLES) && !cmd_arg_int(x, opts_value_at(&opts, USAGE_SAMPLES), &samples))
-        return;
+    for (int at = 0; samples >= 0 && opts_next_value(x, &opts, USAGE_SAMPLES, &at);)
+        if (!cmd_arg_int(x, at, &samples))
+            return;
     if (samples < 0)
         resp_err(x->out, REPLY_ERR_SYNTAX);
     else if (key_open_no_effects(x, x->argv[2], &kv))

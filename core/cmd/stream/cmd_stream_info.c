@@ -82,15 +82,6 @@ static void put_full_consumer(struct exec *x, const struct stream_group *g, cons
     put_pending(x, g, c, max);
 }
 
-/* Counts the pending messages that XNACK has released: those that no consumer owns. */
-static size_t count_released(const struct stream_group *g) {
-    struct ordset_iter iter;
-    size_t count = g->pel.count;
-    for (void *item = ordset_seek_first(&g->consumers, &iter); item != NULL; item = ordset_next(&iter))
-        count -= stream_consumer_at(item)->pel.count;
-    return count;
-}
-
 static void put_full_group(struct exec *x, const struct stream *s, const struct stream_group *g,
                            uint64_t max) {
     struct ordset_iter iter;
@@ -100,7 +91,7 @@ static void put_full_group(struct exec *x, const struct stream *s, const struct 
     put_int_or_null(x, "entries-read", g->entries_read);
     put_lag(x, s, g);
     put_int(x, "pel-count", (int64_t)g->pel.count);
-    put_int(x, "nacked-count", (int64_t)count_released(g));
+    put_int(x, "nacked-count", (int64_t)g->released_count);
     put_pending(x, g, NULL, max);
     resp_bulk_cstr(x->out, "consumers");
     resp_array(x->out, g->consumers.count);

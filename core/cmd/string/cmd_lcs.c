@@ -168,8 +168,9 @@ void cmd_lcs(struct exec *x) {
         return;
     }
     bool is_parsed = opts_parse(x, 3, options, COUNT_OF(options), &opts);
-    if ((opts.seen & LCS_MINMATCHLEN) && !cmd_arg_int(x, opts_value_at(&opts, LCS_MINMATCHLEN), &min_len))
-        return;
+    for (int at = 0; opts_next_value(x, &opts, LCS_MINMATCHLEN, &at);)
+        if (!cmd_arg_int(x, at, &min_len))
+            return;
     if (!is_parsed) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
