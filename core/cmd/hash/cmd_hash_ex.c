@@ -133,22 +133,20 @@ static void hsetex_effect(struct key_view *kv, const struct hsetex_request *r, s
     *effect_dirty_counter(kv) += pairs - 1;
 }
 
-/* Handles an expire time in the past by deleting the fields. */
+/* Handles an expire time in the past by deleting the fields. Each counts as a change, even if it did not exist. */
 static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
     struct cmd_hash_effect effect;
-    size_t removed = 0;
     cmd_hash_effect_begin(&effect, kv, "HDEL", r->pairs.count);
     if (kv->entry != NULL)
         hash_enable_ttls(kv->entry); /* same encoding change as for a future time */
-    for (size_t i = 0; i < r->pairs.count && kv->entry != NULL; i++) {
+    for (size_t i = 0; i < r->pairs.count; i++) {
         struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
-        if (!hash_remove(kv->entry, field))
-            continue;
+        if (kv->entry != NULL)
+            (void)hash_remove(kv->entry, field);
         cmd_hash_effect_add(&effect, field);
-        removed++;
     }
-    cmd_hash_effect_end(&effect, kv, removed > 0);
-    *effect_dirty_counter(kv) += removed > 0 ? removed - 1 : 0;
+    cmd_hash_effect_end(&effect, kv, true);
+    *effect_dirty_counter(kv) += r->pairs.count - 1;
     kv->x->engine->stats.expired_fields += r->pairs.count;
     resp_int(kv->x->out, 1);
     bool existed = kv->entry != NULL;

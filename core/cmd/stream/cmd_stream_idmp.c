@@ -113,6 +113,7 @@ void cmd_xcfgset(struct exec *x) {
     stream_idmp_configure(s, args.duration_s == 0 ? duration_s : args.duration_s,
                           args.max_size == 0 ? max_size : (uint64_t)args.max_size);
     cmd_stream_changed(&kv);
+    kv.is_metadata_only = true;
     effect_put_verbatim(&kv);
     resp_ok(x->out);
 }
@@ -149,6 +150,7 @@ void cmd_xidmprecord(struct exec *x) {
     } else {
         stream_idmp_put(s, x->argv[2], x->argv[3], id, x->engine->now_ms);
         cmd_stream_changed(&kv);
+        kv.is_metadata_only = true;
         effect_put_verbatim(&kv);
         resp_ok(x->out);
     }
