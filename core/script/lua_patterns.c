@@ -8,7 +8,7 @@
  *   I2  No resource is held across count_steps(), which may raise an error.
  *
  * As in Lua 5.1, an empty match may directly follow a match, a start past the end is clamped, and in a
- * replacement % before a non-digit is literal. */
+ * replacement % before a non-digit is literal. A pattern ends at its first zero byte. */
 #include "core/script/lua_patterns.h"
 
 #include "core/base/attr.h"
@@ -317,12 +317,11 @@ static const char *match_pattern(struct search *s, const char *at, const char *p
 /* Reads text and pattern, the arguments 1 and 2. */
 static void search_open(struct search *s, lua_State *L) {
     size_t text_len;
-    size_t pattern_len;
     s->L = L;
     s->text = luaL_checklstring(L, 1, &text_len);
-    s->pattern = luaL_checklstring(L, 2, &pattern_len);
+    s->pattern = luaL_checkstring(L, 2);
     s->text_end = s->text + text_len;
-    s->pattern_end = s->pattern + pattern_len;
+    s->pattern_end = s->pattern + strlen(s->pattern);
     s->steps = PATTERN_STEPS;
 }
 
@@ -356,7 +355,7 @@ static int push_range(lua_State *L, const char *text, const char *from, const ch
 }
 
 static int find_plain(const struct search *s, const char *at) {
-    size_t len = (size_t)(s->pattern_end - s->pattern);
+    size_t len = lua_rawlen(s->L, 2); /* including what follows a zero byte */
     const char *found = len ? memmem(at, (size_t)(s->text_end - at), s->pattern, len) : at;
     if (found)
         return push_range(s->L, s->text, found, found + len);
@@ -366,7 +365,7 @@ static int find_plain(const struct search *s, const char *at) {
 
 static bool is_plain(const struct search *s) {
     for (const char *p = s->pattern; p < s->pattern_end; p++)
-        if (*p && strchr("^$*+?.([%-", *p))
+        if (strchr("^$*+?.([%-", *p))
             return false;
     return true;
 }
