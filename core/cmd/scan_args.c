@@ -15,16 +15,16 @@ enum {
 };
 
 bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) {
-    bool has_sign = text.len > 0 && (text.ptr[0] == '-' || text.ptr[0] == '+');
-    bool ok = !has_sign || text.len > 1;
+    bool has_sign = text.len > 1 && (text.ptr[0] == '-' || text.ptr[0] == '+');
+    bool ok = text.len > 0;
     uint64_t value = 0;
     for (size_t at = has_sign ? 1 : 0; at < text.len && ok; at++) {
         unsigned digit = (unsigned char)text.ptr[at] - (unsigned)'0';
         ok = digit <= 9 && !__builtin_mul_overflow(value, 10, &value) &&
              !__builtin_add_overflow(value, digit, &value);
     }
-    *cursor_out = ok && has_sign && text.ptr[0] == '-' ? -value : value;
-    return ok;
+    *cursor_out = value;
+    return ok && (value == 0 || text.ptr[0] != '-');
 }
 
 bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) {

@@ -13,7 +13,7 @@ struct scan_args {
     bool has_no_values;   /* HSCAN NOVALUES, ZSCAN NOSCORES */
 };
 
-/* Parses a cursor without replying. As in Redis, an empty string is 0 and a negative number wraps around. */
+/* Parses a cursor without replying. As in Redis 8.8, an empty string and a negative number are invalid. */
 bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) ATTR_MUST_USE;
 
 /* Parses argv[i] as a cursor. */

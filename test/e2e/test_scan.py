@@ -22,6 +22,12 @@ def fill(client, count):
     return sorted(keys)
 
 
+def test_empty_and_negative_cursors_are_invalid(client):
+    for command in (["SCAN"], ["HSCAN", "k"], ["SSCAN", "k"], ["ZSCAN", "k"]):
+        for cursor in ("", "-1", "+"):
+            assert client(*command, cursor) == "ERR invalid cursor"
+
+
 def pages(client, *command, options=()):
     cursor = None
     while cursor != b"0":
@@ -80,7 +86,7 @@ def test_keys_that_are_lent_to_a_transaction_are_found(new_server):
 
 def test_any_cursor_is_accepted(client):
     fill(client, 50)
-    for cursor in (-1, 2**64 - 1, 2**63, 10**14, "+5", ""):
+    for cursor in (2**64 - 1, 2**63, 10**14, "+5", "-0"):
         assert int(client("SCAN", cursor)[0]) < 256
     assert client("SCAN", "x") == "ERR invalid cursor"
 
