@@ -11,16 +11,20 @@
 #include "net/conn_describe.h"
 #include "shards/runtime/server.h"
 
-enum { CLIENT_EVICTION_SLACK_DIVISOR = 128 };
+enum {
+    CLIENT_EVICTION_SLACK_DIVISOR = 128,
+    CLIENT_EVICTION_MIN_BYTES = 128 * 1024, /* as in Redis; with less, no client could correct the setting */
+};
 
 struct client_eviction_call {
     struct message message;
 };
 
 static size_t client_eviction_bytes(const struct config *config) {
-    if (config->maxmemory_clients >= 0)
-        return (size_t)config->maxmemory_clients;
-    return (size_t)((uint64_t)-config->maxmemory_clients * (uint64_t)config->maxmemory / 100);
+    size_t bytes = config->maxmemory_clients >= 0
+                       ? (size_t)config->maxmemory_clients
+                       : (size_t)((uint64_t)-config->maxmemory_clients * (uint64_t)config->maxmemory / 100);
+    return bytes > 0 && bytes < CLIENT_EVICTION_MIN_BYTES ? CLIENT_EVICTION_MIN_BYTES : bytes;
 }
 
 static bool client_eviction_is_over(const struct shard *shard) {

@@ -318,6 +318,14 @@ def test_output_limit_applies_before_client_eviction(server):
     control("CONFIG", "SET", "maxmemory-clients", 0, "client-output-buffer-limit", "normal 0 0 0")
 
 
+def test_a_tiny_maxmemory_clients_leaves_room_to_correct_it(new_server):
+    """As in Redis 8.8.0 and Valkey 9.1.0, for example after `10` was typed for `10%`."""
+    client = new_server(shards=2).client()
+    assert client("CONFIG", "SET", "maxmemory-clients", 10) == "OK"
+    assert client("PING") == "PONG"
+    assert client("CONFIG", "SET", "maxmemory-clients", 0) == "OK"
+
+
 def test_a_no_evict_client_is_not_evicted(server):
     client, other = server.client(), server.client()
     client("CLIENT", "NO-EVICT", "on")
