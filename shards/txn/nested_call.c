@@ -10,9 +10,9 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/base/num.h"
 #include "core/cmd/generic/sort_plan.h"
 #include "core/exec/lent.h"
+#include "net/cmd_conn.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
@@ -74,21 +74,6 @@ static bool nested_can_run(const struct shard *shard, const struct exec *outer,
     case SCOPE_MULTI: break;
     }
     return false;
-}
-
-/* SELECT without a connection: scripts have none, and EXEC has one only on the coordinator. */
-static void nested_select(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
-    int64_t db;
-    if (!num_parse_int(call->argv[1], &db)) {
-        resp_err(out, REPLY_ERR_NOT_INT);
-        return;
-    }
-    if (db < 0 || db >= outer->engine->db_count) {
-        resp_err(out, outer->engine->config->cluster_enabled ? REPLY_ERR_CLUSTER_SELECT : REPLY_ERR_DB_INDEX);
-        return;
-    }
-    *call->db = (int)db;
-    resp_ok(out);
 }
 
 static struct exec nested_exec(const struct exec *outer, const struct nested_call *call,
@@ -226,7 +211,8 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     if (call->command->scope == SCOPE_SUBSCRIBERS) {
         nested_publish(outer, call, &out);
     } else if (call->command->id == COMMAND_SELECT) {
-        nested_select(outer, call, &out);
+        /* Scripts have no connection, and EXEC has one only on the coordinator. */
+        cmd_conn_select(outer->engine, call->argv[1], call->db, &out);
         outer->engine->stats.errors += out.errors; /* as exec_run does */
     } else if (himport_is_set(call->command)) {
         nested_import(outer, call, &out);

@@ -185,6 +185,12 @@ def test_aof_preserves_the_order_of_a_transaction_that_yields(new_server):
     assert server.start().client()("MGET", *KEYS) == [b"last"] * len(KEYS)
 
 
+def test_select_beyond_32_bits_gets_the_error_of_redis_8_8(client):
+    error = "ERR value is out of range, value must between -2147483648 and 2147483647"
+    assert client("SELECT", 2**31) == error
+    assert client("EVAL", "return redis.pcall('select', ARGV[1])", 0, -2**31 - 1) == error
+
+
 def test_exec_does_not_undo_a_select_pipelined_after_it(new_server):
     """As in Redis 8.8. EXEC waits for keys of other shards, so the SELECT runs first."""
     client = new_server(shards=4).client()
