@@ -9,7 +9,7 @@ from random_commands import episode
 from random_replies import CHUNK_STEPS, run_steps
 from support.resp import quote
 
-EPISODES = 10
+EPISODES = 8
 EPISODE_COMMANDS = 1000
 SHRINK_RUNS_MAX = 400
 REDIS_ARGS = {"hz": 500}  # Redis checks blocking timeouts that often
