@@ -146,6 +146,8 @@ static void undo_counts(const struct undo *undo) {
     stats->errors = undo->before.errors;
     stats->hits = undo->before.hits;
     stats->misses = undo->before.misses;
+    stats->expired = undo->before.expired;
+    stats->expired_fields = undo->before.expired_fields;
 }
 
 /* Discards the reply, and the lines for MONITOR, which shows the retry instead. */

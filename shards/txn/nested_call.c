@@ -78,9 +78,8 @@ static bool nested_can_run(const struct shard *shard, const struct exec *outer,
 
 static struct exec nested_exec(const struct exec *outer, const struct nested_call *call,
                                struct resp_out *out) {
-    /* A rollback discards effects, but restores only the keys of write commands. */
-    bool may_lose_effects =
-        outer->undo != NULL && effect_is_wanted(outer->engine) && !(call->command->flags & CMD_WRITE);
+    /* A rollback discards effects and events, but restores only the keys of write commands. */
+    bool may_lose_effects = outer->undo != NULL && !(call->command->flags & CMD_WRITE);
     return (struct exec){
         .engine = outer->engine,
         .engines = outer->engines,

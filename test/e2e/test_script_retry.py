@@ -151,6 +151,22 @@ def test_the_count_that_pfcount_caches_is_rolled_back(new_server):
     assert server.start().client()("GET", "hll") == value
 
 
+@pytest.mark.parametrize("command", ["GET k", "APPEND k x", "HGET h f", "HINCRBY h f 1"])
+def test_an_expiry_in_a_failed_attempt_is_reported_once(new_server, command):
+    """Redis 8.8 sends one event, and counts one expired key or field."""
+    server = new_server(shards=4, args={"enable-debug-command": "yes", "notify-keyspace-events": "Exh"})
+    client, subscriber = server.client(), server.client()
+    subscriber("PSUBSCRIBE", "__keyevent@0__:*expired")
+    client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", "SET k v PX 1", "HSET h f v g v", "HPEXPIRE h 1 FIELDS 1 f", "SET last v PX 1")
+    wait_until(lambda: client("EXISTS", "last") == 0)
+    assert subscriber.reply()[-1] == b"last"
+    client("EVAL", RUN, 1, command.split()[1], len(command.split()), *command.split(), 1)
+    client.pipeline(command, "PUBLISH __keyevent@0__:expired end")
+    assert [subscriber.reply()[-1] for _ in range(2)] == [command.split()[1].encode(), b"end"]
+    info = info_dict(client("INFO", "stats"))
+    assert int(info["expired_keys"]) + int(info["expired_subkeys"]) == 2
+
+
 def test_no_eviction_is_lost_with_the_effects_of_a_failed_attempt(new_server):
     server = new_server(shards=4, args={"appendonly": "yes", "maxmemory-policy": "allkeys-random"})
     client = server.client()
