@@ -17,3 +17,9 @@ struct message {
     struct stamp *stamp; /* of the multicast that it is part of, or NULL */
     uint64_t number;     /* STAMP_OPEN: a part whose stamp has not been read */
 };
+
+/* The inbox message being processed, or zeroes. Its handler may have freed it already, so `run` is a copy. */
+struct running_message {
+    struct message *message;
+    void (*run)(struct shard *shard, struct message *message);
+};

@@ -34,12 +34,12 @@ void shard_send(struct shard *from, unsigned to, struct message *message) {
 
 static void shard_run_messages(struct shard *shard, struct message *oldest) {
     struct message *outer = shard->taken; /* nested call from a global transaction */
-    struct message *outer_running = shard->running;
+    struct running_message outer_running = shard->running;
     shard->taken = oldest;
     while (shard->taken) {
         struct message *message = shard->taken;
         shard->taken = message->next;
-        shard->running = message;
+        shard->running = (struct running_message){message, message->run};
         shard->stats.messages++;
         shard->ticks = cycles_now();
         message->run(shard, message);

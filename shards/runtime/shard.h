@@ -72,8 +72,8 @@ struct shard {
     struct conn_move *conn_move;
 
     /* Baton holder only. */
-    _Alignas(CACHE_LINE_BYTES) struct message *running; /* the inbox message being processed */
-    struct message *taken;                              /* from the inbox, not run yet */
+    _Alignas(CACHE_LINE_BYTES) struct running_message running;
+    struct message *taken; /* from the inbox, not run yet */
     struct sequencer sequencer;
     uint64_t last_stamp; /* the number of its latest multicast */
     struct engine engine;

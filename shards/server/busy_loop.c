@@ -134,12 +134,12 @@ static void serve_inbox(struct shard *shard) {
     struct message *taken = shard->taken;
     struct message *fresh = sequencer_take(&shard->sequencer);
     shard->taken = NULL;
-    if (!taken && !fresh && !shard->running)
+    if (!taken && !fresh && !shard->running.message)
         return;
     struct buf error;
     buf_init(&error);
     busy_put_error(shard->server, &error);
-    shard->busy_loop->is_message_drained = batch_reject_remaining(shard, shard->running, buf_bytes(&error));
+    shard->busy_loop->is_message_drained = batch_reject_remaining(shard, buf_bytes(&error));
     serve_messages(shard, taken, buf_bytes(&error));
     serve_messages(shard, fresh, buf_bytes(&error));
     buf_deinit(&error);

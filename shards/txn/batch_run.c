@@ -238,10 +238,10 @@ static bool batch_refuse(struct shard *shard, struct batch *batch, uint32_t firs
     return is_over;
 }
 
-bool batch_reject_remaining(struct shard *shard, struct message *message, struct bytes error) {
-    if (!message || message->run != batch_run)
-        return message == NULL;
-    struct batch *batch = CONTAINER_OF(message, struct batch, message);
+bool batch_reject_remaining(struct shard *shard, struct bytes error) {
+    if (shard->running.run != batch_run)
+        return shard->running.message == NULL;
+    struct batch *batch = CONTAINER_OF(shard->running.message, struct batch, message);
     return batch_refuse(shard, batch, batch->at + 1, error);
 }
 

@@ -17,6 +17,6 @@ void batch_run_return(struct shard *shard, struct message *message);
  * if the message must still be run later. */
 bool batch_handle_while_busy(struct shard *shard, struct message *message, struct bytes error);
 
-/* Rejects the requests that follow the busy script in the running message (may be NULL). Returns true if nothing in
- * the message remains to be run. */
-bool batch_reject_remaining(struct shard *shard, struct message *message, struct bytes error);
+/* Rejects the requests that follow the busy script in the running message, if any. Returns true if nothing in the
+ * message remains to be run. */
+bool batch_reject_remaining(struct shard *shard, struct bytes error);

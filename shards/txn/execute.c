@@ -149,7 +149,7 @@ ATTR_LINK_INLINE bool execute_request_unlocked(struct shard *shard, const struct
 }
 
 bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {
-    bool has_waited = r->to.coordinator != shard->index || shard->running || shard->holder;
+    bool has_waited = r->to.coordinator != shard->index || shard->running.message || shard->holder;
     if (has_waited && r->command->id == COMMAND_EXEC && request_may_write(r))
         (void)eviction_free_memory(shard); /* only admission can refuse a transaction */
     if (!(r->command->flags & CMD_DENYOOM) || !has_waited || eviction_free_memory(shard) || r->to.fanout ||

@@ -320,6 +320,18 @@ def test_a_crash_loses_at_most_one_second_of_acknowledged_writes(new_server):
     assert not lost or lost[-1] - lost[0] < 2
 
 
+@pytest.mark.parametrize("earlier", [["MULTI", "DBSIZE", "EXEC"], ["RPOPLPUSH a b"]], ids=["global", "lent"])
+def test_a_script_that_waited_for_a_transaction_becomes_busy(new_server, earlier):
+    """It runs from the message that unlocks its key, which has been freed by then. ASan detects a use of it."""
+    server = new_server(shards=2, args=THRESHOLD)
+    runner, other = server.client(), server.client()
+    for key in "ab":  # one of each shard
+        runner.send_raw(b"".join(encode(*line.split()) for line in earlier) + encode("EVAL", FOREVER, 1, key))
+        assert await_busy(other, "GET", key) == BUSY
+        assert other("SCRIPT", "KILL") == Status("OK")
+        assert "Script killed by user" in [runner.reply() for _ in range(len(earlier) + 1)][-1]
+
+
 def test_a_script_with_few_slow_commands_becomes_busy(new_server):
     server = new_server(shards=2, args=THRESHOLD)
     runner, other = server.client(), server.client()
