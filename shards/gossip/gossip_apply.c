@@ -80,7 +80,7 @@ static void resolve_names(struct gossip_host *host) {
     host->names.len = kept * sizeof *names;
 }
 
-/* I4: shard 0 runs its loop, so no global transaction is running. */
+/* I4. Shard 0 also runs its loop while a global transaction yields; server->actor is set until that has ended. */
 static void end_transaction(struct gossip_host *host) {
     gossip_host__lock(host);
     atomic_store(&host->is_in_transaction, false);
@@ -90,7 +90,7 @@ static void end_transaction(struct gossip_host *host) {
 
 void gossip_host_run(struct shard *shard) {
     struct gossip_host *host = shard->server->gossip;
-    if (UNLIKELY(atomic_load(&host->is_in_transaction)))
+    if (UNLIKELY(atomic_load(&host->is_in_transaction)) && shard->server->actor == NULL)
         end_transaction(host);
     host->was_link_up |= atomic_load(&shard->server->is_link_up);
     if (host->is_stopped || host->busy_count != 0 ||

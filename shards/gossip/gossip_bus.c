@@ -147,6 +147,7 @@ static void save(struct gossip_host *host) {
 /* I4. Under the mutex. */
 static void wait_for_transaction(struct gossip_host *host) {
     while (atomic_load(&host->is_in_transaction) && host->state != GOSSIP_BUS_STOPPED) {
+        gossip_flush(host->gossip); /* the view needs the resulting cluster state and role */
         if (gossip_version(host->gossip) != host->saved_version) {
             save(host);
         } else {

@@ -343,6 +343,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     repl_log_close(txn->parts[0].repl_slot);
     for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_resume(shard, server->shards[i]);
+    server->actor = NULL;
     txn_global_release_batons(shard);
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_leave_gate(server);

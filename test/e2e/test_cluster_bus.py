@@ -47,12 +47,15 @@ def test_redis_cli_creates_a_cluster_that_survives_a_restart(new_server):
 
 @pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
 def test_no_heartbeat_is_read_inside_a_transaction_that_changes_slots(new_server, program):
-    """`redis-cli --cluster fix` takes a slot like this. The sleep only gives the owner's heartbeats a chance to intrude."""
+    """`redis-cli --cluster fix` takes a slot like this. The first sleep lets all shards run their loops. The second only gives
+    the owner's heartbeats a chance to intrude."""
     nodes = owner, taker = create_cluster(new_server, [None, program])
-    results = taker.client.pipeline("MULTI", "CLUSTER DELSLOTS 7", "DEBUG SLEEP 0.4", "CLUSTER ADDSLOTS 7", "CLUSTER BUMPEPOCH", "EXEC")[-1]
-    assert results[:3] == ["OK"] * 3
-    wait_for_agreement(nodes)
-    assert "7" in owner.nodes()[taker.id].slots
+    for slot, client in ((7, taker.client), (9, taker.server.client())):  # on different shards
+        results = client.pipeline("MULTI", f"CLUSTER DELSLOTS {slot}", "DEBUG SLEEP 0", "DEBUG SLEEP 0.4",
+                                  f"CLUSTER ADDSLOTS {slot}", "CLUSTER BUMPEPOCH", "EXEC")[-1]
+        assert results[:4] == ["OK"] * 4
+        wait_for_agreement(nodes)
+        assert str(slot) in owner.nodes()[taker.id].slots
 
 
 @pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
