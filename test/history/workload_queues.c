@@ -14,7 +14,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { QUEUES = 6, CLIENTS = 10, MOVERS = 2, LEAVERS = 2, WAIT_S = 3, ELEMENTS_MAX = CLIENTS + LEAVERS };
+enum { QUEUES = 6, CLIENTS = 10, MOVERS = 2, LEAVERS = 2, ELEMENTS_MAX = CLIENTS + LEAVERS };
+
+/* A client that misses its wake-up waits forever, so this only has to exceed any stall of a busy machine. */
+enum { WAIT_S = 15 };
 
 struct queues {
     const struct workload_options *options;
