@@ -1,6 +1,6 @@
 /* accept.c: distributes new connections to the shards.
  *
- * Choosing a shard is a scan of a few cache lines (shard_loads.h). The socket is sent in a message. Only the shard's
+ * Choosing a shard reads at most two cache lines of shard_loads.h. The socket is sent in a message. Only the shard's
  * own thread may register it with its ring, so the handler queues it and wakes that thread. */
 #include "shards/clients/accept.h"
 
@@ -21,6 +21,8 @@
     "password is set for the default user. Connections are accepted from the loopback "                      \
     "interface only. Set a password with 'requirepass', or bind to the interfaces you trust "                \
     "and set 'protected-mode no'.\r\n"
+
+enum { CANDIDATES_MAX = 16 }; /* shards compared for a new connection */
 
 struct accepted_socket {
     int fd;
@@ -123,13 +125,18 @@ void accept_open_pending(struct shard *shard) {
     }
 }
 
+/* On a large server the candidates are the shards after the previous choice, so that all of them get their turn. */
 static struct shard *accept_choose(struct server *server) {
+    struct shard_loads *loads = server->loads;
     unsigned best = 0, fewest = UINT_MAX;
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        unsigned count = atomic_load_explicit(&server->loads->conns[i], memory_order_relaxed);
-        best = count < fewest ? i : best;
+    for (unsigned i = 0; i < server->shard_count && i < CANDIDATES_MAX; i++) {
+        unsigned index = (loads->first_candidate + i) % server->shard_count;
+        unsigned count = atomic_load_explicit(&loads->conns[index], memory_order_relaxed);
+        best = count < fewest ? index : best;
         fewest = count < fewest ? count : fewest;
     }
+    if (server->shard_count > CANDIDATES_MAX)
+        loads->first_candidate = best + 1;
     return server->shards[best];
 }
 

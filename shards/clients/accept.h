@@ -1,4 +1,4 @@
-/* accept.h: accepts connections on shard 0 and assigns each to the shard with the fewest. */
+/* accept.h: accepts connections on shard 0 and assigns each to a shard that has few. */
 #pragma once
 
 #include "net/conn.h"

@@ -1,5 +1,6 @@
 """A connection moves to the shard that owns most of its keys (ADR 89), and behaves as before."""
 
+import collections
 import random
 import threading
 
@@ -139,6 +140,13 @@ def test_the_clients_of_a_hot_key_do_not_gather_on_its_owner(start):
         for client in clients:
             use(client, 2)
     assert [shard_of(client) for client in clients].count(2) <= 4 + 4 // 4 + 2
+
+
+def test_new_clients_spread_evenly_over_more_shards_than_are_compared(new_server):
+    server = new_server(shards=40)
+    clients = [server.client() for _ in range(120)]
+    counts = collections.Counter(shard_of(client) for client in clients)
+    assert len(counts) == 40 and max(counts.values()) <= 4
 
 
 def test_move_clients_no(start):
