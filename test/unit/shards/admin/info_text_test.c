@@ -35,13 +35,13 @@ Test(info_text, section_names_are_case_insensitive) {
     cr_assert_eq(info_sections_named(BYTES_LIT("")), 0);
 }
 
-Test(info_text, default_is_part_of_all_and_all_of_everything) {
+Test(info_text, default_is_part_of_all_which_is_everything) {
     unsigned of_default = info_sections_named(BYTES_LIT("default"));
     unsigned of_all = info_sections_named(BYTES_LIT("ALL"));
     unsigned of_everything = info_sections_named(BYTES_LIT("Everything"));
     cr_assert_eq(of_everything, (unsigned)INFO_SECTIONS_ALL);
     cr_assert_eq(of_all & of_default, of_default);
     cr_assert_neq(of_all, of_default);
-    cr_assert_eq(of_everything & ~of_all, 1u << INFO_MODULES);
+    cr_assert_eq(of_everything, of_all); /* they differ in Redis only by the sections of loaded modules */
     cr_assert_eq(of_default & (1u << INFO_COMMANDSTATS), 0);
 }
