@@ -82,6 +82,11 @@ static void start(struct shard *shard, struct request *r, const struct shard_set
         return;
     }
     struct conn *conn = r->to.conn;
+    if ((r->flags & REQUEST_ONE_KEY) &&
+        conn->close_asap) { /* it would take an element that nobody receives */
+        lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_UNBLOCKED));
+        return;
+    }
     conn->routed_iteration = shard->iteration;
     conn->routed_first = -1;
     struct key_list keys;

@@ -174,6 +174,14 @@ static void drain(struct queues *queues, struct wire *wire, bool *seen) {
     }
 }
 
+/* Until the server has noticed a disconnect, that client's BLPOP may still take an element of the next round. */
+static void wait_until_gone(struct wire *control, long id) {
+    char line[64];
+    snprintf(line, sizeof line, "CLIENT LIST ID %ld", id);
+    while (wire_call(control, line).size != 0)
+        continue;
+}
+
 static void race_round(struct queues *queues, struct wire *control, struct wire *clients, struct wire *movers,
                        uint64_t *random) {
     struct wire leavers[LEAVERS];
@@ -215,6 +223,8 @@ static void race_round(struct queues *queues, struct wire *control, struct wire 
         wire_read(&movers[i]);
     count_commands(queues, CLIENTS + MOVERS + gone);
     pthread_barrier_wait(&queues->barrier);
+    for (int i = 0; i < leaver_count; i++)
+        wait_until_gone(control, leaver_ids[i]);
     drain(queues, control, seen);
     int missing = 0;
     for (int i = 0; i < ELEMENTS_MAX; i++)
