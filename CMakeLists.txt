@@ -36,27 +36,28 @@ add_layer(core/command  USES core/base core/resp EXCEPT command_index_gen.c)
 add_layer(core/acl      USES core/base core/ds core/command)
 add_layer(core/keyspace USES core/base core/ds core/value core/command)
 add_layer(core/exec     USES core/base core/ds core/value core/command core/keyspace core/resp core/config)
-add_layer(core/cmd      USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
+add_layer(core/handlers      USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb)
 add_layer(core/script   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
-                             core/rdb core/cmd)
+                             core/rdb core/handlers)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
                              core/keyspace core/log)
 
 set(engine core/base core/ds core/io core/resp core/config core/command core/exec core/value core/keyspace core/rdb)
-add_layer(persist/rdb   USES ${engine} core/cmd)
+add_layer(persist/rdb   USES ${engine} core/handlers)
 add_layer(persist/aof   USES ${engine})
-add_layer(persist/tools USES ${engine} core/cmd persist/rdb persist/aof)
-add_layer(cluster       USES ${engine} core/acl core/cmd core/script net persist/rdb persist/aof)
+add_layer(persist/tools USES ${engine} core/handlers persist/rdb persist/aof)
+add_layer(cluster       USES ${engine} core/acl core/handlers core/script net persist/rdb persist/aof)
 
 # The layers of shards/, from the bottom up (shards/README.md).
 set(host ${engine} core/acl core/log core/os net cluster)
-set(feature ${host} core/cmd shards/runtime shards/stats shards/request)
+set(feature ${host} core/handlers shards/runtime shards/suspend shards/stats shards/request)
 set(durability persist/rdb persist/aof shards/durability)
 set(script_store core/script shards/script_store)
 add_layer(shards/runtime      USES ${host})
+add_layer(shards/suspend      USES ${host} shards/runtime)
 add_layer(shards/stats        USES ${host} shards/runtime)
-add_layer(shards/request      USES ${host} core/cmd shards/runtime shards/stats)
+add_layer(shards/request      USES ${host} core/handlers shards/runtime shards/suspend shards/stats)
 add_layer(shards/slots        USES ${feature})
 list(APPEND feature shards/slots)
 add_layer(shards/script_store USES ${engine} core/log core/script)

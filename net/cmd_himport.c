@@ -1,4 +1,4 @@
-/* cmd_himport.c: HIMPORT PREPARE, DISCARD, DISCARDALL. HIMPORT SET is in core/cmd/hash/cmd_hash_import.c. */
+/* cmd_himport.c: HIMPORT PREPARE, DISCARD, DISCARDALL. HIMPORT SET is in core/handlers/hash/cmd_hash_import.c. */
 #include "core/base/mem.h"
 #include "core/exec/exec.h"
 #include "net/fieldsets.h"

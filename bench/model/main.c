@@ -112,9 +112,9 @@ static void on_mark(const struct clients_progress *progress) {
         for (int on = 0; on < SPENT_COUNT; on++)
             t->spent[on] += machine.cores[i].spent[on];
         t->transfers += machine.cores[i].transfers;
-        t->messages += shard->stats.messages;
-        t->visits += shard->stats.visits;
-        t->wakes += shard->stats.wakes;
+        t->messages += shard->counters.messages;
+        t->visits += shard->counters.visits;
+        t->wakes += shard->counters.wakes;
         t->evicted += shard->engine.stats.evicted;
     }
     if (mark_count == 1)

@@ -11,7 +11,7 @@
 
 #include "core/base/link.h"
 #include "core/base/mem.h"
-#include "core/cmd/generic/cmd_dump.h"
+#include "core/handlers/generic/cmd_dump.h"
 
 #include <pthread.h>
 #include <stdio.h>

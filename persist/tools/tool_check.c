@@ -5,7 +5,7 @@
 #include "persist/tools/tool_check.h"
 
 #include "core/base/mem.h"
-#include "core/cmd/generic/cmd_dump.h"
+#include "core/handlers/generic/cmd_dump.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/redis_aof.h"
 #include "persist/aof/redis_files.h"

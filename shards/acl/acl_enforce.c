@@ -3,7 +3,7 @@
  * A container command without a known subcommand is allowed, because it only returns an error. */
 #include "shards/acl/acl_enforce.h"
 
-#include "core/cmd/generic/sort_plan.h"
+#include "core/handlers/generic/sort_plan.h"
 #include "net/conn_user.h"
 #include "shards/acl/acl_log.h"
 #include "shards/blocking/blocked_client.h"

@@ -147,12 +147,12 @@ static struct acl_log_entry *acl_log_find(const struct acl_log *log, const struc
 
 static void acl_log_count(struct shard *shard, enum acl_verdict reason) {
     switch (reason) {
-    case ACL_DENIED_DATABASE: shard->stats.denied_databases++; break;
-    case ACL_DENIED_COMMAND: shard->stats.denied_commands++; break;
-    case ACL_DENIED_KEY: shard->stats.denied_keys++; break;
-    case ACL_DENIED_CHANNEL: shard->stats.denied_channels++; break;
-    case ACL_DENIED_LOGIN: shard->stats.denied_logins++; break;
-    case ACL_DENIED_CERTIFICATE: shard->stats.denied_certificates++; break;
+    case ACL_DENIED_DATABASE: shard->counters.denied_databases++; break;
+    case ACL_DENIED_COMMAND: shard->counters.denied_commands++; break;
+    case ACL_DENIED_KEY: shard->counters.denied_keys++; break;
+    case ACL_DENIED_CHANNEL: shard->counters.denied_channels++; break;
+    case ACL_DENIED_LOGIN: shard->counters.denied_logins++; break;
+    case ACL_DENIED_CERTIFICATE: shard->counters.denied_certificates++; break;
     case ACL_ALLOWED:
     case ACL_VERDICT_COUNT: break;
     }

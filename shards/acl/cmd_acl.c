@@ -5,7 +5,7 @@
 #include "core/acl/acl_check.h"
 #include "core/acl/acl_describe.h"
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "net/conn.h"
 #include "shards/acl/acl_enforce.h"

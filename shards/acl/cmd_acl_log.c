@@ -1,6 +1,6 @@
 /* cmd_acl_log.c: ACL LOG over all shards. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/acl/acl_log.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"

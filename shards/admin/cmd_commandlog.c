@@ -3,7 +3,7 @@
  * Every shard keeps up to the maximum number of entries for its own connections. Replies merge them by id and apply
  * the same limit to the result. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/commandlog.h"

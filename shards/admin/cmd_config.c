@@ -4,7 +4,7 @@
  * the old snapshot is freed and the reply is sent. Concurrent CONFIG SETs reach every shard in order, because shard
  * 0 sends them all. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_update.h"
 #include "shards/admin/cmd_debug_state.h"

@@ -1,11 +1,11 @@
-/* cmd_debug.c: server-level DEBUG subcommands. Those for single keys are in core/cmd.
+/* cmd_debug.c: server-level DEBUG subcommands. Those for single keys are in core/handlers.
  *
  * Subcommands without their own row in commands.def are dispatched by the table below. As in Redis, an unknown
  * subcommand and a wrong argument count give the same error. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
 #include "core/ds/glob.h"
+#include "core/handlers/cmd.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 #include "shards/admin/cmd_debug_state.h"

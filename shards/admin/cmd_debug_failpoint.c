@@ -3,7 +3,7 @@
  * Without arguments it lists the failpoints with their hit counts, so that a test can verify that one was reached. */
 #include "shards/admin/cmd_debug_state.h"
 
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "core/io/failpoint.h"
 
 #if BASALT_FAILPOINTS

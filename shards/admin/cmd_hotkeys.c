@@ -1,6 +1,6 @@
 /* cmd_hotkeys.c: HOTKEYS, with the options, errors and reply fields of Redis 8.8. Runs on shard 0. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
@@ -20,7 +20,7 @@ enum {
 static struct hotkeys_session current_session(struct shard *shard) {
     if (hotkeys_expire(shard))
         stats_configure(shard);
-    return shard->metrics->hotkeys ? shard->metrics->hotkeys->session : (struct hotkeys_session){0};
+    return shard->stats->hotkeys ? shard->stats->hotkeys->session : (struct hotkeys_session){0};
 }
 
 static void install_session(struct shard *shard, const void *session, ATTR_UNUSED void *result) {
@@ -190,7 +190,7 @@ static void collect_result(struct shard *shard, const void *input, void *result_
     const struct hotkeys_session *session = input;
     struct result *result = result_out;
     install_session(shard, session, NULL);
-    const struct hotkeys *hotkeys = shard->metrics->hotkeys;
+    const struct hotkeys *hotkeys = shard->stats->hotkeys;
     if (hotkeys->session.number != session->number)
         return;
     result->totals = hotkeys->totals;

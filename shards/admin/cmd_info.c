@@ -1,6 +1,6 @@
 /* cmd_info.c: INFO [section ...]. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/admin/info.h"
 #include "shards/replication/replication.h"
 #include "shards/request/scatter_gather.h"

@@ -1,7 +1,7 @@
 /* cmd_latency.c: LATENCY: merges the latency events and command histograms of all shards. */
 #include "core/base/histogram.h"
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/admin/latency_graph.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -185,10 +185,10 @@ static void latency_histogram_collect(struct shard *shard, const void *input, vo
     struct histogram_result *a = result;
     a->commands = mem_zalloc(COMMAND_COUNT * sizeof *a->commands);
     for (unsigned c = 0; c < COMMAND_COUNT; c++) {
-        if (!shard->metrics->commands[c].times)
+        if (!shard->stats->commands[c].times)
             continue;
-        a->commands[c].calls = shard->metrics->commands[c].calls;
-        a->commands[c].times = histogram_clone(shard->metrics->commands[c].times);
+        a->commands[c].calls = shard->stats->commands[c].calls;
+        a->commands[c].times = histogram_clone(shard->stats->commands[c].times);
     }
 }
 

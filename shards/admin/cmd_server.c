@@ -1,5 +1,5 @@
 /* cmd_server.c: TIME, LASTSAVE, LOLWUT, MODULE, SHUTDOWN. */
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/control/shutdown.h"
 #include "shards/control/version.h"
 #include "shards/durability/rdb_save.h"

@@ -15,7 +15,6 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -24,6 +23,7 @@
 #include "shards/slots/shard_ports.h"
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/watch.h"
 
 #include <stdio.h>
@@ -109,12 +109,12 @@ static void info_read_rates(const struct stats *stats, struct info_rates *rates)
 
 static void info_read_commands(const struct shard *shard, bool wants_times, struct info_shard *a) {
     a->commands = mem_alloc(COMMAND_COUNT * sizeof *a->commands);
-    memcpy(a->commands, shard->metrics->commands, COMMAND_COUNT * sizeof *a->commands);
+    memcpy(a->commands, shard->stats->commands, COMMAND_COUNT * sizeof *a->commands);
     for (unsigned c = 0; c < COMMAND_COUNT; c++) {
         a->commands[c].times = NULL;
-        if (!wants_times || !shard->metrics->commands[c].times)
+        if (!wants_times || !shard->stats->commands[c].times)
             continue;
-        a->commands[c].times = histogram_clone(shard->metrics->commands[c].times);
+        a->commands[c].times = histogram_clone(shard->stats->commands[c].times);
     }
 }
 
@@ -129,10 +129,10 @@ static int64_t info_cpu_us(const struct shard *shard) {
 void info_query_shard(struct shard *shard, const void *input, void *result) {
     const struct info_query *q = input;
     struct info_shard *a = result;
-    const struct stats *stats = shard->metrics;
+    const struct stats *stats = shard->stats;
     eviction_publish(shard);
     a->engine = shard->engine.stats;
-    a->shard = shard->stats;
+    a->shard = shard->counters;
     a->calls = stats->calls;
     a->net_in_bytes = shard->host.net_in_bytes - stats->net_in_before;
     a->net_out_bytes = shard->host.net_out_bytes - stats->net_out_before;

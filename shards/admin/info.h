@@ -36,7 +36,7 @@ struct info_rates {
 /* One shard's counters, or the sum over all shards. */
 struct info_shard {
     struct engine_stats engine;
-    struct shard_stats shard;
+    struct shard_counters shard;
     struct global_stop_stats all_global_stops; /* of all causes; only in a sum */
     struct info_rates rates;
     uint64_t calls;

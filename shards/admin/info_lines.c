@@ -84,7 +84,7 @@ void info_put_commandstats(const struct info *info, struct buf *text) {
 }
 
 void info_put_hotkeys(const struct info *info, struct buf *text) {
-    const struct hotkeys *hotkeys = info->server->shards[0]->metrics->hotkeys;
+    const struct hotkeys *hotkeys = info->server->shards[0]->stats->hotkeys;
     if (!hotkeys || hotkeys->session.state == HOTKEYS_NONE)
         return;
     uint64_t ticks = 0;

@@ -20,7 +20,6 @@
 #include "shards/blocking/wait_queue_internal.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/write_check.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
@@ -28,6 +27,7 @@
 #include "shards/slots/slot_check.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/client_pause.h"
 
 enum { WAIT_QUEUE_HASHES = 64 };
 

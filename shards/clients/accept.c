@@ -40,7 +40,7 @@ struct pending_conn {
 
 /* A TLS client gets no text: it could not read it. */
 static void accept_refuse(struct server *server, int fd, bool is_tls, const char *text) {
-    server->shards[0]->stats.rejected_connections++;
+    server->shards[0]->counters.rejected_connections++;
     ssize_t written = is_tls ? 0 : write(fd, text, strlen(text));
     (void)written;
     close(fd);
@@ -88,13 +88,13 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
     if (socket.is_tls)
         conn_secure(conn);
     if (socket.is_denied) {
-        shard->stats.rejected_connections++;
+        shard->counters.rejected_connections++;
         BUF_PUT_LIT(&conn->out, PROTECTED_MODE_ERROR);
         conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
     }
     conn_user_begin(conn);
     accept_add_conn(shard, conn);
-    shard->stats.connections++;
+    shard->counters.connections++;
 }
 
 static void accept_on_handoff(struct shard *shard, struct message *message) {

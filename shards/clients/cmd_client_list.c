@@ -3,7 +3,7 @@
  * Every shard describes its connections, on its own thread because that reads socket state. The lines are then
  * sorted by client id, which is the order of arrival. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "net/conn_describe.h"
 #include "shards/clients/client_filter.h"
 #include "shards/request/scatter_gather.h"

@@ -4,10 +4,10 @@
  * pauses, after all commands that it has sent to others. In the second, each shard acknowledges, after all commands
  * that others had sent to it. A cross-shard transaction that has already begun may still be running. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
-#include "shards/request/client_pause.h"
+#include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
+#include "shards/suspend/client_pause.h"
 
 struct pause_request {
     int64_t until_ms; /* 0: unpause */

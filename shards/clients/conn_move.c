@@ -21,11 +21,11 @@
 #include "shards/clients/accept.h"
 #include "shards/clients/shard_loads.h"
 #include "shards/memory/client_eviction.h"
-#include "shards/request/busy.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
+#include "shards/suspend/busy.h"
 
 #include <limits.h>
 #include <unistd.h>
@@ -59,7 +59,7 @@ void conn_move_tick(struct shard *shard) {
     struct conn_move *move = shard->conn_move;
     int64_t now_ns = io_now_ns(shard->io);
     uint64_t work_ns = shard->host.reads * WORK_READ_NS + shard->engine.stats.commands * WORK_COMMAND_NS +
-                       shard->stats.hops * WORK_HOP_NS;
+                       shard->counters.hops * WORK_HOP_NS;
     if (work_ns >= move->work_ns && now_ns > move->tick_ns) /* CONFIG RESETSTAT lowers the counters */
         move->work = (unsigned)((double)(work_ns - move->work_ns) * 1e6 / (double)(now_ns - move->tick_ns));
     move->work_ns = work_ns;
@@ -117,7 +117,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
     conn->votes = (struct conn_votes){0}; /* they name this shard as a remote one */
     if (!INJECTED(MOVE_LISTED_LATE))
         accept_add_conn(shard, conn); /* I1 */
-    shard->stats.moved_clients++;
+    shard->counters.moved_clients++;
     if (atomic_load_explicit(&shard->server->is_stopping, memory_order_acquire)) {
         conn_close(conn, CONN_CLOSED_BY_SHUTDOWN); /* the shard may have closed its clients already */
         close(conn->stream.fd);

@@ -19,7 +19,7 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
                    (int)line.len, line.ptr);
         break;
     case CONN_ERROR_QUERY_LIMIT:
-        shard->stats.query_limit_closes++;
+        shard->counters.query_limit_closes++;
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                    "Closing client that reached max query buffer length: %.*s", (int)line.len, line.ptr);
         break;

@@ -16,7 +16,6 @@
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/replication/replication.h"
-#include "shards/request/busy.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/background_io.h"
@@ -24,6 +23,7 @@
 #include "shards/scripting/script_busy.h"
 #include "shards/slots/slots.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/busy.h"
 
 #include <inttypes.h>
 #include <signal.h>

@@ -19,7 +19,7 @@
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
-#include "shards/durability/group_commit.h"
+#include "shards/durability/fsync_delay.h"
 #include "shards/request/fanout.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/injected_bugs.h"
@@ -285,7 +285,7 @@ static bool collect_key_hashes(struct shard *shard, const struct request *r, uin
 /* Records that frame `seq` writes the request's keys, and returns it. */
 static uint64_t lsn_for_write(struct shard *shard, const struct request *r, uint64_t seq) {
     if (shard->aof->sync == AOF_SYNC_ALWAYS)
-        group_commit_count_write(&shard->aof->group);
+        fsync_delay_count_write(&shard->aof->fsync_delay);
     uint64_t hashes[KEY_HASHES_MAX];
     unsigned count;
     if (collect_key_hashes(shard, r, hashes, &count))

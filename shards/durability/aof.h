@@ -137,7 +137,7 @@ bool aof_needs_flush(const struct shard *shard);
 int64_t aof_next_ns(const struct shard *shard);
 
 /* Writes the frames at the end of an event loop iteration. Under appendfsync always the write may be delayed to
- * collect more frames (group_commit.h). */
+ * collect more frames (fsync_delay.h). */
 void aof_flush(struct shard *shard);
 
 /* ---- segment rotation ----

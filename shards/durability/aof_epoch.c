@@ -17,11 +17,11 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
-#include "shards/request/busy.h"
 #include "shards/runtime/commit_group.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/suspend/busy.h"
 
 static const int64_t MARKER_ALWAYS_NS = 1000000000;
 

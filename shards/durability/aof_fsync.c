@@ -6,7 +6,7 @@
 #include "core/base/mem.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
-#include "shards/durability/group_commit.h"
+#include "shards/durability/fsync_delay.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
@@ -124,7 +124,7 @@ static void on_writer_latency(struct aof_writer *writer, enum io_file_kind kind,
     case IO_FILE_WRITE: latency_record(aof->shard, LATENCY_AOF_WRITE, ms); break;
     case IO_FILE_WRITE_FSYNC:
         latency_record(aof->shard, LATENCY_AOF_FSYNC_ALWAYS, ms);
-        group_commit_end(&aof->group, io_now_ns(aof->shard->io), ns);
+        fsync_delay_end(&aof->fsync_delay, io_now_ns(aof->shard->io), ns);
         break;
     case IO_FILE_FSYNC: latency_record(aof->shard, LATENCY_AOF_FSYNC, ms); break;
     }
@@ -201,8 +201,8 @@ bool aof_needs_flush(const struct shard *shard) {
 }
 
 int64_t aof_next_ns(const struct shard *shard) {
-    const struct group_commit *group = &shard->aof->group;
-    return group->is_delaying ? group->until_ns : INT64_MAX;
+    const struct fsync_delay *delay = &shard->aof->fsync_delay;
+    return delay->is_delaying ? delay->until_ns : INT64_MAX;
 }
 
 /* Flushes the writer unless group commit delays it. */
@@ -210,11 +210,11 @@ static void flush_writer(struct aof *aof) {
     bool is_always = aof->sync == AOF_SYNC_ALWAYS;
     struct io *io = aof->shard->io;
     bool may_wait = is_always && !aof->writer.is_writing && aof->rotation == NULL;
-    if (group_commit_must_wait(&aof->group, io_now_ns(io), may_wait))
+    if (fsync_delay_must_wait(&aof->fsync_delay, io_now_ns(io), may_wait))
         return;
     if (aof_writer_flush(&aof->writer, aof__write_policy(aof)) && is_always) {
-        group_commit_begin(&aof->group);
-        io_file_begin(io, aof->group.batch_count);
+        fsync_delay_begin(&aof->fsync_delay);
+        io_file_begin(io, aof->fsync_delay.batch_count);
     }
 }
 

@@ -5,7 +5,7 @@
 #include "core/base/link.h"
 #include "persist/aof/aof_writer.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/group_commit.h"
+#include "shards/durability/fsync_delay.h"
 #include "shards/runtime/commit_group.h"
 
 #include <stdatomic.h>
@@ -47,7 +47,7 @@ struct aof {
     bool is_disabling; /* the AOF is being disabled: new replies do not wait for it */
     bool is_closing;   /* no reply is held any more, and other shards may have stopped */
     /* Pending replies. */
-    struct group_commit group;
+    struct fsync_delay fsync_delay;
     struct commit_queue commits;
     uint64_t acked;     /* I5 */
     uint64_t floor_lsn; /* I4 */

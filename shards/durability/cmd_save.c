@@ -1,6 +1,6 @@
 /* cmd_save.c: SAVE, BGSAVE and BGREWRITEAOF. SAVE replies when the save ends, BGSAVE when it starts. A save and a
  * rewrite never run together. */
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/request/deferred.h"

@@ -1,8 +1,8 @@
 /* cmd_cluster.c: passes CLUSTER subcommands to the state machine, and holds their replies (I3 of gossip_internal.h).
  * Queries run on the client's shard. Changes run on shard 0, after the shards have said whether they have keys. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
 #include "core/exec/hidden_slots.h"
+#include "core/handlers/cmd.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/migration/migration.h"
 #include "shards/request/deferred.h"

@@ -29,7 +29,7 @@ static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
     t->shard->engine.stats.expired++;
-    t->shard->stats.expiry_keys++;
+    t->shard->counters.expiry_keys++;
     effect_put_implicit_del(&kv);
     exec_event(&kv, EVENT_EXPIRED, "expired");
     exec_ready(&kv);
@@ -40,7 +40,7 @@ static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     uint64_t before = t->shard->engine.stats.expired_fields;
     bool is_empty = field_expiry_step(&t->x, t->db, e, hash);
-    t->shard->stats.expiry_fields += t->shard->engine.stats.expired_fields - before;
+    t->shard->counters.expiry_fields += t->shard->engine.stats.expired_fields - before;
     return is_empty;
 }
 
@@ -75,7 +75,7 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline
     }
     int64_t end_ns = io_fresh_ns(shard->io);
     latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
-    shard->stats.expiry_ns += (uint64_t)(end_ns - begun_ns);
-    shard->stats.expiry_overruns += t.is_over;
+    shard->counters.expiry_ns += (uint64_t)(end_ns - begun_ns);
+    shard->counters.expiry_overruns += t.is_over;
     return t.is_over && (!is_replica || removed != 0); /* the primary's expired keys stay due */
 }

@@ -112,7 +112,7 @@ static void client_eviction_close(struct shard *shard, struct conn *conn) {
     conn_describe_for_log(conn, shard->engine.config, &line);
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Evicting client: %.*s", (int)line.len, line.ptr);
     buf_deinit(&line);
-    shard->stats.evicted_clients++;
+    shard->counters.evicted_clients++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 

@@ -82,10 +82,10 @@ static void defrag_step(struct shard *shard) {
     }
     d->pass_hits += step.hits;
     d->pass_misses += step.misses;
-    shard->stats.defrag_hits += step.hits;
-    shard->stats.defrag_misses += step.misses;
-    shard->stats.defrag_key_hits += d->pass.key_hits;
-    shard->stats.defrag_key_misses += d->pass.key_misses;
+    shard->counters.defrag_hits += step.hits;
+    shard->counters.defrag_misses += step.misses;
+    shard->counters.defrag_key_hits += d->pass.key_hits;
+    shard->counters.defrag_key_misses += d->pass.key_misses;
     d->pass.key_hits = d->pass.key_misses = 0;
 }
 
@@ -111,7 +111,7 @@ static bool defrag_slice(struct shard *shard, struct task *task, int64_t deadlin
         now_ns = io_fresh_ns(shard->io);
     }
     d->pass_ns += now_ns - begun_ns;
-    shard->stats.defrag_ns += (uint64_t)(now_ns - begun_ns);
+    shard->counters.defrag_ns += (uint64_t)(now_ns - begun_ns);
     if (!is_on || d->db >= shard->engine.db_end) {
         defrag_end_pass(d, now_ns);
         return false;

@@ -18,8 +18,8 @@
 #include "shards/memory/eviction_model.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/memory_reclaim.h"
-#include "shards/request/client_pause.h"
 #include "shards/runtime/server.h"
+#include "shards/suspend/client_pause.h"
 
 enum {
     EVICTION_SLACK_DIVISOR = 1024, /* the slack of all shards together is maxmemory divided by this */
@@ -77,7 +77,7 @@ uint64_t eviction_total_bytes(struct shard *shard) {
         eviction_publish(shard);
         change = 0;
     }
-    uint64_t now = shard->iteration + shard->stats.messages;
+    uint64_t now = shard->iteration + shard->counters.messages;
     if (eviction->seen_at != now || !eviction->is_evictable) {
         eviction->seen_at = now;
         eviction->seen_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);

@@ -11,9 +11,9 @@
 #include "shards/memory/memory_reclaim.h"
 
 #include "shards/memory/eviction.h"
-#include "shards/request/busy.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/latency.h"
+#include "shards/suspend/busy.h"
 
 enum {
     RECLAIM_KEYS_MIN = 16,      /* budget at tenacity 0 */

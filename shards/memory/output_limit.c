@@ -54,7 +54,7 @@ void output_limit_check(struct conn *conn) {
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Client %.*s closed for overcoming of output buffer limits.", (int)line.len, line.ptr);
     buf_deinit(&line);
-    shard->stats.output_limit_closes++;
+    shard->counters.output_limit_closes++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 

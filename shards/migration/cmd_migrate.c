@@ -5,9 +5,9 @@
  *
  *   I1  conn->migrate_job changes only while no command is in flight, so the handler may read it on any shard. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/migration/migrate_internal.h"
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/txn/multi.h"
 
 enum { EXEC_COMMANDS_MAX = 1024 };
@@ -43,7 +43,7 @@ static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struc
 }
 
 static void start_job(struct shard *shard, struct conn *conn, const struct conn_request *request) {
-    const struct exec_batch *queue = conn->is_queueing ? multi_queued(conn) : NULL;
+    const struct multi_batch *queue = conn->is_queueing ? multi_queued(conn) : NULL;
     struct migrate_job *last = queue ? NULL : add_job(shard, conn, NULL, request->argc, request->argv);
     for (unsigned i = 0; queue != NULL && i < queue->count; i++)
         if (queue->items[i].command->id == COMMAND_MIGRATE)
@@ -59,7 +59,7 @@ static void start_job(struct shard *shard, struct conn *conn, const struct conn_
 
 /* The keys can be sent ahead only if the transaction is certain to run, and changes nothing else. */
 bool migration_is_migrate_exec(const struct conn *conn) {
-    const struct exec_batch *queue = multi_queued(conn);
+    const struct multi_batch *queue = multi_queued(conn);
     if (!(queue->flags & CMD_WRITE) || queue->count > EXEC_COMMANDS_MAX)
         return false;
     for (unsigned i = 0; i < queue->count; i++) {

@@ -1,5 +1,5 @@
 /* cmd_slot_migration.c: CLUSTER MIGRATION for operators, and CLUSTER SYNCSLOTS from other nodes. On shard 0. */
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/request/deferred.h"
 

@@ -1,7 +1,7 @@
 /* cmd_slot_trim.c: the commands that delete the keys of whole slots. They run on every shard. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
 #include "core/exec/hidden_slots.h"
+#include "core/handlers/cmd.h"
 #include "shards/migration/slot_internal.h"
 
 static bool command_step(struct engine *engine, ATTR_UNUSED struct exec_task *task, struct resp_out *out) {

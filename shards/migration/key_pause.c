@@ -6,10 +6,10 @@
 
 #include "core/base/keyhash.h"
 #include "shards/migration/migration.h"
-#include "shards/request/client_pause.h"
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/multi.h"
 
 static struct key_pause **pauses_of(const struct shard *shard, size_t *count_out) {
@@ -77,7 +77,7 @@ static bool is_command_paused(struct shard *shard, const struct command *command
     return is_paused;
 }
 
-bool migration_is_paused(struct shard *shard, const struct exec_batch *queue, const struct command *command,
+bool migration_is_paused(struct shard *shard, const struct multi_batch *queue, const struct command *command,
                          int argc, const struct bytes *argv) {
     if (shard->migration->pauses.len == 0)
         return false;
@@ -89,7 +89,7 @@ bool migration_is_paused(struct shard *shard, const struct exec_batch *queue, co
 }
 
 bool migration_postpone_write(struct shard *shard, struct conn *conn, const struct conn_request *request) {
-    const struct exec_batch *queue =
+    const struct multi_batch *queue =
         conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
     bool is_paused = migration_is_paused(shard, queue, request->command, request->argc, request->argv);
     if (is_paused) {

@@ -37,10 +37,10 @@ unsigned migration_cached_sockets(const struct server *server);
 
 /* ---- for the router, on the connection's thread ---- */
 
-struct exec_batch;
+struct multi_batch;
 
 /* True if the command, or else the transaction `queue` if that is not NULL, may change keys that are being moved. */
-bool migration_is_paused(struct shard *shard, const struct exec_batch *queue, const struct command *command,
+bool migration_is_paused(struct shard *shard, const struct multi_batch *queue, const struct command *command,
                          int argc, const struct bytes *argv);
 
 /* True if an admitted write is postponed, because it may change keys that are being moved. */

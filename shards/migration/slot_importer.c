@@ -12,9 +12,9 @@
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
 #include "shards/migration/slot_internal.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/suspend/client_pause.h"
 
 #include <stdio.h>
 

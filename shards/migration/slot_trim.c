@@ -5,8 +5,8 @@
 #include "core/exec/hidden_slots.h"
 #include "shards/durability/aof.h"
 #include "shards/migration/slot_internal.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/suspend/client_pause.h"
 
 enum { RETRY_NS = 1000000, POLL_MS = 50 };
 

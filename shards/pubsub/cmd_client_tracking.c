@@ -2,7 +2,7 @@
  *
  * Two options need a scatter-gather: REDIRECT to find the target connection, and BCAST to make all shards report
  * changes. The command takes effect when all shards have answered, and the connection's later commands wait for it. */
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"

@@ -3,8 +3,8 @@
  * The SUBSCRIBE family runs on the connection's shard, which stores its subscriptions. PUBLISH runs on each shard
  * that may have subscribers, and the receiver counts are summed (shards/route/route.c). PUBSUB queries all shards. */
 #include "core/base/keyhash.h"
-#include "core/cmd/cmd.h"
 #include "core/ds/glob.h"
+#include "core/handlers/cmd.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/topics.h"

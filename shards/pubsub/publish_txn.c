@@ -16,7 +16,7 @@
 #include "core/base/mem.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
-#include "shards/request/callback.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 

@@ -1,5 +1,5 @@
 /* cmd_replicaof.c: REPLICAOF, SLAVEOF and FAILOVER, on shard 0. */
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/deferred.h"
 

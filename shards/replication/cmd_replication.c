@@ -1,6 +1,6 @@
 /* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/replication/replica_internal.h"
 
 #include <stdio.h>

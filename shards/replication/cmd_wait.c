@@ -4,7 +4,7 @@
  * connection, so they wait for all writes so far: for a replication round (repl_wait.c), and for an AOF epoch marker
  * that is durable in every segment (aof_epoch.h). Inside EXEC or a script they cannot block; they make it a global
  * transaction and count the replicas that are up to date. */
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_epoch.h"

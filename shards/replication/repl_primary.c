@@ -138,7 +138,7 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
     }
     const char *fault = repl_replica_find_fault(&session->replica, &primary->backlog, now_ms, timeout_ms);
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
-        shard->stats.output_limit_closes++;
+        shard->counters.output_limit_closes++;
         fault = "its unsent stream exceeds client-output-buffer-limit";
     }
     if (fault != NULL) {

@@ -6,7 +6,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
 #include "shards/replication/repl_internal.h"
-#include "shards/request/client_pause.h"
+#include "shards/suspend/client_pause.h"
 
 enum { STREAM_PIECE_BYTES = 1 << 20 };
 

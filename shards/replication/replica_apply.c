@@ -7,8 +7,8 @@
 #include "shards/durability/aof_state.h"
 #include "shards/memory/eviction.h"
 #include "shards/replication/replica_internal.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/reply.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/multi.h"
 
 #include <stdio.h>

@@ -2,9 +2,9 @@
 #include "shards/request/request_keys.h"
 
 #include "core/base/keyhash.h"
-#include "core/cmd/generic/sort_plan.h"
 #include "core/command/command.h"
-#include "shards/request/exec_batch.h"
+#include "core/handlers/generic/sort_plan.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
@@ -18,7 +18,7 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *r, 
         return 1;
     }
     if (r->command->id == COMMAND_EXEC)
-        return exec_batch_key_hashes(exec_batch_of(r->argc, r->argv), shard->engine.hash_seed, hashes, max);
+        return multi_batch_key_hashes(multi_batch_of(r->argc, r->argv), shard->engine.hash_seed, hashes, max);
     struct command_keys keys;
     command_keys_init(&keys);
     unsigned count = 0;
@@ -40,9 +40,9 @@ static bool has_undeclared_keys(struct shard *shard, const struct command *comma
 bool request_has_undeclared_keys(struct shard *shard, const struct request *r) {
     if (r->command->id != COMMAND_EXEC)
         return has_undeclared_keys(shard, r->command, r->argc, r->argv);
-    const struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
+    const struct multi_batch *batch = multi_batch_of(r->argc, r->argv);
     for (unsigned i = 0; i < batch->count; i++) {
-        const struct exec_batch_item *item = &batch->items[i];
+        const struct multi_batch_item *item = &batch->items[i];
         if (has_undeclared_keys(shard, item->command, item->argc, item->argv))
             return true;
     }

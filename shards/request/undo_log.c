@@ -40,7 +40,7 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
                           .monitor_bytes = shard->monitor->lines.len};
     x->undo = undo;
     shard->undo = undo;
-    shard->metrics->journal = &undo->stats_journal;
+    shard->stats->journal = &undo->stats_journal;
     undo->before = x->engine->stats;
     undo->repl_savepoint = repl_log_savepoint(shard->repl_log);
     unsigned owners = x->lent ? x->lent->owner_count : 1;
@@ -183,7 +183,7 @@ void undo_rollback(struct undo *undo) {
 void undo_end(struct undo *undo) {
     struct shard *shard = undo->x->host;
     shard->undo = NULL;
-    shard->metrics->journal = NULL;
+    shard->stats->journal = NULL;
     buf_deinit(&undo->stats_journal);
     buf_deinit(&undo->messages);
     for (struct hashtable_node *n = hashtable_first(&undo->keys), *next; n; n = next) {

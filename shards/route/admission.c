@@ -8,7 +8,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/write_check.h"
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/txn/multi.h"
 
@@ -148,7 +148,7 @@ static bool admission_stale(const struct shard *shard, const struct conn *conn, 
     if (LIKELY(!write_check_is_stale(shard)))
         return true;
     uint32_t common_flags = command->flags;
-    const struct exec_batch *queue =
+    const struct multi_batch *queue =
         conn->is_queueing && command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
     for (unsigned i = 0; queue != NULL && i < queue->count; i++)
         common_flags &= queue->items[i].command->flags;

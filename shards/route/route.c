@@ -10,7 +10,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
-#include "core/cmd/generic/sort_plan.h"
+#include "core/handlers/generic/sort_plan.h"
 #include "shards/clients/conn_move.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
@@ -22,11 +22,7 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/request/busy.h"
-#include "shards/request/client_pause.h"
-#include "shards/request/escalations.h"
 #include "shards/request/fanout.h"
-#include "shards/request/himport.h"
 #include "shards/request/key_list.h"
 #include "shards/request/pending_replies.h"
 #include "shards/request/port_request.h"
@@ -39,10 +35,14 @@
 #include "shards/scripting/scripting.h"
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/busy.h"
+#include "shards/suspend/client_pause.h"
+#include "shards/txn/escalations.h"
 #include "shards/txn/execute.h"
+#include "shards/txn/himport.h"
 #include "shards/txn/multi.h"
-#include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_pop.h"
 #include "shards/txn/txn_publishing.h"
 
@@ -197,7 +197,7 @@ static void route_cross_shard(struct shard *shard, struct conn *conn, struct req
     struct key_list key_list;
     key_list_init(&key_list);
     key_list_add_command(&key_list, shard->server, r->command, r->argc, r->argv, r->db);
-    txn_begin(shard, conn, slot, r, &key_list);
+    txn_lend_begin(shard, conn, slot, r, &key_list);
     key_list_deinit(&key_list);
 }
 
@@ -611,7 +611,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         route_queue(shard, conn, command, parsed);
         return true;
     }
-    if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
+    if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
     if (UNLIKELY(is_busy) && (command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE) {
         route_busy_run(shard, conn, &r); /* shard 0 may be the busy one */
@@ -639,7 +639,7 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
     return admission_allows_fast_path(shard, conn) && !conn->can_receive_pushes && !aof_is_full(shard) &&
            shard->pause->until_ms == 0 && shard->migration->pauses.len == 0 && !busy_is_any(shard->server) &&
            shard->engine.ops.on_event == NULL &&
-           atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed) == 0;
+           atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
 }
 
 /* The limits that must be checked per command: reply slots, output and memory. */
@@ -681,7 +681,7 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
         route_queue(shard, conn, command, parsed);
         return true;
     }
-    if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
+    if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
     struct request r = route_request_of(conn, parsed);
     r.flags |= REQUEST_FROM_PRIMARY;

@@ -5,8 +5,8 @@
 #include "core/log/logger.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/rdb_save.h"
-#include "shards/request/busy.h"
 #include "shards/runtime/server.h"
+#include "shards/suspend/busy.h"
 
 /* Only SHUTDOWN NOSAVE is allowed, since saving would wait for the script. ABORT needs shard 0, which tracks a
  * pending shutdown. */

@@ -5,21 +5,21 @@
 
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
-#include "core/cmd/generic/sort_plan.h"
+#include "core/handlers/generic/sort_plan.h"
 #include "shards/durability/aof_state.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/pubsub.h"
-#include "shards/request/client_pause.h"
-#include "shards/request/escalations.h"
-#include "shards/request/exec_batch.h"
-#include "shards/request/himport.h"
 #include "shards/request/key_list.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
+#include "shards/suspend/client_pause.h"
+#include "shards/txn/escalations.h"
+#include "shards/txn/himport.h"
 #include "shards/txn/multi.h"
-#include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_one_phase.h"
 #include "shards/txn/txn_publishing.h"
 
@@ -43,7 +43,7 @@ struct exec_needs {
 };
 
 static void exec_add_scope(struct exec_needs *needs, const struct shard *shard,
-                           const struct exec_batch_item *item) {
+                           const struct multi_batch_item *item) {
     struct shard_set subscribers;
     switch ((enum command_scope)item->command->scope) {
     case SCOPE_KEY:
@@ -67,11 +67,11 @@ static void exec_add_scope(struct exec_needs *needs, const struct shard *shard,
 }
 
 /* Also fills batch->keys and batch->retry_subject. */
-static struct exec_needs exec_find_needs(struct shard *shard, struct exec_batch *batch, bool has_acl) {
+static struct exec_needs exec_find_needs(struct shard *shard, struct multi_batch *batch, bool has_acl) {
     struct exec_needs needs = {0};
     int64_t db = batch->db, selected;
     for (unsigned i = 0; i < batch->count; i++) {
-        const struct exec_batch_item *item = &batch->items[i];
+        const struct multi_batch_item *item = &batch->items[i];
         exec_add_scope(&needs, shard, item);
         struct scripting_plan plan = scripting_plan(shard, item->command, item->argc, item->argv);
         needs.own_thread |= plan.may_be_long;
@@ -95,15 +95,15 @@ static struct exec_needs exec_find_needs(struct shard *shard, struct exec_batch 
         shard_set_add(&needs.subscribers, shard->index);
     if (batch->retry_subject != 0) {
         batch->retry_subject ^= 2; /* an escalation of the transaction does not apply to the script alone */
-        needs.all_shards |= escalations_has(shard, batch->retry_subject, exec_batch_first_key(batch));
-        escalations_get_subscribers(shard, batch->retry_subject, exec_batch_first_key(batch),
+        needs.all_shards |= escalations_has(shard, batch->retry_subject, multi_batch_first_key(batch));
+        escalations_get_subscribers(shard, batch->retry_subject, multi_batch_first_key(batch),
                                     &needs.subscribers);
     }
     return needs;
 }
 
 /* `owner` is that of the first key, or the coordinator. */
-static enum exec_mode exec_plan(const struct shard *shard, const struct exec_batch *batch,
+static enum exec_mode exec_plan(const struct shard *shard, const struct multi_batch *batch,
                                 const struct exec_needs *needs, unsigned owner) {
     bool fits_owner = shard_set_count(&needs->owners) <= 1 && (!needs->conn || owner == shard->index);
     bool has_other_subscribers =
@@ -128,7 +128,7 @@ static enum exec_mode exec_plan(const struct shard *shard, const struct exec_bat
     return shard_set_is_empty(&needs->subscribers) ? EXEC_MODE_LENT : EXEC_MODE_PUBLISHING;
 }
 
-static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct exec_batch *batch) {
+static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct multi_batch *batch) {
     struct exec_needs needs = exec_find_needs(shard, batch, r->user != 0);
     unsigned owner = batch->keys.count != 0 ? batch->keys.items[0].owner : shard->index;
     enum exec_mode mode = exec_plan(shard, batch, &needs, owner);
@@ -151,7 +151,7 @@ static void multi_send(struct shard *shard, struct conn *conn, struct request *r
         shard_set_add_all(&needs.owners, &needs.subscribers);
         txn_one_phase_begin(shard, conn, slot, r, &needs.owners);
         break;
-    case EXEC_MODE_LENT: txn_begin(shard, conn, slot, r, &batch->keys); break;
+    case EXEC_MODE_LENT: txn_lend_begin(shard, conn, slot, r, &batch->keys); break;
     case EXEC_MODE_PUBLISHING: txn_publishing_begin(shard, conn, slot, &how); break;
     case EXEC_MODE_GLOBAL: txn_global_begin(shard, conn, slot, r); break;
     }
@@ -164,7 +164,7 @@ static void route_exec(struct shard *shard, struct conn *conn, struct request *r
         route_fail(shard, conn, r->command, "ERR EXEC without MULTI");
         return;
     }
-    struct exec_batch *batch = multi_take(conn, r->db);
+    struct multi_batch *batch = multi_take(conn, r->db);
     if (batch)
         multi_send(shard, conn, r, batch);
     else
@@ -183,7 +183,7 @@ void route_multi(struct shard *shard, struct conn *conn, struct request *r) {
     }
 }
 
-static bool exec_may_write(struct shard *shard, const struct exec_batch *batch) {
+static bool exec_may_write(struct shard *shard, const struct multi_batch *batch) {
     for (unsigned i = 0; i < batch->count; i++)
         if (scripting_may_write(shard, batch->items[i].command, batch->items[i].argv))
             return true;
@@ -198,7 +198,8 @@ bool route_may_write(struct shard *shard, const struct conn *conn, const struct 
 
 bool route_postpones_retry(struct shard *shard, const struct request *r) {
     const struct conn *conn = r->to.conn;
-    const struct exec_batch *batch = r->command->id == COMMAND_EXEC ? exec_batch_of(r->argc, r->argv) : NULL;
+    const struct multi_batch *batch =
+        r->command->id == COMMAND_EXEC ? multi_batch_of(r->argc, r->argv) : NULL;
     if ((r->flags & REQUEST_FROM_PRIMARY) || INJECTED(RETRY_IN_PAUSE) ||
         (conn->close_asap && atomic_load(&shard->server->is_stopping)))
         return false;

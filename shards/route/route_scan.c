@@ -8,7 +8,7 @@
 #include "shards/route/route_scan.h"
 
 #include "core/base/mem.h"
-#include "core/cmd/generic/cmd_scan.h"
+#include "core/handlers/generic/cmd_scan.h"
 #include "shards/memory/output_limit.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout.h"

@@ -17,7 +17,7 @@ struct global_stop_stats {
     uint64_t ticks; /* cycles.h ticks from sending the barriers until the shards are resumed */
 };
 
-struct shard_stats {
+struct shard_counters {
     uint64_t messages;        /* taken from the inbox */
     uint64_t batches;         /* sent */
     uint64_t hops;            /* commands sent to another shard */

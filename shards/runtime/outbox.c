@@ -59,7 +59,7 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
         outbox_begin_batch(shard, to);
     if (UNLIKELY(request->flags & REQUEST_MAY_BE_LONG))
         shard_set_add(&outbox->to_wake, to);
-    shard->stats.hops += to != shard->index;
+    shard->counters.hops += to != shard->index;
     struct batch *batch = outbox->to[to];
     batch_add(batch, request, shard->host.arg_blobs);
     outbox->sequence += request->to.part == 0;
@@ -93,7 +93,7 @@ static struct message *outbox_take_batch(struct shard *shard, unsigned to, int64
     outbox->to[to] = NULL;
     outbox->outstanding++;
     batch->sent_ns = now_ns;
-    shard->stats.batches++;
+    shard->counters.batches++;
     return &batch->message;
 }
 
@@ -108,7 +108,7 @@ static void outbox_push_ordered(struct shard *shard, const struct shard_set *set
         shard->outbox.to[to]->group_size = group_size;
         messages[to] = outbox_take_batch(shard, to, now_ns);
     }
-    shard->stats.multicasts++;
+    shard->counters.multicasts++;
     delivery_multicast_requests(shard, set, messages);
 }
 

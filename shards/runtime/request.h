@@ -8,7 +8,7 @@ struct conn;
 struct fanout;
 struct aof_slot;
 struct publish_txn;
-struct txn;
+struct txn_lend;
 
 /* The address of a reply. Only the coordinator may dereference the pointers, except to read constant fields
  * (fanout.h). */
@@ -17,7 +17,7 @@ struct reply_to {
     uint64_t slot; /* in conn->order; unused when fanout is set */
     union {
         struct fanout *fanout; /* NULL: the reply goes directly to the connection */
-        struct txn *txn;       /* with REQUEST_LEND: the borrowing transaction */
+        struct txn_lend *txn;  /* with REQUEST_LEND: the borrowing transaction */
     };
     uint16_t part;        /* of the fan-out or transaction */
     uint16_t coordinator; /* shard number */
@@ -27,7 +27,7 @@ struct reply_to {
 enum request_flag {
     REQUEST_NO_TOUCH = 1 << 0,     /* CLIENT NO-TOUCH */
     REQUEST_IS_PART = 1 << 1,      /* one part of a SCOPE_SPLIT or SCOPE_ALL command */
-    REQUEST_LEND = 1 << 2,         /* argv are keys to lend; see txn_cross_shard.h */
+    REQUEST_LEND = 1 << 2,         /* argv are keys to lend; see txn_lend.h */
     REQUEST_MAY_WRITE = 1 << 3,    /* its nested commands may write (EXEC) */
     REQUEST_TRACK = 1 << 4,        /* track the keys it reads; see tracking.h */
     REQUEST_MAY_BE_LONG = 1 << 5,  /* a script not known to be fast: wake, do not visit */

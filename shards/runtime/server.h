@@ -44,7 +44,7 @@ struct server {
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
-    struct stats_shared *metrics;
+    struct stats_shared *stats;
     struct script_store *scripts;
     struct function_store *functions;
     struct escalations *escalations;

@@ -40,7 +40,7 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
         struct message *message = shard->taken;
         shard->taken = message->next;
         shard->running = (struct running_message){message, message->run};
-        shard->stats.messages++;
+        shard->counters.messages++;
         shard->ticks = cycles_now();
         message->run(shard, message);
         YIELD_POINT();

@@ -40,7 +40,7 @@ struct shard {
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
-    _Alignas(CACHE_LINE_BYTES) struct stats *metrics;
+    _Alignas(CACHE_LINE_BYTES) struct stats *stats;
     struct repl_log *repl_log;
     struct replication *replication;
     struct commandlog *commandlog;
@@ -96,7 +96,7 @@ struct shard {
     size_t large_output_bytes; /* of a connection's output buffer */
     size_t large_batch_reply_bytes;
     size_t large_request_bytes;
-    struct shard_stats stats;
+    struct shard_counters counters;
     uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
     struct aof *aof;    /* NULL: appendonly no */
     struct task_queue tasks;

@@ -17,7 +17,7 @@ void visit_wake_owner(struct shard *shard, struct shard *target) {
     if (!atomic_load_explicit(&target->wants_owner, memory_order_relaxed) ||
         !atomic_exchange_explicit(&target->wants_owner, false, memory_order_acq_rel))
         return;
-    shard->stats.wakes++;
+    shard->counters.wakes++;
     io_wake(target->io);
 }
 
@@ -33,7 +33,7 @@ void visit_finish(struct shard *shard, struct shard *target) {
 }
 
 static void visit_act(struct shard *shard, struct shard *target) {
-    shard->stats.visits++;
+    shard->counters.visits++;
     struct heap *outer = mem_use_heap(target->engine.heap);
     shard_set_clock(target, shard->engine.now_us);
     shard_run_inbox(target);
@@ -46,7 +46,7 @@ void visit_wake(struct shard *shard, struct shard *target) {
     if (!baton_is_free(&target->baton))
         return;
     atomic_store_explicit(&target->is_waking, true, memory_order_relaxed);
-    shard->stats.wakes++;
+    shard->counters.wakes++;
     io_wake(target->io);
 }
 
@@ -74,7 +74,7 @@ void visit(struct shard *shard, struct shard *target) {
         if (UNLIKELY(atomic_load_explicit(&target->is_waking, memory_order_relaxed)))
             return; /* the woken thread will run it; see visit_wake_ack */
         if (!atomic_load_explicit(&shard->server->is_visiting_on, memory_order_relaxed)) {
-            shard->stats.wakes++;
+            shard->counters.wakes++;
             io_wake(target->io);
             return;
         }

@@ -1,6 +1,6 @@
 /* cmd_eval.c: EVAL, EVALSHA, their read-only variants, and SCRIPT. */
-#include "core/cmd/cmd.h"
 #include "core/exec/exec.h"
+#include "core/handlers/cmd.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/script_busy.h"

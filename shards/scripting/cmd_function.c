@@ -2,8 +2,8 @@
  *
  * They run on shard 0. Changes are written to the AOF in an idempotent form (LOAD with REPLACE), because the
  * snapshot may already contain the library. */
-#include "core/cmd/cmd.h"
 #include "core/ds/glob.h"
+#include "core/handlers/cmd.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/script/script_flags.h"
 #include "shards/request/port_request.h"

@@ -15,11 +15,11 @@
 #include "core/base/mem.h"
 #include "shards/durability/aof.h"
 #include "shards/pubsub/pubsub.h"
-#include "shards/request/busy.h"
 #include "shards/request/key_list.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
+#include "shards/suspend/busy.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_global.h"
 

@@ -9,7 +9,6 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
-#include "shards/request/escalations.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/functions.h"
@@ -17,6 +16,7 @@
 #include "shards/scripting/script_cache.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
+#include "shards/txn/escalations.h"
 #include "shards/txn/nested_call.h"
 #include "shards/txn/txn_retry.h"
 
@@ -76,7 +76,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
             return true;
         }
     }
-    if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
+    if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         monitor_feed_script_call(shard, run->db, command, argc, argv);
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
     bool was_logging = shard->engine.effects_on;

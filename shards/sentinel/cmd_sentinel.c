@@ -1,5 +1,5 @@
 /* cmd_sentinel.c: the handlers of SENTINEL, and of ROLE and PUBLISH in Sentinel mode. */
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "shards/sentinel/sentinel_host.h"
 
 void cmd_sentinel(struct exec *x) {

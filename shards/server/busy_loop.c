@@ -12,7 +12,6 @@
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
-#include "shards/request/busy.h"
 #include "shards/request/deferred.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
@@ -20,6 +19,7 @@
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/busy.h"
 #include "shards/txn/batch_run.h"
 #include "shards/txn/multi.h"
 
@@ -186,13 +186,13 @@ static void hold_output(struct shard *shard) {
 /* Runs one restricted iteration for the calling thread's own shard. */
 static void run_iteration(struct shard *shard) {
     struct conn_host *host = &shard->host;
-    struct saved_state outer = {host->window,   host->limits, host->on_prefetch,      host->on_command,
-                                shard->scratch, shard->ticks, shard->metrics->journal};
+    struct saved_state outer = {host->window,   host->limits, host->on_prefetch,    host->on_command,
+                                shard->scratch, shard->ticks, shard->stats->journal};
     if (!shard->busy_loop->is_on)
         hold_output(shard);
     host->on_prefetch = lookup_commands;
     host->on_command = serve_command;
-    shard->metrics->journal = NULL;
+    shard->stats->journal = NULL;
     buf_init(&shard->scratch);
     outbox_push(shard);
     shard->iteration++; /* earlier batches have been pushed */
@@ -212,7 +212,7 @@ static void run_iteration(struct shard *shard) {
     host->on_command = outer.on_command;
     shard->scratch = outer.scratch;
     shard->ticks = outer.ticks;
-    shard->metrics->journal = outer.journal;
+    shard->stats->journal = outer.journal;
 }
 
 /* ---- handoff during a visit ---- */
@@ -240,7 +240,7 @@ static void handoff_grant(struct shard *shard, struct shard *actor) {
     if (!atomic_compare_exchange_strong_explicit(handoff, &requested, HANDOFF_GRANTED, memory_order_acq_rel,
                                                  memory_order_relaxed)) {
         if (!actor->busy_loop->is_on || sequencer_has_work(&actor->sequencer)) {
-            shard->stats.wakes++;
+            shard->counters.wakes++;
             io_wake(actor->io);
         }
         return;

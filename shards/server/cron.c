@@ -29,8 +29,6 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
-#include "shards/request/busy.h"
-#include "shards/request/client_pause.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
@@ -38,6 +36,8 @@
 #include "shards/scripting/scripting.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/busy.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/txn_retry.h"
 
 enum {

@@ -31,7 +31,6 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -41,8 +40,9 @@
 #include "shards/server/busy_loop.h"
 #include "shards/server/cron.h"
 #include "shards/stats/monitor.h"
-#include "shards/txn/txn_cross_shard.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_retry.h"
 
 #include <stdio.h>
@@ -142,7 +142,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     int64_t wait_ns = event_loop_wait_ns(shard);
     bool may_coalesce =
         shard->coalesce.events != 0 && shard->outbox.outstanding == 0 && wait_ns >= WAKE_COALESCING_NS;
-    shard->stats.coalesced_wakes += may_coalesce;
+    shard->counters.coalesced_wakes += may_coalesce;
     if (sequencer_release_baton(&shard->sequencer, &shard->baton) &&
         baton_try_take(&shard->baton, BATON_OWNER)) {
         io_poll(shard->io, 0);
@@ -201,7 +201,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
         atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
     uint64_t begun = cycles_now();
     shard->iteration++;
-    shard->stats.iterations++;
+    shard->counters.iterations++;
     shard->ticks = begun;
     shard->host.now_ms = io_wall_ms(shard->io);
     shard_set_clock(shard, io_wall_ms(shard->io) * 1000);
@@ -216,7 +216,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     event_loop_resume(shard);
     publish_txn_after_resume(shard);
     txn_retry_start_due(shard);
-    txn_retry_blocked(shard);
+    txn_lend_retry_blocked(shard);
     txn_global_run_due(shard);
     conn_move_before_dispatch(shard);
     io_dispatch(shard->io);
@@ -248,7 +248,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     migration_run(shard);
     replication_run(shard);
     client_eviction_enforce(shard); /* after the flush, which may close clients and free memory */
-    shard->stats.iteration_ticks += cycles_now() - begun;
+    shard->counters.iteration_ticks += cycles_now() - begun;
 }
 
 void event_loop_close_conns(struct shard *shard) {

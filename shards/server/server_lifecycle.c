@@ -37,7 +37,6 @@
 #include "shards/recovery/recovery.h"
 #include "shards/recovery/reload.h"
 #include "shards/replication/replication.h"
-#include "shards/request/escalations.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/cycles.h"
@@ -54,6 +53,7 @@
 #include "shards/server/shard_lifecycle.h"
 #include "shards/slots/slots.h"
 #include "shards/stats/stats.h"
+#include "shards/txn/escalations.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -78,7 +78,7 @@ static enum io_backend server_backend(const struct config *config) {
 /* One allocation holds the server and the state of its features; freeing the server frees all of it. */
 struct server_block {
     struct server server;
-    struct stats_shared metrics;
+    struct stats_shared stats;
     struct script_store scripts;
     struct escalations escalations;
     struct function_store functions;
@@ -107,7 +107,7 @@ struct server_block {
 static struct server *server_alloc(void) {
     struct server_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
     struct server *server = &block->server;
-    server->metrics = &block->metrics;
+    server->stats = &block->stats;
     server->scripts = &block->scripts;
     server->escalations = &block->escalations;
     server->functions = &block->functions;

@@ -20,8 +20,6 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
-#include "shards/request/busy.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/incremental.h"
 #include "shards/request/pending_replies.h"
 #include "shards/request/port_request.h"
@@ -36,6 +34,8 @@
 #include "shards/stats/latency.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/busy.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/batch_run.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
@@ -66,7 +66,7 @@ static void shard_on_corrupt_payload(void *ctx, const char *what) {
 /* One allocation holds the shard and the state of its features; freeing the shard frees all of it. */
 struct shard_block {
     struct shard shard;
-    struct stats metrics;
+    struct stats stats;
     struct commandlog commandlog;
     struct latency latency;
     struct monitor monitor;
@@ -97,7 +97,7 @@ struct shard_block {
 static struct shard *shard_alloc(void) {
     struct shard_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
     struct shard *shard = &block->shard;
-    shard->metrics = &block->metrics;
+    shard->stats = &block->stats;
     shard->commandlog = &block->commandlog;
     shard->latency = &block->latency;
     shard->monitor = &block->monitor;

@@ -1,6 +1,6 @@
 /* cmd_slot_stats.c: CLUSTER SLOT-STATS. Every shard reports its non-zero rows; shard 0 sums and sorts them. */
 #include "core/base/mem.h"
-#include "core/cmd/cmd.h"
+#include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"

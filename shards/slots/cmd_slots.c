@@ -1,6 +1,6 @@
 /* cmd_slots.c: ASKING, READONLY, READWRITE, and the CLUSTER subcommands about keys. */
-#include "core/cmd/cmd.h"
 #include "core/exec/hidden_slots.h"
+#include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "shards/request/port_request.h"
 #include "shards/slots/slots.h"

@@ -54,7 +54,7 @@ static void check_add_command(struct check *check, const struct command *command
     command_keys_deinit(&keys);
 }
 
-static void check_add_keys(struct check *check, const struct request *r, const struct exec_batch *queued) {
+static void check_add_keys(struct check *check, const struct request *r, const struct multi_batch *queued) {
     check_add_command(check, r->command, r->argc, r->argv);
     for (unsigned i = 0; queued && i < queued->count; i++)
         check_add_command(check, queued->items[i].command, queued->items[i].argc, queued->items[i].argv);
@@ -105,7 +105,7 @@ static bool admit_on_port(const struct shard *shard, const struct conn *conn, co
 }
 
 bool slot_check_admit(const struct shard *shard, const struct conn *conn, struct request *r,
-                      const struct exec_batch *queued, struct buf *error) {
+                      const struct multi_batch *queued, struct buf *error) {
     if (conn->is_shard_port)
         return admit_on_port(shard, conn, r, error);
     unsigned mode = mode_of(shard, conn);
@@ -139,7 +139,8 @@ static bool check_or_reply(struct shard *shard, const struct check *check, const
 bool slot_check_allows(struct shard *shard, const struct request *r, struct resp_out *out) {
     if (r->slot_check == 0 || (r->command->flags & CMD_PUBSUB))
         return true;
-    const struct exec_batch *queued = r->command->id == COMMAND_EXEC ? exec_batch_of(r->argc, r->argv) : NULL;
+    const struct multi_batch *queued =
+        r->command->id == COMMAND_EXEC ? multi_batch_of(r->argc, r->argv) : NULL;
     struct check check = check_of(r->command, queued ? queued->flags : 0, r->slot_check);
     check.query.is_tls = is_from_tls_client(r);
     struct shard *owner = shard->server->shards[shard_of_slot(shard->server, request_slot(r))];

@@ -5,13 +5,13 @@
  * errors as Redis does. The caller holds the shard's baton. */
 #pragma once
 
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/slots/slots.h"
 
 /* On the coordinator, in cluster mode or on a shard port. Sets r->slot_check, or appends the error and returns false.
  * `queued` is the transaction if the request is EXEC, else NULL. */
 bool slot_check_admit(const struct shard *shard, const struct conn *conn, struct request *r,
-                      const struct exec_batch *queued, struct buf *error);
+                      const struct multi_batch *queued, struct buf *error);
 
 /* False if the request can run without slot_check_allows and slot_stats_record. */
 static inline bool slot_check_is_needed(const struct shard *shard, const struct request *r) {

@@ -2,7 +2,7 @@
 #include "shards/slots/slot_stats.h"
 
 #include "core/base/mem.h"
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/stats/stats.h"
 
 void slot_stats_configure(struct shard *shard) {
@@ -25,7 +25,7 @@ uint64_t slot_stats_request_bytes(const struct shard *shard, const struct reques
         return 0;
     if (r->command->id != COMMAND_EXEC)
         return stats_command_bytes(r->argc, r->argv);
-    const struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
+    const struct multi_batch *batch = multi_batch_of(r->argc, r->argv);
     uint64_t bytes = sizeof "*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n" - 1;
     for (unsigned i = 0; i < batch->count; i++)
         bytes += stats_command_bytes(batch->items[i].argc, batch->items[i].argv);

@@ -153,8 +153,8 @@ void commandlog_record(struct shard *shard, enum commandlog_kind kind, const str
         (r->command->flags & CMD_SKIP_SLOWLOG))
         return;
     struct commandlog_entry *entry = mem_zalloc(sizeof *entry);
-    entry->id = atomic_fetch_add_explicit(&shard->server->metrics->next_commandlog_ids[kind], 1,
-                                          memory_order_relaxed);
+    entry->id =
+        atomic_fetch_add_explicit(&shard->server->stats->next_commandlog_ids[kind], 1, memory_order_relaxed);
     entry->unix_s = shard->engine.now_ms / 1000;
     entry->value = value;
     entry->kind = kind;

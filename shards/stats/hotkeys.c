@@ -31,9 +31,9 @@ void hotkeys_free(struct hotkeys *hotkeys) {
 }
 
 void hotkeys_install(struct shard *shard, const struct hotkeys_session *session) {
-    if (!shard->metrics->hotkeys)
-        shard->metrics->hotkeys = mem_zalloc(sizeof *shard->metrics->hotkeys);
-    struct hotkeys *hotkeys = shard->metrics->hotkeys;
+    if (!shard->stats->hotkeys)
+        shard->stats->hotkeys = mem_zalloc(sizeof *shard->stats->hotkeys);
+    struct hotkeys *hotkeys = shard->stats->hotkeys;
     if (session->version <= hotkeys->session.version) /* I1 */
         return;
     if (session->number != hotkeys->session.number || session->state == HOTKEYS_NONE)
@@ -51,7 +51,7 @@ static void add_amounts(uint64_t *totals, const uint64_t *amounts) {
 
 static void record_keys(struct shard *shard, const struct request *r, const struct command_keys *keys,
                         const uint64_t *amounts) {
-    struct hotkeys *hotkeys = shard->metrics->hotkeys;
+    struct hotkeys *hotkeys = shard->stats->hotkeys;
     const struct hotkeys_session *session = &hotkeys->session;
     add_amounts(hotkeys->totals.all, amounts);
     if (session->has_slots && !slot_set_has(&session->slots, keyhash_slot(r->argv[keys->index[0]])))
@@ -81,7 +81,7 @@ void hotkeys_record(struct shard *shard, const struct request *r, uint64_t ticks
                     (uint64_t[]){ticks, stats_command_bytes(r->argc, r->argv) + reply_bytes});
     command_keys_deinit(&keys);
     shard->ticks = cycles_now(); /* the next command is timed from here */
-    shard->metrics->hotkeys->overhead_ticks += shard->ticks - begun;
+    shard->stats->hotkeys->overhead_ticks += shard->ticks - begun;
 }
 
 static int64_t milliseconds(struct timeval t) {
@@ -96,9 +96,9 @@ struct hotkeys_times hotkeys_read_times(const struct shard *shard) {
 }
 
 bool hotkeys_expire(struct shard *shard) {
-    if (!hotkeys_is_tracking(shard->metrics->hotkeys))
+    if (!hotkeys_is_tracking(shard->stats->hotkeys))
         return false;
-    struct hotkeys_session *session = &shard->metrics->hotkeys->session;
+    struct hotkeys_session *session = &shard->stats->hotkeys->session;
     if (!session->duration_s || shard->engine.now_ms - session->begun.unix_ms < session->duration_s * 1000)
         return false;
     session->state = HOTKEYS_STOPPED;

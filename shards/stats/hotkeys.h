@@ -39,7 +39,7 @@ struct hotkeys_totals {
     uint64_t sampled[HOTKEYS_METRICS];  /* of these, the sampled ones */
 };
 
-/* shard->metrics->hotkeys; NULL before the first HOTKEYS command. */
+/* shard->stats->hotkeys; NULL before the first HOTKEYS command. */
 struct hotkeys {
     struct hotkeys_session session;
     struct hotkeys_totals totals;

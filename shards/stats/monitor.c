@@ -1,6 +1,6 @@
 /* monitor.c: formats each line once, then copies it per monitoring shard and per client.
  *
- * Without monitors the cost is one load of server->metrics->monitor_count per command. A slow monitor is subject to
+ * Without monitors the cost is one load of server->stats->monitor_count per command. A slow monitor is subject to
  * the output buffer limits and never delays other clients.
  *   I1  A shard's count is the length of its list, and monitor_count is their sum. Other threads use both only as
  *       hints: lines that reach a shard without monitors are dropped.
@@ -38,11 +38,11 @@ void monitor_set_enabled(struct conn *conn, bool is_on) {
         monitor_flush(shard); /* the new monitor must not see earlier commands */
         link_push_back(&shard->monitor->clients, &conn->monitor_link);
         atomic_fetch_add_explicit(&shard->monitor->count, 1, memory_order_release);
-        atomic_fetch_add_explicit(&shard->server->metrics->monitor_count, 1, memory_order_release); /* I1 */
+        atomic_fetch_add_explicit(&shard->server->stats->monitor_count, 1, memory_order_release); /* I1 */
     } else {
         link_remove(&conn->monitor_link);
         atomic_fetch_sub_explicit(&shard->monitor->count, 1, memory_order_release);
-        atomic_fetch_sub_explicit(&shard->server->metrics->monitor_count, 1, memory_order_release);
+        atomic_fetch_sub_explicit(&shard->server->stats->monitor_count, 1, memory_order_release);
     }
 }
 

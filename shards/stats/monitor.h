@@ -29,7 +29,7 @@ void monitor_deinit(struct monitor *monitor);
 /* conn_host.on_monitor: adds or removes a monitor. */
 void monitor_set_enabled(struct conn *conn, bool is_on);
 
-/* Buffers a line for the command, unless it is an admin command. Call if server->metrics->monitor_count is not 0. */
+/* Buffers a line for the command, unless it is an admin command. Call if server->stats->monitor_count is not 0. */
 void monitor_feed(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
                   const struct bytes *argv);
 

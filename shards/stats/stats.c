@@ -16,22 +16,22 @@
 enum { STATS_JOURNAL_MAX = 4 * 1024 * 1024 }; /* half a million commands; later ones cannot be rolled back */
 
 void stats_init(struct shard *shard) {
-    shard->metrics->commands = mem_zalloc(COMMAND_COUNT * sizeof *shard->metrics->commands);
-    shard->metrics->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *shard->metrics->errors);
+    shard->stats->commands = mem_zalloc(COMMAND_COUNT * sizeof *shard->stats->commands);
+    shard->stats->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *shard->stats->errors);
     stats_configure(shard);
 }
 
 void stats_deinit(struct shard *shard) {
     for (unsigned i = 0; i < COMMAND_COUNT; i++)
-        mem_free(shard->metrics->commands[i].times);
-    mem_free(shard->metrics->commands);
-    mem_free(shard->metrics->errors);
-    hotkeys_free(shard->metrics->hotkeys);
+        mem_free(shard->stats->commands[i].times);
+    mem_free(shard->stats->commands);
+    mem_free(shard->stats->errors);
+    hotkeys_free(shard->stats->hotkeys);
 }
 
 void stats_configure(struct shard *shard) {
     const struct config *config = shard->engine.config;
-    struct stats *stats = shard->metrics;
+    struct stats *stats = shard->stats;
     double per_us = shard->server->ticks_per_us;
     stats->is_timing = config->latency_tracking;
     stats->slow_ticks = UINT64_MAX;
@@ -67,7 +67,7 @@ ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command
                                              const struct resp_out *reply) {
     if (reply->error_code[0]) {
         command->failed++;
-        return 1 + stats_count_error(shard->metrics, bytes_cstr(reply->error_code));
+        return 1 + stats_count_error(shard->stats, bytes_cstr(reply->error_code));
     }
     command->failed += reply->errors; /* script_reply.c has already counted the codes */
     return 0;
@@ -82,7 +82,7 @@ ATTR_COLD static void stats_journal_append(struct stats *stats, const struct com
 }
 
 void stats_rollback(struct shard *shard, struct bytes journal) {
-    struct stats *stats = shard->metrics;
+    struct stats *stats = shard->stats;
     for (size_t at = 0; at < journal.len; at += sizeof(struct stats_journal_entry)) {
         struct stats_journal_entry entry;
         memcpy(&entry, journal.ptr + at, sizeof entry);
@@ -90,7 +90,7 @@ void stats_rollback(struct shard *shard, struct bytes journal) {
             stats->errors[entry.error - 1].count--;
         if (entry.command == COMMAND_COUNT)
             continue;
-        struct command_stats *command = &shard->metrics->commands[entry.command];
+        struct command_stats *command = &shard->stats->commands[entry.command];
         if (entry.is_rejected) {
             command->rejected--;
             continue;
@@ -117,9 +117,9 @@ void stats_record_slow(struct shard *shard, const struct request *r, uint64_t us
     latency_record(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / 1000);
     int64_t threshold_us = shard->engine.config->slowlog_log_slower_than;
     if (threshold_us >= 0 && us >= (uint64_t)threshold_us && !(r->command->flags & CMD_SKIP_SLOWLOG)) {
-        shard->stats.slow_commands++;
-        shard->stats.slow_sum_us += us;
-        shard->stats.slow_max_us = us > shard->stats.slow_max_us ? us : shard->stats.slow_max_us;
+        shard->counters.slow_commands++;
+        shard->counters.slow_sum_us += us;
+        shard->counters.slow_max_us = us > shard->counters.slow_max_us ? us : shard->counters.slow_max_us;
     }
     commandlog_record(shard, COMMANDLOG_SLOW, r, us, 0);
 }
@@ -142,38 +142,38 @@ uint64_t stats_command_bytes(int argc, const struct bytes *argv) {
 /* Passes a command to the slow log and to HOTKEYS, if they want it. HOTKEYS ignores it if `reply` is NULL. */
 ATTR_COLD static void stats_inspect(struct shard *shard, const struct request *r, const struct buf *reply,
                                     size_t reply_at, uint64_t ticks, bool is_answered) {
-    if (ticks >= shard->metrics->slow_ticks && is_answered)
+    if (ticks >= shard->stats->slow_ticks && is_answered)
         stats_record_slow(shard, r, stats_us(shard, ticks));
-    if (reply && hotkeys_is_tracking(shard->metrics->hotkeys))
+    if (reply && hotkeys_is_tracking(shard->stats->hotkeys))
         hotkeys_record(shard, r, ticks,
                        reply_at < reply->len ? buf_span_size(buf_span_from(reply, reply_at)) : 0);
 }
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
                                  uint64_t ticks) {
-    struct command_stats *command = &shard->metrics->commands[r->command->id];
+    struct command_stats *command = &shard->stats->commands[r->command->id];
     unsigned error = 0;
     if (stats_is_first_part(r)) {
         command->calls++;
-        shard->metrics->calls++;
+        shard->stats->calls++;
         if (UNLIKELY(reply->errors != 0))
             error = stats_count_failed(shard, command, reply);
     }
     command->ticks += ticks;
-    shard->stats.command_ticks += ticks;
-    if (LIKELY(shard->metrics->is_timing)) {
+    shard->counters.command_ticks += ticks;
+    if (LIKELY(shard->stats->is_timing)) {
         if (UNLIKELY(!command->times))
             command->times = histogram_new(STATS_PRECISION);
         histogram_add(command->times, ticks, 1);
     }
-    if (UNLIKELY(shard->metrics->journal != NULL))
-        stats_journal_append(shard->metrics, r->command, error, false, ticks);
+    if (UNLIKELY(shard->stats->journal != NULL))
+        stats_journal_append(shard->stats, r->command, error, false, ticks);
 }
 
 ATTR_LINK_INLINE void stats_record_execution(struct shard *shard, const struct request *r,
                                              const struct resp_out *reply, uint64_t ticks, bool is_answered) {
     stats_count(shard, r, reply, ticks);
-    if (UNLIKELY(ticks >= shard->metrics->inspect_ticks))
+    if (UNLIKELY(ticks >= shard->stats->inspect_ticks))
         stats_inspect(shard, r, reply->buf, reply->begin, ticks, is_answered);
 }
 
@@ -186,7 +186,7 @@ void stats_record(struct shard *shard, const struct request *r, const struct res
 void stats_record_nested(struct shard *shard, const struct request *r, const struct resp_out *reply,
                          uint64_t ticks, size_t reply_at, bool is_in_script) {
     stats_count(shard, r, reply, ticks);
-    if (UNLIKELY(ticks >= shard->metrics->inspect_ticks))
+    if (UNLIKELY(ticks >= shard->stats->inspect_ticks))
         stats_inspect(shard, r, is_in_script ? NULL : reply->buf, reply_at, ticks, true);
     if (!is_in_script && UNLIKELY(buf_size(reply->buf) >= shard->large_output_bytes) &&
         reply_at < reply->buf->len)
@@ -198,22 +198,22 @@ void stats_record_nested(struct shard *shard, const struct request *r, const str
 static unsigned stats_record_error(struct shard *shard, struct bytes error) {
     const char *space = error.len ? memchr(error.ptr, ' ', error.len) : NULL;
     shard->engine.stats.errors++;
-    return stats_count_error(shard->metrics, bytes_of(error.ptr, space ? (size_t)(space - error.ptr) : 0));
+    return stats_count_error(shard->stats, bytes_of(error.ptr, space ? (size_t)(space - error.ptr) : 0));
 }
 
 void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error) {
     unsigned index = stats_record_error(shard, error);
     if (command)
-        shard->metrics->commands[command->id].rejected++;
-    if (UNLIKELY(shard->metrics->journal != NULL))
-        stats_journal_append(shard->metrics, command, 1 + index, true, 0);
+        shard->stats->commands[command->id].rejected++;
+    if (UNLIKELY(shard->stats->journal != NULL))
+        stats_journal_append(shard->stats, command, 1 + index, true, 0);
 }
 
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error) {
     stats_record_error(shard, error);
-    shard->metrics->commands[command->id].calls++;
-    shard->metrics->commands[command->id].failed++;
-    shard->metrics->calls++;
+    shard->stats->commands[command->id].calls++;
+    shard->stats->commands[command->id].failed++;
+    shard->stats->calls++;
 }
 
 void stats_record_deferred(struct shard *shard, const struct request *r, const struct resp_out *reply,
@@ -223,7 +223,7 @@ void stats_record_deferred(struct shard *shard, const struct request *r, const s
 }
 
 void stats_sample_client(struct shard *shard, struct conn *conn) {
-    struct stats_client_scan *walk = &shard->metrics->walk;
+    struct stats_client_scan *walk = &shard->stats->walk;
     size_t output = conn_output_bytes(conn);
     conn_recount_all(conn);
     size_t input = conn->query.cap + conn_large_arg_bytes(conn);
@@ -234,11 +234,11 @@ void stats_sample_client(struct shard *shard, struct conn *conn) {
 
 /* Publishes the maximums once the scan has covered all clients. */
 static void stats_end_client_scan(struct shard *shard) {
-    struct stats_client_scan *walk = &shard->metrics->walk;
+    struct stats_client_scan *walk = &shard->stats->walk;
     if (walk->clients < shard->conn_count)
         return;
-    shard->metrics->recent_max_input_bytes = walk->input_max;
-    shard->metrics->recent_max_output_bytes = walk->output_max;
+    shard->stats->recent_max_input_bytes = walk->input_max;
+    shard->stats->recent_max_output_bytes = walk->output_max;
     *walk = (struct stats_client_scan){0};
 }
 
@@ -250,37 +250,37 @@ void stats_update_peak(struct shard *shard, uint64_t used_bytes) {
 }
 
 void stats_tick(struct shard *shard) {
-    struct stats *stats = shard->metrics;
+    struct stats *stats = shard->stats;
     struct stats_sample *sample = &stats->samples[stats->sample_count++ % STATS_SAMPLES];
     *sample = (struct stats_sample){.at_ms = shard->host.now_ms,
                                     .commands = stats->calls,
                                     .net_in_bytes = shard->host.net_in_bytes,
                                     .net_out_bytes = shard->host.net_out_bytes,
-                                    .iterations = shard->stats.iterations,
-                                    .iteration_ticks = shard->stats.iteration_ticks};
+                                    .iterations = shard->counters.iterations,
+                                    .iteration_ticks = shard->counters.iteration_ticks};
     stats_end_client_scan(shard);
     if (hotkeys_expire(shard))
         stats_configure(shard);
 }
 
 void stats_tick_server(struct shard *shard, const struct stats_server_sample *now) {
-    struct stats *stats = shard->metrics;
+    struct stats *stats = shard->stats;
     struct stats_sample *sample = &stats->samples[(stats->sample_count - 1) % STATS_SAMPLES];
     sample->repl_in_bytes = now->repl_in_bytes;
     sample->repl_out_bytes = now->repl_out_bytes;
     stats_update_peak(shard, atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed));
     bool was_over_limit = stats->over_limit_at_ms != 0 && sample->at_ms > stats->over_limit_at_ms;
     uint64_t over_ms = was_over_limit ? (uint64_t)(sample->at_ms - stats->over_limit_at_ms) : 0;
-    shard->stats.over_limit_ms += over_ms;
+    shard->counters.over_limit_ms += over_ms;
     stats->over_limit_ms = now->is_over_limit ? stats->over_limit_ms + over_ms : 0;
     stats->over_limit_at_ms = now->is_over_limit ? sample->at_ms : 0;
 }
 
 void stats_reset(struct shard *shard) {
-    struct stats *stats = shard->metrics;
+    struct stats *stats = shard->stats;
     for (unsigned i = 0; i < COMMAND_COUNT; i++) {
-        mem_free(shard->metrics->commands[i].times);
-        shard->metrics->commands[i] = (struct command_stats){0};
+        mem_free(shard->stats->commands[i].times);
+        shard->stats->commands[i] = (struct command_stats){0};
     }
     memset(stats->errors, 0, STATS_ERRORS_MAX * sizeof *stats->errors);
     stats->error_count = 0;
@@ -294,5 +294,5 @@ void stats_reset(struct shard *shard) {
     stats->protocol_errors_before = shard->host.protocol_errors;
     uint64_t dirty = shard->engine.stats.dirty;
     shard->engine.stats = (struct engine_stats){.dirty = dirty};
-    shard->stats = (struct shard_stats){0};
+    shard->counters = (struct shard_counters){0};
 }

@@ -9,7 +9,7 @@
 #include "shards/durability/write_check.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/multi.h"
@@ -52,7 +52,7 @@ void cmd_watch(struct exec *x) {
 }
 
 /* Unwatches the client's keys. Returns false if any has changed. */
-static bool exec_is_clean(struct exec *x, const struct exec_batch *batch) {
+static bool exec_is_clean(struct exec *x, const struct multi_batch *batch) {
     struct shard *shard = x->host;
     if (!batch->watcher)
         return true;
@@ -90,7 +90,7 @@ static void exec_note_tracking(struct conn *conn, const struct command *command,
 }
 
 /* Delivers a message that another part of the transaction accounts for. */
-static void exec_deliver_copy(struct exec *x, const struct exec_batch_item *item) {
+static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *item) {
     struct shard *shard = x->host;
     struct acl_request acl_request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv, x->db};
     uint64_t receivers = 0;
@@ -100,7 +100,7 @@ static void exec_deliver_copy(struct exec *x, const struct exec_batch_item *item
 }
 
 /* Returns false if a command needs a global transaction. */
-static bool exec_run_items(struct exec *x, struct exec_batch *batch) {
+static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     struct shard *shard = x->host;
     int db = x->db;
     bool is_last_denied = false;
@@ -112,7 +112,7 @@ static bool exec_run_items(struct exec *x, struct exec_batch *batch) {
     shard->host.arg_blobs = &batch->blobs;
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && end == NESTED_DONE; i++) {
-        struct exec_batch_item *item = &batch->items[i];
+        struct multi_batch_item *item = &batch->items[i];
         struct nested_call call = {.command = item->command,
                                    .argc = item->argc,
                                    .argv = item->argv,
@@ -140,11 +140,11 @@ static bool exec_run_items(struct exec *x, struct exec_batch *batch) {
 }
 
 /* For a transaction with a script that may need other shards. All its watched keys are on this one. */
-static void exec_attempt(struct exec *x, struct exec_batch *batch) {
+static void exec_attempt(struct exec *x, struct multi_batch *batch) {
     struct undo undo;
     undo_begin(&undo, x, batch->retry_subject);
     bool needs_global = !exec_run_items(x, batch);
-    txn_retry_end_attempt(&undo, exec_batch_first_key(batch), needs_global);
+    txn_retry_end_attempt(&undo, multi_batch_first_key(batch), needs_global);
     for (unsigned i = 0; x->needs_retry && i < batch->watched.count; i++) {
         const struct key_ref *key = &batch->watched.items[i];
         watch_add(x->host, batch->watcher, key->db, key->name, keyhash_hash(key->name, x->engine->hash_seed));
@@ -152,7 +152,7 @@ static void exec_attempt(struct exec *x, struct exec_batch *batch) {
 }
 
 /* The agreed time of a one-phase transaction may be earlier than the shard's, which is restored afterwards. */
-static void exec_run_at(struct exec *x, struct exec_batch *batch) {
+static void exec_run_at(struct exec *x, struct multi_batch *batch) {
     int64_t own_us = x->engine->now_us;
     engine_set_clock(x->engine, batch->clock_us);
     must(exec_run_items(x, batch));
@@ -161,14 +161,14 @@ static void exec_run_at(struct exec *x, struct exec_batch *batch) {
 }
 
 /* A retry may begin after the server has become a replica. Scripts check that themselves; other writes do not. */
-static bool exec_is_demoted(const struct exec *x, const struct exec_batch *batch) {
+static bool exec_is_demoted(const struct exec *x, const struct multi_batch *batch) {
     return batch->retry_subject != 0 && (batch->flags & CMD_WRITE) && !x->is_from_primary &&
            write_check_is_read_only(x->host);
 }
 
 /* EXEC. Frees the batch, unless it is a part or is retried. */
 void cmd_exec(struct exec *x) {
-    struct exec_batch *batch = exec_batch_of(x->argc, x->argv);
+    struct multi_batch *batch = multi_batch_of(x->argc, x->argv);
     if (!exec_is_clean(x, batch))
         resp_null_array(x->out);
     else if (exec_is_demoted(x, batch))
@@ -181,5 +181,5 @@ void cmd_exec(struct exec *x) {
     else
         must(exec_run_items(x, batch)); /* guaranteed by exec_plan in route_multi.c */
     if (x->part == NULL && !x->needs_retry)
-        exec_batch_free(batch);
+        multi_batch_free(batch);
 }

@@ -10,18 +10,18 @@
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/request/callback.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/request/request_keys.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/slots/slot_check.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/lock_wait.h"
-#include "shards/txn/txn_cross_shard.h"
+#include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_one_phase.h"
 #include "shards/txn/txn_pop.h"
 #include "shards/txn/txn_retry.h"
@@ -108,13 +108,13 @@ bool execute_check_slot(struct shard *shard, const struct request *r, struct res
         return true;
     if (r->command->id != COMMAND_EXEC)
         return false;
-    struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
+    struct multi_batch *batch = multi_batch_of(r->argc, r->argv);
     for (unsigned i = 0; i < batch->watched.count; i++) {
         const struct key_ref *key = &batch->watched.items[i];
         (void)watch_take(shard->server->shards[key->owner], batch->watcher, key->db, key->name,
                          keyhash_hash(key->name, shard->engine.hash_seed));
     }
-    exec_batch_free(batch);
+    multi_batch_free(batch);
     return false;
 }
 
@@ -168,7 +168,7 @@ ATTR_NOINLINE static bool execute_txn_step(struct shard *shard, const struct req
         return txn_one_phase_admit(shard, r,
                                    !key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r));
     if (r->flags & REQUEST_LEND)
-        txn_lend(shard, r);
+        txn_lend_keys(shard, r);
     else
         callback_run(shard, r);
     return false;

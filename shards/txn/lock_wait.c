@@ -13,14 +13,14 @@
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/publish_txn.h"
-#include "shards/request/busy.h"
-#include "shards/request/callback.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/request/request_keys.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/busy.h"
 #include "shards/txn/execute.h"
 
 enum { LOCK_WAIT_HASHES = 64 };
@@ -170,7 +170,7 @@ static void on_arrival(struct shard *shard, struct callback *callback) {
 void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferred, unsigned part) {
     struct arrival *arrival = mem_alloc(sizeof *arrival);
     *arrival = (struct arrival){{on_arrival}, deferred};
-    shard->stats.txns++;
+    shard->counters.txns++;
     callback_send(shard, owner, &arrival->callback, part, deferred->request.flags & REQUEST_MAY_BE_LONG);
 }
 

@@ -11,8 +11,8 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
-#include "shards/request/exec_batch.h"
 #include "shards/request/key_list.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
 #include "shards/txn/watch.h"
@@ -20,10 +20,10 @@
 enum { MULTI_WATCH_BYTES = 64 }; /* approximate memory per watched key, excluding its name */
 
 struct multi {
-    struct exec_batch *queue; /* NULL: not between MULTI and EXEC */
-    bool is_aborted;          /* a command was refused */
-    int db;                   /* selected after the queued commands */
-    struct key_list watched;  /* owns the key names */
+    struct multi_batch *queue; /* NULL: not between MULTI and EXEC */
+    bool is_aborted;           /* a command was refused */
+    int db;                    /* selected after the queued commands */
+    struct key_list watched;   /* owns the key names */
 };
 
 /* ---- queueing ---- */
@@ -74,7 +74,7 @@ void multi_queue(struct conn *conn, const struct command *command, int argc, con
         conn->multi->db = (int)db;
     if (conn->multi->is_aborted) /* EXEC will abort anyway */
         return;
-    exec_batch_add(conn->multi->queue, command, argc, argv, conn->host->arg_blobs);
+    multi_batch_add(conn->multi->queue, command, argc, argv, conn->host->arg_blobs);
     multi_sync_conn(conn);
 }
 
@@ -100,7 +100,7 @@ uint32_t multi_flags(const struct conn *conn, const struct command *command) {
 bool multi_open(struct conn *conn) {
     if (conn->is_queueing)
         return false;
-    multi_get(conn)->queue = exec_batch_new();
+    multi_get(conn)->queue = multi_batch_new();
     conn->multi->db = conn->db;
     multi_sync_conn(conn);
     return true;
@@ -110,13 +110,13 @@ bool multi_open(struct conn *conn) {
 
 struct unwatch_message {
     struct message message;
-    struct exec_batch *batch; /* the keys to unwatch on one owner */
+    struct multi_batch *batch; /* the keys to unwatch on one owner */
 };
 
 static void multi_on_unwatch(struct shard *shard, struct message *message) {
     struct unwatch_message *unwatch = CONTAINER_OF(message, struct unwatch_message, message);
     (void)watch_take_all(unwatch->batch, shard);
-    exec_batch_free(unwatch->batch);
+    multi_batch_free(unwatch->batch);
     mem_free(unwatch);
 }
 
@@ -125,11 +125,11 @@ void multi_unwatch(struct conn *conn) {
     if (!multi || multi->watched.count == 0)
         return;
     struct shard *shard = conn->host->ctx;
-    struct exec_batch **of_owner = mem_zalloc(shard->server->shard_count * sizeof(struct exec_batch *));
+    struct multi_batch **of_owner = mem_zalloc(shard->server->shard_count * sizeof(struct multi_batch *));
     for (unsigned i = 0; i < multi->watched.count; i++) {
         const struct key_ref *ref = &multi->watched.items[i];
         if (!of_owner[ref->owner]) {
-            of_owner[ref->owner] = exec_batch_new();
+            of_owner[ref->owner] = multi_batch_new();
             of_owner[ref->owner]->watcher = conn;
         }
         key_list_add(&of_owner[ref->owner]->watched, shard->server, ref->name, ref->db);
@@ -153,7 +153,7 @@ void multi_unwatch(struct conn *conn) {
 bool multi_discard(struct conn *conn) {
     if (!conn->is_queueing)
         return false;
-    exec_batch_free(conn->multi->queue);
+    multi_batch_free(conn->multi->queue);
     conn->multi->queue = NULL;
     conn->multi->is_aborted = false;
     multi_sync_conn(conn);
@@ -168,7 +168,7 @@ void multi_free(struct conn *conn) {
 
 void multi_monitor(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
                    const struct bytes *argv) {
-    const struct exec_batch *queue = conn->multi && command->id == COMMAND_EXEC ? conn->multi->queue : NULL;
+    const struct multi_batch *queue = conn->multi && command->id == COMMAND_EXEC ? conn->multi->queue : NULL;
     for (unsigned i = 0; queue && i < queue->count; i++)
         monitor_feed(shard, conn, queue->items[i].command, queue->items[i].argc, queue->items[i].argv);
     monitor_feed(shard, conn, command, argc, argv);
@@ -198,17 +198,17 @@ void multi_watch(struct shard *shard, struct conn *conn, const struct request *r
 
 /* ---- EXEC ---- */
 
-const struct exec_batch *multi_queued(const struct conn *conn) {
+const struct multi_batch *multi_queued(const struct conn *conn) {
     return conn->multi->queue;
 }
 
-struct exec_batch *multi_take(struct conn *conn, int db) {
+struct multi_batch *multi_take(struct conn *conn, int db) {
     struct multi *multi = conn->multi;
     if (multi->is_aborted) {
         multi_discard(conn);
         return NULL;
     }
-    struct exec_batch *batch = multi->queue;
+    struct multi_batch *batch = multi->queue;
     batch->db = db;
     batch->watched = multi->watched; /* I3 */
     batch->watcher = batch->watched.count ? conn : NULL;

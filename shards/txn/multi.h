@@ -1,7 +1,7 @@
 /* multi.h: the MULTI and WATCH state of a connection.
  *
  * Between MULTI and EXEC the router passes admitted commands to multi_queue. EXEC sends them as one request
- * (exec_batch.h). Watched key names are kept here so that EXEC reaches their owners, which track whether they have
+ * (multi_batch.h). Watched key names are kept here so that EXEC reaches their owners, which track whether they have
  * changed (watch.h).
  *
  * Owner: the connection's shard, on its own thread. */
@@ -10,7 +10,7 @@
 #include "net/conn.h"
 #include "shards/runtime/request.h"
 
-struct exec_batch;
+struct multi_batch;
 struct shard;
 
 /* True if MULTI is open and the command is to be queued (unlike EXEC, DISCARD, QUIT and similar). */
@@ -47,8 +47,8 @@ void multi_free(struct conn *conn);
 void multi_watch(struct shard *shard, struct conn *conn, const struct request *request);
 
 /* The commands queued so far. MULTI must be open. */
-const struct exec_batch *multi_queued(const struct conn *conn);
+const struct multi_batch *multi_queued(const struct conn *conn);
 
 /* Closes the open MULTI for EXEC and gives its commands and watched keys; `db` is the selected database. Returns NULL,
  * and discards the transaction, if a command was refused while queueing. */
-struct exec_batch *multi_take(struct conn *conn, int db);
+struct multi_batch *multi_take(struct conn *conn, int db);

@@ -10,8 +10,8 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/cmd/generic/sort_plan.h"
 #include "core/exec/lent.h"
+#include "core/handlers/generic/sort_plan.h"
 #include "net/cmd_conn.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
@@ -19,13 +19,13 @@
 #include "shards/request/fanout.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/request/fanout_merge.h"
-#include "shards/request/himport.h"
 #include "shards/request/key_list.h"
 #include "shards/request/port_request.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
+#include "shards/txn/himport.h"
 
 static bool nested_can_access_key(const struct shard *shard, const struct exec *outer,
                                   const struct key_ref *key) {

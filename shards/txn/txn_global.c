@@ -24,9 +24,9 @@
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/request/callback.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -82,7 +82,7 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
     txn->request = *request;
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
     txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
-    shard->stats.txns++;
+    shard->counters.txns++;
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_enter_gate(shard->server); /* I6 */
     txn->begun_ticks = cycles_now();
@@ -313,8 +313,8 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
         cause = GLOBAL_STOP_SCRIPT;
     else if (command->id == COMMAND_SORT || command->id == COMMAND_SORT_RO)
         cause = GLOBAL_STOP_SORT;
-    shard->stats.global_stops[cause].count++;
-    shard->stats.global_stops[cause].ticks += cycles_now() - txn->begun_ticks;
+    shard->counters.global_stops[cause].count++;
+    shard->counters.global_stops[cause].ticks += cycles_now() - txn->begun_ticks;
 }
 
 static void txn_global_free(struct txn_global *txn) {

@@ -14,7 +14,7 @@
  * There is no deadlock: barriers have the same order everywhere, so only one command at a time reaches step 3, and
  * at a safepoint a shard holds nothing else that another could wait for.
  *
- * It costs two hops and pauses all shards. Prefer txn_cross_shard.h where possible. */
+ * It costs two hops and pauses all shards. Prefer txn_lend.h where possible. */
 #pragma once
 
 #include "core/base/link.h"

@@ -1,4 +1,4 @@
-/* txn_one_phase.c: splits an exec_batch by shard, agrees on the time, and merges the replies.
+/* txn_one_phase.c: splits an multi_batch by shard, agrees on the time, and merges the replies.
  *
  *   I1  A part reports once, when its keys are available. It writes `reported_us` and `waiting` before it decrements
  *       `unreported`, and the part that decrements last reads them all.
@@ -13,15 +13,15 @@
 #include "core/base/mem.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/deferred.h"
-#include "shards/request/exec_batch.h"
 #include "shards/request/fanout.h"
 #include "shards/request/fanout_merge.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/txn/lock_wait.h"
 
 struct one_phase_part {
-    struct exec_batch batch; /* borrows the arguments and blobs of the whole */
+    struct multi_batch batch; /* borrows the arguments and blobs of the whole */
     struct one_phase *txn;
     unsigned shard;
     bool uses_time; /* it sets or returns a TTL, or reads the clock in another way */
@@ -32,7 +32,7 @@ struct one_phase_part {
 };
 
 struct one_phase {
-    struct exec_batch *whole;
+    struct multi_batch *whole;
     atomic_uint unreported;
     unsigned timed_count; /* parts with uses_time */
     unsigned part_count;
@@ -76,7 +76,7 @@ static void one_phase_free(struct one_phase *txn) {
         key_list_deinit(&txn->parts[i].batch.keys);
         mem_free(txn->parts[i].batch.items);
     }
-    exec_batch_free(txn->whole);
+    multi_batch_free(txn->whole);
     mem_free(txn->parts);
     mem_free(txn);
 }
@@ -107,7 +107,7 @@ static void merge(struct fanout *f, struct resp_out *out) {
 
 /* ---- splitting ---- */
 
-static bool uses_time(const struct exec_batch_item *item) {
+static bool uses_time(const struct multi_batch_item *item) {
     switch (item->command->id) {
     case COMMAND_SET:
     case COMMAND_GETEX: return item->argc > 3;
@@ -135,8 +135,8 @@ static bool uses_time(const struct exec_batch_item *item) {
 }
 
 static void add_item(struct one_phase_part *part, unsigned position, bool is_copy) {
-    struct exec_batch *batch = &part->batch;
-    const struct exec_batch_item *item = &part->txn->whole->items[position];
+    struct multi_batch *batch = &part->batch;
+    const struct multi_batch_item *item = &part->txn->whole->items[position];
     if (batch->count == batch->cap) {
         batch->cap = batch->cap ? batch->cap * 2 : 4;
         batch->items = mem_realloc(batch->items, batch->cap * sizeof *batch->items);
@@ -170,7 +170,7 @@ static struct one_phase_part *get_part(struct split *split, unsigned shard) {
 
 static void split_item(struct split *split, unsigned position, const struct shard_set *subscribers) {
     struct one_phase *txn = split->txn;
-    const struct exec_batch_item *item = &txn->whole->items[position];
+    const struct multi_batch_item *item = &txn->whole->items[position];
     const struct server *server = split->shard->server;
     struct one_phase_part *part = &txn->parts[0];
     struct key_list keys;
@@ -203,7 +203,7 @@ static void send_parts(struct shard *shard, struct one_phase *txn, struct fanout
         owner_count > 1 && !(request->flags & REQUEST_FROM_PRIMARY) && !INJECTED(NO_SHARED_CLOCK);
     atomic_init(&txn->unreported, owner_count);
     for (unsigned i = 0; i < txn->part_count; i++) {
-        struct exec_batch *batch = &txn->parts[i].batch;
+        struct multi_batch *batch = &txn->parts[i].batch;
         struct bytes argv[2] = {request->argv[0], bytes_of(&batch, sizeof batch)};
         struct request r = *request;
         r.argv = argv;
@@ -217,7 +217,7 @@ static void send_parts(struct shard *shard, struct one_phase *txn, struct fanout
 
 void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
                          const struct shard_set *shards) {
-    struct exec_batch *whole = exec_batch_of(request->argc, request->argv);
+    struct multi_batch *whole = multi_batch_of(request->argc, request->argv);
     unsigned part_max = shard_set_count(shards);
     struct one_phase *txn = mem_alloc(sizeof *txn);
     *txn = (struct one_phase){.whole = whole, .parts = mem_alloc(part_max * sizeof *txn->parts)};
@@ -227,7 +227,7 @@ void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, 
     struct split split = {.shard = shard, .txn = txn, .fanout = f};
     (void)get_part(&split, whole->keys.count != 0 ? whole->keys.items[0].owner : shard_set_next(shards, 0));
     for (unsigned position = 0; position < whole->count; position++) {
-        const struct exec_batch_item *item = &whole->items[position];
+        const struct multi_batch_item *item = &whole->items[position];
         struct shard_set subscribers = {{0}};
         if (item->command->scope == SCOPE_SUBSCRIBERS)
             (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
@@ -241,7 +241,7 @@ void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, 
 /* ---- on the owners: the time ---- */
 
 static struct one_phase_part *part_of(const struct request *r) {
-    return CONTAINER_OF(exec_batch_of(r->argc, r->argv), struct one_phase_part, batch);
+    return CONTAINER_OF(multi_batch_of(r->argc, r->argv), struct one_phase_part, batch);
 }
 
 /* I2 */

@@ -15,7 +15,7 @@ struct conn;
 struct shard;
 
 /* Sends the parts of an EXEC request. `shards` has the owners of its keys and the shards of its subscribers. Takes the
- * slot and the request's exec_batch. Only on the coordinator's own thread. */
+ * slot and the request's multi_batch. Only on the coordinator's own thread. */
 void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
                          const struct shard_set *shards);
 

@@ -10,12 +10,12 @@
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "shards/durability/aof.h"
-#include "shards/request/callback.h"
 #include "shards/request/deferred.h"
-#include "shards/request/escalations.h"
 #include "shards/request/key_list.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/shard.h"
+#include "shards/txn/escalations.h"
 #include "shards/txn/lock_wait.h"
 
 enum {

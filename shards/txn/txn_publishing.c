@@ -6,7 +6,7 @@
 #include "shards/request/key_list.h"
 #include "shards/runtime/shard.h"
 #include "shards/txn/lock_wait.h"
-#include "shards/txn/txn_cross_shard.h"
+#include "shards/txn/txn_lend.h"
 
 static void on_subscribers_locked(struct shard *shard, void *deferred) {
     lock_wait_meet_condition(shard, deferred);
@@ -20,7 +20,7 @@ void txn_publishing_begin(struct shard *shard, struct conn *conn, uint64_t slot,
     unsigned owner = shard->index;
     if (how->keys->count != 0 &&
         (!key_list_has_one_owner(how->keys, &owner) || (how->needs_conn && owner != shard->index))) {
-        txn_begin(shard, conn, slot, &r, how->keys);
+        txn_lend_begin(shard, conn, slot, &r, how->keys);
         return;
     }
     struct deferred *deferred = deferred_new(shard, &r);

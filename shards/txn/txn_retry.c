@@ -8,15 +8,15 @@
 #include "shards/durability/write_check.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
-#include "shards/request/client_pause.h"
 #include "shards/request/deferred.h"
-#include "shards/request/escalations.h"
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
+#include "shards/suspend/client_pause.h"
+#include "shards/txn/escalations.h"
 #include "shards/txn/lock_wait.h"
-#include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_pop.h"
 #include "shards/txn/txn_publishing.h"
 
@@ -95,13 +95,13 @@ static void start(struct shard *shard, struct request *r, const struct shard_set
     if (r->flags & REQUEST_ONE_KEY) {
         txn_pop_note_miss(shard, r, &keys);
         r->flags &= (uint16_t)~REQUEST_ONE_KEY;
-        txn_begin(shard, conn, r->to.slot, r, &keys);
+        txn_lend_begin(shard, conn, r->to.slot, r, &keys);
     } else if (shard_set_is_empty(subscribers)) {
         txn_global_begin(shard, conn, r->to.slot, r);
     } else {
         struct txn_publishing how = {.request = r, .keys = &keys, .subscribers = *subscribers};
         if (r->command->id == COMMAND_EXEC)
-            how.keys = &exec_batch_of(r->argc, r->argv)->keys;
+            how.keys = &multi_batch_of(r->argc, r->argv)->keys;
         txn_publishing_begin(shard, conn, r->to.slot, &how);
     }
     key_list_deinit(&keys);

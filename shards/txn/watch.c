@@ -10,7 +10,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "shards/request/exec_batch.h"
+#include "shards/request/multi_batch.h"
 #include "shards/runtime/shard.h"
 
 struct watch_entry {
@@ -130,7 +130,7 @@ void watch_check(const struct watch *watch) {
     }
 }
 
-bool watch_take_all(const struct exec_batch *batch, struct shard *shard) {
+bool watch_take_all(const struct multi_batch *batch, struct shard *shard) {
     bool is_clean = true;
     for (unsigned i = 0; i < batch->watched.count; i++) {
         const struct key_ref *ref = &batch->watched.items[i];

@@ -12,7 +12,7 @@
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
 
-struct exec_batch;
+struct multi_batch;
 struct conn;
 struct shard;
 
@@ -40,4 +40,4 @@ void watch_note_replaced(struct shard *shard, int db);
 void watch_check(const struct watch *watch);
 
 /* Calls watch_take for the batch's watched keys on this shard. Returns false if any has changed. */
-bool watch_take_all(const struct exec_batch *batch, struct shard *shard);
+bool watch_take_all(const struct multi_batch *batch, struct shard *shard);

@@ -11,7 +11,7 @@
 #include "shards/server/server_lifecycle.h"
 #include "shards/server/shard_lifecycle.h"
 #include "shards/txn/execute.h"
-#include "shards/txn/txn_cross_shard.h"
+#include "shards/txn/txn_lend.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -79,7 +79,7 @@ static void settle(struct model *t) {
     for (unsigned i = 0; quiet <= t->server->shard_count; i = (i + 1) % t->server->shard_count) {
         struct shard *shard = t->server->shards[i];
         bool has_sent = !shard_set_is_empty(&shard->outbox.filled) || !link_is_empty(&shard->blocking->due);
-        txn_retry_blocked(shard);
+        txn_lend_retry_blocked(shard);
         outbox_push(shard);
         quiet = shard_run_inbox(shard) || has_sent ? 0 : quiet + 1;
     }
@@ -181,7 +181,7 @@ static void wait_for_keys(struct model *t, struct model_client *c) {
         r.to = (struct reply_to){.conn = &c->conn, .slot = slot, .coordinator = (uint16_t)c->home->index};
         outbox_add(c->home, owner, &r);
     } else {
-        txn_begin(c->home, &c->conn, slot, &r, &keys);
+        txn_lend_begin(c->home, &c->conn, slot, &r, &keys);
     }
     key_list_deinit(&keys);
 }

@@ -32,7 +32,7 @@ static void stage_begin(struct stage *s) {
     *s = (struct stage){.shard = mem_zalloc_aligned(sizeof *s->shard, CACHE_LINE_BYTES)};
     s->shard->server = mem_zalloc_aligned(sizeof *s->shard->server, CACHE_LINE_BYTES);
     s->shard->pubsub = &s->pubsub;
-    s->shard->metrics = &s->stats;
+    s->shard->stats = &s->stats;
     s->shard->repl_log = &s->repl_log;
     s->shard->monitor = &s->monitor;
     s->shard->current = &s->request;

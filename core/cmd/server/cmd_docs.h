@@ -1,7 +1,0 @@
-/* cmd_docs.h: the reply of COMMAND DOCS. */
-#pragma once
-
-#include "core/cmd/cmd.h"
-
-/* Writes a command's name followed by its documentation map, including subcommands. */
-void cmd_docs_reply(struct exec *x, const struct command *c);

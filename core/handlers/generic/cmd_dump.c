@@ -1,0 +1,212 @@
+/* cmd_dump.c: DUMP and RESTORE.
+ *
+ * RESTORE is propagated with ABSTTL and REPLACE, so replay depends on neither the clock nor the old value. Errors
+ * are checked in Redis's order: options, existing key, TTL, payload.
+ *
+ * Payloads are always fully validated (core/rdb), regardless of `sanitize-dump-payload`. */
+#include "core/handlers/generic/cmd_dump.h"
+#include "core/handlers/opts.h"
+#include "core/rdb/rdb_dump.h"
+#include "core/rdb/rdb_file_reader.h"
+
+/* DUMP key */
+void cmd_dump(struct exec *x) {
+    struct key_view kv;
+    struct buf dump;
+    if (!key_open_read(x, x->argv[1], &kv)) {
+        resp_null(x->out);
+        return;
+    }
+    buf_init(&dump);
+    rdb_dump(kv.entry, RDB_TARGET_PORTABLE, x->engine->config->rdbcompression, &dump);
+    resp_bulk(x->out, buf_bytes(&dump));
+    buf_deinit(&dump);
+}
+
+enum { FREQ_MAX = 255 };
+
+struct restore {
+    bool is_replace;
+    bool is_absolute;
+    int access_at;        /* argv index of IDLETIME or FREQ; 0: none */
+    int64_t idle_seconds; /* -1: not given */
+    int64_t frequency;    /* -1: not given */
+    int64_t expire_ms;
+};
+
+static bool parse_bounded(struct exec *x, int i, int64_t max, const char *error, int64_t *value_out) {
+    if (!cmd_arg_int(x, i, value_out))
+        return false;
+    if (*value_out >= 0 && *value_out <= max)
+        return true;
+    resp_error(x->out, bytes_cstr(error));
+    return false;
+}
+
+/* Parses the options, reporting errors in argument order. Returns false after replying with an error. */
+static bool parse_options(struct exec *x, struct restore *args) {
+    *args = (struct restore){.idle_seconds = -1, .frequency = -1};
+    bool ok = true;
+    for (int i = 4; ok && i < x->argc; i++) {
+        bool has_value = i + 1 < x->argc;
+        if (bytes_is_word(x->argv[i], "replace")) {
+            args->is_replace = true;
+        } else if (bytes_is_word(x->argv[i], "absttl")) {
+            args->is_absolute = true;
+        } else if (has_value && args->frequency < 0 && bytes_is_word(x->argv[i], "idletime")) {
+            args->access_at = i;
+            ok = parse_bounded(x, ++i, INT64_MAX, "ERR Invalid IDLETIME value, must be >= 0",
+                               &args->idle_seconds);
+        } else if (has_value && args->idle_seconds < 0 && bytes_is_word(x->argv[i], "freq")) {
+            args->access_at = i;
+            ok = parse_bounded(x, ++i, FREQ_MAX, "ERR Invalid FREQ value, must be >= 0 and <= 255",
+                               &args->frequency);
+        } else {
+            resp_err(x->out, REPLY_ERR_SYNTAX);
+            ok = false;
+        }
+    }
+    return ok;
+}
+
+/* Parses the TTL in argv[2], where 0 means none. Returns false after replying with an error. */
+static bool parse_ttl(struct exec *x, struct restore *args) {
+    int64_t time;
+    args->expire_ms = ENTRY_NO_EXPIRE;
+    if (!cmd_arg_int(x, 2, &time))
+        return false;
+    if (time < 0) {
+        resp_err(x->out, REPLY_ERR_TTL_INVALID);
+        return false;
+    }
+    if (time == 0)
+        return true;
+    if (!args->is_absolute && !num_add(time, x->engine->now_ms, &time)) {
+        opts_reply_expire_error(x);
+        return false;
+    }
+    args->expire_ms = time;
+    return true;
+}
+
+struct rdb_rules cmd_dump_rules(struct engine *engine) {
+    const struct config *config = engine->config;
+    return (struct rdb_rules){
+        .list = {.max_listpack_size = config->list_max_listpack_size,
+                 .compress_depth = config->list_compress_depth},
+        .set = {.intset_max = (size_t)config->set_max_intset_entries,
+                .listpack_max = (size_t)config->set_max_listpack_entries,
+                .listpack_value_max = (size_t)config->set_max_listpack_value,
+                .seed = engine->hash_seed ^ rng_next(&engine->rng)},
+        .zset = {.entries_max = (size_t)config->zset_max_listpack_entries,
+                 .value_max = (size_t)config->zset_max_listpack_value,
+                 .seed = engine->hash_seed},
+        .hash = {.fields_max = (size_t)config->hash_max_listpack_entries,
+                 .string_bytes_max = (size_t)config->hash_max_listpack_value,
+                 .seed = engine->hash_seed ^ rng_next(&engine->rng)},
+    };
+}
+
+static void reply_corrupt(struct exec *x) {
+    const struct engine_ops *ops = &x->engine->ops;
+    resp_err(x->out, REPLY_ERR_DUMP_FORMAT);
+    if (ops->on_corrupt_payload != NULL)
+        ops->on_corrupt_payload(
+            ops->ctx, x->argv[3].len > 0 ? rdb_container_name((unsigned char)x->argv[3].ptr[0]) : "");
+}
+
+/* Replies that the payload belongs to a module, such as a vector set or JSON. Returns false if it does not. */
+static bool reply_module(struct exec *x) {
+    struct rdb_reader r;
+    char name[RDB_MODULE_NAME_MAX];
+    rdb_reader_init(&r, x->argv[3]);
+    if (rdb_reader_byte(&r) != RDB_MODULE || *r.at != RDB_LENGTH_64)
+        return false;
+    int len = (int)rdb_file_module_name(rdb_reader_length(&r), name);
+    resp_errorf(x->out, "%s: the value belongs to the module type '%.*s'; modules are not supported",
+                "ERR Bad data format", len, name);
+    return true;
+}
+
+/* Gives the entry deserialized from argv[3]. Returns NULL after replying with an error. */
+static struct entry *read_payload(struct exec *x, const struct restore *args) {
+    if (!(x->engine->is_checksum_skipped ? rdb_dump_has_min_length(x->argv[3])
+                                         : rdb_dump_is_valid(x->argv[3])) ||
+        (x->engine->config->rdb_version_check == RDB_VERSION_CHECK_STRICT && !exec_is_replay(x) &&
+         !rdb_format_is_known_version(rdb_dump_version(x->argv[3])))) {
+        resp_err(x->out, REPLY_ERR_DUMP_PAYLOAD);
+        return NULL;
+    }
+    struct rdb_rules rules = cmd_dump_rules(x->engine);
+    struct rdb_load load = {.key = x->argv[1], .expire_ms = args->expire_ms, .rules = &rules};
+    enum rdb_loaded result;
+    struct entry *e = rdb_dump_load(x->argv[3], &load, &result);
+    if (result == RDB_LOAD_NO_MEMORY)
+        cmd_reply_no_memory(x);
+    else if (result != RDB_LOADED && !reply_module(x))
+        reply_corrupt(x);
+    return e;
+}
+
+void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t idle_seconds,
+                         int64_t frequency) {
+    if (evict_policy_is_lfu(engine->evict.policy)) {
+        if (frequency >= 0)
+            entry_set_lru(e, evict_from_frequency((uint8_t)frequency, engine->now_ms));
+    } else if (idle_seconds >= 0 && !evict_policy_has_frequency(engine->evict.policy)) {
+        int64_t idle_ms;
+        if (!num_mul(idle_seconds, 1000, &idle_ms))
+            idle_ms = INT64_MAX;
+        entry_set_lru(e, evict_from_idle(idle_ms, engine->now_ms));
+    }
+}
+
+/* RESTORE key 0|ms payload ABSTTL REPLACE [IDLETIME s | FREQ n] */
+static void put_effect(struct key_view *kv, const struct restore *args) {
+    struct exec *x = kv->x;
+    char time[NUM_INT_TEXT_MAX];
+    int64_t expire_ms = args->expire_ms == ENTRY_NO_EXPIRE ? 0 : args->expire_ms;
+    struct bytes argv[8] = {BYTES_LIT("RESTORE"),
+                            kv->key,
+                            bytes_of(time, num_from_int(time, expire_ms)),
+                            x->argv[3],
+                            BYTES_LIT("ABSTTL"),
+                            BYTES_LIT("REPLACE")};
+    int argc = 6;
+    if (args->access_at != 0) {
+        argv[argc++] = x->argv[args->access_at];
+        argv[argc++] = x->argv[args->access_at + 1];
+    }
+    effect_put(kv, argc, argv);
+}
+
+/* RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
+void cmd_restore(struct exec *x) {
+    struct restore args;
+    struct key_view kv;
+    if (!parse_options(x, &args))
+        return;
+    bool dest_exists = key_open_write(x, x->argv[1], &kv);
+    if (dest_exists && !args.is_replace) {
+        resp_err(x->out, REPLY_ERR_BUSYKEY);
+        return;
+    }
+    if (!parse_ttl(x, &args))
+        return;
+    x->engine->stats.restore_payloads++;
+    struct entry *e = read_payload(x, &args);
+    if (e == NULL)
+        return;
+    resp_ok(x->out);
+    if (entry_is_expired(e, x->engine->now_ms) && !exec_is_replay(x)) {
+        entry_free(e);
+        if (dest_exists)
+            cmd_delete(&kv);
+        return;
+    }
+    enum key_overwrite overwrite = key_put_as_new(&kv, e);
+    cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);
+    put_effect(&kv, &args);
+    exec_event(&kv, EVENT_GENERIC, "restore");
+    key_publish_overwrite(&kv, overwrite);
+}

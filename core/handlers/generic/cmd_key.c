@@ -1,0 +1,174 @@
+/* cmd_key.c: type-independent key commands: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY, MOVE.
+ *
+ * RENAME, COPY and MOVE are propagated verbatim within one shard. Across shards they emit the destination's full
+ * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently. */
+#include "core/handlers/opts.h"
+
+/* Deletes the keys argv[1..] and replies with the number deleted. */
+static void delete_keys(struct exec *x) {
+    int64_t count = 0;
+    for (int i = 1; i < x->argc; i++) {
+        struct key_view kv;
+        if (key_open_write(x, x->argv[i], &kv)) {
+            cmd_delete(&kv);
+            count++;
+        }
+    }
+    resp_int(x->out, count);
+}
+
+/* DEL key [key ...] */
+void cmd_del(struct exec *x) {
+    delete_keys(x);
+}
+
+/* UNLINK key [key ...] */
+void cmd_unlink(struct exec *x) {
+    delete_keys(x);
+}
+
+/* EXISTS key [key ...] */
+void cmd_exists(struct exec *x) {
+    int64_t count = 0;
+    for (int i = 1; i < x->argc; i++) {
+        struct key_view kv;
+        count += cmd_open_no_touch(x, x->argv[i], &kv) ? 1 : 0;
+    }
+    resp_int(x->out, count);
+}
+
+/* TOUCH key [key ...] */
+void cmd_touch(struct exec *x) {
+    int64_t count = 0;
+    bool was_no_touch = x->is_no_touch;
+    x->is_no_touch = false; /* TOUCH overrides CLIENT NO-TOUCH */
+    for (int i = 1; i < x->argc; i++) {
+        struct key_view kv;
+        count += key_open_read(x, x->argv[i], &kv) ? 1 : 0;
+    }
+    x->is_no_touch = was_no_touch;
+    resp_int(x->out, count);
+}
+
+/* TYPE key */
+void cmd_type(struct exec *x) {
+    struct key_view kv;
+    if (cmd_open_no_touch(x, x->argv[1], &kv))
+        resp_simple(x->out, bytes_cstr(value_type_name(entry_type(kv.entry))));
+    else
+        RESP_SIMPLE_LIT(x->out, "none");
+}
+
+/* ---- renaming ---- */
+
+static void effect_move(struct key_view *from, struct key_view *to) {
+    effect_signal_modified(from);
+    if (effect_try_put_command(to))
+        return;
+    effect_put_del(from);
+    --*effect_dirty_counter(from); /* both effects count as one change */
+    cmd_effect_full_value(to);
+}
+
+static void rename_key(struct exec *x, bool is_nx) {
+    struct key_view from;
+    struct key_view to;
+    if (!key_open_write(x, x->argv[1], &from)) {
+        resp_err(x->out, REPLY_ERR_NO_KEY);
+        return;
+    }
+    bool is_same = bytes_equal(x->argv[1], x->argv[2]);
+    bool dest_exists = is_same || key_open_write(x, x->argv[2], &to);
+    if (is_nx)
+        resp_int(x->out, dest_exists ? 0 : 1);
+    else
+        resp_ok(x->out);
+    if (is_same || (is_nx && dest_exists))
+        return;
+    struct entry *e = key_take(&from);
+    enum key_overwrite overwrite = key_put_as_new(&to, entry_rekey(e, to.key));
+    effect_move(&from, &to);
+    exec_event(&from, EVENT_GENERIC, "rename_from");
+    exec_event(&to, EVENT_GENERIC, "rename_to");
+    key_publish_overwrite(&to, overwrite);
+}
+
+/* RENAME key newkey */
+void cmd_rename(struct exec *x) {
+    rename_key(x, false);
+}
+
+/* RENAMENX key newkey */
+void cmd_renamenx(struct exec *x) {
+    rename_key(x, true);
+}
+
+/* ---- copying and moving ---- */
+
+enum { COPY_DB = OPT_OWN, COPY_REPLACE = OPT_OWN << 1 };
+
+/* COPY source destination [DB destination-db] [REPLACE] */
+void cmd_copy(struct exec *x) {
+    static const struct opt options[] = {
+        {"db", COPY_DB, 0, true},
+        {"replace", COPY_REPLACE, 0, false},
+    };
+    struct opts opts;
+    struct key_view from;
+    struct key_view to;
+    int db = x->db;
+    bool is_parsed = opts_parse(x, 3, options, COUNT_OF(options), &opts);
+    for (int at = 0; opts_next_value(x, &opts, COPY_DB, &at);)
+        if (!cmd_arg_db(x, at, &db))
+            return;
+    if (!is_parsed) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    if (db == x->db && bytes_equal(x->argv[1], x->argv[2])) {
+        resp_err(x->out, REPLY_ERR_SAME_OBJECT);
+        return;
+    }
+    if (!key_open_read(x, x->argv[1], &from) ||
+        (key_open_write_db(x, db, x->argv[2], &to) && !(opts.seen & COPY_REPLACE))) {
+        resp_int(x->out, 0);
+        return;
+    }
+    struct entry *e = entry_dup(from.entry, x->argv[2]);
+    if (e == NULL) {
+        cmd_reply_no_memory(x);
+        return;
+    }
+    enum key_overwrite overwrite = key_put_as_new(&to, e);
+    cmd_effect_store(&to, true);
+    exec_event(&to, EVENT_GENERIC, "copy_to");
+    key_publish_overwrite(&to, overwrite);
+    resp_int(x->out, 1);
+}
+
+/* MOVE key db */
+void cmd_move(struct exec *x) {
+    if (x->engine->config->cluster_enabled) {
+        resp_errorf(x->out, "ERR MOVE is not allowed in cluster mode");
+        return;
+    }
+    struct key_view from;
+    struct key_view to;
+    int db;
+    if (!cmd_arg_db(x, 2, &db))
+        return;
+    if (db == x->db) {
+        resp_err(x->out, REPLY_ERR_SAME_OBJECT);
+        return;
+    }
+    if (!key_open_write(x, x->argv[1], &from) || key_open_write_db(x, db, x->argv[1], &to)) {
+        resp_int(x->out, 0);
+        return;
+    }
+    struct entry *e = key_take(&from);
+    key_put(&to, e);
+    effect_move(&from, &to);
+    exec_event(&from, EVENT_GENERIC, "move_from");
+    exec_event(&to, EVENT_GENERIC, "move_to");
+    resp_int(x->out, 1);
+}

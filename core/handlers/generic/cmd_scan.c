@@ -1,0 +1,232 @@
+/* cmd_scan.c: SCAN, KEYS and RANDOMKEY.
+ *
+ * Each shard scans its keys in ascending order of position (the upper bits of the key's hash), and an iteration visits
+ * the shards in turn. Resizing a table does not change positions, so a key that exists throughout is returned exactly
+ * once, without server state.
+ *
+ * A cursor is (position with its bits reversed) * shard count + shard. A scan stops at positions with few leading bits,
+ * so cursors are about as large as the number of buckets, and always below 2^30 * shard count.
+ *
+ * Expired keys are skipped. SCAN and RANDOMKEY delete them afterwards, because the scan callback must not modify the
+ * table.
+ *
+ * KEYS on a large database continues as an incremental task, interleaved with other commands. It then gives the same
+ * guarantee as SCAN. */
+#include "core/handlers/generic/cmd_scan.h"
+
+#include "core/base/mem.h"
+#include "core/ds/glob.h"
+#include "core/exec/hidden_slots.h"
+#include "core/handlers/scan_args.h"
+
+enum {
+    SCAN_RANDOM_TRIES = 10000,
+    KEYS_STEP = 256,      /* keys scanned per step */
+    KEYS_FIRST_STEPS = 4, /* steps run inline before deferring the rest */
+};
+
+struct scan {
+    const struct engine *engine;
+    struct bytes pattern; /* ptr NULL: any */
+    struct bytes type;    /* ptr NULL: any */
+    struct resp_out *out;
+    size_t visited;
+    size_t found;
+    struct buf *expired;    /* collects expired key names, length-prefixed; may be NULL */
+    struct exec_part *part; /* records keys that are about to expire; may be NULL */
+};
+
+static void scan_record_expired(struct buf *expired, struct bytes key) {
+    buf_put(expired, (const char *)&key.len, sizeof key.len);
+    buf_put_bytes(expired, key);
+}
+
+/* Deletes the keys collected by scan_record_expired and clears the buffer. */
+static void scan_delete_expired(struct exec *x, struct buf *expired) {
+    for (size_t at = 0; at < expired->len;) {
+        size_t len;
+        memcpy(&len, expired->ptr + at, sizeof len);
+        at += sizeof len;
+        key_expire_if_due(x, bytes_of(expired->ptr + at, len));
+        at += len;
+    }
+    expired->len = 0;
+}
+
+static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
+    struct scan *scan = ctx;
+    (void)hash;
+    scan->visited++;
+    struct bytes key = entry_key(e);
+    if (scan->pattern.ptr != NULL && !glob_match(scan->pattern, key, GLOB_CASE))
+        return;
+    if (scan->type.ptr != NULL && !bytes_is_word(scan->type, value_type_name(entry_type(e))))
+        return;
+    if (hidden_slots_has_entry(scan->engine, e))
+        return;
+    if (entry_is_expired(e, scan->engine->now_ms)) {
+        if (scan->expired != NULL)
+            scan_record_expired(scan->expired, key);
+        return;
+    }
+    resp_bulk(scan->out, key);
+    if (scan->part != NULL)
+        exec_part_record_key(scan->part, e, scan->engine->now_ms);
+    scan->found++;
+}
+
+/* Converts a position to the cursor's quotient and back. */
+static uint64_t scan_reverse(uint64_t bits) {
+    return num_reverse_bits(bits) >> (64 - KEYSPACE_POSITION_BITS);
+}
+
+unsigned cmd_scan_first_shard(struct bytes cursor, unsigned shard_count) {
+    uint64_t value;
+    return scan_args_parse_cursor(cursor, &value) ? (unsigned)(value % shard_count) : 0;
+}
+
+/* Scans scan->engine from `position` and returns the next cursor. */
+static uint64_t scan_shard(struct exec *x, struct scan *scan, uint64_t position, size_t count) {
+    const struct engine *engine = scan->engine;
+    struct keyspace *ks = engine_find_db(engine, x->db);
+    if (ks != NULL) {
+        position = keyspace_scan(ks, position, count, (struct keyspace_visitor){scan_visit, scan});
+        if (position < KEYSPACE_POSITION_END)
+            return scan_reverse(position) * engine->shard_count + engine->shard_index;
+    }
+    return exec_is_shard_only(x) ? 0 : (engine->shard_index + 1) % engine->shard_count;
+}
+
+/* Scans the shards that `x` can reach. Sets args->cursor to the next cursor and args->count to the part of it that is
+ * left for the next shard. */
+static void scan_shards(struct exec *x, struct scan *scan, struct scan_args *args) {
+    unsigned shard_count = x->engine->shard_count;
+    bool has_all_shards = x->engines != NULL && !exec_is_shard_only(x);
+    do {
+        scan->engine = has_all_shards ? x->engines[args->cursor % shard_count] : x->engine;
+        scan->visited = 0;
+        args->cursor = scan_shard(x, scan, scan_reverse(args->cursor / shard_count), args->count);
+        bool is_at_next_shard = args->cursor != 0 && args->cursor < shard_count;
+        args->count = is_at_next_shard && scan->visited < args->count ? args->count - scan->visited : 0;
+    } while (has_all_shards && args->count > 0);
+}
+
+/* SCAN cursor [MATCH pattern] [COUNT count] [TYPE type] */
+void cmd_scan(struct exec *x) {
+    struct scan_args args;
+    if (!scan_args_cursor(x, 1, &args.cursor) || !scan_args_options(x, 2, &args))
+        return;
+    struct buf keys;
+    struct buf expired;
+    struct resp_out keys_out;
+    buf_init(&keys);
+    buf_init(&expired);
+    resp_out_init(&keys_out, &keys, x->out->proto);
+    struct scan scan = {.pattern = args.pattern, .type = args.type, .out = &keys_out, .expired = &expired};
+    scan_shards(x, &scan, &args);
+    scan_delete_expired(x, &expired);
+    if (x->part != NULL) {
+        resp_array(x->out, 3);
+        resp_int(x->out, (int64_t)args.count);
+        resp_int(x->out, (int64_t)args.cursor);
+        resp_array(x->out, scan.found);
+    } else {
+        scan_args_reply(x, args.cursor, scan.found);
+    }
+    resp_raw(x->out, buf_bytes(&keys));
+    buf_deinit(&keys);
+    buf_deinit(&expired);
+}
+
+/* ---- KEYS ---- */
+
+struct keys_task {
+    struct exec_task task;
+    int db;
+    uint8_t proto;
+    uint64_t position;
+    size_t found;
+    struct buf pattern;
+    struct buf keys; /* matches so far, RESP-encoded */
+};
+
+static bool keys_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
+    struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
+    struct keyspace *ks = engine_find_db(engine, keys->db);
+    struct resp_out keys_out;
+    resp_out_init(&keys_out, &keys->keys, keys->proto);
+    struct scan scan = {.engine = engine,
+                        .out = &keys_out,
+                        .pattern = scan_args_pattern(buf_bytes(&keys->pattern)),
+                        .part = &task->part,
+                        .found = keys->found};
+    if (ks != NULL)
+        keys->position =
+            keyspace_scan(ks, keys->position, KEYS_STEP, (struct keyspace_visitor){scan_visit, &scan});
+    keys->found = scan.found;
+    if (ks != NULL && keys->position < KEYSPACE_POSITION_END)
+        return false;
+    resp_array(out, keys->found);
+    resp_raw(out, buf_bytes(&keys->keys));
+    return true;
+}
+
+static void keys_free(struct exec_task *task) {
+    struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
+    buf_deinit(&keys->pattern);
+    buf_deinit(&keys->keys);
+    buf_deinit(&task->part.expiring);
+    mem_free(keys);
+}
+
+/* KEYS pattern */
+void cmd_keys(struct exec *x) {
+    struct keys_task *keys = mem_zalloc(sizeof *keys);
+    keys->task = (struct exec_task){.step = keys_step, .free = keys_free};
+    keys->db = x->db;
+    keys->proto = x->out->proto;
+    buf_init(&keys->pattern);
+    buf_init(&keys->keys);
+    buf_put_bytes(&keys->pattern, x->argv[1]);
+    for (int i = 0; !exec_can_defer(x) || i < KEYS_FIRST_STEPS; i++) {
+        if (keys_step(x->engine, &keys->task, x->out)) {
+            if (x->part != NULL) {
+                *x->part = keys->task.part;
+                keys->task.part = (struct exec_part){0};
+            }
+            keys_free(&keys->task);
+            return;
+        }
+    }
+    x->engine->ops.defer(x->engine->ops.ctx, x, &keys->task);
+}
+
+/* RANDOMKEY. With several shards, each replies [key count, key], so that the coordinator can weight its choice and
+ * all keys are equally likely. */
+void cmd_randomkey(struct exec *x) {
+    struct keyspace *ks = engine_find_db(x->engine, x->db);
+    struct entry *e = NULL;
+    struct buf expired;
+    buf_init(&expired);
+    for (int i = 0; ks != NULL && i < SCAN_RANDOM_TRIES; i++) {
+        e = keyspace_random(ks, &x->engine->rng);
+        if (e != NULL && hidden_slots_has_entry(x->engine, e)) {
+            e = NULL;
+            continue;
+        }
+        if (e == NULL || !entry_is_expired(e, x->engine->now_ms))
+            break;
+        scan_record_expired(&expired, entry_key(e));
+        scan_delete_expired(x, &expired);
+        e = NULL;
+    }
+    buf_deinit(&expired);
+    if (x->part != NULL) {
+        resp_array(x->out, 2);
+        resp_int(x->out, e == NULL ? 0 : (int64_t)hidden_slots_visible_keys(x->engine, x->db));
+    }
+    if (e == NULL)
+        resp_null(x->out);
+    else
+        resp_bulk(x->out, entry_key(e));
+}

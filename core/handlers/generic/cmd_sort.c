@@ -1,0 +1,28 @@
+/* cmd_sort.c: the SORT and SORT_RO handlers. The router ensures that all keys, including those named by patterns,
+ * are accessible.
+ *
+ * With key patterns, STORE is propagated as the resulting list. Replaying the command would depend on undeclared keys,
+ * on expired hash fields and on the unspecified order of elements with equal weight. */
+#include "core/handlers/generic/sort_job.h"
+
+static void sort(struct exec *x) {
+    struct sort_job job;
+    if (sort_job_begin(&job, x)) {
+        sort_job_run_lookups(&job, x);
+        if (sort_job_sort(&job, x)) {
+            sort_job_run_lookups(&job, x);
+            sort_job_finish(&job, x);
+        }
+    }
+    sort_job_deinit(&job);
+}
+
+/* SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE destination] */
+void cmd_sort(struct exec *x) {
+    sort(x);
+}
+
+/* SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] */
+void cmd_sort_ro(struct exec *x) {
+    sort(x);
+}

@@ -1,0 +1,350 @@
+/* sort_job.c: the stages of SORT: collect elements, compute weights, sort, output.
+ *
+ *   I1  Strings are stored in arena chunks that never move, so they stay valid for the life of the job.
+ *   I2  job->lookups is positional: one lookup per item for BY; for GET, one per selected item and key pattern.
+ *
+ * The sort is a stable merge sort, which matches Redis built with glibc. Equal numeric weights are ordered by
+ * element, so the result does not depend on the encoding. ALPHA compares bytewise, like Redis in the "C" locale.
+ *
+ * Elements are copied so that later lookups and STORE, which may access the sorted key itself, cannot invalidate
+ * them. The copy costs less than the reply. */
+#include "core/handlers/generic/sort_job.h"
+
+#include "core/base/mem.h"
+#include "core/handlers/cmd.h"
+#include "core/handlers/generic/sort_elements.h"
+#include "core/value/hash.h"
+
+#include <stdlib.h>
+
+enum { CHUNK_BYTES = 16 * 1024 };
+
+struct sort_chunk {
+    struct sort_chunk *next;
+    size_t used;
+    size_t size;
+    char bytes[];
+};
+
+struct sort_item {
+    struct bytes text;
+    struct bytes weight; /* sort key with ALPHA */
+    double number;       /* sort key without ALPHA */
+    bool has_weight;
+};
+
+/* ---- string arena ---- */
+
+/* Allocates `len` bytes from the arena (I1). */
+static char *arena_alloc(struct sort_job *job, size_t len) {
+    struct sort_chunk *chunk = job->chunks;
+    if (chunk == NULL || chunk->size - chunk->used < len) {
+        size_t size = len > CHUNK_BYTES ? len : CHUNK_BYTES;
+        chunk = mem_alloc(sizeof *chunk + size);
+        chunk->used = 0;
+        chunk->size = size;
+        chunk->next = job->chunks;
+        job->chunks = chunk;
+    }
+    char *at = chunk->bytes + chunk->used;
+    chunk->used += len;
+    return at;
+}
+
+static struct bytes arena_copy(struct sort_job *job, struct bytes text) {
+    char *at = arena_alloc(job, text.len);
+    if (text.len)
+        memcpy(at, text.ptr, text.len);
+    return bytes_of(at, text.len);
+}
+
+static struct bytes arena_concat(struct sort_job *job, struct bytes a, struct bytes b, struct bytes c) {
+    const struct bytes parts[3] = {a, b, c};
+    char *at = arena_alloc(job, a.len + b.len + c.len);
+    size_t len = 0;
+    for (int i = 0; i < 3; i++) {
+        if (parts[i].len)
+            memcpy(at + len, parts[i].ptr, parts[i].len);
+        len += parts[i].len;
+    }
+    return bytes_of(at, len);
+}
+
+/* ---- pattern lookups ---- */
+
+static void add_lookup(struct sort_job *job, const struct sort_pattern *pattern, struct bytes element) {
+    job->lookups[job->lookup_count++] = (struct sort_lookup){
+        .key = arena_concat(job, pattern->prefix, element, pattern->suffix),
+        .field = pattern->field,
+        .has_field = pattern->kind == SORT_FIELD,
+    };
+}
+
+bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
+                     struct bytes *text_out) {
+    struct key_view kv;
+    struct hash_item item;
+    *text_out = BYTES_NONE;
+    if (!key_open_read(x, lookup->key, &kv))
+        return false;
+    if (!lookup->has_field) {
+        if (entry_type(kv.entry) != VALUE_STRING)
+            return false;
+        *text_out = str_view(kv.entry, scratch);
+        return true;
+    }
+    if (entry_type(kv.entry) != VALUE_HASH || !hash_find(kv.entry, lookup->field, &item))
+        return false;
+    if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= x->engine->now_ms && !exec_is_replay(x))
+        return false;
+    if (item.value.ptr == item.value_scratch) { /* a formatted integer; must outlive `item` */
+        memcpy(scratch, item.value_scratch, item.value.len);
+        item.value.ptr = scratch;
+    }
+    *text_out = item.value;
+    return true;
+}
+
+void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text) {
+    lookup->value = arena_copy(job, text);
+    lookup->has_value = true;
+}
+
+void sort_job_run_lookups(struct sort_job *job, struct exec *x) {
+    char scratch[NUM_INT_TEXT_MAX];
+    struct bytes text;
+    for (size_t i = 0; i < job->lookup_count; i++)
+        if (sort_lookup_run(x, &job->lookups[i], scratch, &text))
+            sort_job_set_value(job, &job->lookups[i], text);
+}
+
+/* ---- collecting ---- */
+
+static void add_element(void *ctx, struct bytes text) {
+    struct sort_job *job = ctx;
+    if (job->item_count == job->item_cap) {
+        job->item_cap = job->item_cap == 0 ? 16 : job->item_cap * 2;
+        job->items = mem_realloc(job->items, job->item_cap * sizeof *job->items);
+    }
+    job->items[job->item_count++] = (struct sort_item){.text = arena_copy(job, text)};
+}
+
+/* Applies LIMIT to `count` elements, setting job->from and job->to. */
+static void find_range(struct sort_job *job, size_t count) {
+    const struct sort_plan *plan = &job->plan;
+    uint64_t from = plan->limit_start < 0 ? 0 : (uint64_t)plan->limit_start;
+    uint64_t left = from < count ? count - from : 0;
+    uint64_t wanted =
+        plan->limit_count < 0 || (uint64_t)plan->limit_count > left ? left : (uint64_t)plan->limit_count;
+    job->from = (size_t)(from < count ? from : count);
+    job->to = job->from + (size_t)wanted;
+}
+
+/* Sets have no defined order. Forces an ALPHA sort where the result must be deterministic: with STORE, and in a
+ * script or transaction. */
+static void force_deterministic_order(struct sort_job *job, const struct exec *x, enum value_type type) {
+    if (job->plan.is_unsorted && type == VALUE_SET && (job->plan.store_at || x->is_nested)) {
+        job->plan.is_unsorted = false;
+        job->plan.is_alpha = true;
+    }
+}
+
+static void collect(struct sort_job *job, const struct exec *x, const struct entry *e) {
+    force_deterministic_order(job, x, entry_type(e));
+    size_t count = sort_elements_count(e);
+    find_range(job, count);
+    struct sort_elements how = {.first = 0, .count = count, .add = add_element, .ctx = job};
+    if (job->plan.is_unsorted && entry_type(e) != VALUE_SET) {
+        how.is_reverse = job->plan.is_desc;
+        how.first = job->from; /* copy only the LIMIT range */
+        how.count = job->to - job->from;
+        job->from = 0;
+        job->to = how.count;
+    }
+    sort_elements_visit(e, &how);
+    dcheck(job->item_count == how.count);
+}
+
+bool sort_job_begin(struct sort_job *job, struct exec *x) {
+    struct key_view kv;
+    *job = (struct sort_job){0};
+    if (!sort_plan_parse(&job->plan, x->command, x->argc, x->argv, x->out))
+        return false;
+    if (x->engine->config->cluster_enabled && !exec_is_replay(x) &&
+        !sort_plan_check_slots(&job->plan, x->argv, x->out))
+        return false;
+    if (key_open_read(x, x->argv[1], &kv)) {
+        if (!sort_elements_is_sortable(entry_type(kv.entry))) {
+            resp_err(x->out, REPLY_ERR_WRONGTYPE);
+            return false;
+        }
+        collect(job, x, kv.entry);
+    }
+    if (job->plan.by_at == 0 || job->plan.is_unsorted)
+        return true;
+    struct sort_pattern by = sort_pattern_of(x->argv[job->plan.by_at]);
+    job->lookups = mem_alloc((job->item_count + 1) * sizeof *job->lookups);
+    for (size_t i = 0; i < job->item_count; i++)
+        add_lookup(job, &by, job->items[i].text); /* I2 */
+    return true;
+}
+
+/* ---- sorting ---- */
+
+/* Returns false if a numeric weight is invalid. A missing weight is 0, or sorts first with ALPHA. */
+static bool compute_weights(struct sort_job *job) {
+    bool is_by = job->lookup_count != 0;
+    for (size_t i = 0; i < job->item_count; i++) {
+        struct sort_item *item = &job->items[i];
+        item->has_weight = !is_by || job->lookups[i].has_value;
+        item->weight = is_by ? job->lookups[i].value : item->text;
+        if (item->has_weight && !job->plan.is_alpha && !num_parse_double(item->weight, &item->number))
+            return false;
+    }
+    return true;
+}
+
+static int compare_items(const struct sort_plan *plan, const struct sort_item *a, const struct sort_item *b) {
+    int order;
+    if (!plan->is_alpha) {
+        order = (a->number > b->number) - (a->number < b->number);
+        if (order == 0)
+            order = bytes_compare(a->text, b->text);
+    } else if (a->has_weight && b->has_weight) {
+        order = bytes_compare(a->weight, b->weight);
+    } else {
+        order = a->has_weight - b->has_weight;
+    }
+    return plan->is_desc ? -order : order;
+}
+
+/* Sorts items[0..count). `spare` must hold count / 2 items. */
+static void merge_sort(const struct sort_plan *plan, struct sort_item *items, struct sort_item *spare,
+                       size_t count) {
+    if (count < 2)
+        return;
+    size_t half = count / 2;
+    merge_sort(plan, items, spare, half);
+    merge_sort(plan, items + half, spare, count - half);
+    memcpy(spare, items, half * sizeof *items);
+    size_t left = 0;
+    size_t right = half;
+    for (size_t to = 0; left < half; to++) {
+        bool is_left = right == count || compare_items(plan, &spare[left], &items[right]) <= 0;
+        items[to] = is_left ? spare[left++] : items[right++];
+    }
+}
+
+/* Lists the lookups for the GET patterns (I2). */
+static void add_get_lookups(struct sort_job *job, const struct exec *x) {
+    job->lookup_count = 0;
+    size_t wanted = job->to - job->from;
+    if (job->plan.get_count == 0 || wanted == 0)
+        return;
+    job->lookups = mem_realloc(job->lookups, wanted * (size_t)job->plan.get_count * sizeof *job->lookups);
+    for (size_t i = job->from; i < job->to; i++) {
+        for (int g = 0; g < job->plan.get_count; g++) {
+            struct sort_pattern pattern = sort_pattern_of(x->argv[job->plan.gets[g]]);
+            if (sort_pattern_has_keys(&pattern))
+                add_lookup(job, &pattern, job->items[i].text);
+        }
+    }
+}
+
+bool sort_job_sort(struct sort_job *job, struct exec *x) {
+    if (!job->plan.is_unsorted) {
+        if (!compute_weights(job)) {
+            resp_errorf(x->out, "ERR One or more scores can't be converted into double");
+            return false;
+        }
+        struct sort_item *spare = mem_alloc((job->item_count / 2 + 1) * sizeof *spare);
+        merge_sort(&job->plan, job->items, spare, job->item_count);
+        mem_free(spare);
+    }
+    add_get_lookups(job, x);
+    return true;
+}
+
+/* ---- output ---- */
+
+struct result_sink {
+    void (*put)(void *ctx, bool exists, struct bytes text);
+    void *ctx;
+};
+
+/* Passes each result value to `sink`, in order. */
+static void emit_results(const struct sort_job *job, const struct exec *x, struct result_sink sink) {
+    size_t next = 0;
+    for (size_t i = job->from; i < job->to; i++) {
+        if (job->plan.get_count == 0)
+            sink.put(sink.ctx, true, job->items[i].text);
+        for (int g = 0; g < job->plan.get_count; g++) {
+            struct sort_pattern pattern = sort_pattern_of(x->argv[job->plan.gets[g]]);
+            if (pattern.kind == SORT_ELEMENT) {
+                sink.put(sink.ctx, true, job->items[i].text);
+            } else if (pattern.kind == SORT_NOTHING) {
+                sink.put(sink.ctx, false, BYTES_NONE);
+            } else {
+                const struct sort_lookup *q = &job->lookups[next++];
+                sink.put(sink.ctx, q->has_value, q->value);
+            }
+        }
+    }
+    dcheck(next == job->lookup_count);
+}
+
+static void put_reply(void *ctx, bool exists, struct bytes text) {
+    struct resp_out *out = ctx;
+    if (exists)
+        resp_bulk(out, text);
+    else
+        resp_null(out);
+}
+
+/* Implements STORE. Returns false after replying with an OOM error. */
+static bool store(struct sort_job *job, struct exec *x, size_t count) {
+    struct key_view kv;
+    bool existed = key_open_write(x, x->argv[job->plan.store_at], &kv);
+    if (count == 0) {
+        if (existed)
+            cmd_delete(&kv);
+        return true;
+    }
+    struct sort_elements_list list;
+    sort_elements_list_begin(&list, x);
+    emit_results(job, x, (struct result_sink){sort_elements_list_add, &list});
+    struct entry *e = sort_elements_list_end(&list, kv.key);
+    if (e == NULL) {
+        cmd_reply_no_memory(x);
+        return false;
+    }
+    key_put(&kv, e);
+    cmd_effect_store(&kv, !sort_plan_has_patterns(x->command, x->argc, x->argv));
+    *effect_dirty_counter(&kv) += count - 1;
+    exec_event(&kv, EVENT_LIST, "sortstore");
+    return true;
+}
+
+void sort_job_finish(struct sort_job *job, struct exec *x) {
+    size_t per_item = job->plan.get_count == 0 ? 1 : (size_t)job->plan.get_count;
+    size_t count = (job->to - job->from) * per_item;
+    if (job->plan.store_at) {
+        if (store(job, x, count))
+            resp_int(x->out, (int64_t)count);
+        return;
+    }
+    resp_array(x->out, count);
+    emit_results(job, x, (struct result_sink){put_reply, x->out});
+}
+
+void sort_job_deinit(struct sort_job *job) {
+    sort_plan_deinit(&job->plan);
+    while (job->chunks != NULL) {
+        struct sort_chunk *next = job->chunks->next;
+        mem_free(job->chunks);
+        job->chunks = next;
+    }
+    mem_free(job->items);
+    mem_free(job->lookups);
+    *job = (struct sort_job){0};
+}

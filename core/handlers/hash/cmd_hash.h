@@ -1,0 +1,60 @@
+/* cmd_hash.h: helpers shared by the hash commands.
+ *
+ * Looking up an expired field by name deletes it (core/exec/field_expiry.h). If it was the last field, the key is
+ * deleted too and kv->entry becomes NULL. Commands that iterate over a hash skip expired fields. */
+#pragma once
+
+#include "core/exec/field_expiry.h"
+#include "core/handlers/opts.h"
+
+/* Returns the configured thresholds for converting a listpack to a hash table. */
+struct hash_limits cmd_hash_limits(const struct key_view *kv);
+
+/* How cmd_hash_find treats a field that has expired. */
+enum cmd_hash_access {
+    CMD_HASH_READ,  /* the key was opened for reading */
+    CMD_HASH_WRITE, /* it was opened for writing */
+};
+
+/* Looks up a field and returns whether it exists; kv->entry may be NULL. An expired field counts as missing and,
+ * where allowed, is deleted with its effect and events. */
+bool cmd_hash_find(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
+                   struct hash_item *item_out);
+
+/* cmd_hash_find for multi-field commands: adds an expired field to `expired` instead of publishing events, and may
+ * leave the hash empty. Call cmd_hash_close after the last field. */
+bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
+                       struct field_event *expired, struct hash_item *item_out);
+
+/* Commits a modification of an open hash. Publishes "hexpired" for `expired`, then the event `name` for `changed`
+ * (either may be NULL), and deletes the key if the hash is empty. */
+void cmd_hash_close(struct key_view *kv, struct field_event *expired, struct field_event *changed,
+                    const char *name);
+
+/* `count` field-value pairs starting at argv[first]. */
+struct cmd_hash_pairs {
+    int first;
+    size_t count;
+};
+
+/* Sets the pairs, creating the hash if needed, and returns how many were set. A short count means out of memory,
+ * which the caller must report. *added_out is the number of new fields. */
+size_t cmd_hash_put_pairs(struct key_view *kv, const struct cmd_hash_pairs *pairs, int64_t expire_ms,
+                          size_t *added_out);
+
+/* Builder for an effect with a variable number of arguments (HDEL, HPEXPIREAT). Borrows the arguments. */
+struct cmd_hash_effect {
+    struct bytes *argv;
+    int argc;
+};
+
+/* Starts the effect `name key`, with capacity for `count` more arguments. */
+void cmd_hash_effect_begin(struct cmd_hash_effect *effect, struct key_view *kv, const char *name,
+                           size_t count);
+
+static inline void cmd_hash_effect_add(struct cmd_hash_effect *effect, struct bytes arg) {
+    effect->argv[effect->argc++] = arg;
+}
+
+/* Propagates the effect if should_emit, and frees the builder. */
+void cmd_hash_effect_end(struct cmd_hash_effect *effect, struct key_view *kv, bool should_emit);

@@ -1,0 +1,199 @@
+/* cmd_hash_ex.c: HGETEX, HSETEX and HGETDEL.
+ *
+ * HSETEX is propagated as HSET if the fields get no TTL, otherwise as HSETEX with PXAT or KEEPTTL. An expire time in
+ * the past deletes the fields, as if they had been set and had expired immediately. */
+#include "core/handlers/hash/cmd_hash_ttl.h"
+
+/* ---- HGETEX, HGETDEL ---- */
+
+/* Replies with the field's value or null, and returns whether the field exists. */
+static bool reply_field(struct key_view *kv, struct bytes field, struct field_event *expired) {
+    struct hash_item item;
+    bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
+    if (exists)
+        resp_bulk(kv->x->out, item.value);
+    else
+        resp_null(kv->x->out);
+    return exists;
+}
+
+/* HGETEX key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST] FIELDS numfields field
+ * [field ...] */
+void cmd_hgetex(struct exec *x) {
+    static const struct cmd_hash_grammar grammar = {2, OPT_TIMES | OPT_PERSIST, 1,
+                                                    "ERR invalid number of fields"};
+    struct key_view kv;
+    struct cmd_hash_args args;
+    struct cmd_hash_ttl_update update;
+    struct field_event expired = {0};
+    (void)key_open_write(x, x->argv[1], &kv);
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_args_parse(x, &grammar, &args))
+        return;
+    struct cmd_hash_fields fields = args.fields;
+    bool updates_ttl = args.seen != 0 && kv.entry != NULL;
+    resp_array(x->out, fields.count);
+    if (updates_ttl)
+        cmd_hash_ttl_update_begin(&update, &kv, args.expire_ms, 0, fields.count);
+    for (size_t i = 0; i < fields.count; i++) {
+        struct bytes field = x->argv[fields.first + (int)i];
+        if (reply_field(&kv, field, updates_ttl ? &update.expired : &expired) && updates_ttl)
+            (void)cmd_hash_ttl_update_field(&update, field);
+    }
+    if (updates_ttl)
+        cmd_hash_ttl_update_end(&update);
+    else if (expired.count > 0)
+        cmd_hash_close(&kv, &expired, NULL, NULL);
+}
+
+/* HGETDEL key FIELDS numfields field [field ...] */
+void cmd_hgetdel(struct exec *x) {
+    struct key_view kv;
+    struct cmd_hash_fields fields;
+    struct cmd_hash_effect effect;
+    struct field_event expired = {0};
+    struct field_event removed = {0};
+    (void)key_open_write(x, x->argv[1], &kv);
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
+        return;
+    resp_array(x->out, fields.count);
+    cmd_hash_effect_begin(&effect, &kv, "HDEL", fields.count);
+    for (size_t i = 0; i < fields.count; i++) {
+        struct bytes field = x->argv[fields.first + (int)i];
+        if (!reply_field(&kv, field, &expired))
+            continue;
+        (void)hash_remove(kv.entry, field);
+        cmd_hash_effect_add(&effect, field);
+        field_event_add(&removed, &kv, field);
+    }
+    cmd_hash_effect_end(&effect, &kv, removed.count > 0);
+    *effect_dirty_counter(&kv) += removed.count > 0 ? removed.count - 1 : 0;
+    if (removed.count + expired.count > 0)
+        cmd_hash_close(&kv, &expired, &removed, "hdel");
+}
+
+/* ---- HSETEX ---- */
+
+enum { HSETEX_CONDITIONS = CMD_HASH_FNX | CMD_HASH_FXX };
+
+struct hsetex_request {
+    uint32_t seen;
+    int64_t expire_ms; /* or HASH_NO_EXPIRE, HASH_KEEP_EXPIRE */
+    struct cmd_hash_pairs pairs;
+};
+
+static bool hsetex_parse(struct exec *x, struct hsetex_request *r) {
+    static const struct cmd_hash_grammar grammar = {
+        2, OPT_TIMES | OPT_KEEPTTL | OPT_NX | OPT_XX | HSETEX_CONDITIONS, 2, "ERR invalid number of fields"};
+    struct cmd_hash_args args;
+    if (!cmd_hash_args_parse(x, &grammar, &args))
+        return false;
+    r->seen = args.seen;
+    r->expire_ms = args.seen & OPT_KEEPTTL ? HASH_KEEP_EXPIRE : args.expire_ms;
+    r->pairs = (struct cmd_hash_pairs){args.fields.first, args.fields.count};
+    return true;
+}
+
+/* Returns whether the conditions on the key (Valkey's NX and XX) and on the fields are satisfied. With FNX, FXX or
+ * KEEPTTL, first removes named fields that have expired. */
+static bool hsetex_check_condition(struct key_view *kv, const struct hsetex_request *r,
+                                   struct field_event *expired) {
+    if (r->seen & (kv->entry != NULL ? OPT_NX : OPT_XX))
+        return false;
+    if ((r->seen & (HSETEX_CONDITIONS | OPT_KEEPTTL)) == 0)
+        return true;
+    for (size_t i = 0; i < r->pairs.count; i++) {
+        struct hash_item item;
+        struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
+        bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
+        if ((r->seen & CMD_HASH_FNX && exists) || (r->seen & CMD_HASH_FXX && !exists))
+            return false;
+    }
+    return true;
+}
+
+/* HSET key field value ..., or HSETEX key PXAT ms|KEEPTTL FIELDS count field value ... */
+static void hsetex_effect(struct key_view *kv, const struct hsetex_request *r, size_t pairs) {
+    char time[NUM_INT_TEXT_MAX];
+    char count[NUM_INT_TEXT_MAX];
+    struct cmd_hash_effect effect;
+    cmd_hash_effect_begin(&effect, kv, r->expire_ms == HASH_NO_EXPIRE ? "HSET" : "HSETEX", 4 + 2 * pairs);
+    if (r->expire_ms == HASH_KEEP_EXPIRE) {
+        cmd_hash_effect_add(&effect, BYTES_LIT("KEEPTTL"));
+    } else if (r->expire_ms != HASH_NO_EXPIRE) {
+        cmd_hash_effect_add(&effect, BYTES_LIT("PXAT"));
+        cmd_hash_effect_add(&effect, bytes_of(time, num_from_int(time, r->expire_ms)));
+    }
+    if (r->expire_ms != HASH_NO_EXPIRE) {
+        cmd_hash_effect_add(&effect, BYTES_LIT("FIELDS"));
+        cmd_hash_effect_add(&effect, bytes_of(count, num_from_uint(count, pairs)));
+    }
+    for (size_t i = 0; i < 2 * pairs; i++)
+        cmd_hash_effect_add(&effect, kv->x->argv[r->pairs.first + (int)i]);
+    cmd_hash_effect_end(&effect, kv, true);
+    *effect_dirty_counter(kv) += pairs - 1;
+}
+
+/* Handles an expire time in the past by deleting the fields. Each counts as a change, even if it did not exist. */
+static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
+    struct cmd_hash_effect effect;
+    cmd_hash_effect_begin(&effect, kv, "HDEL", r->pairs.count);
+    if (kv->entry != NULL)
+        hash_enable_ttls(kv->entry); /* same encoding change as for a future time */
+    for (size_t i = 0; i < r->pairs.count; i++) {
+        struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
+        if (kv->entry != NULL)
+            (void)hash_remove(kv->entry, field);
+        cmd_hash_effect_add(&effect, field);
+    }
+    cmd_hash_effect_end(&effect, kv, true);
+    *effect_dirty_counter(kv) += r->pairs.count - 1;
+    kv->x->engine->stats.expired_fields += r->pairs.count;
+    resp_int(kv->x->out, 1);
+    bool existed = kv->entry != NULL;
+    if (!existed)
+        exec_event(kv, EVENT_NEW, "new");
+    field_event_publish_pairs(kv, "hset", &kv->x->argv[r->pairs.first], r->pairs.count);
+    field_event_publish_pairs(kv, "hdel", &kv->x->argv[r->pairs.first], r->pairs.count);
+    cmd_hash_close(kv, NULL, NULL, NULL);
+    if (!existed)
+        exec_event(kv, EVENT_GENERIC, "del");
+}
+
+/* HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]
+ *     FIELDS numfields field value [field value ...] */
+void cmd_hsetex(struct exec *x) {
+    struct key_view kv;
+    struct hsetex_request r;
+    struct field_event expired = {0};
+    size_t added;
+    if (!hsetex_parse(x, &r))
+        return;
+    (void)key_open_write(x, x->argv[1], &kv);
+    if (!key_check_type(&kv, VALUE_HASH))
+        return;
+    if (!hsetex_check_condition(&kv, &r, &expired)) {
+        resp_int(x->out, 0);
+        if (expired.count > 0)
+            cmd_hash_close(&kv, &expired, NULL, NULL);
+        return;
+    }
+    field_event_publish(&expired, &kv, "hexpired");
+    bool has_ttl = (r.seen & OPT_TIMES) != 0;
+    if (has_ttl && r.expire_ms <= x->engine->now_ms && !exec_is_replay(x)) {
+        hsetex_delete(&kv, &r);
+        return;
+    }
+    size_t done = cmd_hash_put_pairs(&kv, &r.pairs, r.expire_ms, &added);
+    if (done < r.pairs.count)
+        cmd_reply_no_memory(x);
+    else
+        resp_int(x->out, 1);
+    if (done == 0) {
+        cmd_hash_close(&kv, NULL, NULL, NULL);
+        return;
+    }
+    hsetex_effect(&kv, &r, done);
+    field_event_publish_pairs(&kv, "hset", &x->argv[r.pairs.first], done);
+    if (has_ttl)
+        field_event_publish_pairs(&kv, "hexpire", &x->argv[r.pairs.first], done);
+}

@@ -1,0 +1,29 @@
+/* cmd_hash_import.c: HIMPORT SET, which creates a hash from a prepared list of field names (a fieldset).
+ *
+ * Fieldsets belong to the connection. The router inserts the field names before sending the command to the key's
+ * owner, so the handler receives
+ *
+ *   HIMPORT SET key fieldset field value [field value ...]
+ *
+ * It replaces an existing hash and its TTL. */
+#include "core/handlers/hash/cmd_hash.h"
+
+void cmd_himport_set(struct exec *x) {
+    struct key_view kv;
+    (void)key_open_write(x, x->argv[2], &kv);
+    if (!key_check_type(&kv, VALUE_HASH))
+        return;
+    struct hash_limits limits = cmd_hash_limits(&kv);
+    struct entry *e = hash_new_entry(kv.key);
+    hash_reserve(e, &limits, (size_t)(x->argc - 4) / 2);
+    for (int i = 4; i < x->argc; i += 2)
+        if (UNLIKELY(hash_put(e, &limits, x->argv[i], x->argv[i + 1], HASH_NO_EXPIRE) == HASH_NO_MEMORY)) {
+            entry_free(e);
+            cmd_reply_no_memory(x);
+            return;
+        }
+    key_put(&kv, e);
+    resp_ok(x->out);
+    cmd_effect_full_value(&kv);
+    field_event_publish_pairs(&kv, "hset", &x->argv[4], (size_t)(x->argc - 4) / 2);
+}

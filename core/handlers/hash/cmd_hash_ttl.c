@@ -1,0 +1,229 @@
+/* cmd_hash_ttl.c: hash field TTL commands: the HEXPIRE and HTTL families, and HPERSIST.
+ *
+ * All HEXPIRE variants are propagated as an unconditional HPEXPIREAT of the fields that changed. An expire time in
+ * the past deletes the fields and propagates HDEL.
+ *
+ * An expired field that has not been removed yet counts as missing and gets no new TTL. (Redis revives it.) */
+#include "core/handlers/hash/cmd_hash_ttl.h"
+
+enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
+
+/* Maximum expire time of a field. Redis stores 48 bits and reserves two of them. */
+#define HASH_EXPIRE_MAX_MS ((INT64_C(1) << 46) - 1)
+
+/* ---- arguments ---- */
+
+bool cmd_hash_fields(struct exec *x, int at, struct cmd_hash_fields *fields_out) {
+    int64_t count;
+    *fields_out = (struct cmd_hash_fields){0};
+    if (at + 1 >= x->argc) {
+        cmd_reply_arity(x);
+        return false;
+    }
+    if (!bytes_is_word(x->argv[at], "fields")) {
+        resp_error(x->out,
+                   BYTES_LIT("ERR Mandatory argument FIELDS is missing or not at the right position"));
+        return false;
+    }
+    if (!num_parse_int(x->argv[at + 1], &count) || count < 1) {
+        resp_error(x->out, BYTES_LIT("ERR Number of fields must be a positive integer"));
+        return false;
+    }
+    if (count != x->argc - at - 2) {
+        resp_error(x->out, BYTES_LIT("ERR The `numfields` parameter must match the number of arguments"));
+        return false;
+    }
+    *fields_out = (struct cmd_hash_fields){at + 2, (size_t)count};
+    return true;
+}
+
+bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) {
+    bool is_seconds = bit == OPT_EX || bit == OPT_EXAT;
+    int64_t base_ms = bit == OPT_EX || bit == OPT_PX ? x->engine->now_ms : 0;
+    int64_t time;
+    *expire_ms_out = HASH_NO_EXPIRE;
+    if (!cmd_arg_int(x, i, &time))
+        return false;
+    if (time < 0) {
+        resp_error(x->out, BYTES_LIT("ERR invalid expire time, must be >= 0"));
+        return false;
+    }
+    if ((is_seconds && !num_mul(time, 1000, &time)) || time > HASH_EXPIRE_MAX_MS - base_ms) {
+        opts_reply_expire_error(x);
+        return false;
+    }
+    *expire_ms_out = time + base_ms;
+    return true;
+}
+
+/* ---- setting TTLs ---- */
+
+void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_view *kv, int64_t expire_ms,
+                               uint32_t condition, size_t count) {
+    const struct engine *engine = kv->x->engine;
+    bool has_ttl = expire_ms != HASH_NO_EXPIRE;
+    *update = (struct cmd_hash_ttl_update){.kv = kv, .expire_ms = expire_ms, .condition = condition};
+    update->is_past = has_ttl && expire_ms <= engine->now_ms && !exec_is_replay(kv->x);
+    const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
+    cmd_hash_effect_begin(&update->effect, kv, name, count + EFFECT_EXTRA_ARGS);
+    if (has_ttl)
+        hash_enable_ttls(kv->entry);
+    if (update->is_past)
+        return;
+    if (has_ttl)
+        cmd_hash_effect_add(&update->effect, BYTES_NONE); /* filled in at the end, like numfields */
+    cmd_hash_effect_add(&update->effect, BYTES_LIT("FIELDS"));
+    update->count_at = (size_t)update->effect.argc;
+    cmd_hash_effect_add(&update->effect, BYTES_NONE);
+}
+
+static bool is_condition_met(const struct cmd_hash_ttl_update *update, int64_t current_ms) {
+    bool has_none = current_ms == HASH_NO_EXPIRE;
+    if (update->expire_ms == HASH_NO_EXPIRE)
+        return !has_none;
+    switch (update->condition) {
+    case OPT_NX: return has_none;
+    case OPT_XX: return !has_none;
+    case OPT_GT: return !has_none && update->expire_ms > current_ms;
+    case OPT_LT: return has_none || update->expire_ms < current_ms;
+    default: return true;
+    }
+}
+
+enum cmd_hash_ttl_result cmd_hash_ttl_update_field(struct cmd_hash_ttl_update *update, struct bytes field) {
+    struct key_view *kv = update->kv;
+    struct hash_item item;
+    if (!cmd_hash_find_one(kv, field, CMD_HASH_WRITE, &update->expired, &item))
+        return CMD_HASH_NO_FIELD;
+    if (!is_condition_met(update, item.expire_ms))
+        return CMD_HASH_NOT_MET;
+    if (update->is_past) {
+        (void)hash_remove(kv->entry, field);
+        kv->x->engine->stats.expired_fields++;
+    } else {
+        (void)hash_set_expire(kv->entry, field, update->expire_ms);
+    }
+    cmd_hash_effect_add(&update->effect, field);
+    field_event_add(&update->changed, kv, field);
+    return update->is_past ? CMD_HASH_DELETED : CMD_HASH_TTL_UPDATED;
+}
+
+void cmd_hash_ttl_update_end(struct cmd_hash_ttl_update *update) {
+    char time[NUM_INT_TEXT_MAX];
+    char count[NUM_INT_TEXT_MAX];
+    bool has_ttl = update->expire_ms != HASH_NO_EXPIRE;
+    const char *event = update->is_past ? "hdel" : has_ttl ? "hexpire" : "hpersist";
+    if (!update->is_past)
+        update->effect.argv[update->count_at] = bytes_of(count, num_from_uint(count, update->changed.count));
+    if (!update->is_past && has_ttl)
+        update->effect.argv[2] = bytes_of(time, num_from_int(time, update->expire_ms));
+    cmd_hash_effect_end(&update->effect, update->kv, update->changed.count > 0);
+    if (has_ttl && update->changed.count > 0)
+        *effect_dirty_counter(update->kv) += update->changed.count - 1;
+    cmd_hash_close(update->kv, &update->expired, &update->changed, event);
+}
+
+/* The HEXPIRE family: key time [NX | XX | GT | LT] FIELDS numfields field [field ...] */
+static void expire_fields(struct exec *x, uint32_t unit) {
+    static const struct cmd_hash_grammar grammar = {3, OPT_NX | OPT_XX | OPT_GT | OPT_LT, 1,
+                                                    "ERR Parameter `numFields` should be greater than 0"};
+    struct key_view kv;
+    struct cmd_hash_args args;
+    int64_t expire_ms;
+    bool exists = key_open_write(x, x->argv[1], &kv);
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_expire_at(x, 2, unit, &expire_ms))
+        return;
+    if (!cmd_hash_args_parse(x, &grammar, &args))
+        return;
+    struct cmd_hash_fields fields = args.fields;
+    resp_array(x->out, fields.count);
+    if (!exists) {
+        for (size_t i = 0; i < fields.count; i++)
+            resp_int(x->out, CMD_HASH_NO_FIELD);
+        return;
+    }
+    struct cmd_hash_ttl_update update;
+    cmd_hash_ttl_update_begin(&update, &kv, expire_ms, args.seen, fields.count);
+    for (size_t i = 0; i < fields.count; i++)
+        resp_int(x->out, cmd_hash_ttl_update_field(&update, x->argv[fields.first + (int)i]));
+    cmd_hash_ttl_update_end(&update);
+}
+
+void cmd_hexpire(struct exec *x) {
+    expire_fields(x, OPT_EX);
+}
+
+void cmd_hpexpire(struct exec *x) {
+    expire_fields(x, OPT_PX);
+}
+
+void cmd_hexpireat(struct exec *x) {
+    expire_fields(x, OPT_EXAT);
+}
+
+void cmd_hpexpireat(struct exec *x) {
+    expire_fields(x, OPT_PXAT);
+}
+
+/* ---- reading TTLs ---- */
+
+enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
+
+/* The HTTL family: key FIELDS numfields field [field ...]. Replies with (expire time - base_ms) / unit_ms for each
+ * field, rounded up. */
+static void reply_ttls(struct exec *x, int64_t base_ms, int64_t unit_ms) {
+    struct key_view kv;
+    struct cmd_hash_fields fields;
+    struct hash_item item;
+    bool exists = key_open_read(x, x->argv[1], &kv);
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
+        return;
+    resp_array(x->out, fields.count);
+    for (size_t i = 0; i < fields.count; i++) {
+        if (!exists || !hash_find(kv.entry, x->argv[fields.first + (int)i], &item) ||
+            field_expiry_is_past(x, item.expire_ms))
+            resp_int(x->out, HASH_TTL_NO_FIELD);
+        else if (item.expire_ms == HASH_NO_EXPIRE)
+            resp_int(x->out, HASH_TTL_NONE);
+        else
+            resp_int(x->out, (item.expire_ms - base_ms + unit_ms - 1) / unit_ms);
+    }
+}
+
+void cmd_httl(struct exec *x) {
+    reply_ttls(x, x->engine->now_ms, 1000);
+}
+
+void cmd_hpttl(struct exec *x) {
+    reply_ttls(x, x->engine->now_ms, 1);
+}
+
+void cmd_hexpiretime(struct exec *x) {
+    reply_ttls(x, 0, 1000);
+}
+
+void cmd_hpexpiretime(struct exec *x) {
+    reply_ttls(x, 0, 1);
+}
+
+/* ---- removing TTLs ---- */
+
+/* HPERSIST key FIELDS numfields field [field ...] */
+void cmd_hpersist(struct exec *x) {
+    struct key_view kv;
+    struct cmd_hash_fields fields;
+    struct cmd_hash_ttl_update update;
+    bool exists = key_open_write(x, x->argv[1], &kv);
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
+        return;
+    resp_array(x->out, fields.count);
+    if (exists)
+        cmd_hash_ttl_update_begin(&update, &kv, HASH_NO_EXPIRE, 0, fields.count);
+    for (size_t i = 0; i < fields.count; i++) {
+        enum cmd_hash_ttl_result outcome =
+            exists ? cmd_hash_ttl_update_field(&update, x->argv[fields.first + (int)i]) : CMD_HASH_NO_FIELD;
+        resp_int(x->out, outcome == CMD_HASH_NOT_MET ? HASH_TTL_NONE : outcome);
+    }
+    if (exists)
+        cmd_hash_ttl_update_end(&update);
+}

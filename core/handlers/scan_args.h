@@ -1,0 +1,32 @@
+/* scan_args.h: arguments and reply header of SCAN, HSCAN, SSCAN and ZSCAN.
+ *
+ * On invalid input, the parsing functions reply with an error and return false. */
+#pragma once
+
+#include "core/handlers/opts.h"
+
+struct scan_args {
+    uint64_t cursor;
+    size_t count;
+    struct bytes pattern; /* a NULL ptr matches everything */
+    struct bytes type;    /* SCAN TYPE; a NULL ptr matches everything */
+    bool has_no_values;   /* HSCAN NOVALUES, ZSCAN NOSCORES */
+};
+
+/* Parses a cursor without replying. As in Redis 8.8, an empty string and a negative number are invalid. */
+bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) ATTR_MUST_USE;
+
+/* Parses argv[i] as a cursor. */
+bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) ATTR_MUST_USE;
+
+/* Parses the options of the running command from argv[from..]. Does not set args->cursor. */
+bool scan_args_options(struct exec *x, int from, struct scan_args *args) ATTR_MUST_USE;
+
+/* True if `text` matches the MATCH pattern, or there is none. */
+bool scan_args_match(const struct scan_args *args, struct bytes text);
+
+/* Normalizes a MATCH pattern: "*" becomes BYTES_NONE, which skips matching. */
+struct bytes scan_args_pattern(struct bytes pattern);
+
+/* Starts the reply with the next cursor and an array header. The caller then writes `count` elements. */
+void scan_args_reply(struct exec *x, uint64_t cursor, size_t count);

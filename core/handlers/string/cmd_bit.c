@@ -1,0 +1,305 @@
+/* cmd_bit.c: SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP.
+ *
+ * Offsets are limited to proto-max-bulk-len bytes, so that a mistaken offset cannot allocate gigabytes. A SETBIT
+ * that neither changes the bit nor extends the string is not propagated. */
+#include "core/handlers/string/cmd_bit.h"
+
+#include "core/base/mem.h"
+#include "core/ds/bitops.h"
+#include "core/handlers/opts.h"
+
+bool cmd_bit_offset(struct exec *x, int i, unsigned width, uint64_t *offset_out) {
+    struct bytes text = x->argv[i];
+    bool is_counted = width != 0 && text.len > 0 && text.ptr[0] == '#'; /* offset in fields, not bits */
+    int64_t offset;
+    *offset_out = 0;
+    if (is_counted)
+        text = bytes_of(text.ptr + 1, text.len - 1);
+    bool ok = num_parse_int(text, &offset) && (!is_counted || num_mul(offset, width, &offset)) && offset >= 0;
+    if (!ok || (uint64_t)offset / 8 >= exec_string_bytes_max(x)) {
+        resp_err(x->out, REPLY_ERR_BIT_OFFSET);
+        return false;
+    }
+    *offset_out = (uint64_t)offset;
+    return true;
+}
+
+char *cmd_bit_open(struct key_view *kv, struct bytes key, struct exec *x, uint64_t last_bit, bool *grew_out) {
+    size_t need = (size_t)(last_bit / 8) + 1;
+    size_t len;
+    *grew_out = false;
+    bool exists = key_open_write(x, key, kv);
+    if (!key_check_type(kv, VALUE_STRING))
+        return NULL;
+    struct entry *e = exists ? kv->entry : entry_new_str(key, BYTES_NONE, ENTRY_NO_EXPIRE);
+    size_t old_len = str_len(e);
+    char *bits = str_extend(&e, need, &len);
+    if (bits == NULL) {
+        if (!exists)
+            entry_free(e);
+        else
+            key_swap(kv, e);
+        cmd_reply_no_memory(x);
+        return NULL;
+    }
+    if (exists)
+        key_swap(kv, e);
+    else
+        key_put(kv, e);
+    *grew_out = !exists || len != old_len;
+    return bits;
+}
+
+/* SETBIT key offset value */
+void cmd_setbit(struct exec *x) {
+    struct key_view kv;
+    uint64_t offset;
+    int64_t bit;
+    bool grew;
+    if (!cmd_bit_offset(x, 2, 0, &offset) || !cmd_arg_int_or(x, 3, &bit, REPLY_ERR_BIT_VALUE))
+        return;
+    if (bit != 0 && bit != 1) {
+        resp_err(x->out, REPLY_ERR_BIT_VALUE);
+        return;
+    }
+    char *bits = cmd_bit_open(&kv, x->argv[1], x, offset, &grew);
+    if (bits == NULL)
+        return;
+    uint64_t old = bitops_get(bytes_of(bits, (size_t)(offset / 8) + 1), offset, 1);
+    if (grew || old != (uint64_t)bit) {
+        str_prepare_write(kv.entry, (size_t)(offset / 8), 1);
+        bitops_set(bits, offset, 1, (uint64_t)bit);
+        effect_put_verbatim(&kv);
+        exec_event(&kv, EVENT_STRING, "setbit");
+    }
+    resp_int(x->out, (int64_t)old);
+}
+
+/* GETBIT key offset */
+void cmd_getbit(struct exec *x) {
+    struct key_view kv;
+    uint64_t offset;
+    if (!cmd_bit_offset(x, 2, 0, &offset))
+        return;
+    if (!key_open_read(x, x->argv[1], &kv)) {
+        resp_int(x->out, 0);
+        return;
+    }
+    if (!key_check_type(&kv, VALUE_STRING))
+        return;
+    char scratch[NUM_INT_TEXT_MAX];
+    resp_int(x->out, (int64_t)bitops_get(str_view(kv.entry, scratch), offset, 1));
+}
+
+/* ---- ranges ---- */
+
+/* Parses an optional BYTE (default) or BIT at argv[i] into bits per unit. Returns false after replying with an
+ * error. */
+static bool read_unit(struct exec *x, int i, int64_t *unit_out) {
+    *unit_out = 8;
+    if (i >= x->argc || bytes_is_word(x->argv[i], "byte"))
+        return true;
+    if (bytes_is_word(x->argv[i], "bit")) {
+        *unit_out = 1;
+        return true;
+    }
+    resp_err(x->out, REPLY_ERR_SYNTAX);
+    return false;
+}
+
+/* Converts a range in units of `unit` bits to inclusive bit offsets in `s`. Returns false if it is empty. */
+static bool range_bits(struct bytes s, int64_t unit, int64_t start, int64_t end, uint64_t *first_out,
+                       uint64_t *last_out) {
+    int64_t total = (int64_t)s.len * 8 / unit;
+    *first_out = *last_out = 0;
+    if (start < 0)
+        start = start < -total ? 0 : start + total;
+    if (end < 0)
+        end = end < -total ? 0 : end + total;
+    if (end >= total)
+        end = total - 1;
+    if (start > end)
+        return false;
+    *first_out = (uint64_t)(start * unit);
+    *last_out = (uint64_t)(end * unit + unit - 1);
+    return true;
+}
+
+/* BITCOUNT key [start [end [BYTE | BIT]]]. Only Valkey allows a start without an end. */
+void cmd_bitcount(struct exec *x) {
+    struct key_view kv;
+    int64_t start = 0;
+    int64_t end = -1;
+    int64_t unit;
+    if (x->argc > 5) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    if ((x->argc > 2 && !cmd_arg_int(x, 2, &start)) || (x->argc > 3 && !cmd_arg_int(x, 3, &end)))
+        return;
+    if (!read_unit(x, 4, &unit))
+        return;
+    if (!key_open_read(x, x->argv[1], &kv)) {
+        resp_int(x->out, 0);
+        return;
+    }
+    if (!key_check_type(&kv, VALUE_STRING))
+        return;
+    char scratch[NUM_INT_TEXT_MAX];
+    struct bytes s = str_view(kv.entry, scratch);
+    bool is_backwards = start < 0 && end < 0 && start > end; /* empty even if both clamp to 0 */
+    uint64_t first;
+    uint64_t last;
+    if (is_backwards || !range_bits(s, unit, start, end, &first, &last))
+        resp_int(x->out, 0);
+    else
+        resp_int(x->out, (int64_t)bitops_count(s, first, last));
+}
+
+/* BITPOS key bit [start [end [BYTE | BIT]]] */
+void cmd_bitpos(struct exec *x) {
+    struct key_view kv;
+    int64_t bit;
+    int64_t start = 0;
+    int64_t end = -1;
+    int64_t unit;
+    if (!cmd_arg_int(x, 2, &bit))
+        return;
+    if (bit != 0 && bit != 1) {
+        resp_err(x->out, REPLY_ERR_BIT_ARGUMENT);
+        return;
+    }
+    if (x->argc > 6) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    if ((x->argc > 3 && !cmd_arg_int(x, 3, &start)) || !read_unit(x, 5, &unit) ||
+        (x->argc > 4 && !cmd_arg_int(x, 4, &end)))
+        return;
+    if (!key_open_read(x, x->argv[1], &kv)) {
+        resp_int(x->out, bit ? -1 : 0);
+        return;
+    }
+    if (!key_check_type(&kv, VALUE_STRING))
+        return;
+    char scratch[NUM_INT_TEXT_MAX];
+    struct bytes s = str_view(kv.entry, scratch);
+    uint64_t first;
+    uint64_t last;
+    int64_t found = -1;
+    if (range_bits(s, unit, start, end, &first, &last)) {
+        found = bitops_find(s, bit != 0, first, last);
+        if (found < 0 && bit == 0 && x->argc < 5)
+            found = (int64_t)s.len * 8; /* without an end argument, the string is zero-padded */
+    }
+    resp_int(x->out, found);
+}
+
+/* ---- BITOP ---- */
+
+struct source {
+    struct bytes value;
+    char scratch[NUM_INT_TEXT_MAX];
+};
+
+static bool read_op(struct exec *x, enum bitops_op *op_out) {
+    static const struct {
+        const char *keyword;
+        enum bitops_op op;
+        int sources_min;
+    } ops[] = {
+        {"and", BITOPS_AND, 1},     {"or", BITOPS_OR, 1},     {"xor", BITOPS_XOR, 1},
+        {"not", BITOPS_NOT, 1},     {"diff", BITOPS_DIFF, 2}, {"diff1", BITOPS_DIFF1, 2},
+        {"andor", BITOPS_ANDOR, 2}, {"one", BITOPS_ONE, 1},
+    };
+    int sources = x->argc - 3;
+    for (size_t i = 0; i < COUNT_OF(ops); i++) {
+        if (!bytes_is_word(x->argv[1], ops[i].keyword))
+            continue;
+        *op_out = ops[i].op;
+        if (ops[i].op == BITOPS_NOT && sources != 1) {
+            resp_err(x->out, REPLY_ERR_BITOP_NOT);
+            return false;
+        }
+        if (sources < ops[i].sources_min) {
+            static const char *const names[] = {
+                [BITOPS_DIFF] = "DIFF", [BITOPS_DIFF1] = "DIFF1", [BITOPS_ANDOR] = "ANDOR"};
+            resp_errorf(x->out, "ERR BITOP %s must be called with at least two source keys.",
+                        names[ops[i].op]);
+            return false;
+        }
+        return true;
+    }
+    *op_out = BITOPS_AND;
+    resp_err(x->out, REPLY_ERR_SYNTAX);
+    return false;
+}
+
+/* Opens the sources and outputs their strings and maximum length. Gives one allocation that backs *views_out, or
+ * returns NULL after replying with an error. */
+static struct source *open_sources(struct exec *x, struct bytes **views_out, size_t *max_len_out) {
+    size_t count = (size_t)x->argc - 3;
+    struct source *sources = mem_alloc(count * (sizeof(struct source) + sizeof(struct bytes)));
+    struct bytes *views = (struct bytes *)(void *)(sources + count);
+    *views_out = views;
+    *max_len_out = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct key_view kv;
+        views[i] = BYTES_NONE;
+        if (!key_open_read(x, x->argv[i + 3], &kv))
+            continue;
+        if (!key_check_type(&kv, VALUE_STRING)) {
+            mem_free(sources);
+            return NULL;
+        }
+        views[i] = str_view(kv.entry, sources[i].scratch);
+        if (views[i].len > *max_len_out)
+            *max_len_out = views[i].len;
+    }
+    return sources;
+}
+
+/* Takes `block` (`len` bytes) and stores it in the destination without a TTL. An empty result deletes the key. */
+static void store_block(struct exec *x, enum bitops_op op, struct blob *block, size_t len) {
+    struct key_view kv;
+    bool exists = key_open_write(x, x->argv[2], &kv);
+    if (len == 0) {
+        if (exists)
+            cmd_delete(&kv);
+        blob_release(block);
+        return;
+    }
+    struct entry *e;
+    if (len <= ENTRY_INLINE_MAX) {
+        /* Appending forces the raw encoding even if the bytes look like an integer. */
+        e = str_append(entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE), bytes_of(block->data, len));
+        blob_release(block);
+    } else {
+        e = entry_new_big(kv.key, block, len, ENTRY_NO_EXPIRE);
+    }
+    key_put(&kv, e);
+    bool is_in_redis_7 = op == BITOPS_AND || op == BITOPS_OR || op == BITOPS_XOR || op == BITOPS_NOT;
+    cmd_effect_store(&kv, is_in_redis_7);
+    exec_event(&kv, EVENT_STRING, "set");
+}
+
+/* BITOP operation destkey key [key ...] */
+void cmd_bitop(struct exec *x) {
+    enum bitops_op op;
+    struct bytes *views;
+    size_t len;
+    if (!read_op(x, &op))
+        return;
+    struct source *sources = open_sources(x, &views, &len);
+    if (sources == NULL)
+        return;
+    struct blob *block = blob_try_new(len == 0 ? 1 : len);
+    if (block == NULL) {
+        cmd_reply_no_memory(x);
+    } else {
+        bitops_combine(op, views, (size_t)x->argc - 3, block->data, len);
+        store_block(x, op, block, len);
+        resp_int(x->out, (int64_t)len);
+    }
+    mem_free(sources);
+}

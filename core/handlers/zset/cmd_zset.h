@@ -1,0 +1,72 @@
+/* cmd_zset.h: helpers shared by the sorted set commands: key access, ranges and replies. */
+#pragma once
+
+#include "core/handlers/cmd.h"
+#include "core/value/zset.h"
+
+/* Result of opening a key. */
+enum cmd_zset_found {
+    CMD_ZSET_NONE,      /* the key is missing; no reply was written */
+    CMD_ZSET_OPEN,      /* *z_out is the sorted set */
+    CMD_ZSET_WRONGTYPE, /* a WRONGTYPE reply was written */
+};
+
+/* Like key_open_read and key_open_write, with a type check. *z_out borrows the value from the entry. */
+enum cmd_zset_found cmd_zset_open_read(struct exec *x, struct bytes key, struct key_view *kv_out,
+                                       struct zset *z_out);
+enum cmd_zset_found cmd_zset_open_write(struct exec *x, struct bytes key, struct key_view *kv_out,
+                                        struct zset *z_out);
+
+/* Returns the configured listpack thresholds and the hash seed. */
+struct zset_limits cmd_zset_limits(const struct exec *x);
+
+/* Commits a modification: stores `z` back in the key's entry. If it is empty, deletes the key and returns true; the
+ * caller then publishes "del" after its own event. */
+bool cmd_zset_close(struct key_view *kv, const struct zset *z);
+
+/* Takes `z` and stores it in an open key, replacing any value, or deletes the key if `z` is empty. Emits the effect
+ * and event, and replies with the cardinality. For `is_reproducible` see cmd_effect_store. */
+void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool is_reproducible);
+
+/* Parses argv[i] as a score. Returns false after replying with an error. */
+bool cmd_zset_arg_score(struct exec *x, int i, double *score_out) ATTR_MUST_USE;
+
+/* ---- ranges ---- */
+
+enum cmd_zset_by { CMD_ZSET_BY_RANK, CMD_ZSET_BY_SCORE, CMD_ZSET_BY_LEX };
+
+/* A parsed range argument. */
+struct cmd_zset_range {
+    enum cmd_zset_by by;
+    int64_t first; /* BY_RANK: inclusive; negative ranks count from the end */
+    int64_t last;
+    struct rank_probe from; /* BY_SCORE and BY_LEX: lower and upper bound */
+    struct rank_probe to;
+    bool is_from_start; /* BY_LEX "-" */
+    bool is_to_end;     /* BY_LEX "+" */
+    bool is_empty;      /* BY_LEX "+" at the low end or "-" at the high end */
+};
+
+/* Parses the bounds argv[low] and argv[high]. Returns false after replying with an error. */
+bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
+                        struct cmd_zset_range *range_out) ATTR_MUST_USE;
+
+/* Returns the number of members in the range and sets *from_out to the lowest of their ranks. With `is_reverse`,
+ * BY_RANK bounds count from the highest score; *from_out always counts from the lowest. */
+size_t cmd_zset_range_ranks(const struct zset *z, const struct cmd_zset_range *range, bool is_reverse,
+                            size_t *from_out);
+
+/* ---- replies ---- */
+
+/* Writes the array header for `count` members. Member-score pairs are flattened in RESP2 and nested in RESP3. */
+void cmd_zset_reply_header(struct exec *x, size_t count, bool has_scores);
+
+/* Writes one member-score pair of such an array. */
+void cmd_zset_reply_pair(struct exec *x, struct bytes name, double score);
+
+static inline void cmd_zset_reply_element(struct exec *x, struct bytes name, double score, bool has_scores) {
+    if (has_scores)
+        cmd_zset_reply_pair(x, name, score);
+    else
+        resp_bulk(x->out, name);
+}

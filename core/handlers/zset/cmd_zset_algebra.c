@@ -1,0 +1,376 @@
+/* cmd_zset_algebra.c: ZUNION, ZINTER, ZDIFF, their STORE variants, and ZINTERCARD.
+ *
+ * Inputs are sorted sets or plain sets, whose members have score 1. Unions and intersections process them from
+ * smallest to largest, so an intersection iterates over the smallest input only.
+ *
+ * The result is built separately and stored when complete, so the destination may also be an input. */
+#include "core/handlers/zset/cmd_zset.h"
+#include "core/value/set.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+enum zalgebra_op { ZALGEBRA_UNION, ZALGEBRA_INTER, ZALGEBRA_DIFF };
+
+enum zaggregate { ZAGGREGATE_SUM, ZAGGREGATE_MIN, ZAGGREGATE_MAX, ZAGGREGATE_COUNT };
+
+/* One input. */
+struct zinput {
+    enum { ZINPUT_NONE, ZINPUT_ZSET, ZINPUT_SET } kind;
+    struct zset zset;
+    struct set set;
+    size_t count;
+    double weight;
+    size_t position; /* among the arguments */
+};
+
+/* Iterator over one input. */
+struct zinput_iter {
+    const struct zinput *input;
+    struct zset_iter zset;
+    struct set_iter set;
+    char scratch[NUM_INT_TEXT_MAX];
+    struct bytes name;
+    double score;
+};
+
+/* Parsed arguments. */
+struct zalgebra {
+    enum zalgebra_op op;
+    struct zinput *inputs;
+    size_t input_count;
+    enum zaggregate aggregate;
+    bool has_scores; /* WITHSCORES */
+    int64_t limit;   /* ZINTERCARD; 0: none */
+};
+
+/* Describes one command variant. */
+struct zalgebra_variant {
+    enum zalgebra_op op;
+    int numkeys_at;
+    const char *store_event; /* NULL: reply with the result instead of storing it */
+    bool is_card;
+};
+
+/* ---- inputs ---- */
+
+static bool open_input(struct exec *x, struct bytes key, struct zinput *input) {
+    struct key_view kv;
+    *input = (struct zinput){.kind = ZINPUT_NONE, .weight = 1};
+    if (!key_open_read(x, key, &kv))
+        return true;
+    if (entry_type(kv.entry) == VALUE_SET) {
+        input->kind = ZINPUT_SET;
+        input->set = set_of(kv.entry);
+        input->count = set_count(input->set);
+        return true;
+    }
+    if (!key_check_type(&kv, VALUE_ZSET))
+        return false;
+    input->kind = ZINPUT_ZSET;
+    input->zset = zset_of(kv.entry);
+    input->count = zset_count(&input->zset);
+    return true;
+}
+
+static void input_iter_begin(struct zinput_iter *it, const struct zinput *input) {
+    it->input = input;
+    it->set = (struct set_iter){0};
+    if (input->kind == ZINPUT_ZSET)
+        zset_iter_begin(&it->zset, &input->zset, 0, false);
+}
+
+static bool input_iter_next(struct zinput_iter *it) {
+    struct set_member member;
+    switch (it->input->kind) {
+    case ZINPUT_NONE: return false;
+    case ZINPUT_ZSET:
+        if (!zset_iter_next(&it->zset))
+            return false;
+        it->name = it->zset.name;
+        it->score = it->zset.score;
+        return true;
+    case ZINPUT_SET:
+        if (!set_next(it->input->set, &it->set, &member))
+            return false;
+        it->name = set_member_bytes(&member, it->scratch);
+        it->score = 1;
+        return true;
+    }
+    must(false);
+}
+
+static bool input_find(const struct zinput *input, struct bytes name, double *score_out) {
+    *score_out = 1;
+    switch (input->kind) {
+    case ZINPUT_NONE: return false;
+    case ZINPUT_SET: return set_has(input->set, &(struct set_member){name, 0});
+    case ZINPUT_ZSET: {
+        struct zset_pos pos = zset_lookup(&input->zset, name);
+        *score_out = pos.score;
+        return pos.is_found;
+    }
+    }
+    must(false);
+}
+
+/* A total order: floating-point sums depend on it, and replay must repeat them with any qsort. */
+static int compare_counts(const void *a, const void *b) {
+    const struct zinput *left = a;
+    const struct zinput *right = b;
+    if (left->count == right->count)
+        return (left->position > right->position) - (left->position < right->position);
+    return (left->count > right->count) - (left->count < right->count);
+}
+
+/* ---- arguments ---- */
+
+static bool read_weights(struct exec *x, int at, struct zalgebra *a) {
+    for (size_t i = 0; i < a->input_count; i++)
+        if (!num_parse_double(x->argv[at + (int)i], &a->inputs[i].weight)) {
+            resp_err(x->out, REPLY_ERR_WEIGHT_FLOAT);
+            return false;
+        }
+    return true;
+}
+
+static bool read_aggregate(struct bytes arg, enum zaggregate *aggregate_out) {
+    static const char *const words[] = {"sum", "min", "max", "count"};
+    for (size_t i = 0; i < COUNT_OF(words); i++)
+        if (bytes_is_word(arg, words[i])) {
+            *aggregate_out = (enum zaggregate)i;
+            return true;
+        }
+    return false;
+}
+
+/* Parses the options after the keys. Returns false after replying with an error. */
+static bool read_options(struct exec *x, const struct zalgebra_variant *variant, int at, struct zalgebra *a) {
+    bool allows_weights = variant->op != ZALGEBRA_DIFF && !variant->is_card;
+    while (at < x->argc) {
+        int left = x->argc - at - 1;
+        struct bytes arg = x->argv[at];
+        if (allows_weights && (size_t)left >= a->input_count && bytes_is_word(arg, "weights")) {
+            if (!read_weights(x, at + 1, a))
+                return false;
+            at += 1 + (int)a->input_count;
+        } else if (allows_weights && left >= 1 && bytes_is_word(arg, "aggregate") &&
+                   read_aggregate(x->argv[at + 1], &a->aggregate)) {
+            at += 2;
+        } else if (variant->store_event == NULL && !variant->is_card && bytes_is_word(arg, "withscores")) {
+            a->has_scores = true;
+            at++;
+        } else if (variant->is_card && left >= 1 && bytes_is_word(arg, "limit")) {
+            if (!num_parse_int(x->argv[at + 1], &a->limit) || a->limit < 0) {
+                resp_err(x->out, REPLY_ERR_LIMIT_NEGATIVE);
+                return false;
+            }
+            at += 2;
+        } else {
+            resp_err(x->out, REPLY_ERR_SYNTAX);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Parses the arguments and opens the inputs. Returns false after replying with an error. The caller frees a->inputs
+ * in either case. */
+static bool read_arguments(struct exec *x, const struct zalgebra_variant *variant, struct zalgebra *a) {
+    int64_t numkeys;
+    *a = (struct zalgebra){.op = variant->op};
+    if (!cmd_arg_int(x, variant->numkeys_at, &numkeys))
+        return false;
+    if (numkeys < 1) {
+        resp_errorf(x->out, "ERR at least 1 input key is needed for '%s' command", x->command->fullname);
+        return false;
+    }
+    if (numkeys > x->argc - variant->numkeys_at - 1) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return false;
+    }
+    a->input_count = (size_t)numkeys;
+    a->inputs = mem_alloc(a->input_count * sizeof(*a->inputs));
+    for (size_t i = 0; i < a->input_count; i++) {
+        if (!open_input(x, x->argv[variant->numkeys_at + 1 + (int)i], &a->inputs[i]))
+            return false;
+        a->inputs[i].position = i;
+    }
+    return read_options(x, variant, variant->numkeys_at + 1 + (int)numkeys, a);
+}
+
+/* ---- results ---- */
+
+static double weighted_score(const struct zalgebra *a, const struct zinput *input, double score) {
+    return a->aggregate == ZAGGREGATE_COUNT ? input->weight : input->weight * score;
+}
+
+/* As in Redis, the sum of +inf and -inf is 0. */
+static double aggregate(const struct zalgebra *a, double sum, double score) {
+    switch (a->aggregate) {
+    case ZAGGREGATE_SUM:
+    case ZAGGREGATE_COUNT: return isnan(sum + score) ? 0 : sum + score;
+    case ZAGGREGATE_MIN: return score < sum ? score : sum;
+    case ZAGGREGATE_MAX: return score > sum ? score : sum;
+    }
+    must(false);
+}
+
+/* The result being built. Functions that add to it return false if out of memory. */
+struct zresult {
+    struct zset z;
+    struct zset_limits limits;
+};
+
+static bool result_put(struct zresult *result, const struct zset_pos *pos, struct bytes name, double score) {
+    return zset_set(&result->z, &result->limits, pos, name, score);
+}
+
+static bool make_union(const struct zalgebra *a, struct zresult *result) {
+    bool ok = true;
+    for (size_t i = 0; i < a->input_count && ok; i++) {
+        struct zinput_iter it;
+        input_iter_begin(&it, &a->inputs[i]);
+        while (ok && input_iter_next(&it)) {
+            double score = weighted_score(a, &a->inputs[i], it.score);
+            score = isnan(score) ? 0 : score;
+            struct zset_pos pos = zset_lookup(&result->z, it.name);
+            if (pos.is_found)
+                score = aggregate(a, pos.score, score);
+            if (!pos.is_found || score != pos.score || signbit(score) != signbit(pos.score))
+                ok = result_put(result, &pos, it.name, score);
+        }
+    }
+    return ok;
+}
+
+/* True if the member is in all of inputs[1..]; *score is then the aggregated score. */
+static bool is_in_all(const struct zalgebra *a, struct bytes name, double *score) {
+    for (size_t i = 1; i < a->input_count; i++) {
+        double other;
+        if (!input_find(&a->inputs[i], name, &other))
+            return false;
+        *score = aggregate(a, *score, weighted_score(a, &a->inputs[i], other));
+    }
+    return true;
+}
+
+/* Adds the intersection to `result`. If `result` is NULL, only counts members, up to a->limit (0: no limit). */
+static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_t *count_out) {
+    struct zinput_iter it;
+    *count_out = 0;
+    input_iter_begin(&it, &a->inputs[0]);
+    while (input_iter_next(&it)) {
+        double score = weighted_score(a, &a->inputs[0], it.score);
+        score = isnan(score) ? 0 : score;
+        if (!is_in_all(a, it.name, &score))
+            continue;
+        ++*count_out;
+        if (result == NULL && a->limit != 0 && *count_out >= (uint64_t)a->limit)
+            break;
+        if (result != NULL && !result_put(result, &(struct zset_pos){.is_found = false}, it.name, score))
+            return false;
+    }
+    return true;
+}
+
+static bool make_diff(const struct zalgebra *a, struct zresult *result) {
+    struct zinput_iter it;
+    input_iter_begin(&it, &a->inputs[0]);
+    while (input_iter_next(&it)) {
+        bool is_elsewhere = false;
+        double score;
+        for (size_t i = 1; i < a->input_count && !is_elsewhere; i++)
+            is_elsewhere = input_find(&a->inputs[i], it.name, &score);
+        if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_found = false}, it.name, it.score))
+            return false;
+    }
+    return true;
+}
+
+/* Always builds the indexed encoding, because a listpack would lose the sign of a zero score. STORE compacts it
+ * afterwards. */
+static bool make_result(struct exec *x, const struct zalgebra *a, struct zresult *result) {
+    uint64_t count;
+    struct zset_limits limits = cmd_zset_limits(x);
+    result->limits = (struct zset_limits){.entries_max = 0, .value_max = 0, .seed = limits.seed};
+    result->z = zset_new(&result->limits, 1, 0);
+    bool ok = a->op == ZALGEBRA_UNION   ? make_union(a, result)
+              : a->op == ZALGEBRA_INTER ? make_inter(a, result, &count)
+                                        : make_diff(a, result);
+    if (ok)
+        return true;
+    zset_free(&result->z);
+    cmd_reply_no_memory(x);
+    return false;
+}
+
+static void reply_result(struct exec *x, struct zset *z, bool has_scores) {
+    struct zset_iter it;
+    cmd_zset_reply_header(x, zset_count(z), has_scores);
+    zset_iter_begin(&it, z, 0, false);
+    while (zset_iter_next(&it))
+        cmd_zset_reply_element(x, it.name, it.score, has_scores);
+    zset_free(z);
+}
+
+static void run(struct exec *x, const struct zalgebra_variant *variant) {
+    struct zalgebra a;
+    struct zresult result;
+    uint64_t count;
+    if (read_arguments(x, variant, &a)) {
+        if (a.op != ZALGEBRA_DIFF)
+            qsort(a.inputs, a.input_count, sizeof(*a.inputs), compare_counts);
+        if (variant->is_card) {
+            make_inter(&a, NULL, &count);
+            resp_int(x->out, (int64_t)count);
+        } else if (make_result(x, &a, &result)) {
+            struct key_view target;
+            if (variant->store_event == NULL) {
+                reply_result(x, &result.z, a.has_scores);
+            } else {
+                struct zset_limits limits = cmd_zset_limits(x);
+                zset_compact(&result.z, &limits);
+                key_open_write(x, x->argv[1], &target);
+                bool is_in_redis_7 = a.aggregate != ZAGGREGATE_COUNT;
+                cmd_zset_store(&target, &result.z, variant->store_event, is_in_redis_7);
+            }
+        }
+    }
+    mem_free(a.inputs);
+}
+
+/* ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] */
+void cmd_zunion(struct exec *x) {
+    run(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 1, NULL, false});
+}
+
+/* ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] */
+void cmd_zinter(struct exec *x) {
+    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, false});
+}
+
+/* ZDIFF numkeys key ... [WITHSCORES] */
+void cmd_zdiff(struct exec *x) {
+    run(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 1, NULL, false});
+}
+
+/* ZINTERCARD numkeys key ... [LIMIT limit] */
+void cmd_zintercard(struct exec *x) {
+    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, true});
+}
+
+/* ZUNIONSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] */
+void cmd_zunionstore(struct exec *x) {
+    run(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 2, "zunionstore", false});
+}
+
+/* ZINTERSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] */
+void cmd_zinterstore(struct exec *x) {
+    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 2, "zinterstore", false});
+}
+
+/* ZDIFFSTORE destination numkeys key ... */
+void cmd_zdiffstore(struct exec *x) {
+    run(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 2, "zdiffstore", false});
+}

@@ -1,0 +1,46 @@
+/* fsync_delay.c: the fsync delay heuristic described in fsync_delay.h. */
+#include "shards/durability/fsync_delay.h"
+
+void fsync_delay_begin(struct fsync_delay *delay) {
+    delay->batch_count = delay->waiting;
+    delay->waiting = 0;
+    delay->until_ns = 0;
+    if (delay->backoff > 0)
+        delay->backoff--;
+}
+
+void fsync_delay_end(struct fsync_delay *delay, int64_t now_ns, int64_t duration_ns) {
+    if (delay->sync_ns && duration_ns > 2 * delay->sync_ns)
+        duration_ns = 2 * delay->sync_ns;
+    delay->sync_ns = delay->sync_ns ? (3 * delay->sync_ns + duration_ns) / 4 : duration_ns;
+    delay->expected = delay->batch_count + delay->waiting;
+    delay->seen = delay->waiting;
+    delay->end_ns = now_ns;
+    delay->until_ns = delay->backoff ? 0 : now_ns + delay->sync_ns / 4;
+}
+
+/* Extends the delay if writes have arrived since the last check. */
+static void extend_delay(struct fsync_delay *delay, int64_t now_ns) {
+    if (delay->waiting == delay->seen)
+        return;
+    int64_t last_ns = delay->end_ns + delay->sync_ns;
+    delay->seen = delay->waiting;
+    delay->until_ns = now_ns + delay->sync_ns / 4;
+    if (delay->until_ns > last_ns)
+        delay->until_ns = last_ns;
+}
+
+bool fsync_delay_must_wait(struct fsync_delay *delay, int64_t now_ns, bool may_wait) {
+    delay->is_delaying = false;
+    if (!may_wait || delay->until_ns == 0 || delay->waiting == 0)
+        return false;
+    extend_delay(delay, now_ns);
+    bool has_enough = delay->waiting >= delay->expected - delay->expected / 8;
+    delay->is_delaying = !has_enough && now_ns < delay->until_ns;
+    if (delay->is_delaying)
+        return true;
+    if (!has_enough)
+        delay->backoff = FSYNC_DELAY_BACKOFF;
+    delay->until_ns = 0;
+    return false;
+}

@@ -1,0 +1,65 @@
+/* client_pause.c: a deadline and a list of postponed connections.
+ *
+ *   I1  A connection is on pause.waiting only while is_blocked, that is, while it has a postponed command.
+ *   I2  Ending a pause moves them all to shard->resume, which the shard's own thread processes. Under a new pause
+ *       they return to the list. */
+#include "shards/suspend/client_pause.h"
+
+#include "net/conn.h"
+#include "shards/runtime/shard.h"
+
+void client_pause_init(struct client_pause *pause) {
+    *pause = (struct client_pause){0};
+    link_init_head(&pause->waiting);
+}
+
+bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write) {
+    const struct client_pause *pause = shard->pause;
+    if (pause->until_ms == 0 || conn->is_exempt_from_pause)
+        return false;
+    return pause->is_for_all || may_write;
+}
+
+void client_pause_wait(struct shard *shard, struct conn *conn) {
+    conn->is_postponed = true;
+    link_remove(&conn->paused_link);
+    link_push_back(&shard->pause->waiting, &conn->paused_link); /* I1 */
+}
+
+void client_pause_recheck_retries(struct shard *shard) {
+    shard->pause->may_have_ended = true;
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+/* I2 */
+static void client_pause_resume_all(struct shard *shard) {
+    struct link *node;
+    while ((node = link_pop_front(&shard->pause->waiting)) != NULL)
+        link_push_back(&shard->resume, node);
+    client_pause_recheck_retries(shard);
+}
+
+void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all) {
+    if (until_ms > shard->pause->until_ms)
+        shard->pause->until_ms = until_ms;
+    shard->pause->is_for_all = is_for_all;
+    client_pause_resume_all(shard);
+}
+
+void client_pause_end(struct shard *shard) {
+    shard->pause->until_ms = 0;
+    client_pause_resume_all(shard);
+}
+
+void client_pause_check(struct shard *shard) {
+    if (UNLIKELY(shard->pause->until_ms != 0) && shard->engine.now_ms >= shard->pause->until_ms)
+        client_pause_end(shard);
+}
+
+unsigned client_pause_count(const struct shard *shard) {
+    unsigned count = 0;
+    for (const struct link *node = shard->pause->waiting.next; node != &shard->pause->waiting;
+         node = node->next)
+        count++;
+    return count;
+}

@@ -1,0 +1,32 @@
+/* himport.c: pairs the names of a prepared fieldset with the values of one hash. */
+#include "shards/txn/himport.h"
+
+#include "core/base/mem.h"
+#include "net/fieldsets.h"
+
+enum { HIMPORT_HEAD = 4 /* HIMPORT SET key fieldset */ };
+
+struct himport himport_open(const struct conn *conn, int argc, const struct bytes *argv) {
+    struct himport import = {0};
+    const struct fieldset *set = fieldsets_find(conn, argv[3]);
+    if (set == NULL) {
+        import.error = "ERR no such fieldset";
+        return import;
+    }
+    if (set->count != argc - HIMPORT_HEAD) {
+        import.error = "ERR number of values does not match the fieldset";
+        return import;
+    }
+    import.argc = HIMPORT_HEAD + 2 * set->count;
+    import.argv = mem_alloc((size_t)import.argc * sizeof *import.argv);
+    memcpy(import.argv, argv, HIMPORT_HEAD * sizeof *argv);
+    for (int i = 0; i < set->count; i++) {
+        import.argv[HIMPORT_HEAD + 2 * i] = set->fields[i];
+        import.argv[HIMPORT_HEAD + 2 * i + 1] = argv[HIMPORT_HEAD + i];
+    }
+    return import;
+}
+
+void himport_close(struct himport *import) {
+    mem_free(import->argv);
+}
