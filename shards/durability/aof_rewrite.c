@@ -34,6 +34,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
 #include "shards/runtime/background_io.h"
+#include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 
 #include <fcntl.h>
@@ -50,7 +51,6 @@ enum {
 struct aof_rewrite_part {
     struct message message;
     struct aof_rewrite_run *run;
-    struct lock_waiter waiter;
     struct aof_rotation rotation;
     int fd;                 /* the new segment; aof_rotate_commit takes it */
     struct tail_entry tail; /* likewise */
@@ -181,16 +181,6 @@ static void run_on_snapshot_end(struct shard *shard, struct snapshot *snapshot) 
 
 /* ---- close, rotate ---- */
 
-/* Runs `arrive` on every shard and expects a response from each. */
-static void run_broadcast(struct shard *shard, struct aof_rewrite_run *run,
-                          void (*arrive)(struct shard *shard, struct message *message)) {
-    run->waiting = shard->server->shard_count;
-    for (unsigned i = 0; i < shard->server->shard_count; i++) {
-        run->parts[i].message.run = arrive;
-        shard_send(shard, i, &run->parts[i].message);
-    }
-}
-
 static void part_on_rotated(struct shard *shard, struct message *message) {
     struct aof_rewrite_run *run = CONTAINER_OF(message, struct aof_rewrite_part, message)->run;
     if (--run->waiting != 0)
@@ -211,6 +201,14 @@ static void part_on_rotate(struct shard *shard, struct message *message) {
         aof_fail_permanently(shard, part->run->fault);
     message->run = part_on_rotated;
     shard_send(shard, 0, message);
+}
+
+static void run_rotate(struct shard *shard, struct aof_rewrite_run *run) {
+    run->waiting = shard->server->shard_count;
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        run->parts[i].message.run = part_on_rotate;
+        shard_send(shard, i, &run->parts[i].message);
+    }
 }
 
 /* Closes the old generation in the manifest. If the write fails but the manifest is in place, I2 applies anyway. It
@@ -252,14 +250,14 @@ static void run_closed(struct shard *shard, struct background_io *bg_io) {
         run_close_segments(run);
     if (run->fault != ERR_OK)
         snapshot_fail(&run->snapshot, run->fault);
-    run_broadcast(shard, run, part_on_rotate);
+    run_rotate(shard, run);
 }
 
 /* The old segments cannot be closed, so the AOF continues in them. */
 static void run_abort_rotation(struct shard *shard, struct aof_rewrite_run *run) {
     run_close_segments(run);
     snapshot_fail(&run->snapshot, run->fault);
-    run_broadcast(shard, run, part_on_rotate);
+    run_rotate(shard, run);
 }
 
 static void part_on_segment_done(struct shard *shard, struct message *message) {
@@ -270,7 +268,7 @@ static void part_on_segment_done(struct shard *shard, struct message *message) {
     if (--run->waiting != 0)
         return;
     if (run->is_initial) {
-        run_broadcast(shard, run, part_on_rotate);
+        run_rotate(shard, run);
         return;
     }
     if (run->fault != ERR_OK) {
@@ -399,32 +397,22 @@ static void run_begin_snapshot(struct shard *shard, struct aof_rewrite_run *run)
 
 /* ---- fence ---- */
 
-static void part_on_fence(struct shard *shard, struct message *message);
+static void run_on_fence(struct shard *shard, void *ctx) {
+    const struct aof_rewrite_run *run = ctx;
+    if (shard->aof == NULL)
+        aof_open_detached(shard, run->location.fs);
+}
 
-static void part_on_fenced(struct shard *shard, struct message *message) {
-    struct aof_rewrite_run *run = CONTAINER_OF(message, struct aof_rewrite_part, message)->run;
-    if (--run->waiting != 0)
-        return;
+static void run_on_fenced(struct shard *shard, void *ctx);
+
+static const struct barrier_ops fence_ops = {.on_exclusive = run_on_fence, .on_done = run_on_fenced};
+
+static void run_on_fenced(struct shard *shard, void *ctx) {
+    struct aof_rewrite_run *run = ctx;
     if (++run->fences < AOF_REWRITE_FENCES)
-        run_broadcast(shard, run, part_on_fence);
+        barrier_broadcast(shard, &fence_ops, run);
     else
         run_begin_snapshot(shard, run);
-}
-
-static void part_fence_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct aof_rewrite_part *part = CONTAINER_OF(waiter, struct aof_rewrite_part, waiter);
-    key_locks_leave(&shard->locks, waiter);
-    if (shard->aof == NULL)
-        aof_open_detached(shard, part->run->location.fs);
-    part->message.run = part_on_fenced;
-    shard_send(shard, 0, &part->message);
-}
-
-static void part_on_fence(struct shard *shard, struct message *message) {
-    struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
-    part->waiter = (struct lock_waiter){.on_ready = part_fence_ready};
-    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms);
-    key_locks_run_ready(shard, &shard->locks);
 }
 
 static void run_prepared(struct shard *shard, struct background_io *bg_io) {
@@ -434,7 +422,7 @@ static void run_prepared(struct shard *shard, struct background_io *bg_io) {
         run_close_segments(run);
         run_complete(shard, run);
     } else if (run->is_initial && run->is_aof_enabled) {
-        run_broadcast(shard, run, part_on_fence);
+        barrier_broadcast(shard, &fence_ops, run);
     } else {
         run_begin_snapshot(shard, run);
     }

@@ -1,5 +1,5 @@
 /* snapshot.c: establishes the snapshot point and runs each shard's scan.
- *   I1  The snapshot point is a barrier (key_locks.h): it waits until all earlier requests have run and no key is
+ *   I1  The snapshot point is a barrier (barrier.h): it waits until all earlier requests have run and no key is
  *       lent, and later requests wait for it. The keyspace then reflects exactly the arrival order, with every entry
  *       in its table.
  *   I2  A part's task is runnable, or delayed, or `is_asleep` with a write in flight whose completion wakes it.
@@ -13,7 +13,7 @@
 #include "core/base/mem.h"
 #include "core/base/slot_set.h"
 #include "shards/durability/aof_state.h"
-#include "shards/runtime/delivery.h"
+#include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 
@@ -287,9 +287,9 @@ static void part_put_functions(struct snapshot_part *part) {
 }
 
 /* Runs once all earlier requests have finished (I1). */
-static void part_begin(struct shard *shard, struct lock_waiter *waiter) {
-    struct snapshot_part *part = CONTAINER_OF(waiter, struct snapshot_part, waiter);
-    struct snapshot *s = part->snapshot;
+static void part_begin(struct shard *shard, void *ctx) {
+    struct snapshot *s = ctx;
+    struct snapshot_part *part = &s->parts[shard->index];
     struct engine_snapshot_ops ops = {part_save, part_visit, part};
     struct snapshot_writer_options options = {
         .reserve = part_reserve,
@@ -301,7 +301,6 @@ static void part_begin(struct shard *shard, struct lock_waiter *waiter) {
         .is_compressing = shard->engine.config->rdbcompression && !s->is_uncompressed,
         .has_checksum = s->has_checksum,
     };
-    key_locks_leave(&shard->locks, waiter);
     snapshot_writer_init(&part->writer, &options);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
     if (shard->index == 0)
@@ -313,17 +312,15 @@ static void part_begin(struct shard *shard, struct lock_waiter *waiter) {
     task_add(shard, &part->task);
 }
 
-static void part_on_snapshot_point(struct shard *shard, struct message *message) {
-    struct snapshot_part *part = CONTAINER_OF(message, struct snapshot_part, message);
-    part->shard = shard;
-    if (part->snapshot->on_snapshot_point != NULL)
-        part->snapshot->on_snapshot_point(shard, part->snapshot);
-    part->waiter.on_ready = part_begin;
-    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms);
-    key_locks_run_ready(shard, &shard->locks);
+static void part_on_snapshot_point(struct shard *shard, void *ctx) {
+    struct snapshot *s = ctx;
+    s->parts[shard->index].shard = shard;
+    if (s->on_snapshot_point != NULL)
+        s->on_snapshot_point(shard, s);
 }
 
 void snapshot_begin(struct shard *shard, struct snapshot *s) {
+    static const struct barrier_ops ops = {.on_arrival = part_on_snapshot_point, .on_exclusive = part_begin};
     struct server *server = s->server;
     struct rdb_file_info info = {
         .redis_version = server->config->redis_version,
@@ -338,11 +335,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
     s->parts = mem_zalloc(server->shard_count * sizeof *s->parts);
     snapshot_frame_init(&s->frame, &info, s->has_checksum);
     atomic_store(&s->end, s->frame.end);
-    struct message *messages[SHARDS_MAX];
-    for (unsigned i = 0; i < server->shard_count; i++) {
+    for (unsigned i = 0; i < server->shard_count; i++)
         s->parts[i].snapshot = s;
-        s->parts[i].message.run = part_on_snapshot_point;
-        messages[i] = &s->parts[i].message;
-    }
-    delivery_broadcast(shard, messages);
+    barrier_broadcast(shard, &ops, s);
 }

@@ -1,6 +1,6 @@
 /* snapshot.h: point-in-time snapshots without fork, while the server keeps running.
  *
- * Shard 0 broadcasts the snapshot point by ordered delivery, like an epoch marker (aof_epoch.h). Once all earlier
+ * The snapshot point is a barrier on all shards (barrier.h), which shard 0 starts. Once all earlier
  * requests have run and no key is lent, each shard scans its keyspace (engine_snapshot.h) in time slices and writes
  * the entries to the file (persist/rdb/snapshot_writer.h). An entry that is about to change is saved first. The file
  * therefore holds what a single-threaded server would have held at that point.
@@ -17,7 +17,6 @@
 #include "core/exec/engine_snapshot.h"
 #include "persist/rdb/snapshot_frame.h"
 #include "persist/rdb/snapshot_writer.h"
-#include "shards/runtime/key_locks.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/task.h"
 
@@ -29,10 +28,9 @@ struct snapshot;
 
 /* A shard's part. */
 struct snapshot_part {
-    struct message message; /* carries the start to the shard and the completion back */
+    struct message message; /* carries the completion to shard 0 */
     struct snapshot *snapshot;
     struct shard *shard;
-    struct lock_waiter waiter;
     struct engine_snapshot scan;
     struct snapshot_writer writer;
     struct task task;

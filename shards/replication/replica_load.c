@@ -5,7 +5,7 @@
  *
  *   I1  nothing visible changes before the whole file has been loaded and its checksum verified, unless
  *       repl-diskless-load is flushdb.
- *   I2  the swap is one point of the serial order: a broadcast that waits for all key locks.
+ *   I2  the swap is one point of the serial order: a barrier (barrier.h).
  *   I3  the AOF is closed before the swap and recreated after it, so new effects never follow old data.
  *   I4  while `pending` is not 0, the background thread owns `fd`, `file_bytes`, `writing` and `io_result`, or each
  *       shard owns its part and may read `loader`, `config`, `step` and `is_accepted`. Messages order this. */
@@ -16,6 +16,7 @@
 #include "shards/durability/aof_toggle.h"
 #include "shards/recovery/loading.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/runtime/barrier.h"
 #include "shards/runtime/delivery.h"
 #include "shards/script_store/function_store.h"
 
@@ -28,8 +29,7 @@ enum { BUFFER_BYTES_MAX = 2 << 20, TRUSTED_STREAM_BYTES = 64 << 20, PROGRESS_MS 
 enum load_step { STEP_COUNT_KEYS, STEP_RECEIVE, STEP_FLUSH, STEP_LOAD, STEP_SWAP, STEP_CLOSE };
 
 struct replica_load_part {
-    struct message message;
-    struct lock_waiter waiter;
+    struct message message; /* starts STEP_LOAD on the shard and reports its end */
     struct replica_load *load;
     struct engine engine; /* the new data */
     bool has_keys;        /* the old data is not empty */
@@ -224,42 +224,47 @@ static void swap_functions(struct replica_load *load) {
     buf_deinit(&error);
 }
 
-static void swap_part(struct shard *shard, struct lock_waiter *waiter) {
-    struct replica_load_part *part = CONTAINER_OF(waiter, struct replica_load_part, waiter);
-    for (int db = 0; part->load->step == STEP_COUNT_KEYS && db < shard->engine.db_count; db++)
+static void run_exclusive_step(struct shard *shard, void *ctx) {
+    struct replica_load *load = ctx;
+    struct replica_load_part *part = &load->parts[shard->index];
+    for (int db = 0; load->step == STEP_COUNT_KEYS && db < shard->engine.db_count; db++)
         part->has_keys |= shard->engine.dbs[db] != NULL && keyspace_count(shard->engine.dbs[db]) != 0;
-    for (int db = 0; part->load->step == STEP_FLUSH && db < shard->engine.db_count; db++)
+    for (int db = 0; load->step == STEP_FLUSH && db < shard->engine.db_count; db++)
         engine_drop_db(&shard->engine, db);
-    if (part->load->is_accepted) {
+    if (load->is_accepted) {
         engine_replace_dbs(&shard->engine, &part->engine);
         if (shard->index == 0) {
-            shard->engine.stats.dirty +=
-                rdb_load_result(part->load->loader)->keys + 1; /* for the save points */
-            swap_functions(part->load);
+            shard->engine.stats.dirty += rdb_load_result(load->loader)->keys + 1; /* for the save points */
+            swap_functions(load);
         }
     }
-    if (part->load->step == STEP_SWAP)
+    if (load->step == STEP_SWAP)
         engine_deinit(&part->engine);
-    key_locks_leave(&shard->locks, waiter);
-    return_part(shard, part);
-}
-
-static void on_swap(struct shard *shard, struct message *message) {
-    struct replica_load_part *part = CONTAINER_OF(message, struct replica_load_part, message);
-    part->waiter.on_ready = swap_part;
-    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms); /* I2 */
-    key_locks_run_ready(shard, &shard->locks);
+    repl_wake(shard);
 }
 
 /* ---- shard 0 ---- */
 
-static void broadcast(struct shard *shard, struct replica_load *load, enum load_step step) {
-    struct message *messages[SHARDS_MAX];
+static void on_exclusive_step_done(struct shard *shard, void *ctx) {
+    struct replica_load *load = ctx;
+    load->pending--;
+    repl_wake(shard);
+}
+
+static void start_exclusive_step(struct shard *shard, struct replica_load *load, enum load_step step) {
+    static const struct barrier_ops ops = {.on_exclusive = run_exclusive_step,
+                                           .on_done = on_exclusive_step_done};
     load->step = step;
+    load->pending = 1;
+    barrier_broadcast(shard, &ops, load); /* I2 */
+}
+
+static void start_load_step(struct shard *shard, struct replica_load *load) {
+    struct message *messages[SHARDS_MAX];
+    load->step = STEP_LOAD;
     load->pending = load->server->shard_count;
     for (unsigned i = 0; i < load->pending; i++) {
-        load->parts[i].load = load;
-        load->parts[i].message.run = step == STEP_LOAD ? on_load : on_swap;
+        load->parts[i].message.run = on_load;
         messages[i] = &load->parts[i].message;
     }
     delivery_broadcast(shard, messages);
@@ -271,10 +276,12 @@ void replica_load__begin(struct shard *shard) {
     load->server = server;
     load->config = config_clone(server->config);
     load->parts = mem_zalloc(server->shard_count * sizeof *load->parts);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        load->parts[i].load = load;
     load->fd = -1;
     function_store_init(&load->functions, load->config->redis_version);
     if (load->config->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
-        broadcast(shard, load, STEP_COUNT_KEYS);
+        start_exclusive_step(shard, load, STEP_COUNT_KEYS);
 }
 
 static void begin_receiving(struct shard *shard, struct replica_load *load) {
@@ -341,7 +348,10 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
                                 strcmp(server->replica->handshake.id, server->repl_id) != 0;
     atomic_store(&server->is_loading, load->is_refusing_clients);
     load->progress_at_ms = 0;
-    broadcast(shard, load, must_flush ? STEP_FLUSH : STEP_LOAD);
+    if (must_flush)
+        start_exclusive_step(shard, load, STEP_FLUSH);
+    else
+        start_load_step(shard, load);
 }
 
 static void after_write(struct shard *shard, struct replica_load *load) {
@@ -389,7 +399,7 @@ static void after_load(struct shard *shard, struct replica_load *load) {
         repl_primary__drop_all(shard, "a full sync has replaced this server's data");
         adopt_history(shard->server, load);
     }
-    broadcast(shard, load, STEP_SWAP);
+    start_exclusive_step(shard, load, STEP_SWAP);
 }
 
 static enum replica_load_result finish(struct replica_load *load) {
@@ -423,7 +433,7 @@ enum replica_load_result replica_load__run(struct shard *shard) {
     switch (load->step) {
     case STEP_COUNT_KEYS: begin_receiving(shard, load); break;
     case STEP_RECEIVE: after_write(shard, load); break;
-    case STEP_FLUSH: broadcast(shard, load, STEP_LOAD); break;
+    case STEP_FLUSH: start_load_step(shard, load); break;
     case STEP_LOAD: after_load(shard, load); break;
     case STEP_SWAP: end_loading(shard, load); break;
     case STEP_CLOSE: return finish(load);
