@@ -5,6 +5,7 @@ import tempfile
 from pathlib import Path
 
 import rules
+import rules_commands
 import rules_docs
 import rules_structure
 from rules import Source
@@ -105,6 +106,17 @@ CASES += [
     (rules_structure.rule_module_cycles, "cycle of 11", chain(numbered(11), True), 1),
     (rules_structure.rule_module_cycles, "cycle of 10", chain(numbered(10), True), 0),
     (rules_structure.rule_module_cycles, "chain of 11", chain(numbered(11), False), 0),
+]
+
+# Commands
+AT_ID_LIMIT = "id == COMMAND_GET;\n" * rules_commands.ID_COMPARISONS_MAX
+CASES += [(rules_commands.rule_command_ids, "shards/a.c", AT_ID_LIMIT + more, expected) for more, expected in [
+    ("", 0), ("id != COMMAND_SET", 1), ("case COMMAND_ACL_LOG:", 1), ("COMMAND_SET == id", 1),
+    ("parent == COMMAND_NONE /* id == COMMAND_SET */ || REPL_COMMAND_EXEC == kind", 0)]]
+CASES += [
+    (rules_commands.rule_command_ids, "core/handlers/a.c", AT_ID_LIMIT + "id == COMMAND_SET", 0),
+    (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = x->engine->now_ms;", 1),
+    (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = exec_now_ms(x);", 0),
 ]
 
 # Documentation

@@ -5,19 +5,9 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/command/repl_level.h"
 
 #include <stdint.h>
-
-/* Each level understands the commands that Basalt produces for the lower ones. */
-enum repl_level {
-    REPL_LEVEL_REDIS_7,
-    REPL_LEVEL_VALKEY_9,  /* adds hash field TTLs */
-    REPL_LEVEL_REDIS_8_0, /* the same commands, with another RDB format */
-    REPL_LEVEL_REDIS_8_2, /* adds XDELEX, XACKDEL, DELREF and ACKED */
-    REPL_LEVEL_REDIS_8,   /* 8.8: adds IDMP, XNACK and arrays */
-    REPL_LEVEL_BASALT,    /* also reads what only Valkey sends */
-    REPL_LEVEL_COUNT,
-};
 
 enum { REPL_PEER_HOST_MAX = 256 };
 

@@ -1,7 +1,8 @@
 /* repl_rewrite.c: the effects that Redis 7.0 would not apply as they are.
  *
  * Handlers already emit old forms where the AOF can use them (SET, DEL, HDEL, PEXPIREAT). A stock replica skips a
- * command that it does not know and still acknowledges it, so every newer effect must have a row here. */
+ * command that it does not know and still acknowledges it, so every newer effect needs the repl_level column in its
+ * command's row, or a rewrite here. */
 #include "cluster/replication/repl_rewrite.h"
 
 #include "core/base/num.h"
@@ -10,18 +11,6 @@
 
 static void put_unchanged(struct repl_log *log, const struct effect *effect, enum repl_level level) {
     repl_log_put(log, effect->db, level, effect->argc, effect->argv);
-}
-
-static void need_field_ttls(struct repl_log *log, const struct effect *effect) {
-    put_unchanged(log, effect, REPL_LEVEL_VALKEY_9);
-}
-
-static void need_redis_8_2(struct repl_log *log, const struct effect *effect) {
-    put_unchanged(log, effect, REPL_LEVEL_REDIS_8_2);
-}
-
-static void need_redis_8(struct repl_log *log, const struct effect *effect) {
-    put_unchanged(log, effect, REPL_LEVEL_REDIS_8);
 }
 
 /* XADD|XTRIM key [MAXLEN|MINID = threshold [DELREF|ACKED]] ... */
@@ -73,7 +62,7 @@ static void rewrite_hsetex(struct repl_log *log, const struct effect *effect) {
     if (bytes_is_word(effect->argv[2], "keepttl"))
         put_fields(log, effect, 5, 2);
     else
-        need_field_ttls(log, effect);
+        put_unchanged(log, effect, command_get(COMMAND_HSETEX)->repl_level);
 }
 
 /* ---- whole values ---- */
@@ -112,7 +101,7 @@ static void put_value(struct repl_log *log, const struct effect *effect) {
 /* FUNCTION RESTORE payload policy. The body is the same in all RDB versions, but replicas check the footer's. */
 static void rewrite_function(struct repl_log *log, const struct effect *effect) {
     struct bytes body;
-    if (!bytes_is_word(effect->argv[1], "restore") || !rdb_dump_strip_footer(effect->argv[2], &body)) {
+    if (!rdb_dump_strip_footer(effect->argv[2], &body)) {
         put_unchanged(log, effect, REPL_LEVEL_REDIS_7);
         return;
     }
@@ -124,33 +113,27 @@ static void rewrite_function(struct repl_log *log, const struct effect *effect) 
     buf_deinit(&dump);
 }
 
-#define RULE(name, rewrite) {name, sizeof(name) - 1, rewrite}
+typedef void rewrite_fn(struct repl_log *log, const struct effect *effect);
+
+static rewrite_fn *const rewrites[COMMAND_COUNT] = {
+    [COMMAND_XADD] = check_trim,        [COMMAND_XTRIM] = check_trim,
+    [COMMAND_HSETEX] = rewrite_hsetex,  [COMMAND_HPERSIST] = rewrite_hpersist,
+    [COMMAND_RESTORE] = put_value,      [COMMAND_FLUSHDB] = rewrite_flush,
+    [COMMAND_FLUSHALL] = rewrite_flush, [COMMAND_FUNCTION_RESTORE] = rewrite_function,
+};
+
+static bool is_as_in_redis_7(const struct command *command) {
+    return command == NULL || (command->repl_level == REPL_LEVEL_REDIS_7 && rewrites[command->id] == NULL);
+}
 
 void repl_rewrite(struct repl_log *log, const struct effect *effect) {
-    /* Sorted by length, so that SET and DEL leave the loop at once. */
-    static const struct {
-        const char *name;
-        size_t name_bytes;
-        void (*rewrite)(struct repl_log *log, const struct effect *effect);
-    } rules[] = {
-        RULE("xadd", check_trim),           RULE("arset", need_redis_8),
-        RULE("ardel", need_redis_8),        RULE("xtrim", check_trim),
-        RULE("xnack", need_redis_8),        RULE("armset", need_redis_8),
-        RULE("arring", need_redis_8),       RULE("arseek", need_redis_8),
-        RULE("hsetex", rewrite_hsetex),     RULE("xdelex", need_redis_8_2),
-        RULE("restore", put_value),         RULE("xackdel", need_redis_8_2),
-        RULE("xcfgset", need_redis_8),      RULE("flushdb", rewrite_flush),
-        RULE("arinsert", need_redis_8),     RULE("flushall", rewrite_flush),
-        RULE("function", rewrite_function), RULE("hpersist", rewrite_hpersist),
-        RULE("ardelrange", need_redis_8),   RULE("hpexpireat", need_field_ttls),
-        RULE("xidmprecord", need_redis_8),
-    };
-    struct bytes name = effect->argv[0];
-    for (size_t i = 0; i < COUNT_OF(rules) && rules[i].name_bytes <= name.len; i++) {
-        if (rules[i].name_bytes == name.len && bytes_is_word(name, rules[i].name)) {
-            rules[i].rewrite(log, effect);
-            return;
-        }
-    }
-    put_unchanged(log, effect, REPL_LEVEL_REDIS_7);
+    bool is_set_or_del = effect->argv[0].len == sizeof "SET" - 1; /* the most common effects need no lookup */
+    dcheck(!is_set_or_del || is_as_in_redis_7(command_find(effect->argc, effect->argv)));
+    const struct command *command = is_set_or_del ? NULL : command_find(effect->argc, effect->argv);
+    if (is_as_in_redis_7(command))
+        put_unchanged(log, effect, REPL_LEVEL_REDIS_7);
+    else if (rewrites[command->id] != NULL)
+        rewrites[command->id](log, effect);
+    else
+        put_unchanged(log, effect, command->repl_level);
 }

@@ -18,6 +18,7 @@
 #include "command_index.inc"
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/command/command_category.h"
 #include "core/command/command_hash.h"
 
 /* Expand the `keys` column of commands.def into initializers of struct command. */
@@ -52,15 +53,16 @@
 #define STREAMS(word_, from_, flags_)                                                                        \
     .keyspec_count = 1, .keys = {KEYS__WORD(word_, from_, flags_, KEYFIND_STREAMS)}
 
-/* A subcommand's name is its full name minus "parent|". The parent's ID has the same length as its name. */
+/* A subcommand's name is its full name minus "parent|". The parent's ID has the same length as its name. The
+ * variable arguments are the summary and the optional columns. */
 #define COMMAND(id_, name_, handler_, arity_, flags_, scope_, merge_, group_, keys_, since_, complexity_,    \
-                summary_)                                                                                    \
+                ...)                                                                                         \
     [COMMAND_##id_] = {.name = name_,                                                                        \
                        .fullname = name_,                                                                    \
                        .name_len = sizeof(name_) - 1,                                                        \
                        .since = since_,                                                                      \
                        .complexity = complexity_,                                                            \
-                       .summary = summary_,                                                                  \
+                       .summary = __VA_ARGS__,                                                               \
                        .flags = flags_,                                                                      \
                        .arity = arity_,                                                                      \
                        .id = COMMAND_##id_,                                                                  \
@@ -70,13 +72,13 @@
                        .group = group_,                                                                      \
                        keys_},
 #define SUBCOMMAND(parent_, id_, name_, handler_, arity_, flags_, scope_, merge_, group_, keys_, since_,     \
-                   complexity_, summary_)                                                                    \
+                   complexity_, ...)                                                                         \
     [COMMAND_##parent_##_##id_] = {.name = &name_[sizeof(#parent_)],                                         \
                                    .fullname = name_,                                                        \
                                    .name_len = sizeof(name_) - 1 - sizeof(#parent_),                         \
                                    .since = since_,                                                          \
                                    .complexity = complexity_,                                                \
-                                   .summary = summary_,                                                      \
+                                   .summary = __VA_ARGS__,                                                   \
                                    .flags = flags_,                                                          \
                                    .arity = arity_,                                                          \
                                    .id = COMMAND_##parent_##_##id_,                                          \

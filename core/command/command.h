@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/command/repl_level.h"
 
 #include <stdint.h>
 
@@ -72,6 +73,34 @@ enum command_flag {
 #undef X
         CMD_INTERNAL = 1 << COMMAND_BIT_COUNT,    /* routing-only row, hidden from COMMAND (DEBUG OBJECT) */
     CMD_MAY_WRITE = 1 << (COMMAND_BIT_COUNT + 1), /* not CMD_WRITE, but may append to the AOF */
+};
+
+/* What Basalt must know about a command beyond Redis's flags. COMMAND does not print these. */
+enum command_trait {
+    TRAIT_USES_CLOCK = 1 << 0,       /* its reply or effect depends on the time; see command_uses_clock */
+    TRAIT_TTL_OPTION = 1 << 1,       /* the same, but only with an option and its value: SET, GETEX */
+    TRAIT_BLOCKING_POP = 1 << 2,     /* takes from the first of its keys that is not empty, or blocks */
+    TRAIT_KEY_PATTERNS = 1 << 3,     /* BY and GET may read keys that the arguments do not name */
+    TRAIT_FLUSHES = 1 << 4,          /* empties databases */
+    TRAIT_NOT_QUEUED = 1 << 5,       /* runs at once after MULTI */
+    TRAIT_WHILE_SUBSCRIBED = 1 << 6, /* a RESP2 subscriber may send it */
+    TRAIT_SHARD_CHANNELS = 1 << 7,   /* its channels are shard channels */
+    TRAIT_SETS_TRACKING = 1 << 8,    /* changes which later reads of the connection are tracked */
+    TRAIT_FROM_REPLICA = 1 << 9,     /* a replica may send it on its replication link */
+    TRAIT_FROM_PRIMARY = 1 << 10,    /* not CMD_WRITE, but may occur in a replication stream */
+    TRAIT_SCRIPT_SOURCE = 1 << 11,   /* runs the script whose source is argv[1] */
+    TRAIT_SCRIPT_SHA = 1 << 12,      /* runs the script whose SHA-1 is argv[1] */
+    TRAIT_CALLS_FUNCTION = 1 << 13,  /* runs the function named argv[1] */
+    TRAIT_AFTER_SCRIPTS = 1 << 14,   /* waits until the connection's earlier scripts have run */
+};
+
+/* Where the arguments begin that logs and MONITOR must hide. */
+enum command_secret {
+    SECRET_NONE,
+    SECRET_ARGUMENTS,  /* after the command's name */
+    SECRET_AFTER_AUTH, /* after the word AUTH */
+    SECRET_MIGRATE,    /* after the option AUTH or AUTH2, which comes before KEYS */
+    SECRET_DIRECTIVES, /* at the value of the first sensitive directive */
 };
 
 /* Key specification flags, with the names that COMMAND GETKEYSANDFLAGS prints. */
@@ -162,8 +191,9 @@ struct command {
     const char *since;
     const char *complexity;
     const char *summary;
-    uint32_t flags; /* enum command_flag */
-    int16_t arity;  /* argument count including the name; -n means at least n */
+    uint32_t flags;  /* enum command_flag */
+    uint32_t traits; /* enum command_trait */
+    int16_t arity;   /* argument count including the name; -n means at least n */
     uint16_t id;
     uint16_t parent; /* COMMAND_NONE for a top-level command */
     uint8_t scope;   /* enum command_scope */
@@ -171,6 +201,12 @@ struct command {
     uint8_t group;   /* enum command_group */
     uint8_t keyspec_count;
     uint8_t name_len;
+    uint8_t
+        element_at; /* argv index of the first member or index that it looks up, for prefetching; 0: none */
+    uint8_t secret; /* enum command_secret */
+    uint8_t repl_level; /* enum repl_level: the oldest replica that can apply it as an effect */
+    uint32_t
+        categories; /* ACL categories in place of its group's, also for its subcommands; 0: the group's */
     struct command_keyspec keys[COMMAND_KEYSPECS_MAX];
 };
 
@@ -194,6 +230,18 @@ bool command_is_available(const struct command *c, bool is_sentinel);
 /* True if argc satisfies the command's arity. */
 static inline bool command_arity_ok(const struct command *c, int argc) {
     return c->arity >= 0 ? argc == c->arity : argc >= -c->arity;
+}
+
+/* True if the command has any of these enum command_trait bits. */
+static inline bool command_has(const struct command *c, uint32_t traits) {
+    return (c->traits & traits) != 0;
+}
+
+/* True if the reply or effect of a call may depend on the time, other than through keys and fields that expire. All
+ * such commands of a transaction must see the same time. exec_now_ms asserts it. */
+static inline bool command_uses_clock(const struct command *c, int argc) {
+    return command_has(c, argc > 3 ? TRAIT_USES_CLOCK | TRAIT_TTL_OPTION : TRAIT_USES_CLOCK) ||
+           c->group == GROUP_STREAM || c->group == GROUP_SCRIPTING;
 }
 
 /* True if the command, or a command nested in it, may modify data. */

@@ -1,8 +1,6 @@
-/* command_category.c: derives ACL categories from a command's flags and group, with a table of exceptions to match
- * Redis. A container gets no category from its group, since its subcommands have their own. */
+/* command_category.c: derives ACL categories from a command's flags and group, or its `categories`
+ * column. A container gets no category from its group, since its subcommands have their own. */
 #include "core/command/command_category.h"
-
-#define BIT(category) (1U << CATEGORY_##category)
 
 static const char *const names[CATEGORY_COUNT] = {
 #define X(name, text) [CATEGORY_##name] = text,
@@ -26,71 +24,41 @@ static uint32_t flag_bits(const struct command *c) {
         uint32_t flags;
         uint32_t bits;
     } table[] = {
-        {CMD_WRITE, BIT(WRITE)},
-        {CMD_ADMIN, BIT(ADMIN) | BIT(DANGEROUS)},
-        {CMD_PUBSUB, BIT(PUBSUB)},
-        {CMD_BLOCKING, BIT(BLOCKING)},
+        {CMD_WRITE, CATEGORY(WRITE)},
+        {CMD_ADMIN, CATEGORY(ADMIN) | CATEGORY(DANGEROUS)},
+        {CMD_PUBSUB, CATEGORY(PUBSUB)},
+        {CMD_BLOCKING, CATEGORY(BLOCKING)},
     };
-    uint32_t bits = c->flags & CMD_FAST ? BIT(FAST) : BIT(SLOW);
+    uint32_t bits = c->flags & CMD_FAST ? CATEGORY(FAST) : CATEGORY(SLOW);
     for (size_t i = 0; i < COUNT_OF(table); i++)
         if (c->flags & table[i].flags)
             bits |= table[i].bits;
     if ((c->flags & CMD_READONLY) && c->group != GROUP_SCRIPTING) /* +@read must not grant scripting */
-        bits |= BIT(READ);
+        bits |= CATEGORY(READ);
     return bits;
 }
 
 static uint32_t group_bits(const struct command *c) {
     static const uint32_t table[GROUP_COUNT] = {
-        [GROUP_STRING] = BIT(STRING),
-        [GROUP_BITMAP] = BIT(BITMAP),
-        [GROUP_GENERIC] = BIT(KEYSPACE),
-        [GROUP_CONNECTION] = BIT(CONNECTION),
-        [GROUP_LIST] = BIT(LIST),
-        [GROUP_SET] = BIT(SET),
-        [GROUP_HASH] = BIT(HASH),
-        [GROUP_SORTED_SET] = BIT(SORTEDSET),
-        [GROUP_GEO] = BIT(GEO),
-        [GROUP_HYPERLOGLOG] = BIT(HYPERLOGLOG),
-        [GROUP_STREAM] = BIT(STREAM),
-        [GROUP_ARRAY] = BIT(ARRAY),
-        [GROUP_SCRIPTING] = BIT(SCRIPTING),
-        [GROUP_TRANSACTIONS] = BIT(TRANSACTION),
+        [GROUP_STRING] = CATEGORY(STRING),
+        [GROUP_BITMAP] = CATEGORY(BITMAP),
+        [GROUP_GENERIC] = CATEGORY(KEYSPACE),
+        [GROUP_CONNECTION] = CATEGORY(CONNECTION),
+        [GROUP_LIST] = CATEGORY(LIST),
+        [GROUP_SET] = CATEGORY(SET),
+        [GROUP_HASH] = CATEGORY(HASH),
+        [GROUP_SORTED_SET] = CATEGORY(SORTEDSET),
+        [GROUP_GEO] = CATEGORY(GEO),
+        [GROUP_HYPERLOGLOG] = CATEGORY(HYPERLOGLOG),
+        [GROUP_STREAM] = CATEGORY(STREAM),
+        [GROUP_ARRAY] = CATEGORY(ARRAY),
+        [GROUP_SCRIPTING] = CATEGORY(SCRIPTING),
+        [GROUP_TRANSACTIONS] = CATEGORY(TRANSACTION),
     };
     return command_sub_next(c, NULL) ? 0 : table[c->group];
 }
 
-/* These categories replace those of the command's group. A container's row also applies to its subcommands. */
-static const struct {
-    const char *command;
-    uint32_t bits;
-} overrides[] = {
-    {"asking", BIT(CONNECTION)},
-    {"command", BIT(CONNECTION)},
-    {"dbsize", BIT(KEYSPACE)},
-    {"flushall", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"flushdb", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"info", BIT(DANGEROUS)},
-    {"keys", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"lastsave", BIT(ADMIN) | BIT(DANGEROUS)},
-    {"migrate", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"readonly", BIT(CONNECTION)},
-    {"readwrite", BIT(CONNECTION)},
-    {"restore", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"restore-asking", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"role", BIT(ADMIN) | BIT(DANGEROUS)},
-    {"sort", BIT(SET) | BIT(SORTEDSET) | BIT(LIST) | BIT(DANGEROUS)},
-    {"sort_ro", BIT(SET) | BIT(SORTEDSET) | BIT(LIST) | BIT(DANGEROUS)},
-    {"swapdb", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"trimslots", BIT(KEYSPACE) | BIT(DANGEROUS)},
-    {"wait", BIT(CONNECTION)},
-    {"waitaof", BIT(CONNECTION)},
-};
-
 uint32_t command_category_bits(const struct command *c) {
-    const char *name = c->parent == COMMAND_NONE ? c->name : command_get((enum command_id)c->parent)->name;
-    for (size_t i = 0; i < COUNT_OF(overrides); i++)
-        if (strcmp(overrides[i].command, name) == 0)
-            return flag_bits(c) | overrides[i].bits;
-    return flag_bits(c) | group_bits(c);
+    const struct command *top = c->parent == COMMAND_NONE ? c : command_get((enum command_id)c->parent);
+    return flag_bits(c) | (top->categories != 0 ? top->categories : group_bits(c));
 }

@@ -37,6 +37,9 @@ enum command_category {
         CATEGORY_COUNT
 };
 
+/* The mask of one category: CATEGORY(READ). */
+#define CATEGORY(name) (1U << CATEGORY_##name)
+
 /* Returns a static string, without the "@". */
 const char *command_category_name(enum command_category category);
 

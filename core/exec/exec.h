@@ -262,6 +262,18 @@ struct exec {
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
 
+/* The Unix time, for a handler whose reply or effect depends on it. The command's row must say so. */
+static inline int64_t exec_now_ms(const struct exec *x) {
+    dcheck(command_uses_clock(x->command, x->argc));
+    return x->engine->now_ms;
+}
+
+/* The same time, where the shards of a transaction need not agree on it: for timeouts, for idle times, and to test
+ * whether a stored key or field has expired. */
+static inline int64_t exec_local_ms(const struct engine *engine) {
+    return engine->now_ms;
+}
+
 /* True if the command repeats an effect from the AOF or the primary. Nothing has expired for it: deletions follow. */
 static inline bool exec_is_replay(const struct exec *x) {
     return x->engine->is_replaying || x->is_from_primary;

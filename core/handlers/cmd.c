@@ -61,12 +61,12 @@ bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_NEGATIVE);
         return false;
     }
-    if (ms > (long double)(INT64_MAX - x->engine->now_ms)) {
+    if (ms > (long double)(INT64_MAX - exec_local_ms(x->engine))) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_RANGE);
         return false;
     }
     if (!x->is_block_retry)
-        *deadline_ms_out = ms > 0 ? x->engine->now_ms + (int64_t)ms : 0;
+        *deadline_ms_out = ms > 0 ? exec_local_ms(x->engine) + (int64_t)ms : 0;
     return true;
 }
 
@@ -77,7 +77,7 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_NEGATIVE);
         return false;
     }
-    if (*timeout_ms_out > INT64_MAX - x->engine->now_ms) {
+    if (*timeout_ms_out > INT64_MAX - exec_local_ms(x->engine)) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_RANGE);
         return false;
     }

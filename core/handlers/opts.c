@@ -73,7 +73,7 @@ bool opts_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out)
     bool is_seconds = bit == OPT_EX || bit == OPT_EXAT;
     bool is_relative = bit == OPT_EX || bit == OPT_PX;
     bool ok = time > 0 && (!is_seconds || num_mul(time, 1000, &time)) &&
-              (!is_relative || num_add(time, x->engine->now_ms, &time));
+              (!is_relative || num_add(time, exec_now_ms(x), &time));
     if (!ok) {
         opts_reply_expire_error(x);
         return false;

@@ -91,8 +91,8 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
     struct acl_call call = acl_enforce_call(shard, request);
     enum acl_verdict verdict = user ? acl_check(user, &call, &at) : ACL_DENIED_COMMAND;
     if (verdict == ACL_ALLOWED) {
-        bool is_sort = request->command->id == COMMAND_SORT || request->command->id == COMMAND_SORT_RO;
-        return !is_sort || acl_enforce_check_patterns(user, &call, error);
+        return !command_has(request->command, TRAIT_KEY_PATTERNS) ||
+               acl_enforce_check_patterns(user, &call, error);
     }
     struct acl_denial denial = {
         .reason = verdict,

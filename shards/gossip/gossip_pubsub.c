@@ -36,7 +36,7 @@ void gossip_host_publish(struct server *server, const struct command *command, s
     bool is_first = host->published.len == 0;
     if (host->published.len < QUEUE_BYTES_MAX)
         put_record(&host->published,
-                   &(struct gossip_message){command->id == COMMAND_SPUBLISH, channel, payload});
+                   &(struct gossip_message){command_has(command, TRAIT_SHARD_CHANNELS), channel, payload});
     else
         atomic_fetch_add(&host->dropped_count, 1);
     pthread_mutex_unlock(&host->queue_mutex);

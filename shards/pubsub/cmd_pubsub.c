@@ -43,9 +43,9 @@ static void reply_change(struct resp_out *out, const char *word, struct bytes na
 }
 
 static enum conn_topic_kind subscribe_kind(const struct command *command) {
-    if (command->id == COMMAND_SUBSCRIBE)
-        return CONN_CHANNELS;
-    return command->id == COMMAND_PSUBSCRIBE ? CONN_PATTERNS : CONN_SHARD_CHANNELS;
+    if (command_has(command, TRAIT_SHARD_CHANNELS))
+        return CONN_SHARD_CHANNELS;
+    return command->id == COMMAND_PSUBSCRIBE ? CONN_PATTERNS : CONN_CHANNELS;
 }
 
 static void subscribe_all(struct shard *shard, const struct request *r, struct resp_out *out) {
@@ -206,9 +206,7 @@ void cmd_spublish(struct exec *x) {
 /* ---- PUBSUB ---- */
 
 static enum conn_topic_kind query_kind(const struct request *r) {
-    bool is_shard =
-        r->command->id == COMMAND_PUBSUB_SHARDCHANNELS || r->command->id == COMMAND_PUBSUB_SHARDNUMSUB;
-    return is_shard ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
+    return command_has(r->command, TRAIT_SHARD_CHANNELS) ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
 }
 
 struct channels_result {

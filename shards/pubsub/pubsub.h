@@ -78,7 +78,7 @@ void pubsub_drop_foreign_channels(struct shard *shard);
 
 /* The kind of channel that PUBLISH or SPUBLISH addresses. */
 static inline enum conn_topic_kind pubsub_kind(const struct command *command) {
-    return command->id == COMMAND_SPUBLISH ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
+    return command_has(command, TRAIT_SHARD_CHANNELS) ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
 }
 
 /* The shards that a message for the channel must reach, by PUBLISH or SPUBLISH; returns their number. Any thread. */

@@ -96,12 +96,7 @@ bool replica_apply__can_route(struct shard *shard) {
 static bool is_supported(const struct command *command, int argc) {
     if (command == NULL || !command_arity_ok(command, argc) || (command->flags & CMD_BLOCKING))
         return false;
-    if (command->flags & CMD_WRITE)
-        return true;
-    return command->scope == SCOPE_SUBSCRIBERS || command->id == COMMAND_PFCOUNT ||
-           command->id == COMMAND_PING || command->id == COMMAND_SELECT || command->id == COMMAND_MULTI ||
-           command->id == COMMAND_EXEC || command->id == COMMAND_CLUSTER_SYNCSLOTS ||
-           command->id == COMMAND_SCRIPT_LOAD || command->id == COMMAND_SCRIPT_FLUSH;
+    return (command->flags & CMD_WRITE) || command_has(command, TRAIT_FROM_PRIMARY);
 }
 
 /* Checked before routing: the commands after a failed SELECT would change another database. */

@@ -4,8 +4,8 @@
 #include "shards/runtime/server.h"
 
 bool port_request_is_local(const struct command *command) {
-    return command->scope == SCOPE_ALL && ((command->flags & CMD_READONLY) ||
-                                           command->id == COMMAND_FLUSHALL || command->id == COMMAND_FLUSHDB);
+    return command->scope == SCOPE_ALL &&
+           ((command->flags & CMD_READONLY) || command_has(command, TRAIT_FLUSHES));
 }
 
 static uint64_t arguments_hash(const struct exec *x) {

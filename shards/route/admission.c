@@ -51,19 +51,7 @@ static bool admission_debug(const struct shard *shard, const struct conn *conn, 
 /* A RESP2 subscriber cannot distinguish replies from messages, so only subscription commands, PING, QUIT and RESET
  * are allowed. */
 static bool admission_subscriber(const struct conn *conn, const struct command *command, struct buf *error) {
-    switch (command->id) {
-    case COMMAND_PING:
-    case COMMAND_SUBSCRIBE:
-    case COMMAND_SSUBSCRIBE:
-    case COMMAND_PSUBSCRIBE:
-    case COMMAND_UNSUBSCRIBE:
-    case COMMAND_SUNSUBSCRIBE:
-    case COMMAND_PUNSUBSCRIBE:
-    case COMMAND_QUIT:
-    case COMMAND_RESET: return true;
-    default: break;
-    }
-    if (conn->proto != 2)
+    if (conn->proto != 2 || command_has(command, TRAIT_WHILE_SUBSCRIBED))
         return true;
     buf_printf(error,
                "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
@@ -75,8 +63,7 @@ static bool admission_subscriber(const struct conn *conn, const struct command *
 /* A replica gets no replies, because they would corrupt its stream. As in Redis, one that expects any is closed. */
 static bool admission_replica(struct shard *shard, struct conn *conn, const struct command *command,
                               struct buf *error) {
-    if (command &&
-        (command->id == COMMAND_REPLCONF || command->id == COMMAND_SYNC || command->id == COMMAND_PSYNC))
+    if (command && command_has(command, TRAIT_FROM_REPLICA))
         return true;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Disconnecting replica %s: it sent '%s' on its replication link", conn->addr,

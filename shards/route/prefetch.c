@@ -28,21 +28,7 @@ void prefetch_lookahead(const struct conn *conn, struct bytes data) {
 
 /* Returns the argv index of the first field, member or index that the command looks up; 0: none. */
 static int prefetch_element_at(const struct command *command) {
-    if (command->group == GROUP_HASH || command->group == GROUP_SET)
-        return 2;
-    switch (command->id) {
-    case COMMAND_ARGET:
-    case COMMAND_ARSET:
-    case COMMAND_ARDEL:
-    case COMMAND_ZRANK:
-    case COMMAND_ZREVRANK:
-    case COMMAND_ZSCORE:
-    case COMMAND_ZMSCORE:
-    case COMMAND_ZREM: return 2;
-    case COMMAND_ZADD:
-    case COMMAND_ZINCRBY: return 3;
-    default: return 0;
-    }
+    return command->group == GROUP_HASH || command->group == GROUP_SET ? 2 : command->element_at;
 }
 
 /* Prefetches these field and member lookups, one stage at a time across all commands. */

@@ -297,7 +297,7 @@ static const struct script_text *scripting_find(struct shard *shard, const struc
                                                 const struct bytes *argv) {
     struct script_cache *cache = &scripting_of(shard)->cache;
     struct script_entry *entry;
-    if (command->id == COMMAND_EVALSHA || command->id == COMMAND_EVALSHA_RO) {
+    if (command_has(command, TRAIT_SCRIPT_SHA)) {
         entry = script_cache_find(cache, argv[1]);
     } else {
         struct buf error;
@@ -317,7 +317,7 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
         keys > argc - 3)
         return plan; /* with an invalid numkeys it fails without running */
     plan.first_key = keys != 0 ? argv[3] : BYTES_NONE;
-    bool is_function = command->id == COMMAND_FCALL || command->id == COMMAND_FCALL_RO;
+    bool is_function = command_has(command, TRAIT_CALLS_FUNCTION);
     const struct script_text *text = is_function ? NULL : scripting_find(shard, command, argv);
     plan.may_be_long = text != NULL && !script_text_is_quick(text);
     if (text == NULL) /* an unknown script fails, unless it is loaded before it runs */
@@ -330,7 +330,7 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv) {
     if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND)
         return true;
-    if (command->id == COMMAND_FCALL || command->id == COMMAND_FCALL_RO)
+    if (command_has(command, TRAIT_CALLS_FUNCTION))
         return false;
     const struct script_text *text = scripting_find(shard, command, argv);
     return text != NULL && text->is_declared;
@@ -339,28 +339,17 @@ bool scripting_is_declared(struct shard *shard, const struct command *command, c
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv) {
     if (!(command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)))
         return false;
-    switch (command->id) {
-    case COMMAND_FCALL: return !(functions_flags(shard, argv[1]) & SCRIPT_NO_WRITES);
-    case COMMAND_EVAL:
-    case COMMAND_EVALSHA: {
-        const struct script_text *text = scripting_find(shard, command, argv);
-        return !text || !(text->flags & SCRIPT_NO_WRITES);
-    }
-    default: return true;
-    }
+    if (command_has(command, TRAIT_CALLS_FUNCTION))
+        return !(functions_flags(shard, argv[1]) & SCRIPT_NO_WRITES);
+    if (!command_has(command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA))
+        return true;
+    const struct script_text *text = scripting_find(shard, command, argv);
+    return !text || !(text->flags & SCRIPT_NO_WRITES);
 }
 
 bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,
                          const struct bytes *argv) {
-    switch (command->id) {
-    case COMMAND_FUNCTION_LOAD:
-    case COMMAND_FUNCTION_DELETE:
-    case COMMAND_FUNCTION_FLUSH:
-    case COMMAND_FUNCTION_RESTORE:
-    case COMMAND_SCRIPT_FLUSH:
-    case COMMAND_SCRIPT_EXISTS: return true;
-    case COMMAND_EVALSHA:
-    case COMMAND_EVALSHA_RO: return argc > 1 && !scripting_find(shard, command, argv);
-    default: return false;
-    }
+    if (command_has(command, TRAIT_SCRIPT_SHA))
+        return argc > 1 && !scripting_find(shard, command, argv);
+    return command_has(command, TRAIT_AFTER_SCRIPTS);
 }

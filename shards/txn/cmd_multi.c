@@ -83,7 +83,7 @@ static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
 
 /* CLIENT TRACKING and CLIENT CACHING apply to the rest of the transaction. */
 static void exec_note_tracking(struct conn *conn, const struct command *command, struct request *request) {
-    if (command->id != COMMAND_CLIENT_CACHING && command->id != COMMAND_CLIENT_TRACKING)
+    if (!command_has(command, TRAIT_SETS_TRACKING))
         return;
     request->flags &= (uint16_t)~REQUEST_TRACK;
     request->flags |= tracking_flag_in_exec(conn);

@@ -53,17 +53,7 @@ static void multi_sync_conn(struct conn *conn) {
 }
 
 bool multi_should_queue(const struct conn *conn, const struct command *command) {
-    if (!conn->is_queueing)
-        return false;
-    switch (command->id) {
-    case COMMAND_MULTI:
-    case COMMAND_EXEC:
-    case COMMAND_DISCARD:
-    case COMMAND_WATCH:
-    case COMMAND_QUIT:
-    case COMMAND_RESET: return false;
-    default: return true;
-    }
+    return conn->is_queueing && !command_has(command, TRAIT_NOT_QUEUED);
 }
 
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {

@@ -311,7 +311,7 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
         cause = GLOBAL_STOP_MULTI;
     else if (command->group == GROUP_SCRIPTING)
         cause = GLOBAL_STOP_SCRIPT;
-    else if (command->id == COMMAND_SORT || command->id == COMMAND_SORT_RO)
+    else if (command_has(command, TRAIT_KEY_PATTERNS))
         cause = GLOBAL_STOP_SORT;
     shard->counters.global_stops[cause].count++;
     shard->counters.global_stops[cause].ticks += cycles_now() - txn->begun_ticks;

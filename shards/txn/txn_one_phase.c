@@ -107,33 +107,6 @@ static void merge(struct fanout *f, struct resp_out *out) {
 
 /* ---- splitting ---- */
 
-static bool uses_time(const struct multi_batch_item *item) {
-    switch (item->command->id) {
-    case COMMAND_SET:
-    case COMMAND_GETEX: return item->argc > 3;
-    case COMMAND_SETEX:
-    case COMMAND_PSETEX:
-    case COMMAND_MSETEX:
-    case COMMAND_INCREX:
-    case COMMAND_EXPIRE:
-    case COMMAND_PEXPIRE:
-    case COMMAND_EXPIREAT:
-    case COMMAND_PEXPIREAT:
-    case COMMAND_TTL:
-    case COMMAND_PTTL:
-    case COMMAND_RESTORE:
-    case COMMAND_HSETEX:
-    case COMMAND_HGETEX:
-    case COMMAND_HEXPIRE:
-    case COMMAND_HPEXPIRE:
-    case COMMAND_HEXPIREAT:
-    case COMMAND_HPEXPIREAT:
-    case COMMAND_HTTL:
-    case COMMAND_HPTTL: return true;
-    default: return item->command->group == GROUP_STREAM || item->command->group == GROUP_SCRIPTING;
-    }
-}
-
 static void add_item(struct one_phase_part *part, unsigned position, bool is_copy) {
     struct multi_batch *batch = &part->batch;
     const struct multi_batch_item *item = &part->txn->whole->items[position];
@@ -145,8 +118,9 @@ static void add_item(struct one_phase_part *part, unsigned position, bool is_cop
     batch->items[batch->count].position = position;
     batch->items[batch->count++].is_copy = is_copy;
     batch->publishes |= item->command->scope == SCOPE_SUBSCRIBERS;
-    part->txn->timed_count += !part->uses_time && uses_time(item);
-    part->uses_time |= uses_time(item);
+    bool uses_time = command_uses_clock(item->command, item->argc);
+    part->txn->timed_count += !part->uses_time && uses_time;
+    part->uses_time |= uses_time;
 }
 
 struct split {

@@ -36,20 +36,8 @@ struct probe {
     bool is_missing;
 };
 
-static bool is_pop(const struct command *command) {
-    switch (command->id) {
-    case COMMAND_BLPOP:
-    case COMMAND_BRPOP:
-    case COMMAND_BLMPOP:
-    case COMMAND_BZPOPMIN:
-    case COMMAND_BZPOPMAX:
-    case COMMAND_BZMPOP: return true;
-    default: return false;
-    }
-}
-
 int txn_pop_choose_key(const struct shard *shard, const struct request *r, const struct command_keys *keys) {
-    if (!is_pop(r->command))
+    if (!command_has(r->command, TRAIT_BLOCKING_POP))
         return -1;
     for (int i = 0; i < keys->count && i < POP_KEYS_MAX; i++)
         if (!escalations_has(shard, r->command->id, r->argv[keys->index[i]]))

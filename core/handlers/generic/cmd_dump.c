@@ -81,7 +81,7 @@ static bool parse_ttl(struct exec *x, struct restore *args) {
     }
     if (time == 0)
         return true;
-    if (!args->is_absolute && !num_add(time, x->engine->now_ms, &time)) {
+    if (!args->is_absolute && !num_add(time, exec_now_ms(x), &time)) {
         opts_reply_expire_error(x);
         return false;
     }
@@ -152,12 +152,12 @@ void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t i
                          int64_t frequency) {
     if (evict_policy_is_lfu(engine->evict.policy)) {
         if (frequency >= 0)
-            entry_set_lru(e, evict_from_frequency((uint8_t)frequency, engine->now_ms));
+            entry_set_lru(e, evict_from_frequency((uint8_t)frequency, exec_local_ms(engine)));
     } else if (idle_seconds >= 0 && !evict_policy_has_frequency(engine->evict.policy)) {
         int64_t idle_ms;
         if (!num_mul(idle_seconds, 1000, &idle_ms))
             idle_ms = INT64_MAX;
-        entry_set_lru(e, evict_from_idle(idle_ms, engine->now_ms));
+        entry_set_lru(e, evict_from_idle(idle_ms, exec_local_ms(engine)));
     }
 }
 
@@ -198,7 +198,7 @@ void cmd_restore(struct exec *x) {
     if (e == NULL)
         return;
     resp_ok(x->out);
-    if (entry_is_expired(e, x->engine->now_ms) && !exec_is_replay(x)) {
+    if (entry_is_expired(e, exec_now_ms(x)) && !exec_is_replay(x)) {
         entry_free(e);
         if (dest_exists)
             cmd_delete(&kv);

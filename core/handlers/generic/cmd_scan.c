@@ -64,14 +64,14 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
         return;
     if (hidden_slots_has_entry(scan->engine, e))
         return;
-    if (entry_is_expired(e, scan->engine->now_ms)) {
+    if (entry_is_expired(e, exec_local_ms(scan->engine))) {
         if (scan->expired != NULL)
             scan_record_expired(scan->expired, key);
         return;
     }
     resp_bulk(scan->out, key);
     if (scan->part != NULL)
-        exec_part_record_key(scan->part, e, scan->engine->now_ms);
+        exec_part_record_key(scan->part, e, exec_local_ms(scan->engine));
     scan->found++;
 }
 
@@ -214,7 +214,7 @@ void cmd_randomkey(struct exec *x) {
             e = NULL;
             continue;
         }
-        if (e == NULL || !entry_is_expired(e, x->engine->now_ms))
+        if (e == NULL || !entry_is_expired(e, exec_local_ms(x->engine)))
             break;
         scan_record_expired(&expired, entry_key(e));
         scan_delete_expired(x, &expired);

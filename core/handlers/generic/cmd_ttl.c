@@ -46,8 +46,7 @@ static bool read_conditions(struct exec *x, uint32_t *seen_out) {
 }
 
 static void set_expire_time(struct key_view *kv, int64_t when_ms) {
-    struct engine *engine = kv->x->engine;
-    if (when_ms <= engine->now_ms && !exec_is_replay(kv->x)) {
+    if (when_ms <= exec_now_ms(kv->x) && !exec_is_replay(kv->x)) {
         cmd_delete(kv);
         return;
     }
@@ -78,12 +77,12 @@ static void expire_from(struct exec *x, int64_t base_ms, int64_t unit_ms) {
 
 /* EXPIRE key seconds [NX | XX | GT | LT] */
 void cmd_expire(struct exec *x) {
-    expire_from(x, x->engine->now_ms, 1000);
+    expire_from(x, exec_now_ms(x), 1000);
 }
 
 /* PEXPIRE key milliseconds [NX | XX | GT | LT] */
 void cmd_pexpire(struct exec *x) {
-    expire_from(x, x->engine->now_ms, 1);
+    expire_from(x, exec_now_ms(x), 1);
 }
 
 /* EXPIREAT key unix-seconds [NX | XX | GT | LT] */
@@ -114,12 +113,12 @@ static void reply_ttl(struct exec *x, int64_t base_ms, int64_t unit_ms) {
 
 /* TTL key */
 void cmd_ttl(struct exec *x) {
-    reply_ttl(x, x->engine->now_ms, 1000);
+    reply_ttl(x, exec_now_ms(x), 1000);
 }
 
 /* PTTL key */
 void cmd_pttl(struct exec *x) {
-    reply_ttl(x, x->engine->now_ms, 1);
+    reply_ttl(x, exec_now_ms(x), 1);
 }
 
 /* EXPIRETIME key */

@@ -95,7 +95,7 @@ bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scra
     }
     if (entry_type(kv.entry) != VALUE_HASH || !hash_find(kv.entry, lookup->field, &item))
         return false;
-    if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= x->engine->now_ms && !exec_is_replay(x))
+    if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= exec_local_ms(x->engine) && !exec_is_replay(x))
         return false;
     if (item.value.ptr == item.value_scratch) { /* a formatted integer; must outlive `item` */
         memcpy(scratch, item.value_scratch, item.value.len);

@@ -179,7 +179,7 @@ void cmd_hsetex(struct exec *x) {
     }
     field_event_publish(&expired, &kv, "hexpired");
     bool has_ttl = (r.seen & OPT_TIMES) != 0;
-    if (has_ttl && r.expire_ms <= x->engine->now_ms && !exec_is_replay(x)) {
+    if (has_ttl && r.expire_ms <= exec_now_ms(x) && !exec_is_replay(x)) {
         hsetex_delete(&kv, &r);
         return;
     }

@@ -151,7 +151,7 @@ static bool sample_source_open(struct exec *x, struct sample_source *source) {
             field_expiry_purge(&source->kv);
         } else {
             source->copy = entry_dup(source->kv.entry, source->kv.key);
-            (void)hash_remove_expired(source->copy, x->engine->now_ms, SIZE_MAX,
+            (void)hash_remove_expired(source->copy, exec_local_ms(x->engine), SIZE_MAX,
                                       (struct hash_visitor){drop_item, NULL});
         }
     }

@@ -39,7 +39,7 @@ bool cmd_hash_fields(struct exec *x, int at, struct cmd_hash_fields *fields_out)
 
 bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) {
     bool is_seconds = bit == OPT_EX || bit == OPT_EXAT;
-    int64_t base_ms = bit == OPT_EX || bit == OPT_PX ? x->engine->now_ms : 0;
+    int64_t base_ms = bit == OPT_EX || bit == OPT_PX ? exec_now_ms(x) : 0;
     int64_t time;
     *expire_ms_out = HASH_NO_EXPIRE;
     if (!cmd_arg_int(x, i, &time))
@@ -60,10 +60,9 @@ bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_
 
 void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_view *kv, int64_t expire_ms,
                                uint32_t condition, size_t count) {
-    const struct engine *engine = kv->x->engine;
     bool has_ttl = expire_ms != HASH_NO_EXPIRE;
     *update = (struct cmd_hash_ttl_update){.kv = kv, .expire_ms = expire_ms, .condition = condition};
-    update->is_past = has_ttl && expire_ms <= engine->now_ms && !exec_is_replay(kv->x);
+    update->is_past = has_ttl && expire_ms <= exec_now_ms(kv->x) && !exec_is_replay(kv->x);
     const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
     cmd_hash_effect_begin(&update->effect, kv, name, count + EFFECT_EXTRA_ARGS);
     if (has_ttl)
@@ -191,11 +190,11 @@ static void reply_ttls(struct exec *x, int64_t base_ms, int64_t unit_ms) {
 }
 
 void cmd_httl(struct exec *x) {
-    reply_ttls(x, x->engine->now_ms, 1000);
+    reply_ttls(x, exec_now_ms(x), 1000);
 }
 
 void cmd_hpttl(struct exec *x) {
-    reply_ttls(x, x->engine->now_ms, 1);
+    reply_ttls(x, exec_now_ms(x), 1);
 }
 
 void cmd_hexpiretime(struct exec *x) {

@@ -202,7 +202,7 @@ void cmd_stream_reply_subcommand(struct exec *x) {
 
 struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct stream_group *g,
                                                   struct bytes name) {
-    int64_t now_ms = kv->x->engine->now_ms;
+    int64_t now_ms = exec_now_ms(kv->x);
     struct stream_consumer *c = stream_find_consumer(g, name);
     if (c == NULL) {
         c = stream_add_consumer(cmd_stream(kv), g, name, now_ms);

@@ -155,7 +155,7 @@ static bool next_id(const struct exec *x, const struct stream *s, const struct a
     struct stream_id last = s == NULL ? STREAM_ID_MIN : s->last_id;
     struct stream_id id = args->id;
     if (!args->has_id) {
-        id = (struct stream_id){(uint64_t)x->engine->now_ms, 0};
+        id = (struct stream_id){(uint64_t)exec_now_ms(x), 0};
         if (id.ms <= last.ms) {
             id = last;
             stream_id_increment(&id);
@@ -269,7 +269,7 @@ static bool is_duplicate(struct key_view *kv, const struct add_args *args) {
     if (args->producer_at == 0 || s->idmp == NULL || args->has_id) /* an explicit ID means AOF replay */
         return false;
     bool is_known =
-        stream_idmp_find(s, x->argv[args->producer_at], iid_of(x, args, scratch), x->engine->now_ms, &id);
+        stream_idmp_find(s, x->argv[args->producer_at], iid_of(x, args, scratch), exec_now_ms(x), &id);
     if (is_known) {
         s->idmp->duplicates++;
         cmd_stream_reply_id(x, id);
@@ -293,7 +293,7 @@ static void add_entry(struct key_view *kv, const struct add_args *args, struct s
     char scratch[CMD_STREAM_IID_BYTES];
     struct bytes iid = args->producer_at == 0 ? BYTES_NONE : iid_of(x, args, scratch);
     if (args->producer_at != 0)
-        stream_idmp_put(s, x->argv[args->producer_at], iid, id, x->engine->now_ms);
+        stream_idmp_put(s, x->argv[args->producer_at], iid, id, exec_now_ms(x));
     if (is_new)
         key_put(kv, entry_new_object(kv->key, VALUE_STREAM, STREAM_ENCODING, s));
     else

@@ -27,7 +27,7 @@ struct claim {
 /* True if the message has been idle for min-idle-time or has no consumer. */
 static bool is_idle_enough(const struct claim *c, const struct stream_pending *p) {
     return c->min_idle_ms == 0 || p->consumer == NULL ||
-           c->kv->x->engine->now_ms - p->delivery_ms >= c->min_idle_ms;
+           exec_now_ms(c->kv->x) - p->delivery_ms >= c->min_idle_ms;
 }
 
 /* Tries to claim one message; `p` is its PEL entry or NULL. If claimed, writes it to the reply and returns true. */
@@ -49,7 +49,7 @@ static bool claim_one(struct claim *c, struct stream_id id, const struct stream_
         deliveries++;
     stream_set_pending(c->group, id, c->consumer, c->delivery_ms, deliveries);
     cmd_stream_claims_put(&c->claims, id, deliveries);
-    c->consumer->active_ms = x->engine->now_ms;
+    c->consumer->active_ms = exec_now_ms(x);
     if (c->is_justid)
         cmd_stream_reply_id(x, id);
     else
@@ -84,7 +84,7 @@ static bool arg_int(struct exec *x, int i, int64_t *value_out, const char *error
 
 /* Replaces a negative or future delivery time from IDLE or TIME with the current time. */
 static void clamp_delivery_time(struct exec *x, struct claim *c) {
-    int64_t now_ms = x->engine->now_ms;
+    int64_t now_ms = exec_now_ms(x);
     bool is_future = c->delivery_ms > now_ms && !exec_is_replay(x);
     if (c->delivery_ms < 0 || is_future)
         c->delivery_ms = now_ms;
@@ -102,9 +102,8 @@ static bool read_claim(struct exec *x, int i, struct claim *c, struct stream_id 
         } else if (has_more && bytes_is_word(arg, "idle")) {
             if (!arg_int(x, ++i, &c->delivery_ms, "ERR Invalid IDLE option argument for XCLAIM"))
                 return false;
-            if (!num_add(x->engine->now_ms, c->delivery_ms == INT64_MIN ? 0 : -c->delivery_ms,
-                         &c->delivery_ms))
-                c->delivery_ms = x->engine->now_ms;
+            if (!num_add(exec_now_ms(x), c->delivery_ms == INT64_MIN ? 0 : -c->delivery_ms, &c->delivery_ms))
+                c->delivery_ms = exec_now_ms(x);
         } else if (has_more && bytes_is_word(arg, "time")) {
             if (!arg_int(x, ++i, &c->delivery_ms, "ERR Invalid TIME option argument for XCLAIM"))
                 return false;
@@ -210,7 +209,7 @@ void cmd_xautoclaim(struct exec *x) {
     struct key_view kv;
     struct stream_id at;
     int64_t count;
-    struct claim c = {.kv = &kv, .delivery_ms = x->engine->now_ms, .retries = -1};
+    struct claim c = {.kv = &kv, .delivery_ms = exec_now_ms(x), .retries = -1};
     (void)cmd_open_counted(x, x->argv[1], &kv);
     if (!read_autoclaim(x, &c, &at, &count))
         return;

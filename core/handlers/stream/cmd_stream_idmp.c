@@ -148,7 +148,7 @@ void cmd_xidmprecord(struct exec *x) {
             resp_error(x->out,
                        BYTES_LIT("ERR IID already exists for this producer with a different stream ID"));
     } else {
-        stream_idmp_put(s, x->argv[2], x->argv[3], id, x->engine->now_ms);
+        stream_idmp_put(s, x->argv[2], x->argv[3], id, exec_now_ms(x));
         cmd_stream_changed(&kv);
         kv.is_metadata_only = true;
         effect_put_verbatim(&kv);

@@ -205,7 +205,7 @@ void cmd_xinfo_groups(struct exec *x) {
 void cmd_xinfo_consumers(struct exec *x) {
     struct key_view kv;
     struct ordset_iter iter;
-    int64_t now_ms = x->engine->now_ms;
+    int64_t now_ms = exec_now_ms(x);
     if (!open_stream(x, &kv))
         return;
     const struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[3]);

@@ -277,7 +277,7 @@ static bool read_pending(struct exec *x, struct pending_args *args) {
 }
 
 static void reply_pending(struct exec *x, const struct stream_pending *p) {
-    int64_t idle_ms = x->engine->now_ms - p->delivery_ms;
+    int64_t idle_ms = exec_now_ms(x) - p->delivery_ms;
     resp_array(x->out, 4);
     cmd_stream_reply_id(x, p->id);
     resp_bulk(x->out, p->consumer == NULL ? BYTES_LIT("") : p->consumer->name);
@@ -302,7 +302,7 @@ static void pending_range(struct exec *x, const struct stream_group *g, const st
     for (; at != NULL && count < args->count && stream_id_compare(*at, args->end) <= 0;
          at = ordset_next(&iter)) {
         const struct stream_pending *p = stream_find_pending(g, *at);
-        if (args->min_idle_ms != 0 && x->engine->now_ms - p->delivery_ms < args->min_idle_ms)
+        if (args->min_idle_ms != 0 && exec_now_ms(x) - p->delivery_ms < args->min_idle_ms)
             continue;
         reply_pending(x, p);
         count++;

@@ -295,7 +295,7 @@ static void serve_history(struct key_view *kv, const struct read_args *args, str
     uint64_t count = 0;
     size_t mark = resp_defer(x->out);
     bool has_start = stream_id_increment(&after);
-    cmd_stream_claims_init(&claims, kv, g, c->name, x->engine->now_ms);
+    cmd_stream_claims_init(&claims, kv, g, c->name, exec_now_ms(x));
     const struct stream_id *at = has_start ? ordset_seek_ge(&c->pel, &after, &iter) : NULL;
     for (; at != NULL && (args->count == 0 || count < args->count) && is_within_limits(x, args, reply);
          count++) {
@@ -304,7 +304,7 @@ static void serve_history(struct key_view *kv, const struct read_args *args, str
         if (cmd_stream_reply_one(x, cmd_stream(kv), id)) {
             int64_t deliveries = stream_find_pending(g, id)->deliveries;
             deliveries += deliveries < INT64_MAX ? 1 : 0;
-            stream_set_pending(g, id, c, x->engine->now_ms, deliveries);
+            stream_set_pending(g, id, c, exec_now_ms(x), deliveries);
             cmd_stream_claims_put(&claims, id, deliveries);
             ordset_seek_ge(&c->pel, &id, &iter); /* the update may invalidate the iterator */
         } else {
@@ -352,7 +352,7 @@ static uint64_t serve_claimable(struct key_view *kv, const struct read_args *arg
                                 struct stream_consumer *c, const struct stream_delivery *due,
                                 struct read_reply *reply) {
     struct exec *x = kv->x;
-    int64_t now_ms = x->engine->now_ms;
+    int64_t now_ms = exec_now_ms(x);
     uint64_t count = 0;
     uint64_t last_serial = g->next_serial; /* avoids claiming a message twice in this call */
     struct stream_claims claims;
@@ -388,7 +388,7 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
     uint64_t count = 0;
     if (!stream_id_increment(&start))
         return 0;
-    cmd_stream_claims_init(&claims, kv, g, c->name, x->engine->now_ms);
+    cmd_stream_claims_init(&claims, kv, g, c->name, exec_now_ms(x));
     stream_iter_init(&it, cmd_stream(kv), start, STREAM_ID_MAX, false);
     while ((max == 0 || count < max) && is_within_limits(x, args, reply) && stream_iter_next(&it)) {
         stream_group_deliver(cmd_stream(kv), g, it.id);
@@ -397,9 +397,9 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
         else
             cmd_stream_reply_entry(x, &it);
         if (!args->is_noack) {
-            stream_set_pending(g, it.id, c, x->engine->now_ms, 1);
+            stream_set_pending(g, it.id, c, exec_now_ms(x), 1);
             cmd_stream_claims_put(&claims, it.id, 1);
-            c->active_ms = x->engine->now_ms;
+            c->active_ms = exec_now_ms(x);
         }
         reply->entries++;
         count++;
@@ -417,7 +417,7 @@ static void serve_claimable_and_new(struct key_view *kv, const struct read_args 
     const struct stream *s = cmd_stream(kv);
     bool has_new = s->length > 0 && stream_id_compare(stream_last_entry_id(s), g->last_id) > 0;
     const struct stream_delivery *due =
-        args->has_claim ? find_claimable(s, g, NULL, x->engine->now_ms - args->min_idle_ms) : NULL;
+        args->has_claim ? find_claimable(s, g, NULL, exec_now_ms(x) - args->min_idle_ms) : NULL;
     if (!has_new && due == NULL)
         return;
     begin_stream(x, reply, kv->key);
@@ -453,7 +453,7 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
 
 /* Returns the earliest Unix time at which a message, pending now or delivered later, can become claimable. */
 static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
-    int64_t now_ms = x->engine->now_ms;
+    int64_t now_ms = exec_now_ms(x);
     if (args->min_idle_ms > INT64_MAX - now_ms - 1)
         return INT64_MAX;
     int64_t next_ms = now_ms + args->min_idle_ms;
@@ -481,7 +481,7 @@ static void block_on_streams(struct exec *x, const struct read_args *args, const
     if (x->is_block_retry)
         how.deadline_ms = x->block_deadline_ms;
     else if (args->timeout_ms != 0)
-        how.deadline_ms = x->engine->now_ms + args->timeout_ms;
+        how.deadline_ms = exec_now_ms(x) + args->timeout_ms;
     for (int i = 0; i < args->streams; i++) {
         if (!froms[i].is_dollar)
             continue;

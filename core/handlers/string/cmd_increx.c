@@ -222,7 +222,7 @@ void cmd_increx(struct exec *x) {
     bool has_deadline = expire_ms != ENTRY_NO_EXPIRE;
     if ((r.seen & INCREX_ENX) && old_expire_ms != ENTRY_NO_EXPIRE)
         has_deadline = false;
-    if (has_deadline && expire_ms <= x->engine->now_ms && !exec_is_replay(x)) {
+    if (has_deadline && expire_ms <= exec_now_ms(x) && !exec_is_replay(x)) {
         if (kv.entry != NULL)
             cmd_delete(&kv);
         return;

@@ -93,8 +93,7 @@ static void set_key(struct exec *x, const struct set_request *r) {
     if (!is_allowed)
         return;
 
-    if (r->expire_ms != ENTRY_NO_EXPIRE && UNLIKELY(r->expire_ms <= x->engine->now_ms) &&
-        !exec_is_replay(x)) {
+    if (r->expire_ms != ENTRY_NO_EXPIRE && UNLIKELY(r->expire_ms <= exec_now_ms(x)) && !exec_is_replay(x)) {
         x->engine->stats.expired++;
         if (kv.entry != NULL)
             cmd_delete(&kv);
@@ -218,7 +217,7 @@ void cmd_getex(struct exec *x) {
     if (!key_check_type(&kv, VALUE_STRING) || !opts_expire(x, &opts, &expire_ms))
         return;
     cmd_reply_str(x, kv.entry);
-    if (expire_ms != ENTRY_NO_EXPIRE && expire_ms <= x->engine->now_ms && !exec_is_replay(x)) {
+    if (expire_ms != ENTRY_NO_EXPIRE && expire_ms <= exec_now_ms(x) && !exec_is_replay(x)) {
         cmd_delete(&kv);
     } else if (expire_ms != ENTRY_NO_EXPIRE) {
         cmd_set_expire(&kv, expire_ms);

@@ -126,12 +126,12 @@ static bool read_timeout(struct exec *x, int i, int64_t *deadline_ms_out) {
         return false;
     }
     long double ms = ceill(seconds * 1000);
-    if (ms > (long double)(INT64_MAX - x->engine->now_ms)) {
+    if (ms > (long double)(INT64_MAX - exec_local_ms(x->engine))) {
         resp_error(x->out, BYTES_LIT("ERR timeout is out of range"));
         return false;
     }
     if (ms > 0)
-        *deadline_ms_out = x->is_block_retry ? x->block_deadline_ms : x->engine->now_ms + (int64_t)ms;
+        *deadline_ms_out = x->is_block_retry ? x->block_deadline_ms : exec_local_ms(x->engine) + (int64_t)ms;
     return true;
 }
 

@@ -1,0 +1,29 @@
+"""Rules that keep the facts about a command in its row, run by rules.py. Each yields (path, line, message)."""
+
+import re
+
+# Each comparison is a fact that the command table does not show. Lower this limit when some are removed.
+ID_COMPARISONS_MAX = 88
+COMMAND_ID = r"COMMAND_(?!NONE\b|COUNT\b)[A-Z][A-Z_]*\b"
+ID_COMPARISON = re.compile(rf"(?:[=!]=|\bcase)\s*{COMMAND_ID}|\b{COMMAND_ID}\s*[=!]=")
+
+
+def rule_command_ids(tree):
+    """shards/ and net/ compare command IDs in few places. Test a flag, trait or column of the command's row instead."""
+    found = [(source.path, source.line_of(match.start())) for source in tree
+             if source.is_c and source.path.startswith(("shards/", "net/"))
+             for match in ID_COMPARISON.finditer(source.code)]
+    if len(found) > ID_COMPARISONS_MAX:
+        yield ("cmake/rules_commands.py", 1, f"{len(found)} comparisons of command IDs; the limit is {ID_COMPARISONS_MAX}: "
+               + " ".join(f"{path}:{line}" for path, line in found))
+
+
+def rule_handler_clock(tree):
+    """Handlers read the time through exec_now_ms, which checks the command's row, or exec_local_ms."""
+    for source in tree:
+        if source.is_c and source.path.startswith("core/handlers/"):
+            for match in re.finditer(r"\bengine->now_[mu]s\b", source.code):
+                yield source.path, source.line_of(match.start()), f"{match[0]}: use exec_now_ms or exec_local_ms"
+
+
+RULES = [rule_command_ids, rule_handler_clock]
