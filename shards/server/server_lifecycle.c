@@ -393,6 +393,13 @@ static void server_prepare_recovery(struct server *server) {
     atomic_store(&server->is_loading, true);
 }
 
+/* For top, perf and debuggers. */
+static void server_name_thread(const struct shard *shard) {
+    char name[16];
+    snprintf(name, sizeof name, "shard-%u", shard->index % SHARDS_MAX);
+    (void)pthread_setname_np(shard->thread, name);
+}
+
 /* Returns how many shard threads were created; the others count as failed. */
 static unsigned server_create_threads(struct server *server) {
     unsigned count = 0;
@@ -401,7 +408,8 @@ static unsigned server_create_threads(struct server *server) {
     while (error == 0 && count < server->shard_count) {
         error =
             pthread_create(&server->shards[count]->thread, NULL, server_shard_main, server->shards[count]);
-        count += error == 0;
+        if (error == 0)
+            server_name_thread(server->shards[count++]);
     }
     if (error != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
