@@ -54,9 +54,10 @@ static void conn_init_addresses(struct conn *conn, int fd) {
         memcpy(conn->addr, conn->laddr, sizeof conn->addr);
         return;
     }
-    len = sizeof address;
-    memset(&address, 0, sizeof address);
-    if (getpeername(fd, (struct sockaddr *)&address, &len) != 0)
+    /* getpeername fails once the peer has sent a reset, but its commands still run (I3). SO_PEERNAME needs the exact
+     * length, which is that of the local address. */
+    if (getpeername(fd, (struct sockaddr *)&address, &(socklen_t){sizeof address}) != 0 &&
+        getsockopt(fd, SOL_SOCKET, SO_PEERNAME, &address, &len) != 0)
         address.ss_family = AF_UNSPEC;
     conn_address_text(&address, conn->addr, sizeof conn->addr);
 }

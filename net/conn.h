@@ -426,5 +426,5 @@ static inline bool conn_is_drained(const struct conn *conn) {
 /* Frees an idle connection's buffers. Must not be called between io_stream_send and the next io_poll. */
 void conn_trim(struct conn *conn);
 
-/* True for loopback and UNIX socket clients. */
+/* True for loopback and UNIX socket clients; false if the address is unknown. */
 bool conn_is_local(const struct conn *conn);

@@ -6,14 +6,11 @@
 
 #include "core/base/mem.h"
 #include "net/conn_user.h"
-#include "shards/acl/acl_enforce.h"
 #include "shards/clients/shard_loads.h"
 #include "shards/runtime/server.h"
 
-#include <arpa/inet.h>
 #include <limits.h>
 #include <stdio.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #define PROTECTED_MODE_ERROR                                                                                 \
@@ -28,8 +25,7 @@ struct accepted_socket {
     int fd;
     bool is_shard_port;
     bool is_tls;
-    bool is_denied; /* by protected mode; a TLS client is told after its handshake */
-    uint64_t id;    /* client id; assigned at accept so that ids follow arrival order */
+    uint64_t id; /* client id; assigned at accept so that ids follow arrival order */
 };
 
 struct pending_conn {
@@ -46,24 +42,11 @@ static void accept_refuse(struct server *server, int fd, bool is_tls, const char
     close(fd);
 }
 
-/* Protected mode: without a password only this machine may connect. */
-static bool accept_is_protected(const struct server *server, int fd) {
-    const struct config *config = server->config;
-    if (!config->protected_mode || !acl_users_default(server->acl->users)->is_nopass)
-        return false;
-    struct sockaddr_storage peer;
-    socklen_t len = sizeof peer;
-    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0)
-        return false;
-    if (peer.ss_family == AF_INET) {
-        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)&peer;
-        return (ntohl(in->sin_addr.s_addr) >> 24) != 127;
-    }
-    if (peer.ss_family == AF_INET6) {
-        const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)&peer;
-        return !IN6_IS_ADDR_LOOPBACK(&in6->sin6_addr);
-    }
-    return false;
+/* Protected mode: without a password only this machine may connect. It reads the users that conn_user_begin reads:
+ * shard 0 may have a password already while this shard would still let the client in without one. */
+static bool accept_is_protected(const struct shard *shard, const struct conn *conn) {
+    return shard->engine.config->protected_mode && acl_users_default(shard->host.users)->is_nopass &&
+           !conn_is_local(conn);
 }
 
 void accept_add_conn(struct shard *shard, struct conn *conn) {
@@ -87,14 +70,15 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
     conn->is_shard_port = socket.is_shard_port;
     if (socket.is_tls)
         conn_secure(conn);
-    if (socket.is_denied) {
+    if (accept_is_protected(shard, conn)) { /* a TLS client is told after its handshake */
         shard->counters.rejected_connections++;
         BUF_PUT_LIT(&conn->out, PROTECTED_MODE_ERROR);
         conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
+    } else {
+        shard->counters.connections++;
     }
     conn_user_begin(conn);
     accept_add_conn(shard, conn);
-    shard->counters.connections++;
 }
 
 static void accept_on_handoff(struct shard *shard, struct message *message) {
@@ -149,12 +133,6 @@ static void accept_assign(const struct listener *listener, int fd, struct shard 
     if (atomic_fetch_add(&server->conn_count, 1) >= (unsigned)server->config->maxclients) {
         atomic_fetch_sub(&server->conn_count, 1);
         accept_refuse(server, fd, socket.is_tls, "-ERR max number of clients reached\r\n");
-        return;
-    }
-    socket.is_denied = accept_is_protected(server, fd);
-    if (socket.is_denied && !socket.is_tls) {
-        atomic_fetch_sub(&server->conn_count, 1);
-        accept_refuse(server, fd, false, PROTECTED_MODE_ERROR);
         return;
     }
     struct shard *target = port_shard ? port_shard : accept_choose(server);

@@ -109,6 +109,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
     char why[256] = "";
     run->config = mem_zalloc(sizeof *run->config);
     config_init_defaults(run->config);
+    run->config->protected_mode = false; /* simulated clients have no address */
     run->config->shards = (int)shards;
     run->config->visiting = rng_below(&run->rng, 2) != 0;
     run->config->appendonly = true;

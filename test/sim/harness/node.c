@@ -50,6 +50,7 @@ static void node_task(void *ctx) {
 
 static void node_configure(struct config *config, const struct node_options *options) {
     config_init_defaults(config);
+    config->protected_mode = false; /* simulated clients have no address */
     config->shards = (int)options->shards;
     config->visiting = options->is_visiting_on;
     config->cluster_enabled = options->is_cluster;

@@ -18,6 +18,7 @@ static void begin(void) {
     cr_assert(fixture_start(&fixture, SHARDS));
     struct shard **shards = fixture.server->shards;
     config = *shards[0]->engine.config;
+    config.protected_mode = false; /* simulated clients have no address */
     config.client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes = 2 << 20;
     for (unsigned i = 0; i < SHARDS; i++)
         live_config_install(shards[i], &config);

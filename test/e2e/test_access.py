@@ -1,0 +1,59 @@
+"""Access checks fail closed and never act on state that has since changed.
+
+Redis 8.8 checks and runs a command in one step (server.c, processCommand). These tests stop a shard to pull the two apart.
+"""
+
+import contextlib
+import socket
+import struct
+
+import pytest
+
+from support import network, stall
+from support.matrix import BACKENDS
+from support.placement import client_on, keys_of
+from support.resp import Client, Closed, Error, info_dict
+from support.stall import settle, stalled
+from support.wait import wait_until
+
+REMOTE = "192.0.2.1"
+
+
+@pytest.fixture
+def two_addresses():
+    """Runs the test on a host that has REMOTE beside its loopback address."""
+    if not network.is_available():
+        pytest.skip("network namespaces need root")
+    with network.Network() as net, net.router.entered():
+        net.router.configure(f"address add {REMOTE} dev lo")
+        yield
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_protected_mode_judges_a_connection_that_was_reset_before_it_was_accepted(two_addresses, new_server, backend):
+    server = new_server(shards=1, backend=backend, args={"bind": "*"})
+    admin = server.client()
+    with stalled(server, 0):
+        for address in (REMOTE, "127.0.0.1"):
+            with socket.create_connection((address, server.port)) as sock:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                sock.sendall(f"INCR {address}\r\n".encode())
+    wait_until(lambda: admin("GET", "127.0.0.1") == b"1" and info_dict(admin("INFO"))["connected_clients"] == "1")
+    assert admin("GET", REMOTE) is None
+    assert info_dict(admin("INFO"))["rejected_connections"] == "1"
+
+
+def test_a_remote_client_that_connects_while_the_first_password_is_set_stays_out(two_addresses, new_server):
+    server = new_server(shards=2, args={"bind": "*", **stall.ARGS})
+    admin, witness = client_on(server, 0), client_on(server, 0)
+    with contextlib.ExitStack() as stack:
+        with stalled(server, 1):
+            early = [stack.enter_context(Client(server.port, host=REMOTE)) for _ in range(2)]
+            admin.send("CONFIG", "SET", "requirepass", "secret")
+            settle(witness)
+            late = [stack.enter_context(Client(server.port, host=REMOTE)) for _ in range(4)]
+            settle(witness)
+        assert admin.read() == "OK"
+        for remote in early + late:
+            with contextlib.suppress(Closed, ConnectionError):
+                assert getattr(remote("PING"), "code", None) in ("DENIED", "NOAUTH")

@@ -1,0 +1,34 @@
+"""Stops the thread of one shard, so that a test can order events on the others without relying on time."""
+
+import contextlib
+import ctypes
+import os
+from pathlib import Path
+
+import pytest
+
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
+WAIT_ALL = 0x40000000  # __WALL
+LIBC = ctypes.CDLL(None, use_errno=True)
+ARGS = {"visiting": "no"}  # the server needs these, or another thread does the stopped one's work
+
+
+@contextlib.contextmanager
+def stalled(server, shard):
+    """A context in which the shard does nothing. Open connections first: shard 0 accepts them for all shards."""
+    tasks = Path(f"/proc/{server.process.pid}/task").iterdir()
+    thread = next(int(task.name) for task in tasks if (task / "comm").read_text().strip() == f"shard-{shard}")
+    if LIBC.ptrace(PTRACE_SEIZE, thread, None, None) != 0:
+        pytest.skip("ptrace is not permitted: " + os.strerror(ctypes.get_errno()))
+    try:
+        LIBC.ptrace(PTRACE_INTERRUPT, thread, None, None)
+        os.waitpid(thread, WAIT_ALL)
+        yield
+    finally:
+        LIBC.ptrace(PTRACE_DETACH, thread, None, None)
+
+
+def settle(*clients):
+    """Returns once the shards of these idle clients have read all earlier input and processed their inboxes."""
+    for client in clients * 3:
+        client("PING")
