@@ -116,6 +116,11 @@ bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struc
     return acl_enforce_check_user(shard, conn, conn->user, request, error);
 }
 
+bool acl_enforce_recheck(struct shard *shard, const struct request *r, struct buf *error) {
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
+    return acl_enforce_check(shard, r->to.conn, &request, error);
+}
+
 bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
                               const struct acl_request *request, struct buf *error) {
     if (outer->user == 0)
@@ -190,11 +195,9 @@ static bool acl_enforce_allows_subscriptions(const struct conn *conn) {
 static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *conn) {
     if (!conn->blocked_client || !conn->acl_user_id)
         return;
-    const struct request *r = &conn->blocked_client->request;
-    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
     struct buf error;
     buf_init(&error);
-    if (!acl_enforce_check(shard, conn, &request, &error))
+    if (!acl_enforce_recheck(shard, &conn->blocked_client->request, &error))
         blocking_refuse(shard, conn->blocked_client, buf_bytes(&error), true);
     buf_deinit(&error);
 }

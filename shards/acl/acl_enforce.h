@@ -45,6 +45,9 @@ struct acl_shared {
 bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *request,
                        struct buf *error) ATTR_MUST_USE;
 
+/* Like acl_enforce_check, for a request that was admitted earlier and is about to take effect. On its coordinator. */
+bool acl_enforce_recheck(struct shard *shard, const struct request *request, struct buf *error) ATTR_MUST_USE;
+
 /* Like acl_enforce_check, for a command nested in `outer`, which this shard runs. Always true if outer->user is 0. */
 bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
                               const struct acl_request *request, struct buf *error) ATTR_MUST_USE;

@@ -70,7 +70,8 @@ static void subscribe_announced(struct shard *shard, struct deferred *deferred) 
     struct buf error;
     resp_out_init(&out, &deferred->reply, r->proto);
     buf_init(&error);
-    if (slot_check_is_served(shard, r, 0, &error)) /* the slot may have moved */
+    /* Permissions may have changed and the slot may have moved. */
+    if (shard->server->hooks->recheck_acl(shard, r, &error) && slot_check_is_served(shard, r, 0, &error))
         subscribe_all(shard, r, &out);
     else
         resp_error(&out, buf_bytes(&error));

@@ -43,6 +43,8 @@ struct hooks {
     void (*on_view_changed)(struct shard *shard);
     /* True if this script call accesses only the keys that its arguments name. */
     bool (*has_declared_keys)(struct shard *shard, const struct command *command, const struct bytes *argv);
+    /* See acl_enforce_recheck. */
+    bool (*recheck_acl)(struct shard *shard, const struct request *request, struct buf *error);
     /* See route_postpones_retry. */
     bool (*postpones_retry)(struct shard *shard, const struct request *request);
     /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */

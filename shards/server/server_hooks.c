@@ -1,5 +1,6 @@
 /* server_hooks.c: connects the features to the callbacks of the runtime (hooks.h) and of connections (conn_host). */
 #include "shards/server/server_hooks.h"
+#include "shards/acl/acl_enforce.h"
 
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
@@ -68,6 +69,7 @@ const struct hooks *server_hooks(void) {
         .on_key_changed = shard_on_changed,
         .on_view_changed = server_on_view_changed,
         .has_declared_keys = scripting_is_declared,
+        .recheck_acl = acl_enforce_recheck,
         .postpones_retry = route_postpones_retry,
         .yield_global = txn_global_yield,
         .busy_loop = {busy_loop_begin, busy_loop_poll, busy_loop_end, busy_loop_inbox},

@@ -57,3 +57,39 @@ def test_a_remote_client_that_connects_while_the_first_password_is_set_stays_out
         for remote in early + late:
             with contextlib.suppress(Closed, ConnectionError):
                 assert getattr(remote("PING"), "code", None) in ("DENIED", "NOAUTH")
+
+
+class Site:
+    """Three shards, an administrator on shard 0, and the user `u`, who may do everything but has an ACL to check."""
+
+    def __init__(self, server):
+        self.server = server
+        self.admin, self.witnesses = client_on(server, 0), [client_on(server, shard) for shard in (0, 1)]
+        self.keys = [keys_of(shard, 3)[0] for shard in range(3)]
+        assert self.admin.do("ACL SETUSER u on >p ~* &* +@all -lolwut") == "OK"
+
+    def user(self, shard=1, **options):
+        client = client_on(self.server, shard, **options)
+        assert client.do("AUTH u p") == "OK"
+        return client
+
+    def send(self, client, *args):
+        """Sends a command and lets shards 0 and 1 do what they can."""
+        client.send(*args)
+        settle(*self.witnesses)
+
+
+@pytest.fixture
+def site(new_server):
+    return Site(new_server(shards=3, args=stall.ARGS))
+
+
+@pytest.mark.parametrize("command, publish", (("SUBSCRIBE", "PUBLISH"), ("PSUBSCRIBE", "PUBLISH"), ("SSUBSCRIBE", "SPUBLISH")))
+def test_a_subscription_in_progress_does_not_survive_its_permission(site, command, publish):
+    user = site.user()
+    with stalled(site.server, 2):
+        site.send(user, command, "secret")
+        site.send(site.admin, "ACL", "SETUSER", "u", "resetchannels")
+    assert site.admin.read() == "OK"
+    assert user.read() == Error("NOPERM No permissions to access a channel")
+    assert site.admin(publish, "secret", "x") == 0
