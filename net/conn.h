@@ -46,8 +46,9 @@ enum { CONN_LARGE_REQUEST_BYTES = 100000 };
 struct conn_window {
     int count;
     int arg_count;
-    bool is_fast_path; /* set by the host: simple requests may take the fast path */
-    bool may_be_large; /* set if a request may have CONN_LARGE_REQUEST_BYTES; cleared by the host */
+    bool is_fast_path;   /* set by the host: simple requests may take the fast path */
+    bool has_slow_parse; /* resp_parse was used, so limits were applied */
+    bool may_be_large;   /* set if a request may have CONN_LARGE_REQUEST_BYTES; cleared by the host */
     struct conn_request requests[CONN_WINDOW];
     struct bytes args[CONN_WINDOW_ARGS];
 };

@@ -8,7 +8,10 @@
  *   I2  While is_blocked, nothing is parsed and new input is appended to query. The socket is paused, except that a
  *       client in BLPOP or CLIENT PAUSE is read up to a limit, to detect a disconnect.
  *   I3  A long script may poll for other clients. Events on its own connection are deferred until the outer read
- *       returns. */
+ *       returns.
+ *   I4  A command is judged by the limits in force when all earlier ones have run, although it is parsed before: AUTH,
+ *       RESET and CONFIG SET change them. Only resp_parse has limits. If it fails, or the client logs in or out, the
+ *       input after the last command that ran is parsed again. */
 #include "net/conn_read.h"
 
 #include "core/resp/resp_parse_fast.h"
@@ -66,6 +69,8 @@ static void conn_read_protocol_error(struct conn *conn) {
 static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, struct bytes *args,
                                         struct conn_request *r, size_t *used_out) {
     const struct resp_parser *p = &conn->parser;
+    conn->host->limits.authenticated = conn->is_authenticated;
+    conn->host->window.has_slow_parse = true;
     enum resp_status status = resp_parse(&conn->parser, &conn->host->limits, data, used_out);
     if (status != RESP_COMMAND)
         return status;
@@ -88,6 +93,7 @@ static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, st
 static enum resp_status conn_read_window(struct conn *conn, struct bytes data, size_t *at_out) {
     struct conn_window *w = &conn->host->window;
     w->count = w->arg_count = 0;
+    w->has_slow_parse = false;
     bool is_midway = resp_parser_is_midway(&conn->parser);
     while (*at_out < data.len) {
         size_t used;
@@ -108,44 +114,71 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
         if (UNLIKELY(r->argv != args))
             return RESP_COMMAND;
         w->arg_count += r->argc;
-        if (w->count == CONN_WINDOW || w->arg_count + CONN_WINDOW_ARGC_MAX > CONN_WINDOW_ARGS ||
-            !conn->is_authenticated)
+        if (w->count == CONN_WINDOW || w->arg_count + CONN_WINDOW_ARGC_MAX > CONN_WINDOW_ARGS)
             return RESP_COMMAND;
     }
     return RESP_MORE;
 }
 
+/* Forgets a partly parsed command. The caller offers its input again. */
+static void conn_restart_parser(struct conn *conn) {
+    resp_parser_deinit(&conn->parser);
+    resp_parser_init(&conn->parser);
+}
+
+/* Routes the command that starts at offset `from`. False if it must wait; it is then parsed again, like those after it. */
+ATTR_HOT_INLINE bool conn_offer(struct conn *conn, const struct conn_request *request, size_t from) {
+    conn->taken_bytes = request->end - from;
+    if (conn->host->on_command(conn, request))
+        return true;
+    conn->is_blocked = true; /* I2 */
+    conn_restart_parser(conn);
+    return false;
+}
+
 /* Routes the window's commands. Returns the offset past the last one accepted; `at` if all were. */
 ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at) {
     struct conn_window *w = &conn->host->window;
-    if (w->count == 0)
-        return at;
     conn->host->on_prefetch(conn, w);
     for (int i = 0; i < w->count && !conn->close_asap && !conn->close_after_reply; i++) {
-        conn->taken_bytes = w->requests[i].end - from;
-        if (!conn->host->on_command(conn, &w->requests[i])) {
-            conn->is_blocked = true; /* I2 */
-            /* This command and those after it will be parsed again. */
-            resp_parser_deinit(&conn->parser);
-            resp_parser_init(&conn->parser);
+        if (!conn_offer(conn, &w->requests[i], from))
             return from;
-        }
         from = w->requests[i].end;
     }
     return at;
 }
 
-/* The same if the first command has large arguments. */
-ATTR_NOINLINE static size_t conn_run_large_window(struct conn *conn, size_t from, size_t at) {
+/* The same after resp_parse was used. Stops early if the limits have changed, and sets *status to RESP_COMMAND so that
+ * parsing continues there (I4). */
+static size_t conn_run_limited_window(struct conn *conn, size_t from, size_t at, enum resp_status *status) {
+    struct conn_window *w = &conn->host->window;
+    bool was_authenticated = conn->is_authenticated;
+    conn->host->on_prefetch(conn, w);
+    for (int i = 0; i < w->count && !conn->close_asap && !conn->close_after_reply; i++) {
+        if (!conn_offer(conn, &w->requests[i], from))
+            return from;
+        from = w->requests[i].end;
+        if (conn->is_authenticated != was_authenticated || (*status == RESP_ERROR && i + 1 == w->count)) {
+            conn_restart_parser(conn);
+            *status = RESP_COMMAND;
+            return from;
+        }
+    }
+    return at;
+}
+
+/* The same; the first command may have large arguments. */
+ATTR_NOINLINE static size_t conn_run_slow_window(struct conn *conn, size_t from, size_t at,
+                                                 enum resp_status *status) {
     struct conn_host *host = conn->host;
     struct conn_window *w = &host->window;
-    if (w->count == 0)
-        return at;
+    if (!conn->large_args)
+        return conn_run_limited_window(conn, from, at, status);
     w->may_be_large = true;
     large_args_resolve(conn->large_args, w->requests[0].argv == w->args ? w->args : conn->parser.argv);
     const struct blob_list *outer = host->arg_blobs;
     host->arg_blobs = &conn->large_args->blobs;
-    at = conn_run_window(conn, from, at);
+    at = conn_run_limited_window(conn, from, at, status);
     host->arg_blobs = outer;
     if (at != from) {
         large_args_free(conn->large_args);
@@ -156,22 +189,27 @@ ATTR_NOINLINE static size_t conn_run_large_window(struct conn *conn, size_t from
 
 /* Parses and routes commands from the front of data; returns how many bytes are used up. */
 static size_t conn_read_commands(struct conn *conn, struct bytes data) {
+    const struct conn_window *w = &conn->host->window;
     size_t at = 0;
     while (at < data.len && !conn->is_blocked) {
         size_t from = at;
         enum resp_status status = conn_read_window(conn, data, &at);
-        at = LIKELY(!conn->large_args) ? conn_run_window(conn, from, at)
-                                       : conn_run_large_window(conn, from, at);
+        if (w->count != 0)
+            at = LIKELY(!w->has_slow_parse && !conn->large_args)
+                     ? conn_run_window(conn, from, at)
+                     : conn_run_slow_window(conn, from, at, &status);
         if (conn->close_asap || conn->close_after_reply)
             return data.len;
-        if (conn->is_blocked)
+        if (conn->is_blocked || status == RESP_MORE)
             break;
-        if (status == RESP_ERROR) {
+        if (status != RESP_ERROR)
+            continue;
+        if (!conn_is_behind_barrier(conn)) {
             conn_read_protocol_error(conn);
             return data.len;
         }
-        if (status == RESP_MORE)
-            break;
+        conn->is_blocked = true; /* I4: the reply resumes it */
+        conn_restart_parser(conn);
     }
     return at;
 }
@@ -274,7 +312,6 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
     if (conn->close_asap || conn->close_after_reply)
         return;
     conn->last_ms = conn->host->now_ms;
-    conn->host->limits.authenticated = conn->is_authenticated;
     conn->is_reading = true;
     if (conn->out.cap == 0 && conn->host->spare_count) {
         conn->out = conn->host->spares[--conn->host->spare_count];
@@ -356,7 +393,6 @@ void conn_resume(struct conn *conn) {
         return;
     conn->is_blocked = conn->is_postponed = false;
     conn->last_ms = conn->host->now_ms;
-    conn->host->limits.authenticated = conn->is_authenticated;
     conn->is_reading = true;
     conn_read_query(conn);
     conn->is_reading = false;

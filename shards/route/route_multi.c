@@ -129,7 +129,7 @@ static enum exec_mode exec_plan(const struct shard *shard, const struct multi_ba
 }
 
 static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct multi_batch *batch) {
-    struct exec_needs needs = exec_find_needs(shard, batch, r->user != 0);
+    struct exec_needs needs = exec_find_needs(shard, batch, r->user != 0 || (batch->flags & CMD_NO_AUTH));
     unsigned owner = batch->keys.count != 0 ? batch->keys.items[0].owner : shard->index;
     enum exec_mode mode = exec_plan(shard, batch, &needs, owner);
     /* The event of a later command does not wait for the subscribers' lock. */

@@ -27,7 +27,6 @@
 
 struct saved_state {
     struct conn_window window;
-    struct resp_limits limits;
     void (*on_prefetch)(struct conn *conn, struct conn_window *window);
     bool (*on_command)(struct conn *conn, const struct conn_request *request);
     struct buf scratch;
@@ -186,8 +185,8 @@ static void hold_output(struct shard *shard) {
 /* Runs one restricted iteration for the calling thread's own shard. */
 static void run_iteration(struct shard *shard) {
     struct conn_host *host = &shard->host;
-    struct saved_state outer = {host->window,   host->limits, host->on_prefetch,    host->on_command,
-                                shard->scratch, shard->ticks, shard->stats->journal};
+    struct saved_state outer = {host->window,   host->on_prefetch, host->on_command,
+                                shard->scratch, shard->ticks,      shard->stats->journal};
     if (!shard->busy_loop->is_on)
         hold_output(shard);
     host->on_prefetch = lookup_commands;
@@ -207,7 +206,6 @@ static void run_iteration(struct shard *shard) {
     conn_flush_all(host, false);
     buf_deinit(&shard->scratch);
     host->window = outer.window;
-    host->limits = outer.limits;
     host->on_prefetch = outer.on_prefetch;
     host->on_command = outer.on_command;
     shard->scratch = outer.scratch;

@@ -128,6 +128,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         item->reply_bytes = x->out->buf->len - before;
         if (x->conn && !is_last_denied)
             exec_note_tracking(x->conn, call.command, &request);
+        if (x->conn) /* AUTH, HELLO and ACL SETUSER apply to the rest of the transaction */
+            request.user = x->conn->acl_user_id;
     }
     shard->repl_log->step = 0;
     shard->host.arg_blobs = outer_blobs;

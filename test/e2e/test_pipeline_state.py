@@ -3,6 +3,10 @@
 The router checks this state only once per batch of simple commands.
 """
 
+import pytest
+
+from support.resp import Error, encode
+
 ROW = [("INCR", "n"), ("INCR", "n")]
 
 
@@ -45,3 +49,42 @@ def test_maxmemory_is_reached_in_the_middle_of_a_batch(new_server):
     replies = client.pipeline(*[("SETRANGE", f"k{i}", 4 << 20, "x") for i in range(16)])
     assert replies[0] == (4 << 20) + 1
     assert all(str(reply).startswith("OOM") for reply in replies[6:])
+
+
+MANY_ARGUMENTS = ("MSET", *"a 1 b 2 c 3 d 4 e 5".split())
+LONG_ARGUMENT = ("SET", "k", "v" * 20000)
+
+
+@pytest.mark.parametrize("shards", (1, 4))
+def test_the_limits_for_unauthenticated_clients_follow_the_pipeline(new_server, shards):
+    """Redis 8.8 parses a command with the limits that the commands before it leave (networking.c, processMultibulkBuffer)."""
+    server = new_server(shards=shards, args={"requirepass": "x"})
+    for command, error in ((MANY_ARGUMENTS, "multibulk"), (LONG_ARGUMENT, "bulk")):
+        for login in ("AUTH x", "HELLO 3 AUTH default x"):
+            assert server.client().pipeline("PING", login, command, "RESET", "AUTH x", command)[2::3] == ["OK", "OK"]
+        for before in (["AUTH wrong"], ["HELLO 3 AUTH default wrong"], ["HELLO 4 AUTH default x"], ["AUTH x", "RESET"]):
+            client = server.client()
+            assert client.pipeline(*before, command)[-1] == Error(f"ERR Protocol error: unauthenticated {error} length")
+            assert client.is_closed()
+    client = server.client()
+    assert client("AUTH", "x") == "OK"
+    client.send_raw(encode("RESET") + b"*11\r\n")
+    assert [client.read(), client.read()] == ["RESET", Error("ERR Protocol error: unauthenticated multibulk length")]
+
+
+def test_a_raised_protocol_limit_applies_to_the_next_command(server):
+    client = server.client()
+    assert client.do("CONFIG SET proto-max-bulk-len 1mb") == "OK"
+    assert client.pipeline("CONFIG SET proto-max-bulk-len 4mb", ("SET", "k", "v" * 2_000_000)) == ["OK", "OK"]
+
+
+@pytest.mark.parametrize("change", ("AUTH limited any", "HELLO 2 AUTH limited any", "ACL SETUSER full -incr"))
+def test_permissions_are_revoked_inside_a_transaction(server, change):
+    """Redis 8.8 checks each command of EXEC for the user that the connection then has (multi.c, execCommand)."""
+    client = server.client()
+    client.pipeline("ACL SETUSER full on nopass ~* &* +@all", "ACL SETUSER limited on nopass ~* +@all -incr", "AUTH full any")
+    try:
+        replies = client.pipeline("MULTI", "INCR n", change, "INCR n", "EXEC")[-1]
+    finally:
+        server.client()("ACL", "DELUSER", "full", "limited")
+    assert (replies[0], getattr(replies[2], "code", None)) == (1, "NOPERM")
