@@ -212,7 +212,7 @@ struct conn {
     struct out_queue waiting;      /* full output blocks, not yet passed to io */
     struct buf out;                /* the newest output; follows those blocks */
     struct buf sending;            /* passed to io; reusable after the next io_poll */
-    uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply */
+    uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply, or of its request */
     uint32_t in_flight;            /* references held by commands and messages */
     uint64_t delay_until_slot;     /* output waits for the replies before this slot; 0: it is not waiting */
     int64_t delay_deadline_ns;     /* but no longer than this */

@@ -10,6 +10,8 @@
  *   I5  a referenced blob counts once: for its entry, or else in equal shares for the replies that keep it alive. */
 #include "net/conn.h"
 
+#include "core/base/mem.h"
+
 static size_t conn_input_memory(const struct conn *conn) {
     return conn->query.cap + conn_large_arg_bytes(conn);
 }
@@ -26,9 +28,14 @@ static size_t conn_output_charge(const struct conn *conn) {
            conn->sending.cap + reply_order_charged_bytes(&conn->order) + conn->stream.unsent_bytes;
 }
 
+static size_t conn_text_memory(const char *text) {
+    return text ? mem_usable(text) : 0;
+}
+
 static size_t conn_state_memory(const struct conn *conn) {
     return sizeof *conn + resp_parser_memory(&conn->parser) + conn->multi_bytes + conn->watched_bytes +
-           conn->subscribed_bytes + conn->fieldset_bytes +
+           conn->subscribed_bytes + conn->fieldset_bytes + conn_text_memory(conn->name) +
+           conn_text_memory(conn->lib_name) + conn_text_memory(conn->lib_ver) +
            (conn->stream.tls ? io_stream_tls_bytes(&conn->stream) : 0);
 }
 

@@ -38,12 +38,12 @@ static void conn_close_over_query_limit(struct conn *conn) {
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 
-/* True if the query buffer exceeds its limit. */
+/* True if the input that has not run yet exceeds client-query-buffer-limit. As in Redis, that includes the MULTI queue. */
 static bool conn_is_over_query_limit(const struct conn *conn) {
     size_t limit = conn->host->query_max_bytes;
     if (!conn->is_authenticated && limit > CONN_UNAUTH_QUERY_MAX_BYTES)
         limit = CONN_UNAUTH_QUERY_MAX_BYTES;
-    return conn->query.len + conn_large_arg_bytes(conn) > limit;
+    return conn->query.len + conn_large_arg_bytes(conn) + conn->multi_bytes > limit;
 }
 
 static void conn_read_protocol_error(struct conn *conn) {
@@ -148,13 +148,21 @@ ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at
     return at;
 }
 
-/* The same after resp_parse was used. Stops early if the limits have changed, and sets *status to RESP_COMMAND so that
+/* A command is copied while it waits for another shard, so its size limits the number in flight, as that of a reply
+ * does. */
+static void conn_note_request_size(struct conn *conn, size_t bytes) {
+    if (bytes > conn->reply_bytes_estimate)
+        conn->reply_bytes_estimate = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+}
+
+/* conn_run_window after resp_parse was used. Stops early if the limits have changed, and sets *status to RESP_COMMAND so that
  * parsing continues there (I4). */
 static size_t conn_run_limited_window(struct conn *conn, size_t from, size_t at, enum resp_status *status) {
     struct conn_window *w = &conn->host->window;
     bool was_authenticated = conn->is_authenticated;
     conn->host->on_prefetch(conn, w);
     for (int i = 0; i < w->count && !conn->close_asap && !conn->close_after_reply; i++) {
+        conn_note_request_size(conn, w->requests[i].end - from + (i == 0 ? conn_large_arg_bytes(conn) : 0));
         if (!conn_offer(conn, &w->requests[i], from))
             return from;
         from = w->requests[i].end;
@@ -361,8 +369,11 @@ static inline void conn_end_reading(struct conn *conn) {
         conn_queue_deferred_input(conn);
     if (UNLIKELY(conn->parser.args_cap > PARSER_KEEP_ARGS))
         resp_parser_trim(&conn->parser);
-    if (UNLIKELY(conn->query.cap != 0 || conn->multi_bytes != 0 || conn->counted.has_input))
+    if (UNLIKELY(conn->query.cap != 0 || conn->multi_bytes != 0 || conn->counted.has_input)) {
         conn_recount(conn);
+        if (conn->multi_bytes > conn->host->query_max_bytes)
+            conn_close_over_query_limit(conn);
+    }
     if (UNLIKELY(conn_has_peer_left(conn)))
         conn_check_end(conn);
     conn_check_gone(conn);

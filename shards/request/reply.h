@@ -7,7 +7,7 @@
 
 enum {
     REPLY_IN_FLIGHT_MAX = 1024,       /* outstanding commands per connection */
-    REPLY_IN_FLIGHT_BYTES = 32 << 20, /* estimated outstanding reply bytes per connection */
+    REPLY_IN_FLIGHT_BYTES = 32 << 20, /* estimated bytes of those commands or their replies */
     REPLY_SCRATCH_KEEP_BYTES = 64 * 1024,
 };
 

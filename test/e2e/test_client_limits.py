@@ -7,6 +7,8 @@ import time
 
 import pytest
 
+from support import stall
+from support.placement import client_on, keys_of
 from support.resp import Client, Closed, Error, encode, info_dict
 from support.wait import wait_for_info, wait_until
 
@@ -115,6 +117,37 @@ def test_query_buffer_limit_closes_the_client(server):
     assert client.is_closed()
     wait_until(lambda: log_has(server, "Closing client that reached max query buffer length: id="))
     assert int(info_dict(control("INFO", "stats"))["client_query_buffer_limit_disconnections"]) >= 1
+
+
+@pytest.mark.parametrize("size, per_write", ((100_000, 1), (5000, 1), (10, 2000)))
+def test_the_query_buffer_limit_includes_queued_commands(server, size, per_write):
+    """Redis 8.8 adds the MULTI queue to the query buffer (networking.c, readQueryFromClient)."""
+    control, client, queued_bytes = server.client(), server.client(), 0
+    assert control("CONFIG", "SET", "client-query-buffer-limit", "1mb") == "OK"
+    assert client("MULTI") == "OK"
+    with pytest.raises((Closed, ConnectionError)):
+        while queued_bytes < 1_100_000:
+            client.pipeline(*[("SET", "k", "v" * size)] * per_write)
+            queued_bytes += size * per_write
+    assert queued_bytes >= (900_000 if per_write == 1 else 100_000)
+    assert control("EXISTS", "k") == 0
+
+
+def test_large_commands_do_not_pile_up_behind_a_stalled_shard(new_server):
+    server = new_server(shards=2, args=stall.ARGS)
+    client, witness = client_on(server, 0), client_on(server, 0)
+    command, sent = encode("SET", keys_of(1, 2)[0], "v" * (8 << 20)), 0
+    with stall.stalled(server, 1):
+        client.sock.setblocking(False)
+        refusals = 0
+        while refusals < 20:
+            try:
+                sent, refusals = sent + client.sock.send(memoryview(command)[sent % len(command):]), 0
+            except BlockingIOError:
+                stall.settle(witness)
+                refusals += 1
+            assert sent < 100 << 20
+    assert client.read() == "OK"
 
 
 def test_unauthenticated_clients_have_lower_limits(new_server):
@@ -287,6 +320,14 @@ def test_watched_keys_and_subscriptions_count_as_client_memory(server, command):
         for i in range(100):
             non_reading(*command, f"{i:05}" + "x" * 5000)
     assert control("CONFIG", "SET", "maxmemory-clients", 0) == "OK"
+
+
+@pytest.mark.parametrize("command", ("CLIENT SETNAME", "CLIENT SETINFO LIB-NAME", "CLIENT SETINFO LIB-VER", "HIMPORT PREPARE set"))
+def test_names_and_fieldsets_count_as_client_memory(server, command):
+    client = server.client()
+    assert client(*command.split(), "x" * 3_000_000) == "OK"
+    client("PING")
+    assert int(re.search(rb"tot-mem=(\d+)", bytes(client("CLIENT", "INFO")))[1]) > 3_000_000
 
 
 def test_queued_commands_count_as_client_memory(server):
