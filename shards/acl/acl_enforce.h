@@ -35,7 +35,6 @@ struct acl_request {
 struct acl_shared {
     struct acl_catalog catalog;
     struct acl_users *users; /* the latest table (acl_update.h) */
-    uint64_t users_version;  /* incremented for each published table */
     atomic_uint_fast64_t next_log_id;
     atomic_uint_fast64_t log_order;
 };

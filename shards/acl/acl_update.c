@@ -3,8 +3,7 @@
  * Each update is one scatter-gather (scatter_gather.h). Every shard installs the table on its own thread; then the
  * old table is freed and the command gets its reply.
  *   I1  Shard 0 frees a table once every shard has a newer one.
- *   I2  A shard never installs an older version. Inside EXEC a table may be installed immediately while an older one
- *       is in flight. The older one is then skipped without being read, since it may already be freed. */
+ *   I2  Shards install the tables in the order in which they were made, because all updates use the same ops. */
 #include "shards/acl/acl_update.h"
 
 #include "core/base/mem.h"
@@ -31,8 +30,7 @@ bool acl_update_has_file(const struct server *server) {
 
 struct acl_update {
     struct acl_users *before;
-    const struct acl_users *after;
-    uint64_t version;
+    const struct acl_users *after; /* NULL: only waits for the earlier updates */
     uint64_t caller_id;
     int64_t count; /* the reply; negative: +OK */
 };
@@ -40,10 +38,8 @@ struct acl_update {
 static void acl_update_collect(struct shard *shard, const void *input, void *result) {
     const struct acl_update *change = input;
     (void)result;
-    if (change->version <= shard->acl->users_version) /* I2 */
-        return;
-    shard->acl->users_version = change->version;
-    acl_enforce_install(shard, change->after, change->caller_id);
+    if (change->after)
+        acl_enforce_install(shard, change->after, change->caller_id);
 }
 
 static void acl_update_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
@@ -57,7 +53,8 @@ static void acl_update_finish(struct shard *shard, struct scatter_gather *gather
 
 static void acl_update_free(void *input) {
     struct acl_update *change = input;
-    acl_users_free(change->before); /* I1 */
+    if (change->before)
+        acl_users_free(change->before); /* I1 */
     mem_free(change);
 }
 
@@ -73,7 +70,6 @@ static struct acl_update *acl_update_new(struct server *server, struct acl_users
     struct acl_update *change = mem_zalloc(sizeof *change);
     change->before = server->acl->users;
     change->after = server->acl->users = users;
-    change->version = ++server->acl->users_version;
     return change;
 }
 
@@ -89,16 +85,10 @@ void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) 
 
 /* ---- requirepass ---- */
 
-static void acl_update_reply_ok(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    (void)shard;
-    (void)gather;
-    resp_ok(out);
-}
-
-static const struct scatter_gather_ops acl_update_ok = {.finish = acl_update_reply_ok, .needs_thread = true};
-
 void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather *gather) {
-    scatter_gather_again(shard, gather, &acl_update_ok, NULL);
+    struct acl_update *none = mem_zalloc(sizeof *none);
+    none->count = -1;
+    scatter_gather_again(shard, gather, &acl_update_ops, none); /* I2 */
 }
 
 /* ---- the user `default` ---- */

@@ -12,11 +12,6 @@ struct scatter_gather;
 struct server;
 struct shard;
 
-/* Per shard; owned by its thread. */
-struct acl_shard {
-    uint64_t users_version; /* of host.users (acl_update.c) */
-};
-
 /* Creates the `default` user with the requirepass password. Call before creating the shards. */
 void acl_update_init(struct server *server);
 void acl_update_deinit(struct server *server);

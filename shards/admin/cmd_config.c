@@ -2,7 +2,7 @@
  *
  * CONFIG SET changes the master copy on shard 0 and sends every shard a new snapshot. Once all have installed it,
  * the old snapshot is freed and the reply is sent. Concurrent CONFIG SETs reach every shard in order, because shard
- * 0 sends them all. */
+ * 0 sends each in the step that makes it (scatter_gather.h). */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
@@ -59,6 +59,8 @@ static void config_swap_collect(struct shard *shard, const void *input, void *re
 
 static void config_swap_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     const struct config_change *change = scatter_gather_input(gather);
+    if (!out)
+        return;
     if (change && change->has_password)
         acl_update_reply_when_installed(shard, gather);
     else
@@ -142,18 +144,20 @@ static void config_change_master(struct shard *shard, const struct request *r,
 /* Applies a change that needs shard 0's own thread. Does nothing on other shards. */
 static void config_thread_collect(struct shard *shard, const void *input, void *result) {
     const struct request *r = input;
-    if (shard->index == 0)
-        config_change_master(shard, r, result);
+    struct config_outcome *outcome = result;
+    if (shard->index != 0)
+        return;
+    config_change_master(shard, r, outcome);
+    if (outcome->change) /* at once, or a later CONFIG SET could send its snapshot first */
+        scatter_gather_start_silent(shard, &config_swap, outcome->change);
 }
 
 static void config_thread_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     struct config_outcome *outcome = scatter_gather_result(gather, 0);
     if (outcome->error.len)
         resp_error(out, buf_bytes(&outcome->error));
-    else if (outcome->change)
-        scatter_gather_again(shard, gather, &config_swap, outcome->change);
-    else
-        resp_ok(out);
+    else /* this round also follows the snapshot */
+        acl_update_reply_when_installed(shard, gather);
     buf_deinit(&outcome->error);
 }
 
@@ -199,7 +203,7 @@ void cmd_config_set(struct exec *x) {
         resp_err(x->out, REPLY_ERR_LOADING);
         return;
     }
-    if (config_needs_thread(x)) {
+    if (shard->server->shard_count > 1 && config_needs_thread(x)) {
         scatter_gather_start_with_request(x, &config_thread);
         return;
     }

@@ -5,7 +5,9 @@
  *
  *   I1  Only the initiating shard accesses `pending`.
  *   I2  The connection stays alive: its reply slot is open until the deferred reply is delivered.
- *   I3  Parts that need a shard's own thread run in arrival order, whichever thread took them from the inbox. */
+ *   I3  Parts that need a shard's own thread run in arrival order, whichever thread took them from the inbox.
+ *   I4  An inline scatter-gather that skips the inboxes first collects the outstanding parts of those with the same
+ *       ops. Otherwise CONFIG SET inside EXEC would free a configuration that an older part then installs. */
 #include "shards/request/scatter_gather.h"
 
 #include "core/base/mem.h"
@@ -20,10 +22,12 @@ struct scatter_gather_part {
     struct link link; /* on shard->gather_parts */
     struct scatter_gather *gather;
     unsigned shard;
+    bool is_collected; /* under the baton of that shard */
 };
 
 struct scatter_gather {
     const struct scatter_gather_ops *ops;
+    struct link link;          /* on the origin's `gathers`, unless is_inline */
     struct deferred *deferred; /* NULL: no command waits, or scatter_gather_again took it */
     void *input;
     uint64_t begun; /* in ticks */
@@ -71,6 +75,7 @@ static void scatter_gather_free(struct shard *shard, struct scatter_gather *g) {
 }
 
 static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g) {
+    link_remove(&g->link);
     if (!g->deferred) {
         g->ops->finish(shard, g, NULL);
         scatter_gather_free(shard, g);
@@ -94,10 +99,17 @@ static void scatter_gather_on_result(struct shard *shard, struct message *messag
         scatter_gather_finish(shard, g);
 }
 
+static void scatter_gather_collect_once(struct shard *shard, struct scatter_gather_part *part) {
+    struct scatter_gather *g = part->gather;
+    if (part->is_collected || !g->ops->collect)
+        return;
+    part->is_collected = true;
+    g->ops->collect(shard, g->input, scatter_gather_result(g, part->shard));
+}
+
 static void scatter_gather_collect(struct shard *shard, struct scatter_gather_part *part) {
     struct scatter_gather *g = part->gather;
-    if (g->ops->collect)
-        g->ops->collect(shard, g->input, scatter_gather_result(g, part->shard));
+    scatter_gather_collect_once(shard, part);
     part->message.run = scatter_gather_on_result;
     shard_send(shard, g->origin, &part->message);
 }
@@ -125,6 +137,22 @@ static bool scatter_gather_is_complete(const void *ctx) {
     return g->pending == 0; /* I1 */
 }
 
+/* The caller holds all batons. */
+static void scatter_gather_collect_all(const struct server *server, struct scatter_gather *g) {
+    for (unsigned i = 0; i < g->count; i++)
+        scatter_gather_collect_once(server->shards[i], &g->parts[i]);
+}
+
+/* I4. The caller holds all batons. */
+static void scatter_gather_collect_older(const struct server *server, const struct scatter_gather_ops *ops) {
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        struct link *head = &server->shards[i]->gathers;
+        for (struct link *node = head->next; node != head; node = node->next)
+            if (CONTAINER_OF(node, struct scatter_gather, link)->ops == ops)
+                scatter_gather_collect_all(server, CONTAINER_OF(node, struct scatter_gather, link));
+    }
+}
+
 /* The caller holds all batons. If the shards' own threads are needed, it yields to them with all keys locked
  * (txn_global.h). */
 static void scatter_gather_collect_inline(struct shard *shard, struct scatter_gather *g) {
@@ -134,9 +162,9 @@ static void scatter_gather_collect_inline(struct shard *shard, struct scatter_ga
         for (unsigned i = 0; i < g->count; i++)
             shard_send(server->actor, i, &g->parts[i].message);
         server->hooks->yield_global(server->actor, scatter_gather_is_complete, g);
-    } else if (g->ops->collect) {
-        for (unsigned i = 0; i < g->count; i++)
-            g->ops->collect(server->shards[i], g->input, scatter_gather_result(g, i));
+    } else {
+        scatter_gather_collect_older(server, g->ops);
+        scatter_gather_collect_all(server, g);
     }
     scatter_gather_finish(shard, g);
 }
@@ -164,6 +192,7 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
         scatter_gather_collect_inline(shard, g);
         return;
     }
+    link_push_back(&shard->gathers, &g->link);
     for (unsigned i = 0; i < count; i++)
         shard_send(shard, i, &g->parts[i].message);
 }

@@ -61,7 +61,6 @@ struct shard {
     struct blocking *blocking;
     struct slots *slots; /* NULL unless cluster-enabled */
     struct acl_log *acl_log;
-    struct acl_shard *acl;
     struct watch *watch;
     struct txn_global_queue *global_txns;
     struct scripting *scripting;
@@ -112,6 +111,7 @@ struct shard {
     struct link resume;           /* connections that may take commands again (conn->paused_link) */
     struct link stalled;          /* connections waiting for AOF buffer space (conn->paused_link) */
     struct link gather_parts;     /* scatter-gather parts that need this thread */
+    struct link gathers;          /* scatter-gathers that this shard has started and not finished */
     struct link accepted_sockets; /* sockets assigned to this shard, not opened yet */
     struct link waiting_for_keys; /* requests waiting for key locks (lock_wait.h) */
     uint64_t conn_count;

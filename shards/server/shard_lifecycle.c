@@ -84,7 +84,6 @@ struct shard_block {
     struct wait_queue wait_queue;
     struct blocking blocking;
     struct acl_log acl_log;
-    struct acl_shard acl;
     struct watch watch;
     struct txn_global_queue global_txns;
     struct scripting scripting;
@@ -115,7 +114,6 @@ static struct shard *shard_alloc(void) {
     shard->wait_queue = &block->wait_queue;
     shard->blocking = &block->blocking;
     shard->acl_log = &block->acl_log;
-    shard->acl = &block->acl;
     shard->watch = &block->watch;
     shard->global_txns = &block->global_txns;
     shard->scripting = &block->scripting;
@@ -150,6 +148,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     link_init_head(&shard->resume);
     link_init_head(&shard->stalled);
     link_init_head(&shard->gather_parts);
+    link_init_head(&shard->gathers);
     link_init_head(&shard->accepted_sockets);
     link_init_head(&shard->global_txns->ready);
     link_init_head(&shard->retries);

@@ -3,7 +3,7 @@
  * While no session is tracking, no code of this file runs for a command: stats.c reaches it through the comparison that
  * it makes for the slow log. A shard keeps CAPACITY keys per metric, at most 2.2 MiB in all.
  *
- *   I1  Shards apply changes in version order, although one made inside EXEC can overtake those in the inboxes. */
+ *   I1  Shards apply changes in version order, although shard 0 applies a change before older ones reach it. */
 #include "shards/stats/hotkeys.h"
 
 #include "core/base/mem.h"

@@ -93,3 +93,38 @@ def test_a_subscription_in_progress_does_not_survive_its_permission(site, comman
     assert site.admin.read() == "OK"
     assert user.read() == Error("NOPERM No permissions to access a channel")
     assert site.admin(publish, "secret", "x") == 0
+
+
+def test_a_change_inside_a_transaction_does_not_overtake_one_in_flight(new_server):
+    """With one shard, the first CONFIG SET is still in the inbox when EXEC runs."""
+    server = new_server(shards=1)
+    first, second = server.client(), server.client()
+    assert second.pipeline("MULTI", "CONFIG SET list-max-listpack-size 2", "CONFIG SET requirepass new")[0] == "OK"
+    with stalled(server, 0):
+        first.send("CONFIG", "SET", "list-max-listpack-size", 100, "requirepass", "old")
+        second.send_raw(b"EXEC\r\nRESET\r\nAUTH new\r\n")
+    assert [first.read(), second.read(), second.read(), second.read()] == ["OK", ["OK", "OK"], "RESET", "OK"]
+    if second.do("CONFIG GET list-max-listpack-size")[1] == b"2":
+        assert second.pipeline("RPUSH l a b c", "OBJECT ENCODING l") == [3, b"quicklist"]
+
+
+@pytest.mark.smoke
+def test_concurrent_changes_inside_and_outside_transactions(new_server):
+    server = new_server(shards=4)
+    clients = [server.client() for _ in range(6)]
+    for turn in range(100):
+        for n, client in enumerate(clients):
+            change = f"CONFIG SET slowlog-max-len {turn * 6 + n}\r\nACL SETUSER u{n} reset ~{turn}\r\n"
+            client.send_raw((f"MULTI\r\n{change}EXEC\r\n" if n % 2 else change).encode())
+        for n, client in enumerate(clients):
+            assert [client.read() for _ in range(4 if n % 2 else 2)][-1] == (["OK", "OK"] if n % 2 else "OK")
+
+
+def test_a_change_of_a_listener_is_not_overtaken_by_a_later_change(site):
+    """`bind` is changed on shard 0's own thread, in a round that waits for all shards."""
+    other, user = client_on(site.server, 0), site.user()
+    with stalled(site.server, 2):
+        site.send(site.admin, "CONFIG", "SET", "bind", "127.0.0.1", "list-max-listpack-size", 100)
+        site.send(other, "CONFIG", "SET", "list-max-listpack-size", 2)
+    assert [site.admin.read(), other.read()] == ["OK", "OK"]
+    assert user.pipeline("RPUSH l a b c", "OBJECT ENCODING l") == [3, b"quicklist"]
