@@ -38,7 +38,7 @@ static void conn_close_over_query_limit(struct conn *conn) {
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 
-/* True if the input that has not run yet exceeds client-query-buffer-limit. As in Redis, that includes the MULTI queue. */
+/* True if the input that has not run yet, including the MULTI queue, exceeds client-query-buffer-limit. */
 static bool conn_is_over_query_limit(const struct conn *conn) {
     size_t limit = conn->host->query_max_bytes;
     if (!conn->is_authenticated && limit > CONN_UNAUTH_QUERY_MAX_BYTES)
@@ -126,7 +126,7 @@ static void conn_restart_parser(struct conn *conn) {
     resp_parser_init(&conn->parser);
 }
 
-/* Routes the command that starts at offset `from`. False if it must wait; it is then parsed again, like those after it. */
+/* Routes the command that starts at offset `from`. False if it must wait; it is then parsed again. */
 ATTR_HOT_INLINE bool conn_offer(struct conn *conn, const struct conn_request *request, size_t from) {
     conn->taken_bytes = request->end - from;
     if (conn->host->on_command(conn, request))
@@ -155,8 +155,8 @@ static void conn_note_request_size(struct conn *conn, size_t bytes) {
         conn->reply_bytes_estimate = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
 }
 
-/* conn_run_window after resp_parse was used. Stops early if the limits have changed, and sets *status to RESP_COMMAND so that
- * parsing continues there (I4). */
+/* conn_run_window after resp_parse was used. Stops early if the limits may have changed, and sets *status to
+ * RESP_COMMAND so that parsing continues there (I4). */
 static size_t conn_run_limited_window(struct conn *conn, size_t from, size_t at, enum resp_status *status) {
     struct conn_window *w = &conn->host->window;
     bool was_authenticated = conn->is_authenticated;

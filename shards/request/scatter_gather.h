@@ -16,8 +16,8 @@
  * Inside EXEC the handler runs in a global transaction (txn_global.h), and the reply is complete when
  * scatter_gather_start returns.
  *
- * Scatter-gathers that one shard starts with the same ops are collected in that order on every shard, inside EXEC or not.
- * A change must therefore be sent in the step that makes it, not from a later `finish`.
+ * Scatter-gathers that one shard starts with the same ops are collected in that order on every shard, inside EXEC or
+ * not. A change must therefore be sent in the step that makes it, not from a later `finish`.
  *
  * `collect` runs on each shard, possibly during a visit: it may use fields reserved for the shard's own thread
  * (shard.h) only if needs_thread is set. `finish` runs on the initiating shard, also possibly during a visit. */

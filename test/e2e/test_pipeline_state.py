@@ -57,7 +57,7 @@ LONG_ARGUMENT = ("SET", "k", "v" * 20000)
 
 @pytest.mark.parametrize("shards", (1, 4))
 def test_the_limits_for_unauthenticated_clients_follow_the_pipeline(new_server, shards):
-    """Redis 8.8 parses a command with the limits that the commands before it leave (networking.c, processMultibulkBuffer)."""
+    """As in Redis 8.8 (networking.c, processMultibulkBuffer), except that after RESET its limits apply only from the next read."""
     server = new_server(shards=shards, args={"requirepass": "x"})
     for command, error in ((MANY_ARGUMENTS, "multibulk"), (LONG_ARGUMENT, "bulk")):
         for login in ("AUTH x", "HELLO 3 AUTH default x"):
