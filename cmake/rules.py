@@ -269,11 +269,13 @@ def rule_markers(tree):
 
 
 def rule_paths(tree, checkout=None):
-    """No machine-specific paths: home directories or the location of this checkout."""
+    """No machine-specific paths: home directories or the location of this checkout.
+
+    A top-level folder says nothing about the machine: a container image builds in one, and data volumes are mounted on one."""
     patterns = [r"/(?:home|Users)/[A-Za-z]", r"/(?:root)/"]
     checkout = Path(checkout or ROOT)
     for place in (checkout, checkout.parent):
-        if str(place) not in ("/", "/tmp", "/home", "/usr/src", "/opt", "/srv", "/var/tmp", "/mnt"):
+        if len(place.parts) > 2 and str(place) not in ("/usr/src", "/var/tmp"):
             patterns.append(re.escape(str(place)) + "/")
     pattern = re.compile(r"(?<![\w.])(?:" + "|".join(patterns) + ")")
     for source in tree:

@@ -63,6 +63,7 @@ CASES = [
     (rules.rule_atomics, "core/ds/a.c", "/* _Atomic would be wrong here. */\n", 0),
     (rules.rule_paths, "docs/a.md", "see /ho" + "me/someone/notes\n", 1),
     (rules.rule_paths, "docs/a.md", "see /place/of/checkout/core/a.c\n", 1),
+    (rules.rule_paths, "cmake/Dockerfile", "RUN /src/cmake/package.sh\n", 0),
     (rules.rule_paths, "docs/a.md", "see https://example.org/ho" + "me/x and /etc/hosts\n", 0),
     (rules.rule_markers, "docs/a.md", "TO" + "DO: write this\n", 1),
     (rules.rule_markers, "core/ds/a.c", "/* FIX" + "ME */\n", 1),
@@ -150,7 +151,7 @@ def findings_of_case(rule, path, text):
     files = text if isinstance(text, dict) else {path: text}
     tree = [Source(*file) for file in files.items()]
     if rule is rules.rule_paths:
-        return list(rule(tree, "/place/of/checkout"))
+        return [finding for checkout in ("/place/of/checkout", "/src", "/src/basalt") for finding in rule(tree, checkout)]
     return list(rule(tree))
 
 

@@ -273,10 +273,10 @@ def test_tls_is_enabled_at_run_time_with_an_encrypted_key_and_a_ca_directory(new
 @PROGRAMS
 def test_an_intermediate_is_sent_from_the_certificate_file_or_the_ca_file(new_server, program, tmp_path):
     signer = tls.identity("ca", None)
-    for name, extension in (("middle", "keyUsage=keyCertSign"), ("leaf", "subjectAltName=DNS:localhost")):
+    for name, extensions in (("middle", ["keyUsage=keyCertSign"]), ("leaf", ["basicConstraints=CA:FALSE", "subjectAltName=DNS:localhost"])):
         made = SimpleNamespace(cert=tmp_path / f"{name}.crt", key=tmp_path / f"{name}.key")
         tls.openssl(*tls.NEW_CERTIFICATE, "-subj", f"/CN={name}", "-keyout", made.key, "-out", made.cert,
-                    "-CA", signer.cert, "-CAkey", signer.key, "-addext", extension)
+                    "-CA", signer.cert, "-CAkey", signer.key, *(word for text in extensions for word in ("-addext", text)))
         signer = made
     admin = (server := new_server(program=program, tls=True)).client()
     for directive, first in (("tls-cert-file", made.cert), ("tls-ca-cert-file", Path(tls.authority_file()))):

@@ -6,7 +6,7 @@
 
 from types import SimpleNamespace
 
-from support.resp import info_dict
+from support.resp import Error, info_dict
 from support.server import REDIS, can_listen_on, free_port
 from support.wait import wait_until
 
@@ -61,11 +61,13 @@ def meet(nodes):
 
 
 def wait_for_agreement(nodes):
-    """Waits until the cluster is up and the nodes agree on roles, epochs and slots."""
+    """Waits until the cluster is up and the nodes agree on roles, epochs, slots and, if they have one, the internal secret."""
     def layout(node):
         return {key: (n.primary, n.slots and n.epoch, [s for s in n.slots if s[0] != "["]) for key, n in node.nodes().items()}
 
     wait_until(lambda: all(node.info("cluster_state") == "ok" and layout(node) == layout(nodes[0]) for node in nodes))
+    # As in Redis 8.8, the secret may need one more heartbeat. Until then an atomic slot migration fails with WRONGPASS.
+    wait_until(lambda: len({int(reply) for node in nodes if not isinstance(reply := node("DEBUG", "INTERNAL_SECRET"), Error)}) <= 1)
 
 
 def replicate(replica, primary):

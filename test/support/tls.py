@@ -50,6 +50,7 @@ def server_args(name="server", authority="ca"):
 def context(name="client", authority="ca", version=None):
     """A client context that trusts the default authority. With no name, it has no certificate."""
     made = ssl.create_default_context(cafile=authority_file())
+    made.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN  # the default from Python 3.13 on
     made.options |= getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
     if name:
         made.load_cert_chain(identity(name, authority).cert, identity(name, authority).key)
