@@ -11,12 +11,15 @@
  *   I2  Only valid 5.1 reaches the compiler, so a script can neither use 5.4's integer operators nor close the function
  *       that encloses it.
  *
+ * The parser also feeds the proof of script_keys.h. An expression whose value it does not pass on counts as unknown.
+ *
  * After an error the source yields only TOKEN_END, which ends every loop here. */
 #include "core/script/lua_translate.h"
 
 #include "core/script/lua_internals.h"
 #include "core/script/lua_operators.h"
 #include "core/script/lua_source.h"
+#include "core/script/script_keys.h"
 
 #include <lauxlib.h>
 
@@ -36,6 +39,7 @@ struct local {
     struct bytes name;
     bool is_in_scope;
     struct function_state *arg_of; /* set for an implicit `arg` */
+    struct script_value value;
 };
 
 struct parser {
@@ -44,6 +48,7 @@ struct parser {
     struct buf locals; /* of struct local, innermost last */
     int depth;
     bool needs_helpers;
+    struct script_keys *proof;
 };
 
 /* What an expression is, for assignments and for error messages. */
@@ -51,6 +56,7 @@ struct operand {
     enum { OPERAND_VALUE, OPERAND_VARIABLE, OPERAND_CALL } form;
     const char *kind; /* "local", "upvalue", "global", "field" or NULL */
     struct bytes name;
+    struct script_value value;
 };
 
 static struct operand parse_subexpression(struct parser *p, int priority_min);
@@ -146,9 +152,10 @@ static struct operand parse_variable(struct parser *p) {
             continue;
         if (local->arg_of)
             local->arg_of->uses_arg = true;
-        return (struct operand){OPERAND_VARIABLE, i >= p->function->first_local ? "local" : "upvalue", name};
+        return (struct operand){OPERAND_VARIABLE, i >= p->function->first_local ? "local" : "upvalue", name,
+                                local->value};
     }
-    return (struct operand){OPERAND_VARIABLE, "global", name};
+    return (struct operand){OPERAND_VARIABLE, "global", name, script_keys_global(p->proof, name)};
 }
 
 /* ---- expressions ---- */
@@ -157,10 +164,12 @@ static struct operand parse_expression(struct parser *p) {
     return parse_subexpression(p, 0);
 }
 
-static void parse_expressions(struct parser *p) {
+static struct script_values parse_expressions(struct parser *p) {
+    struct script_values values = {0};
     do
-        parse_expression(p);
+        script_keys_append(&values, parse_expression(p).value);
     while (skip(p, ","));
+    return values;
 }
 
 static void parse_table(struct parser *p) {
@@ -214,7 +223,8 @@ static bool is_at_arguments(const struct parser *p) {
     return is(p, "(") || is(p, "{") || p->source.token.kind == TOKEN_STRING;
 }
 
-static void parse_arguments(struct parser *p) {
+static struct operand parse_arguments(struct parser *p, struct script_value function) {
+    struct script_values arguments = {0};
     int line = p->source.line;
     if (!is_at_arguments(p)) {
         lua_source_fail_near(&p->source, "function arguments expected");
@@ -227,15 +237,17 @@ static void parse_arguments(struct parser *p) {
             lua_source_fail_near(&p->source, "ambiguous syntax (function call x new statement)");
         next(p);
         if (!is(p, ")"))
-            parse_expressions(p);
+            arguments = parse_expressions(p);
         expect_closing(p, ")", "(", line);
     }
+    return (struct operand){.form = OPERAND_CALL, .value = script_keys_call(p->proof, function, &arguments)};
 }
 
 /* The part after "[". Lua names the field only if the index is a string constant. */
-static struct operand parse_index(struct parser *p) {
+static struct operand parse_index(struct parser *p, struct script_value table) {
     bool is_constant = p->source.token.kind == TOKEN_STRING && lua_source_is_followed_by(&p->source, "]");
-    struct operand field = {OPERAND_VARIABLE, "field", is_constant ? p->source.token.text : BYTES_LIT("?")};
+    struct operand field = {OPERAND_VARIABLE, "field", is_constant ? p->source.token.text : BYTES_LIT("?"),
+                            script_keys_index(p->proof, table)};
     parse_expression(p);
     expect(p, "]");
     return field;
@@ -247,6 +259,7 @@ static struct operand parse_prefix_expression(struct parser *p) {
     if (skip(p, "(")) {
         operand = parse_expression(p);
         operand.form = OPERAND_VALUE;
+        operand.value = (struct script_value){0};
         expect_closing(p, ")", "(", line);
     } else if (lua_source_is_name(&p->source)) {
         operand = parse_variable(p);
@@ -255,14 +268,16 @@ static struct operand parse_prefix_expression(struct parser *p) {
     }
     for (;;) {
         if (skip(p, ".")) {
-            operand = (struct operand){OPERAND_VARIABLE, "field", expect_name(p)};
+            struct bytes name = expect_name(p);
+            operand = (struct operand){OPERAND_VARIABLE, "field", name,
+                                       script_keys_field(p->proof, operand.value, name)};
         } else if (skip(p, "[")) {
-            operand = parse_index(p);
-        } else if (is(p, ":") || is_at_arguments(p)) {
-            if (skip(p, ":"))
-                expect_name(p);
-            parse_arguments(p);
-            operand = (struct operand){.form = OPERAND_CALL};
+            operand = parse_index(p, operand.value);
+        } else if (skip(p, ":")) {
+            expect_name(p);
+            operand = parse_arguments(p, (struct script_value){0});
+        } else if (is_at_arguments(p)) {
+            operand = parse_arguments(p, operand.value);
         } else {
             return operand;
         }
@@ -271,13 +286,17 @@ static struct operand parse_prefix_expression(struct parser *p) {
 
 static struct operand parse_simple_expression(struct parser *p) {
     enum token_kind kind = p->source.token.kind;
+    struct script_value value = {0};
     if (is(p, "...")) {
         if (!p->function->is_vararg)
             lua_source_fail_near(&p->source, "cannot use '...' outside a vararg function");
         p->function->uses_varargs = true;
+        value.is_list = true;
         next(p);
-    } else if (kind == TOKEN_NUMBER || kind == TOKEN_STRING || is(p, "nil") || is(p, "true") ||
-               is(p, "false")) {
+    } else if (kind == TOKEN_STRING) {
+        value = (struct script_value){.kind = SCRIPT_VALUE_STRING, .text = p->source.token.text};
+        next(p);
+    } else if (kind == TOKEN_NUMBER || is(p, "nil") || is(p, "true") || is(p, "false")) {
         next(p);
     } else if (is(p, "{")) {
         parse_table(p);
@@ -286,7 +305,7 @@ static struct operand parse_simple_expression(struct parser *p) {
     } else {
         return parse_prefix_expression(p);
     }
-    return (struct operand){0};
+    return (struct operand){.value = value};
 }
 
 /* Adds an argument that tells lua_operators_modulo what an operand is. */
@@ -326,7 +345,7 @@ static struct operand parse_subexpression(struct parser *p, int priority_min) {
     if (!enter(p))
         return left;
     if (skip(p, "#")) {
-        parse_subexpression(p, UNARY_PRIORITY);
+        script_keys_length(p->proof, parse_subexpression(p, UNARY_PRIORITY).value);
         lua_source_prefix(s, begin, "(");
         lua_source_edit(s, s->previous_end, 0, "+0)");
     } else if (skip(p, "not") || skip(p, "-")) {
@@ -409,7 +428,9 @@ static void parse_for(struct parser *p, int line) {
         while (skip(p, ","))
             parse_new_local(p);
         expect(p, "in");
-        parse_expressions(p);
+        struct script_values values = parse_expressions(p);
+        for (size_t i = first; i < local_count(p); i++)
+            local_at(p, i)->value = script_keys_loop_variable(p->proof, &values, i - first);
     }
     locals_begin(p, first);
     parse_loop_body(p, "for", line);
@@ -427,7 +448,7 @@ static void parse_repeat(struct parser *p, int line) {
 }
 
 static void parse_named_function(struct parser *p, int line) {
-    parse_variable(p);
+    script_keys_assign(p->proof, parse_variable(p).value);
     while (skip(p, "."))
         expect_name(p);
     bool is_method = skip(p, ":");
@@ -447,8 +468,9 @@ static void parse_local(struct parser *p, ATTR_UNUSED int line) {
     do
         parse_new_local(p);
     while (skip(p, ","));
-    if (skip(p, "="))
-        parse_expressions(p);
+    struct script_values values = skip(p, "=") ? parse_expressions(p) : (struct script_values){0};
+    for (size_t i = first; i < local_count(p); i++)
+        local_at(p, i)->value = script_keys_local(&values, i - first);
     locals_begin(p, first);
 }
 
@@ -468,8 +490,11 @@ static void parse_call_or_assignment(struct parser *p) {
     struct operand target = parse_prefix_expression(p);
     if (target.form == OPERAND_CALL)
         return;
-    while (target.form == OPERAND_VARIABLE && skip(p, ","))
+    script_keys_assign(p->proof, target.value);
+    while (target.form == OPERAND_VARIABLE && skip(p, ",")) {
         target = parse_prefix_expression(p);
+        script_keys_assign(p->proof, target.value);
+    }
     if (target.form != OPERAND_VARIABLE)
         lua_source_fail_near(&p->source, "syntax error");
     expect(p, "=");
@@ -566,16 +591,30 @@ static int push_syntax_error(lua_State *L, struct buf *error, const char *name) 
     return status == LUA_OK ? LUA_ERRSYNTAX : status;
 }
 
-int lua_translate_compile(lua_State *L, struct bytes text, const char *name) {
+/* Returns false if the text is invalid. The caller deinitializes p->source. */
+static bool parse_chunk(struct parser *p, struct bytes text) {
     struct function_state chunk = {.is_vararg = true};
-    struct parser p = {.function = &chunk};
-    lua_source_init(&p.source, text);
-    parse_statements(&p);
-    if (p.source.token.kind != TOKEN_END) /* I2 */
-        lua_source_fail_near(&p.source, "'<eof>' expected");
-    int status =
-        p.source.error.len ? push_syntax_error(L, &p.source.error, name) : compile_translation(L, &p, name);
-    buf_deinit(&p.locals);
+    p->function = &chunk;
+    lua_source_init(&p->source, text);
+    parse_statements(p);
+    if (p->source.token.kind != TOKEN_END) /* I2 */
+        lua_source_fail_near(&p->source, "'<eof>' expected");
+    p->function = NULL;
+    buf_deinit(&p->locals);
+    return p->source.error.len == 0;
+}
+
+bool lua_translate_parse(struct bytes text, struct script_keys *proof) {
+    struct parser p = {.proof = proof};
+    bool is_valid = parse_chunk(&p, text);
+    lua_source_deinit(&p.source);
+    return is_valid;
+}
+
+int lua_translate_compile(lua_State *L, struct bytes text, const char *name) {
+    struct parser p = {.proof = &(struct script_keys){0}};
+    int status = parse_chunk(&p, text) ? compile_translation(L, &p, name)
+                                       : push_syntax_error(L, &p.source.error, name);
     lua_source_deinit(&p.source);
     return status;
 }

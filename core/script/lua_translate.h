@@ -5,9 +5,14 @@
 
 #include <lua.h>
 
+struct script_keys;
+
 /* Prepares a new state: `goto` becomes an ordinary name. */
 void lua_translate_open(lua_State *L);
 
 /* Pushes the function, whose first upvalue is its table of globals, or a message in the words of Lua 5.1. Returns a Lua
  * status and never raises. `name` is the chunk name. Precompiled chunks are refused. */
 int lua_translate_compile(lua_State *L, struct bytes text, const char *name);
+
+/* Only parses, and reports each construct to `proof`. Returns false if the text is invalid. Any thread. */
+bool lua_translate_parse(struct bytes text, struct script_keys *proof);

@@ -1,12 +1,69 @@
-/* script_keys.h: static check that a script uses only its declared keys.
+/* script_keys.h: proves that a script uses only its declared keys (ADR 125).
  *
- * A script that may use an undeclared key of another shard needs an undo log and delays later commands until
- * it ends. Scripts that pass this check skip both. Thread: any. */
+ * A script that may use an undeclared key of another shard needs an undo log and delays later commands until it ends.
+ * Scripts with a proof skip both, so a proof must never be wrong. Thread: any. */
 #pragma once
 
 #include "core/base/bytes.h"
 
 #include <stdbool.h>
+#include <stdint.h>
 
-/* True if every command in `text` takes its keys from KEYS; false if not, or if unknown. */
-bool script_keys_are_declared(struct bytes text);
+struct command_names;
+
+/* True if every command that `text` can run takes its keys from KEYS, in the current database; false if not, if unknown,
+ * or if `text` is not valid Lua. `names` is the rename-command mapping, or NULL. */
+bool script_keys_are_declared(struct bytes text, const struct command_names *names);
+
+/* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */
+
+/* What is known about the value of an expression. All zero: it is harmless, and nothing else is known. */
+struct script_value {
+    enum script_value_kind {
+        SCRIPT_VALUE_OTHER,
+        SCRIPT_VALUE_STRING, /* a literal */
+        SCRIPT_VALUE_KEY,    /* an element of KEYS, or nil */
+        SCRIPT_VALUE_UNPACK,
+        SCRIPT_VALUE_PAIRS, /* or ipairs */
+        /* These can do harm. */
+        SCRIPT_VALUE_KEYS,
+        SCRIPT_VALUE_KEYS_ITERATOR,
+        SCRIPT_VALUE_REDIS,
+        SCRIPT_VALUE_CALL, /* redis.call or redis.pcall */
+    } kind;
+    bool is_list;      /* any number of values of this kind: a call, or ... */
+    struct bytes text; /* of a literal, as written */
+};
+
+/* A list of expressions. Initially all zero. */
+struct script_values {
+    size_t count;
+    uint64_t key_bits; /* which of the first 64 are keys */
+    struct script_value first[2];
+    struct script_value last;
+};
+
+/* A proof in progress. */
+struct script_keys {
+    const struct command_names *names;
+    size_t doubts; /* it holds if none is left at the end */
+};
+
+void script_keys_append(struct script_values *values, struct script_value value);
+
+/* The value that the variable at `position`, counted from 0, gets from `local ... = values` or `for ... in values`. */
+struct script_value script_keys_local(const struct script_values *values, size_t position);
+struct script_value script_keys_loop_variable(struct script_keys *proof, const struct script_values *values,
+                                              size_t position);
+
+/* The values of `name`, `table.name`, `table[...]` and `function(arguments)`. */
+struct script_value script_keys_global(struct script_keys *proof, struct bytes name);
+struct script_value script_keys_field(struct script_keys *proof, struct script_value table,
+                                      struct bytes name);
+struct script_value script_keys_index(struct script_keys *proof, struct script_value table);
+struct script_value script_keys_call(struct script_keys *proof, struct script_value function,
+                                     const struct script_values *arguments);
+
+/* Reports `#table`, and an assignment to a variable, field or element whose value was `target`. */
+void script_keys_length(struct script_keys *proof, struct script_value table);
+void script_keys_assign(struct script_keys *proof, struct script_value target);

@@ -8,7 +8,6 @@
 #include "shards/script_store/script_store.h"
 
 #include "core/base/mem.h"
-#include "core/script/script_keys.h"
 
 void script_store_init(struct script_store *store) {
     pthread_mutex_init(&store->mutex, NULL);
@@ -86,33 +85,33 @@ static void store_evict(struct script_store *store) {
     }
 }
 
-static struct script_text *store_insert(struct script_store *store, struct bytes text, const char *sha,
-                                        uint32_t flags, size_t skip) {
+static struct script_text *store_insert(struct script_store *store, const struct script_text *from) {
+    struct bytes text = from->text;
     struct script_text *script = mem_zalloc(sizeof *script + text.len);
     char *copy = (char *)(script + 1);
     if (text.len)
         memcpy(copy, text.ptr, text.len);
     script->text = bytes_of(copy, text.len);
-    memcpy(script->sha, sha, SHA1_HEX_BYTES);
-    script->flags = flags;
-    script->skip = skip;
-    script->is_declared = script_keys_are_declared(bytes_of(copy + skip, text.len - skip));
+    memcpy(script->sha, from->sha, SHA1_HEX_BYTES);
+    script->flags = from->flags;
+    script->skip = from->skip;
+    script->is_declared = from->is_declared;
     atomic_init(&script->refs, 2); /* the store's and the caller's */
-    script->node.hash = script_store_sha_hash(sha);
+    script->node.hash = script_store_sha_hash(from->sha);
     hashtable_add(&store->by_sha, &script->node);
     store->count++;
     store->bytes += store_bytes(script);
     return script;
 }
 
-struct script_text *script_store_add(struct script_store *store, struct bytes text, const char *sha,
-                                     uint32_t flags, size_t skip, bool is_loaded) {
+struct script_text *script_store_add(struct script_store *store, const struct script_text *script,
+                                     bool is_loaded) {
     pthread_mutex_lock(&store->mutex);
-    struct script_text *known = store_get(store, sha);
+    struct script_text *known = store_get(store, script->sha);
     if (!known) {
         if (!is_loaded && store->eval_count == SCRIPT_STORE_EVALS_MAX)
             store_evict(store);
-        known = store_insert(store, text, sha, flags, skip);
+        known = store_insert(store, script);
         if (!is_loaded) {
             atomic_store_explicit(&known->used_at, ++store->lru_clock, memory_order_relaxed);
             store_lru_insert(store, known);

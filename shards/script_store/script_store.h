@@ -75,10 +75,10 @@ void script_store_deinit(struct script_store *store);
 /* The script with this SHA (lower case), with a reference for the caller; NULL: unknown. */
 struct script_text *script_store_find(struct script_store *store, const char *sha);
 
-/* Adds a copy of the script unless present, and gives a reference. `is_loaded` (SCRIPT LOAD) exempts it from
- * eviction. */
-struct script_text *script_store_add(struct script_store *store, struct bytes text, const char *sha,
-                                     uint32_t flags, size_t skip, bool is_loaded);
+/* Adds a copy of the script unless present, and gives a reference. Reads only the constant fields of `script`.
+ * `is_loaded` (SCRIPT LOAD) exempts it from eviction. */
+struct script_text *script_store_add(struct script_store *store, const struct script_text *script,
+                                     bool is_loaded);
 
 /* Releases a reference. */
 void script_store_release(struct script_text *text);

@@ -9,13 +9,15 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/script/script_flags.h"
+#include "core/script/script_keys.h"
 #include "shards/script_store/script_store.h"
 
 enum { CACHE_SWEEP_AFTER = 256 };
 
 void script_cache_init(struct script_cache *cache, struct script_store *store, struct script_vm *vm,
-                       uint64_t hash_seed) {
-    *cache = (struct script_cache){.store = store, .vm = vm, .hash_seed = hash_seed};
+                       const struct engine *engine) {
+    *cache = (struct script_cache){
+        .store = store, .vm = vm, .names = engine->names, .hash_seed = engine->hash_seed};
 }
 
 static void cache_free_entry(struct script_cache *cache, struct script_entry *entry) {
@@ -72,8 +74,8 @@ static struct script_entry *cache_use(const struct script_cache *cache, struct s
     return entry;
 }
 
-static int cache_compile(struct script_cache *cache, struct bytes text, size_t skip, struct buf *error) {
-    return script_vm_compile(cache->vm, bytes_of(text.ptr + skip, text.len - skip), error);
+static struct bytes body_of(const struct script_text *script) {
+    return bytes_of(script->text.ptr + script->skip, script->text.len - script->skip);
 }
 
 struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha) {
@@ -97,7 +99,7 @@ struct script_entry *script_cache_find(struct script_cache *cache, struct bytes 
         return NULL;
     struct buf error;
     buf_init(&error);
-    int function = cache_compile(cache, text->text, text->skip, &error);
+    int function = script_vm_compile(cache->vm, body_of(text), &error);
     buf_deinit(&error);
     if (!function) { /* it compiled before, so this VM is out of memory */
         script_store_release(text);
@@ -122,22 +124,21 @@ struct script_entry *script_cache_get(struct script_cache *cache, struct bytes t
     struct script_entry *entry = cache_find_text(cache, text, hash);
     if (entry && !is_loaded)
         return cache_use(cache, entry);
-    char sha[SHA1_HEX_BYTES];
     if (entry) { /* SCRIPT LOAD exempts an EVAL script from eviction */
-        script_store_release(script_store_add(cache->store, text, entry->text->sha, 0, 0, true));
+        script_store_release(script_store_add(cache->store, entry->text, true));
         return entry;
     }
-    uint32_t flags;
-    size_t skip;
-    if (!script_flags_read(text, &flags, &skip, error))
+    struct script_text script = {.text = text};
+    if (!script_flags_read(text, &script.flags, &script.skip, error))
         return NULL;
     size_t before = error->len;
     BUF_PUT_LIT(error, "ERR Error compiling script (new function): ");
-    int function = cache_compile(cache, text, skip, error);
+    int function = script_vm_compile(cache->vm, body_of(&script), error);
     if (!function)
         return NULL;
     error->len = before;
-    sha1_hex(text, sha);
-    struct script_text *known = script_store_add(cache->store, text, sha, flags, skip, is_loaded);
-    return cache_use(cache, cache_add(cache, known, hash, function));
+    sha1_hex(text, script.sha);
+    script.is_declared = script_keys_are_declared(body_of(&script), cache->names);
+    return cache_use(cache,
+                     cache_add(cache, script_store_add(cache->store, &script, is_loaded), hash, function));
 }

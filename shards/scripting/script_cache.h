@@ -16,15 +16,16 @@ struct script_entry {
 struct script_cache {
     struct script_store *store;
     struct script_vm *vm;
+    const struct command_names *names;
     uint64_t hash_seed;
     struct hashtable by_sha;
     struct hashtable by_text;
     uint64_t drops; /* store->drops at the last sweep */
 };
 
-/* Borrows store and VM. */
+/* Borrows store, VM and the engine's command names. */
 void script_cache_init(struct script_cache *cache, struct script_store *store, struct script_vm *vm,
-                       uint64_t hash_seed);
+                       const struct engine *engine);
 void script_cache_deinit(struct script_cache *cache);
 
 /* Returns the compiled script with this SHA-1, or NULL if it is not in the store. */

@@ -139,7 +139,7 @@ struct scripting *scripting_of(struct shard *shard) {
     if (LIKELY(scripting->vm != NULL))
         return scripting;
     scripting->vm = scripting_new_vm(shard);
-    script_cache_init(&scripting->cache, shard->server->scripts, scripting->vm, shard->engine.hash_seed);
+    script_cache_init(&scripting->cache, shard->server->scripts, scripting->vm, &shard->engine);
     return scripting;
 }
 
@@ -284,8 +284,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     } else if (x->undo != NULL) { /* that of EXEC */
         x->needs_retry = needs_global;
     } else {
-        if (needs_global) /* script_keys.h was wrong */
-            resp_error(x->out, BYTES_LIT("ERR Script attempted to access a key that it did not declare"));
+        must(!needs_global); /* it can access everything, or has a proof (script_keys.h) */
         monitor_flush(shard);
     }
 }

@@ -1,7 +1,9 @@
-/* Static detection of scripts that use only declared keys. */
+/* The proof that a script uses only declared keys: examples, and random scripts whose commands are checked as they run. */
 #include "core/script/script_keys.h"
 
-#include "core/base/attr.h"
+#include "core/base/rng.h"
+#include "core/command/command_names.h"
+#include "test/unit/core/script/script_fixture.h"
 
 #include <criterion/criterion.h>
 
@@ -25,10 +27,13 @@ Test(script_keys, declared_keys_are_recognized) {
         "--[[ redis.call('get', 'x') ]] return redis.call('ping')",
         "return redis.call('hset', KEYS[1], 'f', redis.call('get', KEYS[2]))",
         "return redis.call('object', 'encoding', KEYS[1])",
+        "local key = KEYS[1] do local key = 'x' key = 'y' end return redis.call('get', key)",
+        "local a, b = unpack(KEYS) redis.call('rename', a, b)",
+        "for i = 1, #KEYS, 2 do redis.call('rename', KEYS[i], KEYS[i + 1]) end",
         "local t = {} t.key = 'x' local key = KEYS[1] redis.call('get', key)",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect(script_keys_are_declared(bytes_cstr(texts[i])), "%s", texts[i]);
+        cr_expect(script_keys_are_declared(bytes_cstr(texts[i]), NULL), "%s", texts[i]);
 }
 
 Test(script_keys, possible_undeclared_keys_are_detected) {
@@ -58,9 +63,167 @@ Test(script_keys, possible_undeclared_keys_are_detected) {
         "return redis.call('sort', KEYS[1], 'by', 'x*')",
         "redis.call('select', 1) return redis.call('get', KEYS[1])",
         "return redis.call('flushall')",
+        "return redis.call('sort_ro', KEYS[1], 'by', 'x*')",
+        "return redis.call('mset', KEYS[1], unpack(ARGV))",
+        "return redis.call('bitop', unpack(ARGV))",
+        "return redis.call('xgroup', unpack(ARGV))",
+        "return redis.call('pubsub', ARGV[1], ARGV[2])",
+        "local x KEYS[1], x = ARGV[1], 1 return redis.call('get', KEYS[1])",
+        "local _, t = ipairs(KEYS) t[1] = 'x' return redis.call('get', KEYS[1])",
+        "local function unpack() return 'x' end return redis.call('get', unpack(KEYS))",
+        "local KEYS = ARGV return redis.call('get', KEYS[1])",
         "return redis.call('get', KEYS[1]",
         "return [[redis]] .. redis.call('get', [==[x]==])",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect_not(script_keys_are_declared(bytes_cstr(texts[i])), "%s", texts[i]);
+        cr_expect_not(script_keys_are_declared(bytes_cstr(texts[i]), NULL), "%s", texts[i]);
+}
+
+Test(script_keys, renamed_commands_are_judged_by_what_they_run) {
+    struct command_names *names = command_names_new();
+    const char *why;
+    cr_assert(command_names_rename(names, BYTES_LIT("get"), BYTES_LIT("fetch"), &why));
+    cr_assert(command_names_rename(names, BYTES_LIT("keys"), BYTES_LIT("get"), &why));
+    cr_expect(script_keys_are_declared(BYTES_LIT("redis.call('fetch', KEYS[1])"), names));
+    cr_expect_not(script_keys_are_declared(BYTES_LIT("redis.call('get', KEYS[1])"), names));
+    command_names_free(names);
+}
+
+/* ---- random scripts ---- */
+
+enum { RANDOM_SCRIPTS = 20000, RANDOM_DEPTH_MAX = 4, ALWAYS_FINITE = 4 };
+
+/* @S is a statement, @E an expression, @V a variable, @C a command with arguments, @N the name of any command. The first
+ * ALWAYS_FINITE forms of each list lead to no deeper nesting of their own kind. */
+static const char *const statement_forms[] = {
+    "redis.pcall(@C)",
+    "local @V = @E",
+    "local a, b = @E, @E",
+    "@V = @E",
+    "@S @S",
+    "@S redis.pcall(@C)",
+    "local a, b = @E",
+    "local a = KEYS[1] @S @S",
+    "a, b = @E, @E",
+    "@V[1] = @E",
+    "KEYS[1], b = @E, @E",
+    "b, KEYS[1] = @E, @E",
+    "do @S end",
+    "for _, a in ipairs(@E) do @S end",
+    "for a, b in pairs(KEYS) do @S end",
+    "for a, b in @E do @S break end",
+    "local function f(@V, ...) @S return @E end f(@E, @E, @E)",
+    "function a() return 'x' end",
+    "repeat local a = @E until redis.pcall(@C)",
+    "pcall(@E, @C)",
+    "table.insert(@E, 1, 'x')",
+    "local _, b = pairs(@E) b[1] = 'x'",
+    "local unpack = function() return 'x' end",
+};
+static const char *const expression_forms[] = {
+    "KEYS[1]",
+    "a",
+    "'x'",
+    "unpack(ARGV)",
+    "KEYS[1]",
+    "KEYS[2]",
+    "KEYS[#KEYS]",
+    "b",
+    "a",
+    "1",
+    "ARGV[1]",
+    "KEYS",
+    "ARGV",
+    "unpack(KEYS)",
+    "unpack(@E)",
+    "(@E)",
+    "@E .. 'x'",
+    "nil or @E",
+    "@E and 'x'",
+    "...",
+    "{@E}",
+    "select(2, @E)",
+    "ipairs(KEYS)",
+    "redis.pcall",
+    "redis.pcall(@C)",
+    "KEYS[1]:upper()",
+    "_G.KEYS",
+    "#KEYS",
+};
+static const char *const variable_forms[] = {"a", "b", "a", "b", "KEYS", "ipairs"};
+static const char *const command_forms[] = {
+    "'get', @E",
+    "'mset', @E, @E",
+    "'rename', @E, @E",
+    "'@N', @E, @E",
+    "'@N', @E, @E, @E, @E",
+    "'@N', @E",
+    "'@N', KEYS[1], unpack(ARGV)",
+    "'@N', unpack(KEYS)",
+    "'bitop', @E",
+    "'object', @E, @E",
+    "@E, @E",
+};
+
+#define PICK(rng, forms, depth)                                                                              \
+    (forms)[rng_below(rng, (depth) < RANDOM_DEPTH_MAX ? COUNT_OF(forms) : ALWAYS_FINITE)]
+
+static void put_command_name(struct rng *rng, struct buf *text) {
+    const struct command *command = command_get((enum command_id)(1 + rng_below(rng, COMMAND_COUNT - 1)));
+    if (command->parent != COMMAND_NONE)
+        buf_printf(text, "%s', '", command_get((enum command_id)command->parent)->name);
+    buf_printf(text, "%s", command->name);
+}
+
+static void expand(struct rng *rng, const char *form, int depth, struct buf *text) {
+    for (; *form; form++) {
+        switch (*form == '@' ? *++form : 0) {
+        case 'S': expand(rng, PICK(rng, statement_forms, depth), depth + 1, text); break;
+        case 'E': expand(rng, PICK(rng, expression_forms, depth), depth + 1, text); break;
+        case 'V': expand(rng, PICK(rng, variable_forms, depth), depth + 1, text); break;
+        case 'C': expand(rng, PICK(rng, command_forms, depth), depth + 1, text); break;
+        case 'N': put_command_name(rng, text); break;
+        default: buf_put_char(text, *form);
+        }
+    }
+}
+
+/* Runs a command only if it needs nothing but keys whose names start with "key". */
+static bool call_if_declared(void *ctx, struct script_run *run, const struct command *command, int argc,
+                             const struct bytes *argv, struct buf *reply) {
+    (void)run;
+    ((struct script_fixture *)ctx)->calls++;
+    bool is_declared =
+        command->scope <= SCOPE_LEND || (command->scope == SCOPE_CONN && command->id != COMMAND_SELECT &&
+                                         !command_queries_all_shards(command));
+    struct command_keys keys;
+    command_keys_init(&keys);
+    if (command_keys_find(command, argc, argv, &keys))
+        for (int i = 0; i < keys.count; i++)
+            is_declared &= argv[keys.index[i]].len == 4 && memcmp(argv[keys.index[i]].ptr, "key", 3) == 0;
+    command_keys_deinit(&keys);
+    BUF_PUT_LIT(reply, "$1\r\nx\r\n");
+    return is_declared;
+}
+
+Test(script_keys, a_script_with_a_proof_uses_no_other_key) {
+    static const char *const keys[] = {"key1", "key2", NULL}, *const args[] = {"1", "x", "y", NULL};
+    struct script_fixture fixture = {.proto = 2};
+    struct script_host host = {.ctx = &fixture, .call = call_if_declared, .must_stop = fixture_must_stop};
+    fixture.vm = script_vm_new(&host, "8.8.0", SIZE_MAX / 2);
+    struct rng rng;
+    rng_init(&rng, 1);
+    struct buf text = {0};
+    for (int i = 0; i < RANDOM_SCRIPTS; i++) {
+        text.len = 0;
+        expand(&rng, "local a, b = KEYS[1], ARGV[2] @S redis.pcall(@C)", 0, &text);
+        buf_put_char(&text, '\0');
+        if (!script_keys_are_declared(bytes_cstr(text.ptr), NULL))
+            continue;
+        script_fixture_run(&fixture, text.ptr, keys, args);
+        cr_assert_neq(fixture.run.stop, SCRIPT_NEEDS_RETRY, "%s", text.ptr);
+    }
+    cr_expect_gt(fixture.calls, RANDOM_SCRIPTS / 50, "only %d commands were checked", fixture.calls);
+    buf_deinit(&text);
+    script_fixture_close(&fixture);
 }
