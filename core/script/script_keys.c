@@ -8,8 +8,8 @@
  *   redis.log  redis.sha1hex  ...                                        no command runs
  *   redis.call("name", ...)  redis.pcall("name", ...)                    with a key wherever the command may take one
  *
- *   I1  Each expression of a harmful kind stands for one doubt. No variable, field or operator keeps such a kind, so any
- *       use that is not listed here leaves its doubt.
+ *   I1  Each expression of a harmful kind stands for one doubt. No variable, field or operator keeps such a kind, so
+ *       any use that is not listed here leaves its doubt.
  *   I2  A key is KEYS[...], a result of unpack(KEYS), or a local variable that starts as a key. An assignment to one
  *       raises a doubt that nothing removes. */
 #include "core/script/script_keys.h"

@@ -11,8 +11,8 @@
 
 struct command_names;
 
-/* True if every command that `text` can run takes its keys from KEYS, in the current database; false if not, if unknown,
- * or if `text` is not valid Lua. `names` is the rename-command mapping, or NULL. */
+/* True if every command that `text` can run takes its keys from KEYS, in the current database; false if not, if
+ * unknown, or if `text` is not valid Lua. `names` is the rename-command mapping, or NULL. */
 bool script_keys_are_declared(struct bytes text, const struct command_names *names);
 
 /* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */

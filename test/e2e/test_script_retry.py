@@ -198,3 +198,17 @@ def test_the_log_names_a_script_that_stops_all_shards(new_server):
         client("EVALSHA", sha, 1, key, 1)
     wait_until(lambda: f"Script {sha} stops all shards" in server.log())
     assert server.log().count("key-placement-prefixes (") == 1
+
+
+@pytest.mark.parametrize("script, words, reply", [
+    ("return redis.call('MSET', KEYS[1], unpack(ARGV))", "1 a 1 b 2 c 3", "OK"),
+    ("redis.call('INCR', KEYS[1]) return redis.call('XGROUP', unpack(ARGV))", "1 a CREATE bb g $ MKSTREAM", "OK"),
+    ("return redis.call('PUBSUB', ARGV[1], ARGV[2])", "0 NUMSUB x", [b"x", 0]),
+    ("return redis.call('BITOP', unpack(ARGV))", "0 OR a b c", 0),
+    ("local x KEYS[1], x = ARGV[1], 1 return redis.call('INCR', KEYS[1])", "1 a b", 1),
+    ("local _, t = ipairs(KEYS) t[1] = ARGV[1] return redis.call('INCR', KEYS[1])", "1 a b", 1),
+    ("redis.call('SADD', KEYS[1], 1) return redis.call('SORT_RO', KEYS[1], 'BY', 'w*')", "1 a", [b"1"]),
+])
+def test_a_script_that_only_seems_to_use_declared_keys_succeeds(client, script, words, reply):
+    """As in Redis 8.8.0."""
+    assert client("EVAL", script, *words.split()) == reply

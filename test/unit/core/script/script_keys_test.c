@@ -1,9 +1,10 @@
-/* The proof that a script uses only declared keys: examples, and random scripts whose commands are checked as they run. */
+/* The proof that a script uses only declared keys: examples, and random scripts checked as they run. */
 #include "core/script/script_keys.h"
 
 #include "core/base/rng.h"
 #include "core/command/command_names.h"
 #include "test/unit/core/script/script_fixture.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 
@@ -91,10 +92,10 @@ Test(script_keys, renamed_commands_are_judged_by_what_they_run) {
 
 /* ---- random scripts ---- */
 
-enum { RANDOM_SCRIPTS = 20000, RANDOM_DEPTH_MAX = 4, ALWAYS_FINITE = 4 };
+enum { RANDOM_STATEMENTS = 20000, SCRIPT_STATEMENTS = 40, RANDOM_DEPTH_MAX = 4, ALWAYS_FINITE = 4 };
 
-/* @S is a statement, @E an expression, @V a variable, @C a command with arguments, @N the name of any command. The first
- * ALWAYS_FINITE forms of each list lead to no deeper nesting of their own kind. */
+/* @S is a statement, @E an expression, @V a variable, @C a command with arguments, @N the name of any command. The
+ * first ALWAYS_FINITE forms of each list lead to no deeper nesting of their own kind. */
 static const char *const statement_forms[] = {
     "redis.pcall(@C)",
     "local @V = @E",
@@ -212,18 +213,26 @@ Test(script_keys, a_script_with_a_proof_uses_no_other_key) {
     struct script_host host = {.ctx = &fixture, .call = call_if_declared, .must_stop = fixture_must_stop};
     fixture.vm = script_vm_new(&host, "8.8.0", SIZE_MAX / 2);
     struct rng rng;
-    rng_init(&rng, 1);
+    rng_init(&rng, test_seed());
     struct buf text = {0};
-    for (int i = 0; i < RANDOM_SCRIPTS; i++) {
-        text.len = 0;
-        expand(&rng, "local a, b = KEYS[1], ARGV[2] @S redis.pcall(@C)", 0, &text);
+    /* A script grows by the statements with which it keeps its proof and runs to its end. */
+    for (int i = 0; i < RANDOM_STATEMENTS; i++) {
+        if (i % SCRIPT_STATEMENTS == 0) {
+            text.len = 0;
+            BUF_PUT_LIT(&text, "local a, b = KEYS[1], KEYS[2] ");
+        }
+        size_t kept = text.len;
+        expand(&rng, i % 2 ? "@S " : "redis.pcall(@C) ", 0, &text);
         buf_put_char(&text, '\0');
-        if (!script_keys_are_declared(bytes_cstr(text.ptr), NULL))
-            continue;
-        script_fixture_run(&fixture, text.ptr, keys, args);
-        cr_assert_neq(fixture.run.stop, SCRIPT_NEEDS_RETRY, "%s", text.ptr);
+        bool has_proof = script_keys_are_declared(bytes_of(text.ptr, --text.len), NULL);
+        if (has_proof) {
+            script_fixture_run(&fixture, text.ptr, keys, args);
+            cr_assert_neq(fixture.run.stop, SCRIPT_NEEDS_RETRY, "%s", text.ptr);
+        }
+        if (!has_proof || fixture.out.ptr[0] == '-')
+            text.len = kept;
     }
-    cr_expect_gt(fixture.calls, RANDOM_SCRIPTS / 50, "only %d commands were checked", fixture.calls);
+    cr_expect_gt(fixture.calls, RANDOM_STATEMENTS / 10, "only %d commands were checked", fixture.calls);
     buf_deinit(&text);
     script_fixture_close(&fixture);
 }
