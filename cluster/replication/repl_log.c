@@ -53,7 +53,7 @@ void repl_log_end_group(struct repl_log *log) {
 void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc, const struct bytes *argv) {
     dcheck(log->is_on);
     struct repl_chunk *slot = log->target.slot;
-    if (log->is_muted || (log->target.is_slot && slot == NULL))
+    if (log->target.is_slot && slot == NULL)
         return;
     struct buf *records = slot ? &slot->records : &get_tail(log)->records; /* I3 */
     struct repl_record record = {.position = slot ? slot->position : log->position,

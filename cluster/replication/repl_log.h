@@ -57,7 +57,6 @@ struct repl_target {
 /* Initially all zero. */
 struct repl_log {
     bool is_on;
-    bool is_muted; /* redis.set_repl excludes replicas */
     struct repl_position position;
     uint32_t local_sequence;
     /* Orders the commands of one request that run on several shards at once. Normally 0. */

@@ -74,7 +74,8 @@ void effect_signal_modified(struct key_view *kv) {
 
 void effect_put_for_replicas(const struct exec *x, struct effect effect) {
     const struct engine_ops *ops = &x->engine->ops;
-    if (ops->on_effect == NULL || x->engine->is_replaying || x->is_replicated)
+    if (ops->on_effect == NULL || x->engine->is_replaying || x->is_replicated ||
+        (x->omitted_sinks & EFFECT_SINK_REPLICAS))
         return;
     struct bytes name = effect_name(x, effect.argv[0]);
     if (LIKELY(name.ptr == effect.argv[0].ptr)) {
@@ -89,6 +90,10 @@ void effect_put_for_replicas(const struct exec *x, struct effect effect) {
     mem_free(argv);
 }
 
+static bool goes_to_aof(const struct exec *x, const struct engine *engine) {
+    return engine->effects_on && !(x->omitted_sinks & EFFECT_SINK_AOF);
+}
+
 /* Slow path: the effect may have to be encoded, signalled or charged to another shard. It is replayed in `db`. */
 ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc, const struct bytes *argv) {
     effect_put_for_replicas(kv->x, (struct effect){db, argc, argv, kv->key, kv->entry});
@@ -96,7 +101,7 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc,
         struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
         owner_effects->dirty++;
         kv->lent->is_changed |= !kv->is_metadata_only;
-        if (kv->x->engine->effects_on) {
+        if (goes_to_aof(kv->x, kv->x->engine)) {
             effect_select(&owner_effects->text, &owner_effects->db, db);
             effect_write(&owner_effects->text, effect_name(kv->x, argv[0]), argc, argv);
         }
@@ -105,7 +110,7 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc,
     struct engine *engine = key_engine(kv);
     engine->stats.dirty++;
     signal_modified(engine, kv);
-    if (engine->effects_on) {
+    if (goes_to_aof(kv->x, engine)) {
         effect_select(&engine->effects, &engine->effects_db, db);
         effect_write(&engine->effects, effect_name(kv->x, argv[0]), argc, argv);
     }
@@ -157,9 +162,17 @@ void effect_put_del(struct key_view *kv) {
     effect_put(kv, 2, argv);
 }
 
-void effect_put_implicit_del(struct key_view *kv) {
-    effect_put_del(kv);
+void effect_put_implicit(struct key_view *kv, int argc, const struct bytes *argv) {
+    uint8_t omitted_sinks = kv->x->omitted_sinks;
+    kv->x->omitted_sinks = 0;
+    effect_put(kv, argc, argv);
+    kv->x->omitted_sinks = omitted_sinks;
     --*effect_dirty_counter(kv);
+}
+
+void effect_put_implicit_del(struct key_view *kv) {
+    struct bytes argv[2] = {BYTES_LIT("DEL"), kv->key};
+    effect_put_implicit(kv, 2, argv);
 }
 
 void effect_put_global(struct exec *x, int argc, const struct bytes *argv) {
@@ -167,7 +180,7 @@ void effect_put_global(struct exec *x, int argc, const struct bytes *argv) {
     engine->stats.dirty += engine->shard_index == 0;
     if (engine->shard_index == 0)
         effect_put_for_replicas(x, (struct effect){.db = x->db, .argc = argc, .argv = argv});
-    if (!engine->effects_on)
+    if (!goes_to_aof(x, engine))
         return;
     effect_select(&engine->effects, &engine->effects_db, x->db);
     effect_write(&engine->effects, effect_name(x, argv[0]), argc, argv);

@@ -248,6 +248,8 @@ struct exec {
      * paused. */
     bool is_lazy_expiry_paused;
     bool is_nested; /* inside EXEC or a script: the command can neither block nor be deferred */
+    uint8_t
+        omitted_sinks; /* enum effect_sink: these do not get the effects, except expiry (redis.set_repl) */
 
     /* Outputs, set by the handler. */
     bool is_deferred; /* no reply yet: the client is blocked, or an upper layer replies later */
@@ -323,6 +325,9 @@ void exec_ready(struct key_view *kv);
 
 /* ---- effects: the only way to propagate a mutation to the AOF and replicas (effect.c) ---- */
 
+/* Where effects go. The values are those of redis.REPL_AOF, REPL_REPLICA and REPL_ALL. */
+enum effect_sink { EFFECT_SINK_AOF = 1, EFFECT_SINK_REPLICAS = 2, EFFECT_SINK_ALL = 3 };
+
 /* Propagates argv, a deterministic command that reproduces a mutation of the key. Copies argv. Also increments the
  * dirty counter and signals the key as modified. */
 void effect_put(struct key_view *kv, int argc, const struct bytes *argv);
@@ -342,7 +347,10 @@ bool effect_try_put_command(struct key_view *dest) ATTR_MUST_USE;
 /* Propagates DEL key. */
 void effect_put_del(struct key_view *kv);
 
-/* Propagates DEL key for an expired or evicted key, without incrementing the dirty counter. */
+/* Propagates an expiry or eviction. Unlike effect_put, ignores x->omitted_sinks and does not count as a change. */
+void effect_put_implicit(struct key_view *kv, int argc, const struct bytes *argv);
+
+/* The same for DEL key. */
 void effect_put_implicit_del(struct key_view *kv);
 
 /* Propagates a keyless command (SWAPDB). Every shard emits its own copy; only shard 0 counts it as a change. */

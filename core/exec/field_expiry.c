@@ -32,8 +32,7 @@ static void flush_expired(struct expired_fields *fields) {
         argv[2 + i] = bytes_of(fields->text.ptr + from, fields->ends[i] - from);
         from = fields->ends[i];
     }
-    effect_put(fields->kv, (int)(2 + fields->count), argv);
-    --*effect_dirty_counter(fields->kv); /* expiry does not count as a change */
+    effect_put_implicit(fields->kv, (int)(2 + fields->count), argv);
     fields->kv->x->engine->stats.expired_fields += fields->count;
     fields->count = 0;
     buf_clear(&fields->text, SIZE_MAX);
@@ -61,8 +60,7 @@ static bool remove_expired(struct key_view *kv, size_t max, struct field_event *
 
 void field_expiry_remove(struct key_view *kv, struct bytes field) {
     struct bytes argv[3] = {BYTES_LIT("HDEL"), kv->key, field};
-    effect_put(kv, 3, argv);
-    --*effect_dirty_counter(kv);
+    effect_put_implicit(kv, 3, argv);
     kv->x->engine->stats.expired_fields++;
     bool existed = hash_remove(kv->entry, field);
     must(existed);

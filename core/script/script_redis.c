@@ -246,7 +246,7 @@ static int redis_set_repl(lua_State *L) {
     if (lua_gettop(L) != 1)
         return script_lua_fail(L, "redis.set_repl() requires one argument.");
     lua_Number flags = lua_tonumber(L, 1);
-    if (!(flags > -1 && flags < SCRIPT_REPL_ALL + 1))
+    if (!(flags > -1 && flags < EFFECT_SINK_ALL + 1))
         return script_lua_fail(
             L, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
     vm->run->repl = (uint8_t)flags;
@@ -309,10 +309,10 @@ static const struct {
     {"LOG_NOTICE", 2},
     {"LOG_WARNING", LOG_WARNING_LEVEL},
     {"REPL_NONE", 0},
-    {"REPL_AOF", SCRIPT_REPL_AOF},
-    {"REPL_SLAVE", SCRIPT_REPL_REPLICA},
-    {"REPL_REPLICA", SCRIPT_REPL_REPLICA},
-    {"REPL_ALL", SCRIPT_REPL_ALL},
+    {"REPL_AOF", EFFECT_SINK_AOF},
+    {"REPL_SLAVE", EFFECT_SINK_REPLICAS},
+    {"REPL_REPLICA", EFFECT_SINK_REPLICAS},
+    {"REPL_ALL", EFFECT_SINK_ALL},
 };
 
 /* "7.4.0" as 0x00070400. */

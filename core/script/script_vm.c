@@ -221,7 +221,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     must(!vm->run);
     run->db = run->x->db;
     run->proto = SCRIPT_PROTO;
-    run->repl = SCRIPT_REPL_ALL;
+    run->repl = EFFECT_SINK_ALL;
     run->has_written = false;
     run->is_due = false;
     run->stop = SCRIPT_RUNNING;

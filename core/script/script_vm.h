@@ -29,9 +29,6 @@ enum script_flag {
     SCRIPT_HAS_FLAGS = 1 << 5, /* flags were declared, so missing ones are enforced */
 };
 
-/* Bits of redis.set_repl. */
-enum script_repl { SCRIPT_REPL_AOF = 1, SCRIPT_REPL_REPLICA = 2, SCRIPT_REPL_ALL = 3 };
-
 /* Why a run was aborted. The result of an aborted script is discarded. */
 enum script_stop {
     SCRIPT_RUNNING,
@@ -49,7 +46,7 @@ struct script_run {
 
     int db;
     uint8_t proto;
-    uint8_t repl; /* enum script_repl */
+    uint8_t repl; /* enum effect_sink: set by redis.set_repl */
     bool has_written;
     bool is_due; /* set by the host after slow commands: call must_stop now */
     enum script_stop stop;

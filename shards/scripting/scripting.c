@@ -4,7 +4,6 @@
  * errors apply only until the script's first write; after that it must run to completion. */
 #include "shards/scripting/scripting.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/write_check.h"
@@ -79,16 +78,12 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         monitor_feed_script_call(shard, run->db, command, argc, argv);
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
-    bool was_logging = shard->engine.effects_on;
-    if (UNLIKELY(run->repl != SCRIPT_REPL_ALL) && effect_is_wanted(&shard->engine) &&
+    if (UNLIKELY(run->repl != EFFECT_SINK_ALL) && effect_is_wanted(&shard->engine) &&
         (command->flags & CMD_WRITE))
         server_note_unpropagated_write(shard->server);
-    if (UNLIKELY(run->repl == 0))
-        shard->engine.effects_on = false;
-    shard->repl_log->is_muted = !(run->repl & SCRIPT_REPL_REPLICA);
+    run->x->omitted_sinks = run->repl ^ EFFECT_SINK_ALL;
     enum nested_result end = nested_run(run->x, &call, reply);
-    shard->repl_log->is_muted = false;
-    shard->engine.effects_on = was_logging;
+    run->x->omitted_sinks = 0;
     run->is_due = script_busy_is_due(shard);
     if (end == NESTED_DONE && (command->flags & CMD_WRITE))
         run->has_written = true;

@@ -92,6 +92,7 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
         .is_from_primary = outer->is_from_primary,
         .is_lazy_expiry_paused = outer->is_lazy_expiry_paused || may_lose_effects,
         .is_nested = true,
+        .omitted_sinks = outer->omitted_sinks,
         .lent = outer->lent,
         .undo = outer->undo,
         .conn = outer->conn,
