@@ -150,7 +150,7 @@ struct conn *conn_new(struct conn_host *host, uint64_t id) {
 struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
     struct conn *conn = conn_new(host, id);
     conn_init_addresses(conn, fd);
-    if (io_stream_start(host->io, &conn->stream, &conn_stream_ops, fd) != ERR_OK) {
+    if (io_stream_start(conn_host_io(host), &conn->stream, &conn_stream_ops, fd) != ERR_OK) {
         conn_free(conn);
         return NULL;
     }
@@ -163,7 +163,7 @@ void conn_secure(struct conn *conn) {
 }
 
 bool conn_detach(struct conn *conn) {
-    conn->is_detached = io_stream_detach(conn->host->io, &conn->stream);
+    conn->is_detached = io_stream_detach(conn_host_io(conn->host), &conn->stream);
     return conn->is_detached;
 }
 
@@ -176,14 +176,15 @@ void conn_set_host(struct conn *conn, struct conn_host *host) {
 }
 
 bool conn_attach(struct conn *conn) {
-    if (io_stream_start(conn->host->io, &conn->stream, &conn_stream_ops, conn->stream.fd) != ERR_OK) {
+    if (io_stream_start(conn_host_io(conn->host), &conn->stream, &conn_stream_ops, conn->stream.fd) !=
+        ERR_OK) {
         conn_close(conn, CONN_CLOSED_BY_LIMIT);
         conn_on_closed(&conn->stream);
         return false;
     }
     conn->is_detached = false;
     if (conn->close_asap)
-        io_stream_close(conn->host->io, &conn->stream);
+        io_stream_close(conn_host_io(conn->host), &conn->stream);
     return !conn->close_asap;
 }
 
@@ -218,7 +219,7 @@ void conn_close(struct conn *conn, enum conn_close_reason why) {
     link_remove(&conn->paused_link);
     conn_leave_monitor(conn);
     if (!conn->is_detached)
-        io_stream_close(conn->host->io, &conn->stream);
+        io_stream_close(conn_host_io(conn->host), &conn->stream);
     if (conn->host->on_closing)
         conn->host->on_closing(conn);
 }

@@ -77,6 +77,8 @@ struct conn_host {
     bool (*on_command)(struct conn *conn, const struct conn_request *request);
     /* Input processing was deferred; the host must call conn_resume in a later iteration. */
     void (*on_deferred)(struct conn *conn);
+    /* Optional. Debug builds call it before each use of a socket. */
+    void (*assert_own_thread)(const struct conn_host *host);
     /* The socket is closed and in_flight is 0: the last call about this connection, which the host then frees. */
     void (*on_gone)(struct conn *conn);
     /* The connection is being closed, for whatever reason; may be NULL. */
@@ -124,6 +126,15 @@ struct conn_host {
     uint32_t senders; /* connections that sent input in this period */
     uint64_t protocol_errors;
 };
+
+/* The host's io, for a socket call. Only on the host's own thread. */
+static inline struct io *conn_host_io(const struct conn_host *host) {
+#ifndef NDEBUG
+    if (host->assert_own_thread)
+        host->assert_own_thread(host);
+#endif
+    return host->io;
+}
 
 enum conn_close_reason {
     CONN_OPEN,
@@ -190,7 +201,7 @@ struct conn {
     struct link all_link;          /* the shard's list of connections */
     struct hashtable_node id_node; /* the shard's index by ID, until conn_close */
     struct link output_link;       /* host->with_output */
-    struct link paused_link;       /* the shard's paused or resumable list */
+    struct link paused_link;       /* a list of shards/suspend/conn_suspend.h */
     struct link monitor_link;      /* the shard's MONITOR list */
 
     /* input */

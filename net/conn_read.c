@@ -311,9 +311,9 @@ static size_t conn_read_ahead_bytes(const struct conn *conn) {
 void conn_apply_backpressure(struct conn *conn) {
     if (conn->is_blocked &&
         conn->query.len - conn->query_start + conn_large_arg_bytes(conn) >= conn_read_ahead_bytes(conn))
-        io_stream_pause(conn->host->io, &conn->stream);
+        io_stream_pause(conn_host_io(conn->host), &conn->stream);
     else
-        io_stream_resume(conn->host->io, &conn->stream);
+        io_stream_resume(conn_host_io(conn->host), &conn->stream);
 }
 
 static void conn_take_data(struct conn *conn, struct bytes data) {
@@ -390,7 +390,7 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
     if (UNLIKELY(conn->is_reading)) {
         buf_put_bytes(&conn->deferred_input, data);
         if (conn->deferred_input.len > CONN_READ_AHEAD_MAX_BYTES)
-            io_stream_pause(conn->host->io, stream);
+            io_stream_pause(conn_host_io(conn->host), stream);
         return;
     }
     conn_take_data(conn, data);

@@ -47,7 +47,7 @@ ATTR_NOINLINE static bool conn_send_queue(struct conn *conn) {
     struct iovec pieces[OUTPUT_PIECES_MAX];
     size_t count = COUNT_OF(pieces);
     size_t offered = out_queue_peek(&conn->waiting, pieces, &count, OUTPUT_SEND_BYTES_MAX);
-    size_t sent = io_stream_sendv_now(conn->host->io, &conn->stream, pieces, count);
+    size_t sent = io_stream_sendv_now(conn_host_io(conn->host), &conn->stream, pieces, count);
     out_queue_consume(&conn->waiting, sent);
     conn_count_send(conn, sent);
     conn_recount(conn);
@@ -162,7 +162,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn);
     conn_take_output(conn);
     conn_count_send(conn, conn->sending.len);
-    io_stream_send(host->io, &conn->stream, buf_bytes(&conn->sending));
+    io_stream_send(conn_host_io(host), &conn->stream, buf_bytes(&conn->sending));
     return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn) ||
            conn->sending.cap > OUTPUT_FREE_BYTES;
 }
@@ -219,7 +219,7 @@ static void conn_send_early(struct conn *conn) {
         conn->waiting.count || conn->out.refs || conn_output_bytes(conn) > host->output_check_bytes ||
         !io_stream_can_send(&conn->stream))
         return; /* leave it to conn_flush, which checks the limits */
-    size_t sent = io_stream_send_now(host->io, &conn->stream, buf_bytes(&conn->out));
+    size_t sent = io_stream_send_now(conn_host_io(host), &conn->stream, buf_bytes(&conn->out));
     conn_count_send(conn, sent);
     if (sent < conn->out.len) {
         buf_consume(&conn->out, sent);

@@ -24,6 +24,7 @@
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/watch.h"
 
 #include <stdio.h>
@@ -148,7 +149,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->tracked_items = shard->tracking->table.items;
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         a->topics[kind] = shard->pubsub->home_topics[kind];
-    a->waiting_clients = client_pause_count(shard) + shard->blocking->count;
+    a->waiting_clients = conn_suspend_count(shard, SUSPEND_PAUSE) + shard->blocking->count;
     a->timed_clients = shard->blocking->timed_count;
     a->blocking_keys = wait_queue_key_count(shard->wait_queue);
     a->blocking_keys_on_nokey = wait_queue_nokey_count(shard->wait_queue);

@@ -87,13 +87,6 @@ static void accept_on_handoff(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-bool accept_handle_while_busy(struct shard *shard, struct message *message) {
-    if (message->run != accept_on_handoff)
-        return false;
-    accept_on_handoff(shard, message);
-    return true;
-}
-
 void accept_open_pending(struct shard *shard) {
     struct link *node;
     while ((node = link_pop_front(&shard->accepted_sockets)) != NULL) {
@@ -144,6 +137,7 @@ static void accept_assign(const struct listener *listener, int fd, struct shard 
     }
     struct pending_conn *pending_conn = mem_zalloc(sizeof *pending_conn);
     pending_conn->message.run = accept_on_handoff;
+    pending_conn->message.run_while_busy = shard_run_while_busy;
     pending_conn->socket = socket;
     shard_send(self, target->index, &pending_conn->message);
 }

@@ -23,9 +23,6 @@ void accept_on_shard_port(struct io_listener *listener, int fd);
 /* Opens the connections assigned to this shard. On its own thread, once per event loop iteration. */
 void accept_open_pending(struct shard *shard);
 
-/* If `message` carries a new connection, queues it for accept_open_pending and returns true. */
-bool accept_handle_while_busy(struct shard *shard, struct message *message);
-
 /* Adds a connection of shard->host to the shard's lists. The caller holds the baton. */
 void accept_add_conn(struct shard *shard, struct conn *conn);
 

@@ -26,6 +26,7 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 #include "shards/suspend/busy.h"
+#include "shards/suspend/conn_suspend.h"
 
 #include <limits.h>
 #include <unistd.h>
@@ -50,7 +51,6 @@ struct moved_conn {
 void conn_move_init(struct conn_move *move) {
     *move = (struct conn_move){0};
     link_init_head(&move->arrivals);
-    link_init_head(&move->held);
 }
 
 /* ---- choosing ---- */
@@ -129,23 +129,9 @@ static void on_arrival(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-bool conn_move_handle_while_busy(struct shard *shard, struct message *message) {
-    if (message->run != on_arrival)
-        return false;
-    on_arrival(shard, message);
-    return true;
-}
-
-static void resume_soon(struct shard *shard, struct conn *conn) {
-    link_remove(&conn->paused_link);
-    link_push_back(&shard->conn_move->held, &conn->paused_link);
+static void resume_after_inbox(struct shard *shard, struct conn *conn) {
+    conn_suspend(conn, SUSPEND_MOVE);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
-}
-
-void conn_move_resume(struct shard *shard) {
-    for (struct link *node; UNLIKELY((node = link_pop_front(&shard->conn_move->held)) != NULL);)
-        if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
-            conn_resume(CONTAINER_OF(node, struct conn, paused_link));
 }
 
 static void start_arrivals(struct shard *shard) {
@@ -155,7 +141,7 @@ static void start_arrivals(struct shard *shard) {
         if (INJECTED(MOVE_LISTED_LATE))
             accept_add_conn(shard, conn);
         if (conn_attach(conn))
-            resume_soon(shard, conn);
+            resume_after_inbox(shard, conn);
     }
 }
 
@@ -183,7 +169,8 @@ void conn_move_before_dispatch(struct shard *shard) {
 
 static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     struct moved_conn *moved = mem_alloc(sizeof *moved);
-    *moved = (struct moved_conn){.message.run = on_arrival, .conn = conn};
+    *moved = (struct moved_conn){.message = {.run = on_arrival, .run_while_busy = shard_run_while_busy},
+                                 .conn = conn};
     client_eviction_remove(conn);
     link_remove(&conn->all_link);
     hashtable_remove(&shard->conns_by_id, &conn->id_node);
@@ -198,7 +185,7 @@ static void end_move(struct shard *shard, struct conn *conn) {
     shard->conn_move->is_holding = shard->conn_move->is_forced = false;
     shard->conn_move->conn_id = 0;
     if (conn != NULL)
-        resume_soon(shard, conn);
+        resume_after_inbox(shard, conn);
 }
 
 void conn_move_after_dispatch(struct shard *shard) {
@@ -230,7 +217,7 @@ void conn_move_while_busy(struct shard *shard) {
     start_arrivals(shard);
     if (shard->conn_move->is_holding)
         end_move(shard, shard_find_conn(shard, shard->conn_move->conn_id));
-    conn_move_resume(shard);
+    conn_suspend_end_now(shard, SUSPEND_MOVE);
 }
 
 bool conn_move_force(struct shard *shard, uint64_t conn_id, unsigned to) {

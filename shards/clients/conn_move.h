@@ -7,7 +7,6 @@
 
 #include "net/conn.h"
 
-struct message;
 struct shard;
 
 /* Per shard. Fields are private. */
@@ -16,7 +15,6 @@ struct conn_move {
     unsigned to;
     bool is_holding;      /* its input is only buffered */
     bool is_forced;       /* by conn_move_force */
-    struct link held;     /* connections whose input runs in the next iteration, by paused_link */
     struct link arrivals; /* their sockets are not started yet; a visitor may add to this */
     /* At the last tick. */
     uint64_t work_ns;
@@ -41,16 +39,11 @@ static inline void conn_move_vote(struct conn *conn, unsigned self, unsigned own
 void conn_move_tick(struct shard *shard);
 void conn_move_consider(struct shard *shard, struct conn *conn);
 
-/* Call in each iteration, after the inbox. Runs the input that was held. */
-void conn_move_resume(struct shard *shard);
-
 /* Call before and after each io_dispatch of the event loop, after resuming connections. */
 void conn_move_before_dispatch(struct shard *shard);
 void conn_move_after_dispatch(struct shard *shard);
 
-/* For the event loop of a busy script. The first takes the message and returns true if it is a connection. The second
- * starts the connections that have arrived, and cancels a move that has begun. */
-bool conn_move_handle_while_busy(struct shard *shard, struct message *message);
+/* For the event loop of a busy script: starts the connections that have arrived, and cancels a move that has begun. */
 void conn_move_while_busy(struct shard *shard);
 
 /* For tests: starts a move whatever the load of shard `to`. Returns false if the shard has no such connection that can

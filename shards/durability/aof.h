@@ -90,9 +90,6 @@ void aof_append_first_marker(struct shard *shard, uint64_t epoch, enum aof_sync 
 /* Appends a marker after the recovered frames and syncs it, blocking, so that a later power cut cannot drop them. */
 void aof_append_recovery_marker(struct shard *shard, uint64_t epoch, uint64_t settled);
 
-/* Runs `message` and returns true if it is a commit notification. These are safe to run inside a busy script. */
-bool aof_handle_while_busy(struct shard *shard, struct message *message);
-
 /* Like aof_append_marker, during a busy script; the marker precedes the script's effects. Returns false if an
  * earlier frame is incomplete, or the policy is `always` or is changing. All requests that arrived before the marker
  * must have run or been rejected. */

@@ -35,8 +35,10 @@ static void send_notices(struct shard *shard, const struct shard_set *targets) {
         if (to == shard->index)
             continue;
         struct commit_notice *notice = mem_alloc(sizeof *notice);
-        *notice = (struct commit_notice){
-            .message.run = on_notice, .from = shard->index, .lsn = shard->aof ? shard->aof->acked : 0};
+        *notice =
+            (struct commit_notice){.message = {.run = on_notice, .run_while_busy = shard_run_while_busy},
+                                   .from = shard->index,
+                                   .lsn = shard->aof ? shard->aof->acked : 0};
         shard_send(shard, to, &notice->message);
     }
 }
@@ -81,13 +83,6 @@ void aof_end_group(struct shard *shard) {
         return;
     commit_queue_end(&shard->aof->commits, &notify);
     commit_and_notify(shard->aof, &notify); /* a busy script in the batch may have stored the parts already */
-}
-
-bool aof_handle_while_busy(struct shard *shard, struct message *message) {
-    if (message->run != on_notice)
-        return false;
-    on_notice(shard, message);
-    return true;
 }
 
 void aof_fail_held_replies(struct shard *shard) {

@@ -53,11 +53,11 @@ static void on_marker(struct shard *shard, struct message *message) {
     mem_free(marker);
 }
 
-bool aof_epoch_handle_while_busy(struct shard *shard, struct message *message) {
-    if (message->run != on_marker)
-        return false;
+/* A marker must keep its place among the effects, so it overtakes no message. */
+static bool on_marker_while_busy(struct shard *shard, struct message *message,
+                                 const struct message_busy *busy) {
     const struct aof_epoch_marker *marker = CONTAINER_OF(message, struct aof_epoch_marker, message);
-    if (marker->member)
+    if (!busy->is_next || marker->member)
         return false;
     bool is_running_script = atomic_load_explicit(&shard->busy->word, memory_order_relaxed) != 0;
     if (shard->aof && is_running_script &&
@@ -104,8 +104,11 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
     }
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct aof_epoch_marker *marker = mem_zalloc(sizeof *marker);
-        *marker = (struct aof_epoch_marker){
-            {.run = on_marker}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
+        *marker = (struct aof_epoch_marker){{.run = on_marker, .run_while_busy = on_marker_while_busy},
+                                            epoch,
+                                            settled,
+                                            sync,
+                                            group ? commit_group_member(group, i) : NULL};
         markers[i] = &marker->message;
     }
     for (unsigned i = 0; i < server->shard_count && INJECTED(UNORDERED_MARKER); i++)

@@ -19,10 +19,6 @@ enum aof_sync aof_epoch_policy(const struct config *config);
 /* Sends a marker if anything was appended since the last one. At each tick, on shard 0's thread. */
 void aof_epoch_tick(struct shard *shard);
 
-/* During a busy script: takes `message` and returns true if it is a marker that can be appended now. No earlier
- * message may be waiting to run. */
-bool aof_epoch_handle_while_busy(struct shard *shard, struct message *message);
-
 /* Applies backpressure if some shard lags in appending markers. At each tick, on every shard. */
 void aof_epoch_check_lag(struct shard *shard);
 

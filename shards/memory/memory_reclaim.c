@@ -14,6 +14,7 @@
 #include "shards/runtime/server.h"
 #include "shards/stats/latency.h"
 #include "shards/suspend/busy.h"
+#include "shards/suspend/conn_suspend.h"
 
 enum {
     RECLAIM_KEYS_MIN = 16,      /* budget at tenacity 0 */
@@ -25,11 +26,6 @@ enum {
     RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024, /* at most, so that freed blocks are reused while cached */
     RECLAIM_WAIT_MS = 1000,
 };
-
-void memory_reclaim_init(struct memory_reclaim *reclaim) {
-    *reclaim = (struct memory_reclaim){0};
-    link_init_head(&reclaim->waiting);
-}
 
 /* Linear up to the default tenacity, 15 % more per step above it, unlimited at 100. */
 static int64_t reclaim_budget_keys(int tenacity) {
@@ -91,7 +87,7 @@ static void reclaim_on_return(struct shard *shard, struct message *message) {
     } else {
         reclaim->state = reclaim->run.choice.keys_max == 0 ? RECLAIM_STUCK : RECLAIM_IDLE;
     }
-    link_move_all(&shard->resume, &reclaim->waiting); /* I3 */
+    conn_suspend_end(shard, SUSPEND_RECLAIM); /* I3 */
 }
 
 /* Evicts for as long as this shard is chosen, then passes the run on. */
@@ -170,8 +166,7 @@ bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const stru
         !((is_observer && is_first_wait) || (may_grow && eviction_is_behind(shard))))
         return false;
     conn->reclaim_command = conn->commands + 1;
-    link_remove(&conn->paused_link);
-    link_push_back(&reclaim->waiting, &conn->paused_link);
+    conn_suspend(conn, SUSPEND_RECLAIM);
     return true;
 }
 
@@ -181,5 +176,5 @@ void memory_reclaim_tick(struct shard *shard) {
     if (reclaim->state != RECLAIM_RUNNING || (waited_ms < RECLAIM_WAIT_MS && !busy_is_any(shard->server)))
         return;
     reclaim->state = RECLAIM_LATE;
-    link_move_all(&shard->resume, &reclaim->waiting); /* I3 */
+    conn_suspend_end(shard, SUSPEND_RECLAIM); /* I3 */
 }

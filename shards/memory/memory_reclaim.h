@@ -33,10 +33,7 @@ struct memory_reclaim {
     enum memory_reclaim_state state;
     int64_t started_ms;
     uint64_t started_dirty, returned_dirty; /* engine.stats.dirty at the start and return of the last run */
-    struct link waiting;                    /* connections, by paused_link */
 };
-
-void memory_reclaim_init(struct memory_reclaim *reclaim);
 
 /* Starts a run and does this shard's part of it. False if one is under way already or nothing can be evicted. */
 bool memory_reclaim_start(struct shard *shard);

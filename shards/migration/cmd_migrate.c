@@ -8,6 +8,7 @@
 #include "core/handlers/cmd.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/request/multi_batch.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/multi.h"
 
 enum { EXEC_COMMANDS_MAX = 1024 };
@@ -83,8 +84,8 @@ bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const st
 void cmd_migrate__on_sent(struct shard *shard, struct message *message) {
     struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message);
     job->is_sent = true;
-    if (job->conn != NULL && !job->conn->close_asap && !link_is_linked(&job->conn->paused_link))
-        link_push_back(&shard->resume, &job->conn->paused_link);
+    if (job->conn != NULL && !job->conn->close_asap)
+        conn_resume_soon(job->conn);
     migration__wake(shard);
 }
 

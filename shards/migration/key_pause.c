@@ -10,6 +10,7 @@
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/multi.h"
 
 static struct key_pause **pauses_of(const struct shard *shard, size_t *count_out) {
@@ -28,8 +29,8 @@ static void apply(struct shard *shard, const void *input, ATTR_UNUSED void *resu
     local->pauses.len = count * sizeof pause;
     if (pause->is_on) {
         buf_put(&local->pauses, &pause, sizeof pause);
-    } else if (!link_is_empty(&local->paused)) {
-        link_move_all(&shard->resume, &local->paused);
+    } else if (conn_suspend_has_any(shard, SUSPEND_MIGRATION)) {
+        conn_suspend_end(shard, SUSPEND_MIGRATION);
         migration__wake(shard);
     }
     client_pause_recheck_retries(shard);
@@ -92,10 +93,8 @@ bool migration_postpone_write(struct shard *shard, struct conn *conn, const stru
     const struct multi_batch *queue =
         conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
     bool is_paused = migration_is_paused(shard, queue, request->command, request->argc, request->argv);
-    if (is_paused) {
-        link_remove(&conn->paused_link);
-        link_push_back(&shard->migration->paused, &conn->paused_link);
-    }
+    if (is_paused)
+        conn_suspend(conn, SUSPEND_MIGRATION);
     return is_paused;
 }
 

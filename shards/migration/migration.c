@@ -7,7 +7,6 @@
 
 void migration_init(struct shard *shard) {
     struct migration *local = shard->migration = mem_zalloc_aligned(sizeof *local, CACHE_LINE_BYTES);
-    link_init_head(&local->paused);
     link_init_head(&local->jobs);
     link_init_head(&local->outputs);
     if (shard->index == 0)

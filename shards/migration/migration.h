@@ -13,7 +13,6 @@ struct slot_set;
 /* Per shard; owned by the holder of its baton. */
 struct migration {
     struct buf pauses;   /* array of struct key_pause *; the router's fast path needs it empty */
-    struct link paused;  /* connections that wait for one of them, by paused_link */
     bool is_observing;   /* see shard_observe_changes */
     struct link jobs;    /* struct migrate_job of this shard's clients */
     struct link outputs; /* for the destination of a slot migration (slot_exporter.c) */

@@ -19,6 +19,7 @@
 #include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/suspend/conn_suspend.h"
 
 struct publish_part {
     struct callback callback;
@@ -148,7 +149,7 @@ static void on_delivered(struct shard *shard, struct message *message) {
     pubsub->is_counted = false;
     for (struct link *node; (node = link_pop_front(&pubsub->waiting_changes)) != NULL;)
         CONTAINER_OF(node, struct pubsub_change, link)->run(shard);
-    if (link_is_empty(&pubsub->waiting_conns)) {
+    if (!conn_suspend_has_any(shard, SUSPEND_SUBSCRIBERS)) {
         unlock(shard, part);
         return;
     }
@@ -172,13 +173,12 @@ void publish_txn_end(struct shard *shard, struct publish_txn *txn) {
 bool publish_txn_postpone(struct shard *shard, struct conn *conn) {
     if (!shard->pubsub->is_counted)
         return false;
-    link_remove(&conn->paused_link);
-    link_push_back(&shard->pubsub->waiting_conns, &conn->paused_link);
+    conn_suspend(conn, SUSPEND_SUBSCRIBERS);
     return true;
 }
 
 void publish_txn_resume_conns(struct shard *shard) {
-    link_move_all(&shard->resume, &shard->pubsub->waiting_conns);
+    conn_suspend_end(shard, SUSPEND_SUBSCRIBERS);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 

@@ -40,7 +40,6 @@ void pubsub_init(struct pubsub *pubsub) {
     *pubsub = (struct pubsub){.mutex = PTHREAD_MUTEX_INITIALIZER};
     link_init_head(&pubsub->announcing);
     link_init_head(&pubsub->unannounced);
-    link_init_head(&pubsub->waiting_conns);
     link_init_head(&pubsub->waiting_changes);
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         topics_init(&pubsub->of[kind], (enum conn_topic_kind)kind);
@@ -50,6 +49,7 @@ void pubsub_deinit(struct pubsub *pubsub) {
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         topics_deinit(&pubsub->of[kind]);
     buf_deinit(&pubsub->text);
+    buf_deinit(&pubsub->notify_text);
     mem_free(pubsub->collected);
 }
 

@@ -38,7 +38,6 @@ struct pubsub {
     struct link unannounced;
     /* While a transaction counts the subscribers, changes wait (publish_txn.h). */
     bool is_counted;
-    struct link waiting_conns;   /* by paused_link */
     struct link waiting_changes; /* of the next two */
     struct pubsub_change announced;
     struct pubsub_change view_changed;

@@ -28,16 +28,10 @@ static void deferred_deliver(struct shard *shard, struct message *message) {
     deferred_free(p);
 }
 
-bool deferred_handle_while_busy(struct shard *shard, struct message *message) {
-    if (message->run != deferred_deliver)
-        return false;
-    deferred_deliver(shard, message);
-    return true;
-}
-
 void deferred_reply(struct shard *shard, struct deferred *p) {
     dcheck(p->owner == shard->index);
     p->message.run = deferred_deliver;
+    p->message.run_while_busy = shard_run_while_busy;
     shard_send(shard, p->request.to.coordinator, &p->message);
 }
 

@@ -38,8 +38,5 @@ struct deferred *deferred_begin(struct exec *x);
 /* Frees a deferred request without sending its reply. */
 void deferred_free(struct deferred *deferred);
 
-/* If the message is a deferred reply, takes and delivers it, and returns true. */
-bool deferred_handle_while_busy(struct shard *shard, struct message *message);
-
 /* Takes the request and sends its completed reply to the coordinator. */
 void deferred_reply(struct shard *shard, struct deferred *deferred);

@@ -10,6 +10,7 @@
 #include "shards/request/fanout.h"
 #include "shards/request/pending_replies.h"
 #include "shards/runtime/shard.h"
+#include "shards/suspend/conn_suspend.h"
 
 /* Updates the estimate with the largest of `count` replies. A group of eight or more replaces it. */
 static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
@@ -24,10 +25,9 @@ bool reply_has_capacity(const struct conn *conn) {
 }
 
 void reply_check_resume(struct conn *conn) {
-    struct shard *shard = conn->host->ctx;
-    if (conn->is_blocked && !conn->close_asap && !link_is_linked(&conn->paused_link) &&
+    if (conn->is_blocked && !conn->close_asap &&
         reply_order_outstanding(&conn->order) <= REPLY_IN_FLIGHT_MAX / 2 && reply_has_capacity(conn))
-        link_push_back(&shard->resume, &conn->paused_link);
+        conn_resume_soon(conn);
 }
 
 void reply_group_end(const struct reply_group *group) {

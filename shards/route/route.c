@@ -37,6 +37,7 @@
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/escalations.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/himport.h"
@@ -375,8 +376,7 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
         may_write = (parsed->command->flags & CMD_MAY_REPLICATE) != 0;
     if (!may_write || busy_is_any(shard->server))
         return false;
-    if (!link_is_linked(&conn->paused_link))
-        link_push_back(&shard->stalled, &conn->paused_link);
+    conn_suspend(conn, SUSPEND_WRITE_BUFFER);
     return true;
 }
 
@@ -409,8 +409,7 @@ static bool route_must_yield(struct shard *shard, struct conn *conn) {
     }
     if (conn->waiting.bytes < conn->output_before + ROUTE_ITERATION_OUTPUT_BYTES)
         return false;
-    if (!link_is_linked(&conn->paused_link))
-        link_push_back(&shard->resume, &conn->paused_link);
+    conn_resume_soon(conn);
     return true;
 }
 
@@ -584,7 +583,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     if (UNLIKELY(shard->pause->until_ms) &&
         client_pause_applies(shard, conn, route_may_write(shard, conn, parsed))) {
-        client_pause_wait(shard, conn);
+        client_pause_wait(conn);
         buf_deinit(&error);
         return false;
     }

@@ -23,18 +23,43 @@
 
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stdint.h>
 
 enum baton_state { BATON_OWNER, BATON_FREE, BATON_VISITOR };
 
 struct baton {
     _Alignas(CACHE_LINE_BYTES) atomic_int state;
     struct heap *heap; /* may be NULL; constant while the shard runs */
+    /* For assertions, and set only in debug builds. Before baton_claim any thread passes the checks. */
+    atomic_uintptr_t holder;
+    atomic_uintptr_t own_thread;
 };
 
 static inline void baton_init(struct baton *baton) {
     atomic_init(&baton->state, BATON_OWNER);
     baton->heap = NULL;
+    atomic_init(&baton->holder, 0);
+    atomic_init(&baton->own_thread, 0);
 }
+
+/* The shard's own thread calls this when it starts, holding the baton since baton_init. */
+void baton_claim(struct baton *baton);
+
+/* Identifies the calling thread, or its task in the simulator. */
+uintptr_t baton_thread_id(void);
+
+/* Records the calling thread as the holder. baton_try_take does so; call it where a holder lends the baton. */
+static inline void baton_note_holder(struct baton *baton) {
+#ifdef NDEBUG
+    (void)baton;
+#else
+    atomic_store_explicit(&baton->holder, baton_thread_id(), memory_order_relaxed);
+#endif
+}
+
+/* For dcheck: the calling thread holds the baton; it is the shard's own thread. */
+bool baton_is_mine(const struct baton *baton);
+bool baton_is_own_thread(const struct baton *baton);
 
 /* A full fence. ThreadSanitizer does not model fences, so its builds use a read-modify-write, which gives the same
  * ordering on the machines they run on. */
@@ -58,6 +83,8 @@ static inline bool baton_try_take(struct baton *baton, enum baton_state as) {
     int expected = BATON_FREE;
     bool is_taken = atomic_compare_exchange_strong_explicit(&baton->state, &expected, (int)as,
                                                             memory_order_seq_cst, memory_order_relaxed);
+    if (is_taken)
+        baton_note_holder(baton);
     if (is_taken && as == BATON_OWNER)
         mem_use_heap(baton->heap);
     return is_taken;
@@ -71,7 +98,11 @@ static inline bool baton_poll(struct baton *baton, enum baton_state as) {
 
 /* Releases the baton and fences, so the caller's next loads are ordered after the release. */
 static inline void baton_release(struct baton *baton) {
+    dcheck(baton_is_mine(baton));
     mem_leave_heap(baton->heap);
+#ifndef NDEBUG
+    atomic_store_explicit(&baton->holder, 0, memory_order_relaxed);
+#endif
     atomic_store_explicit(&baton->state, BATON_FREE, memory_order_release);
     baton_fence(baton);
     YIELD_POINT();

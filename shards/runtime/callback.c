@@ -5,6 +5,7 @@
 
 void callback_send(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
                    uint16_t flags) {
+    shard_assert_own_thread(shard);
     struct bytes arg = bytes_of(&callback, sizeof callback);
     struct request r = {
         .command = command_get(COMMAND_PING),

@@ -13,6 +13,7 @@
 
 static void push(struct shard *from, unsigned to, struct message *message) {
     struct shard *target = from->server->shards[to];
+    shard_assert_baton(from);
     prefetch_line(&target->baton); /* for outbox_notify */
     YIELD_POINT();
     inbox_push(target->inbox, message);

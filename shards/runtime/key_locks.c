@@ -8,6 +8,7 @@
 #include "shards/runtime/key_locks.h"
 
 #include "core/base/mem.h"
+#include "shards/runtime/baton.h"
 #include "shards/runtime/shard.h"
 
 #include <inttypes.h>
@@ -17,6 +18,10 @@ struct key_lock {
     struct hashtable_node node;
     struct link queue; /* struct lock_entry */
 };
+
+static void assert_baton(const struct key_locks *locks) {
+    dcheck(locks->baton == NULL || baton_is_mine(locks->baton));
+}
 
 void key_locks_init(struct key_locks *locks) {
     *locks = (struct key_locks){0};
@@ -90,6 +95,7 @@ static void key_locks_enter_barrier(struct key_locks *locks, struct lock_waiter 
 
 void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const uint64_t *hashes,
                      unsigned count, int64_t now_ms) {
+    assert_baton(locks);
     waiter->entry_count = 0;
     waiter->waiting = 0;
     waiter->entries = NULL;
@@ -146,6 +152,7 @@ static void key_locks_admit_after_barrier(struct key_locks *locks) {
 }
 
 void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
+    assert_baton(locks);
     must(waiter->waiting == 0 && locks->waiters > 0);
     locks->waiters--;
     if (waiter->is_barrier) {
@@ -168,6 +175,7 @@ static struct lock_waiter *key_locks_due_barrier(struct key_locks *locks) {
 }
 
 void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
+    assert_baton(locks);
     for (;;) {
         struct link *node = link_pop_front(&locks->ready);
         struct lock_waiter *waiter =

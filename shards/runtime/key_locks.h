@@ -18,6 +18,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct baton;
 struct shard;
 struct key_lock;
 struct lock_waiter;
@@ -50,6 +51,7 @@ struct key_locks {
     struct link ready;         /* waiters whose on_ready is due */
     struct link barrier_queue; /* waiters behind the pending barrier, the barrier first */
     struct hashtable keys;     /* struct key_lock: the locked keys */
+    const struct baton *baton; /* of the shard, for assertions; may be NULL */
 };
 
 void key_locks_init(struct key_locks *locks);

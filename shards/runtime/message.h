@@ -6,13 +6,27 @@
 #pragma once
 
 #include "core/base/attr.h"
+#include "core/base/bytes.h"
 
+struct message;
 struct shard;
 struct stamp;
+
+/* What run_while_busy is told. */
+struct message_busy {
+    struct bytes error; /* the -BUSY error, for the requests that it rejects */
+    bool is_next;       /* no earlier message is postponed or partly run */
+};
+
+typedef bool message_busy_fn(struct shard *shard, struct message *message, const struct message_busy *busy);
 
 struct message {
     struct message *next; /* first field: the inbox links through it */
     void (*run)(struct shard *shard, struct message *message);
+    /* Optional; called in place of `run` while a busy script holds the shard, so it must access no keys. Returns true
+     * if it took the message. Otherwise, as with NULL, the message is postponed. It is reset to NULL before a
+     * handler takes the message, so an object that is sent again needs only a new `run`. */
+    message_busy_fn *run_while_busy;
     /* Its place in the global order (sequencer.h); sending sets these. */
     struct stamp *stamp; /* of the multicast that it is part of, or NULL */
     uint64_t number;     /* STAMP_OPEN: a part whose stamp has not been read */

@@ -14,8 +14,9 @@ static size_t outbox_batch_bytes(const struct batch *batch) {
 }
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,
-                 void (*run_batch)(struct shard *shard, struct message *message)) {
-    *outbox = (struct outbox){.run_batch = run_batch};
+                 void (*run_batch)(struct shard *shard, struct message *message),
+                 message_busy_fn *run_batch_while_busy) {
+    *outbox = (struct outbox){.run_batch = run_batch, .run_batch_while_busy = run_batch_while_busy};
     outbox->to = mem_zalloc(shard_count * sizeof(struct batch *));
 }
 
@@ -49,6 +50,7 @@ ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
     batch->to = to;
     batch->group = 0;
     batch->message.run = outbox->run_batch;
+    batch->message.run_while_busy = outbox->run_batch_while_busy;
     outbox->to[to] = batch;
     shard_set_add(&outbox->filled, to);
 }

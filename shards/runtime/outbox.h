@@ -16,6 +16,7 @@ struct request;
 struct outbox {
     /* The message handler of every batch. */
     void (*run_batch)(struct shard *shard, struct message *message);
+    message_busy_fn *run_batch_while_busy;
     struct batch **to;          /* per shard: the batch being filled, or NULL */
     struct shard_set filled;    /* shards with a batch */
     struct shard_set ordered;   /* of these, the ones whose batch is part of the multicast */
@@ -34,7 +35,8 @@ struct outbox {
 };
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,
-                 void (*run_batch)(struct shard *shard, struct message *message));
+                 void (*run_batch)(struct shard *shard, struct message *message),
+                 message_busy_fn *run_batch_while_busy);
 void outbox_deinit(struct outbox *outbox, unsigned shard_count);
 
 /* Copies a request into the batch for shard `to`. */

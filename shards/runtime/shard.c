@@ -32,6 +32,12 @@ void shard_send(struct shard *from, unsigned to, struct message *message) {
     delivery_send(from, to, message);
 }
 
+bool shard_run_while_busy(struct shard *shard, struct message *message, const struct message_busy *busy) {
+    (void)busy;
+    message->run(shard, message);
+    return true;
+}
+
 static void shard_run_messages(struct shard *shard, struct message *oldest) {
     struct message *outer = shard->taken; /* nested call from a global transaction */
     struct running_message outer_running = shard->running;
@@ -40,6 +46,7 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
         struct message *message = shard->taken;
         shard->taken = message->next;
         shard->running = (struct running_message){message, message->run};
+        message->run_while_busy = NULL;
         shard->counters.messages++;
         shard->ticks = cycles_now();
         message->run(shard, message);
@@ -50,7 +57,7 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
 }
 
 bool shard_run_inbox(struct shard *shard) {
-    dcheck(baton_is_held(&shard->baton));
+    shard_assert_baton(shard);
     bool has_run = false;
     do {
         struct message *oldest = sequencer_take(&shard->sequencer);

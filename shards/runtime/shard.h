@@ -40,35 +40,13 @@ struct shard {
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
-    _Alignas(CACHE_LINE_BYTES) struct stats *stats;
-    struct repl_log *repl_log;
-    struct replication *replication;
-    struct commandlog *commandlog;
-    struct latency *latency;
-    struct monitor *monitor;
-    struct pending_replies *pending_replies;
-    struct client_pause *pause;
-    struct busy *busy;
-    struct pubsub *pubsub;
-    struct tracking *tracking;
-    struct eviction *eviction;
-    struct memory_reclaim *reclaim;
-    struct client_eviction *client_eviction;
-    struct aof_status *aof_status;
-    struct memory_trim *trim;
-    struct defrag *defrag;
-    struct wait_queue *wait_queue;
-    struct blocking *blocking;
-    struct slots *slots; /* NULL unless cluster-enabled */
-    struct acl_log *acl_log;
-    struct watch *watch;
-    struct txn_global_queue *global_txns;
-    struct scripting *scripting;
-    struct functions *functions;
-    struct migration *migration;
-    struct prefetch *prefetch;
-    struct busy_loop *busy_loop;
-    struct conn_move *conn_move;
+    _Alignas(CACHE_LINE_BYTES) struct {
+#define FEATURE(field, tag, ...) struct tag *field;
+#define FEATURE_POINTER          FEATURE
+#include "shards/runtime/features.def"
+#undef FEATURE
+#undef FEATURE_POINTER
+    };
 
     /* Baton holder only. */
     _Alignas(CACHE_LINE_BYTES) struct running_message running;
@@ -108,8 +86,7 @@ struct shard {
     struct hashtable conns_by_id;
     /* On shard 0 while the link is up: the primary as a client. Not in `conns`; set its close_reason to close it. */
     struct conn *primary_conn;
-    struct link resume;           /* connections that may take commands again (conn->paused_link) */
-    struct link stalled;          /* connections waiting for AOF buffer space (conn->paused_link) */
+    struct link resume;           /* connections that may take commands again (conn_suspend.h) */
     struct link gather_parts;     /* scatter-gather parts that need this thread */
     struct link gathers;          /* scatter-gathers that this shard has started and not finished */
     struct link accepted_sockets; /* sockets assigned to this shard, not opened yet */
@@ -127,6 +104,17 @@ struct shard {
     bool is_trimming_off;      /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */
     bool is_stopping;
 };
+
+/* In debug builds, aborts unless the calling thread holds the shard's baton. */
+static inline void shard_assert_baton(const struct shard *shard) {
+    dcheck(baton_is_mine(&shard->baton));
+}
+
+/* The same, and the caller must be the shard's own thread. */
+static inline void shard_assert_own_thread(const struct shard *shard) {
+    dcheck(baton_is_mine(&shard->baton));
+    dcheck(baton_is_own_thread(&shard->baton));
+}
 
 /* Gives a shard that is not running yet a heap, which it borrows. Without one it allocates from mimalloc. */
 static inline void shard_set_heap(struct shard *shard, struct heap *heap) {
@@ -188,6 +176,9 @@ static inline void shard_send_collected(struct shard *shard) {
 
 /* Runs the messages that the sequencer gives; the caller holds the baton. Returns whether there was anything. */
 bool shard_run_inbox(struct shard *shard);
+
+/* A message.run_while_busy for messages whose `run` accesses no keys and may overtake others. */
+bool shard_run_while_busy(struct shard *shard, struct message *message, const struct message_busy *busy);
 
 /* Returns a new transaction ID, unique within the server. */
 uint64_t shard_next_txn_id(struct shard *shard);

@@ -55,13 +55,6 @@ static void busy_refuse_arrive(struct shard *shard, struct message *message) {
         lock_wait_refuse_all(shard);
 }
 
-bool script_busy_handle_notice(struct shard *shard, struct message *message) {
-    if (message->run != busy_refuse_arrive)
-        return false;
-    busy_refuse_arrive(shard, message);
-    return true;
-}
-
 /* Rejects the requests already waiting for key locks. Later ones are rejected in lock_wait_begin. */
 static void busy_refuse_waiting(struct shard *shard, bool is_global) {
     struct server *server = shard->server;
@@ -72,6 +65,7 @@ static void busy_refuse_waiting(struct shard *shard, bool is_global) {
         }
         struct message *message = mem_zalloc(sizeof *message);
         message->run = busy_refuse_arrive;
+        message->run_while_busy = shard_run_while_busy;
         shard_send(shard, i, message);
     }
 }

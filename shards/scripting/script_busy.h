@@ -41,9 +41,6 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run);
  * Lua instructions have run. */
 bool script_busy_is_due(struct shard *shard);
 
-/* In the restricted loop: if the message announces a busy script, takes and handles it, and returns true. */
-bool script_busy_handle_notice(struct shard *shard, struct message *message);
-
 /* Makes the script unkillable before its first write. Returns false if it was already killed. */
 bool script_busy_may_write(struct shard *shard);
 

@@ -12,14 +12,13 @@
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
-#include "shards/request/deferred.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
 #include "shards/route/route.h"
 #include "shards/runtime/server.h"
-#include "shards/scripting/script_busy.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/batch_run.h"
 #include "shards/txn/multi.h"
 
@@ -57,12 +56,6 @@ static void lookup_commands(struct conn *conn, struct conn_window *window) {
     }
 }
 
-void busy_loop_resume(struct conn *conn) {
-    struct shard *shard = conn->host->ctx;
-    if (!link_is_linked(&conn->paused_link))
-        link_push_back(&shard->resume, &conn->paused_link);
-}
-
 /* The owners of its keys must run WATCH. A subscriber's RESET would lose messages that have been counted. */
 static bool must_wait(const struct conn *conn, const struct command *command) {
     return command->id == COMMAND_WATCH || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
@@ -89,7 +82,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
     if (multi_should_queue(conn, command)) {
         route_queue(shard, conn, command, parsed);
     } else if (must_wait(conn, command)) {
-        busy_loop_resume(conn);
+        conn_resume_soon(conn);
         return false;
     } else {
         struct request r = {
@@ -113,11 +106,12 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
     struct busy_loop *loop = shard->busy_loop;
     while (message) {
         struct message *next = message->next;
-        bool is_first = loop->is_message_drained && loop->postponed == NULL;
-        if (!batch_handle_while_busy(shard, message, error) && !deferred_handle_while_busy(shard, message) &&
-            !accept_handle_while_busy(shard, message) && !script_busy_handle_notice(shard, message) &&
-            !aof_handle_while_busy(shard, message) && !conn_move_handle_while_busy(shard, message) &&
-            !(is_first && aof_epoch_handle_while_busy(shard, message))) { /* I4 */
+        struct message_busy busy = {.error = error,
+                                    .is_next = loop->is_message_drained && loop->postponed == NULL};
+        message_busy_fn *run_while_busy = message->run_while_busy;
+        message->run_while_busy = NULL;
+        if (run_while_busy == NULL || !run_while_busy(shard, message, &busy)) { /* I4 */
+            message->run_while_busy = run_while_busy;
             message->next = NULL;
             if (loop->postponed)
                 loop->postponed_last->next = message;
@@ -184,6 +178,7 @@ static void hold_output(struct shard *shard) {
 
 /* Runs one restricted iteration for the calling thread's own shard. */
 static void run_iteration(struct shard *shard) {
+    shard_assert_own_thread(shard);
     struct conn_host *host = &shard->host;
     struct saved_state outer = {host->window,   host->on_prefetch, host->on_command,
                                 shard->scratch, shard->ticks,      shard->stats->journal};
@@ -227,6 +222,7 @@ static void handoff_request(struct shard *shard) {
         sched_yield();
     if (atomic_load_explicit(handoff, memory_order_acquire) != HANDOFF_GRANTED)
         return;
+    baton_note_holder(&shard->baton);
     run_iteration(shard);
     atomic_store_explicit(handoff, HANDOFF_OPEN, memory_order_release);
 }
@@ -245,6 +241,7 @@ static void handoff_grant(struct shard *shard, struct shard *actor) {
     }
     while (atomic_load_explicit(handoff, memory_order_acquire) == HANDOFF_GRANTED)
         sched_yield();
+    baton_note_holder(&actor->baton);
 }
 
 void busy_loop_take_baton(struct shard *shard) {

@@ -51,6 +51,3 @@ void busy_loop_end(struct shard *host, struct shard *actor);
 
 /* Like baton_reacquire, but serves the shard's clients while a visitor runs a busy script. */
 void busy_loop_take_baton(struct shard *shard);
-
-/* Connection callback: resumes the connection in the next iteration. */
-void busy_loop_resume(struct conn *conn);

@@ -7,10 +7,8 @@
  * Each tick checks only part of the client list, so ten thousand connections cause no latency spike. A client is
  * checked about once a second for its timeout and for unused buffers. */
 #include "shards/server/cron.h"
-#include "net/tls_context.h"
 
-#include "shards/blocking/blocking.h"
-#include "shards/blocking/wait_queue.h"
+#include "net/tls_context.h"
 #include "shards/clients/conn_move.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof.h"
@@ -22,9 +20,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
 #include "shards/memory/active_expire.h"
-#include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
-#include "shards/memory/memory_trim.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
@@ -32,12 +28,12 @@
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
-#include "shards/scripting/functions.h"
-#include "shards/scripting/scripting.h"
 #include "shards/sentinel/sentinel_host.h"
+#include "shards/server/features.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/txn_retry.h"
 
 enum {
@@ -111,7 +107,7 @@ static void cron_clients(struct shard *shard, int hz) {
 /* Resumes the connections whose writes wait for buffer space if they are now to get an error instead. */
 static void cron_stalled(struct shard *shard) {
     if (busy_is_any(shard->server) || disk_stall_is_any(shard->server))
-        link_move_all(&shard->resume, &shard->stalled);
+        conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
 }
 
 /* Measures the slowly changing parts of used_memory. As in Redis, what the backlog holds beyond its size for lagging
@@ -148,15 +144,8 @@ void cron_run(struct shard *shard) {
     }
     cron_stalled(shard);
     aof_fail_held_replies(shard);
-    eviction_tick(shard);
-    scripting_tick(shard);
-    functions_tick(shard);
-    wait_queue_check_retries(shard);
-    blocking_check_retries(shard);
     txn_retry_tick(shard);
-    blocking_check_acks(shard);
-    memory_trim_tick(shard);
-    defrag_tick(shard);
+    features_tick(shard);
     cron_sample_memory(shard);
     stats_tick(shard);
     if (shard->index == 0)

@@ -1,7 +1,7 @@
 /* event_loop.c: the steps of an event loop iteration.
  *
- *   1. io_poll: submit, sleep if nothing is due, reap completions.
- *   2. Process the inbox.
+ *   1. Poll: submit, sleep if nothing is due, reap completions.
+ *   2. Process the inbox, and continue the work that waited for the shard's own thread.
  *   3. Dispatch the completions: parse commands, and run them or add them to the outbox.
  *   4. Push the outbox, visit or wake the destinations, and process immediate replies.
  *   5. Run cron and incremental tasks, within a budget.
@@ -41,6 +41,7 @@
 #include "shards/server/cron.h"
 #include "shards/stats/monitor.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_retry.h"
@@ -109,7 +110,7 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = task_next_ns(shard);
     if (shard->aof && aof_next_ns(shard) < at_ns)
         at_ns = aof_next_ns(shard);
-    if (UNLIKELY(!link_is_empty(&shard->stalled)) && now_ns + EVENT_LOOP_STALLED_NS < at_ns)
+    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) && now_ns + EVENT_LOOP_STALLED_NS < at_ns)
         at_ns = now_ns + EVENT_LOOP_STALLED_NS;
     if (replication_next_ns(shard) < at_ns)
         at_ns = replication_next_ns(shard);
@@ -130,7 +131,7 @@ static void event_loop_plan_coalescing(struct shard *shard) {
     host->senders = 0;
 }
 
-/* Polls for I/O. If nothing is due, releases the baton and sleeps. */
+/* Step 1. If nothing is due, releases the baton and sleeps. */
 static void event_loop_poll(struct shard *shard, bool may_sleep) {
     bool is_busy = !may_sleep || event_loop_is_busy(shard);
     if (!is_busy && event_loop_await_replies(shard))
@@ -158,18 +159,51 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     busy_loop_take_baton(shard);
 }
 
-/* Resumes suspended connections. */
-static void event_loop_resume(struct shard *shard) {
-    struct link waiting;
-    struct link *node;
-    link_init_head(&waiting);
-    if (UNLIKELY(!link_is_empty(&shard->stalled)) && !aof_is_full(shard))
-        link_move_all(&shard->resume, &shard->stalled);
-    while ((node = link_pop_front(&shard->resume)) != NULL)
-        link_push_back(&waiting, node);
-    while ((node = link_pop_front(&waiting)) != NULL)
-        if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
-            conn_resume(CONTAINER_OF(node, struct conn, paused_link));
+/* Starts the iteration's clocks and counters. */
+static void event_loop_begin(struct shard *shard) {
+    visit_wake_ack(shard);
+    if (UNLIKELY(atomic_load_explicit(&shard->wants_owner, memory_order_relaxed)))
+        atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
+    shard->iteration++;
+    shard->counters.iterations++;
+    shard->ticks = cycles_now();
+    shard->host.now_ms = io_wall_ms(shard->io);
+    shard_set_clock(shard, io_wall_ms(shard->io) * 1000);
+}
+
+static void event_loop_resume_conns(struct shard *shard) {
+    conn_suspend_end_now(shard, SUSPEND_MOVE);
+    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) && !aof_is_full(shard))
+        conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
+    conn_resume_due(shard);
+    publish_txn_after_resume(shard);
+}
+
+/* Step 2. */
+static void event_loop_run_inbox(struct shard *shard) {
+    int64_t received_ns = shard->repl_log->is_on ? io_fresh_ns(shard->io) : 0;
+    shard_run_inbox(shard);
+    repl_log_observe(shard->repl_log, received_ns); /* the timestamp of the local fast path (ADR 50) */
+    client_pause_check(shard);
+    blocking_tick(shard);
+    accept_open_pending(shard);
+    scatter_gather_run_waiting(shard);
+    event_loop_resume_conns(shard);
+    txn_retry_start_due(shard);
+    txn_lend_retry_blocked(shard);
+    txn_global_run_due(shard);
+}
+
+/* Step 3, for clients and for the streams from a primary or a migrating node. */
+static void event_loop_run_input(struct shard *shard) {
+    conn_move_before_dispatch(shard);
+    io_dispatch(shard->io);
+    conn_move_after_dispatch(shard);
+    if (UNLIKELY(shard->primary_conn != NULL))
+        replication_apply(shard);
+    if (shard->migration->tasks != NULL)
+        migration_apply(shard);
+    monitor_flush(shard);
 }
 
 /* Step 4. A visited shard's replies arrive immediately; processing them now saves an iteration. */
@@ -193,40 +227,8 @@ static void event_loop_serve_blocked(struct shard *shard) {
     outbox_notify(shard);
 }
 
-void event_loop_run_once(struct shard *shard, bool may_sleep) {
-    txn_global_safepoint(shard);
-    event_loop_poll(shard, may_sleep);
-    visit_wake_ack(shard);
-    if (UNLIKELY(atomic_load_explicit(&shard->wants_owner, memory_order_relaxed)))
-        atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
-    uint64_t begun = cycles_now();
-    shard->iteration++;
-    shard->counters.iterations++;
-    shard->ticks = begun;
-    shard->host.now_ms = io_wall_ms(shard->io);
-    shard_set_clock(shard, io_wall_ms(shard->io) * 1000);
-    int64_t received_ns = shard->repl_log->is_on ? io_fresh_ns(shard->io) : 0;
-    shard_run_inbox(shard);
-    repl_log_observe(shard->repl_log, received_ns); /* the timestamp of the local fast path (ADR 50) */
-    client_pause_check(shard);
-    blocking_tick(shard);
-    accept_open_pending(shard);
-    scatter_gather_run_waiting(shard);
-    conn_move_resume(shard);
-    event_loop_resume(shard);
-    publish_txn_after_resume(shard);
-    txn_retry_start_due(shard);
-    txn_lend_retry_blocked(shard);
-    txn_global_run_due(shard);
-    conn_move_before_dispatch(shard);
-    io_dispatch(shard->io);
-    conn_move_after_dispatch(shard);
-    if (UNLIKELY(shard->primary_conn != NULL))
-        replication_apply(shard);
-    if (shard->migration->tasks != NULL)
-        migration_apply(shard);
-    monitor_flush(shard);
-    event_loop_exchange(shard);
+/* Step 5. */
+static void event_loop_run_background(struct shard *shard) {
     if (io_now_ns(shard->io) >= shard->next_tick_ns)
         cron_run(shard);
     else if (io_now_ns(shard->io) >= shard->next_removal_ns)
@@ -239,6 +241,10 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     event_loop_serve_blocked(shard);
     heap_collect(shard->engine.heap);
     task_run(shard);
+}
+
+/* Step 6. */
+static void event_loop_flush(struct shard *shard) {
     if (shard->aof)
         aof_flush(shard);
     eviction_publish_change(shard);
@@ -248,6 +254,19 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     migration_run(shard);
     replication_run(shard);
     client_eviction_enforce(shard); /* after the flush, which may close clients and free memory */
+}
+
+void event_loop_run_once(struct shard *shard, bool may_sleep) {
+    shard_assert_own_thread(shard);
+    txn_global_safepoint(shard);
+    event_loop_poll(shard, may_sleep);
+    event_loop_begin(shard);
+    uint64_t begun = shard->ticks;
+    event_loop_run_inbox(shard);
+    event_loop_run_input(shard);
+    event_loop_exchange(shard);
+    event_loop_run_background(shard);
+    event_loop_flush(shard);
     shard->counters.iteration_ticks += cycles_now() - begun;
 }
 

@@ -1,4 +1,4 @@
-/* event_loop.h: a shard's event loop (docs/ARCHITECTURE.md). Only on the shard's own thread. */
+/* event_loop.h: a shard's event loop (docs/internals/ARCHITECTURE.md). Only on the shard's own thread. */
 #pragma once
 
 #include <stdbool.h>

@@ -28,6 +28,7 @@
 #include "shards/server/busy_loop.h"
 #include "shards/server/event_loop.h"
 #include "shards/stats/monitor.h"
+#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/multi.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
@@ -110,13 +111,18 @@ static bool server_is_cluster_secret(const struct conn *conn, struct bytes passw
     return bytes_equal_secret(bytes_of(secret, RUN_ID_CHARS), password);
 }
 
+static void server_assert_own_thread(const struct conn_host *host) {
+    shard_assert_own_thread(host->ctx);
+}
+
 void server_set_up_shard(struct shard *shard) {
     shard->host.ctx = shard;
     shard->host.index = shard->index;
     shard->host.on_lookahead = prefetch_lookahead;
     shard->host.on_prefetch = prefetch_window;
     shard->host.on_command = route_command;
-    shard->host.on_deferred = busy_loop_resume;
+    shard->host.on_deferred = conn_resume_soon;
+    shard->host.assert_own_thread = server_assert_own_thread;
     shard->host.on_gone = server_conn_gone;
     shard->host.on_closing = server_conn_closing;
     shard->host.on_abandoned = blocking_conn_closing;

@@ -349,6 +349,7 @@ void *server_shard_main(void *context) {
     if (!cpu_pin(cpu))
         logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to CPU %d: %s",
                    shard->index, cpu, strerror(errno));
+    baton_claim(&shard->baton);
     mem_use_heap(shard->engine.heap);
     server_set_up_shard(shard);
     bool is_open = event_loop_open(shard, why, sizeof why);

@@ -1,17 +1,13 @@
-/* client_pause.c: a deadline and a list of postponed connections.
+/* client_pause.c: a deadline, and the connections that are suspended until then.
  *
- *   I1  A connection is on pause.waiting only while is_blocked, that is, while it has a postponed command.
+ *   I1  A connection has SUSPEND_PAUSE only while is_blocked, that is, while it has a postponed command.
  *   I2  Ending a pause moves them all to shard->resume, which the shard's own thread processes. Under a new pause
  *       they return to the list. */
 #include "shards/suspend/client_pause.h"
 
 #include "net/conn.h"
 #include "shards/runtime/shard.h"
-
-void client_pause_init(struct client_pause *pause) {
-    *pause = (struct client_pause){0};
-    link_init_head(&pause->waiting);
-}
+#include "shards/suspend/conn_suspend.h"
 
 bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write) {
     const struct client_pause *pause = shard->pause;
@@ -20,10 +16,9 @@ bool client_pause_applies(const struct shard *shard, const struct conn *conn, bo
     return pause->is_for_all || may_write;
 }
 
-void client_pause_wait(struct shard *shard, struct conn *conn) {
+void client_pause_wait(struct conn *conn) {
     conn->is_postponed = true;
-    link_remove(&conn->paused_link);
-    link_push_back(&shard->pause->waiting, &conn->paused_link); /* I1 */
+    conn_suspend(conn, SUSPEND_PAUSE); /* I1 */
 }
 
 void client_pause_recheck_retries(struct shard *shard) {
@@ -33,9 +28,7 @@ void client_pause_recheck_retries(struct shard *shard) {
 
 /* I2 */
 static void client_pause_resume_all(struct shard *shard) {
-    struct link *node;
-    while ((node = link_pop_front(&shard->pause->waiting)) != NULL)
-        link_push_back(&shard->resume, node);
+    conn_suspend_end(shard, SUSPEND_PAUSE);
     client_pause_recheck_retries(shard);
 }
 
@@ -54,12 +47,4 @@ void client_pause_end(struct shard *shard) {
 void client_pause_check(struct shard *shard) {
     if (UNLIKELY(shard->pause->until_ms != 0) && shard->engine.now_ms >= shard->pause->until_ms)
         client_pause_end(shard);
-}
-
-unsigned client_pause_count(const struct shard *shard) {
-    unsigned count = 0;
-    for (const struct link *node = shard->pause->waiting.next; node != &shard->pause->waiting;
-         node = node->next)
-        count++;
-    return count;
 }

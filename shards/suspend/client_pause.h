@@ -7,8 +7,7 @@
  * The caller holds the shard's baton. */
 #pragma once
 
-#include "core/base/link.h"
-
+#include <stdbool.h>
 #include <stdint.h>
 
 struct shard;
@@ -18,16 +17,13 @@ struct client_pause {
     int64_t until_ms;    /* wall clock; 0: no pause */
     bool is_for_all;     /* false: only writes are paused */
     bool may_have_ended; /* this or another pause of writes: postponed retries are due (txn_retry.h) */
-    struct link waiting; /* connections, by paused_link */
 };
-
-void client_pause_init(struct client_pause *pause);
 
 /* Must this connection's next command wait? */
 bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write);
 
 /* Postpones the connection's next command until the pause ends. */
-void client_pause_wait(struct shard *shard, struct conn *conn);
+void client_pause_wait(struct conn *conn);
 
 /* Starts a pause until `until_ms` (Unix time). If one is active, the new mode and the later end time apply, and
  * postponed commands are checked again. */
@@ -41,6 +37,3 @@ void client_pause_recheck_retries(struct shard *shard);
 
 /* Ends the pause if it has expired. Called once per event loop iteration. */
 void client_pause_check(struct shard *shard);
-
-/* The number of connections that wait. */
-unsigned client_pause_count(const struct shard *shard);

@@ -153,6 +153,7 @@ static void batch_finish(struct shard *shard, struct batch *batch) {
     }
     eviction_publish_change(shard); /* must be visible to the client's next command */
     batch->message.run = batch_run_return;
+    batch->message.run_while_busy = batch_run_while_busy;
     delivery_reply(shard, batch->from, &batch->message);
 }
 
@@ -245,15 +246,13 @@ bool batch_reject_remaining(struct shard *shard, struct bytes error) {
     return batch_refuse(shard, batch, batch->at + 1, error);
 }
 
-bool batch_handle_while_busy(struct shard *shard, struct message *message, struct bytes error) {
+bool batch_run_while_busy(struct shard *shard, struct message *message, const struct message_busy *busy) {
+    struct batch *batch = CONTAINER_OF(message, struct batch, message);
     if (message->run == batch_run_return) {
-        batch_end(shard, CONTAINER_OF(message, struct batch, message));
+        batch_end(shard, batch);
         return true;
     }
-    if (message->run != batch_run)
-        return false;
-    struct batch *batch = CONTAINER_OF(message, struct batch, message);
-    if (!batch_refuse(shard, batch, 0, error) || batch->commit_member ||
+    if (!batch_refuse(shard, batch, 0, busy->error) || batch->commit_member ||
         (batch->group != 0 && batch->sent_ns != 0))
         return false;
     batch_finish(shard, batch);

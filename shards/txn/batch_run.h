@@ -4,6 +4,7 @@
 #include "core/base/bytes.h"
 
 struct message;
+struct message_busy;
 struct shard;
 
 /* The message handler of a batch. Runs its requests in order and returns it to the sender. */
@@ -12,10 +13,9 @@ void batch_run(struct shard *shard, struct message *message);
 /* The handler of a batch that is back at its sender: delivers the replies and recycles it. */
 void batch_run_return(struct shard *shard, struct message *message);
 
-/* Handles a message while a script is busy. For a returning batch, delivers the replies. For an incoming batch,
- * rejects with `error` the requests that allow it (lock_wait_may_refuse). Returns true if it took the message, false
- * if the message must still be run later. */
-bool batch_handle_while_busy(struct shard *shard, struct message *message, struct bytes error);
+/* message.run_while_busy of a batch. For a returning batch, delivers the replies. For an incoming batch, rejects the
+ * requests that allow it (lock_wait_may_refuse). */
+bool batch_run_while_busy(struct shard *shard, struct message *message, const struct message_busy *busy);
 
 /* Rejects the requests that follow the busy script in the running message, if any. Returns true if nothing in the
  * message remains to be run. */

@@ -40,6 +40,7 @@ static struct heap *node_heap(unsigned shard) {
 /* A shard's main loop, entered after recovery. */
 static void node_task(void *ctx) {
     struct shard *shard = ctx;
+    baton_claim(&shard->baton);
     mem_use_heap(shard->engine.heap);
     if (shard->slots) /* workload_slots has a scatter-gather that needs the own thread inside EXEC */
         shard->thread = pthread_self();

@@ -129,6 +129,10 @@ uint64_t yield_random(void) {
     return rng_next(&sched_active->rng);
 }
 
+uintptr_t yield_thread(void) {
+    return (uintptr_t)sched_running;
+}
+
 void yield_exit(void) {
     sched_active->has_exited = true;
     must(sched_running != NULL);

@@ -1,0 +1,56 @@
+/* conn_suspend.c: moves connections between the lists of their reasons and the list of those to resume. */
+#include "shards/suspend/conn_suspend.h"
+
+#include "shards/runtime/server.h"
+
+void conn_suspend_init(struct conn_suspend *suspend) {
+    for (int reason = 0; reason < SUSPEND_REASON_COUNT; reason++)
+        link_init_head(&suspend->waiting[reason]);
+}
+
+void conn_suspend(struct conn *conn, enum suspend_reason reason) {
+    struct shard *shard = conn->host->ctx;
+    shard_assert_baton(shard);
+    link_remove(&conn->paused_link);
+    link_push_back(&shard->suspend->waiting[reason], &conn->paused_link);
+}
+
+void conn_suspend_end(struct shard *shard, enum suspend_reason reason) {
+    shard_assert_baton(shard);
+    link_move_all(&shard->resume, &shard->suspend->waiting[reason]);
+}
+
+void conn_resume_soon(struct conn *conn) {
+    struct shard *shard = conn->host->ctx;
+    if (!link_is_linked(&conn->paused_link))
+        link_push_back(&shard->resume, &conn->paused_link);
+}
+
+/* A connection that returns to the list waits for the next call. */
+static void resume_list(struct shard *shard, struct link *list) {
+    shard_assert_own_thread(shard);
+    if (LIKELY(link_is_empty(list)))
+        return;
+    struct link due;
+    link_init_head(&due);
+    link_move_all(&due, list);
+    for (struct link *node; (node = link_pop_front(&due)) != NULL;)
+        if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+            conn_resume(CONTAINER_OF(node, struct conn, paused_link));
+}
+
+void conn_suspend_end_now(struct shard *shard, enum suspend_reason reason) {
+    resume_list(shard, &shard->suspend->waiting[reason]);
+}
+
+void conn_resume_due(struct shard *shard) {
+    resume_list(shard, &shard->resume);
+}
+
+unsigned conn_suspend_count(const struct shard *shard, enum suspend_reason reason) {
+    const struct link *head = &shard->suspend->waiting[reason];
+    unsigned count = 0;
+    for (const struct link *node = head->next; node != head; node = node->next)
+        count++;
+    return count;
+}
