@@ -1,4 +1,12 @@
-/* metrics_http.c: libmicrohttpd with one thread, which serves one request at a time. Request bodies are never read. */
+/* metrics_http.c: libmicrohttpd, driven by one thread that never waits for a shard or a peer.
+ *
+ * A connection carries one request, whose body is never read. Requests for /metrics and /readyz are suspended until a
+ * report arrives.
+ *
+ *   I1  A new connection is always accepted. If there are too many, the address that has most loses its oldest.
+ *   I2  A connection is closed CONNECTION_MS after it was accepted, however slowly it sends or receives.
+ *   I3  A report is requested at most every REPORT_INTERVAL_MS. It answers all requests that arrived before that, so
+ *       no answer is older than its request. */
 #include "shards/metrics/metrics_http.h"
 
 #include "core/base/mem.h"
@@ -7,17 +15,42 @@
 #include "shards/runtime/server.h"
 
 #include <microhttpd.h>
+#include <netdb.h>
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <time.h>
+#include <unistd.h>
 
 enum {
     CONNECTIONS_MAX = 64,
-    CONNECTIONS_PER_ADDRESS_MAX =
-        32, /* every byte restarts the timeout, so one slow peer could hold them all */
-    IDLE_TIMEOUT_S = 10,
+    CLOSING_MAX = 64, /* further connections, which libmicrohttpd has yet to close */
+    CONNECTION_MS = 10000,
+    REPORT_INTERVAL_MS = 50,
+    REPORT_TIMEOUT_MS = 3000,
 };
 
+struct peer {
+    struct link link;    /* on http->peers, until it is dropped */
+    struct link waiting; /* on http->queued or http->asked, while it is suspended */
+    struct MHD_Connection *connection;
+    int64_t deadline_ms;
+    bool wants_metrics; /* else readiness */
+    char address[INET6_ADDRSTRLEN];
+};
+
+/* All but is_stopping and wake_fd belong to `thread` while it runs. Times are monotonic. */
 struct metrics_http {
     struct MHD_Daemon *daemon;
     struct metrics_source *source;
+    pthread_t thread;
+    int wake_fd;
+    atomic_bool is_stopping;
+    struct link peers; /* oldest first */
+    unsigned peer_count;
+    struct link queued; /* wait for the next report */
+    struct link asked;  /* wait for the outstanding one */
+    bool is_asking;
+    int64_t asked_ms; /* when the latest report was requested */
 };
 
 /* The arrays status_html, status_css, status_js and chart_min_js; see cmake/embed.cmake. */
@@ -25,10 +58,19 @@ struct metrics_http {
 
 static const char plain_text[] = "text/plain; charset=utf-8";
 
+static int64_t monotonic_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* ---- requests ---- */
+
 static enum MHD_Result respond(struct MHD_Connection *connection, unsigned status, const char *type,
                                struct bytes body) {
     const char *const headers[][2] = {
         {"Content-Type", type},
+        {"Connection", "close"},
         {"Allow", "GET, HEAD"},
         {"Cache-Control", "no-store"},
         {"X-Content-Type-Options", "nosniff"},
@@ -45,24 +87,47 @@ static enum MHD_Result respond(struct MHD_Connection *connection, unsigned statu
     return result;
 }
 
-/* /metrics if `is_full`, else /readyz. */
-static enum MHD_Result respond_with_report(struct metrics_http *http, struct MHD_Connection *connection,
-                                           bool is_full) {
-    struct metrics_report *report = metrics_source_fetch(http->source, is_full);
-    const char *problem = !report ? "a shard is not responding" : is_full ? NULL : report->not_ready;
+/* Answers and resumes a suspended request. A NULL report: there is none in time. */
+static void respond_with_report(struct metrics_http *http, struct peer *peer,
+                                const struct metrics_report *report, struct bytes metrics) {
+    const char *problem = !report               ? "a shard is not responding"
+                          : peer->wants_metrics ? NULL
+                                                : report->not_ready;
     struct buf text = {0};
-    if (problem)
-        buf_printf(&text, "%s\n", problem);
-    else if (is_full)
-        metrics_text_put(report, &text);
+    buf_printf(&text, "%s\n", problem ? problem : "ready");
+    if (peer->wants_metrics && !problem)
+        (void)respond(peer->connection, MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8", metrics);
     else
-        BUF_PUT_LIT(&text, "ready\n");
-    enum MHD_Result result = respond(
-        connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK,
-        is_full && !problem ? "text/plain; version=0.0.4; charset=utf-8" : plain_text, buf_bytes(&text));
+        (void)respond(peer->connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK, plain_text,
+                      buf_bytes(&text));
     buf_deinit(&text);
-    metrics_report_free(report);
-    return result;
+    link_remove(&peer->waiting);
+    MHD_resume_connection(peer->connection);
+    (void)eventfd_write(http->wake_fd, 1); /* it continues in the next MHD_run */
+}
+
+static void respond_to_all(struct metrics_http *http, struct link *waiting,
+                           const struct metrics_report *report) {
+    struct buf metrics = {0};
+    while (!link_is_empty(waiting)) {
+        struct peer *peer = CONTAINER_OF(waiting->next, struct peer, waiting);
+        if (report && peer->wants_metrics && metrics.len == 0)
+            metrics_text_put(report, &metrics);
+        respond_with_report(http, peer, report, buf_bytes(&metrics));
+    }
+    buf_deinit(&metrics);
+}
+
+static enum MHD_Result await_report(struct metrics_http *http, struct MHD_Connection *connection,
+                                    bool wants_metrics) {
+    struct peer *peer =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
+    if (!link_is_linked(&peer->link) || atomic_load(&http->is_stopping))
+        return MHD_NO;
+    peer->wants_metrics = wants_metrics;
+    link_push_back(&http->queued, &peer->waiting);
+    MHD_suspend_connection(connection);
+    return MHD_YES;
 }
 
 static enum MHD_Result on_request(void *http, struct MHD_Connection *connection, const char *path,
@@ -84,12 +149,136 @@ static enum MHD_Result on_request(void *http, struct MHD_Connection *connection,
         return respond(connection, MHD_HTTP_METHOD_NOT_ALLOWED, plain_text,
                        BYTES_LIT("This port is read-only.\n"));
     if (strcmp(path, "/metrics") == 0 || strcmp(path, "/readyz") == 0)
-        return respond_with_report(http, connection, strcmp(path, "/metrics") == 0);
+        return await_report(http, connection, strcmp(path, "/metrics") == 0);
     for (size_t i = 0; i < COUNT_OF(files); i++)
         if (strcmp(path, files[i].path) == 0)
             return respond(connection, MHD_HTTP_OK, files[i].type, bytes_of(files[i].body, files[i].bytes));
     return respond(connection, MHD_HTTP_NOT_FOUND, plain_text,
                    BYTES_LIT("Not found. The paths are /, /metrics, /healthz and /readyz.\n"));
+}
+
+/* ---- connections ---- */
+
+/* libmicrohttpd closes the connection when it sees the end of the stream. */
+static void drop(struct metrics_http *http, struct peer *peer) {
+    link_remove(&peer->link);
+    http->peer_count--;
+    shutdown(MHD_get_connection_info(peer->connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
+             SHUT_RDWR);
+    if (link_is_linked(&peer->waiting))
+        respond_with_report(http, peer, NULL, BYTES_NONE);
+}
+
+/* I1 */
+static struct peer *choose_victim(const struct metrics_http *http) {
+    struct peer *victim = NULL;
+    unsigned most = 0;
+    for (struct link *node = http->peers.next; node != &http->peers; node = node->next) {
+        struct peer *peer = CONTAINER_OF(node, struct peer, link);
+        unsigned count = 0;
+        for (struct link *later = node; later != &http->peers; later = later->next)
+            count += strcmp(peer->address, CONTAINER_OF(later, struct peer, link)->address) == 0;
+        victim = count > most ? peer : victim;
+        most = count > most ? count : most;
+    }
+    return victim;
+}
+
+static void on_connection(void *context, struct MHD_Connection *connection, void **socket_context,
+                          enum MHD_ConnectionNotificationCode event) {
+    struct metrics_http *http = context;
+    struct peer *peer = *socket_context;
+    if (event == MHD_CONNECTION_NOTIFY_CLOSED) {
+        http->peer_count -= link_is_linked(&peer->link);
+        link_remove(&peer->link);
+        mem_free(peer);
+        return;
+    }
+    peer = *socket_context = mem_zalloc(sizeof *peer);
+    peer->connection = connection;
+    peer->deadline_ms = monotonic_ms() + CONNECTION_MS;
+    const struct sockaddr *from =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+    socklen_t from_bytes =
+        from->sa_family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
+    (void)getnameinfo(from, from_bytes, peer->address, sizeof peer->address, NULL, 0, NI_NUMERICHOST);
+    if (http->peer_count == CONNECTIONS_MAX)
+        drop(http, choose_victim(http));
+    link_push_back(&http->peers, &peer->link);
+    http->peer_count++;
+}
+
+/* ---- the thread ---- */
+
+/* I2. Returns the time of the next deadline, or INT64_MAX. */
+static int64_t drop_expired(struct metrics_http *http, int64_t now_ms) {
+    while (!link_is_empty(&http->peers)) {
+        struct peer *oldest = CONTAINER_OF(http->peers.next, struct peer, link);
+        if (oldest->deadline_ms > now_ms)
+            return oldest->deadline_ms;
+        drop(http, oldest);
+    }
+    return INT64_MAX;
+}
+
+/* I3. Returns when to call it again at the latest, or INT64_MAX. */
+static int64_t serve_reports(struct metrics_http *http, int64_t now_ms) {
+    struct metrics_report *report = metrics_source_take(http->source);
+    if (report) {
+        respond_to_all(http, &http->asked, report);
+        metrics_report_free(report);
+        http->is_asking = false;
+    }
+    if (!http->is_asking && !link_is_empty(&http->queued)) {
+        if (now_ms < http->asked_ms + REPORT_INTERVAL_MS)
+            return http->asked_ms + REPORT_INTERVAL_MS;
+        bool is_full = false;
+        for (struct link *node = http->queued.next; node != &http->queued; node = node->next)
+            is_full |= CONTAINER_OF(node, struct peer, waiting)->wants_metrics;
+        link_move_all(&http->asked, &http->queued);
+        http->is_asking = true;
+        http->asked_ms = now_ms;
+        metrics_source_request(http->source, is_full);
+    }
+    if (http->is_asking && now_ms < http->asked_ms + REPORT_TIMEOUT_MS)
+        return http->asked_ms + REPORT_TIMEOUT_MS;
+    respond_to_all(http, &http->asked, NULL);
+    respond_to_all(http, &http->queued, NULL);
+    return INT64_MAX;
+}
+
+static void *serve(void *context) {
+    struct metrics_http *http = context;
+    struct pollfd fds[] = {
+        {.fd = http->wake_fd, .events = POLLIN},
+        {.fd = MHD_get_daemon_info(http->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, .events = POLLIN},
+    };
+    while (!atomic_load(&http->is_stopping)) {
+        (void)MHD_run(http->daemon);
+        int64_t now_ms = monotonic_ms();
+        int64_t wait_ms = drop_expired(http, now_ms) - now_ms;
+        int64_t report_ms = serve_reports(http, now_ms) - now_ms;
+        MHD_UNSIGNED_LONG_LONG library_ms;
+        wait_ms = report_ms < wait_ms ? report_ms : wait_ms;
+        if (MHD_get_timeout(http->daemon, &library_ms) == MHD_YES && library_ms < (uint64_t)wait_ms)
+            wait_ms = (int64_t)library_ms;
+        if (poll(fds, COUNT_OF(fds), wait_ms > CONNECTION_MS ? -1 : (int)wait_ms) > 0 && fds[0].revents)
+            (void)eventfd_read(http->wake_fd, &(eventfd_t){0});
+    }
+    respond_to_all(http, &http->asked, NULL); /* the library cannot stop with suspended connections */
+    respond_to_all(http, &http->queued, NULL);
+    (void)MHD_run(http->daemon);
+    return NULL;
+}
+
+/* Takes a server whose thread is not running. */
+static void destroy(struct metrics_http *http, struct shard *shard) {
+    if (http->daemon)
+        MHD_stop_daemon(http->daemon);
+    metrics_source_free(http->source, shard);
+    if (http->wake_fd >= 0)
+        close(http->wake_fd);
+    mem_free(http);
 }
 
 struct metrics_http *metrics_http_start(struct server *server) {
@@ -104,17 +293,19 @@ struct metrics_http *metrics_http_start(struct server *server) {
         return NULL;
     }
     struct metrics_http *http = mem_zalloc(sizeof *http);
-    http->source = metrics_source_new(server);
-    http->daemon = MHD_start_daemon(MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL, on_request,
-                                    http, MHD_OPTION_LISTEN_SOCKET, listener.io.fd,
-                                    MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
-                                    MHD_OPTION_PER_IP_CONNECTION_LIMIT, (unsigned)CONNECTIONS_PER_ADDRESS_MAX,
-                                    MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);
-    if (!http->daemon) {
+    link_init_head(&http->peers);
+    link_init_head(&http->queued);
+    link_init_head(&http->asked);
+    http->wake_fd = eventfd(0, EFD_CLOEXEC);
+    http->source = metrics_source_new(server, http->wake_fd);
+    http->daemon = MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, on_request, http,
+                                    MHD_OPTION_LISTEN_SOCKET, listener.io.fd, MHD_OPTION_CONNECTION_LIMIT,
+                                    (unsigned)(CONNECTIONS_MAX + CLOSING_MAX), MHD_OPTION_NOTIFY_CONNECTION,
+                                    on_connection, http, MHD_OPTION_END);
+    if (http->wake_fd < 0 || !http->daemon || pthread_create(&http->thread, NULL, serve, http) != 0) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot start the thread for metrics-port: check the limits on threads and open files");
-        metrics_source_free(http->source, server->shards[0]);
-        mem_free(http);
+        destroy(http, server->shards[0]);
         return NULL;
     }
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Serving metrics and the status page on %s, port %d",
@@ -125,8 +316,8 @@ struct metrics_http *metrics_http_start(struct server *server) {
 void metrics_http_stop(struct metrics_http *http, struct shard *shard) {
     if (!http)
         return;
-    metrics_source_close(http->source);
-    MHD_stop_daemon(http->daemon);
-    metrics_source_free(http->source, shard);
-    mem_free(http);
+    atomic_store(&http->is_stopping, true);
+    (void)eventfd_write(http->wake_fd, 1);
+    pthread_join(http->thread, NULL);
+    destroy(http, shard);
 }

@@ -1,8 +1,7 @@
 /* metrics_source.c: posts a message to shard 0, which runs INFO's scatter-gather and hands the report back.
  *
  *   I1  At most one request is outstanding, so requests cannot pile up in the inbox of a stalled shard.
- *   I2  `message` and `query` belong to the shards while is_pending is set, and to the fetching thread otherwise. The
- *       mutex guards is_pending, is_closed and `report`, and is never held while waiting for a shard. */
+ *   I2  `message`, `query` and `report` belong to the shards while is_pending is set, else to the requester. */
 #include "shards/metrics/metrics_source.h"
 
 #include "core/base/mem.h"
@@ -14,18 +13,14 @@
 #include "shards/slots/slots.h"
 
 #include <inttypes.h>
-#include <time.h>
-
-enum { FETCH_TIMEOUT_S = 3 };
+#include <sys/eventfd.h>
 
 struct metrics_source {
     struct message message;
     struct server *server;
     struct info_query query;
-    pthread_mutex_t mutex;
-    pthread_cond_t changed;
-    bool is_pending;
-    bool is_closed;
+    int wake_fd;
+    atomic_bool is_pending;
     struct metrics_report *report;
 };
 
@@ -105,11 +100,9 @@ static void finish_report(struct shard *shard, struct scatter_gather *gather,
         fill_report(shard, &info, report);
         info_release(&info, gather);
     }
-    pthread_mutex_lock(&source->mutex);
     source->report = report;
-    source->is_pending = false; /* I2 */
-    pthread_cond_signal(&source->changed);
-    pthread_mutex_unlock(&source->mutex);
+    atomic_store(&source->is_pending, false); /* I2; only this shard frees the source */
+    (void)eventfd_write(source->wake_fd, 1);
 }
 
 static void start_report(struct shard *shard, struct message *message) {
@@ -122,63 +115,32 @@ static void start_report(struct shard *shard, struct message *message) {
 
 /* ---- on other threads ---- */
 
-struct metrics_source *metrics_source_new(struct server *server) {
+struct metrics_source *metrics_source_new(struct server *server, int wake_fd) {
     struct metrics_source *source = mem_zalloc(sizeof *source);
     source->message.run = start_report;
     source->server = server;
-    must(pthread_mutex_init(&source->mutex, NULL) == 0);
-    pthread_condattr_t attributes;
-    must(pthread_condattr_init(&attributes) == 0);
-    must(pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC) == 0);
-    must(pthread_cond_init(&source->changed, &attributes) == 0);
-    pthread_condattr_destroy(&attributes);
+    source->wake_fd = wake_fd;
     return source;
 }
 
-struct metrics_report *metrics_source_fetch(struct metrics_source *source, bool is_full) {
-    pthread_mutex_lock(&source->mutex);
-    bool may_post = !source->is_pending && !source->is_closed; /* I1 */
-    struct metrics_report *late = source->report;
-    source->report = NULL;
-    source->is_pending |= may_post;
-    pthread_mutex_unlock(&source->mutex);
-    metrics_report_free(late);
-    if (!may_post)
-        return NULL;
+void metrics_source_request(struct metrics_source *source, bool is_full) {
+    bool was_pending = atomic_exchange(&source->is_pending, true);
+    must(!was_pending); /* I1 */
     source->query = (struct info_query){.wants_commands = is_full, .wants_times = is_full};
     delivery_post(source->server->shards[0], &source->message);
+}
 
-    struct timespec deadline;
-    clock_gettime(CLOCK_MONOTONIC, &deadline);
-    deadline.tv_sec += FETCH_TIMEOUT_S;
-    pthread_mutex_lock(&source->mutex);
-    for (int error = 0; source->is_pending && !source->is_closed && error == 0;)
-        error = pthread_cond_timedwait(&source->changed, &source->mutex, &deadline);
+struct metrics_report *metrics_source_take(struct metrics_source *source) {
+    if (atomic_load(&source->is_pending))
+        return NULL;
     struct metrics_report *report = source->report;
     source->report = NULL;
-    pthread_mutex_unlock(&source->mutex);
     return report;
 }
 
-void metrics_source_close(struct metrics_source *source) {
-    pthread_mutex_lock(&source->mutex);
-    source->is_closed = true;
-    pthread_cond_signal(&source->changed);
-    pthread_mutex_unlock(&source->mutex);
-}
-
-static bool is_pending(struct metrics_source *source) {
-    pthread_mutex_lock(&source->mutex);
-    bool answer = source->is_pending;
-    pthread_mutex_unlock(&source->mutex);
-    return answer;
-}
-
 void metrics_source_free(struct metrics_source *source, struct shard *shard) {
-    while (is_pending(source))
+    while (atomic_load(&source->is_pending))
         shard_run_loop_once(shard, true);
     metrics_report_free(source->report);
-    pthread_cond_destroy(&source->changed);
-    pthread_mutex_destroy(&source->mutex);
     mem_free(source);
 }

@@ -21,14 +21,15 @@ struct metrics_report {
 /* Takes the report, which may be NULL. */
 void metrics_report_free(struct metrics_report *report);
 
-struct metrics_source *metrics_source_new(struct server *server);
+/* Borrows `wake_fd`, an eventfd that is signalled whenever a report has arrived. */
+struct metrics_source *metrics_source_new(struct server *server, int wake_fd);
 
-/* Gives a new report; NULL if the source is closed or a shard has not answered for 3 seconds. Blocks that long at most,
- * and not at all while an earlier request is still unanswered. One thread only, once shard 0's event loop is open. */
-struct metrics_report *metrics_source_fetch(struct metrics_source *source, bool is_full);
+/* Asks the shards for a report and returns at once. The previous one must have been taken. One thread only, once shard
+ * 0's event loop is open. */
+void metrics_source_request(struct metrics_source *source, bool is_full);
 
-/* Makes current and later fetches return NULL. Any thread. */
-void metrics_source_close(struct metrics_source *source);
+/* Gives the requested report; NULL until all shards have answered. The same thread. */
+struct metrics_report *metrics_source_take(struct metrics_source *source);
 
-/* Takes a closed source that no other thread uses. Runs shard 0's event loop until no request is outstanding. */
+/* Takes a source that no other thread uses. Runs shard 0's event loop until no request is outstanding. */
 void metrics_source_free(struct metrics_source *source, struct shard *shard);

@@ -44,7 +44,7 @@ def test_protected_mode_judges_a_connection_that_was_reset_before_it_was_accepte
 
 
 def test_a_remote_client_that_connects_while_the_first_password_is_set_stays_out(two_addresses, new_server):
-    server = new_server(shards=2, args={"bind": "*", **stall.ARGS})
+    server = new_server(shards=2, args={"bind": "*"})
     admin, witness = client_on(server, 0), client_on(server, 0)
     with contextlib.ExitStack() as stack:
         with stalled(server, 1):
@@ -124,7 +124,7 @@ def test_a_change_of_a_listener_is_not_overtaken_by_a_later_change(site):
     """`bind` is changed on shard 0's own thread, in a round that waits for all shards."""
     other, user = client_on(site.server, 0), site.user()
     with stalled(site.server, 2):
-        site.send(site.admin, "CONFIG", "SET", "bind", "127.0.0.1", "list-max-listpack-size", 100)
-        site.send(other, "CONFIG", "SET", "list-max-listpack-size", 2)
+        site.send(site.admin, "CONFIG", "SET", "bind", "127.0.0.1", "availability-zone", "first")
+        site.send(other, "CONFIG", "SET", "availability-zone", "second")
     assert [site.admin.read(), other.read()] == ["OK", "OK"]
-    assert user.pipeline("RPUSH l a b c", "OBJECT ENCODING l") == [3, b"quicklist"]
+    assert user("HELLO")[-1] == b"second"  # from the copy of its shard

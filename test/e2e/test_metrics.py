@@ -4,9 +4,11 @@ import contextlib
 import http.client
 import socket
 import threading
+import time
 
 import pytest
 
+from support import stall
 from support.cluster import Node
 from support.matrix import BACKENDS
 from support.metrics import get, metrics_text, scrape, start_with_metrics
@@ -81,14 +83,46 @@ def test_the_port_is_read_only_and_on_loopback(new_server):
         wait_for_readiness(server, 200, "ready")
 
 
-def test_one_peer_cannot_take_all_connections(new_server):
+def connect(stack, server, source, request=b""):
+    sock = stack.enter_context(socket.create_connection(("127.0.0.1", server.args["metrics-port"]), 30, (source, 0)))
+    sock.sendall(request)
+    return sock
+
+
+@pytest.mark.parametrize("addresses, each", ((1, 200), (2, 32), (100, 1)))
+def test_slow_peers_cannot_take_all_connections(new_server, addresses, each):
     server = start_with_metrics(new_server, shards=1)
-    address = ("127.0.0.1", server.args["metrics-port"])
     with contextlib.ExitStack() as stack:
-        held = [stack.enter_context(socket.create_connection(address, 30, ("127.0.0.2", 0))) for _ in range(64)]
+        started, modest = time.monotonic(), connect(stack, server, "127.0.0.1")
+        held = [connect(stack, server, f"127.0.1.{n + 1}", b"GET /") for _ in range(each) for n in range(addresses)]
         assert get(server, "/healthz")[0] == 200
-        held[0].sendall(b"GET /healthz HTTP/1.0\r\n\r\n")  # still open: the probe did not have to wait for its timeout
-        assert b" 200 " in held[0].recv(100)
+        held[-1].sendall(b"healthz HTTP/1.0\r\n\r\n")  # still open: the probe did not have to wait for a deadline
+        assert b" 200 " in held[-1].recv(100)
+        if each > 1 and time.monotonic() - started < 5:
+            modest.sendall(b"GET /healthz HTTP/1.0\r\n\r\n")
+            assert b" 200 " in modest.recv(100)
+
+
+def test_a_request_has_a_deadline(new_server, long):
+    if long < 2:
+        pytest.skip("takes ten seconds: runs with BASALT_LONG=2")
+    server = start_with_metrics(new_server, shards=1)
+    with contextlib.ExitStack() as stack, pytest.raises(ConnectionError):
+        sock = connect(stack, server, "127.0.0.1", b"GET /")
+        for _ in range(300):
+            sock.sendall(b"x")
+            time.sleep(0.1)
+
+
+def test_scrapes_share_a_report_and_do_not_delay_a_liveness_probe(new_server):
+    server = start_with_metrics(new_server, stall.ARGS, shards=2)
+    with contextlib.ExitStack() as stack:
+        with stall.stalled(server, 1):
+            scrapes = [connect(stack, server, "127.0.0.1", b"GET /metrics HTTP/1.0\r\n\r\n") for _ in range(40)]
+            assert get(server, "/healthz")[0] == 200
+        replies = [sock.makefile("rb").read() for sock in scrapes]
+    assert all(b" 200 " in reply[:20] for reply in replies)  # none had timed out when the probe was answered
+    assert len({reply.split(b"\r\n\r\n")[1] for reply in replies}) < 10
 
 
 def test_a_port_in_use_stops_the_start(new_server):
