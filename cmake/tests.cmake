@@ -116,7 +116,8 @@ endif()
 # (shards/runtime/yield.h), in one thread.
 file(GLOB_RECURSE shard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/shards/*.c)
 list(REMOVE_ITEM shard_sources ${CMAKE_SOURCE_DIR}/shards/server/main.c)
-file(GLOB sim_harness CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/harness/*.c)
+file(GLOB sim_harness CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/harness/*.c ${CMAKE_SOURCE_DIR}/test/admin/*.c
+     ${CMAKE_SOURCE_DIR}/test/history/check.c)
 file(GLOB sim_programs CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/*.c)
 set(sim_layers ${layers})
 list(FILTER sim_layers EXCLUDE REGEX "^shards_")

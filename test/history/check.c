@@ -27,7 +27,7 @@ static const char *const edge_names[] = {"",
                                          "read a key before it was written by"};
 
 struct order {
-    const struct txn_lend *txns;
+    const struct txn *txns;
     int count;
     size_t words;
     uint64_t *must;
@@ -81,7 +81,7 @@ static void order_begin(struct order *order) {
     }
 }
 
-static bool writes_key(const struct txn_lend *txn, int key) {
+static bool writes_key(const struct txn *txn, int key) {
     for (int i = 0; i < txn->writes; i++)
         if (txn->write[i].key == key)
             return true;
@@ -127,8 +127,8 @@ static bool order_saturate(struct order *order) {
     return is_valid;
 }
 
-static void describe(const struct txn_lend *txns, int a, FILE *why) {
-    const struct txn_lend *txn = &txns[a];
+static void describe(const struct txn *txns, int a, FILE *why) {
+    const struct txn *txn = &txns[a];
     if (txn->conn == 0)
         fprintf(why, "  the state after the crash");
     else if (txn->replied_ns == INT64_MAX)
@@ -190,7 +190,7 @@ static void report_cycle(const struct order *order, FILE *why) {
 }
 
 /* Detects reads of values that were never written to their key. */
-static bool has_garbage(const struct txn_lend *txns, int count, FILE *why) {
+static bool has_garbage(const struct txn *txns, int count, FILE *why) {
     for (int a = 1; a < count; a++)
         for (int i = 0; i < txns[a].reads; i++) {
             int value = txns[a].read[i].value;
@@ -203,7 +203,7 @@ static bool has_garbage(const struct txn_lend *txns, int count, FILE *why) {
     return false;
 }
 
-bool check_history(const struct txn_lend *txns, int count, FILE *why) {
+bool check_history(const struct txn *txns, int count, FILE *why) {
     if (has_garbage(txns, count, why))
         return false;
     struct order order = {.txns = txns, .count = count, .words = ((size_t)count + 63) / 64};

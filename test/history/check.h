@@ -17,7 +17,7 @@ struct access {
     int value; /* number of the writing transaction */
 };
 
-struct txn_lend {
+struct txn {
     int conn;           /* 1-based; 0 is the recovered state (recovery_check.h) */
     bool is_on_replica; /* may miss writes that were answered before it, unless another such read saw them */
     int64_t sent_ns, replied_ns;
@@ -28,4 +28,4 @@ struct txn_lend {
 
 /* Checks txns[1..count-1], which lists each connection's transactions in send order. On an anomaly, describes it in
  * `why` and returns false. Each pass is O(count^3 / 64); intended for about 1000 transactions. */
-bool check_history(const struct txn_lend *txns, int count, FILE *why);
+bool check_history(const struct txn *txns, int count, FILE *why);

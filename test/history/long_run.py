@@ -4,15 +4,15 @@
     BASALT_SERVER=build/tsan/basalt-server TSAN_OPTIONS=suppressions=$PWD/cmake/sanitizers/tsan.supp \
         python3 test/history/long_run.py --minutes 10
 
-Each workload runs for a few seconds per server, in rotation. Every second round enables the AOF and saves and
-rewrites continuously. The first anomaly, error or sanitizer report prints the seed and exits with status 1.
+Each workload runs for a few seconds per server, in rotation. Every second round enables the AOF. In two rounds of
+three, administrative commands run beside the workloads, with saves and rewrites among them. The first anomaly, error
+or sanitizer report prints the seed and exits with status 1.
 """
 
 import argparse
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from pathlib import Path
 
@@ -21,7 +21,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from support.history import build  # noqa: E402
 from support.server import Server  # noqa: E402
 
-AOF_ARGS = {"appendonly": "yes", "appendfsync": "everysec"}
+ARGS = {"enable-debug-command": "yes"}
+AOF_ARGS = {**ARGS, "appendonly": "yes", "appendfsync": "everysec"}
 
 
 def all_loads(program):
@@ -29,22 +30,16 @@ def all_loads(program):
     return [line.split()[0] for line in usage.splitlines()[1:]]
 
 
-def save_continuously(server, should_stop):
-    client = server.client(timeout=60)
-    while not should_stop.wait(0.2):
-        client("BGSAVE")
-        should_stop.wait(0.2)
-        client("BGREWRITEAOF")
-
-
 def run_loads(program, server, loads, options, seed, deadline):
     """Returns False after printing a failure."""
+    noise = ["--noise"] if (seed - options.seed) % 3 != 2 else []
+    setting = f"{server.shards} shards, {server.backend}, {'logged' if 'appendonly' in server.args else 'memory'}{', noise' if noise else ''}"
     for load in loads:
         if time.monotonic() >= deadline:
             return True
         done = subprocess.run([program, "--port", str(server.port), "--load", load, "--seconds", str(options.slice), "--seed", str(seed),
-                               "--threads", str(options.threads)], capture_output=True, text=True, check=False)
-        print(f"{server.shards} shards, {server.backend}, {'logged' if server.args else 'memory'}: {done.stdout.strip()}", flush=True)
+                               "--threads", str(options.threads), *noise], capture_output=True, text=True, check=False)
+        print(f"{setting}: {done.stdout.strip()}", flush=True)
         if done.returncode != 0 or not server.is_alive() or server.error_reports():
             print(done.stderr, server.log(), server.error_reports(), sep="\n")
             return False
@@ -62,16 +57,8 @@ def run(options, data_dir):
                 break
             has_aof = (seed - options.seed) % 2 == 1
             with Server(shards=shards, backend=("io_uring", "epoll")[(shards + (seed - options.seed) // 2) % 2],
-                        args=AOF_ARGS if has_aof else None) as server:
-                should_stop = threading.Event()
-                saver = threading.Thread(target=save_continuously, args=(server, should_stop))
-                if has_aof:
-                    saver.start()
-                is_ok = run_loads(program, server, loads, options, seed, deadline)
-                should_stop.set()
-                if has_aof:
-                    saver.join()
-                if not is_ok:
+                        args=AOF_ARGS if has_aof else ARGS) as server:
+                if not run_loads(program, server, loads, options, seed, deadline):
                     return 1
         seed += 1
     print("no anomaly")

@@ -1,13 +1,16 @@
 /* main.c: runs workloads against a server and checks the histories for consistency.
  *   history --self-test
- *   history --port 6379 [--load registers] [--seconds 5] [--threads 8] [--seed 1] [--crash | --replica-port 6380]
+ *   history --port 6379 [--load registers] [--seconds 5] [--threads 8] [--seed 1] [--noise]
+ *           [--crash | --replica-port 6380]
  *
  * Without --load, all workloads share the time. With --crash, the workload runs until the server dies and the
- * recovered state is checked too (crash.h).
+ * recovered state is checked too (crash.h). With --noise, more connections send administrative commands, except
+ * beside the admin-* workloads, which do that themselves.
  *
  * Exit status: 0 consistent, 1 anomaly (described on stdout), 2 usage error, 3 connection or protocol error. */
 #include "test/history/selftest.h"
 #include "test/history/workload.h"
+#include "test/history/workload_admin.h"
 
 #include <getopt.h>
 #include <stdlib.h>
@@ -17,6 +20,7 @@ static const double FOREVER_S = 1e6;
 
 static int usage(void) {
     fputs("usage: history --self-test | --port N [--load NAME] [--seconds S] [--threads N] [--seed N] "
+          "[--noise] "
           "[--crash | --replica-port N, for registers*]\n",
           stderr);
     for (int i = 0; i < workload_count; i++)
@@ -24,8 +28,10 @@ static int usage(void) {
     return 2;
 }
 
-static bool run_one(const struct workload *workload, const struct workload_options *options) {
-    struct workload_result result = workload->run(options, stdout);
+static bool run_one(const struct workload *workload, const struct workload_options *options, bool has_noise) {
+    struct workload_result result = has_noise && workload->noise != WORKLOAD_NO_NOISE
+                                        ? workload_admin_beside(workload, options, stdout)
+                                        : workload->run(options, stdout);
     printf("%s  %s: %ld commands in %ld rounds, seed %llu\n", result.is_valid ? "sound " : "BROKEN",
            workload->name, result.commands, result.rounds, (unsigned long long)options->seed);
     fflush(stdout);
@@ -40,12 +46,14 @@ int main(int argc, char **argv) {
         {"seconds", required_argument, NULL, 's'},
         {"threads", required_argument, NULL, 't'},
         {"seed", required_argument, NULL, 'r'},
+        {"noise", no_argument, NULL, 'n'},
         {"crash", no_argument, NULL, 'c'},
         {"replica-port", required_argument, NULL, 'R'},
         {NULL, 0, NULL, 0},
     };
     struct workload_options options = {.threads = 8, .seconds = 5, .seed = 1};
     const char *only = NULL;
+    bool has_noise = false;
     for (int c; (c = getopt_long(argc, argv, "", names, NULL)) != -1;) {
         switch (c) {
         case 'T': return selftest_run(stdout) ? 0 : 1;
@@ -55,6 +63,7 @@ int main(int argc, char **argv) {
         case 's': options.seconds = strtod(optarg, NULL); break;
         case 't': options.threads = (int)strtol(optarg, NULL, 10); break;
         case 'r': options.seed = strtoull(optarg, NULL, 10); break;
+        case 'n': has_noise = true; break;
         case 'c':
             options.has_crash = true;
             options.seconds = FOREVER_S;
@@ -62,7 +71,7 @@ int main(int argc, char **argv) {
         default: return usage();
         }
     }
-    if (options.port <= 0 || options.threads < 2 || (options.has_crash && !only))
+    if (options.port <= 0 || options.threads < 2 || (options.has_crash && (!only || has_noise)))
         return usage();
     if (options.replica_port && (options.has_crash || !only || strstr(only, "registers") != only))
         return usage();
@@ -73,7 +82,7 @@ int main(int argc, char **argv) {
         if (only && strcmp(only, workload_table[i].name) != 0)
             continue;
         is_known = true;
-        is_valid = run_one(&workload_table[i], &options);
+        is_valid = run_one(&workload_table[i], &options, has_noise);
     }
     if (!is_known)
         return usage();

@@ -12,13 +12,13 @@
 #include <stdlib.h>
 
 struct past {
-    struct txn_lend *txns;
+    struct txn *txns;
     int keys;
     int64_t flushed_ns; /* when its FLUSHALL was acknowledged */
 };
 
-static struct txn_lend *new_txns(const struct rounds *rounds) {
-    struct txn_lend *txns = calloc((size_t)rounds->txn_count + 1, sizeof *txns);
+static struct txn *new_txns(const struct rounds *rounds) {
+    struct txn *txns = calloc((size_t)rounds->txn_count + 1, sizeof *txns);
     if (!txns)
         wire_fail("out of memory");
     return txns;
@@ -50,7 +50,7 @@ static void mark_indeterminate(struct rounds *rounds) {
         }
 }
 
-static void drop_unobserved(struct txn_lend *txns, int count) {
+static void drop_unobserved(struct txn *txns, int count) {
     bool *is_seen = calloc((size_t)count, sizeof *is_seen);
     for (int i = 1; i < count; i++)
         for (int r = 0; r < txns[i].reads; r++)
@@ -64,9 +64,9 @@ static void drop_unobserved(struct txn_lend *txns, int count) {
 
 /* Adds the recovered state as a read ordered after every reply before safe_ns. Returns false if it is impossible. */
 static bool add_state(struct rounds *rounds, struct wire *wire, int64_t safe_ns, FILE *why) {
-    struct txn_lend *state = &rounds->txns[rounds->txn_count];
+    struct txn *state = &rounds->txns[rounds->txn_count];
     int found = 0;
-    *state = (struct txn_lend){.sent_ns = safe_ns, .replied_ns = INT64_MAX};
+    *state = (struct txn){.sent_ns = safe_ns, .replied_ns = INT64_MAX};
     for (int key = 0; key < rounds->keys; key++) {
         int value = rounds->observe(rounds, wire, key, why);
         if (value < 0)

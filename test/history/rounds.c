@@ -58,7 +58,7 @@ static void run_thread(struct coordinator *coordinator, int index) {
         if (coordinator->is_over)
             break;
         for (int i = 0; i < coordinator->per_thread; i++)
-            rounds->txns[first + i] = (struct txn_lend){.conn = index + 1, .is_on_replica = is_on_replica};
+            rounds->txns[first + i] = (struct txn){.conn = index + 1, .is_on_replica = is_on_replica};
         if (!workload_try(rounds->options, &wire, run_part, &part))
             atomic_store(&coordinator->has_crash, true);
         pthread_barrier_wait(&coordinator->end);

@@ -22,7 +22,7 @@ struct rounds {
     int (*observe)(struct rounds *rounds, struct wire *wire, int key, FILE *why);
     void *context;
 
-    struct txn_lend *txns; /* [1 .. txn_count-1], plus one slot for the recovered state */
+    struct txn *txns; /* [1 .. txn_count-1], plus one slot for the recovered state */
     int txn_count;
     int keys;       /* number of keys in this round */
     long number;    /* round number; keys are named <letter><number>:<index> */

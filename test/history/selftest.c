@@ -67,8 +67,8 @@ static int parse_reads(const char *text, struct access *out) {
     return count;
 }
 
-static struct txn_lend parse_line(const char *line, int number) {
-    struct txn_lend txn = {0};
+static struct txn parse_line(const char *line, int number) {
+    struct txn txn = {0};
     char reads[64], writes[64];
     long long sent, replied;
     if (sscanf(line, "%d %lld %lld %63s %63s", &txn.conn, &sent, &replied, reads, writes) != 5)
@@ -86,7 +86,7 @@ bool selftest_run(FILE *out) {
     int wrong = 0;
     int total = (int)(sizeof histories / sizeof histories[0]);
     for (int i = 0; i < total; i++) {
-        struct txn_lend txns[9] = {0};
+        struct txn txns[9] = {0};
         int count = 1;
         for (int line = 0; line < 8 && histories[i].lines[line]; line++, count++)
             txns[count] = parse_line(histories[i].lines[line], count);

@@ -9,6 +9,8 @@ from support.wait import wait_for_info
 
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
          "ring", "exclusive", "whole", "queues", "queue-order", "messages")
+ADMIN_LOADS = ("admin-registers", "admin-sequence", "admin-fences", "admin-census", "admin-saves")
+ADMIN_ARGS = {"enable-debug-command": "yes"}
 INJECTED = {1: "no stamps", 2: "stamps numbered too early", 3: "keys unlocked too early", 4: "local commands overtake",
            10: "blocked clients served LIFO", 11: "blocked clients are queued too late"}
 
@@ -49,6 +51,32 @@ def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs,
     for load in ("registers", "registers-calls", "registers-multi"):
         result = run_load(history_program, primary, load, 0.3 * long, seed, more=["--replica-port", str(replica.port)])
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
+
+
+@pytest.mark.parametrize("load", ["admin-saves"])
+def test_administrative_commands_have_a_place_in_the_order(history_program, new_server, load, long, seed):
+    """The replica makes the replication offset advance. Redis 8.8.0 passes each workload."""
+    primary = new_server(shards=4, args={**ADMIN_ARGS, "repl-diskless-sync": "no"})
+    replica = new_server(shards=2, args={"replicaof": ["127.0.0.1", primary.port]})
+    wait_for_info(replica.client(), "replication", "master_link_status", "up")
+    result = run_load(history_program, primary, load, 0.8 * long, seed)
+    assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
+
+
+def test_histories_are_consistent_beside_administrative_commands(history_program, new_server, long, seed):
+    server = new_server(shards=3, args={**ADMIN_ARGS, "appendonly": "yes"})
+    for load in LOADS:
+        result = run_load(history_program, server, load, 0.15 * long, seed, more=["--noise"])
+        assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
+
+
+def test_administrative_workloads_accept_redis(history_program, new_server, seed):
+    """Without admin-fences: Redis 7.0 serves a blocked client that has lost its permission, which 8.8 does not."""
+    server = new_server(program=REDIS, args=ADMIN_ARGS)
+    for load in ADMIN_LOADS:
+        if load != "admin-fences":
+            result = run_load(history_program, server, load, 0.1, seed)
+            assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
 def test_checker_accepts_redis(history_program, redis_7, seed):

@@ -2,6 +2,7 @@
 #include "test/history/workload.h"
 
 #include "test/history/wire.h"
+#include "test/history/workload_admin.h"
 #include "test/history/workload_atomic.h"
 #include "test/history/workload_bank.h"
 #include "test/history/workload_counters.h"
@@ -30,10 +31,22 @@ const struct workload workload_table[] = {
     {"whole", "keys that are set, deleted, flushed and swapped together are seen together", workload_atomic},
     {"expiring", "keys of one MSETEX expire together (needs MSETEX)", workload_expiring},
     {"queues", "blocking pops deliver each element once and lose no wake-up", workload_queues},
-    {"queue-order", "blocked clients are served in FIFO order", workload_queue_order},
+    /* It watches blocked_clients, which counts paused clients too. */
+    {"queue-order", "blocked clients are served in FIFO order", workload_queue_order, WORKLOAD_QUIET_NOISE},
     {"jobs", "pushes, moves and pops never lose or duplicate a job", workload_jobs},
     {"messages", "PUBLISH in MULTI and scripts is ordered like their writes", workload_messages},
     {"exclusive", "exactly one concurrent MSETNX succeeds, atomically", workload_exclusive},
+    {"admin-registers", "parameters, a user and a function are registers in one serial order with keys",
+     workload_admin_registers, WORKLOAD_NO_NOISE},
+    {"admin-sequence", "administrative commands take effect at their place in the pipeline",
+     workload_admin_sequence, WORKLOAD_NO_NOISE},
+    {"admin-fences",
+     "nothing takes effect after CLIENT PAUSE, ACL SETUSER or another command has forbidden it",
+     workload_admin_fences, WORKLOAD_NO_NOISE},
+    {"admin-census", "DBSIZE, INFO keyspace and DEBUG DIGEST see lent keys and earlier commands",
+     workload_admin_census, WORKLOAD_NO_NOISE},
+    {"admin-saves", "SAVE and BGSAVE store exactly the earlier writes of their pipeline",
+     workload_admin_saves, WORKLOAD_NO_NOISE},
 };
 const int workload_count = sizeof workload_table / sizeof workload_table[0];
 

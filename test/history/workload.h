@@ -22,10 +22,14 @@ struct workload_result {
     long commands;
 };
 
+/* The administrative commands that may run beside a workload (test/admin/admin.h). */
+enum workload_noise { WORKLOAD_ANY_NOISE, WORKLOAD_QUIET_NOISE, WORKLOAD_NO_NOISE };
+
 struct workload {
     const char *name;
     const char *property; /* the property checked, for the usage text */
     struct workload_result (*run)(const struct workload_options *options, FILE *why);
+    enum workload_noise noise;
 };
 
 struct wire;

@@ -39,14 +39,14 @@ static const char undeclared[] =
     "for\ti=1,n\tdo\tout[i]=redis.call('lrange',ARGV[i+2],0,-1)\tend\n"
     "for\ti=n+3,#ARGV\tdo\tredis.call('rpush',ARGV[i],ARGV[1])\tend\treturn\tout";
 
-static void add_plain(struct wire *wire, const struct rounds *round, const struct txn_lend *txn, int value) {
+static void add_plain(struct wire *wire, const struct rounds *round, const struct txn *txn, int value) {
     if (txn->reads)
         wire_add(wire, "LRANGE l%ld:%d 0 -1", round->number, txn->read[0].key);
     else
         wire_add(wire, "RPUSH l%ld:%d %d", round->number, txn->write[0].key, value);
 }
 
-static void add_multi(struct wire *wire, const struct rounds *round, const struct txn_lend *txn, int value) {
+static void add_multi(struct wire *wire, const struct rounds *round, const struct txn *txn, int value) {
     wire_add(wire, "MULTI");
     for (int i = 0; i < txn->reads; i++)
         wire_add(wire, "LRANGE l%ld:%d 0 -1", round->number, txn->read[i].key);
@@ -55,7 +55,7 @@ static void add_multi(struct wire *wire, const struct rounds *round, const struc
     wire_add(wire, "EXEC");
 }
 
-static void add_script(struct wire *wire, const struct rounds *round, const struct txn_lend *txn, int value,
+static void add_script(struct wire *wire, const struct rounds *round, const struct txn *txn, int value,
                        bool is_declared) {
     char names[256] = "";
     int size = 0;
@@ -68,8 +68,8 @@ static void add_script(struct wire *wire, const struct rounds *round, const stru
         wire_add(wire, "EVAL %s 0 %d %d%s", undeclared, value, txn->reads, names);
 }
 
-static void add_txn(struct wire *wire, const struct rounds *round, struct txn_lend *txn, int value,
-                    enum how how, uint64_t *random) {
+static void add_txn(struct wire *wire, const struct rounds *round, struct txn *txn, int value, enum how how,
+                    uint64_t *random) {
     int keys[CHECK_PART_MAX];
     txn->reads = (int)workload_below(random, READS_MAX + 1);
     txn->writes = (int)workload_below(random, APPENDS_MAX + 1);
@@ -114,8 +114,7 @@ static int last_element(const struct observation *list) {
     return list->length ? list->elements[list->length - 1] : 0;
 }
 
-static void read_txn(struct wire *wire, struct txn_lend *txn, struct observation *observations,
-                     enum how how) {
+static void read_txn(struct wire *wire, struct txn *txn, struct observation *observations, enum how how) {
     if (how == HOW_MULTI)
         for (int i = 0; i < 1 + txn->reads + txn->writes; i++)
             wire_read(wire); /* OK, QUEUED ... */
@@ -149,7 +148,7 @@ static void run_part(struct rounds *round, struct wire *wire, int first, int cou
 
 /* ---- end of a round ---- */
 
-static int find_write(const struct txn_lend *txn, int key) {
+static int find_write(const struct txn *txn, int key) {
     for (int i = 0; i < txn->writes; i++)
         if (txn->write[i].key == key)
             return i;
@@ -169,7 +168,7 @@ static bool find_final_state(struct rounds *round, struct wire *wire, int key, F
     fetch_list(round, wire, key, &lists->found);
     lists->last = &lists->found;
     for (int i = 1; i < round->txn_count; i++) {
-        const struct txn_lend *txn = &round->txns[i];
+        const struct txn *txn = &round->txns[i];
         appends += find_write(txn, key) >= 0;
         for (int n = 0; n < lists->read_counts[i] && round->has_crash; n++)
             if (txn->read[n].key == key && lists->observations[i][n].length > lists->last->length)
@@ -190,7 +189,7 @@ static bool chain(struct rounds *round, int key, FILE *why) {
             fprintf(why, "list %d has an element that nobody appended: %d\n", key, value);
             return false;
         }
-        struct txn_lend *txn = &round->txns[value];
+        struct txn *txn = &round->txns[value];
         if (txn->reads == CHECK_READS_MAX) {
             fprintf(why, "list %d has an element more than once: %d\n", key, value);
             return false;
@@ -238,7 +237,7 @@ static bool finish(struct rounds *round, struct wire *wire, FILE *why) {
     return true;
 }
 
-static bool has_read(const struct txn_lend *txn, int key, int value) {
+static bool has_read(const struct txn *txn, int key, int value) {
     for (int i = 0; i < txn->reads; i++)
         if (txn->read[i].key == key && txn->read[i].value == value)
             return true;

@@ -20,8 +20,8 @@ struct registers {
 
 enum wrapping { WRAP_NONE, WRAP_MULTI, WRAP_MULTI_ECHO, WRAP_MULTI_DBSIZE, WRAP_COUNT };
 
-static void add_keys(struct wire *wire, const struct rounds *round, struct txn_lend *txn, bool is_write,
-                     int value, uint64_t *random, int wanted) {
+static void add_keys(struct wire *wire, const struct rounds *round, struct txn *txn, bool is_write, int value,
+                     uint64_t *random, int wanted) {
     char line[512];
     int keys[CHECK_PART_MAX];
     int size = snprintf(line, sizeof line, "%s", is_write ? "MSET" : "MGET");
@@ -39,7 +39,7 @@ static void add_keys(struct wire *wire, const struct rounds *round, struct txn_l
 }
 
 /* Adds GETs of some keys and then SETs of some, as one transaction. */
-static void add_multi(struct wire *wire, const struct rounds *round, struct txn_lend *txn, int value,
+static void add_multi(struct wire *wire, const struct rounds *round, struct txn *txn, int value,
                       uint64_t *random, enum wrapping wrapping) {
     int keys[CHECK_PART_MAX];
     int most = round->keys < CHECK_PART_MAX ? round->keys : CHECK_PART_MAX;
@@ -64,7 +64,7 @@ static void add_multi(struct wire *wire, const struct rounds *round, struct txn_
 }
 
 /* Adds one random transaction to the pipeline. */
-static void add_txn(struct wire *wire, const struct rounds *round, struct txn_lend *txn, int value,
+static void add_txn(struct wire *wire, const struct rounds *round, struct txn *txn, int value,
                     uint64_t *random) {
     unsigned what = workload_below(random, 100);
     int most = round->keys < CHECK_PART_MAX ? round->keys : CHECK_PART_MAX;
@@ -94,7 +94,7 @@ static int read_value(struct wire *wire) {
     return (int)strtol(reply.text, NULL, 10);
 }
 
-static void read_multi(struct wire *wire, struct txn_lend *txn, enum wrapping wrapping) {
+static void read_multi(struct wire *wire, struct txn *txn, enum wrapping wrapping) {
     int64_t expected = txn->reads + txn->writes + (wrapping != WRAP_MULTI);
     for (int64_t i = 0; i < 1 + expected; i++)
         wire_read(wire); /* OK, QUEUED ... */
@@ -110,7 +110,7 @@ static void read_multi(struct wire *wire, struct txn_lend *txn, enum wrapping wr
     txn->replied_ns = wire_now_ns();
 }
 
-static void read_txn(struct wire *wire, struct txn_lend *txn, enum wrapping wrapping) {
+static void read_txn(struct wire *wire, struct txn *txn, enum wrapping wrapping) {
     if (wrapping != WRAP_NONE) {
         read_multi(wire, txn, wrapping);
         return;
@@ -133,12 +133,12 @@ static int observe(struct rounds *round, struct wire *wire, int key, FILE *why) 
 }
 
 /* Reads all keys, starting when the first write of the round has arrived. */
-static void read_replica(const struct rounds *round, struct wire *wire, struct txn_lend *txns, int total) {
+static void read_replica(const struct rounds *round, struct wire *wire, struct txn *txns, int total) {
     char line[512] = "MGET";
     for (int key = 0; key < round->keys; key++)
         snprintf(line + strlen(line), sizeof line - strlen(line), " e%ld:%d", round->number, key);
     bool has_data = false;
-    for (struct txn_lend *txn = txns; txn < txns + total; txn += has_data) {
+    for (struct txn *txn = txns; txn < txns + total; txn += has_data) {
         txn->reads = round->keys;
         txn->sent_ns = wire_now_ns();
         wire_add(wire, "%s", line);
@@ -160,7 +160,7 @@ static void run_part(struct rounds *round, struct wire *wire, int first, int tot
     for (int done = 0; done < total;) {
         int wanted = 1 + (int)workload_below(random, (unsigned)registers->pipeline_max);
         int count = wanted < total - done ? wanted : total - done;
-        struct txn_lend *txns = round->txns + first + done;
+        struct txn *txns = round->txns + first + done;
         char *wrapping = registers->wrapping + first + done;
         for (int i = 0; i < count; i++) {
             int value = first + done + i;

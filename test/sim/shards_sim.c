@@ -4,8 +4,11 @@
  * At the end nothing may be in flight or locked, memory accounting must balance, and the server must shut down
  * cleanly, sometimes under load. See seeds.h for usage. */
 #include "shards/runtime/injected_bugs.h"
+#include "test/admin/admin.h"
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/seeds.h"
+
+#include <stdlib.h>
 
 enum {
     SHARDS_STEPS_MAX = 6000000,
@@ -15,6 +18,8 @@ enum {
     SHARDS_MOVES_ONE_IN = 10,
     SHARDS_MOVES_STEP_NS = 100000,
     SHARDS_RARE_ONE_IN = 10,
+    SHARDS_ADMIN_ONE_IN = 7,
+    SHARDS_NOISE_ONE_IN = 4,
     SHARDS_REPLICA_ONE_IN = 5
 };
 
@@ -27,39 +32,40 @@ static void add_transaction_workloads(struct harness *h) {
         harness_add_workload(h, &workload_channels, 10);
 }
 
-static void add_workloads(struct harness *h) {
+/* Returns false if the workloads must run alone. */
+static bool add_workloads(struct harness *h) {
     if (h->options.is_cluster) {
         harness_add_workload(h, &workload_slots, 60);
-        return;
+        return false;
     }
     if (h->options.is_ticking_fast)
         harness_add_workload(h, &workload_moves, 100);
     if (h->options.is_ticking_fast && h->seed / SHARDS_MOVES_ONE_IN % 2 == 0) {
         h->step_ns_max = SHARDS_MOVES_STEP_NS; /* many ticks, so many moves */
-        return;                                /* alone, so that it knows the number of clients */
+        return false;                          /* alone, so that it knows the number of clients */
     }
     static const struct workload *const rare[] = {&workload_receivers, &workload_events, &workload_pause,
                                                   &workload_priority};
     if (h->seed % SHARDS_RARE_ONE_IN ==
         2) { /* alone: other workloads unpause clients and change the settings */
         harness_add_workload(h, rare[h->seed / SHARDS_RARE_ONE_IN % COUNT_OF(rare)], 40);
-        return;
+        return false;
     }
     unsigned count = 0;
     while (harness_workloads[count])
         count++;
     if (h->seed % 10 == 9) {
         harness_add_workload(h, &workload_cache, 40);
-        return;
+        return true;
     }
     if (rng_below(&h->rng, 3) == 0) {
         add_transaction_workloads(h);
-        return;
+        return true;
     }
     if (rng_below(&h->rng, 4) == 0) { /* emphasize message ordering */
         harness_add_workload(h, &workload_causal, 60);
         harness_add_workload(h, &workload_registers, 60);
-        return;
+        return true;
     }
     unsigned wanted = 1 + (unsigned)rng_below(&h->rng, 3);
     for (unsigned i = 0; i < wanted; i++) {
@@ -72,13 +78,28 @@ static void add_workloads(struct harness *h) {
     }
     if (h->workload_count == 0)
         harness_add_workload(h, harness_workloads[0], 40);
+    return true;
 }
 
-static void add_replica(struct harness *h) {
+/* Returns false if the seed is for other workloads. */
+static bool add_admin_workload(struct harness *h) {
+    static const struct {
+        const struct admin_workload *workload;
+        unsigned pipelines;
+    } rows[] = {{&admin_registers, 12}, {&admin_sequence, 8}, {&admin_fences, 40}, {&admin_census, 10}};
+    if (h->seed % SHARDS_ADMIN_ONE_IN != 0 || h->options.is_cluster)
+        return false;
+    size_t row = h->seed / SHARDS_ADMIN_ONE_IN % COUNT_OF(rows);
+    harness_add_admin(h, rows[row].workload, rows[row].pipelines);
+    return true;
+}
+
+static void add_replica(struct harness *h, bool has_clients) {
     struct node_options options = {.shards = 1 + (unsigned)rng_below(&h->rng, 4), .is_replica = true};
     options.is_visiting_on = rng_below(&h->rng, 4) != 0;
     harness_add_replica(h, &options);
-    harness_add_workload(h, &workload_replica, 15);
+    if (has_clients)
+        harness_add_workload(h, &workload_replica, 15);
 }
 
 /* Runs until the server is quiescent. */
@@ -94,6 +115,13 @@ static void shards_quiesce(struct harness *h) {
         harness_fail(h, "the server does not quiesce");
     else
         node_check(&h->node);
+}
+
+static void shards_report_hang(struct harness *h) {
+    for (struct client *c = h->clients; c < h->clients + h->client_count; c++)
+        if (c->workload->report_hang)
+            c->workload->report_hang(c);
+    harness_fail(h, "clients hang");
 }
 
 static void shards_stop(struct harness *h) {
@@ -137,9 +165,12 @@ static bool shards_one(uint64_t seed) {
         .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,
     };
     must(harness_open(&h, seed, &options));
-    add_workloads(&h);
+    bool is_admin = getenv("SIM_ADMIN") && add_admin_workload(&h);
+    bool may_add_noise = !is_admin && add_workloads(&h);
     if (seed % SHARDS_REPLICA_ONE_IN == 0)
-        add_replica(&h);
+        add_replica(&h, !is_admin);
+    if (may_add_noise && rng_below(&rng, SHARDS_NOISE_ONE_IN) == 0)
+        harness_add_admin(&h, &admin_noise, 10);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;
     bool is_cut_short = rng_below(&rng, 6) == 0;
     uint64_t steps = is_cut_short ? rng_below(&rng, 20000) : SHARDS_STEPS_MAX;
@@ -147,7 +178,7 @@ static bool shards_one(uint64_t seed) {
         harness_step(&h);
     if (!h.has_failed && !is_cut_short) {
         if (!harness_is_done(&h))
-            harness_fail(&h, "clients hang");
+            shards_report_hang(&h);
         else
             shards_quiesce(&h);
     }

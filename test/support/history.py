@@ -5,13 +5,13 @@ import subprocess
 
 from support.server import ROOT
 
-SOURCES = ROOT / "test" / "history"
+SOURCES = (ROOT / "test" / "history", ROOT / "test" / "admin")
 
 
 def build(directory):
     """Compiles the checker and returns its path."""
     program = directory / "history"
-    sources = [str(path.relative_to(ROOT)) for path in sorted(SOURCES.glob("*.c"))]
+    sources = [str(path.relative_to(ROOT)) for folder in SOURCES for path in sorted(folder.glob("*.c"))]
     subprocess.run([os.environ.get("CC", "cc"), "-std=c11", "-D_GNU_SOURCE", "-O2", "-g", "-pthread", "-I.", "-o", str(program), *sources],
                    cwd=ROOT, check=True)
     return program

@@ -199,6 +199,10 @@ static void client_monitor(struct client *c) {
 }
 
 void client_step(struct client *c) {
+    if (c->workload->step) {
+        c->workload->step(c);
+        return;
+    }
     if (c->fd < 0) {
         if (c->ops_left)
             client_connect(c);

@@ -75,11 +75,10 @@ bool harness_open(struct harness *h, uint64_t seed, const struct node_options *o
     return true;
 }
 
-void harness_add_workload(struct harness *h, const struct workload *workload, unsigned ops) {
-    unsigned clients = workload->clients_min +
-                       (unsigned)rng_below(&h->rng, workload->clients_max - workload->clients_min + 1);
+void *harness_add_clients(struct harness *h, const struct workload *workload, unsigned clients,
+                          unsigned ops) {
     if (h->client_count + clients > HARNESS_CLIENTS_MAX || h->workload_count == HARNESS_CLIENTS_MAX)
-        return;
+        return NULL;
     void *shared = mem_zalloc(workload->shared_bytes + 1);
     h->workloads[h->workload_count] = workload;
     h->shared[h->workload_count++] = shared;
@@ -93,6 +92,13 @@ void harness_add_workload(struct harness *h, const struct workload *workload, un
         c->own = mem_zalloc(workload->client_bytes + 1);
         c->is_slow = rng_below(&h->rng, 8) == 0;
     }
+    return shared;
+}
+
+void harness_add_workload(struct harness *h, const struct workload *workload, unsigned ops) {
+    unsigned clients = workload->clients_min +
+                       (unsigned)rng_below(&h->rng, workload->clients_max - workload->clients_min + 1);
+    (void)harness_add_clients(h, workload, clients, ops);
 }
 
 static bool harness_step_sched(struct harness *h) {

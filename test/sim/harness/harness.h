@@ -10,6 +10,7 @@
 
 enum { HARNESS_CLIENTS_MAX = 16, HARNESS_KEYS = 4, HARNESS_KEY_MAX = 24 };
 
+struct admin_workload;
 struct harness;
 struct client;
 
@@ -25,6 +26,10 @@ struct workload {
     void (*begin)(struct harness *harness, void *shared);
     /* Queues setup commands for a new connection; their replies are not checked. May be NULL. */
     void (*on_connect)(struct client *client);
+    /* Replaces client_step, for a workload that uses the socket itself. It clears ops_left when it is done. */
+    void (*step)(struct client *client);
+    /* Prints what the client waits for, when the run does not end. May be NULL. */
+    void (*report_hang)(struct client *client);
     /* Queues the commands of the next operation. */
     void (*request)(struct client *client);
     /* Checks the replies once all have arrived. */
@@ -109,6 +114,13 @@ void harness_key(const struct harness *harness, const char *prefix, unsigned n, 
 
 /* Adds a workload and its clients, with `ops` operations each. Does nothing if the clients do not fit. */
 void harness_add_workload(struct harness *harness, const struct workload *workload, unsigned ops);
+
+/* The same with a given number of clients. Returns the shared state, or NULL if they do not fit. */
+void *harness_add_clients(struct harness *harness, const struct workload *workload, unsigned clients,
+                          unsigned ops);
+
+/* Adds one round of a workload of test/admin, which does not allow for crashes (workload_admin.c). */
+void harness_add_admin(struct harness *harness, const struct admin_workload *workload, unsigned pipelines);
 
 /* Creates the simulator and the server; returns false if the server cannot start. */
 bool harness_open(struct harness *harness, uint64_t seed, const struct node_options *options);

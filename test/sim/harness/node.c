@@ -4,6 +4,7 @@
 #include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/io/io_sim_internal.h"
+#include "shards/acl/acl_enforce.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
 #include "shards/memory/defrag.h"
@@ -42,8 +43,6 @@ static void node_task(void *ctx) {
     struct shard *shard = ctx;
     baton_claim(&shard->baton);
     mem_use_heap(shard->engine.heap);
-    if (shard->slots) /* workload_slots has a scatter-gather that needs the own thread inside EXEC */
-        shard->thread = pthread_self();
     while (!atomic_load(&shard->server->is_stopping))
         event_loop_run_once(shard, true);
     server_end_shard(shard);
@@ -58,6 +57,7 @@ static void node_configure(struct config *config, const struct node_options *opt
     config->appendonly = options->has_aof;
     config->appendfsync = options->appendfsync;
     config->auto_aof_rewrite_percentage = 0;
+    config->enable_debug_command = PROTECTED_ACTION_YES;
     config->repl_backlog_size = INT32_MAX;
     if (options->is_replica) {
         struct buf address = {0}, error = {0};
@@ -114,8 +114,10 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
             return false;
     }
     node_listen(node);
-    for (unsigned i = 0; i < node->server->shard_count; i++)
-        sched_add(sched, node->server->shards[i]->io, node_task, node->server->shards[i]);
+    for (unsigned i = 0; i < node->server->shard_count; i++) {
+        struct shard *shard = node->server->shards[i];
+        sched_add(sched, shard->io, &shard->thread, node_task, shard);
+    }
     node->is_up = true;
     return true;
 }
@@ -193,6 +195,8 @@ void node_check(const struct node *node) {
     node_check_eviction(node->server);
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
+        must(shard->engine.config == node->server->snapshot);
+        must(shard->host.users == node->server->acl->users);
         must(shard->locks.keys.count == 0);
         must(shard->eviction->lent_bytes == 0);
         must(shard->conn_count != 0 || shard->host.conn_bytes == 0);

@@ -34,9 +34,11 @@ void sched_init(struct sched *sched, struct io_sim *sim, uint64_t seed) {
         sched->stall_one_in = sched->stall_steps_max / 5;
 }
 
-void sched_add(struct sched *sched, const struct io *io, void (*body)(void *ctx), void *ctx) {
+void sched_add(struct sched *sched, const struct io *io, pthread_t *thread, void (*body)(void *ctx),
+               void *ctx) {
     must(sched->count < SCHED_TASKS_MAX);
-    sched->tasks[sched->count++] = (struct sched_task){.coro = coro_new(body, ctx), .io = io};
+    sched->tasks[sched->count++] =
+        (struct sched_task){.coro = coro_new(body, ctx), .io = io, .thread = thread};
 }
 
 void sched_drop(struct sched *sched) {
@@ -48,7 +50,9 @@ void sched_drop(struct sched *sched) {
 static void sched_run(struct sched_task *task) {
     task->is_asleep = false;
     sched_running = task;
+    *task->thread = pthread_self();
     coro_resume(task->coro);
+    *task->thread = 0;
     sched_running = NULL;
 }
 

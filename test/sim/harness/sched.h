@@ -7,6 +7,7 @@
 #include "core/base/rng.h"
 #include "core/io/io_sim.h"
 
+#include <pthread.h>
 #include <stdbool.h>
 
 enum { SCHED_TASKS_MAX = 16 };
@@ -16,6 +17,7 @@ struct coro;
 struct sched_task {
     struct coro *coro;
     const struct io *io;
+    pthread_t *thread;
     bool is_asleep;         /* waiting for an io event */
     uint64_t stalled_until; /* step number */
 };
@@ -35,8 +37,9 @@ struct sched {
 /* Draws the rates from the seed. */
 void sched_init(struct sched *sched, struct io_sim *sim, uint64_t seed);
 
-/* Adds a task that sleeps in `io`. */
-void sched_add(struct sched *sched, const struct io *io, void (*body)(void *ctx), void *ctx);
+/* Adds a task that sleeps in `io`. `*thread` equals pthread_self() exactly while the task runs, and is otherwise 0. */
+void sched_add(struct sched *sched, const struct io *io, pthread_t *thread, void (*body)(void *ctx),
+               void *ctx);
 
 /* Runs one step. Returns false if all tasks have finished or one has exited the process. */
 bool sched_step(struct sched *sched);
