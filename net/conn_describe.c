@@ -3,6 +3,8 @@
  * obl counts output ready to send; omem counts output waiting for the socket or for earlier replies. */
 #include "net/conn_describe.h"
 
+#include "core/base/time_units.h"
+
 #include <inttypes.h>
 #include <string.h>
 
@@ -86,7 +88,7 @@ void conn_describe(const struct conn *conn, struct buf *text) {
     size_t shared = out_queue_shared_bytes(&conn->waiting) + buf_size(&conn->out) - conn->out.len;
     buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRId64 " idle=%" PRId64 " flags=",
                conn->id, conn->addr, conn->laddr, conn->stream.fd, conn_text(conn->name),
-               (host->now_ms - conn->created_ms) / 1000, (host->now_ms - conn->last_ms) / 1000);
+               (host->now_ms - conn->created_ms) / MS_PER_S, (host->now_ms - conn->last_ms) / MS_PER_S);
     conn_describe_flags(conn, text);
     buf_printf(text, " db=%d sub=%u psub=%u ssub=%u multi=%d watch=%d", conn->db,
                conn->subscribed[CONN_CHANNELS], conn->subscribed[CONN_PATTERNS],

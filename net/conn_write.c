@@ -11,13 +11,14 @@
  * its input would deadlock a client that writes a whole pipeline before reading. */
 #include "net/conn.h"
 
+#include "core/base/time_units.h"
 #include "net/conn_read.h"
 
 enum {
     OUTPUT_KEEP_BYTES = 16 * 1024,
     OUTPUT_SPARE_BYTES = 256 * 1024, /* largest spare buffer; their total is at most twice this */
     OUTPUT_FREE_BYTES = 64 * 1024,   /* larger send buffers are freed in the next iteration */
-    OUTPUT_DELAY_NS = 1000 * 1000,   /* maximum delay for outstanding cross-shard replies */
+    OUTPUT_DELAY_NS = NS_PER_MS,     /* maximum delay for outstanding cross-shard replies */
     OUTPUT_PIECES_MAX = 256,         /* per send from the queue */
     OUTPUT_SEND_BYTES_MAX = 4 << 20,
     OUTPUT_RETRY_BYTES = 4096, /* copied to `sending` when the socket is full */

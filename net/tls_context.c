@@ -9,6 +9,7 @@
 
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/log/logger.h"
 
 #include <errno.h>
@@ -274,7 +275,7 @@ void tls_context_finish(struct tls_context *context, bool is_accepted) {
 
 void tls_context_tick(struct tls_context *context, const struct config *config, int64_t now_ms) {
     if (config->tls_auto_reload_interval == 0 ||
-        now_ms - context->checked_ms < (int64_t)config->tls_auto_reload_interval * 1000)
+        now_ms - context->checked_ms < (int64_t)config->tls_auto_reload_interval * MS_PER_S)
         return;
     context->checked_ms = now_ms;
     pthread_mutex_lock(&context->mutex);
@@ -316,7 +317,7 @@ void tls_context_report(struct tls_context *context, const struct io_stream *str
     const char *error = io_stream_tls_error(stream);
     if (!error)
         return;
-    int64_t now_ms = io_now_ns(stream->backend) / 1000000;
+    int64_t now_ms = io_now_ns(stream->backend) / NS_PER_MS;
     pthread_mutex_lock(&context->mutex);
     bool is_warning = context->warned_ms == 0 || now_ms - context->warned_ms >= WARNING_PAUSE_MS;
     if (is_warning)

@@ -5,6 +5,7 @@
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 
 #include <stdio.h>
 
@@ -82,7 +83,7 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     s->manual_timeout_ms = config->cluster_manual_failover_timeout;
     s->ban_s = config->cluster_blacklist_ttl;
     s->data_age_max_ms =
-        factor ? (int64_t)config->repl_ping_replica_period * 1000 + s->timeout_ms * (factor + 1) : 0;
+        factor ? (int64_t)config->repl_ping_replica_period * MS_PER_S + s->timeout_ms * (factor + 1) : 0;
     s->migration_barrier = (unsigned)config->cluster_migration_barrier;
     s->allows_migration = config->cluster_allow_replica_migration;
     s->requires_coverage = config->cluster_require_full_coverage;

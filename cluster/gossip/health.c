@@ -5,6 +5,7 @@
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
+#include "core/base/time_units.h"
 
 enum {
     RANDOM_PING_PERIOD_MS = 1000,
@@ -70,7 +71,7 @@ void gossip_health_on_entry(struct gossip *g, const struct gossip_node *sender, 
             gossip_node_set_address(g, node, &entry->address);
     } else if (node->ping_ms == 0 && gossip_health_count_reports(g, node) == 0) {
         /* Another node's recent PONG saves us a PING. Without this, traffic grows with the square of the size. */
-        int64_t pong_ms = (int64_t)entry->pong_s * 1000 - g->wall_offset_ms;
+        int64_t pong_ms = (int64_t)entry->pong_s * MS_PER_S - g->wall_offset_ms;
         if (pong_ms > node->pong_ms && pong_ms <= g->now_ms + CLOCK_SKEW_MS_MAX)
             node->pong_ms = pong_ms;
     }

@@ -4,6 +4,7 @@
 
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
+#include "core/base/time_units.h"
 
 enum { ENTRIES_MIN = 3, DRAWS_PER_ENTRY = 3 };
 
@@ -22,8 +23,8 @@ static void add_entry(struct draft *d, struct gossip_node *node) {
     struct bus_entry entry = {
         .address = gossip_wire_address(g, node->address),
         .flags = (uint16_t)node->flags,
-        .ping_s = (uint32_t)(gossip_wall_ms(g, node->ping_ms) / 1000),
-        .pong_s = (uint32_t)(gossip_wall_ms(g, node->pong_ms) / 1000),
+        .ping_s = (uint32_t)(gossip_wall_ms(g, node->ping_ms) / MS_PER_S),
+        .pong_s = (uint32_t)(gossip_wall_ms(g, node->pong_ms) / MS_PER_S),
     };
     memcpy(entry.id, node->id, BUS_ID_CHARS);
     node->heartbeat = g->heartbeat_count;
@@ -66,7 +67,7 @@ static void add_extensions(struct draft *d) {
     for (size_t i = 0; i < g->bans.len / sizeof *bans; i++)
         if (bans[i].until_ms > g->now_ms)
             add_extension(d, BUS_EXT_FORGOTTEN, bytes_cstr(bans[i].id),
-                          (uint64_t)(bans[i].until_ms - g->now_ms) / 1000);
+                          (uint64_t)(bans[i].until_ms - g->now_ms) / MS_PER_S);
 }
 
 void gossip_heartbeat_send(struct gossip_link *link, enum bus_type type) {

@@ -2,6 +2,7 @@
 #include "cluster/gossip/node.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 
 #include <stdio.h>
 
@@ -232,7 +233,8 @@ void gossip_slot_open(struct gossip *g, unsigned slot, struct gossip_node *to, s
 /* ---- forgotten nodes ---- */
 
 void gossip_ban(struct gossip *g, const char *id, uint64_t ttl_s) {
-    struct gossip_ban ban = {.until_ms = g->now_ms + (int64_t)(ttl_s < BAN_S_MAX ? ttl_s : BAN_S_MAX) * 1000};
+    struct gossip_ban ban = {.until_ms =
+                                 g->now_ms + (int64_t)(ttl_s < BAN_S_MAX ? ttl_s : BAN_S_MAX) * MS_PER_S};
     memcpy(ban.id, id, BUS_ID_CHARS);
     if (g->bans.len == GOSSIP_NODES_MAX * sizeof ban)
         buf_consume(&g->bans, sizeof ban);

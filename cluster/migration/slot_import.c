@@ -5,6 +5,7 @@
  * time is counted from `old_ack`: the first one, or one that lies well before that point. */
 #include "cluster/migration/slot_import.h"
 
+#include "core/base/time_units.h"
 #include "core/resp/resp_read.h"
 
 #include <stdio.h>
@@ -214,7 +215,7 @@ void slot_import_poll(struct slot_import *import, const struct config *config, i
         import->progress_ms = now_ms;
     import->has_progress = false;
     const struct slot_import_channel *channel = current_channel(import);
-    if ((now_ms - import->progress_ms) / 1000 > config->repl_timeout)
+    if ((now_ms - import->progress_ms) / MS_PER_S > config->repl_timeout)
         slot_task_fail(task, "no progress within repl-timeout");
     else if (import->has_everything)
         return;

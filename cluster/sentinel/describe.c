@@ -7,6 +7,7 @@
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/scripts.h"
+#include "core/base/time_units.h"
 
 #include <inttypes.h>
 
@@ -182,7 +183,7 @@ void sentinel_put_info(const struct sentinel *s, struct buf *text) {
     buf_printf(text, "sentinel_masters:%zu\r\n", s->group_count);
     buf_printf(text, "sentinel_tilt:%d\r\n", s->tilt_at != 0);
     buf_printf(text, "sentinel_tilt_since_seconds:%" PRId64 "\r\n",
-               s->tilt_at ? (s->now - s->tilt_at) / 1000 : -1);
+               s->tilt_at ? (s->now - s->tilt_at) / MS_PER_S : -1);
     buf_printf(text, "sentinel_total_tilt:%" PRId64 "\r\n", s->tilt_count);
     buf_printf(text, "sentinel_running_scripts:%zu\r\n", sentinel_scripts_running(s));
     buf_printf(text, "sentinel_scripts_queue_length:%zu\r\n", s->script_count);

@@ -5,6 +5,7 @@
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/parse.h"
+#include "core/base/time_units.h"
 
 struct fields {
     struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced;
@@ -98,8 +99,8 @@ static void read_replica_fields(const struct sentinel *s, struct sentinel_report
             report->upstream_at = s->now;
         report->upstream = upstream;
     }
-    if (sentinel_parse_range(fields->link_down_s, -1, INT64_MAX / 1000, &down_s))
-        report->link_down_ms = down_s * 1000;
+    if (sentinel_parse_range(fields->link_down_s, -1, INT64_MAX / MS_PER_S, &down_s))
+        report->link_down_ms = down_s * MS_PER_S;
     sentinel_parse_range(fields->priority, 0, INT64_MAX, &report->priority);
     sentinel_parse_range(fields->offset, 0, INT64_MAX, &report->offset);
     report->is_announced = !bytes_is_word(fields->announced, "0");

@@ -8,6 +8,11 @@
 
 enum { SHARDS_MAX = 256, SHARD_SET_WORDS = SHARDS_MAX / 64 };
 
+/* A transaction ID is its coordinator's count of transactions, followed by this many bits of the coordinator's index.
+ * It is stored in the AOF. */
+enum { TXN_ID_SHARD_BITS = 8 };
+_Static_assert(SHARDS_MAX <= 1 << TXN_ID_SHARD_BITS, "a shard's index fits in a transaction ID");
+
 struct shard_set {
     uint64_t words[SHARD_SET_WORDS];
 };

@@ -508,17 +508,6 @@ unsigned char *listpack_remove_range(unsigned char *lp, int64_t index, size_t co
     return at == NULL || count == 0 ? lp : listpack_remove(lp, &at, count);
 }
 
-unsigned char *listpack_join(unsigned char *lp, const unsigned char *other) {
-    size_t added = listpack_bytes(other) - LISTPACK_EMPTY_BYTES;
-    size_t offset = listpack_bytes(lp) - 1;
-    lp = resize_at(lp, offset, 0, added);
-    memcpy(lp + offset, other + LISTPACK_HEADER_BYTES, added);
-    if (stored_count(other) == LISTPACK_COUNT_UNKNOWN)
-        set_count(lp, LISTPACK_COUNT_UNKNOWN);
-    change_count(lp, stored_count(other), 0);
-    return lp;
-}
-
 /* ---- in-place push and pop ---- */
 
 unsigned char *listpack_extend_front(unsigned char *lp, size_t room, struct bytes value) {

@@ -90,9 +90,6 @@ unsigned char *listpack_remove(unsigned char *lp, unsigned char **at, size_t cou
 /* Removes a range by index. */
 unsigned char *listpack_remove_range(unsigned char *lp, int64_t index, size_t count) ATTR_MUST_USE;
 
-/* Appends all elements of `other` after those of `lp`. */
-unsigned char *listpack_join(unsigned char *lp, const unsigned char *other) ATTR_MUST_USE;
-
 /* ---- in-place push and pop ----
  *
  * For a listpack embedded in a larger block. Nothing is allocated and only the 6-byte header moves. The caller tracks

@@ -541,20 +541,6 @@ void ordset_init(struct ordset *set, const struct ordset_type *type, size_t *byt
     set->leaf_max = (uint16_t)((usable - sizeof(struct ordset_node)) / type->item_bytes);
 }
 
-static void free_below(struct ordset *set, struct ordset_node *node, size_t level) {
-    for (size_t i = 0; level > 0 && i < node->count; i++)
-        free_below(set, inner_children(node)[i], level - 1);
-    node_free(set, node);
-}
-
-void ordset_clear(struct ordset *set) {
-    if (set->root != NULL)
-        free_below(set, set->root, set->height - 1u);
-    set->root = NULL;
-    set->height = 0;
-    set->count = 0;
-}
-
 bool ordset_clear_step(struct ordset *set, size_t leaves_max) {
     struct ordset_iter path;
     for (size_t i = 0; i < leaves_max && ordset_seek_last(set, &path) != NULL; i++) {
@@ -564,10 +550,6 @@ bool ordset_clear_step(struct ordset *set, size_t leaves_max) {
         shrink(set, &path);
     }
     return set->root == NULL;
-}
-
-size_t ordset_nodes(const struct ordset *set) {
-    return set->count == 0 ? 0 : set->count / (ORDSET_NODE_ITEMS / 2) + set->height;
 }
 
 /* ---- snapshots ---- */

@@ -61,14 +61,8 @@ struct ordset_iter {
 /* Initialises an empty set. Borrows both pointers for its lifetime. */
 void ordset_init(struct ordset *set, const struct ordset_type *type, size_t *bytes);
 
-/* Frees all nodes, leaving an empty, usable set. Free whatever the items point to first. */
-void ordset_clear(struct ordset *set);
-
-/* Frees up to `leaves_max` leaves from the end; true when the set is empty. */
+/* Frees up to `leaves_max` leaves from the end; true when the set is empty. Free what the items point to first. */
 bool ordset_clear_step(struct ordset *set, size_t leaves_max);
-
-/* Approximate number of nodes; O(1). */
-size_t ordset_nodes(const struct ordset *set);
 
 /* ---- reading ---- */
 

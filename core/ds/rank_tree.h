@@ -63,9 +63,6 @@ struct rank_cursor {
 
 void rank_tree_init(struct rank_tree *t);
 
-/* Frees the nodes. */
-void rank_tree_deinit(struct rank_tree *t);
-
 /* ---- reading ---- */
 
 /* The number of elements before the probe. */

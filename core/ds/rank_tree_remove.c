@@ -220,11 +220,6 @@ bool rank_tree_free_step(struct rank_tree *t, size_t elements_max) {
     return t->root == NULL;
 }
 
-void rank_tree_deinit(struct rank_tree *t) {
-    while (t->root != NULL)
-        drop_last_leaf(t);
-}
-
 /* ---- defragmentation ---- */
 
 /* The pointer to the path's node at `level`, or to its leaf if that is the tree's depth. */

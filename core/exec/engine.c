@@ -3,6 +3,7 @@
  * A keyspace is allocated on its first write, so unused databases cost no memory on any shard. FLUSHDB only detaches
  * the keyspace; its entries are freed incrementally by the event loop. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/exec/engine_snapshot.h"
 
 struct placement engine_placement(const struct config *config, unsigned shard_count) {
@@ -158,7 +159,7 @@ static enum evict_policy engine_evict_policy(enum maxmemory_policy policy) {
 
 void engine_set_clock(struct engine *e, int64_t wall_us) {
     e->now_us = wall_us;
-    e->now_ms = wall_us / 1000;
+    e->now_ms = wall_us / US_PER_MS;
     const struct config *config = e->config;
     e->evict = (struct evict_rules){
         .policy = engine_evict_policy(config->maxmemory_policy),

@@ -5,6 +5,7 @@
 #include "core/handlers/cmd.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/rdb/rdb_dump.h"
 
 #include <limits.h>
@@ -56,7 +57,7 @@ bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_FLOAT);
         return false;
     }
-    long double ms = ceill(seconds * 1000);
+    long double ms = ceill(seconds * MS_PER_S);
     if (ms < 0) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_NEGATIVE);
         return false;

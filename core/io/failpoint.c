@@ -5,6 +5,8 @@
  * I1. The lock guards all of failpoint_state. */
 #include "core/io/failpoint.h"
 
+#include "core/base/time_units.h"
+
 #if BASALT_FAILPOINTS
 
 #include <limits.h>
@@ -137,7 +139,7 @@ static struct failpoint_config point_hit(unsigned point) {
 }
 
 static void sleep_ms(uint64_t ms) {
-    struct timespec left = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
+    struct timespec left = {(time_t)(ms / MS_PER_S), (long)(ms % MS_PER_S) * NS_PER_MS};
     while (nanosleep(&left, &left) != 0) {
     }
 }

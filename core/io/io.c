@@ -9,6 +9,7 @@
 #include "core/io/io_backend.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_pool.h"
 #include "core/io/io_tls.h"
 #include "core/io/io_worker.h"
@@ -24,7 +25,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define WALL_READ_EVERY_NS (50 * 1000 * 1000LL)
+#define WALL_READ_EVERY_NS ((int64_t)50 * NS_PER_MS)
 
 /* ---- opening ---- */
 
@@ -93,7 +94,7 @@ const char *io_backend_name(const struct io *io) {
 static int64_t read_clock_ns(clockid_t clock) {
     struct timespec t;
     must(clock_gettime(clock, &t) == 0);
-    return (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
+    return (int64_t)t.tv_sec * NS_PER_S + t.tv_nsec;
 }
 
 int64_t io__monotonic_ns(void) {
@@ -109,11 +110,11 @@ void io__update_clock(struct io *io) {
     io->now_ns = now;
     if (io->wall_read_ns == 0 || now - io->wall_read_ns > WALL_READ_EVERY_NS) {
         int64_t wall_ns = read_clock_ns(CLOCK_REALTIME);
-        io->wall_read_ms = wall_ns / 1000000;
+        io->wall_read_ms = wall_ns / NS_PER_MS;
         /* Counted from the last whole millisecond, so that wall_ms changes when the real clock's does. */
-        io->wall_read_ns = now - wall_ns % 1000000;
+        io->wall_read_ns = now - wall_ns % NS_PER_MS;
     }
-    io->wall_ms = io->wall_read_ms + (now - io->wall_read_ns) / 1000000;
+    io->wall_ms = io->wall_read_ms + (now - io->wall_read_ns) / NS_PER_MS;
 }
 
 int64_t io_now_ns(const struct io *io) {
@@ -301,9 +302,7 @@ void io_stream_close(struct io *io, struct io_stream *stream) {
     io->ops->stream_close(io, stream);
 }
 
-void io_file_begin(struct io *io, uint64_t waiter_count) {
-    if (io->ops->file_begin)
-        io->ops->file_begin(io, waiter_count);
+void io_file_yield(const struct io *io) {
     if (io->ops->has_sockets)
         sched_yield();
 }

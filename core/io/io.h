@@ -267,10 +267,8 @@ void io_file_block_begin(struct io *io);
 void io_file_block_end(struct io *io);
 
 /* Yields the CPU to the file I/O thread; if both share a CPU, an fsync would otherwise wait until all replies of
- * this iteration are sent. Call before the iteration's first io_stream_send. `waiter_count` is the number of replies
- * waiting for the disk; if it is large relative to the sends, they are submitted in small batches so that the file
- * I/O thread can run in between. */
-void io_file_begin(struct io *io, uint64_t waiter_count);
+ * this iteration are sent. Call before the iteration's first io_stream_send. */
+void io_file_yield(const struct io *io);
 
 /* ---- synchronous files: start-up, manifest, recovery (real or simulated disk) ---- */
 

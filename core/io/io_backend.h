@@ -3,6 +3,7 @@
  * A backend's structure starts with struct io; io.c forwards every call through its `ops`. */
 #pragma once
 
+#include "core/base/time_units.h"
 #include "core/io/io.h"
 
 #include <sched.h>
@@ -26,7 +27,6 @@ struct io_ops {
     bool (*stream_detach)(struct io *io, struct io_stream *stream); /* paused and not sending */
     void (*stream_close)(struct io *io, struct io_stream *stream);
     void (*file_submit)(struct io *io, struct io_file_op *op); /* NULL: io_pool.h runs them */
-    void (*file_begin)(struct io *io, uint64_t waiter_count);  /* may be NULL */
 };
 
 struct io {
@@ -62,7 +62,7 @@ enum {
 };
 
 /* Pause after a failed accept. */
-#define IO_ACCEPT_RETRY_NS (100 * 1000 * 1000LL)
+#define IO_ACCEPT_RETRY_NS ((int64_t)100 * NS_PER_MS)
 
 /* Maximum bytes per system call; longer transfers continue like short ones. Small in hostile builds, to test that
  * path. */

@@ -13,6 +13,7 @@
  *       socket is closed.
  *   I2  WATCH_IN and WATCH_OUT mirror the epoll set; with neither, the descriptor is not registered.
  *   I3  epoll_event.data is an aligned pointer with a tag in its low bits. */
+#include "core/base/time_units.h"
 #include "core/io/io_backend.h"
 #include "core/io/io_reaped.h"
 
@@ -296,7 +297,7 @@ static void epoll_listener_stop(struct io *io, struct io_listener *listener) {
 static int timeout_to_ms(int64_t timeout_ns) {
     if (timeout_ns < 0)
         return -1;
-    int64_t ms = (timeout_ns + 999999) / 1000000;
+    int64_t ms = (timeout_ns + NS_PER_MS - 1) / NS_PER_MS;
     return ms < INT_MAX ? (int)ms : INT_MAX;
 }
 

@@ -9,10 +9,11 @@
 #include "core/io/io_sim_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 
 #include <errno.h>
 
-#define START_NS              1000000000LL
+#define START_NS              ((int64_t)NS_PER_S)
 #define WALL_START_DEFAULT_MS 1700000000000LL
 #define DISK_MIN_DEFAULT_NS   20000
 #define DISK_MAX_DEFAULT_NS   2000000
@@ -296,7 +297,7 @@ static void poll_files(struct sim_io *s) {
 static void update_clock(struct sim_io *s) {
     s->base.now_ns = s->sim->now_ns;
     s->base.wall_ms =
-        s->sim->options.wall_start_ms + s->sim->wall_jump_ms + (s->sim->now_ns - START_NS) / 1000000;
+        s->sim->options.wall_start_ms + s->sim->wall_jump_ms + (s->sim->now_ns - START_NS) / NS_PER_MS;
 }
 
 static unsigned sim_poll(struct io *io, int64_t timeout_ns) {

@@ -58,21 +58,10 @@ static unsigned reap(struct uring *u) {
     return events;
 }
 
-/* The fsync thread needs the CPU again after writeback to issue the device flush, and most kernels do not preempt a
- * long submission. Small batches let it run. That also increases the fsync rate, which slows other clients, so do it
- * only if many replies wait for the disk (docs/adr/0031). */
-static void yield_to_file_io(struct uring *u) {
-    if (2 * u->file_waiter_count >= io_uring_sq_ready(u->ring))
-        io_uring_ring__submit_in_batches(u);
-    u->file_waiter_count = 0;
-}
-
 static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
     struct uring *u = uring_of(io);
     io->iteration++;
     io_uring_accept__retry(u, &timeout_ns);
-    if (u->file_waiter_count != 0)
-        yield_to_file_io(u);
     bool may_sleep = timeout_ns != 0 && !has_reaped(u) && u->scanned == *u->ring->cq.khead;
     if (may_sleep || io_uring_ring__is_due(u))
         io_uring_ring__enter(u, may_sleep ? count : 0, timeout_ns);
@@ -172,10 +161,6 @@ static void uring_stream_close(struct io *io, struct io_stream *stream) {
     io_uring_send__close(uring_of(io), stream);
 }
 
-static void uring_file_begin(struct io *io, uint64_t waiter_count) {
-    uring_of(io)->file_waiter_count = waiter_count;
-}
-
 /* ---- opening and closing ---- */
 
 static void uring_free(struct uring *u) {
@@ -217,7 +202,6 @@ static const struct io_ops uring_ops = {
     .stream_send = uring_stream_send,
     .stream_detach = uring_stream_detach,
     .stream_close = uring_stream_close,
-    .file_begin = uring_file_begin,
 };
 
 enum err io_uring__open(const struct io_options *options, struct io **io_out) {

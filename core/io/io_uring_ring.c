@@ -13,6 +13,7 @@
 #include <liburing.h>
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_uring_ring.h"
 
 #include <errno.h>
@@ -22,9 +23,6 @@
 #define SQ_ENTRIES     4096
 #define SQ_ENTRIES_MIN 256
 #define CQ_PER_SQ      8
-
-/* About 25 microseconds of sends. */
-#define BATCH_ENTRIES 4
 
 /* Kernel workers per ring. The kernel uses one only for a socket request that it has stopped polling. */
 #define WORKERS_MAX 2
@@ -140,7 +138,7 @@ ATTR_COLD static void spill(struct uring *u) {
 void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_ns) {
     io_uring_recv__publish(u);
     struct io_uring_sq *sq = &u->ring->sq;
-    struct __kernel_timespec ts = {.tv_sec = timeout_ns / 1000000000, .tv_nsec = timeout_ns % 1000000000};
+    struct __kernel_timespec ts = {.tv_sec = timeout_ns / NS_PER_S, .tv_nsec = timeout_ns % NS_PER_S};
     struct io_uring_getevents_arg arg = {.sigmask_sz = _NSIG / 8};
     if (timeout_ns >= 0)
         arg.ts = (uint64_t)(uintptr_t)&ts;
@@ -160,17 +158,6 @@ void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_
         wait_count = 0;
     }
     scan(u);
-}
-
-void io_uring_ring__submit_in_batches(struct uring *u) {
-    struct io_uring_sq *sq = &u->ring->sq;
-    io_uring_recv__publish(u);
-    io_uring_smp_store_release(sq->ktail, sq->sqe_tail);
-    while (sq->sqe_tail - *sq->khead > BATCH_ENTRIES) {
-        u->base.syscalls++;
-        if (io_uring_enter2((unsigned)u->ring->enter_ring_fd, BATCH_ENTRIES, 0, u->enter_flags, NULL, 0) <= 0)
-            return;
-    }
 }
 
 /* ---- submission entries ---- */

@@ -38,8 +38,7 @@ struct uring_listener;
 struct uring {
     struct io base;
     struct io_uring *ring;
-    unsigned enter_flags;       /* IORING_ENTER_REGISTERED_RING where the ring fd is registered */
-    uint64_t file_waiter_count; /* set by io_file_begin in this iteration */
+    unsigned enter_flags; /* IORING_ENTER_REGISTERED_RING where the ring fd is registered */
     int wake_fd;
 
     /* Completions. Those up to `scanned` were looked through for short sends; those up to `reaped` may be
@@ -84,9 +83,6 @@ struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uin
 /* Submits everything and sleeps until wait_count completions or the timeout (<0: none). One system call, more
  * only if the kernel took part of the entries. */
 void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_ns);
-
-/* Submits entries in small batches, except for the last batch. io_uring_ring__enter must follow. */
-void io_uring_ring__submit_in_batches(struct uring *u);
 
 /* True if there are entries to submit or the kernel has pending work. */
 bool io_uring_ring__is_due(const struct uring *u);

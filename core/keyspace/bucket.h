@@ -27,6 +27,9 @@ enum {
     BUCKET_PROBE_MAX = 14,
     BUCKET_PROBE_STASH = 15,
     BUCKET_FRAGMENT_BITS = 11,
+    BUCKET_TAG_BITS = 8,         /* the low part of a fragment is its tag */
+    BUCKET_WORD_HIGH_SHIFT = 44, /* the high part is in its word, above the entry's address */
+    BUCKET_HIGH_MASK = (1 << (BUCKET_FRAGMENT_BITS - BUCKET_TAG_BITS)) - 1,
 };
 
 struct bucket {
@@ -38,7 +41,7 @@ struct bucket {
 _Static_assert(sizeof(struct bucket) == CACHE_LINE_BYTES, "a bucket is one cache line");
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "words are read as little endian integers");
 
-#define BUCKET_WORD_ENTRY    ((UINT64_C(1) << 44) - 1)
+#define BUCKET_WORD_ENTRY    ((UINT64_C(1) << BUCKET_WORD_HIGH_SHIFT) - 1)
 #define BUCKET_WORD_EXPIRING (UINT64_C(1) << 47)
 
 /* An entry's word: its address and whether it or one of its fields expires. bucket_put adds the fragment. */
@@ -57,6 +60,15 @@ static inline bool bucket_word_expiring(uint64_t word) {
     return (word & BUCKET_WORD_EXPIRING) != 0;
 }
 
+/* The part of a fragment that is not in the tag: as stored in a word, and as given by a subhash or fragment. */
+static inline uint64_t bucket_word_high(uint64_t word) {
+    return word >> BUCKET_WORD_HIGH_SHIFT & BUCKET_HIGH_MASK;
+}
+
+static inline uint64_t bucket_subhash_high(uint64_t subhash) {
+    return subhash >> BUCKET_TAG_BITS & BUCKET_HIGH_MASK;
+}
+
 static inline uint64_t bucket_word(const struct bucket *b, unsigned slot) {
     uint64_t wide;
     memcpy(&wide, (const char *)b + 8 + (size_t)slot * 6, sizeof(wide));
@@ -64,12 +76,13 @@ static inline uint64_t bucket_word(const struct bucket *b, unsigned slot) {
 }
 
 static inline unsigned bucket_fragment(const struct bucket *b, unsigned slot) {
-    return b->tags[slot] | (unsigned)(bucket_word(b, slot) >> 44 & 7) << 8;
+    return b->tags[slot] | (unsigned)bucket_word_high(bucket_word(b, slot)) << BUCKET_TAG_BITS;
 }
 
 /* Overwrites a slot. */
 static inline void bucket_put(struct bucket *b, unsigned slot, uint64_t word, unsigned fragment) {
-    word = (word & (BUCKET_WORD_ENTRY | BUCKET_WORD_EXPIRING)) | (uint64_t)(fragment >> 8 & 7) << 44;
+    word = (word & (BUCKET_WORD_ENTRY | BUCKET_WORD_EXPIRING)) | bucket_subhash_high(fragment)
+                                                                     << BUCKET_WORD_HIGH_SHIFT;
     memcpy(b->words + (size_t)slot * 6, &word, 6);
     b->tags[slot] = (uint8_t)fragment;
 }
@@ -114,7 +127,7 @@ static inline const struct entry *bucket_candidate(const struct bucket *b, unsig
                                                    uint32_t subhash) {
     for (; candidates != 0; candidates &= candidates - 1) {
         uint64_t word = bucket_word(b, (unsigned)__builtin_ctz(candidates));
-        if (word != 0 && (word >> 44 & 7) == (subhash >> 8 & 7))
+        if (word != 0 && bucket_word_high(word) == bucket_subhash_high(subhash))
             return bucket_word_entry(word);
     }
     return NULL;

@@ -4,6 +4,8 @@
  * score that was stored or published earlier can be compared with a new one. */
 #include "core/keyspace/evict.h"
 
+#include "core/base/time_units.h"
+
 #define EVICT_CLOCK_MASK  0xffffffu
 #define EVICT_MINUTE_MASK 0xffffu
 #define EVICT_TIME_END    (UINT64_C(1) << 63) /* a time t has the score EVICT_TIME_END - t */
@@ -13,32 +15,8 @@ enum {
     EVICT_NEAR_DIVISOR = 8,
 };
 
-static const char *const policy_names[EVICT_POLICY_COUNT] = {
-    [EVICT_NOEVICTION] = "noeviction",           [EVICT_ALLKEYS_LRU] = "allkeys-lru",
-    [EVICT_ALLKEYS_LFU] = "allkeys-lfu",         [EVICT_ALLKEYS_LRM] = "allkeys-lrm",
-    [EVICT_ALLKEYS_RANDOM] = "allkeys-random",   [EVICT_VOLATILE_LRU] = "volatile-lru",
-    [EVICT_VOLATILE_LFU] = "volatile-lfu",       [EVICT_VOLATILE_LRM] = "volatile-lrm",
-    [EVICT_VOLATILE_RANDOM] = "volatile-random", [EVICT_VOLATILE_TTL] = "volatile-ttl",
-    [EVICT_ALLKEYS_AUTO] = "allkeys-auto",
-};
-
-const char *evict_policy_name(enum evict_policy policy) {
-    must(policy < EVICT_POLICY_COUNT);
-    return policy_names[policy];
-}
-
-bool evict_policy_parse(struct bytes word, enum evict_policy *policy_out) {
-    for (uint32_t i = 0; i < EVICT_POLICY_COUNT; i++) {
-        if (bytes_is_word(word, policy_names[i])) {
-            *policy_out = (enum evict_policy)i;
-            return true;
-        }
-    }
-    return false;
-}
-
 static uint32_t clock_seconds(int64_t now_ms) {
-    return (uint32_t)(now_ms / 1000) & EVICT_CLOCK_MASK;
+    return (uint32_t)(now_ms / MS_PER_S) & EVICT_CLOCK_MASK;
 }
 
 static uint32_t clock_minutes(int64_t now_ms) {
@@ -71,7 +49,7 @@ void evict_touch_new(struct entry *e, uint64_t hash, const struct evict_rules *r
 }
 
 int64_t evict_idle_ms(const struct entry *e, int64_t now_ms) {
-    return (int64_t)((clock_seconds(now_ms) - entry_lru(e)) & EVICT_CLOCK_MASK) * 1000;
+    return (int64_t)((clock_seconds(now_ms) - entry_lru(e)) & EVICT_CLOCK_MASK) * MS_PER_S;
 }
 
 uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules) {
@@ -128,7 +106,7 @@ static bool is_by_idle_time(enum evict_policy policy) {
 
 ATTR_LINK_INLINE uint64_t evict_score(const struct entry *e, const struct evict_rules *rules) {
     if (is_by_idle_time(rules->policy)) {
-        uint64_t latest = (uint64_t)rules->now_ms / 1000 + EVICT_SKEW_SECONDS;
+        uint64_t latest = (uint64_t)rules->now_ms / MS_PER_S + EVICT_SKEW_SECONDS;
         return EVICT_TIME_END - latest + ((latest - entry_lru(e)) & EVICT_CLOCK_MASK);
     }
     if (rules->policy == EVICT_ALLKEYS_AUTO)
@@ -141,7 +119,7 @@ ATTR_LINK_INLINE uint64_t evict_score(const struct entry *e, const struct evict_
 uint64_t evict_score_near(uint64_t score, const struct evict_rules *rules) {
     uint64_t distance = 0;
     if (is_by_idle_time(rules->policy)) {
-        uint64_t now = EVICT_TIME_END - (uint64_t)rules->now_ms / 1000;
+        uint64_t now = EVICT_TIME_END - (uint64_t)rules->now_ms / MS_PER_S;
         distance = score > now ? score - now : 0;
     } else if (rules->policy == EVICT_VOLATILE_TTL) {
         uint64_t now = EVICT_TIME_END - (uint64_t)rules->now_ms;

@@ -43,10 +43,6 @@ struct evict_rules {
     uint32_t model_clock;
 };
 
-/* Converts to and from maxmemory-policy names. Parsing returns false for an unknown name. */
-const char *evict_policy_name(enum evict_policy policy);
-bool evict_policy_parse(struct bytes word, enum evict_policy *policy_out);
-
 static inline bool evict_policy_is_lfu(enum evict_policy p) {
     return p == EVICT_ALLKEYS_LFU || p == EVICT_VOLATILE_LFU;
 }

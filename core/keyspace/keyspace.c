@@ -3,8 +3,8 @@
  * bucket.h, segment.c and directory.c implement the storage. This file decides when a segment grows, splits, shrinks or
  * merges.
  *
- * I1  count, expiring (key TTLs), subexpiring (field TTLs) and length_counts are exact. bytes is the sum of entry_bytes
- *     plus the keyspace_account adjustments.
+ * I1  count, expiring (key TTLs), subexpiring (field TTLs) and length_counts are exact. bytes is the sum of
+ *     entry_bytes.
  * I2  A segment's visit_ms is at most any of its entries' due time plus EXPIRE_LATENESS_MS.
  *
  * A segment grows at 92% load or when an insert exceeds the maximum probe length. Below 45% it shrinks to about 70%
@@ -75,7 +75,7 @@ struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_
     const struct bucket *b = segment_ref_buckets(ref) + segment_home(subhash, segment_ref_bucket_count(ref));
     for (unsigned match = bucket_match(b, (uint8_t)subhash); match != 0; match &= match - 1) {
         uint64_t word = bucket_word(b, (unsigned)__builtin_ctz(match));
-        if (word == 0 || (word >> 44 & 7) != (subhash >> 8 & 7))
+        if (word == 0 || bucket_word_high(word) != bucket_subhash_high(subhash))
             continue;
         struct entry *e = bucket_word_entry(word);
         if (LIKELY(bytes_equal_short(entry_key(e), key)))
@@ -278,10 +278,6 @@ ATTR_LINK_INLINE void keyspace_edit_end(struct keyspace *ks, struct keyspace_edi
     }
     if (now != edit->before || !edit->is_bare || !entry_is_bare(now))
         keyspace_edit_recount(ks, edit, now);
-}
-
-void keyspace_account(struct keyspace *ks, int64_t delta_bytes) {
-    ks->bytes += (size_t)delta_bytes;
 }
 
 size_t keyspace_count(const struct keyspace *ks) {

@@ -118,9 +118,6 @@ void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, st
  * `edit` can then be reused for another change to the same entry. */
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now);
 
-/* Adjusts keyspace_bytes by a known size change, such as one more list node. */
-void keyspace_account(struct keyspace *ks, int64_t delta_bytes);
-
 /* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. */
 void keyspace_reserve(struct keyspace *ks, size_t count);
 

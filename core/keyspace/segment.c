@@ -90,7 +90,7 @@ static inline unsigned match_slot(const struct bucket *b, unsigned candidates, u
     for (; candidates != 0; candidates &= candidates - 1) {
         unsigned slot = (unsigned)__builtin_ctz(candidates);
         uint64_t word = bucket_word(b, slot);
-        if (word == 0 || (word >> 44 & 7) != (subhash >> 8 & 7))
+        if (word == 0 || bucket_word_high(word) != bucket_subhash_high(subhash))
             continue;
         const struct entry *e = bucket_word_entry(word);
         if (identity ? e == identity : bytes_equal(entry_key(e), key))
@@ -455,11 +455,6 @@ void segment_each_candidate(const struct segment *s, uint32_t subhash,
     }
     for (uint32_t i = 0; bucket_probe_len(h) == BUCKET_PROBE_STASH && i < stash_count(s); i++)
         visit(ctx, s->info->stash->entries[i]);
-}
-
-size_t segment_bytes(const struct segment *s) {
-    size_t bytes = segment_is_empty(s) ? 0 : mem_good_size((size_t)s->bucket_count * sizeof(struct bucket));
-    return bytes + (s->info->stash ? mem_usable(s->info->stash) : 0);
 }
 
 /* Checks that the entry belongs to this segment and returns its home bucket. */

@@ -172,7 +172,4 @@ void segment_each_at_home(const struct segment *s, uint32_t home, const struct s
 void segment_each_candidate(const struct segment *s, uint32_t subhash,
                             void (*visit)(void *ctx, struct entry *e), void *ctx);
 
-/* Bytes of buckets and stash. */
-size_t segment_bytes(const struct segment *s);
-
 void segment_check(const struct segment *s, const struct segment_env *env);

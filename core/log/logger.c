@@ -5,6 +5,8 @@
  * two extra system calls to matter. */
 #include "core/log/logger.h"
 
+#include "core/base/time_units.h"
+
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -83,7 +85,7 @@ static void logger_format_time(enum log_timestamp format, char *to, size_t size)
     char date[32];
     clock_gettime(CLOCK_REALTIME, &now);
     localtime_r(&now.tv_sec, &local);
-    int ms = (int)(now.tv_nsec / 1000000), offset_minutes = (int)(local.tm_gmtoff / 60);
+    int ms = (int)(now.tv_nsec / NS_PER_MS), offset_minutes = (int)(local.tm_gmtoff / 60);
     switch (format) {
     case LOG_TIMESTAMP_LEGACY:
         strftime(date, sizeof date, "%d %b %Y %H:%M:%S", &local);
@@ -94,7 +96,9 @@ static void logger_format_time(enum log_timestamp format, char *to, size_t size)
         snprintf(to, size, "%s.%03d%c%02d:%02d", date, ms, offset_minutes < 0 ? '-' : '+',
                  abs(offset_minutes) / 60, abs(offset_minutes) % 60);
         break;
-    case LOG_TIMESTAMP_MILLISECONDS: snprintf(to, size, "%" PRId64, (int64_t)now.tv_sec * 1000 + ms); break;
+    case LOG_TIMESTAMP_MILLISECONDS:
+        snprintf(to, size, "%" PRId64, (int64_t)now.tv_sec * MS_PER_S + ms);
+        break;
     }
 }
 

@@ -8,6 +8,7 @@
  *   I2  expire_ms and access apply to the next record only. */
 #include "core/rdb/rdb_file_reader.h"
 
+#include "core/base/time_units.h"
 #include "core/rdb/rdb_skip.h"
 
 #include <ctype.h>
@@ -223,7 +224,7 @@ static bool file_read_attribute(struct rdb_file_reader *f, unsigned opcode) {
         uint32_t seconds =
             raw ? (uint32_t)raw[0] | (uint32_t)raw[1] << 8 | (uint32_t)raw[2] << 16 | (uint32_t)raw[3] << 24
                 : 0;
-        f->expire_ms = (int64_t)(int32_t)seconds * 1000;
+        f->expire_ms = (int64_t)(int32_t)seconds * MS_PER_S;
         return true;
     }
     case RDB_OP_FREQ: f->access = (struct rdb_access){RDB_ACCESS_FREQ, rdb_reader_byte(r)}; return true;

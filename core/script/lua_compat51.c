@@ -1,6 +1,9 @@
 /* lua_compat51.c: Lua 5.1 versions of base, coroutine and table functions.
  *
- * List functions use raw access and ignore metamethods, and positions are C ints, as in 5.1. */
+ * List functions use raw access and ignore metamethods, and positions are C ints, as in 5.1.
+ *
+ * base_error and table_maxn follow lbaselib.c and ltablib.c of Lua 5.1.5: Copyright (C) 1994-2012 Lua.org, PUC-Rio,
+ * under the MIT license (https://www.lua.org/license.html). */
 #include "core/script/lua_compat51.h"
 
 #include "core/base/attr.h"

@@ -53,10 +53,6 @@ struct entry *hash_new_entry(struct bytes key) {
     return entry_new_object(key, VALUE_HASH, HASH_LISTPACK, listpack_new(0));
 }
 
-struct entry *hash_new_from_listpack(struct bytes key, unsigned char *lp, bool has_ttls) {
-    return entry_new_object(key, VALUE_HASH, has_ttls ? HASH_LISTPACK_TTL : HASH_LISTPACK, lp);
-}
-
 /* Returns false if a long string cannot be allocated. */
 static bool table_put_new(struct packed_table *t, struct bytes field, struct bytes value, int64_t expire_ms) {
     struct packed_at at;

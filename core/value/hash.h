@@ -55,10 +55,6 @@ extern const struct value_ops hash_ops;
 /* Creates an entry with an empty hash. */
 struct entry *hash_new_entry(struct bytes key);
 
-/* Creates an entry that takes ownership of a valid listpack with unique fields: pairs, or sorted triples if
- * `has_ttls`. */
-struct entry *hash_new_from_listpack(struct bytes key, unsigned char *lp, bool has_ttls);
-
 /* Converts to a table in advance if `fields` exceeds limits->fields_max. */
 void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields);
 

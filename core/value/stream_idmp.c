@@ -13,6 +13,7 @@
 #include "core/value/stream_idmp.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 
 static int name_compare(const void *wanted, const void *key) {
     const struct bytes *const *named = key;
@@ -123,7 +124,7 @@ static void remove_producer(struct stream *s, struct stream_producer *p) {
 static bool expire_iids(struct stream *s, struct stream_producer *p, int64_t now_ms) {
     while (!link_is_empty(&p->oldest)) {
         const struct stream_iid *iid = CONTAINER_OF(p->oldest.next, struct stream_iid, link);
-        uint64_t limit_ms = (uint64_t)s->idmp->duration_s * 1000;
+        uint64_t limit_ms = (uint64_t)s->idmp->duration_s * MS_PER_S;
         if (iid->id.ms >= (uint64_t)now_ms || (uint64_t)now_ms - iid->id.ms <= limit_ms)
             return false;
         remove_oldest(s, p);

@@ -15,6 +15,7 @@
 #include "persist/aof/aof_writer.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 
 enum {
     AOF_KEEP_BYTES = 256 * 1024,
@@ -22,8 +23,6 @@ enum {
     PREALLOC_MAX_BYTES = 1024 * 1024,
     PREALLOC_WRITES_MIN = 4, /* preallocate only if this many writes fit; larger writes do not benefit */
 };
-
-static const int64_t AOF_SECOND_NS = 1000000000;
 
 void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *options) {
     *w = (struct aof_writer){
@@ -160,7 +159,7 @@ static void writer_on_grown(struct io_file_op *op, enum err result, size_t writt
     else if (op->fsync_failed)
         writer_poison(w, result); /* the error may concern frames and is reported only once */
     else
-        w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS; /* disk full: leave the remaining space for frames */
+        w->retry_ns = io_now_ns(w->io) + NS_PER_S; /* disk full: leave the remaining space for frames */
 }
 
 /* Extends the zero-filled range before it runs out. */
@@ -267,7 +266,7 @@ static bool writer_must_sync(const struct aof_writer *w, enum aof_sync sync) {
         return false;
     switch (sync) {
     case AOF_SYNC_NO: return false;
-    case AOF_SYNC_EVERYSEC: return io_now_ns(w->io) - w->synced_ns >= AOF_SECOND_NS;
+    case AOF_SYNC_EVERYSEC: return io_now_ns(w->io) - w->synced_ns >= NS_PER_S;
     case AOF_SYNC_ALWAYS: return !w->is_writing;
     }
     return false;
@@ -282,7 +281,7 @@ bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync) {
         return false;
     bool was_writing = w->is_writing;
     if (w->fault != ERR_OK && w->retry_ns == 0)
-        w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS;
+        w->retry_ns = io_now_ns(w->io) + NS_PER_S;
     bool may_write = w->fault == ERR_OK || io_now_ns(w->io) >= w->retry_ns;
     if (may_write && sync == AOF_SYNC_ALWAYS)
         writer_start_write(w);

@@ -57,19 +57,6 @@ void manifest_deinit(struct manifest *m) {
     *m = (struct manifest){0};
 }
 
-struct manifest manifest_copy(const struct manifest *m) {
-    struct manifest copy = *m;
-    copy.generations = mem_alloc((m->count + 1) * sizeof *copy.generations);
-    for (size_t i = 0; i < m->count; i++) {
-        struct manifest_generation *g = &copy.generations[i];
-        *g = m->generations[i];
-        size_t bytes = g->shard_count * sizeof *g->segments;
-        g->segments = mem_alloc(bytes);
-        memcpy(g->segments, m->generations[i].segments, bytes);
-    }
-    return copy;
-}
-
 uint64_t manifest_closed_bytes(const struct manifest *m) {
     uint64_t bytes = m->base.bytes;
     for (size_t i = 0; i < m->count; i++)

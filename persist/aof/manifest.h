@@ -53,9 +53,6 @@ struct manifest_location {
 struct manifest_generation *manifest_add(struct manifest *m, struct placement placement, const uint64_t *ids);
 void manifest_deinit(struct manifest *m);
 
-/* Returns a deep copy; free it with manifest_deinit. */
-struct manifest manifest_copy(const struct manifest *m);
-
 /* The number that the next generation will have. */
 uint64_t manifest_next_number(const struct manifest *m);
 

@@ -42,8 +42,8 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
         if (!shard_set_has(&f->participants, r->header.shard) ||
             shard_set_next(&f->participants, r->header.shard_count) != SHARDS_MAX)
             return false;
-        if (f->txn_id >> 8 > s->txn_count)
-            s->txn_count = f->txn_id >> 8;
+        if (f->txn_id >> TXN_ID_SHARD_BITS > s->txn_count)
+            s->txn_count = f->txn_id >> TXN_ID_SHARD_BITS;
         break;
     case SEGMENT_MARKER:
         if (!scan_add_marker(s, r))

@@ -21,7 +21,7 @@ struct segment_scan {
     uint64_t seq;          /* of the last valid frame; 0: there is none */
     uint64_t acknowledged; /* highest `known` in a frame written under appendfsync always */
     uint64_t settled;      /* highest epoch known to be durable on all shards */
-    uint64_t txn_count;    /* highest transaction number without its shard part (txn_id >> 8) */
+    uint64_t txn_count;    /* highest transaction number without its shard part (TXN_ID_SHARD_BITS) */
     bool is_complete;      /* it ends where the tail table says; set by tail_table_check */
     struct segment_marker *markers;
     size_t marker_count;

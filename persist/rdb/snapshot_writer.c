@@ -23,6 +23,7 @@
 
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 
 enum {
     BLOCK_BYTES = 256 * 1024,
@@ -151,7 +152,7 @@ static struct rdb_access access_of(const struct evict_rules *rules, const struct
         return (struct rdb_access){RDB_ACCESS_FREQ, evict_frequency(e, rules)};
     bool is_lru = rules->policy == EVICT_ALLKEYS_LRU || rules->policy == EVICT_VOLATILE_LRU;
     if (is_lru || evict_policy_is_lrm(rules->policy))
-        return (struct rdb_access){RDB_ACCESS_IDLE, (uint64_t)evict_idle_ms(e, rules->now_ms) / 1000};
+        return (struct rdb_access){RDB_ACCESS_IDLE, (uint64_t)evict_idle_ms(e, rules->now_ms) / MS_PER_S};
     return (struct rdb_access){RDB_ACCESS_NONE, 0};
 }
 

@@ -5,6 +5,7 @@
 #include "persist/tools/tool_check.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/redis_aof.h"
@@ -36,7 +37,7 @@ static bool count_entry(struct rdb_counts *counts, struct rdb_file_reader *f, st
     enum rdb_loaded result;
     counts->keys++;
     counts->expiring += f->expire_ms != ENTRY_NO_EXPIRE;
-    counts->expired += f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < (int64_t)time(NULL) * 1000;
+    counts->expired += f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < (int64_t)time(NULL) * MS_PER_S;
     entry_free(rdb_file_load(f, &rules, &result));
     return result == RDB_LOADED || result == RDB_LOAD_EMPTY;
 }

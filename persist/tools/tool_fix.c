@@ -11,6 +11,7 @@
 #include "persist/tools/tool_fix.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/base/time_units.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/redis_files.h"
@@ -298,7 +299,7 @@ int tool_cut_aof(int argc, char **argv) {
     struct fix fix = {.location = &location};
     bool ok = aof_files_lock_existing(&location, &lock, why, sizeof why) == ERR_OK &&
               manifest_read(&location, &fix.manifest, why, sizeof why) == ERR_OK &&
-              cut_segments(&fix, seconds * 1000 + 999);
+              cut_segments(&fix, seconds * MS_PER_S + MS_PER_S - 1);
     if (why[0])
         printf("%s: %s\n", location.dir, why);
     if (lock >= 0)

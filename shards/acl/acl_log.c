@@ -7,6 +7,7 @@
 #include "shards/acl/acl_log.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "net/conn_describe.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/runtime/server.h"
@@ -254,7 +255,7 @@ static void acl_log_reply_entry(const struct acl_log_entry *e, int64_t now_ms, s
     resp_bulk_cstr(out, "username");
     resp_bulk(out, acl_log_user(e));
     resp_bulk_cstr(out, "age-seconds");
-    resp_double(out, (double)(now_ms > e->updated_ms ? now_ms - e->updated_ms : 0) / 1000);
+    resp_double(out, (double)(now_ms > e->updated_ms ? now_ms - e->updated_ms : 0) / MS_PER_S);
     resp_bulk_cstr(out, "client-info");
     resp_bulk(out, acl_log_client(e));
     resp_bulk_cstr(out, "entry-id");

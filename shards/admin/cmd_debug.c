@@ -4,6 +4,7 @@
  * subcommand and a wrong argument count give the same error. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/value/digest.h"
@@ -60,7 +61,7 @@ static void debug_sleep(struct exec *x) {
         s = 0;
     struct timespec *duration = mem_alloc(sizeof *duration);
     duration->tv_sec = (time_t)s;
-    duration->tv_nsec = (long)((s - (double)duration->tv_sec) * 1e9);
+    duration->tv_nsec = (long)((s - (double)duration->tv_sec) * NS_PER_S);
     scatter_gather_start(x, &debug_sleep_ops, duration);
 }
 

@@ -1,6 +1,7 @@
 /* cmd_latency.c: LATENCY: merges the latency events and command histograms of all shards. */
 #include "core/base/histogram.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/handlers/cmd.h"
 #include "shards/admin/latency_graph.h"
 #include "shards/request/scatter_gather.h"
@@ -109,7 +110,7 @@ static void latency_finish(struct shard *shard, struct scatter_gather *gather, s
     else if (r->command->id == COMMAND_LATENCY_HISTORY)
         latency_history(series, out);
     else if (r->command->id == COMMAND_LATENCY_GRAPH)
-        latency_graph(series, r, shard->engine.now_ms / 1000, out);
+        latency_graph(series, r, shard->engine.now_ms / MS_PER_S, out);
     else
         latency_doctor(latency, shard->engine.config, out);
     latency_deinit(latency);
@@ -230,11 +231,11 @@ static bool latency_histogram_put(const struct scatter_gather *gather, double ti
         bool is_last = step == HISTOGRAM_STEPS - 1;
         uint64_t limit_ns = (uint64_t)HISTOGRAM_FIRST_NS << step;
         limit_ns += is_last ? 0 : limit_ns / 128;
-        uint64_t limit = is_last ? UINT64_MAX : (uint64_t)((double)limit_ns / 1000 * ticks_per_us);
+        uint64_t limit = is_last ? UINT64_MAX : (uint64_t)((double)limit_ns / NS_PER_US * ticks_per_us);
         uint64_t count = histogram_count_to(sum, limit);
         if (count == before)
             continue;
-        resp_int(out, (int64_t)(limit_ns / 1000));
+        resp_int(out, (int64_t)(limit_ns / NS_PER_US));
         resp_int(out, (int64_t)count);
         before = count;
         steps++;

@@ -1,4 +1,5 @@
 /* cmd_server.c: TIME, LASTSAVE, LOLWUT, MODULE, SHUTDOWN. */
+#include "core/base/time_units.h"
 #include "core/handlers/cmd.h"
 #include "shards/control/shutdown.h"
 #include "shards/control/version.h"
@@ -12,12 +13,12 @@
 void cmd_time(struct exec *x) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    int64_t now_us = (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
+    int64_t now_us = (int64_t)now.tv_sec * US_PER_S + now.tv_nsec / NS_PER_US;
     if (x->is_nested)
         now_us = x->engine->now_us; /* the frozen clock used for expiration */
     resp_array(x->out, 2);
-    resp_bulk_int(x->out, now_us / 1000000);
-    resp_bulk_int(x->out, now_us % 1000000);
+    resp_bulk_int(x->out, now_us / US_PER_S);
+    resp_bulk_int(x->out, now_us % US_PER_S);
 }
 
 /* Returns the startup time before the first save. */

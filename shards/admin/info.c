@@ -5,6 +5,7 @@
 #include "shards/admin/info.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/script/script_vm.h"
 #include "core/value/entry_length.h"
 #include "shards/blocking/blocking.h"
@@ -94,7 +95,7 @@ static void info_read_rates(const struct stats *stats, struct info_rates *rates)
     const struct stats_sample *oldest = &stats->samples[0];
     if (stats->sample_count > STATS_SAMPLES)
         oldest = &stats->samples[stats->sample_count % STATS_SAMPLES];
-    double s = (double)(newest->at_ms - oldest->at_ms) / 1000;
+    double s = (double)(newest->at_ms - oldest->at_ms) / MS_PER_S;
     if (s <= 0)
         return;
     rates->commands = (double)(newest->commands - oldest->commands) / s;
@@ -124,7 +125,7 @@ static int64_t info_cpu_us(const struct shard *shard) {
     struct timespec t;
     if (pthread_getcpuclockid(shard->thread, &clock) != 0 || clock_gettime(clock, &t) != 0)
         return 0;
-    return (int64_t)t.tv_sec * 1000000 + t.tv_nsec / 1000;
+    return (int64_t)t.tv_sec * US_PER_S + t.tv_nsec / NS_PER_US;
 }
 
 void info_query_shard(struct shard *shard, const void *input, void *result) {
@@ -338,7 +339,7 @@ static uint64_t info_rss_bytes(void) {
 }
 
 static int64_t info_us(struct timeval t) {
-    return (int64_t)t.tv_sec * 1000000 + t.tv_usec;
+    return (int64_t)t.tv_sec * US_PER_S + t.tv_usec;
 }
 
 static void info_read_process(struct info *info) {
@@ -383,7 +384,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     }
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    info->now_us = (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
+    info->now_us = (int64_t)now.tv_sec * US_PER_S + now.tv_nsec / NS_PER_US;
     info->used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
     info->uncounted_bytes = sum->aof_buffered_bytes + (uint64_t)replication_info(server).lagging_bytes;
     info->used_bytes += info->uncounted_bytes;

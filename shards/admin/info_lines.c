@@ -1,4 +1,5 @@
 /* info_lines.c: the sections of INFO that have a line for each command, error, shard or database. */
+#include "core/base/time_units.h"
 #include "core/value/entry_length.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
@@ -39,14 +40,14 @@ void info_put_loading(const struct info *info, struct buf *text) {
         return;
     uint64_t total = atomic_load_explicit(&loading->total_bytes, memory_order_relaxed);
     uint64_t loaded = atomic_load_explicit(&loading->loaded_bytes, memory_order_relaxed);
-    double seconds = (double)(info->now_us / 1000 - loading->started_ms) / 1000;
+    double seconds = (double)(info->now_us / US_PER_MS - loading->started_ms) / MS_PER_S;
     double eta = loaded ? seconds * (double)(total > loaded ? total - loaded : 0) / (double)loaded : 1;
     buf_printf(text,
                "loading_start_time:%" PRId64 "\r\nloading_total_bytes:%" PRIu64
                "\r\nloading_loaded_bytes:%" PRIu64 "\r\nloading_loaded_perc:%.2f\r\n"
                "loading_eta_seconds:%" PRId64 "\r\n",
-               loading->started_ms / 1000, total, loaded, total ? (double)loaded * 100 / (double)total : 0.0,
-               (int64_t)eta);
+               loading->started_ms / MS_PER_S, total, loaded,
+               total ? (double)loaded * 100 / (double)total : 0.0, (int64_t)eta);
 }
 
 void info_put_shards(const struct info *info, struct buf *text) {
@@ -91,7 +92,7 @@ void info_put_hotkeys(const struct info *info, struct buf *text) {
     for (unsigned s = 0; s < scatter_gather_count(info->results); s++)
         ticks += info_of_shard(info, s)->hotkeys_ticks;
     buf_printf(text, "hotkeys-tracking-active:%d\r\nhotkeys-cmd-cpu-time:%.0f\r\n",
-               hotkeys_is_tracking(hotkeys), info_ticks_us(info, ticks) / 1000);
+               hotkeys_is_tracking(hotkeys), info_ticks_us(info, ticks) / US_PER_MS);
 }
 
 void info_put_shutdown(const struct info *info, struct buf *text) {

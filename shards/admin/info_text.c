@@ -1,6 +1,7 @@
 /* info_text.c: formats INFO. Each row of stats.def generates a getter and an entry in the field table. */
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/base/time_units.h"
 #include "core/os/process.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
@@ -62,7 +63,7 @@ static void info_put_sentinel(const struct info *i, struct buf *text) {
 }
 
 static int64_t info_uptime_s(const struct info *i) {
-    return i->now_us / 1000000 - i->server->start_ms / 1000;
+    return i->now_us / US_PER_S - i->server->start_ms / MS_PER_S;
 }
 
 static int64_t info_us_of(const struct info *i, double ticks) {

@@ -4,6 +4,7 @@
 #include "shards/clients/client_filter.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/exec/exec.h"
 #include "net/conn_describe.h"
 
@@ -176,11 +177,11 @@ static bool has_capa(const struct condition *c, const struct conn *conn) {
 }
 
 static bool is_old(const struct condition *c, const struct conn *conn) {
-    return (conn->host->now_ms - conn->created_ms) / 1000 >= c->number;
+    return (conn->host->now_ms - conn->created_ms) / MS_PER_S >= c->number;
 }
 
 static bool is_idle(const struct condition *c, const struct conn *conn) {
-    return (conn->host->now_ms - conn->last_ms) / 1000 >= c->number;
+    return (conn->host->now_ms - conn->last_ms) / MS_PER_S >= c->number;
 }
 
 static bool is_not_skipped(const struct condition *c, const struct conn *conn) {

@@ -18,6 +18,7 @@
 #include "shards/clients/conn_move.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/shard_loads.h"
 #include "shards/memory/client_eviction.h"
@@ -61,7 +62,8 @@ void conn_move_tick(struct shard *shard) {
     uint64_t work_ns = shard->host.reads * WORK_READ_NS + shard->engine.stats.commands * WORK_COMMAND_NS +
                        shard->counters.hops * WORK_HOP_NS;
     if (work_ns >= move->work_ns && now_ns > move->tick_ns) /* CONFIG RESETSTAT lowers the counters */
-        move->work = (unsigned)((double)(work_ns - move->work_ns) * 1e6 / (double)(now_ns - move->tick_ns));
+        move->work =
+            (unsigned)((double)(work_ns - move->work_ns) * US_PER_S / (double)(now_ns - move->tick_ns));
     move->work_ns = work_ns;
     move->tick_ns = now_ns;
     atomic_store_explicit(&shard->server->loads->work[shard->index], move->work, memory_order_relaxed);

@@ -11,6 +11,7 @@
 #include "shards/control/shutdown.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/aof_toggle.h"
@@ -173,7 +174,7 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
         drain_join(shutdown, stop);
         shutdown->drain_deadline_ns =
-            io_fresh_ns(shard->io) + (int64_t)server->config->shutdown_timeout * 1000000000;
+            io_fresh_ns(shard->io) + (int64_t)server->config->shutdown_timeout * NS_PER_S;
     } else if (must_wait_for_aof(server, stop)) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for the AOF rewrite before shutting down.");
         drain_join(shutdown, stop);
@@ -220,7 +221,7 @@ unsigned shutdown_count_callers(const struct shutdown *shutdown) {
 void shutdown_describe(const struct server *server, struct buf *text) {
     if (server->shutdown->draining == NULL)
         return;
-    int64_t left_ms = (server->shutdown->drain_deadline_ns - io_fresh_ns(server->shards[0]->io)) / 1000000;
+    int64_t left_ms = (server->shutdown->drain_deadline_ns - io_fresh_ns(server->shards[0]->io)) / NS_PER_MS;
     buf_printf(text, "shutdown_in_milliseconds:%" PRId64 "\r\n", left_ms < 0 ? 0 : left_ms);
 }
 

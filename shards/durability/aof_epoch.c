@@ -14,6 +14,7 @@
 #include "shards/durability/aof_epoch.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
@@ -23,7 +24,7 @@
 #include "shards/runtime/server.h"
 #include "shards/suspend/busy.h"
 
-static const int64_t MARKER_ALWAYS_NS = 1000000000;
+static const int64_t MARKER_ALWAYS_NS = NS_PER_S;
 
 struct aof_epoch_marker {
     struct message message;

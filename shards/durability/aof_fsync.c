@@ -4,6 +4,7 @@
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/fsync_delay.h"
@@ -16,7 +17,7 @@
 
 /* A power loss drops the writes after the last marker that is durable on all shards. That window is 1 s between
  * fsyncs, 0.1 s between markers, plus MARKER_LAG_MAX_NS if a shard stalls. The total must stay below 2 s. */
-enum { MARKER_LAG_MAX_NS = 800 * 1000 * 1000 };
+enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS };
 
 /* ---- durability ---- */
 
@@ -119,7 +120,7 @@ void aof_fail_permanently(struct shard *shard, enum err fault) {
 
 static void on_writer_latency(struct aof_writer *writer, enum io_file_kind kind, int64_t ns) {
     struct aof *aof = CONTAINER_OF(writer, struct aof, writer);
-    uint64_t ms = (uint64_t)ns / 1000000;
+    uint64_t ms = (uint64_t)ns / NS_PER_MS;
     switch (kind) {
     case IO_FILE_WRITE: latency_record(aof->shard, LATENCY_AOF_WRITE, ms); break;
     case IO_FILE_WRITE_FSYNC:
@@ -187,7 +188,7 @@ void aof_write(struct shard *shard) {
     uint64_t begun = cycles_now();
     aof_writer_write(&aof->writer);
     on_writer_latency(&aof->writer, IO_FILE_WRITE,
-                      (int64_t)((double)(cycles_now() - begun) * 1000 / shard->server->ticks_per_us));
+                      (int64_t)((double)(cycles_now() - begun) * NS_PER_US / shard->server->ticks_per_us));
 }
 
 bool aof_needs_flush(const struct shard *shard) {
@@ -214,7 +215,7 @@ static void flush_writer(struct aof *aof) {
         return;
     if (aof_writer_flush(&aof->writer, aof__write_policy(aof)) && is_always) {
         fsync_delay_begin(&aof->fsync_delay);
-        io_file_begin(io, aof->fsync_delay.batch_count);
+        io_file_yield(io);
     }
 }
 
@@ -267,7 +268,7 @@ void aof__free(struct aof *aof) {
 
 static void wait_for_io(struct aof *aof) {
     YIELD_SLEEP();
-    io_poll(aof->shard->io, 10000000);
+    io_poll(aof->shard->io, 10 * NS_PER_MS);
     io_dispatch(aof->shard->io);
 }
 

@@ -25,6 +25,7 @@
 #include "shards/durability/aof_rewrite.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_sim.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/manifest.h"
@@ -85,7 +86,7 @@ struct aof_rewrite_run {
 };
 
 static int64_t wall_s(const struct shard *shard) {
-    return shard->engine.now_ms / 1000;
+    return shard->engine.now_ms / MS_PER_S;
 }
 
 void aof_rewrite_init(struct aof_rewrite *rewrite) {
@@ -500,7 +501,7 @@ static bool has_grown(const struct shard *shard) {
 
 bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds) {
     int64_t last_ns = shard->server->rewrite->last_try_ns;
-    return last_ns == 0 || io_fresh_ns(shard->io) - last_ns > seconds * 1000000000;
+    return last_ns == 0 || io_fresh_ns(shard->io) - last_ns > seconds * NS_PER_S;
 }
 
 bool aof_rewrite_request(struct shard *shard) {

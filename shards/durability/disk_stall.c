@@ -4,6 +4,7 @@
  * disk. A stall must be seen by two samples in a row: after SIGSTOP or a paused VM every operation looks old once. */
 #include "shards/durability/disk_stall.h"
 
+#include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/runtime/server.h"
@@ -12,7 +13,7 @@
 #include <time.h>
 
 enum { SLOW_MS = 2000 }; /* the age at which Redis logs a slow AOF fsync */
-enum { SAMPLE_NS = 100 * 1000 * 1000, SECOND_NS = 1000 * 1000 * 1000 };
+enum { SAMPLE_NS = 100 * NS_PER_MS };
 
 static int64_t longer(int64_t a, int64_t b) {
     return a > b ? a : b;
@@ -30,7 +31,7 @@ static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) 
 static void update(struct server *server, struct disk_stall *stall, const char *name, int64_t pending_ns) {
     int64_t timeout_ms = stall->timeout_ms;
     int64_t previous_ms = stall->pending_ms;
-    int64_t pending_ms = pending_ns / 1000000;
+    int64_t pending_ms = pending_ns / NS_PER_MS;
     stall->pending_ms = pending_ms;
     if (previous_ms < SLOW_MS && pending_ms >= SLOW_MS)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
@@ -71,8 +72,8 @@ static bool wait_for_sample(struct server *server) {
         return false;
     struct timespec at;
     clock_gettime(CLOCK_MONOTONIC, &at);
-    at.tv_sec += (at.tv_nsec + SAMPLE_NS) / SECOND_NS;
-    at.tv_nsec = (at.tv_nsec + SAMPLE_NS) % SECOND_NS;
+    at.tv_sec += (at.tv_nsec + SAMPLE_NS) / NS_PER_S;
+    at.tv_nsec = (at.tv_nsec + SAMPLE_NS) % NS_PER_S;
     pthread_cond_clockwait(&server->start_changed, &server->start_mutex, CLOCK_MONOTONIC, &at);
     return true;
 }

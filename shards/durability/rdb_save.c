@@ -4,6 +4,7 @@
  * one, whose result would be outdated. */
 #include "shards/durability/rdb_save.h"
 
+#include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save_run.h"
@@ -21,7 +22,7 @@ void rdb_save_init(struct rdb_save *save, int64_t now_s) {
 }
 
 static int64_t wall_s(const struct shard *shard) {
-    return shard->engine.now_ms / 1000;
+    return shard->engine.now_ms / MS_PER_S;
 }
 
 /* ---- status ---- */
@@ -135,7 +136,7 @@ const char *rdb_save_cancel(struct server *server) {
 /* ---- save points ---- */
 
 static int64_t seconds_since(int64_t ns, int64_t now_ns) {
-    return (now_ns - ns) / 1000000000;
+    return (now_ns - ns) / NS_PER_S;
 }
 
 static bool point_is_reached(const struct server *server, const struct config_save_point *point,

@@ -8,6 +8,7 @@
 #include "shards/durability/rdb_save_run.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_sim.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
@@ -21,7 +22,7 @@
 #include <unistd.h>
 
 static int64_t wall_s(const struct shard *shard) {
-    return shard->engine.now_ms / 1000;
+    return shard->engine.now_ms / MS_PER_S;
 }
 
 /* ---- background I/O ---- */

@@ -12,6 +12,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/slot_set.h"
+#include "core/base/time_units.h"
 #include "shards/durability/aof_state.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
@@ -24,7 +25,7 @@ enum {
     SCAN_BACKLOG_BYTES_MAX = 2 << 20, /* the scan waits for the disk at this backlog */
     SCAN_BYTES = 8 << 20,             /* more than one shard's scan buffers by itself */
     EXCESS_STEP_BYTES = 1 << 20,      /* keeps updates of the shared total rare */
-    DELAY_POLL_NS = 10000000,         /* how often a delayed scan checks for cancellation */
+    DELAY_POLL_NS = 10 * NS_PER_MS,   /* how often a delayed scan checks for cancellation */
 };
 
 /* ---- beginning and end ---- */
@@ -216,7 +217,7 @@ static void part_delay(struct snapshot_part *part, uint64_t keys) {
     if (LIKELY(delay == 0))
         return;
     int64_t us = delay > 0 ? delay * (int64_t)keys : (int64_t)keys / -delay;
-    part->delayed_ns = part->slice_end_ns + us * 1000;
+    part->delayed_ns = part->slice_end_ns + us * NS_PER_US;
 }
 
 /* Returns the start time of the next slice. The scan pauses if the shard has run commands since the last one. */
@@ -324,7 +325,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
     struct server *server = s->server;
     struct rdb_file_info info = {
         .redis_version = server->config->redis_version,
-        .created_s = shard->engine.now_ms / 1000,
+        .created_s = shard->engine.now_ms / MS_PER_S,
         .used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed),
         .stream_db = s->stream_db,
         .is_aof_base = s->target == RDB_TARGET_BASALT,

@@ -4,13 +4,14 @@
  * Output is written to the sockets' buffers under the mutex, but sent only after nodes.conf is durable: a buffer is
  * sent by outbound_flush or in io_dispatch, and the save precedes both. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/os/whole_file.h"
 #include "shards/gossip/gossip_internal.h"
 
 #include <errno.h>
 #include <unistd.h>
 
-enum { NS_PER_MS = 1000000, KEEPALIVE_S = 30 };
+enum { KEEPALIVE_S = 30 };
 
 /* ---- gossip_env ---- */
 

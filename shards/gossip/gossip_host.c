@@ -1,5 +1,6 @@
 /* gossip_host.c: start-up, shutdown and the calls that only need the mutex. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "core/os/whole_file.h"
@@ -16,7 +17,7 @@
 static int64_t read_clock_ms(clockid_t clock) {
     struct timespec now;
     clock_gettime(clock, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
 }
 
 int64_t gossip_host__now_ms(const struct gossip_host *host) {

@@ -1,5 +1,6 @@
 /* active_expire.c: deletes expired keys and hash fields in the background, skipping locked keys. */
 #include "shards/memory/active_expire.h"
+#include "core/base/time_units.h"
 #include "core/exec/hidden_slots.h"
 
 #include "core/exec/exec.h"
@@ -74,7 +75,7 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline
         removed += expire_step(ks, &job);
     }
     int64_t end_ns = io_fresh_ns(shard->io);
-    latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
+    latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / NS_PER_MS);
     shard->counters.expiry_ns += (uint64_t)(end_ns - begun_ns);
     shard->counters.expiry_overruns += t.is_over;
     return t.is_over && (!is_replica || removed != 0); /* the primary's expired keys stay due */

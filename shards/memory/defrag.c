@@ -9,12 +9,13 @@
  * unless fragmentation grows again. */
 #include "shards/memory/defrag.h"
 
+#include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 
 enum {
-    DEFRAG_SLICE_NS = 500 * 1000,
+    DEFRAG_SLICE_NS = 500 * NS_PER_US,
     DEFRAG_SLICE_STEPS_MAX = 1024,
-    DEFRAG_PAUSE_NS_MAX = 100 * 1000 * 1000,
+    DEFRAG_PAUSE_NS_MAX = 100 * NS_PER_MS,
     DEFRAG_STEP_EFFORT_MAX = 256,  /* between two clock reads */
     DEFRAG_MAXMEMORY_DIVISOR = 40, /* this fraction of maxmemory is tolerated above it */
     DEFRAG_URGENT_DIVISOR = 25,    /* fragmentation above this fraction of maxmemory is urgent */

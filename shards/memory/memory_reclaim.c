@@ -10,6 +10,7 @@
  * notifications, which precede the returning run in the same inbox. */
 #include "shards/memory/memory_reclaim.h"
 
+#include "core/base/time_units.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/latency.h"
@@ -72,7 +73,7 @@ static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
     eviction_publish(shard);
     if (is_timed)
         latency_record(shard, LATENCY_EVICTION_CYCLE,
-                       (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / 1000000);
+                       (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / NS_PER_MS);
 }
 
 static void reclaim_on_return(struct shard *shard, struct message *message) {

@@ -8,10 +8,11 @@
 #include "shards/memory/memory_trim.h"
 
 #include "core/base/heap.h"
+#include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 
 enum {
-    TRIM_PERIOD_NS = 500 * 1000 * 1000,
+    TRIM_PERIOD_NS = 500 * NS_PER_MS,
     TRIM_BYTES_PER_TICK = 16 << 20, /* bounds the pause */
     RETAINED_PROCESS_BYTES_MAX = 128 << 20,
     RETAINED_PROCESS_BYTES_MIN = 1 << 20,

@@ -3,6 +3,7 @@
  * iteration. */
 #include "shards/memory/output_limit.h"
 
+#include "core/base/time_units.h"
 #include "net/conn_describe.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/runtime/server.h"
@@ -17,7 +18,7 @@ bool output_limit_is_over(const struct config_output_limit *limit, size_t bytes,
     }
     if (*soft_since_ms == 0)
         *soft_since_ms = now_ms;
-    return now_ms - *soft_since_ms > limit->soft_seconds * 1000;
+    return now_ms - *soft_since_ms > limit->soft_seconds * MS_PER_S;
 }
 
 size_t output_limit_check_bytes(const struct config *config, bool requires_auth) {

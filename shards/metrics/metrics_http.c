@@ -10,6 +10,7 @@
 #include "shards/metrics/metrics_http.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "net/listener.h"
 #include "shards/metrics/metrics_text.h"
 #include "shards/runtime/server.h"
@@ -61,7 +62,7 @@ static const char plain_text[] = "text/plain; charset=utf-8";
 static int64_t monotonic_ms(void) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
 }
 
 /* ---- requests ---- */

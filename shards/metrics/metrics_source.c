@@ -5,6 +5,7 @@
 #include "shards/metrics/metrics_source.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
 #include "shards/gossip/gossip_host.h"
@@ -72,7 +73,7 @@ static void fill_report(struct shard *shard, struct info *info, struct metrics_r
     struct buf *lines = &report->lines;
     info_put_sections(info, INFO_SECTIONS_ALL & ~copied, lines);
     buf_printf(lines, "up:1\r\nready:%d\r\nstart_time:%" PRId64 "\r\n", !report->not_ready,
-               server->start_ms / 1000);
+               server->start_ms / MS_PER_S);
     if (atomic_load(&server->is_replica))
         BUF_PUT_LIT(lines, "is_replica:1\r\n");
     if (info->sum.dbs[0].keys == 0 && !server->sentinel)
@@ -84,7 +85,7 @@ static void fill_report(struct shard *shard, struct info *info, struct metrics_r
     report->commands = info->sum.commands;
     report->errors = info->sum.errors;
     report->error_count = info->sum.error_count;
-    report->ticks_per_s = server->ticks_per_us * 1e6;
+    report->ticks_per_s = server->ticks_per_us * US_PER_S;
     info->sum.commands = NULL;
     info->sum.errors = NULL;
 }

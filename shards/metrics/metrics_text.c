@@ -5,6 +5,7 @@
 #include "shards/metrics/metrics_text.h"
 
 #include "core/base/num.h"
+#include "core/base/time_units.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -79,8 +80,8 @@ static const struct unit {
 } units[] = {{"", "", 1},
              {"bytes", "_bytes", 1},
              {"s", "_seconds", 1},
-             {"ms", "_seconds", 1e3},
-             {"us", "_seconds", 1e6}};
+             {"ms", "_seconds", MS_PER_S},
+             {"us", "_seconds", US_PER_S}};
 
 /* NULL for rates and other units that Prometheus derives itself. */
 static const struct unit *find_unit(const char *name) {

@@ -5,6 +5,7 @@
  * with undeclared keys are always postponed. On shard 0, by the holder of its baton. */
 #pragma once
 
+#include "core/base/time_units.h"
 #include "shards/runtime/shard.h"
 
 struct key_pause {
@@ -27,5 +28,5 @@ static inline void migration__wake(struct shard *shard) {
 
 /* Monotonic. On the shard's own thread. */
 static inline int64_t migration__now_ms(const struct shard *shard) {
-    return io_now_ns(shard->io) / 1000000;
+    return io_now_ns(shard->io) / NS_PER_MS;
 }

@@ -7,6 +7,7 @@
  *   I3  each shard writes the `key_counts` of its own slots, while the count is pending on the snapshot channel. */
 #include "cluster/migration/slot_export.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/exec/hidden_slots.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/replication/repl_tap.h"
@@ -232,7 +233,7 @@ static const char *find_fault(const struct shard *shard, const struct slot_expor
         return NULL;
     if (exporter->main.is_closed || (exporter->snapshot.is_closed && state == SLOT_TASK_SEND_BULK_AND_STREAM))
         return "the destination closed the connection";
-    if ((now_ms - exporter->ack_ms) / 1000 > config->repl_timeout)
+    if ((now_ms - exporter->ack_ms) / MS_PER_S > config->repl_timeout)
         return "no progress within repl-timeout";
     if (state == SLOT_TASK_SEND_STREAM &&
         waited_ms > config->cluster_slot_migration_sync_buffer_drain_timeout)

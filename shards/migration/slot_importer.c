@@ -8,6 +8,7 @@
  *   I3  while `is_presizing`, all shards read `expected_keys` and no command is consumed. */
 #include "cluster/migration/slot_import.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "net/outbound.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
@@ -217,7 +218,7 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
 
 static void claim(struct shard *shard, struct slot_importer *importer) {
     struct slot_task *task = importer->import.task;
-    slot_import_finish(&importer->import, shard->engine.config, io_fresh_ns(shard->io) / 1000000);
+    slot_import_finish(&importer->import, shard->engine.config, io_fresh_ns(shard->io) / NS_PER_MS);
     if (task->state != SLOT_TASK_TAKEOVER)
         return;
     slot_trim__update(shard, NULL, NULL);

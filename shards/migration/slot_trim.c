@@ -2,13 +2,14 @@
  *
  *   I1  a background trim never covers a slot that the shard's view lets commands use. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/exec/hidden_slots.h"
 #include "shards/durability/aof.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/suspend/client_pause.h"
 
-enum { RETRY_NS = 1000000, POLL_MS = 50 };
+enum { RETRY_NS = NS_PER_MS, POLL_MS = 50 };
 
 struct update {
     struct slot_set importing, trimmed;

@@ -22,6 +22,7 @@
 #include "shards/recovery/recovery.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_sim.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/aof_load.h"
@@ -386,7 +387,7 @@ static void recovery_finish(struct recovery *r) {
         for (int db = 0; db < server->shards[i]->engine.db_count; db++)
             if (server->shards[i]->engine.dbs[db])
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
-    double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / 1e9;
+    double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / NS_PER_S;
     if (r->is_startup)
         server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
     buf_deinit(&r->repl_state);

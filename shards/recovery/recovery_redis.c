@@ -11,6 +11,7 @@
  *   I2  The new files get a number unused in the directory, so they never collide with the leftovers of an
  *       interrupted import or overwrite anything. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/redis_replay.h"
 #include "shards/recovery/loading.h"
@@ -209,7 +210,7 @@ void recovery__redis_begin(struct recovery *r) {
     const struct config *config = r->server->config;
     struct number_search search = {r->location.name, 0};
     struct rdb_file_info info = {.redis_version = config->redis_version,
-                                 .created_s = r->server->shards[0]->engine.now_ms / 1000,
+                                 .created_s = r->server->shards[0]->engine.now_ms / MS_PER_S,
                                  .is_aof_base = true};
     enum err e = io_fs_list(r->location.fs, r->location.dir, redis_on_name, &search);
     redis->number = search.highest + 1;

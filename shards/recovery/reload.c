@@ -9,6 +9,7 @@
  *       messages about the old AOF never reach the new one. */
 #include "shards/recovery/reload.h"
 
+#include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
@@ -20,7 +21,7 @@
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 
-static const int64_t RELOAD_WAIT_NS = 10000000000;
+static const int64_t RELOAD_WAIT_NS = (int64_t)10 * NS_PER_S;
 
 /* Returns the error reply if a reload is not possible now, else NULL. */
 static const char *reload_check(const struct exec *x, bool is_snapshot) {

@@ -6,6 +6,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "cluster/replication/repl_replica.h"
+#include "core/base/time_units.h"
 #include "shards/replication/replication.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
@@ -119,7 +120,7 @@ static inline void repl_wake(struct shard *shard) {
 
 /* Monotonic. */
 static inline int64_t repl_now_ms(const struct shard *shard) {
-    return io_fresh_ns(shard->io) / 1000000;
+    return io_fresh_ns(shard->io) / NS_PER_MS;
 }
 
 /* ---- repl_round.c: shard 0, except repl_round__seal ---- */

@@ -6,6 +6,7 @@
  *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on.
  *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond redis_8_0_end. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/memory/output_limit.h"
 #include "shards/replication/replica_internal.h"
 
@@ -130,7 +131,7 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
 
 static void serve(struct shard *shard, struct repl_session *session, int64_t now_ms) {
     struct repl_primary *primary = shard->server->primary;
-    int64_t timeout_ms = (int64_t)shard->engine.config->repl_timeout * 1000;
+    int64_t timeout_ms = (int64_t)shard->engine.config->repl_timeout * MS_PER_S;
     if (session->is_level_assumed && (primary->redis_8_0_end != INT64_MAX || /* I4 */
                                       !repl_replica_can_follow(&session->replica, &primary->backlog))) {
         repl_primary__require_redis_8_8(shard, session);
@@ -172,8 +173,9 @@ static void trim_backlog(struct repl_primary *primary, const struct config *conf
 static void count_good_replicas(struct shard *shard, int64_t now_ms) {
     int count = 0;
     REPL_EACH_SESSION(session, shard->server->primary) {
-        count += session->replica.state == REPL_STATE_ONLINE &&
-                 (now_ms - session->replica.alive_ms) / 1000 <= shard->engine.config->min_replicas_max_lag;
+        count +=
+            session->replica.state == REPL_STATE_ONLINE &&
+            (now_ms - session->replica.alive_ms) / MS_PER_S <= shard->engine.config->min_replicas_max_lag;
     }
     if (count != atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed))
         atomic_store_explicit(&shard->server->good_replicas, count, memory_order_relaxed);
@@ -186,12 +188,12 @@ void repl_primary__run(struct shard *shard) {
     if (!link_is_empty(&primary->sessions) || primary->is_following) {
         primary->last_replica_ms = now_ms;
         if (!primary->is_following &&
-            (now_ms - primary->last_ping_ms) / 1000 >= config->repl_ping_replica_period) {
+            (now_ms - primary->last_ping_ms) / MS_PER_S >= config->repl_ping_replica_period) {
             primary->last_ping_ms = now_ms;
             repl_backlog_append(&primary->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
         }
     } else if (config->repl_backlog_ttl != 0 && !primary->has_tap &&
-               (now_ms - primary->last_replica_ms) / 1000 >= config->repl_backlog_ttl) {
+               (now_ms - primary->last_replica_ms) / MS_PER_S >= config->repl_backlog_ttl) {
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                    "Replication backlog freed: no replica within repl-backlog-ttl");
         repl_primary__deactivate(shard, NULL);

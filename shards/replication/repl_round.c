@@ -7,6 +7,7 @@
 #include "cluster/replication/repl_merge.h"
 #include "cluster/replication/repl_rewrite.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/durability/aof_state.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
@@ -219,7 +220,7 @@ int64_t replication_next_ns(const struct shard *shard) {
         return INT64_MAX;
     int64_t at_ns = is_urgent ? 0 : primary->next_round_ns;
     REPL_EACH_SESSION(session, primary) {
-        int64_t paced_ns = repl_replica_next_round_ms(&session->replica) * 1000000;
+        int64_t paced_ns = repl_replica_next_round_ms(&session->replica) * NS_PER_MS;
         at_ns = paced_ns > at_ns ? paced_ns : at_ns;
     }
     return at_ns;

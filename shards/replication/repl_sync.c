@@ -8,6 +8,7 @@
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
  *   I3  a sync is freed when it is no longer primary->sync and no session refers to it. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_sim.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
@@ -319,14 +320,14 @@ static bool is_due(struct shard *shard, const struct repl_replica *first) {
         count += can_join(&session->replica, first);
     }
     return !should_stream(server, first) || (enough != 0 && count >= enough) ||
-           (repl_now_ms(shard) - first->attached_ms) / 1000 >= server->config->repl_diskless_sync_delay;
+           (repl_now_ms(shard) - first->attached_ms) / MS_PER_S >= server->config->repl_diskless_sync_delay;
 }
 
 /* A file without keys, as for redis-cli --functions-rdb and --replica, needs no snapshot. */
 static void send_filtered(struct shard *shard, struct repl_session *session) {
     struct server *server = shard->server;
     struct rdb_file_info info = {.redis_version = server->config->redis_version,
-                                 .created_s = shard->engine.now_ms / 1000};
+                                 .created_s = shard->engine.now_ms / MS_PER_S};
     struct snapshot_frame frame;
     struct rdb_writer w;
     struct buf file = {0};

@@ -4,6 +4,7 @@
  *   I2  a link is DOWN only when all its work has finished, so the next PSYNC names exactly the data that is here.
  *   I3  after a failed command the data matches no offset, since later commands may have run. The history is
  *       dropped. */
+#include "core/base/time_units.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/replication/replica_internal.h"
@@ -290,7 +291,7 @@ static const char *find_fault(const struct server *server, int64_t now_ms) {
         return NULL;
     if (replica->is_input_ended)
         return replica->handshake.state == REPL_HANDSHAKE_PING ? "cannot connect" : "connection lost";
-    return (now_ms - replica->last_input_ms) / 1000 > server->config->repl_timeout
+    return (now_ms - replica->last_input_ms) / MS_PER_S > server->config->repl_timeout
                ? "no data within repl-timeout"
                : NULL;
 }

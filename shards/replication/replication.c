@@ -2,6 +2,7 @@
 #include "shards/replication/replication.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/replication/replica_internal.h"
 
@@ -129,7 +130,7 @@ void replication_describe(const struct server *server, struct buf *text) {
     REPL_EACH_SESSION(session, server->primary) {
         const struct repl_replica *r = &session->replica;
         int64_t lag_s =
-            r->state == REPL_STATE_ONLINE ? (repl_now_ms(server->shards[0]) - r->alive_ms) / 1000 : 0;
+            r->state == REPL_STATE_ONLINE ? (repl_now_ms(server->shards[0]) - r->alive_ms) / MS_PER_S : 0;
         buf_printf(text, "slave%u:ip=%s,port=%d,state=%s,offset=%" PRId64 ",lag=%" PRId64 "\r\n", index++,
                    r->peer.host, r->peer.port, states[r->state], r->ack.applied < 0 ? 0 : r->ack.applied,
                    lag_s);
@@ -152,7 +153,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     if (!atomic_load(&server->is_replica))
         return;
     bool is_up = atomic_load(&server->is_link_up);
-    int64_t now_ms = repl_now_ms(server->shards[0]), idle_s = (now_ms - replica->last_input_ms) / 1000;
+    int64_t now_ms = repl_now_ms(server->shards[0]), idle_s = (now_ms - replica->last_input_ms) / MS_PER_S;
     int64_t offset = server->primary->backlog.end;
     buf_printf(text, "master_host:%s\r\nmaster_port:%d\r\n", replica->host, replica->port);
     buf_printf(text, "master_link_status:%s\r\n", is_up ? "up" : "down");
@@ -167,7 +168,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
         describe_sync(&replica->handshake, idle_s, text);
     if (!is_up) {
         buf_printf(text, "master_link_down_since_seconds:%" PRId64 "\r\n",
-                   replica->down_since_ms ? (now_ms - replica->down_since_ms) / 1000 : -1);
+                   replica->down_since_ms ? (now_ms - replica->down_since_ms) / MS_PER_S : -1);
         buf_printf(text, "master_link_stopped:%d\r\nmaster_link_error:%s\r\n", replica->is_stopped,
                    replica->error);
     }

@@ -1,10 +1,12 @@
 /* cycles.c: calibrates the tick rate against the monotonic clock. */
 #include "shards/runtime/cycles.h"
 
+#include "core/base/time_units.h"
+
 static double cycles_clock_us(void) {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
-    return (double)t.tv_sec * 1e6 + (double)t.tv_nsec / 1e3;
+    return (double)t.tv_sec * US_PER_S + (double)t.tv_nsec / NS_PER_US;
 }
 
 double cycles_per_us(void) {

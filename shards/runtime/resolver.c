@@ -5,13 +5,14 @@
 #include "shards/runtime/resolver.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/shard.h"
 
 #include <netdb.h>
 #include <stdio.h>
 
-enum { ENTRIES_MAX = 4096, PENDING_MAX = 64, REFRESH_NS = 1000000000 };
+enum { ENTRIES_MAX = 4096, PENDING_MAX = 64, REFRESH_NS = NS_PER_S };
 
 struct lookup {
     struct link link;

@@ -3,12 +3,13 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
-static const int64_t SHARD_CLOCK_STEP_US = 1000000;
+static const int64_t SHARD_CLOCK_STEP_US = US_PER_S;
 static const int64_t SHARD_LONG_COMMAND_US = 1000;
 
 struct conn *shard_find_conn(const struct shard *shard, uint64_t id) {
@@ -70,8 +71,7 @@ bool shard_run_inbox(struct shard *shard) {
 }
 
 uint64_t shard_next_txn_id(struct shard *shard) {
-    _Static_assert(SHARDS_MAX <= 1 << 8, "the shard fills the low byte");
-    return (++shard->txn_count << 8) | shard->index;
+    return (++shard->txn_count << TXN_ID_SHARD_BITS) | shard->index;
 }
 
 unsigned shard_of_slot(const struct server *server, unsigned slot) {

@@ -9,13 +9,15 @@
  * Does no I/O. Zero-initialize the state. Only on the shard's own thread. Measurements: ADR 32. */
 #pragma once
 
+#include "core/base/time_units.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
 enum {
-    WAKE_COALESCING_NS = 800 * 1000,
-    WAKE_COALESCING_PERIOD_NS = 20 * 1000 * 1000, /* minimum time between plans */
-    WAKE_COALESCING_BACKOFF_NS = 1000 * 1000 * 1000,
+    WAKE_COALESCING_NS = 800 * NS_PER_US,
+    WAKE_COALESCING_PERIOD_NS = 20 * NS_PER_MS, /* minimum time between plans */
+    WAKE_COALESCING_BACKOFF_NS = NS_PER_S,
     WAKE_COALESCING_EVENTS_MIN = 4,
     WAKE_COALESCING_EVENTS_MAX = 16,
 };

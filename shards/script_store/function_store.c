@@ -9,6 +9,7 @@
 #include "shards/script_store/function_store.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/log/logger.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_reader.h"
@@ -64,7 +65,7 @@ struct validator {
 static int64_t validator_now_ms(void) {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+    return (int64_t)t.tv_sec * MS_PER_S + t.tv_nsec / NS_PER_MS;
 }
 
 static bool validator_must_stop(void *ctx, struct script_run *run) {

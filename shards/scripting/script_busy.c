@@ -13,6 +13,7 @@
 #include "shards/scripting/script_busy.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/key_list.h"
@@ -25,8 +26,8 @@
 
 enum {
     BUSY_CHECK_US = 5000, /* time in redis.call between two checks */
-    BUSY_YIELD_INTERVAL_NS = 200 * 1000 * 1000,
-    BUSY_YIELD_NS = 20 * 1000 * 1000, /* long enough for threads that share CPUs */
+    BUSY_YIELD_INTERVAL_NS = 200 * NS_PER_MS,
+    BUSY_YIELD_NS = 20 * NS_PER_MS, /* long enough for threads that share CPUs */
 };
 
 static struct script_busy *busy_of(struct shard *shard) {
@@ -125,7 +126,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     }
     uint64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
-    int64_t elapsed_ms = (now_ns - busy->seen_ns) / 1000000;
+    int64_t elapsed_ms = (now_ns - busy->seen_ns) / NS_PER_MS;
     if (word == 0) {
         if (threshold_ms > 0 && elapsed_ms >= threshold_ms)
             busy_announce(shard, run, elapsed_ms);
@@ -229,7 +230,7 @@ bool script_busy_show(struct server *server, struct resp_out *out) {
         resp_map(out, 3);
         buf_put_bytes(out->buf, buf_bytes(&shown->description));
         resp_bulk_cstr(out, "duration_ms");
-        resp_int(out, (io_fresh_ns(server->shards[0]->io) - shown->seen_ns) / 1000000);
+        resp_int(out, (io_fresh_ns(server->shards[0]->io) - shown->seen_ns) / NS_PER_MS);
     } else {
         resp_null(out);
     }

@@ -6,6 +6,7 @@
 
 #include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/os/whole_file.h"
 #include "net/outbound.h"
 #include "shards/acl/acl_update.h"
@@ -18,7 +19,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { SIMULATED_CRASH_STATUS = 99, NS_PER_MS = 1000000 };
+enum { SIMULATED_CRASH_STATUS = 99 };
 
 _Static_assert(SENTINEL_IP_SIZE >= INET6_ADDRSTRLEN, "room for outbound_local_ip");
 
@@ -34,7 +35,7 @@ struct sentinel_host {
 static int64_t env_now_ms(ATTR_UNUSED void *ctx) {
     struct timespec now;
     clock_gettime(CLOCK_BOOTTIME, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / NS_PER_MS;
+    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
 }
 
 static void on_link_data(void *link, struct bytes data) {

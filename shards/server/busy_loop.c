@@ -6,6 +6,7 @@
  *   I4  Postponed messages keep their order and run before later ones. */
 #include "shards/server/busy_loop.h"
 
+#include "core/base/time_units.h"
 #include "core/exec/exec.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/conn_move.h"
@@ -33,7 +34,7 @@ struct saved_state {
     struct buf *journal;
 };
 
-enum { SERVE_SLEEP_NS = 100 * 1000 * 1000, SERVE_MARKER_NS = 100 * 1000 * 1000 };
+enum { SERVE_SLEEP_NS = 100 * NS_PER_MS, SERVE_MARKER_NS = 100 * NS_PER_MS };
 
 /* The handoff between a shard's own thread and a visitor that runs a busy script on it.
  *

@@ -8,6 +8,7 @@
  * checked about once a second for its timeout and for unused buffers. */
 #include "shards/server/cron.h"
 
+#include "core/base/time_units.h"
 #include "net/tls_context.h"
 #include "shards/clients/conn_move.h"
 #include "shards/control/shutdown.h"
@@ -37,7 +38,7 @@
 #include "shards/txn/txn_retry.h"
 
 enum {
-    CRON_SLICE_NS = 500 * 1000, /* times active-expire-effort */
+    CRON_SLICE_NS = 500 * NS_PER_US, /* times active-expire-effort */
     CRON_PAUSE_NS = 3 * CRON_SLICE_NS,
     CRON_CLIENTS_MIN = 50, /* per tick; more if needed to check all in a second */
     CRON_CLIENTS_MAX = 1000,
@@ -60,7 +61,7 @@ void cron_remove_keys(struct shard *shard) {
 }
 
 static bool cron_client_is_idle(const struct shard *shard, const struct conn *conn) {
-    int64_t limit_ms = (int64_t)shard->engine.config->timeout * 1000;
+    int64_t limit_ms = (int64_t)shard->engine.config->timeout * MS_PER_S;
     return limit_ms != 0 && !conn->is_monitor && !conn->is_internal &&
            conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_blocked && conn->in_flight == 0 &&
            !link_is_linked(&conn->output_link) && shard->host.now_ms - conn->last_ms > limit_ms;
@@ -74,7 +75,8 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn->last_ms = shard->host.now_ms;
     }
     if (io_stream_awaits_handshake(&conn->stream) &&
-        shard->host.now_ms - conn->created_ms > (int64_t)shard->engine.config->tls_handshake_timeout * 1000) {
+        shard->host.now_ms - conn->created_ms >
+            (int64_t)shard->engine.config->tls_handshake_timeout * MS_PER_S) {
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "TLS handshake with %s timed out", conn->addr);
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
         return;
@@ -131,7 +133,7 @@ static void cron_sample_server(struct shard *shard) {
 
 void cron_run(struct shard *shard) {
     int hz = shard->engine.config->hz > 0 ? shard->engine.config->hz : 10;
-    int64_t period_ns = 1000000000 / hz;
+    int64_t period_ns = NS_PER_S / hz;
     if (shard->server->sentinel)
         period_ns = sentinel_host_tick(shard->server->sentinel);
     shard->next_tick_ns = io_now_ns(shard->io) + period_ns;
@@ -159,7 +161,7 @@ void cron_run(struct shard *shard) {
         return;
     aof_epoch_tick(shard);
     disk_stall_tick(shard->server);
-    tls_context_tick(shard->server->tls, shard->server->config, io_now_ns(shard->io) / 1000000);
+    tls_context_tick(shard->server->tls, shard->server->config, io_now_ns(shard->io) / NS_PER_MS);
     shutdown_tick(shard);
     rdb_save_tick(shard);
     aof_rewrite_tick(shard);

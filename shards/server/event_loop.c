@@ -17,6 +17,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/heap.h"
+#include "core/base/time_units.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
@@ -49,10 +50,10 @@
 #include <stdio.h>
 
 enum {
-    EVENT_LOOP_SPINS = 400,              /* inbox checks for outstanding replies: about 20 us */
-    EVENT_LOOP_LOCAL_ROUNDS = 8,         /* maximum rounds of step 4 */
-    EVENT_LOOP_TIMER_MAX_MS = 1000,      /* a cron tick always precedes later timers */
-    EVENT_LOOP_STALLED_NS = 1000 * 1000, /* between checks whether writes may continue */
+    EVENT_LOOP_SPINS = 400,            /* inbox checks for outstanding replies: about 20 us */
+    EVENT_LOOP_LOCAL_ROUNDS = 8,       /* maximum rounds of step 4 */
+    EVENT_LOOP_TIMER_MAX_MS = 1000,    /* a cron tick always precedes later timers */
+    EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether writes may continue */
 };
 
 bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
@@ -70,7 +71,7 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
     shard->host.io = shard->io;
     shard->host.now_ms = io_wall_ms(shard->io);
     blocking_set_clock(shard, io_wall_ms(shard->io));
-    engine_set_clock(&shard->engine, io_wall_ms(shard->io) * 1000);
+    engine_set_clock(&shard->engine, io_wall_ms(shard->io) * US_PER_MS);
     return true;
 }
 
@@ -104,8 +105,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     int64_t now_ns = io_fresh_ns(shard->io);
     int64_t at_ns = shard->next_removal_ns;
     int64_t timer_ms = blocking_next_ms(shard->blocking) - shard->engine.now_ms;
-    if (timer_ms < EVENT_LOOP_TIMER_MAX_MS && io_now_ns(shard->io) + timer_ms * 1000000 < at_ns)
-        at_ns = io_now_ns(shard->io) + timer_ms * 1000000;
+    if (timer_ms < EVENT_LOOP_TIMER_MAX_MS && io_now_ns(shard->io) + timer_ms * NS_PER_MS < at_ns)
+        at_ns = io_now_ns(shard->io) + timer_ms * NS_PER_MS;
     if (UNLIKELY(!link_is_empty(&shard->tasks.delayed)) && task_next_ns(shard) < at_ns)
         at_ns = task_next_ns(shard);
     if (shard->aof && aof_next_ns(shard) < at_ns)
@@ -168,7 +169,7 @@ static void event_loop_begin(struct shard *shard) {
     shard->counters.iterations++;
     shard->ticks = cycles_now();
     shard->host.now_ms = io_wall_ms(shard->io);
-    shard_set_clock(shard, io_wall_ms(shard->io) * 1000);
+    shard_set_clock(shard, io_wall_ms(shard->io) * US_PER_MS);
 }
 
 static void event_loop_resume_conns(struct shard *shard) {

@@ -6,6 +6,7 @@
  *   rdb_write_end     shard 0, which then renames the file */
 #include "shards/server/export.h"
 
+#include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "shards/recovery/rdb_write.h"
 #include "shards/recovery/recovery.h"
@@ -50,7 +51,7 @@ static enum err export_on_piece(void *ctx) {
 static void export_begin(struct export *x) {
     const struct config *config = x->server->config;
     struct rdb_file_info info = {.redis_version = config->redis_version,
-                                 .created_s = io_wall_ms(x->server->shards[0]->io) / 1000};
+                                 .created_s = io_wall_ms(x->server->shards[0]->io) / MS_PER_S};
     enum err e = rdb_write_begin(&x->file, io_fs_real(), x->temporary, config, &info, x->server->functions);
     if (e != ERR_OK)
         export_fail(x, e);

@@ -10,6 +10,7 @@
 
 #include "core/base/heap.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
 #include "core/os/cpu.h"
@@ -159,8 +160,8 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();
     server->backend = server_backend(config);
-    server->start_ms = (int64_t)time(NULL) * 1000;
-    rdb_save_init(server->save, server->start_ms / 1000);
+    server->start_ms = (int64_t)time(NULL) * MS_PER_S;
+    rdb_save_init(server->save, server->start_ms / MS_PER_S);
     aof_rewrite_init(server->rewrite);
     server->ticks_per_us = cycles_per_us();
     server->executable = mem_alloc(strlen(executable) + 1);

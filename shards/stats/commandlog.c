@@ -8,6 +8,7 @@
 #include "shards/stats/commandlog.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/resp/resp_write.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/redact.h"
@@ -155,7 +156,7 @@ void commandlog_record(struct shard *shard, enum commandlog_kind kind, const str
     struct commandlog_entry *entry = mem_zalloc(sizeof *entry);
     entry->id =
         atomic_fetch_add_explicit(&shard->server->stats->next_commandlog_ids[kind], 1, memory_order_relaxed);
-    entry->unix_s = shard->engine.now_ms / 1000;
+    entry->unix_s = shard->engine.now_ms / MS_PER_S;
     entry->value = value;
     entry->kind = kind;
     entry->to = r->to;

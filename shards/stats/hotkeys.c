@@ -7,6 +7,7 @@
 #include "shards/stats/hotkeys.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/stats.h"
@@ -85,7 +86,7 @@ void hotkeys_record(struct shard *shard, const struct request *r, uint64_t ticks
 }
 
 static int64_t milliseconds(struct timeval t) {
-    return (int64_t)t.tv_sec * 1000 + t.tv_usec / 1000;
+    return (int64_t)t.tv_sec * MS_PER_S + t.tv_usec / US_PER_MS;
 }
 
 struct hotkeys_times hotkeys_read_times(const struct shard *shard) {
@@ -99,7 +100,8 @@ bool hotkeys_expire(struct shard *shard) {
     if (!hotkeys_is_tracking(shard->stats->hotkeys))
         return false;
     struct hotkeys_session *session = &shard->stats->hotkeys->session;
-    if (!session->duration_s || shard->engine.now_ms - session->begun.unix_ms < session->duration_s * 1000)
+    if (!session->duration_s ||
+        shard->engine.now_ms - session->begun.unix_ms < session->duration_s * MS_PER_S)
         return false;
     session->state = HOTKEYS_STOPPED;
     session->ended = hotkeys_read_times(shard);

@@ -3,6 +3,7 @@
 #include "shards/stats/latency.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/runtime/shard.h"
 
 void latency_deinit(struct latency *latency) {
@@ -32,7 +33,7 @@ void latency_record(struct shard *shard, enum latency_event event, uint64_t ms) 
     struct latency_series **series = &shard->latency->of[event];
     if (!*series)
         *series = mem_zalloc(sizeof **series);
-    latency_add(*series, (struct latency_sample){shard->engine.now_ms / 1000, ms});
+    latency_add(*series, (struct latency_sample){shard->engine.now_ms / MS_PER_S, ms});
 }
 
 bool latency_reset(struct latency *latency, enum latency_event event) {

@@ -8,6 +8,7 @@
 #include "shards/stats/monitor.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/redact.h"
 #include "shards/stats/stats.h"
@@ -84,7 +85,7 @@ static void monitor_put_line(struct shard *shard, const struct conn *conn, int d
     struct buf *line = &shard->monitor->lines;
     int64_t now_us = shard->engine.now_us;
     int shown = redact_from(command, argc, argv);
-    buf_printf(line, "+%" PRId64 ".%06d ", now_us / 1000000, (int)(now_us % 1000000));
+    buf_printf(line, "+%" PRId64 ".%06d ", now_us / US_PER_S, (int)(now_us % US_PER_S));
     if (conn)
         monitor_put_origin(line, conn);
     else

@@ -8,6 +8,7 @@
 #include "shards/stats/stats.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/commandlog.h"
 #include "shards/stats/hotkeys.h"
@@ -38,7 +39,7 @@ void stats_configure(struct shard *shard) {
     if (config->slowlog_log_slower_than >= 0)
         stats->slow_ticks = (uint64_t)((double)config->slowlog_log_slower_than * per_us);
     if (config->latency_monitor_threshold > 0) {
-        uint64_t ticks = (uint64_t)((double)config->latency_monitor_threshold * 1000 * per_us);
+        uint64_t ticks = (uint64_t)((double)config->latency_monitor_threshold * US_PER_MS * per_us);
         if (ticks < stats->slow_ticks)
             stats->slow_ticks = ticks;
     }
@@ -114,7 +115,7 @@ static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
 
 void stats_record_slow(struct shard *shard, const struct request *r, uint64_t us) {
     bool is_fast = (r->command->flags & CMD_FAST) != 0;
-    latency_record(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / 1000);
+    latency_record(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / US_PER_MS);
     int64_t threshold_us = shard->engine.config->slowlog_log_slower_than;
     if (threshold_us >= 0 && us >= (uint64_t)threshold_us && !(r->command->flags & CMD_SKIP_SLOWLOG)) {
         shard->counters.slow_commands++;

@@ -2,6 +2,7 @@
  *
  * None of them updates LRU/LFU data. */
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/handlers/list/cmd_list.h"
 #include "core/handlers/opts.h"
 #include "core/rdb/rdb_value.h"
@@ -43,7 +44,7 @@ void cmd_object_idletime(struct exec *x) {
     if (!open_or_null(x, &kv))
         return;
     if (!evict_policy_has_frequency(x->engine->evict.policy))
-        resp_int(x->out, evict_idle_ms(kv.entry, exec_local_ms(x->engine)) / 1000);
+        resp_int(x->out, evict_idle_ms(kv.entry, exec_local_ms(x->engine)) / MS_PER_S);
     else
         resp_error(x->out,
                    BYTES_LIT("ERR An LFU maxmemory policy is selected, idle time not tracked. Please note "
@@ -147,7 +148,7 @@ void cmd_debug_object(struct exec *x) {
     buf_init(&text);
     int64_t idle_seconds = evict_policy_has_frequency(x->engine->evict.policy)
                                ? 0
-                               : evict_idle_ms(kv.entry, exec_local_ms(x->engine)) / 1000;
+                               : evict_idle_ms(kv.entry, exec_local_ms(x->engine)) / MS_PER_S;
     buf_printf(&text, "Value at:%p refcount:1 encoding:%s serializedlength:%zu lru:%u lru_seconds_idle:%lld",
                (const void *)kv.entry, entry_encoding_name(kv.entry), serialized_bytes(x, kv.entry),
                entry_lru(kv.entry), (long long)idle_seconds);

@@ -1,6 +1,7 @@
 /* cmd_zset_pop.c: ZPOPMIN, ZPOPMAX, ZMPOP and their blocking variants.
  *
  * All are propagated as ZPOPMIN or ZPOPMAX with the key and the number of members popped. */
+#include "core/base/time_units.h"
 #include "core/handlers/opts.h"
 #include "core/handlers/zset/cmd_zset.h"
 
@@ -125,7 +126,7 @@ static bool read_timeout(struct exec *x, int i, int64_t *deadline_ms_out) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_NEGATIVE);
         return false;
     }
-    long double ms = ceill(seconds * 1000);
+    long double ms = ceill(seconds * MS_PER_S);
     if (ms > (long double)(INT64_MAX - exec_local_ms(x->engine))) {
         resp_error(x->out, BYTES_LIT("ERR timeout is out of range"));
         return false;

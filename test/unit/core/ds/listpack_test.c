@@ -346,18 +346,6 @@ static unsigned char *step_remove(unsigned char *lp, struct model *m, struct rng
     return lp;
 }
 
-static unsigned char *step_join(unsigned char *lp, struct model *m, struct rng *rng, char *buffer) {
-    unsigned char *other = listpack_new(0);
-    for (uint64_t n = rng_below(rng, 5); n > 0; n--) {
-        struct bytes text = random_text(rng, buffer);
-        other = listpack_append(other, text);
-        model_insert(m, m->count, text);
-    }
-    lp = listpack_join(lp, other);
-    listpack_free(other);
-    return lp;
-}
-
 Test(listpack, random_changes_agree_with_an_array, .timeout = 60) {
     static char buffer[TEXT_MAX];
     for (uint64_t seed = 1; seed <= 20; seed++) {
@@ -379,8 +367,6 @@ Test(listpack, random_changes_agree_with_an_array, .timeout = 60) {
                 cr_assert(listpack_equals(at, text));
                 model_remove(&m, index);
                 model_insert(&m, index, text);
-            } else if (what == 18 && m.count < MODEL_MAX - 10) {
-                lp = step_join(lp, &m, &rng, buffer);
             } else if (what == 19) {
                 unsigned char *copy = listpack_dup(lp);
                 listpack_free(lp);

@@ -31,7 +31,7 @@ static struct model *model_new(void) {
 }
 
 static void model_free(struct model *m) {
-    ordset_clear(&m->set);
+    cr_assert(ordset_clear_step(&m->set, SIZE_MAX));
     cr_assert_eq(m->bytes, 0);
     mem_free(m);
 }

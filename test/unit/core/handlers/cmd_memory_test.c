@@ -178,7 +178,6 @@ static void oom_listpack(void) {
     lp = listpack_replace(lp, &at, BYTES_LIT("1"));
     lp = listpack_remove_range(lp, 0, 7);
     unsigned char *copy = listpack_dup(lp);
-    lp = listpack_join(lp, copy);
     listpack_check(lp);
     listpack_free(copy);
     listpack_free(lp);
@@ -209,7 +208,7 @@ static void oom_ordset(void) {
         ordset_add(&set, &id, &id);
     }
     ordset_check(&set);
-    ordset_clear(&set);
+    cr_assert(ordset_clear_step(&set, SIZE_MAX));
 }
 
 static void oom_hashtable(void) {

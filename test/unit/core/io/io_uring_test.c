@@ -44,26 +44,3 @@ Test(io_uring, poll_many_returns_fewer_events_at_the_timeout) {
     cr_assert_geq(io_fresh_ns(fixture->io) - begun_ns, TIMEOUT_NS);
     end();
 }
-
-/* Counts the system calls needed to send a byte to each peer while waiter_count replies wait for the disk. */
-static uint64_t calls_to_send(uint64_t waiter_count) {
-    fixture_steps(fixture, 2);
-    io_file_begin(fixture->io, waiter_count);
-    uint64_t before = io_syscalls(fixture->io);
-    for (unsigned i = 0; i < PEERS; i++)
-        io_stream_send(fixture->io, &fixture->conns[i]->stream, BYTES_LIT("y"));
-    io_poll(fixture->io, 0);
-    for (unsigned i = 0; i < PEERS; i++) {
-        char got[2];
-        cr_assert_eq(poll(&(struct pollfd){.fd = peers[i].fd, .events = POLLIN}, 1, 5000), 1);
-        cr_assert_eq(read(peers[i].fd, got, sizeof got), 1);
-    }
-    return io_syscalls(fixture->io) - before;
-}
-
-Test(io_uring, sends_are_split_when_many_replies_wait_for_the_disk) {
-    begin();
-    cr_assert_eq(calls_to_send(PEERS), 2);
-    cr_assert_eq(calls_to_send(1), 1);
-    end();
-}

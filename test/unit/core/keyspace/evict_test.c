@@ -37,17 +37,6 @@ static struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *po
     return victim;
 }
 
-Test(evict, policy_names_round_trip) {
-    for (uint32_t p = 0; p < EVICT_POLICY_COUNT; p++) {
-        enum evict_policy parsed = EVICT_POLICY_COUNT;
-        cr_assert(evict_policy_parse(bytes_cstr(evict_policy_name((enum evict_policy)p)), &parsed));
-        cr_assert_eq(parsed, p);
-    }
-    enum evict_policy untouched = EVICT_ALLKEYS_LRU;
-    cr_assert_not(evict_policy_parse(BYTES_LIT("allkeys"), &untouched));
-    cr_assert_eq(untouched, EVICT_ALLKEYS_LRU);
-}
-
 Test(evict, idle_time_survives_clock_wraparound) {
     struct entry *e = entry_new_int(BYTES_LIT("k"), 1, ENTRY_NO_EXPIRE);
     struct rng rng;

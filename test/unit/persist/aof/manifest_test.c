@@ -63,13 +63,11 @@ Test(manifest, a_base_replaces_the_generations_before_it) {
     char why[512];
     manifest_rebase(&m, &base);
     cr_assert(m.count == 1 && m.generations[0].number == 2 && manifest_next_number(&m) == 3);
-    struct manifest copy = manifest_copy(&m);
-    manifest_deinit(&m);
-    manifest_print(&copy, "a.aof", &text);
+    manifest_print(&m, "a.aof", &text);
     cr_assert(manifest_parse(buf_bytes(&text), "a.aof", &again, why, sizeof why), "%s", why);
     cr_expect(again.base.number == 2 && again.base.bytes == 777 && again.base.crc == 0xab);
     cr_expect(again.count == 1 && again.generations[0].number == 2);
-    manifest_deinit(&copy);
+    manifest_deinit(&m);
     manifest_deinit(&again);
     buf_deinit(&text);
 }
