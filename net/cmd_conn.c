@@ -61,7 +61,8 @@ void cmd_reset(struct exec *x) {
     struct conn *conn = x->conn;
     conn->db = 0;
     conn->proto = x->out->proto = 2;
-    conn->reply_mode = CONN_REPLY_ON;
+    if (conn->reply_mode != CONN_REPLY_SKIP) /* that applies to RESET itself */
+        conn->reply_mode = CONN_REPLY_ON;
     conn->is_no_touch = conn->is_readonly = false;
     conn->is_no_evict = false;
     conn_user_begin(conn);

@@ -12,7 +12,7 @@ static void put_bit(struct acl_commands *set, unsigned id, bool is_in) {
 
 void acl_commands_change(struct acl_commands *set, const struct command *command, bool is_in) {
     put_bit(set, command->id, is_in);
-    if (!acl_command_is_container(command))
+    if (!command_is_container(command))
         return;
     for (const struct command *sub = NULL; (sub = command_sub_next(command, sub)) != NULL;)
         put_bit(set, sub->id, is_in);
@@ -49,9 +49,4 @@ const struct command *acl_command_of(const struct command *row) {
 const struct command *acl_command_find(struct bytes name) {
     const struct command *c = command_find_name(name);
     return c && !(c->flags & CMD_INTERNAL) ? c : NULL;
-}
-
-bool acl_command_is_container(const struct command *command) {
-    const struct command *sub = command_sub_next(command, NULL);
-    return sub != NULL && !(sub->flags & CMD_INTERNAL);
 }

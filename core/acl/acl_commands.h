@@ -38,6 +38,3 @@ const struct command *acl_command_of(const struct command *row);
 
 /* Looks up a full name ("get", "config|get"), case-insensitively. Returns NULL if it is unknown or internal. */
 const struct command *acl_command_find(struct bytes name);
-
-/* True if the command has subcommands with bits of their own. */
-bool acl_command_is_container(const struct command *command);

@@ -203,7 +203,7 @@ static enum acl_error allow_command(struct acl_selector *selector, struct bytes 
         return ACL_ERROR_SUBCOMMAND;
     if (arg.len == 0)
         return ACL_ERROR_SYNTAX;
-    if (!acl_command_is_container(command)) {
+    if (!command_is_container(command)) {
         if (acl_text_has_whitespace(arg))
             return ACL_ERROR_SYNTAX;
         add_first_arg(selector, command, arg);

@@ -132,6 +132,11 @@ const struct command *command_sub_next(const struct command *container, const st
     return at < COMMAND_COUNT && table[at].parent == container->id ? &table[at] : NULL; /* I2 */
 }
 
+bool command_is_container(const struct command *command) {
+    const struct command *sub = command_sub_next(command, NULL);
+    return sub != NULL && !(sub->flags & CMD_INTERNAL);
+}
+
 ATTR_NOINLINE static const struct command *find_sub(const struct command *container, struct bytes name) {
     struct command_words words = command_words(name);
     const struct command *sub = NULL;
@@ -149,7 +154,7 @@ const struct command *command_find(int argc, const struct bytes *argv) {
     if (argc < 2 || command_sub_next(c, NULL) == NULL)
         return c;
     const struct command *sub = find_sub(c, argv[1]);
-    return sub == NULL ? c : sub;
+    return sub != NULL || command_is_container(c) ? sub : c;
 }
 
 const struct command *command_find_name(struct bytes name) {

@@ -216,8 +216,11 @@ const struct command *command_get(enum command_id id);
 /* Iterates over the subcommands of `container`. Pass previous == NULL to start; returns NULL at the end. */
 const struct command *command_sub_next(const struct command *container, const struct command *previous);
 
-/* Looks up argv[0], case-insensitively; returns NULL if it is unknown. For a container command, returns the
- * subcommand named by argv[1], or the container itself if there is no such subcommand. */
+/* True if the command has subcommands. Internal ones, such as those of DEBUG, do not count. */
+bool command_is_container(const struct command *command);
+
+/* Looks up argv[0], case-insensitively. For a container with arguments, looks up the subcommand named by argv[1].
+ * Returns NULL if either is unknown. */
 const struct command *command_find(int argc, const struct bytes *argv);
 
 /* Looks up a full name ("get", "config|get"); returns NULL if it is unknown. */

@@ -98,5 +98,5 @@ const struct command *command_names_find_changed(const struct command_names *nam
     for (const struct command *sub = NULL; (sub = command_sub_next(top, sub)) != NULL;)
         if (!names->is_hidden[sub->id] && bytes_is_word(argv[1], sub->name))
             return sub;
-    return top;
+    return command_is_container(top) ? NULL : top;
 }

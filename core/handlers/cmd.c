@@ -120,17 +120,7 @@ void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, 
 }
 
 void cmd_container(struct exec *x) {
-    if (x->argc < 2) {
-        cmd_reply_arity(x);
-        return;
-    }
-    char name[32];
-    size_t len = 0;
-    for (const char *p = x->command->name; *p != '\0' && len < sizeof(name) - 1; p++)
-        name[len++] = (char)(*p >= 'a' && *p <= 'z' ? *p - 'a' + 'A' : *p);
-    name[len] = '\0';
-    int shown = x->argv[1].len > 128 ? 128 : (int)x->argv[1].len;
-    resp_errorf(x->out, "ERR unknown subcommand '%.*s'. Try %s HELP.", shown, x->argv[1].ptr, name);
+    cmd_reply_arity(x);
 }
 
 /* ---- keys ---- */

@@ -51,7 +51,7 @@ void cmd_reply_no_memory(struct exec *x);
 /* Writes a HELP reply, an array of simple strings: a title for command `name`, then `lines`, then HELP's own entry. */
 void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, size_t count);
 
-/* Handler of container commands: reports a missing or unknown subcommand. */
+/* Handler of container commands: reports a missing subcommand. */
 void cmd_container(struct exec *x);
 
 /* ---- keys ---- */

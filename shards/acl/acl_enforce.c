@@ -86,7 +86,7 @@ static bool acl_enforce_check_patterns(const struct acl_user *user, const struct
 static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn, const struct acl_user *user,
                                    const struct acl_request *request, struct buf *error) {
     int at = 0;
-    if (acl_command_is_container(request->command))
+    if (command_is_container(request->command))
         return true;
     struct acl_call call = acl_enforce_call(shard, request);
     enum acl_verdict verdict = user ? acl_check(user, &call, &at) : ACL_DENIED_COMMAND;

@@ -168,7 +168,7 @@ void cmd_acl_dryrun(struct exec *x) {
         return;
     }
     const struct command *command = command_names_find(x->engine->names, argc, argv);
-    if (!command || (argc > 1 && acl_command_is_container(command))) {
+    if (!command) {
         resp_errorf(x->out, "ERR Command '%.*s' not found", (int)argv[0].len, argv[0].ptr);
         return;
     }

@@ -112,14 +112,26 @@ static bool overlap(struct bytes a, struct bytes b) {
     return len == 0 || memcmp(a.ptr, b.ptr, len) == 0;
 }
 
+/* Finds the first of the connection's prefixes, in byte order, that overlaps with `prefix`. */
+static bool find_overlap(const struct conn *conn, struct bytes prefix, struct bytes *first_out) {
+    bool is_found = false;
+    *first_out = BYTES_NONE;
+    for (uint32_t i = 0; i < conn->subscribed[CONN_PREFIXES]; i++) {
+        struct bytes had = topic_name(conn->subscriptions->of[CONN_PREFIXES][i].topic);
+        if (overlap(had, prefix) && (!is_found || bytes_compare(had, *first_out) < 0)) {
+            *first_out = had;
+            is_found = true;
+        }
+    }
+    return is_found;
+}
+
 /* Rejects overlapping prefixes, which would cause duplicate invalidations. */
 static bool check_prefixes(const struct conn *conn, const struct request *r, struct resp_out *out) {
     int at = 3;
     for (const struct bytes *p; (p = next_prefix(r->argc, r->argv, &at)) != NULL;) {
-        for (uint32_t i = 0; i < conn->subscribed[CONN_PREFIXES]; i++) {
-            struct bytes had = topic_name(conn->subscriptions->of[CONN_PREFIXES][i].topic);
-            if (!overlap(had, *p))
-                continue;
+        struct bytes had;
+        if (find_overlap(conn, *p, &had)) {
             resp_errorf(
                 out,
                 "ERR Prefix '%.*s' overlaps with an existing prefix '%.*s'. Prefixes for a single client "

@@ -3,6 +3,7 @@
 #include "shards/route/admission.h"
 #include "cluster/migration/slot_task.h"
 
+#include "core/command/command_names.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
@@ -14,9 +15,24 @@
 
 enum { ADMISSION_QUOTE_MAX = 128 };
 
-static void admission_unknown(const struct conn_request *request, struct buf *error) {
+static void admission_unknown_subcommand(const struct command *container, struct bytes name,
+                                         struct buf *error) {
+    buf_printf(error, "ERR unknown subcommand '%.*s'. Try ",
+               (int)(name.len < ADMISSION_QUOTE_MAX ? name.len : ADMISSION_QUOTE_MAX), name.ptr);
+    for (const char *p = container->name; *p != '\0'; p++)
+        buf_put_char(error, (char)(*p >= 'a' && *p <= 'z' ? *p - 'a' + 'A' : *p));
+    BUF_PUT_LIT(error, " HELP.");
+}
+
+static void admission_unknown(const struct shard *shard, const struct conn_request *request,
+                              struct buf *error) {
     int argc = request->argc;
     const struct bytes *argv = request->argv;
+    const struct command *container = command_names_find(shard->engine.names, 1, argv);
+    if (container != NULL && argc > 1) {
+        admission_unknown_subcommand(container, argv[1], error);
+        return;
+    }
     buf_printf(error, "ERR unknown command '%.*s'",
                (int)(argv[0].len < ADMISSION_QUOTE_MAX ? argv[0].len : ADMISSION_QUOTE_MAX), argv[0].ptr);
     if (argc > 1)
@@ -81,7 +97,7 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
         return NULL;
     if (UNLIKELY(!command)) {
         conn->last_command = "NULL";
-        admission_unknown(request, error); /* also before AUTH, as in Redis */
+        admission_unknown(shard, request, error); /* also before AUTH, as in Redis */
         return NULL;
     }
     conn->last_command = command->fullname;

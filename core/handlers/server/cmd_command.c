@@ -224,10 +224,7 @@ static void reply_all_infos(struct exec *x) {
 
 /* COMMAND */
 void cmd_command(struct exec *x) {
-    if (x->argc == 1)
-        reply_all_infos(x);
-    else
-        cmd_container(x);
+    reply_all_infos(x);
 }
 
 /* COMMAND INFO [name ...] */

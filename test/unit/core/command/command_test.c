@@ -89,7 +89,7 @@ Test(command, an_unknown_subcommand_resolves_to_its_container) {
     struct bytes argv[] = {BYTES_LIT("Object"), BYTES_LIT("FREQ"), BYTES_LIT("k")};
     cr_assert_eq(command_find(3, argv)->id, COMMAND_OBJECT_FREQ);
     argv[1] = BYTES_LIT("none");
-    cr_assert_eq(command_find(3, argv)->id, COMMAND_OBJECT);
+    cr_assert_null(command_find(3, argv));
     cr_assert_eq(command_find(1, argv)->id, COMMAND_OBJECT);
 }
 

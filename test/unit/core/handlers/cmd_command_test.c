@@ -49,8 +49,7 @@ STEPS_TEST(cmd_command, lists_can_be_filtered,
     {"COMMAND LIST FILTERBY MODULE any", "*0", "", ""},
     {"COMMAND LIST FILTERBY ACLCAT none", "*0", "", ""},
     {"COMMAND LIST FILTERBY COLOUR red", "-ERR syntax error", "", ""},
-    {"COMMAND LIST what", "-ERR syntax error", "", ""},
-    {"COMMAND FLY", "-ERR unknown subcommand 'FLY'. Try COMMAND HELP.", "", ""})
+    {"COMMAND LIST what", "-ERR syntax error", "", ""})
 
 STEPS_TEST(cmd_command, docs_have_a_tree_of_arguments,
     {"@proto 3"},
