@@ -65,10 +65,10 @@ def parse_values(text):
     return [match[1] * int(match[2]) if (match := re.fullmatch(rb"(.+)\^(\d+)", value)) else value for value in values]
 
 
-def read_templates():
+def read_templates(paths):
     """Returns {variable: (common values, rare values)} and {name: Family}."""
     variables, families, family = {}, {}, None
-    for line in "".join(path.read_text() for path in TEMPLATES).replace("\\\n", "").splitlines():
+    for line in "".join(path.read_text() for path in paths).replace("\\\n", "").splitlines():
         if match := re.fullmatch(r"(<\w+>) = (.*?)(?: \?\? (.*))?", line):
             variables[match[1].encode()] = parse_values(match[2]), parse_values(match[3] or match[2])
         elif match := re.fullmatch(r"== (\w+) (\d+)( isolated)?(.*)", line):
@@ -79,47 +79,21 @@ def read_templates():
     return variables, families
 
 
-VARIABLES, FAMILIES = read_templates()
+VARIABLES, FAMILIES = read_templates(TEMPLATES)
 SETUP, GENERIC = FAMILIES.pop("setup"), FAMILIES.pop("generic")
 
 
-class Generator:
-    """Makes the steps of one episode. A step is a list of (comparison mode, arguments)."""
+class Expander:
+    """Turns templates into arguments. COMPUTED maps a variable to the method that gives its value."""
 
-    def __init__(self, seed, families=None):
+    COMPUTED = {}
+
+    def __init__(self, seed, variables):
         self.random = random.Random(seed)
-        weights = [family.weight for family in FAMILIES.values()]
-        self.families = families or self.random.choices(list(FAMILIES.values()), weights, k=self.random.randint(1, 3))
-        self.variables = dict(VARIABLES)
-        self.any_keys = [key for family in self.families if not family.is_isolated for key in family.keys] + GENERIC.keys
-        self.family = None
-        self.step_key = None
-        self.ttls = set()
+        self.variables = dict(variables)
 
     def pick(self, items):
         return items[int(self.random.random() * len(items))]
-
-    def key(self):
-        is_other = not self.family.is_isolated and self.random.random() < OTHER_KEY_SHARE
-        return self.pick(self.any_keys if is_other else self.family.keys)
-
-    def seconds(self):
-        """Returns a TTL far from all earlier ones, so that comparing two deadlines does not depend on timing."""
-        while (seconds := self.random.randrange(1, 1000000) * 1000) in self.ttls:
-            pass
-        self.ttls.add(seconds)
-        return b"%d" % seconds
-
-    COMPUTED = {
-        b"<key>": key,
-        b"<same>": lambda self: self.step_key,
-        b"<long_s>": seconds,
-        b"<long_ms>": lambda self: self.seconds() + b"000",
-        b"<any_int>": lambda self: b"%d" % self.random.randrange(-40000, 40000),
-        b"<any_float>": lambda self: b"%.*g" % (self.random.randint(1, 17), self.random.uniform(-1, 1) * 10 ** self.random.randint(-9, 22)),
-        b"<any_id>": lambda self: b"%d-%d" % (self.random.randrange(1, 12), self.random.randrange(2)),
-        b"<any_degrees>": lambda self: b"%.*f" % (self.random.randint(0, 6), self.random.uniform(-3, 3)),
-    }
 
     def word(self, word):
         while word in self.variables:
@@ -143,6 +117,41 @@ class Generator:
             for alternative in chosen:
                 self.expand(alternative, out)
         return out
+
+
+class Generator(Expander):
+    """Makes the steps of one episode. A step is a list of (comparison mode, arguments)."""
+
+    def __init__(self, seed, families=None):
+        super().__init__(seed, VARIABLES)
+        weights = [family.weight for family in FAMILIES.values()]
+        self.families = families or self.random.choices(list(FAMILIES.values()), weights, k=self.random.randint(1, 3))
+        self.any_keys = [key for family in self.families if not family.is_isolated for key in family.keys] + GENERIC.keys
+        self.family = None
+        self.step_key = None
+        self.ttls = set()
+
+    def key(self):
+        is_other = not self.family.is_isolated and self.random.random() < OTHER_KEY_SHARE
+        return self.pick(self.any_keys if is_other else self.family.keys)
+
+    def seconds(self):
+        """Returns a TTL far from all earlier ones, so that comparing two deadlines does not depend on timing."""
+        while (seconds := self.random.randrange(1, 1000000) * 1000) in self.ttls:
+            pass
+        self.ttls.add(seconds)
+        return b"%d" % seconds
+
+    COMPUTED = {
+        b"<key>": key,
+        b"<same>": lambda self: self.step_key,
+        b"<long_s>": seconds,
+        b"<long_ms>": lambda self: self.seconds() + b"000",
+        b"<any_int>": lambda self: b"%d" % self.random.randrange(-40000, 40000),
+        b"<any_float>": lambda self: b"%.*g" % (self.random.randint(1, 17), self.random.uniform(-1, 1) * 10 ** self.random.randint(-9, 22)),
+        b"<any_id>": lambda self: b"%d-%d" % (self.random.randrange(1, 12), self.random.randrange(2)),
+        b"<any_degrees>": lambda self: b"%.*f" % (self.random.randint(0, 6), self.random.uniform(-3, 3)),
+    }
 
     def damage(self, args):
         """Drops, repeats, swaps or replaces arguments after the first."""

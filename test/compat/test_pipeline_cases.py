@@ -1,0 +1,39 @@
+"""Short pipelines in which Basalt once differed from Redis 8.8. Most were found by pipeline_long_run.py.
+
+Commands are separated by semicolons, and pipelines by `|`. A pipeline that starts with a digit is sent by that connection.
+"""
+
+import re
+
+import pytest
+
+from pipeline_generator import Command, Pipeline
+from pipeline_runner import REDIS_ARGS, BasaltRunner, Configuration, RedisRunner
+from support.resp import split_line
+
+CASES = {
+    "an unknown subcommand aborts a transaction": "MULTI; CLIENT nosuch; SET a 1; EXEC",
+    "an unknown subcommand is an unknown command everywhere":
+        "SUBSCRIBE ch1; CONFIG nosuch; RESET; EVAL \"return redis.pcall('OBJECT', 'nosuch')\" 0; COMMAND GETKEYS OBJECT nosuch a",
+    "CLIENT REPLY SKIP applies to RESET": "CLIENT REPLY SKIP; RESET; PING",
+    "the first overlapping prefix is reported": "CLIENT TRACKING ON BCAST PREFIX fb PREFIX fa; CLIENT TRACKING ON BCAST PREFIX f",
+}
+
+
+def parse(text):
+    parts = (re.fullmatch(r"(\d?) ?(.*)", part.strip(), re.DOTALL).groups() for part in text.split(" | "))
+    return [Pipeline(int(connection or 0), tuple(Command(tuple(split_line(line))) for line in lines.split("; "))) for connection, lines in parts]
+
+
+@pytest.fixture(scope="module", params=[Configuration(1), Configuration(4, slow_shard=True)], ids=str)
+def basalt(request):
+    with BasaltRunner(request.param) as runner:
+        yield runner
+        runner.check()
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_pipeline_matches_redis(basalt, reference, name):
+    pipelines = parse(CASES[name])
+    right = reference(name, pipelines, lambda redis: RedisRunner(redis).run(pipelines), REDIS_ARGS)
+    assert basalt.attempt(basalt.run, pipelines) == (right, None)
