@@ -82,13 +82,24 @@ bool aof_toggle_is_pending(const struct server *server) {
     return server->config->appendonly && server->rewrite->run == NULL && !exists;
 }
 
-void aof_toggle_tick(struct shard *shard) {
+static void on_all_closed(struct shard *shard, struct message *message) {
+    mem_free(message);
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+void aof_toggle_try_close(struct shard *shard) {
     atomic_uint *closing = &shard->server->aof->closing_count;
-    if (atomic_load_explicit(closing, memory_order_relaxed) != 0 && aof_is_detached(shard)) {
-        aof_try_close_detached(shard);
-        if (shard->aof == NULL)
-            atomic_fetch_sub(closing, 1);
-    }
+    if (LIKELY(!aof_is_detached(shard)) || atomic_load_explicit(closing, memory_order_relaxed) == 0)
+        return;
+    aof_try_close_detached(shard);
+    if (shard->aof != NULL || atomic_fetch_sub(closing, 1) != 1 || atomic_load(&shard->server->is_stopping))
+        return;
+    struct message *message = mem_zalloc(sizeof *message); /* a full sync may be waiting on shard 0 */
+    message->run = on_all_closed;
+    shard_send(shard, 0, message);
+}
+
+void aof_toggle_tick(struct shard *shard) {
     if (shard->index == 0 && !atomic_load(&shard->server->is_loading))
         aof_toggle_apply(shard);
 }

@@ -17,6 +17,9 @@ void aof_toggle_apply(struct shard *shard);
 /* True if appendonly is yes but the initial rewrite has not started. On shard 0. */
 bool aof_toggle_is_pending(const struct server *server);
 
+/* Frees the AOF of a shard that has disabled it, if possible. Once per iteration, on each shard's thread. */
+void aof_toggle_try_close(struct shard *shard);
+
 /* Once a tick, on each shard's thread. */
 void aof_toggle_tick(struct shard *shard);
 

@@ -318,7 +318,10 @@ static void end_loading(struct shard *shard, struct replica_load *load) {
 static void begin_loading(struct shard *shard, struct replica_load *load) {
     struct server *server = shard->server;
     bool must_flush = config_flushes_before_sync(load->config);
-    if (must_flush && !aof_toggle_suspend(shard)) /* I3 */
+    /* The old data is worth serving only if it is an earlier state of the new. */
+    bool refuses_clients = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB ||
+                           strcmp(server->replica->handshake.id, server->repl_id) != 0;
+    if ((must_flush || refuses_clients) && !aof_toggle_suspend(shard)) /* I3; clients need not wait for it */
         return;
     if (must_flush) {
         repl_primary__deactivate(shard, NULL);
@@ -343,9 +346,7 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
                  announced_bytes < 0 ? load->file_bytes : (uint64_t)announced_bytes);
     atomic_store(&server->loading->loaded_bytes, 0);
     server->loading->started_ms = io_wall_ms(shard->io);
-    /* The old data is worth serving only if it is an earlier state of the new. */
-    load->is_refusing_clients = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB ||
-                                strcmp(server->replica->handshake.id, server->repl_id) != 0;
+    load->is_refusing_clients = refuses_clients;
     atomic_store(&server->is_loading, load->is_refusing_clients);
     load->progress_at_ms = 0;
     if (must_flush)

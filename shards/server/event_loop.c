@@ -23,6 +23,7 @@
 #include "shards/clients/accept.h"
 #include "shards/clients/conn_move.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/aof_toggle.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
@@ -246,8 +247,10 @@ static void event_loop_run_background(struct shard *shard) {
 
 /* Step 6. */
 static void event_loop_flush(struct shard *shard) {
-    if (shard->aof)
+    if (shard->aof) {
         aof_flush(shard);
+        aof_toggle_try_close(shard);
+    }
     eviction_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);
