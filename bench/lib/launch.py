@@ -55,7 +55,7 @@ class Program:
         return [*self.wrapper, self.path, "--port", str(port), *map(str, args), *self.extra]
 
     def version(self):
-        match = re.search(r"\d+\.\d+\.\d+", host.output(self.path, "--version"))
+        match = re.search(r"\d+\.\d+\.\d+", host.output(self.path, "--version").split("basalt_version=")[-1])
         return match[0] if match else "unversioned"
 
 

@@ -20,7 +20,7 @@ bare() {
     apt-get update -qq
     add /basalt_*-1_*.deb
     version=$(dpkg-query -W -f '${Version}' basalt)
-    basalt-server --version | grep -F " v=${version%-1} "
+    basalt-server --version | grep -F " basalt_version=${version%-1} "
     runuser -u basalt -- basalt-server --check-config /etc/basalt/basalt.conf
     runuser -u basalt -- basalt-sentinel --check-config /etc/basalt/sentinel.conf
     dpkg --purge basalt

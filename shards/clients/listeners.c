@@ -14,7 +14,15 @@
 
 #include <unistd.h>
 
-/* `shard` is that of a shard port, else NULL. */
+static bool listeners_poll(struct server *server, struct listener *listener,
+                           void (*on_accept)(struct io_listener *listener, int fd)) {
+    listener->ctx = server->shards[0];
+    listener->io.on_accept = on_accept;
+    listener->io.on_accept_error = protocol_abuse_accept_failed;
+    return io_listener_start(server->shards[0]->io, &listener->io) == ERR_OK;
+}
+
+/* `shard` is that of a shard port, which is polled at once; else NULL. */
 static bool listeners_open_one(struct server *server, const char *address, int port, bool is_tls,
                                struct shard *shard) {
     char why[256] = "";
@@ -36,10 +44,7 @@ static bool listeners_open_one(struct server *server, const char *address, int p
         return false;
     }
     listener->is_tls = is_tls;
-    listener->ctx = server->shards[0];
-    listener->io.on_accept = shard ? accept_on_shard_port : accept_on_connection;
-    listener->io.on_accept_error = protocol_abuse_accept_failed;
-    if (io_listener_start(server->shards[0]->io, &listener->io) != ERR_OK)
+    if (shard && !listeners_poll(server, listener, accept_on_shard_port))
         return false;
     if (shard)
         all->ports[all->port_count++].shard = shard;
@@ -79,14 +84,23 @@ static bool listeners_open_port(struct server *server, int port, bool is_tls) {
     return ok;
 }
 
-bool listeners_open(struct server *server) {
+bool listeners_bind(struct server *server) {
     const struct config *config = server->config;
     bool ok = listeners_open_port(server, config->port, false) &&
               listeners_open_port(server, config->tls_port, true);
     if (config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
         ok = listeners_open_one(server, config->unixsocket, 0, false, NULL) && ok;
-    return ok && (!config_main_port(config) || server->listeners->count != 0) &&
-           (!config->shard_ports || listeners_open_shard_ports(server));
+    return ok && (!config_main_port(config) || server->listeners->count != 0);
+}
+
+bool listeners_open(struct server *server) {
+    struct listeners *all = server->listeners;
+    if (all->count == 0 && !listeners_bind(server))
+        return false;
+    for (; all->polled_count < all->count; all->polled_count++)
+        if (!listeners_poll(server, &all->items[all->polled_count], accept_on_connection))
+            return false;
+    return !server->config->shard_ports || listeners_open_shard_ports(server);
 }
 
 void listeners_report_ready(const struct server *server) {
@@ -108,12 +122,13 @@ void listeners_close(struct server *server) {
         listener_close(listener);
     }
     for (unsigned i = 0; i < server->listeners->count; i++) {
-        io_listener_stop(server->shards[0]->io, &server->listeners->items[i].io);
+        if (i < server->listeners->polled_count)
+            io_listener_stop(server->shards[0]->io, &server->listeners->items[i].io);
         listener_close(&server->listeners->items[i]);
     }
     if (server->config->unixsocket && server->config->unixsocket[0])
         unlink(server->config->unixsocket);
-    server->listeners->count = 0;
+    server->listeners->count = server->listeners->polled_count = 0;
 }
 
 bool listeners_reopen(struct server *server) {

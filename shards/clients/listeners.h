@@ -1,4 +1,5 @@
-/* listeners.h: the server's listening sockets (port, tls-port, bind, unixsocket). Only on shard 0's own thread. */
+/* listeners.h: the server's listening sockets (port, tls-port, bind, unixsocket). Only on shard 0's own thread,
+ * or on the main thread while no shard runs. */
 #pragma once
 
 #include "net/listener.h"
@@ -11,11 +12,16 @@ struct server;
 struct listeners {
     struct listener items[LISTENERS_MAX];
     unsigned count;
+    unsigned polled_count;        /* the first items, which shard 0 accepts on */
     struct shard_listener *ports; /* room for every shard and address; NULL without shard-ports */
     unsigned port_count;
 };
 
-/* Opens the configured sockets. Returns false, and logs the reason, if one cannot be opened. */
+/* Opens the sockets other than shard ports; clients that connect wait in the kernel's queue. Needs no shard. Returns
+ * false, and logs the reason, if one cannot be opened. */
+bool listeners_bind(struct server *server);
+
+/* The same for all sockets that are not open yet, and starts accepting. */
 bool listeners_open(struct server *server);
 
 /* Closes all of them and removes the Unix socket file. Connections stay open. */

@@ -36,12 +36,15 @@ static void *signals_main(void *context) {
     }
 }
 
-bool signals_start(struct server *server) {
+void signals_block(void) {
     sigset_t set;
     signals_set(&set);
     pthread_sigmask(SIG_BLOCK, &set, NULL);
     signal(SIGPIPE, SIG_IGN);
     signal(SIGHUP, SIG_IGN);
+}
+
+bool signals_start(struct server *server) {
     int error = pthread_create(&server->shutdown->signal_thread, NULL, signals_main, server);
     if (error != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,

@@ -5,8 +5,10 @@
 
 struct server;
 
-/* Blocks the signals in all threads made from now on and starts a thread that waits for them. False: the thread
- * cannot be created, which has been logged. */
+/* Keeps shutdown signals pending for the signal thread. Call it before any thread is created. */
+void signals_block(void);
+
+/* Starts the signal thread. Returns false, and logs the reason, if it cannot be created. */
 bool signals_start(struct server *server);
 
 /* Stops and joins the signal thread. */

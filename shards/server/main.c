@@ -5,6 +5,7 @@
 #include "core/os/syscall_probe.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
+#include "shards/clients/listeners.h"
 #include "shards/control/crash_report.h"
 #include "shards/control/signals.h"
 #include "shards/control/version.h"
@@ -83,6 +84,23 @@ static void main_probe_syscalls(struct server *server) {
     }
 }
 
+static int main_run_shards(struct server *server) {
+    main_tune_kernel(server);
+    main_probe_syscalls(server);
+    server_add_shards(server);
+    if (server->config->crash_log_enabled)
+        crash_start(server);
+    else
+        crash_stop();
+    int code = 1;
+    if (signals_start(server)) {
+        code = server_run(server);
+        signals_stop(server);
+    }
+    crash_stop();
+    return code;
+}
+
 /* Serves until told to stop. */
 static int main_serve(struct server *server) {
     const struct config *config = server->config;
@@ -103,19 +121,11 @@ static int main_serve(struct server *server) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
         return 1;
     }
-    main_tune_kernel(server);
-    main_probe_syscalls(server);
-    server_add_shards(server);
-    if (config->crash_log_enabled)
-        crash_start(server);
-    else
-        crash_stop();
-    int code = 1;
-    if (signals_start(server)) {
-        code = server_run(server);
-        signals_stop(server);
-    }
-    crash_stop();
+    signals_block();
+    /* Listening comes first: a launcher may connect as soon as it has started the process. */
+    int code = listeners_bind(server) ? main_run_shards(server) : 1;
+    if (server->listeners->count != 0) /* shard 0 has not run */
+        listeners_close(server);
     if (server->pid_path)
         unlink(server->pid_path);
     if (code == 0) /* on failure, keep the reason as the last line */
@@ -216,7 +226,9 @@ int main(int argc, char **argv) {
     switch (config_load_args(&config, argc, argv, stdin, &error)) {
     case CONFIG_ARGS_RUN: code = main_run(&config, argc, argv); break;
     case CONFIG_ARGS_VERSION:
-        printf("Basalt server v=%s bits=%d\n", BASALT_VERSION, (int)sizeof(void *) * 8);
+        /* Launchers take the first number for the version of Redis. */
+        printf("Basalt server v=%s basalt_version=%s bits=%d\n", config.redis_version, BASALT_VERSION,
+               (int)sizeof(void *) * 8);
         code = 0;
         break;
     case CONFIG_ARGS_HELP:

@@ -163,7 +163,6 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->start_ms = (int64_t)time(NULL) * MS_PER_S;
     rdb_save_init(server->save, server->start_ms / MS_PER_S);
     aof_rewrite_init(server->rewrite);
-    server->ticks_per_us = cycles_per_us();
     server->executable = mem_alloc(strlen(executable) + 1);
     memcpy(server->executable, executable, strlen(executable) + 1);
     server_make_id(server->run_id);
@@ -189,6 +188,8 @@ struct server *server_new_empty(struct config *config, const char *executable, c
 
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
     struct server *server = server_new_empty(config, executable, why, why_size);
+    if (server)
+        server->ticks_per_us = cycles_per_us();
     for (unsigned i = 0; server && i < server->shard_count; i++)
         server->shards[i] = shard_new(server, i);
     return server;
@@ -211,6 +212,7 @@ static void server_add_shard(void *ctx) {
 }
 
 void server_add_shards(struct server *server) {
+    server->ticks_per_us = cycles_per_us();
     for (unsigned i = 0; i < server->shard_count; i++)
         cpu_run_on(server->cpus.cpus[i].id, server_add_shard, &(struct shard_place){server, i});
 }

@@ -76,8 +76,10 @@ def test_the_packaged_examples_are_valid(tmp_path, name, options):
 
 
 def test_one_version_number(new_server):
-    version = info_dict(new_server().client()("INFO", "server"))["basalt_version"]
-    assert f" v={version} " in tool("--version")
+    """Launchers take the number after v= for the version of Redis, which Redis 8.8.0 prints there."""
+    info = info_dict(new_server().client()("INFO", "server"))
+    version = info["basalt_version"]
+    assert tool("-v").startswith(f"Basalt server v={info['redis_version']} basalt_version={version} ")
     assert f'set(CPACK_PACKAGE_VERSION "{version}")' in (Path(program_under_test()).parent / "CPackConfig.cmake").read_text()
 
 

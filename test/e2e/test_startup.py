@@ -30,6 +30,15 @@ def test_a_port_conflict_is_logged_without_the_logo(new_server):
     assert f"Failed listening on port {first.port} (TCP), aborting." in log and "PID: " not in log
 
 
+def test_the_port_is_opened_before_the_shards_start(new_server):
+    """A launcher that connects at once is not refused. Redis 8.8.0 also listens before it starts its threads."""
+    second = new_server(shards=2, start=False)
+    second.args["port"] = new_server(shards=1).port
+    second.start(wait=False)
+    assert second.wait_for_exit() == 1
+    assert "Failed listening" in second.log() and "multiplexing by" not in second.log()
+
+
 def test_a_killed_server_can_rebind_its_port_immediately(new_server):
     """The kernel closes sockets with pending io_uring requests only after the process has exited."""
     server = new_server(shards=2)
