@@ -179,3 +179,11 @@ bool outbound_has_queued(const struct outbound *conn) {
 void outbound_set_paused(struct outbound *conn, bool is_paused) {
     (is_paused ? io_stream_pause : io_stream_resume)(conn->set->io, &conn->stream);
 }
+
+/* The handshake gives the first sample of the round-trip time. */
+bool outbound_was_connected(const struct outbound *conn) {
+    struct tcp_info info;
+    return conn->set->sim != NULL ||
+           getsockopt(conn->stream.fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}) != 0 ||
+           info.tcpi_rtt != 0;
+}

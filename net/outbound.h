@@ -54,3 +54,6 @@ bool outbound_has_queued(const struct outbound *conn);
 
 /* Stops or resumes receiving, like io_stream_pause. */
 void outbound_set_paused(struct outbound *conn, bool is_paused);
+
+/* False if the TCP handshake has not completed, also after the connection has ended. */
+bool outbound_was_connected(const struct outbound *conn);

@@ -149,8 +149,8 @@ void key_transfer_poll(struct key_transfer *t, int64_t now_ms, struct buf *out) 
 
 /* ---- input ---- */
 
-void key_transfer_fail(struct key_transfer *t) {
-    bool is_writing = t->setup_replies == 0 && t->sent < t->key_count;
+void key_transfer_fail(struct key_transfer *t, bool was_connected) {
+    bool is_writing = !was_connected || (t->setup_replies == 0 && t->sent < t->key_count);
     t->is_failed = true;
     if (t->error.len == 0)
         buf_printf(&t->error, "IOERR error or timeout %s to target instance",
@@ -172,7 +172,7 @@ static void on_line(struct key_transfer *t, struct bytes line) {
     }
     if (t->answered == t->sent || !(is_ok || is_error)) {
         note_error(t, line);
-        key_transfer_fail(t);
+        key_transfer_fail(t, true);
         return;
     }
     struct transfer_key *key = &t->keys[t->answered];
@@ -198,7 +198,7 @@ void key_transfer_feed(struct key_transfer *t, struct bytes data) {
     }
     buf_consume(&t->input, at);
     if (t->input.len > REPLY_BYTES_MAX)
-        key_transfer_fail(t);
+        key_transfer_fail(t, true);
 }
 
 bool key_transfer_is_done(const struct key_transfer *t) {

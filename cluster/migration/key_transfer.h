@@ -82,8 +82,8 @@ void key_transfer_poll(struct key_transfer *t, int64_t now_ms, struct buf *out);
 /* Copies and processes the target's replies. Keys may become WANTED again, to be sent in RDB_TARGET_VALKEY. */
 void key_transfer_feed(struct key_transfer *t, struct bytes data);
 
-/* Records that the connection has failed or timed out. */
-void key_transfer_fail(struct key_transfer *t);
+/* Records that the connection has failed or timed out. As in Redis, one that never connected has failed in writing. */
+void key_transfer_fail(struct key_transfer *t, bool was_connected);
 
 /* True when no reply is awaited. */
 bool key_transfer_is_done(const struct key_transfer *t);

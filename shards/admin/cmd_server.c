@@ -74,9 +74,11 @@ void cmd_module_list(struct exec *x) {
 
 /* MODULE LOAD and MODULE LOADEX */
 void cmd_module_load(struct exec *x) {
-    resp_errorf(x->out,
-                "ERR Error loading the extension: Basalt does not support modules. Keep the data that needs "
-                "this module on Redis.");
+    const struct shard *shard = x->host;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "MODULE LOAD failed: Basalt does not support modules. Keep the data that needs this module on "
+               "Redis.");
+    resp_errorf(x->out, "ERR Error loading the extension. Please check the server logs.");
 }
 
 void cmd_module_unload(struct exec *x) {

@@ -54,10 +54,10 @@ void info_put_shards(const struct info *info, struct buf *text) {
     for (unsigned s = 0; s < scatter_gather_count(info->results); s++) {
         const struct info_shard *a = info_of_shard(info, s);
         buf_printf(text,
-                   "shard_%u:cpu_usec=%" PRId64 ",clients=%" PRIu64 ",keys=%" PRIu64 ",calls=%" PRIu64
+                   "shard_%u:cpu_usec=%" PRId64 ",clients=%" PRIu64 ",key_count=%" PRIu64 ",calls=%" PRIu64
                    ",iterations=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
                    ",visits=%" PRIu64 ",wakes=%" PRIu64 ",multicasts=%" PRIu64 ",txns=%" PRIu64
-                   ",locked_keys=%" PRIu64 ",waiters=%" PRIu64 ",moved_clients=%" PRIu64
+                   ",locked_key_count=%" PRIu64 ",waiters=%" PRIu64 ",moved_clients=%" PRIu64
                    ",cpu=%d,node=%u\r\n",
                    s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.iterations, a->shard.messages,
                    a->shard.batches, a->shard.hops, a->shard.visits, a->shard.wakes, a->shard.multicasts,

@@ -339,11 +339,11 @@ void wait_queue_on_cancel(struct shard *shard, struct message *message) {
 /* A client with a pending retry is checked when that runs. */
 static void redirect_if_not_served(struct shard *shard, struct blocked_client_part *part) {
     struct blocked_client *w = part->client;
-    if (part->is_retry_pending || slot_check_is_served(shard, &w->request, 0, NULL) ||
+    if (part->is_retry_pending || slot_check_may_stay_blocked(shard, &w->request, NULL) ||
         !blocked_client_claim(w))
         return;
     struct buf error = {0};
-    (void)slot_check_is_served(shard, &w->request, 0, &error); /* the claim keeps the connection alive */
+    (void)slot_check_may_stay_blocked(shard, &w->request, &error); /* the claim keeps the connection alive */
     refuse(shard, w, &error);
     blocked_client_finish(w);
     link_push_back(&shard->wait_queue->served, &w->served_link);

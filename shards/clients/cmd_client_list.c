@@ -6,6 +6,7 @@
 #include "core/handlers/cmd.h"
 #include "net/conn_describe.h"
 #include "shards/clients/client_filter.h"
+#include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
 
@@ -57,7 +58,8 @@ static void list_finish(struct shard *shard, struct scatter_gather *gather, stru
         struct list_line *lines = (struct list_line *)(void *)a->lines.ptr;
         for (size_t k = 0; k < a->lines.len / sizeof *lines; k++)
             lines[k].text = &a->text;
-        buf_put_bytes(&all, buf_bytes(&a->lines));
+        if (port_request_covers(scatter_gather_request(gather), i))
+            buf_put_bytes(&all, buf_bytes(&a->lines));
         buf_deinit(&a->lines);
     }
     struct list_line *lines = (struct list_line *)(void *)all.ptr;

@@ -24,7 +24,7 @@ struct gossip_call {
 static struct gossip_host *host_of(struct exec *x) {
     const struct shard *shard = x->host;
     if (!shard->server->gossip)
-        resp_errorf(x->out, "ERR This instance has cluster support disabled");
+        shard_ports_refuse(x);
     return shard->server->gossip;
 }
 

@@ -171,7 +171,7 @@ static enum migrate_step connect_job(struct shard *shard, struct migrate_job *jo
     if (socket == NULL && queue->resolver.pending != 0 && !is_timed_out(shard, job))
         return MIGRATE_CONNECTING;
     if (socket == NULL) {
-        key_transfer_fail(t);
+        key_transfer_fail(t, false);
         return return_job(shard, job);
     }
     struct buf out = {0};
@@ -197,7 +197,7 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
         key_transfer_poll(t, shard->engine.now_ms, &out);
     send_output(shard, job, &out);
     if (!key_transfer_is_done(t) && (socket->is_broken || is_timed_out(shard, job)))
-        key_transfer_fail(t);
+        key_transfer_fail(t, outbound_was_connected(socket->outbound));
     if (!key_transfer_is_done(t))
         return MIGRATE_SENDING;
     release_socket(shard, job);

@@ -204,11 +204,13 @@ void pubsub_drop_foreign_channels(struct shard *shard) {
     for (const struct link *node = all->next, *next; node != all; node = next) {
         const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
         next = node->next;
-        if (cluster_view_holds(slots_view(shard), keyhash_slot(topic_name(topic))))
+        unsigned slot = keyhash_slot(topic_name(topic));
+        if (cluster_view_holds(slots_view(shard), slot) && !slot_set_has(&shard->slots->reassigned, slot))
             continue;
         for (uint32_t left = topic->count; left > 0; left--)
             pubsub_drop_last_subscriber(shard, topic);
     }
+    shard->slots->reassigned = (struct slot_set){0};
 }
 
 /* ---- messages ---- */

@@ -72,7 +72,7 @@ void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_t
 /* Unsubscribes from everything and frees the connection's lists. */
 void pubsub_unsubscribe_all(struct conn *conn);
 
-/* Ends the subscriptions to shard channels whose slot the cluster view no longer holds, and notifies the clients. */
+/* Ends the subscriptions to shard channels whose slot has a new owner or is not held, and notifies the clients. */
 void pubsub_drop_foreign_channels(struct shard *shard);
 
 /* The kind of channel that PUBLISH or SPUBLISH addresses. */

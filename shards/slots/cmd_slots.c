@@ -3,12 +3,13 @@
 #include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "shards/request/port_request.h"
+#include "shards/slots/shard_ports.h"
 #include "shards/slots/slots.h"
 
 /* These return false after replying with an error. */
 static bool require_cluster(struct exec *x) {
     if (!x->engine->config->cluster_enabled)
-        resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
+        shard_ports_refuse(x);
     return x->engine->config->cluster_enabled;
 }
 
@@ -39,15 +40,45 @@ void cmd_cluster_keyslot(struct exec *x) {
     resp_int(x->out, keyhash_slot(x->argv[2]));
 }
 
+struct slot_search {
+    unsigned slot;
+    size_t count;
+    struct keyspace_visitor visitor;
+};
+
+static void visit_if_in_slot(void *ctx, struct entry *e, uint64_t hash) {
+    struct slot_search *search = ctx;
+    if (keyhash_slot(entry_key(e)) != search->slot)
+        return;
+    search->count++;
+    if (search->visitor.visit)
+        search->visitor.visit(search->visitor.ctx, e, hash);
+}
+
+/* Visits and counts the port's keys in a slot. A standalone server has no slot index, which would slow every insert. */
+static size_t search_port_keys(const struct exec *x, unsigned slot, struct keyspace_visitor visitor) {
+    const struct shard *shard = x->host;
+    const struct keyspace *ks = engine_find_db(x->engine, x->db);
+    struct slot_search search = {.slot = slot, .visitor = visitor};
+    if (ks != NULL && port_request_covers(shard->current, shard->index))
+        keyspace_scan(ks, 0, SIZE_MAX, (struct keyspace_visitor){visit_if_in_slot, &search});
+    return search.count;
+}
+
+static size_t count_keys(const struct exec *x, unsigned slot) {
+    return x->engine->config->cluster_enabled ? hidden_slots_visible_in_slot(x->engine, slot)
+                                              : search_port_keys(x, slot, (struct keyspace_visitor){0});
+}
+
 /* CLUSTER COUNTKEYSINSLOT slot */
 void cmd_cluster_countkeysinslot(struct exec *x) {
     int64_t slot;
-    if (!require_cluster(x) || !cmd_arg_int(x, 2, &slot))
+    if (!require_cluster_or_port(x) || !cmd_arg_int(x, 2, &slot))
         return;
     if (slot < 0 || slot >= KEYHASH_SLOT_COUNT)
         resp_errorf(x->out, "ERR Invalid slot");
     else
-        resp_int(x->out, (int64_t)hidden_slots_visible_in_slot(x->engine, (unsigned)slot));
+        resp_int(x->out, (int64_t)count_keys(x, (unsigned)slot));
 }
 
 struct key_listing {
@@ -68,17 +99,20 @@ static void list_key(void *ctx, struct entry *e, uint64_t hash) {
 void cmd_cluster_getkeysinslot(struct exec *x) {
     int64_t slot;
     int64_t wanted;
-    if (!require_cluster(x) || !cmd_arg_int(x, 2, &slot) || !cmd_arg_int(x, 3, &wanted))
+    if (!require_cluster_or_port(x) || !cmd_arg_int(x, 2, &slot) || !cmd_arg_int(x, 3, &wanted))
         return;
     if (slot < 0 || slot >= KEYHASH_SLOT_COUNT || wanted < 0) {
         resp_errorf(x->out, "ERR Invalid slot or number of keys");
         return;
     }
     struct keyspace *ks = engine_find_db(x->engine, 0);
-    size_t count = hidden_slots_visible_in_slot(x->engine, (unsigned)slot);
+    size_t count = count_keys(x, (unsigned)slot);
     struct key_listing listing = {x->out, count < (uint64_t)wanted ? count : (size_t)wanted};
     resp_array(x->out, listing.left);
-    if (listing.left > 0)
-        keyspace_slot_list(ks, (unsigned)slot, listing.left, (struct keyspace_visitor){list_key, &listing});
+    struct keyspace_visitor visitor = {list_key, &listing};
+    if (listing.left > 0 && x->engine->config->cluster_enabled)
+        keyspace_slot_list(ks, (unsigned)slot, listing.left, visitor);
+    else if (listing.left > 0)
+        (void)search_port_keys(x, (unsigned)slot, visitor);
     must(listing.left == 0);
 }

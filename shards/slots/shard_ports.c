@@ -55,6 +55,17 @@ static void reply_myid(const struct topology *t, struct resp_out *out) {
     resp_bulk_cstr(out, node.id);
 }
 
+static void reply_myshardid(const struct topology *t, struct resp_out *out) {
+    struct port_node node = node_of(t, t->myself);
+    node.id[0] = 'f'; /* unlike any node's ID */
+    resp_bulk_cstr(out, node.id);
+}
+
+static void reply_links(const struct topology *t, struct resp_out *out) {
+    (void)t;
+    resp_array(out, 0);
+}
+
 static void reply_info(const struct topology *t, struct resp_out *out) {
     unsigned count = t->server->shard_count;
     struct buf text;
@@ -135,9 +146,10 @@ void shard_ports_describe(struct exec *x) {
         enum command_id id;
         void (*reply)(const struct topology *t, struct resp_out *out);
     } replies[] = {
-        {COMMAND_CLUSTER_INFO, reply_info},   {COMMAND_CLUSTER_MYID, reply_myid},
-        {COMMAND_CLUSTER_NODES, reply_nodes}, {COMMAND_CLUSTER_SHARDS, reply_shards},
-        {COMMAND_CLUSTER_SLOTS, reply_slots},
+        {COMMAND_CLUSTER_INFO, reply_info},           {COMMAND_CLUSTER_MYID, reply_myid},
+        {COMMAND_CLUSTER_NODES, reply_nodes},         {COMMAND_CLUSTER_SHARDS, reply_shards},
+        {COMMAND_CLUSTER_SLOTS, reply_slots},         {COMMAND_CLUSTER_LINKS, reply_links},
+        {COMMAND_CLUSTER_MYSHARDID, reply_myshardid},
     };
     const struct shard *shard = x->host;
     for (size_t i = 0; i < COUNT_OF(replies) && port_request_is_running(shard); i++) {
@@ -150,5 +162,12 @@ void shard_ports_describe(struct exec *x) {
             x->out);
         return;
     }
-    resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
+    shard_ports_refuse(x);
+}
+
+void shard_ports_refuse(struct exec *x) {
+    if (port_request_is_running(x->host))
+        resp_errorf(x->out, "ERR Command '%s' is not supported on a shard port", x->command->fullname);
+    else
+        resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
 }

@@ -24,6 +24,9 @@ static inline int shard_ports_port(const struct config *config, unsigned index) 
 void shard_ports_put_moved(const struct shard *shard, const struct conn *conn, unsigned slot,
                            struct buf *error);
 
-/* The reply to a CLUSTER subcommand without cluster-enabled. A shard port supports INFO, MYID, NODES, SHARDS and SLOTS;
- * everything else is an error. */
+/* The reply to a CLUSTER subcommand without cluster-enabled. A shard port supports those that describe the
+ * topology; everything else is an error. */
 void shard_ports_describe(struct exec *x);
+
+/* Replies with the error for a command that needs cluster-enabled. */
+void shard_ports_refuse(struct exec *x);

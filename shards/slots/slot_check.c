@@ -157,6 +157,14 @@ bool slot_check_is_served(const struct shard *shard, const struct request *r, ui
     return r->slot_check == 0 || check_passes(shard, &check, error);
 }
 
+bool slot_check_may_stay_blocked(const struct shard *shard, const struct request *r, struct buf *error) {
+    if (r->slot_check == 0 || slots_view(shard)->is_ok)
+        return slot_check_is_served(shard, r, 0, error);
+    if (error)
+        buf_put_bytes(error, reply_err_text(REPLY_ERR_CLUSTERDOWN));
+    return false;
+}
+
 /* ---- scripts ---- */
 
 static void put_script_error(enum redirect redirect, const struct command *command, struct buf *error) {

@@ -30,6 +30,9 @@ bool slot_check_allows(struct shard *shard, const struct request *r, struct resp
 bool slot_check_is_served(const struct shard *shard, const struct request *r, uint32_t flags,
                           struct buf *error);
 
+/* The same for a blocked request. As in Redis, none stays blocked while the cluster is down. */
+bool slot_check_may_stay_blocked(const struct shard *shard, const struct request *r, struct buf *error);
+
 /* The slots that a running script may use. */
 struct slot_check_script {
     int slot; /* of its keys so far; -1: none */

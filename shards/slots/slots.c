@@ -77,6 +77,16 @@ void slots_deinit(struct shard *shard) {
     mem_free(shard->slots);
 }
 
+static const char *owner_id(const struct cluster_view *view, unsigned slot) {
+    return view->owner[slot] == CLUSTER_VIEW_NONE ? "" : view->nodes[view->owner[slot]].id;
+}
+
+static void note_reassigned(struct slots *slots, const struct cluster_view *old) {
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (cluster_view_holds(old, slot) && strcmp(owner_id(old, slot), owner_id(slots->view, slot)) != 0)
+            slot_set_add(&slots->reassigned, slot);
+}
+
 static void slots_apply(struct shard *shard, void *ctx) {
     struct slots_update *update = ctx;
     struct slots *slots = shard->slots;
@@ -90,6 +100,7 @@ static void slots_apply(struct shard *shard, void *ctx) {
     for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
         if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)
             slots->counters[slot] = (struct slot_counters){0};
+    note_reassigned(slots, old->view);
     update_release(old);
     shard->server->hooks->on_view_changed(shard);
 }

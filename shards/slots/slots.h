@@ -2,6 +2,7 @@
 #pragma once
 
 #include "cluster/view/cluster_view.h"
+#include "core/base/slot_set.h"
 #include "shards/runtime/shard.h"
 
 struct slots_update;
@@ -12,6 +13,7 @@ struct slots {
     const struct cluster_view *view;
     const uint64_t *stable;         /* bitmap of the slots in which `view` lets every command run */
     struct slot_counters *counters; /* by slot; NULL while slot statistics are off */
+    struct slot_set reassigned;     /* their owner has changed; cleared by pubsub_drop_foreign_channels */
     uint64_t last_sequence;         /* shard 0: of the latest update started */
 };
 

@@ -185,7 +185,7 @@ def test_threads_section_lists_each_shard(server, client):
     found = info(client, "threads")["Threads"]
     assert list(found) == [f"shard_{i}" for i in range(server.shards)]
     shards = [dict(p.split("=") for p in value.split(",")) for value in found.values()]
-    assert sum(int(s["keys"]) for s in shards) == 1
+    assert sum(int(s["key_count"]) for s in shards) == 1
     assert sum(int(s["clients"]) for s in shards) >= 1
     assert all(int(s["iterations"]) > 0 and int(s["cpu_usec"]) > 0 for s in shards)
 
@@ -344,3 +344,10 @@ def test_a_command_that_fails_on_every_shard_is_one_error(server, lines):
     client.pipeline(*lines)
     found = info(client)
     assert (found["Stats"]["total_error_replies"], found["Errorstats"]) == ("1", {"errorstat_ERR": "count=1"})
+
+
+def test_only_the_keyspace_section_says_keys(client):
+    """As in Redis 8.8.0 and Valkey 9.1.0. Applications search the whole text for it."""
+    assert b"keys=" not in client("INFO")
+    client("SET", "foo", "bar")
+    assert [line[:11] for line in client("INFO").split() if b"keys=" in line] == [b"db0:keys=1,"]

@@ -247,10 +247,12 @@ def test_lastsave_is_initially_the_start_time(server):
     assert abs(client("LASTSAVE") - time.time()) < 100_000
 
 
-def test_there_are_no_modules(client):
+def test_there_are_no_modules(client, server):
+    """The replies are those of Redis 8.8.0 and Valkey 9.1.0 for a missing file."""
     assert client("MODULE", "LIST") == []
-    assert "does not support modules" in client("MODULE", "LOAD", "/no/such.so")
-    assert "does not support modules" in client("MODULE", "LOADEX", "/no/such.so", "ARGS", "a")
+    for line in "MODULE LOAD /no/such.so", "MODULE LOADEX /no/such.so ARGS a":
+        assert client.do(line) == "ERR Error loading the extension. Please check the server logs."
+    assert "does not support modules" in server.log()
     assert client("MODULE", "UNLOAD", "search") == "ERR Error unloading module: no such module with that name"
     assert "LIST" in client("MODULE", "HELP")
 

@@ -106,7 +106,7 @@ def check_waiting_clients_follow_their_slot(source, target, replica):
     assert [client.read() for client in blocked[:2]] == [f"MOVED {SLOT_C} {target.address}"] * 2
     assert [subscriber.read() for subscriber in subscribers] == [[b"sunsubscribe", b"c", 1]] * 3
     assert source("CLUSTER", "DELSLOTS", source("CLUSTER", "KEYSLOT", "f")) == "OK"
-    assert blocked[2].read().code == "CLUSTERDOWN"
+    assert blocked[2].read() == "CLUSTERDOWN The cluster is down"
 
 
 def check_cluster_down(node):
@@ -126,6 +126,16 @@ def test_redirections(new_server, program):
     check_open_slot(first, second)
     check_waiting_clients_follow_their_slot(first, second, replica)
     check_cluster_down(first)
+
+
+def test_a_failover_ends_the_subscriptions_to_shard_channels(new_server, program):
+    nodes = primary, replica = create_cluster(new_server, [program], [program])
+    subscribers = [node.server.client() for node in nodes]
+    assert [client("SSUBSCRIBE", "b") for client in subscribers] == [[b"ssubscribe", b"b", 1]] * 2
+    assert replica("CLUSTER", "FAILOVER") == "OK"
+    assert [client.read() for client in subscribers] == [[b"sunsubscribe", b"b", 0]] * 2
+    wait_until(lambda: primary.follows(replica))
+    assert [node("SPUBLISH", "b", "m") for node in nodes] == [0, 0]
 
 
 def test_keys_and_statistics_of_a_slot(new_server, program):
@@ -191,7 +201,7 @@ def test_an_aof_is_replayed_with_the_placement_that_wrote_it(new_server):
     wait_for_agreement([node])
     keys = [key for key in range(300) if node("CLUSTER", "KEYSLOT", key) < 5461]
     node.client.pipeline(*(("INCR", key) for key in keys), "BGREWRITEAOF")
-    assert min(map(int, re.findall(rb",keys=(\d+)", node("INFO", "threads")))) > len(keys) / 5
+    assert min(map(int, re.findall(rb",key_count=(\d+)", node("INFO", "threads")))) > len(keys) / 5
     wait_for_info(node, "persistence", "aof_rewrite_in_progress", 0)
     node.client.pipeline(*(("INCR", key) for key in keys))
     node.server.kill()

@@ -5,7 +5,7 @@ import time
 
 
 def assert_even(client):
-    keys = [int(count) for count in re.findall(rb"clients=\d+,keys=(\d+)", client("INFO", "threads"))]
+    keys = [int(count) for count in re.findall(rb"clients=\d+,key_count=(\d+)", client("INFO", "threads"))]
     assert len(keys) == 4
     assert min(keys) > sum(keys) / 4 * 0.6, keys
 

@@ -13,7 +13,7 @@ SCRIPT = "for i = 1, 20 do redis.call('incr', ARGV[1] .. i) end"
 
 def shards_with_keys(client):
     lines = info_dict(client("INFO", "threads")).values()
-    return sum(bool(re.search(r",keys=[1-9]", line)) for line in lines)
+    return sum(bool(re.search(r",key_count=[1-9]", line)) for line in lines)
 
 
 @pytest.mark.parametrize("names, is_together", [

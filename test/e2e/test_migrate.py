@@ -64,7 +64,7 @@ def test_options_and_errors(new_server, program):
     assert client(*migrate(target, "AUTH")) == "ERR syntax error"
     assert "must be set to the empty string" in client.do("MIGRATE host 1 a 0 0 KEYS a")
     assert "not an integer" in client.do("MIGRATE host 1 a zero 0")
-    assert client("MIGRATE", "127.0.0.1", free_port(), "a", 0, 30000).code == "IOERR"
+    assert client("MIGRATE", "127.0.0.1", free_port(), "a", 0, 30000) == "IOERR error or timeout writing to target instance"
     assert "replied with error: NOAUTH" in client(*migrate(target, "KEYS", "a"))
     assert "WRONGPASS" in client(*migrate(target, "AUTH2", "nobody", "x", "KEYS", "a"))
     assert "BUSYKEY" in client(*migrate(target, "AUTH", "KEYS", "KEYS", "a", "b", "missing", db=2))
@@ -127,7 +127,7 @@ def test_only_acknowledged_keys_are_deleted_when_the_target_fails(client, manual
     manual.receive(2)
     manual.sock.sendall(replies)
     manual.sock.close()
-    assert client.reply().code == "IOERR"
+    assert client.reply() == "IOERR error or timeout reading to target instance"
     assert client.pipeline("DBSIZE", "INCR b") == [left, 3]
 
 

@@ -120,3 +120,24 @@ def test_messages_reach_all_ports_and_keyspace_events_only_the_keys_port(new_ser
 def test_an_impossible_configuration_stops_the_start(new_server, args, advice):
     with pytest.raises(ServerDied, match=advice):
         start_with_shard_ports(new_server, args=args)
+
+
+def test_client_list_covers_the_ports_clients(new_server):
+    """As on the nodes of a Redis 8.8.0 cluster."""
+    server, ports = start_with_shard_ports(new_server)
+    assert [port("CLIENT", "SETNAME", "n") for port in ports] == ["OK"] * 3
+    assert [port("CLIENT", "LIST").count(b" name=n ") for port in ports] == [1] * 3
+    assert server.client()("CLIENT", "LIST").count(b" name=n ") == 3
+
+
+def test_cluster_subcommands_that_only_read_have_a_value(new_server):
+    """As on the nodes of a Redis 8.8.0 cluster, except that there is no bus and so no link."""
+    server, ports = start_with_shard_ports(new_server)
+    server.client()("MSET", "b", 1, "{b}2", 1, "f", 1)
+    assert len({port("CLUSTER", name) for port in ports for name in ("MYID", "MYSHARDID")}) == 6
+    assert re.fullmatch(rb"[0-9a-f]{40}", ports[0]("CLUSTER", "MYSHARDID")) and ports[0]("CLUSTER", "LINKS") == []
+    assert [port("CLUSTER", "COUNTKEYSINSLOT", 3300) for port in ports] == [2, 0, 0]
+    assert [sorted(port("CLUSTER", "GETKEYSINSLOT", 3300, 5)) for port in ports] == [[b"b", b"{b}2"], [], []]
+    assert len(ports[0]("CLUSTER", "GETKEYSINSLOT", 3300, 1)) == 1
+    assert ports[0].pipeline("MULTI", "CLUSTER COUNTKEYSINSLOT 3300", "CLUSTER GETKEYSINSLOT 3168 5", "EXEC")[-1] == [2, [b"f"]]
+    assert ports[0]("CLUSTER", "ADDSLOTS", 1) == "ERR Command 'cluster|addslots' is not supported on a shard port"
