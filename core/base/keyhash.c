@@ -9,6 +9,8 @@
  * low 16 bits of quotient * P. Leading zeros do not affect the CRC, so the first len % 8 bytes form a short word. */
 #include "core/base/keyhash.h"
 
+#include "core/base/rng.h"
+
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 #ifdef __x86_64__
@@ -105,6 +107,24 @@ uint16_t keyhash_slot(struct bytes key) {
     return slot_of_any_key(key);
 }
 
+/* XXH3 has a separate algorithm for longer input. It needs unrelated secret words, but a seed is only added to public
+ * ones (ADR 121). */
+enum { SEEDED_BYTES_MAX = 240 };
+
+ATTR_NOINLINE static uint64_t hash_long_key(struct bytes key, uint64_t seed) {
+    uint64_t secret[XXH3_SECRET_SIZE_MIN / sizeof(uint64_t)];
+    struct rng rng;
+    rng_init(&rng, seed);
+    for (size_t i = 0; i < COUNT_OF(secret); i++)
+        secret[i] = rng_next(&rng);
+    return XXH3_64bits_withSecret(key.ptr, key.len, secret, sizeof secret);
+}
+
 uint64_t keyhash_hash(struct bytes key, uint64_t seed) {
-    return XXH3_64bits_withSeed(key.ptr, key.len, seed);
+    return LIKELY(key.len <= SEEDED_BYTES_MAX) ? XXH3_64bits_withSeed(key.ptr, key.len, seed)
+                                               : hash_long_key(key, seed);
+}
+
+uint64_t keyhash_digest(struct bytes value) {
+    return XXH3_64bits(value.ptr, value.len);
 }

@@ -20,3 +20,6 @@ uint16_t keyhash_crc16(const char *ptr, size_t len) ATTR_PURE;
 
 /* The hash of a key under `seed`. */
 uint64_t keyhash_hash(struct bytes key, uint64_t seed) ATTR_PURE;
+
+/* Plain XXH3, which clients can compute too: for DIGEST, never for a hash table. */
+uint64_t keyhash_digest(struct bytes value) ATTR_PURE;

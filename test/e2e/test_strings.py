@@ -22,6 +22,8 @@ def test_digest_is_the_hash_of_the_value(client):
     assert client("DIGEST", "same") == digest
     client("SET", "k", "")
     assert client("DIGEST", "k") == b"2d06800538d394c2"  # XXH3 of the empty string, from the xxHash documentation
+    client("SET", "k", "x" * 1000)
+    assert client("DIGEST", "k") == b"c0a4877b962cba82"  # XXH3_64bits of libxxhash 0.8.1
     assert client("DIGEST").code == "ERR"
 
 

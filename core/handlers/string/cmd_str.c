@@ -13,7 +13,7 @@ enum { DIGEST_HEX_BYTES = 16 };
 /* XXH3 of the value, as 16 lower-case hexadecimal digits. */
 static void digest_text(const struct entry *e, char text[DIGEST_HEX_BYTES]) {
     char scratch[NUM_INT_TEXT_MAX];
-    uint64_t hash = keyhash_hash(str_view(e, scratch), 0);
+    uint64_t hash = keyhash_digest(str_view(e, scratch));
     for (int i = DIGEST_HEX_BYTES - 1; i >= 0; i--, hash >>= 4)
         text[i] = "0123456789abcdef"[hash & 15];
 }

@@ -55,3 +55,14 @@ Test(keyhash, placements_match_the_formulas_of_the_aof_format) {
     }
     cr_assert_eq(wrong, 0);
 }
+
+/* With seed 0, seeded XXH3 uses its public secret unchanged and equals the digest. */
+Test(keyhash, long_keys_do_not_use_the_public_secret) {
+    static const char text[2000];
+    for (size_t len = 241; len <= sizeof text; len++) {
+        struct bytes key = bytes_of(text, len);
+        cr_assert_neq(keyhash_hash(key, 0), keyhash_digest(key));
+        cr_assert_neq(keyhash_hash(key, 0), keyhash_hash(key, 1));
+        cr_assert_neq(keyhash_hash(key, 0), keyhash_hash(bytes_of(text, len - 1), 0));
+    }
+}
