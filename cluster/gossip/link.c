@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 /* An inbound link carries only PONGs, so its limit applies even without cluster-link-sendbuf-limit. */
-enum { INBOUND_SEND_BYTES_MAX = 8 << 20, ANONYMOUS_LINKS_MAX = 2048 };
+enum { INBOUND_SEND_BYTES_MAX = 8 << 20, ANONYMOUS_LINKS_MAX = 2048, ANONYMOUS_BYTES_MAX = 64 << 20 };
 
 static struct gossip_link *new_link(struct gossip *g) {
     struct gossip_link *link = mem_alloc(sizeof *link);
@@ -61,11 +61,26 @@ void gossip_link_close(struct gossip_link *link) {
     mark_pending(link);
 }
 
+static size_t link_bytes(const struct gossip_link *link) {
+    return link ? sizeof *link + link->in.cap + link->out.cap + link->unsent_bytes : 0;
+}
+
+static struct gossip_link_stats anonymous_stats(const struct gossip *g) {
+    struct gossip_link_stats stats = {0};
+    for (const struct link *at = g->anonymous_links.next; at != &g->anonymous_links; at = at->next) {
+        stats.count++;
+        stats.bytes += link_bytes(CONTAINER_OF(at, struct gossip_link, anonymous));
+    }
+    return stats;
+}
+
 void gossip_link_close_anonymous(struct gossip *g, int64_t before_ms) {
+    struct gossip_link_stats all = anonymous_stats(g);
+    size_t share_bytes = all.bytes > ANONYMOUS_BYTES_MAX ? ANONYMOUS_BYTES_MAX / all.count : SIZE_MAX;
     for (struct link *at = g->anonymous_links.next; at != &g->anonymous_links;) {
         struct gossip_link *link = CONTAINER_OF(at, struct gossip_link, anonymous);
         at = at->next;
-        if (link->input_ms < before_ms)
+        if (link->input_ms < before_ms || link_bytes(link) > share_bytes)
             gossip_link_close(link);
     }
 }
@@ -137,12 +152,8 @@ void gossip_link_flush_all(struct gossip *g) {
     }
 }
 
-static size_t link_bytes(const struct gossip_link *link) {
-    return link ? sizeof *link + link->in.cap + link->out.cap + link->unsent_bytes : 0;
-}
-
 struct gossip_link_stats gossip_link_stats(const struct gossip *g) {
-    struct gossip_link_stats stats = {.count = g->link_count};
+    struct gossip_link_stats stats = {.count = g->link_count, .bytes = anonymous_stats(g).bytes};
     GOSSIP_EACH_NODE(node, g) {
         stats.bytes += link_bytes(node->inbound) + link_bytes(node->outbound);
     }

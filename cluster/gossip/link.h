@@ -9,7 +9,8 @@ void gossip_link_connect(struct gossip *g, struct gossip_node *node);
 /* Makes an anonymous link the node's inbound link, and closes the previous one. */
 void gossip_link_identify(struct gossip_link *link, struct gossip_node *node);
 
-/* Closes the anonymous links that have been silent since before this time. */
+/* Closes the anonymous links that have been silent since before this time. If all of them together hold more than
+ * 64 MiB, it also closes those that exceed an equal share of that. */
 void gossip_link_close_anonymous(struct gossip *g, int64_t before_ms);
 
 /* Fills in the header that describes this node, with an empty body. */

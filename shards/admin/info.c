@@ -3,6 +3,7 @@
  * Each shard copies its own counters and shard 0 sums the copies. No counter is read while it changes, and a shard
  * only pays for copying some tens of kilobytes. */
 #include "shards/admin/info.h"
+#include "shards/gossip/gossip_host.h"
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
@@ -386,7 +387,8 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     clock_gettime(CLOCK_REALTIME, &now);
     info->now_us = (int64_t)now.tv_sec * US_PER_S + now.tv_nsec / NS_PER_US;
     info->used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
-    info->uncounted_bytes = sum->aof_buffered_bytes + (uint64_t)replication_info(server).lagging_bytes;
+    info->uncounted_bytes = sum->aof_buffered_bytes + (uint64_t)replication_info(server).lagging_bytes +
+                            gossip_host_link_stats(server).bytes;
     info->used_bytes += info->uncounted_bytes;
     stats_update_peak(shard, info->used_bytes);
     info_read_process(info);

@@ -1,6 +1,7 @@
 """Cluster membership, failover and Pub/Sub over the bus. Behaviour and error texts are those of Redis 8.8; the tests that take
 `program` also run against it. test/sim/cluster_sim.c covers partitions and the slower timers."""
 
+import contextlib
 import os
 import signal
 import socket
@@ -370,6 +371,28 @@ def test_info_counts_the_links(new_server):
     node, _ = create_cluster(new_server, 2)
     wait_until(lambda: b"cluster_connections:2\r" in node("INFO"))
     assert b"mem_cluster_links:0" not in node("INFO")
+
+
+def test_links_of_unknown_peers_are_counted_and_limited(new_server):
+    """Redis 8.8 counts them in used_memory too. Here they do not count toward maxmemory, so they cannot evict keys."""
+    node = Node(new_server)
+    unfinished = (packet()[:4] + struct.pack(">I", 4 << 20) + packet()[8:]).ljust(3 << 20, b"\0")
+
+    def memory(field):
+        return int(info_dict(node("INFO", "memory"))[field])
+
+    with contextlib.ExitStack() as stack:
+        modest, *greedy = [stack.enter_context(socket.create_connection(("127.0.0.1", node.bus_port), timeout=30)) for _ in range(31)]
+        greedy[0].sendall(unfinished)
+        wait_until(lambda: min(map(memory, ("mem_cluster_links", "used_memory", "mem_not_counted_for_evict"))) >= 3 << 20)
+        for sock in greedy[1:]:
+            with contextlib.suppress(ConnectionError):
+                sock.sendall(unfinished)
+        with contextlib.suppress(ConnectionError):
+            assert greedy[0].recv(1) == b""
+        wait_until(lambda: memory("mem_cluster_links") <= 64 << 20)
+        modest.sendall(packet())
+        assert modest.makefile("rb").read(2256)[40:80] == node.id.encode()
 
 
 def test_a_link_keeps_its_creation_time(new_server):
