@@ -2,8 +2,6 @@
  *
  * They run on the connection's own shard and touch no key. HELLO's reply says "redis" and the compatible version,
  * because clients decide by them what they may use. */
-#include "net/cmd_conn.h"
-
 #include <limits.h>
 
 #include "core/base/mem.h"
@@ -34,22 +32,21 @@ void cmd_echo(struct exec *x) {
     resp_bulk(x->out, x->argv[1]);
 }
 
-void cmd_conn_select(const struct engine *engine, struct bytes index, int *db_out, struct resp_out *out) {
-    int64_t db;
-    if (!num_parse_int(index, &db)) {
-        resp_err(out, REPLY_ERR_NOT_INT);
-    } else if (db < INT_MIN || db > INT_MAX) {
-        resp_errorf(out, "ERR value is out of range, value must between %d and %d", INT_MIN, INT_MAX);
-    } else if (db < 0 || db >= engine->db_count) {
-        resp_err(out, engine->config->cluster_enabled ? REPLY_ERR_CLUSTER_SELECT : REPLY_ERR_DB_INDEX);
-    } else {
-        *db_out = (int)db;
-        resp_ok(out);
-    }
-}
-
+/* Inside EXEC or a script, the caller takes the database from x->db: there may be no connection. */
 void cmd_select(struct exec *x) {
-    cmd_conn_select(x->engine, x->argv[1], &x->conn->db, x->out);
+    int64_t db;
+    if (!num_parse_int(x->argv[1], &db)) {
+        resp_err(x->out, REPLY_ERR_NOT_INT);
+    } else if (db < INT_MIN || db > INT_MAX) {
+        resp_errorf(x->out, "ERR value is out of range, value must between %d and %d", INT_MIN, INT_MAX);
+    } else if (db < 0 || db >= x->engine->db_count) {
+        resp_err(x->out, x->engine->config->cluster_enabled ? REPLY_ERR_CLUSTER_SELECT : REPLY_ERR_DB_INDEX);
+    } else {
+        x->db = (int)db;
+        if (!x->is_nested)
+            x->conn->db = x->db;
+        resp_ok(x->out);
+    }
 }
 
 void cmd_quit(struct exec *x) {

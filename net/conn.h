@@ -105,8 +105,6 @@ struct conn_host {
     bool (*on_memory_change)(struct conn *conn);
     /* The blobs of the arguments being routed or run, or NULL. Whoever sets it restores the previous value. */
     const struct blob_list *arg_blobs;
-    const struct conn *holding; /* the connection whose pushes are buffered in `held`, or NULL */
-    struct buf held;
     struct buf spares[CONN_SPARES_MAX]; /* cache-warm output buffers freed by early sends */
     unsigned spare_count;
     size_t spare_bytes;
@@ -225,7 +223,7 @@ struct conn {
     struct buf sending;            /* passed to io; reusable after the next io_poll */
     uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply, or of its request */
     uint32_t in_flight;            /* references held by commands and messages */
-    uint64_t delay_until_slot;     /* output waits for the replies before this slot; 0: it is not waiting */
+    uint64_t delay_until_position; /* output waits for the replies before this slot; 0: it is not waiting */
     int64_t delay_deadline_ns;     /* but no longer than this */
     bool is_socket_gone;
     bool is_detached; /* between conn_detach and conn_attach */
@@ -248,8 +246,8 @@ struct conn {
     int routed_first;          /* its destination shard; -1: several */
     struct conn_votes votes;
     bool is_pinned;   /* another shard knows which shard it is on, so it must not move */
-    uint64_t barrier; /* accept no command until order.head reaches this slot */
-    /* Commands up to this slot may emit keyspace events; set only if there are subscribers. */
+    uint64_t barrier; /* accept no command until order.head reaches this position */
+    /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
     uint64_t events_until;
     struct blocked_client *blocked_client; /* the blocked command, or NULL */
     bool is_served;                        /* it has run; pushes may no longer overtake its reply */
@@ -281,7 +279,7 @@ struct conn {
     uint8_t reply_mode;          /* enum conn_reply_mode */
     const struct acl_user *user; /* maintained by conn_user.h */
     uint32_t acl_user_id;        /* user ID for ACL checks; 0: unrestricted */
-    bool can_receive_pushes;     /* may receive pushes while its own command runs */
+    bool can_receive_pushes;     /* it is subscribed or tracks keys */
     bool is_authenticated;
     bool is_provisional;
     bool is_internal;      /* another cluster node; no ACL applies */
@@ -360,13 +358,26 @@ void conn_push(struct conn *conn, struct bytes text);
 /* The same for a message that may reference blobs. */
 void conn_push_span(struct conn *conn, struct buf_span message);
 
-/* Between these calls pushes are buffered, so that the running command's reply comes first. One connection per host
- * at a time. */
-void conn_hold_pushes(struct conn *conn);
-void conn_release_pushes(struct conn *conn);
+/* The same for a message that the connection's own command in `position` has caused: it follows that reply. */
+void conn_push_after(struct conn *conn, uint64_t position, struct buf_span message);
 
-/* The command of reply slot `slot` has blocked; see reply_order_mark_blocked. */
-void conn_mark_blocked(struct conn *conn, uint64_t slot);
+/* Pushes the messages that conn_release_pushes has found. */
+void conn_push_held(struct conn *conn);
+
+/* Between these calls pushes are buffered, so that the running command's reply comes first. Release them once that
+ * reply is written or has its position. */
+static inline void conn_hold_pushes(struct conn *conn) {
+    conn->order.is_holding = true;
+}
+
+static inline void conn_release_pushes(struct conn *conn) {
+    conn->order.is_holding = false;
+    if (UNLIKELY(conn->order.held != NULL))
+        conn_push_held(conn);
+}
+
+/* The command of reply position `position` has blocked; see reply_order_mark_blocked. */
+void conn_mark_blocked(struct conn *conn, uint64_t position);
 
 /* Flushes all pending output, with at most one send per connection. Call at the end of an iteration. may_wait:
  * output may be delayed a few iterations to share a send with outstanding cross-shard replies. */

@@ -19,7 +19,7 @@ static size_t conn_input_memory(const struct conn *conn) {
 /* Counts references like copies. */
 static size_t conn_output_memory(const struct conn *conn) {
     return conn_output_bytes(conn) + (conn->out.cap - conn->out.len) + conn->sending.cap +
-           conn->order.cap * sizeof(struct reply_slot);
+           conn->order.cap * sizeof(struct reply_entry);
 }
 
 /* I5. Linear in the number of references. */

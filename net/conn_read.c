@@ -57,8 +57,8 @@ static void conn_read_protocol_error(struct conn *conn) {
     struct buf text;
     buf_init(&text);
     buf_printf(&text, "-ERR %s\r\n", conn->parser.error);
-    uint64_t slot = reply_order_open(&conn->order, false);
-    if (reply_order_fill(&conn->order, slot, buf_span_all(&text), 0, &conn->out))
+    uint64_t position = reply_order_open(&conn->order, false);
+    if (reply_order_fill(&conn->order, position, buf_span_all(&text), 0, &conn->out))
         conn_schedule_flush(conn);
     buf_deinit(&text);
     conn_close_after_reply(conn, CONN_CLOSED_BY_PROTOCOL);

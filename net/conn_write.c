@@ -11,6 +11,7 @@
  * its input would deadlock a client that writes a whole pipeline before reading. */
 #include "net/conn.h"
 
+#include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "net/conn_read.h"
 
@@ -93,11 +94,11 @@ static bool conn_should_delay_send(struct conn *conn) {
         conn->waiting.count != 0 || conn->out.len >= CONN_LONG_OUTPUT_BYTES)
         return false;
     int64_t now_ns = io_now_ns(conn->host->io);
-    if (conn->delay_until_slot == 0) {
-        conn->delay_until_slot = conn->order.next;
+    if (conn->delay_until_position == 0) {
+        conn->delay_until_position = conn->order.next;
         conn->delay_deadline_ns = now_ns + OUTPUT_DELAY_NS;
     }
-    return conn->order.head < conn->delay_until_slot && now_ns < conn->delay_deadline_ns;
+    return conn->order.head < conn->delay_until_position && now_ns < conn->delay_deadline_ns;
 }
 
 /* The socket is broken: the remaining commands run, but nobody can receive their replies. */
@@ -158,7 +159,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     }
     if (may_wait && conn_should_delay_send(conn))
         return true;
-    conn->delay_until_slot = 0;
+    conn->delay_until_position = 0;
     if (UNLIKELY(conn->waiting.count) && conn_send_queue(conn))
         return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn);
     conn_take_output(conn);
@@ -175,30 +176,34 @@ void conn_push(struct conn *conn, struct bytes text) {
 void conn_push_span(struct conn *conn, struct buf_span message) {
     if (conn->close_asap || conn->close_after_reply)
         return;
-    if (UNLIKELY(conn->host->holding == conn)) {
-        buf_put_span(&conn->host->held, message);
-        return;
-    }
-    if (reply_order_push(&conn->order, message, conn->blocked_client != NULL && !conn->is_served, &conn->out))
+    struct reply_order *order = &conn->order;
+    if (UNLIKELY(order->is_holding)) {
+        if (order->held == NULL)
+            order->held = mem_zalloc(sizeof *order->held);
+        buf_put_span(order->held, message);
+    } else if (reply_order_push(order, message, conn->blocked_client != NULL && !conn->is_served,
+                                &conn->out)) {
         conn_schedule_flush(conn);
+    }
 }
 
-void conn_hold_pushes(struct conn *conn) {
-    dcheck(conn->host->holding == NULL && conn->host->held.len == 0);
-    conn->host->holding = conn;
+void conn_push_after(struct conn *conn, uint64_t position, struct buf_span message) {
+    bool is_blocked = conn->blocked_client != NULL && position + 1 == conn->order.next;
+    if (conn->close_asap || (is_blocked && !conn->is_served) ||
+        !reply_order_push_after(&conn->order, position, message))
+        conn_push_span(conn, message);
 }
 
-void conn_release_pushes(struct conn *conn) {
-    struct conn_host *host = conn->host;
-    host->holding = NULL;
-    if (LIKELY(host->held.len == 0))
-        return;
-    conn_push_span(conn, buf_span_all(&host->held));
-    buf_clear(&host->held, OUTPUT_KEEP_BYTES);
+void conn_push_held(struct conn *conn) {
+    struct buf *held = conn->order.held;
+    conn->order.held = NULL;
+    conn_push_after(conn, conn->order.next - 1, buf_span_all(held));
+    buf_deinit(held);
+    mem_free(held);
 }
 
-void conn_mark_blocked(struct conn *conn, uint64_t slot) {
-    if (reply_order_mark_blocked(&conn->order, slot, &conn->out) || conn->is_blocked)
+void conn_mark_blocked(struct conn *conn, uint64_t position) {
+    if (reply_order_mark_blocked(&conn->order, position, &conn->out) || conn->is_blocked)
         conn_schedule_flush(conn); /* the flush also resumes a paused socket */
 }
 

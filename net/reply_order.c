@@ -1,12 +1,12 @@
-/* reply_order.c: the ring of reply slots.
- *   I1  head <= next, next - head <= cap; slot n is ring[n & (cap - 1)].
- *   I2  The head slot, if any, is unfilled or held, except between reply_order_fill_batched and reply_order_release.
- *   I3  stored_bytes is the total data in the slots, for the output buffer limit.
- *   I4  small_len says where a slot's data is; `large` is otherwise empty.
- *   I5  An unfilled slot may contain pushes that precede its reply, unless it is the head.
- *   I6  At most one slot follows the last command's; it contains all later pushes.
+/* reply_order.c: the ring of reply positions.
+ *   I1  head <= next, next - head <= cap; entry n is ring[n & (cap - 1)].
+ *   I2  The head entry, if any, is unfilled or held, except between reply_order_fill_batched and reply_order_release.
+ *   I3  stored_bytes is the total data in the entries, for the output buffer limit.
+ *   I4  small_len says where an entry's data is; large->text is otherwise empty.
+ *   I5  An unfilled entry may contain pushes that precede its reply, unless it is the head.
+ *   I6  At most one entry follows the last command's; it contains all later pushes of other clients.
  *
- * A reply for the head slot goes straight to the output; only out-of-order and held replies are copied twice. */
+ * A reply for the head entry goes straight to the output; only out-of-order and held replies are copied twice. */
 #include "net/reply_order.h"
 
 #include "core/base/mem.h"
@@ -20,7 +20,8 @@ void reply_order_init(struct reply_order *ro) {
 void reply_order_deinit(struct reply_order *ro) {
     for (uint32_t i = 0; i < ro->cap; i++) {
         if (ro->ring[i].large) {
-            buf_deinit(ro->ring[i].large);
+            buf_deinit(&ro->ring[i].large->text);
+            buf_deinit(&ro->ring[i].large->after);
             mem_free(ro->ring[i].large);
         }
     }
@@ -35,15 +36,15 @@ void reply_order_trim(struct reply_order *ro) {
     ro->head = ro->next = next;
 }
 
-static struct reply_slot *reply_order_slot(struct reply_order *ro, uint64_t number) {
-    dcheck(number >= ro->head && number < ro->next); /* I1 */
-    return &ro->ring[number & (ro->cap - 1)];
+static struct reply_entry *reply_order_entry(struct reply_order *ro, uint64_t position) {
+    dcheck(position >= ro->head && position < ro->next); /* I1 */
+    return &ro->ring[position & (ro->cap - 1)];
 }
 
 void reply_order_grow(struct reply_order *ro) {
     uint32_t cap = ro->cap ? ro->cap * 2 : REPLY_ORDER_FIRST_CAP;
-    struct reply_slot *ring = mem_zalloc(cap * sizeof *ring);
-    must(ro->next - ro->head == ro->cap); /* all slots are live, so no buffer leaks */
+    struct reply_entry *ring = mem_zalloc(cap * sizeof *ring);
+    must(ro->next - ro->head == ro->cap); /* all entries are live, so no buffer leaks */
     for (uint64_t n = ro->head; n < ro->next; n++)
         ring[n & (cap - 1)] = ro->ring[n & (ro->cap - 1)];
     mem_free(ro->ring);
@@ -51,102 +52,122 @@ void reply_order_grow(struct reply_order *ro) {
     ro->cap = cap;
 }
 
-/* Appends to the slot's text. */
-static void reply_slot_store(struct reply_slot *slot, struct buf_span span) {
+static struct reply_overflow *reply_entry_overflow(struct reply_entry *entry) {
+    if (entry->large == NULL)
+        entry->large = mem_zalloc(sizeof *entry->large);
+    return entry->large;
+}
+
+/* Appends to the entry's text. */
+static void reply_entry_store(struct reply_entry *entry, struct buf_span span) {
     struct bytes text = span.text;
     if (text.len == 0)
         return;
-    if (LIKELY(text.len + slot->small_len <= REPLY_SLOT_SMALL && span.source == NULL)) { /* I4 */
-        memcpy(slot->small + slot->small_len, text.ptr, text.len);
-        slot->small_len = (uint8_t)(slot->small_len + text.len);
+    if (LIKELY(text.len + entry->small_len <= REPLY_ENTRY_SMALL && span.source == NULL)) { /* I4 */
+        memcpy(entry->small + entry->small_len, text.ptr, text.len);
+        entry->small_len = (uint8_t)(entry->small_len + text.len);
         return;
     }
-    if (slot->large == NULL)
-        slot->large = mem_zalloc(sizeof *slot->large);
-    if (slot->small_len != REPLY_SLOT_IN_LARGE)
-        buf_put(slot->large, slot->small, slot->small_len);
-    slot->small_len = REPLY_SLOT_IN_LARGE;
-    buf_put_span(slot->large, span);
+    struct buf *large = &reply_entry_overflow(entry)->text;
+    if (entry->small_len != REPLY_ENTRY_IN_LARGE)
+        buf_put(large, entry->small, entry->small_len);
+    entry->small_len = REPLY_ENTRY_IN_LARGE;
+    buf_put_span(large, span);
 }
 
-/* Moves the slot's text to `out`; returns its length. */
-static size_t reply_slot_move(struct reply_slot *slot, struct buf *out) {
-    size_t len = slot->small_len;
-    if (LIKELY(len != REPLY_SLOT_IN_LARGE)) {
+/* Appends the text of `from` to `to` and empties it; returns its length. */
+static size_t reply_move_all(struct buf *from, struct buf *to) {
+    size_t len = buf_size(from);
+    buf_put_span(to, buf_span_all(from));
+    buf_clear(from, REPLY_ORDER_KEEP_BYTES);
+    return len;
+}
+
+/* Moves the pushes that follow the entry's reply to `out`; returns their length. */
+static size_t reply_entry_move_after(struct reply_entry *entry, struct buf *out) {
+    entry->has_after = false;
+    return reply_move_all(&entry->large->after, out);
+}
+
+/* Moves the entry's text to `out`; returns its length. */
+static size_t reply_entry_move(struct reply_entry *entry, struct buf *out) {
+    size_t len = entry->small_len;
+    if (LIKELY(len != REPLY_ENTRY_IN_LARGE)) {
         /* Fixed size, so it is inlined. */
-        memcpy(buf_room(out, REPLY_SLOT_SMALL), slot->small, REPLY_SLOT_SMALL);
+        memcpy(buf_room(out, REPLY_ENTRY_SMALL), entry->small, REPLY_ENTRY_SMALL);
         buf_commit(out, len);
     } else {
-        len = buf_size(slot->large);
-        buf_put_span(out, buf_span_all(slot->large));
-        buf_clear(slot->large, REPLY_ORDER_KEEP_BYTES);
+        len = reply_move_all(&entry->large->text, out);
     }
-    slot->small_len = 0;
+    entry->small_len = 0;
     return len;
 }
 
 bool reply_order_release(struct reply_order *ro, struct buf *out) {
     bool grew = false;
     while (ro->head != ro->next) {
-        struct reply_slot *slot = reply_order_slot(ro, ro->head);
-        if (slot->pending_commits != 0)
+        struct reply_entry *entry = reply_order_entry(ro, ro->head);
+        if (entry->pending_commits != 0)
             break;
-        size_t len = reply_slot_move(slot, out);
+        size_t len = reply_entry_move(entry, out);
+        if (UNLIKELY(entry->has_after) && entry->is_filled)
+            len += reply_entry_move_after(entry, out);
         ro->stored_bytes -= len;
         grew |= len != 0;
-        if (!slot->is_filled) /* I5 */
+        if (!entry->is_filled) /* I5 */
             break;
         ro->head++;
     }
     return grew;
 }
 
-bool reply_order_fill(struct reply_order *ro, uint64_t number, struct buf_span reply, uint32_t commits,
+bool reply_order_fill(struct reply_order *ro, uint64_t position, struct buf_span reply, uint32_t commits,
                       struct buf *out) {
-    struct reply_slot *slot = reply_order_slot(ro, number);
-    must(!slot->is_filled);
-    slot->is_filled = true;
-    slot->pending_commits = commits;
-    if (slot->is_muted)
+    struct reply_entry *entry = reply_order_entry(ro, position);
+    must(!entry->is_filled);
+    entry->is_filled = true;
+    entry->pending_commits = (uint16_t)commits;
+    if (entry->is_muted)
         reply = buf_span_plain(BYTES_NONE);
-    if (number == ro->head && commits == 0) {
+    if (position == ro->head && commits == 0) {
         buf_put_span(out, reply);
-        ro->head++;
+        ro->head += !entry->has_after; /* otherwise the release takes them and the entry */
         bool grew = reply_order_release(ro, out);
         return grew || reply.text.len != 0;
     }
-    reply_slot_store(slot, reply);
+    reply_entry_store(entry, reply);
     ro->stored_bytes += buf_span_size(reply);
     return false;
 }
 
-bool reply_order_commit(struct reply_order *ro, uint64_t number, struct buf *out) {
-    struct reply_slot *slot = reply_order_slot(ro, number);
-    must(slot->pending_commits > 0);
-    slot->pending_commits--;
-    return number == ro->head && reply_order_release(ro, out);
+bool reply_order_commit(struct reply_order *ro, uint64_t position, struct buf *out) {
+    struct reply_entry *entry = reply_order_entry(ro, position);
+    must(entry->pending_commits > 0);
+    entry->pending_commits--;
+    return position == ro->head && reply_order_release(ro, out);
 }
 
-void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_bytes, struct bytes error) {
-    struct reply_slot *slot = reply_order_slot(ro, number);
-    must(slot->pending_commits > 0);
-    if (slot->is_muted)
+void reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error) {
+    struct reply_entry *entry = reply_order_entry(ro, position);
+    must(entry->pending_commits > 0);
+    if (entry->is_muted)
         return;
-    slot->is_muted = true;
-    if (slot->small_len == REPLY_SLOT_IN_LARGE) { /* pushed messages before the reply stay (I5) */
-        size_t at = slot->large->len - reply_bytes;
-        reply_bytes = buf_span_size(buf_span_from(slot->large, at));
-        buf_truncate(slot->large, at);
+    entry->is_muted = true;
+    if (entry->small_len == REPLY_ENTRY_IN_LARGE) { /* pushed messages before the reply stay (I5) */
+        struct buf *text = &entry->large->text;
+        size_t at = text->len - reply_bytes;
+        reply_bytes = buf_span_size(buf_span_from(text, at));
+        buf_truncate(text, at);
     } else {
-        slot->small_len = (uint8_t)(slot->small_len - reply_bytes);
+        entry->small_len = (uint8_t)(entry->small_len - reply_bytes);
     }
-    reply_slot_store(slot, buf_span_plain(error));
+    reply_entry_store(entry, buf_span_plain(error));
     ro->stored_bytes = ro->stored_bytes - reply_bytes + error.len;
 }
 
-/* The trailing push slot, or NULL (I6). */
-static struct reply_slot *reply_order_pushed(struct reply_order *ro) {
-    struct reply_slot *last = reply_order_is_idle(ro) ? NULL : reply_order_slot(ro, ro->next - 1);
+/* The trailing push entry, or NULL (I6). */
+static struct reply_entry *reply_order_pushed(struct reply_order *ro) {
+    struct reply_entry *last = reply_order_is_idle(ro) ? NULL : reply_order_entry(ro, ro->next - 1);
     return last && last->is_pushed ? last : NULL;
 }
 
@@ -155,27 +176,46 @@ bool reply_order_push(struct reply_order *ro, struct buf_span message, bool befo
         buf_put_span(out, message);
         return message.text.len != 0;
     }
-    struct reply_slot *slot = before_last ? reply_order_slot(ro, ro->next - 1) : reply_order_pushed(ro);
-    if (!slot) {
-        slot = reply_order_slot(ro, reply_order_open(ro, false));
-        slot->is_pushed = slot->is_filled = true;
+    struct reply_entry *entry = before_last ? reply_order_entry(ro, ro->next - 1) : reply_order_pushed(ro);
+    if (!entry) {
+        entry = reply_order_entry(ro, reply_order_open(ro, false));
+        entry->is_pushed = entry->is_filled = true;
     }
-    dcheck(slot->is_pushed != before_last);
-    reply_slot_store(slot, message);
+    dcheck(entry->is_pushed != before_last);
+    ro->pushed_end = ro->next;
+    reply_entry_store(entry, message);
     ro->stored_bytes += buf_span_size(message);
     return false;
 }
 
-bool reply_order_mark_blocked(struct reply_order *ro, uint64_t number, struct buf *out) {
-    struct reply_slot *pushed = reply_order_pushed(ro);
-    if (!pushed)
+bool reply_order_push_after(struct reply_order *ro, uint64_t position, struct buf_span message) {
+    if (position < ro->head || position >= ro->next || position + 1 < ro->pushed_end)
         return false;
-    must(number + 2 == ro->next);
+    struct reply_entry *entry = reply_order_entry(ro, position);
+    if (entry->is_pushed)
+        return false;
+    buf_put_span(&reply_entry_overflow(entry)->after, message);
+    entry->has_after = true;
+    ro->stored_bytes += buf_span_size(message);
+    return true;
+}
+
+bool reply_order_mark_blocked(struct reply_order *ro, uint64_t position, struct buf *out) {
+    if (position == ro->next) /* it is still running, so every stored push precedes it */
+        return false;
+    struct reply_entry *blocked = reply_order_entry(ro, position);
+    struct reply_entry *pushed = reply_order_pushed(ro);
+    must(position + 1 + (pushed != NULL) == ro->next);
     struct buf text;
     buf_init(&text);
-    ro->stored_bytes -= reply_slot_move(pushed, &text);
-    ro->next--;
-    bool grew = reply_order_push(ro, buf_span_all(&text), true, out);
+    if (blocked->has_after)
+        ro->stored_bytes -= reply_entry_move_after(blocked, &text);
+    if (pushed != NULL) {
+        ro->stored_bytes -= reply_entry_move(pushed, &text);
+        ro->next--;
+        ro->pushed_end = ro->next;
+    }
+    bool grew = text.len != 0 && reply_order_push(ro, buf_span_all(&text), true, out);
     buf_deinit(&text);
     return grew;
 }
@@ -183,8 +223,10 @@ bool reply_order_mark_blocked(struct reply_order *ro, uint64_t number, struct bu
 size_t reply_order_charged_bytes(const struct reply_order *ro) {
     size_t bytes = ro->cap * sizeof *ro->ring;
     for (uint64_t n = ro->head; n < ro->next; n++) {
-        const struct buf *large = ro->ring[n & (ro->cap - 1)].large;
-        bytes += large ? large->len + buf_charged_bytes(large) : 0;
+        const struct reply_overflow *large = ro->ring[n & (ro->cap - 1)].large;
+        if (large != NULL)
+            bytes += large->text.len + buf_charged_bytes(&large->text) + large->after.len +
+                     buf_charged_bytes(&large->after);
     }
     return bytes;
 }

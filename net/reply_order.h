@@ -1,12 +1,14 @@
 /* reply_order.h: restores request order among replies from different shards.
  *
- * A routed command reserves a numbered slot, which is filled when its reply arrives. Ready slots at the head move to
- * the output. A local command needs no slot if nothing is outstanding (reply_order_is_idle).
+ * A routed command reserves a numbered entry, which is filled when its reply arrives. Ready entries at the head move to
+ * the output. A local command needs no entry if nothing is outstanding (reply_order_is_idle).
  *
- * A filled slot can be held until its AOF records are committed: reply_order_fill takes the number of pending
+ * A filled entry can be held until its AOF records are committed: reply_order_fill takes the number of pending
  * commits and reply_order_commit reports each.
  *
- * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command.
+ * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command. One that
+ * the connection's own command has caused directly follows that command's reply, as in Redis, unless it would overtake
+ * another client's.
  *
  * Owned by the connection. The ring grows in powers of two and is bounded by the limit on commands in flight. All
  * data is RESP-encoded. */
@@ -14,27 +16,37 @@
 
 #include "core/base/buf_ref.h"
 
-enum { REPLY_SLOT_SMALL = 48, REPLY_SLOT_IN_LARGE = 255 };
+enum { REPLY_ENTRY_SMALL = 48, REPLY_ENTRY_IN_LARGE = 255 };
 
-/* One cache line. */
-struct reply_slot {
-    uint32_t pending_commits;
-    bool is_filled;
-    bool is_muted;     /* CLIENT REPLY OFF or SKIP: drop the reply */
-    bool is_pushed;    /* contains only pushes */
-    uint8_t small_len; /* REPLY_SLOT_IN_LARGE: the text is in `large` */
-    char small[REPLY_SLOT_SMALL];
-    struct buf *large; /* allocated on demand */
+/* What does not fit into an entry. */
+struct reply_overflow {
+    struct buf text;
+    struct buf after; /* pushes that follow the reply */
 };
 
-_Static_assert(sizeof(struct reply_slot) <= 64, "a slot is a cache line");
+/* One cache line. */
+struct reply_entry {
+    uint16_t pending_commits; /* at most one per shard */
+    bool is_filled;
+    bool is_muted;     /* CLIENT REPLY OFF or SKIP: drop the reply */
+    bool has_after;    /* large->after is not empty */
+    bool is_pushed;    /* contains only pushes */
+    uint8_t small_len; /* REPLY_ENTRY_IN_LARGE: the text is in `large` */
+    char small[REPLY_ENTRY_SMALL];
+    struct reply_overflow *large; /* allocated on demand */
+};
+
+_Static_assert(sizeof(struct reply_entry) <= 64, "an entry is a cache line");
 
 struct reply_order {
-    uint64_t head; /* oldest outstanding slot */
-    uint64_t next; /* number of the next slot */
-    struct reply_slot *ring;
-    uint32_t cap; /* power of two, or 0 */
+    uint64_t head; /* oldest outstanding entry */
+    uint64_t next; /* number of the next entry */
+    struct reply_entry *ring;
+    uint32_t cap;    /* power of two, or 0 */
+    bool is_holding; /* a command is writing its reply: pushes go to `held` */
     size_t stored_bytes;
+    uint64_t pushed_end; /* no entry from this position on holds another client's push */
+    struct buf *held;    /* NULL: none */
 };
 
 void reply_order_init(struct reply_order *ro);
@@ -55,56 +67,62 @@ static inline uint64_t reply_order_outstanding(const struct reply_order *ro) {
 /* Slow path of reply_order_open. */
 void reply_order_grow(struct reply_order *ro);
 
-/* Takes the next slot and returns its number. */
+/* Takes the next entry and returns its number. */
 static inline uint64_t reply_order_open(struct reply_order *ro, bool is_muted) {
     if (UNLIKELY(ro->next - ro->head == ro->cap))
         reply_order_grow(ro);
-    uint64_t number = ro->next++;
-    struct reply_slot *slot = &ro->ring[number & (ro->cap - 1)];
-    dcheck(slot->small_len == 0);
-    slot->pending_commits = 0;
-    slot->is_filled = false;
-    slot->is_muted = is_muted;
-    slot->is_pushed = false;
-    return number;
+    uint64_t position = ro->next++;
+    struct reply_entry *entry = &ro->ring[position & (ro->cap - 1)];
+    dcheck(entry->small_len == 0);
+    entry->pending_commits = 0;
+    entry->is_filled = false;
+    entry->is_muted = is_muted;
+    entry->has_after = false;
+    entry->is_pushed = false;
+    return position;
 }
 
-/* Moves every ready slot at the front to `out`. Returns true when that grew. */
+/* Moves every ready entry at the front to `out`. Returns true when that grew. */
 bool reply_order_release(struct reply_order *ro, struct buf *out);
 
-/* Copies the reply into slot `number`, held for `commits` calls of reply_order_commit, and moves ready replies to
- * `out`. Returns true if `out` grew. Fill each slot exactly once. */
-bool reply_order_fill(struct reply_order *ro, uint64_t number, struct buf_span reply, uint32_t commits,
+/* Copies the reply into `position`, held for `commits` calls of reply_order_commit, and moves ready replies to
+ * `out`. Returns true if `out` grew. Fill each entry exactly once. */
+bool reply_order_fill(struct reply_order *ro, uint64_t position, struct buf_span reply, uint32_t commits,
                       struct buf *out);
 
 /* Like reply_order_fill with no pending commits, for consecutive replies. Call reply_order_release after the batch. */
-static inline void reply_order_fill_batched(struct reply_order *ro, uint64_t number, struct bytes reply,
+static inline void reply_order_fill_batched(struct reply_order *ro, uint64_t position, struct bytes reply,
                                             struct buf *out) {
-    const struct reply_slot *head = &ro->ring[ro->head & (ro->cap - 1)];
+    const struct reply_entry *head = &ro->ring[ro->head & (ro->cap - 1)];
     if (head->is_filled || head->small_len != 0)
         reply_order_release(ro, out);
-    if (number != ro->head || ro->ring[number & (ro->cap - 1)].is_muted) {
-        reply_order_fill(ro, number, buf_span_plain(reply), 0, out);
+    const struct reply_entry *entry = &ro->ring[position & (ro->cap - 1)];
+    if (position != ro->head || entry->is_muted || entry->has_after) {
+        reply_order_fill(ro, position, buf_span_plain(reply), 0, out);
         return;
     }
     buf_put_bytes(out, reply);
     ro->head++;
 }
 
-/* Reports one AOF commit for slot `number`. Returns true if `out` grew. */
-bool reply_order_commit(struct reply_order *ro, uint64_t number, struct buf *out);
+/* Reports one AOF commit for `position`. Returns true if `out` grew. */
+bool reply_order_commit(struct reply_order *ro, uint64_t position, struct buf *out);
 
-/* Replaces the reply of a held slot, which was filled with `reply_bytes` of text, by a copy of `error`. Only the first
- * call for a slot has an effect. */
-void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_bytes, struct bytes error);
+/* Replaces the reply of a held entry, which was filled with `reply_bytes` of text, by a copy of `error`. Only the first
+ * call for an entry has an effect. */
+void reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error);
 
 /* Copies a push message. before_last: the last command is blocked, so the push precedes its reply. Returns true if
  * `out` grew. */
 bool reply_order_push(struct reply_order *ro, struct buf_span message, bool before_last, struct buf *out);
 
-/* The last routed command, in slot `number`, has blocked: moves later pushes ahead of its reply. Returns true if
- * `out` grew. */
-bool reply_order_mark_blocked(struct reply_order *ro, uint64_t number, struct buf *out);
+/* Copies a push message that the command in `position` has caused, to follow its reply. Returns false, and does
+ * nothing, if that reply has left or another push is waiting behind it. */
+bool reply_order_push_after(struct reply_order *ro, uint64_t position, struct buf_span message) ATTR_MUST_USE;
+
+/* The last routed command, in `position`, has blocked: moves later pushes ahead of its reply. The position
+ * need not be open yet. Returns true if `out` grew. */
+bool reply_order_mark_blocked(struct reply_order *ro, uint64_t position, struct buf *out);
 
 /* Memory of the ring and the stored text, plus buf_charged_bytes. */
 size_t reply_order_charged_bytes(const struct reply_order *ro);

@@ -1,8 +1,8 @@
-/* repl_log.c: chunks, slots and segments.
+/* repl_log.c: chunks, reservations and segments.
  *
- *   I1  `tail` is NULL or the last chunk of `segment`, and never a slot.
- *   I2  a segment is handed over exactly once: when it is sealed and has no open slot.
- *   I3  a shard that has entered another shard's slot touches only its `records` and `position`. */
+ *   I1  `tail` is NULL or the last chunk of `segment`, and never a reservation.
+ *   I2  a segment is handed over exactly once: when it is sealed and has no open reservation.
+ *   I3  a shard that has entered another shard's reservation touches only its `records` and `position`. */
 #include "cluster/replication/repl_log.h"
 
 #include "core/base/mem.h"
@@ -52,15 +52,15 @@ void repl_log_end_group(struct repl_log *log) {
 
 void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc, const struct bytes *argv) {
     dcheck(log->is_on);
-    struct repl_chunk *slot = log->target.slot;
-    if (log->target.is_slot && slot == NULL)
+    struct repl_chunk *reservation = log->target.reservation;
+    if (log->target.is_reserved && reservation == NULL)
         return;
-    struct buf *records = slot ? &slot->records : &get_tail(log)->records; /* I3 */
-    struct repl_record record = {.position = slot ? slot->position : log->position,
+    struct buf *records = reservation ? &reservation->records : &get_tail(log)->records; /* I3 */
+    struct repl_record record = {.position = reservation ? reservation->position : log->position,
                                  .db = db,
                                  .level = (uint16_t)level,
                                  .step = log->step};
-    if (slot == NULL)
+    if (reservation == NULL)
         record.position.phase = REPL_PHASE_COMMAND;
     size_t start = records->len;
     (void)buf_room(records, sizeof record);
@@ -76,7 +76,7 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
 }
 
 static struct repl_chunk *find_target(const struct repl_log *log) {
-    return log->target.is_slot ? log->target.slot : log->tail;
+    return log->target.is_reserved ? log->target.reservation : log->tail;
 }
 
 size_t repl_log_savepoint(const struct repl_log *log) {
@@ -95,13 +95,13 @@ void repl_log_rollback(struct repl_log *log, size_t savepoint) {
 struct repl_chunk *repl_log_reserve(struct repl_log *log) {
     if (LIKELY(!log->is_on))
         return NULL;
-    struct repl_chunk *slot = add_chunk(log);
+    struct repl_chunk *reservation = add_chunk(log);
     log->tail = NULL; /* I1 */
-    slot->segment->open_slots++;
+    reservation->segment->open_reservations++;
     repl_log_next_request(log);
-    slot->position = log->position;
+    reservation->position = log->position;
     repl_log_next_request(log);
-    return slot;
+    return reservation;
 }
 
 struct repl_target repl_log_enter_tail(struct repl_log *log) {
@@ -110,25 +110,26 @@ struct repl_target repl_log_enter_tail(struct repl_log *log) {
     return previous;
 }
 
-struct repl_target repl_log_enter(struct repl_log *log, struct repl_chunk *slot, enum repl_phase phase) {
+struct repl_target repl_log_enter(struct repl_log *log, struct repl_chunk *reservation,
+                                  enum repl_phase phase) {
     struct repl_target previous = log->target;
-    log->target = (struct repl_target){.is_slot = true, .slot = slot};
-    if (slot != NULL)
-        slot->position.phase = (uint8_t)phase;
+    log->target = (struct repl_target){.is_reserved = true, .reservation = reservation};
+    if (reservation != NULL)
+        reservation->position.phase = (uint8_t)phase;
     return previous;
 }
 
 static void hand_over_if_complete(struct repl_segment *segment) {
-    if (segment->open_slots == 0 && segment->on_complete != NULL) /* I2 */
+    if (segment->open_reservations == 0 && segment->on_complete != NULL) /* I2 */
         segment->on_complete(segment->ctx, segment);
 }
 
-void repl_log_close(struct repl_chunk *slot) {
-    if (slot == NULL)
+void repl_log_close(struct repl_chunk *reservation) {
+    if (reservation == NULL)
         return;
-    must(slot->segment->open_slots > 0);
-    slot->segment->open_slots--;
-    hand_over_if_complete(slot->segment);
+    must(reservation->segment->open_reservations > 0);
+    reservation->segment->open_reservations--;
+    hand_over_if_complete(reservation->segment);
 }
 
 void repl_log_seal(struct repl_log *log, void (*on_complete)(void *ctx, struct repl_segment *segment),

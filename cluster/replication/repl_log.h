@@ -1,10 +1,11 @@
 /* repl_log.h: one shard's contribution to the replication stream, in the order in which requests arrived (ADR 50).
  *
  * The log is a list of chunks of records. Commands normally append to the last chunk. A request that runs later than it
- * arrived reserves a chunk of its own, a slot. Sealing detaches the chunks so far as a segment for repl_merge.h.
+ * arrived reserves a chunk of its own, a reservation. Sealing detaches the chunks so far as a segment for repl_merge.h.
  *
- * Owner: the holder of the shard's baton. A slot may be handed to another shard by message and entered there, but only
- * the shard that reserved it closes it. Every function may be called while the log is off, except repl_log_put. */
+ * Owner: the holder of the shard's baton. A reservation may be handed to another shard by message and entered there,
+ * but only the shard that reserved it closes it. Every function may be called while the log is off, except
+ * repl_log_put. */
 #pragma once
 
 #include "cluster/replication/repl_peer.h"
@@ -38,20 +39,20 @@ struct repl_chunk {
     struct link link;
     struct buf records;
     struct repl_segment *segment;
-    struct repl_position position; /* of a slot's records */
+    struct repl_position position; /* of a reservation's records */
 };
 
 struct repl_segment {
     struct link chunks;
-    unsigned open_slots;
+    unsigned open_reservations;
     void (*on_complete)(void *ctx, struct repl_segment *segment); /* NULL until sealed */
     void *ctx;
 };
 
 /* Where commands are appended. All zero: at the end of the log. */
 struct repl_target {
-    bool is_slot;
-    struct repl_chunk *slot; /* NULL with is_slot: nowhere */
+    bool is_reserved;
+    struct repl_chunk *reservation; /* NULL with is_reserved: nowhere */
 };
 
 /* Initially all zero. */
@@ -97,14 +98,15 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
 size_t repl_log_savepoint(const struct repl_log *log);
 void repl_log_rollback(struct repl_log *log, size_t savepoint);
 
-/* ---- slots ---- */
+/* ---- reservations ---- */
 
-/* Gives a slot at the current position; NULL while the log is off. */
+/* Gives a reservation at the current position; NULL while the log is off. */
 struct repl_chunk *repl_log_reserve(struct repl_log *log);
 
-/* Directs commands to `slot`, and returns the previous target for repl_log_leave. A NULL slot discards them: the
- * request arrived before the log was turned on, so every full sync includes its effects. */
-struct repl_target repl_log_enter(struct repl_log *log, struct repl_chunk *slot, enum repl_phase phase);
+/* Directs commands to `reservation`, and returns the previous target for repl_log_leave. A NULL reservation discards
+ * them: the request arrived before the log was turned on, so every full sync includes its effects. */
+struct repl_target repl_log_enter(struct repl_log *log, struct repl_chunk *reservation,
+                                  enum repl_phase phase);
 
 /* The same for the end of the log, for changes to keys that the running request has not locked. */
 struct repl_target repl_log_enter_tail(struct repl_log *log);
@@ -114,16 +116,16 @@ static inline void repl_log_leave(struct repl_log *log, struct repl_target previ
 }
 
 /* True if commands go to a position before requests that have already run. */
-static inline bool repl_log_is_in_slot(const struct repl_log *log) {
-    return log->target.slot != NULL;
+static inline bool repl_log_is_in_reservation(const struct repl_log *log) {
+    return log->target.reservation != NULL;
 }
 
-/* Takes the slot, which may be NULL. */
-void repl_log_close(struct repl_chunk *slot);
+/* Takes the reservation, which may be NULL. */
+void repl_log_close(struct repl_chunk *reservation);
 
 /* ---- segments ---- */
 
-/* Detaches everything so far. `on_complete` takes the segment when its last slot is closed, possibly at once. */
+/* Detaches everything so far. `on_complete` takes the segment when its last reservation is closed, possibly at once. */
 void repl_log_seal(struct repl_log *log, void (*on_complete)(void *ctx, struct repl_segment *segment),
                    void *ctx);
 

@@ -76,7 +76,7 @@ static struct blocked_client *make(const struct request *request, int argc, cons
     struct blocked_client *w = mem_zalloc(sizeof *w);
     atomic_init(&w->state, BLOCKED_CLIENT_WAITING);
     w->request = *request;
-    w->request.aof_slot = NULL;
+
     w->request.argc = argc;
     w->request.argv = w->argv = request_copy_args(argc, argv);
     timer_node_init(&w->timer);

@@ -25,6 +25,7 @@
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/request.h"
+#include "shards/runtime/shard.h"
 
 #include <stdatomic.h>
 
@@ -87,9 +88,8 @@ struct blocked_client_part {
     bool is_cancelled;         /* return the part once it has left the lock queues */
     struct lock_waiter locked; /* waits for all the command's keys, or for `only` if set */
     const struct wait_queue_entry *only;
-    struct aof_slot *aof_slot;
-    struct repl_chunk *repl_slot; /* the same in the replication log */
-    struct link link;             /* in wait_queue.needs_locks */
+    struct effect_reservation reservation; /* while `locked` is queued */
+    struct link link;                      /* in wait_queue.needs_locks */
 };
 
 struct blocked_client {

@@ -3,7 +3,7 @@
  *   I1  conn->blocked_client is set from when this shard learns of the block until it ends. Meanwhile the client is in
  *       `all`, and either its state is not DONE or its reply is in transit.
  *   I2  It is freed once it is unblocked, all parts are returned and no transaction is running it.
- *   I3  Its reply slot is filled once: by an owner's message, by the transaction that served it, or on unblocking.
+ *   I3  Its reply position is filled once: by an owner's message, by the transaction that served it, or on unblocking.
  *
  * A part is cancelled by a message that its owner sends back. Messages are FIFO, so all others about that part have
  * arrived by then. A local part also goes through the inbox, so entries are removed between commands and never
@@ -96,14 +96,13 @@ static void write_end(struct shard *shard, const struct blocked_client *w, enum 
         resp_null_array(&out);
     else
         resp_null(&out);
-    shard->engine.stats.errors += out.errors;
-    stats_record(shard, &w->request, &out, 0, true);
+    stats_record_deferred(shard, &w->request, &out, 0);
 }
 
 /* Unblocks an unserved client with `reply`. */
 static void reply_and_end(struct shard *shard, struct blocked_client *w, struct bytes reply) {
     detach(shard, w, SHARDS_MAX);
-    reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, buf_span_plain(reply), NULL,
+    reply_deliver_merged(shard, w->request.to.conn, w->request.to.position, buf_span_plain(reply), NULL,
                          0); /* I3 */
     free_if_unused(w);
 }
@@ -160,8 +159,8 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     link_push_back(&blocking->all, &w->link);
     if (w->is_timed)
         set_timer(shard, w, w->deadline_ms);
-    conn_mark_blocked(conn, w->request.to.slot);
-    /* While the connection is being read, the reply slot is not open yet; on_abandoned follows the read. */
+    conn_mark_blocked(conn, w->request.to.position);
+    /* While the connection is being read, the reply position is not open yet; on_abandoned follows the read. */
     if (conn->close_asap || (conn_has_peer_left(conn) && !conn->is_reading))
         blocking_conn_closing(conn);
     else if (is_demoted(shard, &w->request) && !conn->is_reading)
@@ -182,7 +181,8 @@ void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
     const struct reply_source source = {w->served_by, w->lsn};
     detach(shard, w, w->served_by);
-    reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, buf_span_all(&w->reply), &source, 1);
+    reply_deliver_merged(shard, w->request.to.conn, w->request.to.position, buf_span_all(&w->reply), &source,
+                         1);
     free_if_unused(w);
 }
 

@@ -4,8 +4,8 @@
  * other command, wait_queue_serve retries the blocked commands. They therefore run directly after the command that
  * woke them, in its AOF frame and under its locks. Keys that they make ready (BLMOVE) are served in the same pass.
  *
- *   exec_run(...)
- *   if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve(shard, ...)
+ *   call_run(...)
+ *   if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve(shard)
  *   lsn = aof_end(...)
  *   wait_queue_send_replies(shard, lsn)
  *
@@ -25,7 +25,6 @@ struct wait_queue {
     struct blocked_client *newly_blocked; /* created by the running transaction */
     bool is_serving;
     bool holds_locks; /* while serving: the ready keys may be used even if locked */
-    bool has_slot;    /* while serving: effects go to a reserved AOF or replication slot */
 
     struct hashtable keys; /* struct wait_queue_key */
 };
@@ -57,9 +56,9 @@ static inline bool wait_queue_is_due(const struct wait_queue *queue) {
     return UNLIKELY(queue->ready.next != &queue->ready);
 }
 
-/* Serves clients until no key is ready. Call it between aof_begin and aof_end of the command that made them ready.
- * `has_aof_slot`: that command reserved its AOF slot before other commands ran. */
-void wait_queue_serve(struct shard *shard, bool has_aof_slot);
+/* Serves clients until no key is ready. Call it before aof_end of the command that made them ready, or inside the
+ * reservation of its transaction. */
+void wait_queue_serve(struct shard *shard);
 
 /* Sends the replies of the served clients, given the LSN of the command that woke them. */
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn);
@@ -75,6 +74,9 @@ void wait_queue_on_cancel(struct shard *shard, struct message *message);
 void wait_queue_redirect(struct shard *shard);
 
 /* ---- transactions over lent keys ---- */
+
+/* Repeats the checks of admission for a claimed client. Returns false after appending the error to `out`. */
+bool wait_queue_admit(struct shard *shard, const struct blocked_client *client, struct buf *out);
 
 /* Queues the part's entries. Call it in the same step in which the keys that were found empty return. If they are
  * already queued, ends the pending retry instead. */

@@ -4,82 +4,66 @@
  *   I2  Among clients that compete for elements (all but XREAD), none overtakes one with a pending retry. The queue
  *       is *held* until that retry ends.
  *   I3  A served client's effects directly follow those of the command that woke it, in the same AOF frame.
- *   I4  If that frame's slot was reserved before other commands ran (after a lock wait, or in a transaction), I3
+ *   I4  If that frame was reserved before other commands ran (after a lock wait, or in a transaction), I3
  *       orders the client before them. That is correct for the ready key, which was locked, but not for other keys.
- *       A command that needs more (BLMOVE) therefore reserves its own slot at the end.
+ *       A command that needs more (BLMOVE) therefore reserves its own frame at the end.
  *
  * Redis checks every blocked client whenever the key changes. Basalt does so for streams, whose readers do not
  * compete; for other types it stops when the key is gone. While any client is blocked, a push costs one extra hash
  * lookup. */
-#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/blocking/wait_queue_internal.h"
+#include "shards/call/call.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/effect_reservation.h"
 #include "shards/durability/write_check.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_check.h"
-#include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
-#include "shards/suspend/client_pause.h"
 
 enum { WAIT_QUEUE_HASHES = 64 };
 
-/* Makes `error`, which it takes, the reply of a claimed client. */
-static void refuse(struct shard *shard, struct blocked_client *w, struct buf *error) {
+/* Appends `error`, which it takes, as the reply of a claimed client. */
+static void refuse(struct shard *shard, const struct blocked_client *w, struct buf *error, struct buf *out) {
     struct resp_out reply;
-    resp_out_init(&reply, &w->reply, w->request.proto);
+    resp_out_init(&reply, out, w->request.proto);
     resp_error(&reply, buf_bytes(error));
     stats_record_rejected(shard, w->request.command, buf_bytes(error));
     buf_deinit(error);
 }
 
-/* Repeats the slot and write checks. Returns false with the error in w->reply. */
-static bool admit(struct shard *shard, struct blocked_client *w) {
+bool wait_queue_admit(struct shard *shard, const struct blocked_client *w, struct buf *out) {
     struct resp_out reply;
-    resp_out_init(&reply, &w->reply, w->request.proto);
+    resp_out_init(&reply, out, w->request.proto);
     if (!slot_check_allows(shard, &w->request, &reply))
         return false;
     struct buf error;
     buf_init(&error);
     if (write_check(shard, w->request.command->flags, &error))
         return true;
-    refuse(shard, w, &error);
+    refuse(shard, w, &error, out);
     return false;
 }
 
 /* Runs the claimed command on all its keys, or on `only` if set, writing to w->reply. Returns false if it would
  * still block. */
 static bool retry_command(struct shard *shard, struct blocked_client *w, const struct bytes *only) {
-    const struct request *r = &w->request;
     struct lent_set single_key = {.only_key = only};
-    struct resp_out reply;
-    resp_out_init(&reply, &w->reply, r->proto);
-    struct exec x = shard_exec(shard, r, &reply);
-    x.is_lazy_expiry_paused = !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;
-    x.block_deadline_ms = w->deadline_ms;
-    x.is_block_retry = true;
-    x.lent = only ? &single_key : NULL;
-    const struct request *outer = shard->current;
-    shard->current = r;
-    uint64_t begun = cycles_now();
-    shard->is_retry = true;
-    exec_run(&x);
-    shard->is_retry = false;
-    uint64_t ticks = cycles_now() - begun;
-    slot_stats_record(shard, r, (struct slot_counters){.ticks = ticks, .out_bytes = buf_size(&w->reply)});
-    if (!x.is_waiting)
-        stats_record(shard, r, &reply, ticks, true);
-    else
-        w->retry_at_ms = x.block_retry_at_ms;
-    shard->current = outer;
-    return !x.is_waiting;
+    struct call_wait wait = {w->deadline_ms, w->retry_at_ms};
+    struct call call = {
+        .request = &w->request, .reply = &w->reply, .keys.lent = only ? &single_key : NULL, .wait = &wait};
+    shard->ticks = cycles_now();
+    if (call_run(shard, &call) != CALL_BLOCKED)
+        return true;
+    w->retry_at_ms = wait.retry_at_ms;
+    return false;
 }
 
 static void request_txn_retry(struct shard *shard, struct blocked_client_part *part) {
@@ -102,7 +86,9 @@ static void end_claim(struct shard *shard, struct blocked_client_part *part, boo
 
 static void try_to_serve(struct shard *shard, struct blocked_client_part *part, const struct bytes *only) {
     if (blocked_client_claim(part->client)) /* I1 */
-        end_claim(shard, part, !admit(shard, part->client) || retry_command(shard, part->client, only));
+        end_claim(shard, part,
+                  !wait_queue_admit(shard, part->client, &part->client->reply) ||
+                      retry_command(shard, part->client, only));
 }
 
 /* The value under the key, or NULL. */
@@ -151,7 +137,7 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         return false;
     }
     bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && has_free_keys(shard, w, entry->key) &&
-                   (w->is_any_key || !shard->wait_queue->has_slot); /* I4 */
+                   (w->is_any_key || !effect_reservation_is_entered(shard)); /* I4 */
     if (!has_all && !w->is_any_key) {
         run_later(shard, part, NULL);
         return false;
@@ -191,12 +177,12 @@ static void serve_key(struct shard *shard, struct wait_queue_key *key) {
     }
 }
 
-static void serve_all(struct shard *shard, bool holds_locks, bool has_aof_slot) {
+static void serve_all(struct shard *shard, bool holds_locks) {
     struct wait_queue *queue = shard->wait_queue;
     must(!queue->is_serving);
     queue->is_serving = true;
     queue->holds_locks = holds_locks;
-    queue->has_slot = has_aof_slot || repl_log_is_in_slot(shard->repl_log);
+
     struct link *node;
     while ((node = link_pop_front(&queue->ready)) != NULL) {
         struct wait_queue_key *key = CONTAINER_OF(node, struct wait_queue_key, ready);
@@ -213,9 +199,9 @@ static bool is_loading(const struct shard *shard) {
     return atomic_load_explicit(&shard->server->is_loading, memory_order_relaxed);
 }
 
-void wait_queue_serve(struct shard *shard, bool has_aof_slot) {
+void wait_queue_serve(struct shard *shard) {
     if (LIKELY(!is_loading(shard)))
-        serve_all(shard, true, has_aof_slot);
+        serve_all(shard, true);
 }
 
 /* ---- replies ---- */
@@ -251,8 +237,7 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, r, hashes, count);
     }
-    part->aof_slot = aof_reserve_slot(shard, r);
-    part->repl_slot = repl_log_reserve(shard->repl_log);
+    effect_reservation_reserve(shard, &part->reservation, r);
     part->is_queued = true;
     part->locked.on_ready = lock_ready;
     key_locks_enter(&shard->locks, &part->locked, hashes, count, shard->engine.now_ms);
@@ -292,19 +277,19 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     struct request r = w->request;
     bool is_claimed = blocked_client_claim(w); /* I1 */
     bool is_refused =
-        is_claimed && !admit(shard, w); /* before aof_begin: evictions must not go into this slot */
-    r.aof_slot = part->aof_slot;
-    struct repl_target outer = repl_log_enter(shard->repl_log, part->repl_slot, REPL_PHASE_AFTER);
+        is_claimed &&
+        !wait_queue_admit(shard, w, &w->reply); /* first: evictions must not go into the reservation */
+    effect_reservation_enter(shard, &part->reservation, REPL_PHASE_AFTER);
     if (shard->aof)
         aof_begin(shard, &r);
     wait_queue__end_retry(shard, part);
     if (is_claimed)
         end_claim(shard, part, is_refused || retry_command(shard, w, part->only ? &part->only->name : NULL));
     if (wait_queue_is_due(shard->wait_queue))
-        wait_queue_serve(shard, r.aof_slot != NULL);
+        wait_queue_serve(shard);
     uint64_t lsn = shard->aof ? aof_end(shard, &r) : 0;
-    repl_log_leave(shard->repl_log, outer);
-    repl_log_close(part->repl_slot);
+    effect_reservation_leave(shard);
+    (void)effect_reservation_finish(shard, &part->reservation);
     key_locks_leave(&shard->locks, client);
     part->is_queued = false;
     bool is_cancelled = part->is_cancelled;
@@ -319,7 +304,7 @@ void wait_queue_serve_standalone(struct shard *shard, bool holds_locks) {
     const struct request r = {.command = command_get(COMMAND_PING), .to.coordinator = (uint16_t)shard->index};
     if (shard->aof)
         aof_begin(shard, &r);
-    serve_all(shard, holds_locks, false);
+    serve_all(shard, holds_locks);
     wait_queue_send_replies(shard, shard->aof ? aof_end(shard, &r) : 0);
 }
 
@@ -344,7 +329,7 @@ static void redirect_if_not_served(struct shard *shard, struct blocked_client_pa
         return;
     struct buf error = {0};
     (void)slot_check_may_stay_blocked(shard, &w->request, &error); /* the claim keeps the connection alive */
-    refuse(shard, w, &error);
+    refuse(shard, w, &error, &w->reply);
     blocked_client_finish(w);
     link_push_back(&shard->wait_queue->served, &w->served_link);
 }

@@ -5,8 +5,9 @@
  * (delivery.h), so using it ensures that a marker never splits a transaction and that commit groups (commit_group.h)
  * have no cycles. Replay gives the same data, because requests that conflict with a waiting one queue after it
  * (key_locks.h) and all others commute with it.
- *   I1  `queue` holds the slots from the first unfilled one on. If it is empty, frames go directly to the writer.
- *   I2  last_lsn belongs to the last frame or slot. Pending effects get last_lsn + 1 when their frame ends.
+ *   I1  `queue` holds the frames from the first unfilled reservation on. If it is empty, they go directly to the
+ *       writer.
+ *   I2  last_lsn belongs to the last frame or reservation. Pending effects get last_lsn + 1 when their frame ends.
  *   I3  Pending effects become a frame before a request gets its own, so each payload starts with no database
  *       selected and the frames for one key are in execution order.
  *   I4  Effects not produced by a command (eviction, expiration) raise floor_lsn, which all later reads wait for.
@@ -52,25 +53,25 @@ static void write_frame(struct aof *aof, struct segment_frame *frame, uint64_t s
         atomic_store_explicit(&aof->shard->aof_status->appended_epoch, frame->epoch, memory_order_release);
 }
 
-static struct aof_slot *queue_slot(struct aof *aof, const struct segment_frame *frame) {
-    struct aof_slot *slot = mem_zalloc(sizeof *slot);
-    slot->frame = *frame;
-    slot->seq = ++aof->last_lsn;
-    link_push_back(&aof->queue, &slot->link);
-    return slot;
+static struct aof_reservation *queue_frame(struct aof *aof, const struct segment_frame *frame) {
+    struct aof_reservation *reservation = mem_zalloc(sizeof *reservation);
+    reservation->frame = *frame;
+    reservation->seq = ++aof->last_lsn;
+    link_push_back(&aof->queue, &reservation->link);
+    return reservation;
 }
 
 /* Maintains I1. */
 void aof__drain(struct aof *aof) {
     while (!link_is_empty(&aof->queue)) {
-        struct aof_slot *slot = CONTAINER_OF(aof->queue.next, struct aof_slot, link);
-        if (!slot->is_filled)
+        struct aof_reservation *reservation = CONTAINER_OF(aof->queue.next, struct aof_reservation, link);
+        if (!reservation->is_filled)
             return;
-        write_frame(aof, &slot->frame, slot->seq, buf_bytes(&slot->payload));
-        link_remove(&slot->link);
-        aof->queued_bytes -= slot->counted;
-        buf_deinit(&slot->payload);
-        mem_free(slot);
+        write_frame(aof, &reservation->frame, reservation->seq, buf_bytes(&reservation->payload));
+        link_remove(&reservation->link);
+        aof->queued_bytes -= reservation->counted;
+        buf_deinit(&reservation->payload);
+        mem_free(reservation);
     }
 }
 
@@ -84,16 +85,16 @@ static void track_frame(struct aof *aof, const struct segment_frame *frame, uint
     atomic_store_explicit(&aof->shard->server->aof->is_dirty, true, memory_order_relaxed);
 }
 
-/* Appends a complete frame, queuing it if an earlier slot is unfilled. */
+/* Appends a complete frame, queuing it if an earlier reservation is unfilled. */
 static void append_frame(struct aof *aof, struct segment_frame *frame, struct bytes payload) {
     if (link_is_empty(&aof->queue)) {
         write_frame(aof, frame, ++aof->last_lsn, payload);
     } else {
-        struct aof_slot *slot = queue_slot(aof, frame);
-        buf_put_bytes(&slot->payload, payload);
-        slot->is_filled = true;
-        slot->counted = payload.len + sizeof *slot;
-        aof->queued_bytes += slot->counted;
+        struct aof_reservation *reservation = queue_frame(aof, frame);
+        buf_put_bytes(&reservation->payload, payload);
+        reservation->is_filled = true;
+        reservation->counted = payload.len + sizeof *reservation;
+        aof->queued_bytes += reservation->counted;
     }
 }
 
@@ -143,59 +144,53 @@ static bool is_txn_part(const struct request *r) {
     return (r->flags & REQUEST_IS_PART) && r->to.fanout != NULL;
 }
 
-/* ---- reserved slots ---- */
+/* ---- reservations ---- */
 
-static struct aof_slot *reserve_slot(struct shard *shard, const struct segment_frame *frame) {
+static struct aof_reservation *reserve(struct shard *shard, const struct segment_frame *frame) {
     aof__end_frame(shard->aof); /* I3 */
-    struct aof_slot *slot = queue_slot(shard->aof, frame);
-    track_frame(shard->aof, frame, slot->seq);
-    return slot;
+    struct aof_reservation *reservation = queue_frame(shard->aof, frame);
+    track_frame(shard->aof, frame, reservation->seq);
+    return reservation;
 }
 
-struct aof_slot *aof_reserve_txn_slot(struct shard *shard, uint64_t txn_id,
-                                      const struct shard_set *participants) {
+struct aof_reservation *aof_reserve_part(struct shard *shard, uint64_t txn_id,
+                                         const struct shard_set *participants) {
     if (!shard->aof)
         return NULL;
     struct segment_frame frame = txn_part_frame(shard->aof, txn_id, participants);
-    return reserve_slot(shard, &frame);
+    return reserve(shard, &frame);
 }
 
-struct aof_slot *aof_reserve_slot(struct shard *shard, const struct request *r) {
+struct aof_reservation *aof_reserve(struct shard *shard, const struct request *r) {
     if (!shard->aof || !request_may_write(r))
         return NULL;
     if (is_txn_part(r))
-        return aof_reserve_txn_slot(shard, r->to.fanout->txn_id, &r->to.fanout->participants);
+        return aof_reserve_part(shard, r->to.fanout->txn_id, &r->to.fanout->participants);
     struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = aof_is_always(shard)};
-    return reserve_slot(shard, &frame);
+    return reserve(shard, &frame);
 }
 
-void aof_slot_begin(struct shard *shard, const struct aof_slot *slot) {
-    if (slot)
-        aof__end_frame(shard->aof);
+void aof_enter(struct shard *shard) {
+    aof__end_frame(shard->aof);
 }
 
-void aof_slot_end(struct shard *shard, struct aof_slot *slot) {
-    if (!slot)
-        return;
-    buf_put_bytes(&slot->payload, buf_bytes(&shard->engine.effects));
+void aof_leave(struct shard *shard, struct aof_reservation *reservation) {
+
+    buf_put_bytes(&reservation->payload, buf_bytes(&shard->engine.effects));
     aof__clear_effects(shard->aof);
 }
 
-static void complete_slot(struct aof *aof, struct aof_slot *slot) {
-    slot->is_filled = true;
-    aof__drain(aof);
+void aof_append_reserved(struct aof_reservation *reservation, struct bytes effects) {
+    buf_put_bytes(&reservation->payload, effects);
 }
 
-void aof_slot_append(struct aof_slot *slot, struct bytes effects) {
-    buf_put_bytes(&slot->payload, effects);
-}
-
-uint64_t aof_slot_fill(struct shard *shard, struct aof_slot *slot) {
-    uint64_t seq = slot->seq;
-    bool is_read = slot->payload.len == 0;
+uint64_t aof_fill(struct shard *shard, struct aof_reservation *reservation) {
+    uint64_t seq = reservation->seq;
+    bool is_read = reservation->payload.len == 0;
     bool must_wait =
-        slot->frame.is_always || (is_read ? reads_must_wait(shard->aof) : !shard->aof->is_disabling);
-    complete_slot(shard->aof, slot);
+        reservation->frame.is_always || (is_read ? reads_must_wait(shard->aof) : !shard->aof->is_disabling);
+    reservation->is_filled = true;
+    aof__drain(shard->aof);
     return must_wait ? seq : 0;
 }
 
@@ -203,7 +198,7 @@ uint64_t aof_slot_fill(struct shard *shard, struct aof_slot *slot) {
 
 void aof_begin(struct shard *shard, const struct request *r) {
     struct aof *aof = shard->aof;
-    aof->is_own_frame = r->aof_slot != NULL || is_txn_part(r);
+    aof->is_own_frame = shard_aof_reservation(shard) != NULL || is_txn_part(r);
     if (aof->is_own_frame)
         aof__end_frame(aof);
     else
@@ -214,11 +209,10 @@ void aof_begin(struct shard *shard, const struct request *r) {
 static uint64_t end_own_frame(struct aof *aof, const struct request *r) {
     struct shard *shard = aof->shard;
     aof->is_own_frame = false;
-    if (r->aof_slot) {
-        uint64_t seq = r->aof_slot->seq;
-        aof_slot_end(shard, r->aof_slot);
-        complete_slot(aof, r->aof_slot);
-        return seq;
+    struct aof_reservation *reservation = shard_aof_reservation(shard);
+    if (reservation != NULL) {
+        aof_leave(shard, reservation);
+        return reservation->seq;
     }
     struct segment_frame frame = txn_part_frame(aof, r->to.fanout->txn_id, &r->to.fanout->participants);
     append_frame(aof, &frame, buf_bytes(&shard->engine.effects));
@@ -268,7 +262,7 @@ void aof_request_commit_notice(struct shard *shard, unsigned coordinator) {
 static bool collect_key_hashes(struct shard *shard, const struct request *r, uint64_t *hashes,
                                unsigned *count_out) {
     *count_out = 0;
-    if (r->command->scope == SCOPE_ALL || r->command->id == COMMAND_EXEC)
+    if (r->command->scope == SCOPE_ALL || r->multi != NULL)
         return false;
     if (r->command->scope == SCOPE_KEY && r->hash) {
         hashes[(*count_out)++] = r->hash;

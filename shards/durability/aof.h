@@ -2,8 +2,8 @@
  *
  * The engine collects the effects of one event loop iteration, and they become one frame. A part of a cross-shard
  * transaction gets its own frame, with the transaction id and participants. Frames are in the order in which
- * commands arrived: a request that waits for a locked key reserves a slot (struct aof_slot), and later frames stay
- * in memory until the slot is filled.
+ * commands arrived: a request that waits for a locked key reserves its frame, and later frames stay in memory until
+ * that is filled.
  *
  * Each frame has a log sequence number (LSN). A reply carries the LSN it depends on: a write's own frame or, for a
  * read, the last write to the same key, found in a small hash table. The reply is pending until that frame is
@@ -23,7 +23,7 @@ struct message;
 struct commit_member;
 struct server;
 struct shard;
-struct aof_slot;
+struct aof_reservation;
 
 /* ---- commands ---- */
 
@@ -37,33 +37,33 @@ bool aof_holds_replies(const struct shard *shard);
 void aof_begin_group(struct shard *shard, struct commit_member *member);
 void aof_end_group(struct shard *shard);
 
-/* Call before a write command runs. A transaction part or a request with a reserved slot gets its own frame. */
+/* Call before a write command runs. A transaction part or a request with a reservation gets its own frame. */
 void aof_begin(struct shard *shard, const struct request *request);
 
 /* Call after any command. Returns the LSN that its reply must wait for, or 0, and registers the coordinator for a
  * commit notification. */
 uint64_t aof_end(struct shard *shard, const struct request *request);
 
-/* Reserves a slot for a write that cannot run yet. Store it in request->aof_slot; aof_end fills it. Returns NULL
- * without an AOF or if the request cannot write. */
-struct aof_slot *aof_reserve_slot(struct shard *shard, const struct request *request);
+/* ---- reservations; use them through effect_reservation.h ---- */
 
-/* ---- transactions with lent keys ---- */
+/* Gives the place of a write that cannot run yet. Returns NULL without an AOF or if the request cannot write. */
+struct aof_reservation *aof_reserve(struct shard *shard, const struct request *request);
 
-/* Reserves a slot for this shard's part, to be completed by aof_slot_fill. Returns NULL without an AOF. */
-struct aof_slot *aof_reserve_txn_slot(struct shard *shard, uint64_t txn_id,
-                                      const struct shard_set *participants);
+/* Gives the place of this shard's part of a transaction. Returns NULL without an AOF. */
+struct aof_reservation *aof_reserve_part(struct shard *shard, uint64_t txn_id,
+                                         const struct shard_set *participants);
 
-/* Effects produced between these calls go to `slot`, such as deleting an expired key before it is lent. Both do
- * nothing if `slot` is NULL. */
-void aof_slot_begin(struct shard *shard, const struct aof_slot *slot);
-void aof_slot_end(struct shard *shard, struct aof_slot *slot);
+/* Effects produced between these calls go to `reservation`. */
+void aof_enter(struct shard *shard);
+void aof_leave(struct shard *shard, struct aof_reservation *reservation);
 
-/* Copies RESP-encoded effects to the end of the slot's payload. */
-void aof_slot_append(struct aof_slot *slot, struct bytes effects);
+/* Copies RESP-encoded effects to the end of the reservation's payload. */
+void aof_append_reserved(struct aof_reservation *reservation, struct bytes effects);
 
-/* Takes `slot` and marks it complete. Returns the LSN that the reply must wait for, or 0. */
-uint64_t aof_slot_fill(struct shard *shard, struct aof_slot *slot);
+/* Takes `reservation` and marks it complete. Returns the LSN that the reply must wait for, or 0. */
+uint64_t aof_fill(struct shard *shard, struct aof_reservation *reservation);
+
+/* ---- what a reply waits for ---- */
 
 /* Records that frame `lsn` writes the key with this hash. */
 void aof_track_write(struct shard *shard, uint64_t hash, uint64_t lsn);
@@ -170,8 +170,8 @@ void aof_fail_permanently(struct shard *shard, enum err fault);
 
 /* ---- detached AOF ----
  *
- * While it is being enabled or disabled, the AOF has no file and discards its frames. Waiting requests still reserve
- * slots, so that all have one when the first segment begins and none has one when the AOF is freed. */
+ * While it is being enabled or disabled, the AOF has no file and discards its frames. Waiting requests still make
+ * reservations, so that all have one when the first segment begins and none has one when the AOF is freed. */
 
 /* Opens a detached AOF. No request may be in progress on the shard. */
 void aof_open_detached(struct shard *shard, struct io_fs *fs);
@@ -179,8 +179,8 @@ void aof_open_detached(struct shard *shard, struct io_fs *fs);
 /* True if the AOF exists and has no file. */
 bool aof_is_detached(const struct shard *shard);
 
-/* Frees a detached AOF if no key is locked, no slot is reserved and all frames are committed. Otherwise call again
- * later. */
+/* Frees a detached AOF if no key is locked, no reservation is open and all frames are committed. Otherwise call
+ * again later. */
 void aof_try_close_detached(struct shard *shard);
 
 /* For INFO; all zero without an AOF. */

@@ -3,8 +3,8 @@
  * The script's effects are incomplete and must not be written. But the other shards continue, and a power loss
  * truncates all segments to the last common marker. Markers are therefore appended during the script, ahead of its
  * effects. Effects of earlier commands in the same buffer become a frame first.
- *   I1  Requests that arrived before a marker precede it in the AOF. A marker is therefore appended only if no slot
- *       is unfilled and the caller has rejected the requests waiting in the inbox. */
+ *   I1  Requests that arrived before a marker precede it in the AOF. A marker is therefore appended only if no
+ *       reservation is unfilled and the caller has rejected the requests waiting in the inbox. */
 #include "core/exec/exec.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"

@@ -12,7 +12,7 @@
 
 enum { AOF_LAST_WRITES = 32768 };
 
-struct aof_slot {
+struct aof_reservation {
     struct link link;
     struct segment_frame frame;
     uint64_t seq;
@@ -25,7 +25,7 @@ struct aof {
     struct shard *shard;
     struct aof_writer writer;
     enum aof_sync sync;
-    struct link queue; /* struct aof_slot (I1) */
+    struct link queue; /* struct aof_reservation (I1) */
     size_t queued_bytes;
     uint64_t last_lsn; /* I2 */
     size_t seen;       /* bytes of pending effects already attributed to a command or to floor_lsn (I4) */
@@ -41,8 +41,8 @@ struct aof {
     uint64_t marker_lsn, marker_epoch;
     uint64_t next_marker_lsn, next_marker_epoch;
     /* Segment rotation. */
-    struct aof_rotation *rotation;  /* NULL: no rotation in progress */
-    struct aof_slot *rotation_slot; /* the boundary in `queue`; never filled */
+    struct aof_rotation *rotation;             /* NULL: no rotation in progress */
+    struct aof_reservation *rotation_boundary; /* the boundary in `queue`; never filled */
     bool is_rotation_reported;
     bool is_disabling; /* the AOF is being disabled: new replies do not wait for it */
     bool is_closing;   /* no reply is held any more, and other shards may have stopped */
@@ -78,7 +78,7 @@ void aof__put_marker(struct aof *aof, uint64_t epoch, uint64_t settled);
 /* During a rotation: calls on_complete once the old segment is complete. On the shard's own thread. */
 void aof__check_rotation(struct aof *aof);
 
-/* Moves the filled slots at the head of the queue to the writer. */
+/* Moves the filled reservations at the head of the queue to the writer. */
 void aof__drain(struct aof *aof);
 
 /* Commits what the writer has stored, and releases the replies that waited for it. */

@@ -15,7 +15,7 @@
  * An initial rewrite, which enables the AOF at run time, has no old files to fall back on. It skips `close`, keeps
  * temporary file names until `finish`, and adds a step before `snapshot`:
  *   fence     Every shard waits twice for all earlier requests. The first fence opens a detached AOF. After the
- *             second, every waiting request has a reserved slot and is thus clearly before or after the snapshot
+ *             second, every waiting request has a reservation and is thus clearly before or after the snapshot
  *             point.
  *
  * The base is renamed after the manifest that lists it is written; recovery completes an interrupted rename.

@@ -1,7 +1,7 @@
 /* aof_rotate.c: switches a shard to a new AOF segment while commands keep running.
  *
- * The boundary is a slot in the frame queue (aof.c) that is never filled, so later frames stay in memory. When it
- * reaches the head of the queue, the writer has all frames of the old segment. Once they are durable the requester
+ * The boundary is a reservation in the frame queue (aof.c) that is never filled, so later frames stay in memory. When
+ * it reaches the head of the queue, the writer has all frames of the old segment. Once they are durable the requester
  * is notified, updates the manifest, and commits or aborts the rotation.
  *   I1  LSNs (in pending replies and commit groups) continue across a rotation. Only the seq numbers in the file
  *       restart at 1 (aof_writer.h). */
@@ -16,9 +16,9 @@ void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation) {
     must(aof->rotation == NULL);
     aof__end_frame(aof);
     aof->rotation = rotation;
-    aof->rotation_slot = mem_zalloc(sizeof *aof->rotation_slot);
+    aof->rotation_boundary = mem_zalloc(sizeof *aof->rotation_boundary);
     aof->is_rotation_reported = false;
-    link_push_back(&aof->queue, &aof->rotation_slot->link);
+    link_push_back(&aof->queue, &aof->rotation_boundary->link);
 }
 
 /* All shards do this at the same point of the serial order, so none waits for another to commit a later frame. */
@@ -40,7 +40,7 @@ static void report_rotation(struct aof *aof, bool is_lost) {
  * rotation instead of waiting for a retry, because the rewrite itself may be filling the disk. */
 void aof__check_rotation(struct aof *aof) {
     struct aof_writer *w = &aof->writer;
-    if (aof->is_rotation_reported || aof->queue.next != &aof->rotation_slot->link)
+    if (aof->is_rotation_reported || aof->queue.next != &aof->rotation_boundary->link)
         return;
     if (w->fault != ERR_OK) {
         if (aof_writer_is_idle(w))
@@ -62,10 +62,10 @@ void aof__check_rotation(struct aof *aof) {
 
 /* Removes the boundary and passes the buffered frames to the writer. */
 static void end_rotation(struct aof *aof) {
-    link_remove(&aof->rotation_slot->link);
-    mem_free(aof->rotation_slot);
+    link_remove(&aof->rotation_boundary->link);
+    mem_free(aof->rotation_boundary);
     aof->rotation = NULL;
-    aof->rotation_slot = NULL;
+    aof->rotation_boundary = NULL;
     aof__drain(aof);
 }
 

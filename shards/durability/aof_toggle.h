@@ -1,7 +1,7 @@
 /* aof_toggle.h: enables and disables the AOF at run time (CONFIG SET appendonly).
  *
  * Enabling runs an initial rewrite (aof_rewrite.h). To disable, all shards end their segments at the same point of
- * the serial order, discard later frames and free the AOF once no request has a reserved slot. The files are kept.
+ * the serial order, discard later frames and free the AOF once no request has a reservation. The files are kept.
  *
  * After a failed fsync the AOF is disabled and enabled again automatically. */
 #pragma once

@@ -45,7 +45,7 @@ static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
     return is_empty;
 }
 
-/* A locked key must not expire: the DEL would follow the reserved AOF slots of the waiting requests and undo their
+/* A locked key must not expire: the DEL would follow the reservations of the waiting requests and undo their
  * writes on replay. A replica expires only what its own clients have written. */
 static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
     const struct cycle *t = ctx;

@@ -20,14 +20,14 @@ enum {
     VICTIM_LAZY_FREE_KEYS = 16, /* the work that this effort counts as */
 };
 
-/* A DEL must reach the AOF in execution order. Inside a request that has waited, it goes into the slot reserved on
+/* A DEL must reach the AOF in execution order. Inside a request that has waited, it goes into the place reserved on
  * arrival, which is in order only if no later request has run (ADR 10). */
 static bool victim_is_locked(const void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
-    bool is_in_slot = shard->current != NULL && shard->current->aof_slot != NULL;
+    bool is_reserved = shard_aof_reservation(shard) != NULL;
     if (shard->holder != NULL && shard->holder->is_barrier)
-        return !is_in_slot && shard->aof != NULL;
-    return is_in_slot || key_locks_is_locked(&shard->locks, hash);
+        return !is_reserved && shard->aof != NULL;
+    return is_reserved || key_locks_is_locked(&shard->locks, hash);
 }
 
 struct evict_source eviction_victim_source(struct shard *shard) {

@@ -90,8 +90,7 @@ bool migration_is_paused(struct shard *shard, const struct multi_batch *queue, c
 }
 
 bool migration_postpone_write(struct shard *shard, struct conn *conn, const struct conn_request *request) {
-    const struct multi_batch *queue =
-        conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
+    const struct multi_batch *queue = multi_executed(conn, request->command);
     bool is_paused = migration_is_paused(shard, queue, request->command, request->argc, request->argv);
     if (is_paused)
         conn_suspend(conn, SUSPEND_MIGRATION);

@@ -5,12 +5,14 @@
 #include "core/base/keyhash.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
+#include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/topics.h"
 #include "shards/request/deferred.h"
 #include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_check.h"
@@ -183,25 +185,47 @@ void cmd_sunsubscribe(struct exec *x) {
 
 /* ---- publishing ---- */
 
-/* Once per message, although several shards may deliver it. nested_run does this inside EXEC and scripts. */
+/* Once per message, although several shards may deliver it. */
 static void propagate_message(const struct exec *x) {
     const struct shard *shard = x->host;
-    if (x->is_nested)
-        return;
-    if (shard->server->gossip && shard->current->to.coordinator == shard->index)
+    const struct reply_to *to = &shard->current->to;
+    if (!shard->server->gossip) {
+        if (x->is_nested || to->part == 0)
+            effect_put_for_replicas(x, (struct effect){.db = x->db, .argc = x->argc, .argv = x->argv});
+    } else if (x->is_nested ? x->undo == NULL : to->coordinator == shard->index) {
+        /* With an undo log, notify_release_held does this. */
         shard->server->hooks->publish_to_cluster(shard->server, x->command, x->argv[1], x->argv[2]);
-    else if (!shard->server->gossip && shard->current->to.part == 0)
-        effect_put_for_replicas(x, (struct effect){.db = x->db, .argc = x->argc, .argv = x->argv});
+    }
+}
+
+/* Returns the number of receivers. Subscribers that are out of reach cause a retry. Without an undo log this is a
+ * command of EXEC, which was routed to all that had subscribed by then (route_plan.c). */
+static uint64_t publish_nested(const struct exec *x) {
+    const struct server *server = ((const struct shard *)x->host)->server;
+    struct shard_set later_subscribers = {{0}};
+    uint64_t count = 0;
+    if (x->engines != NULL) {
+        for (unsigned i = 0; i < server->shard_count; i++)
+            count += pubsub_deliver(server->shards[i], pubsub_kind(x->command), x->argv[1], x->argv[2]);
+    } else if (x->undo != NULL) {
+        count = publish_txn_count(x, x->command, x->argv[1], &x->undo->missed_subscribers);
+        notify_hold_message(x->undo, x->command, x->argv);
+    } else {
+        count = publish_txn_count(x, x->command, x->argv[1], &later_subscribers);
+        publish_txn_send(x, x->command, x->argv[1], x->argv[2]);
+    }
+    return count;
 }
 
 void cmd_publish(struct exec *x) {
     propagate_message(x);
-    resp_int(x->out, (int64_t)pubsub_deliver(x->host, CONN_CHANNELS, x->argv[1], x->argv[2]));
+    uint64_t count = x->is_nested ? publish_nested(x)
+                                  : pubsub_deliver(x->host, pubsub_kind(x->command), x->argv[1], x->argv[2]);
+    resp_int(x->out, (int64_t)count);
 }
 
 void cmd_spublish(struct exec *x) {
-    propagate_message(x);
-    resp_int(x->out, (int64_t)pubsub_deliver(x->host, CONN_SHARD_CHANNELS, x->argv[1], x->argv[2]));
+    cmd_publish(x);
 }
 
 /* ---- PUBSUB ---- */

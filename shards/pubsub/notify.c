@@ -28,6 +28,7 @@ struct notify_event {
     size_t fields_len;
     int db;
     enum conn_topic_kind kind; /* of a message */
+    struct push_cause cause;
 };
 
 /* The events for one shard. */
@@ -139,18 +140,21 @@ static void notify_deliver(struct shard *shard, const struct key_event *e) {
 
 static void notify_arrive(struct shard *shard, struct message *message) {
     struct notify_batch *batch = CONTAINER_OF(message, struct notify_batch, message);
+    struct push_cause outer = shard->cause;
     for (size_t at = 0; at < batch->len;) {
         struct notify_event header;
         memcpy(&header, batch->events + at, sizeof header);
         struct key_event e = {.db = header.db, .name = header.name};
         e.key = bytes_of(batch->events + at + sizeof header, header.key_len);
         e.fields = bytes_of(e.key.ptr + e.key.len, header.fields_len);
+        shard->cause = header.cause;
         if (e.name != NULL)
             notify_deliver(shard, &e);
         else
             (void)pubsub_deliver(shard, header.kind, e.key, e.fields);
         at += sizeof header + e.key.len + e.fields.len;
     }
+    shard->cause = outer;
     struct message *then = batch->then;
     mem_free(batch);
     if (then != NULL)
@@ -193,6 +197,7 @@ static void notify_put(struct notify_batch *batch, struct bytes text) {
 /* Returns true if the batch is full. */
 static bool notify_collect(struct shard *shard, unsigned to, struct notify_event e, struct bytes key,
                            struct bytes payload) {
+    e.cause = shard_get_cause(shard);
     e.key_len = key.len;
     e.fields_len = payload.len;
     struct notify_batch *batch = notify_get_batch(shard, to, sizeof e + key.len + payload.len);

@@ -6,8 +6,8 @@
  *       or by closing. So all counts in the request are of one moment, and equal the receivers.
  *   I3  Each part holds a reference, and so does the runner.
  *
- * UNSUBSCRIBE waits in its connection's input. If it queued for the lock it would have a reply slot, and the messages
- * would follow its reply.
+ * UNSUBSCRIBE waits in its connection's input. If it queued for the lock it would have a reply position, and the
+ * messages would follow its reply.
  *
  * There is no deadlock, because these locks are requested in the same order as all others (key_locks.h). A runner that
  * owns the keys has no part: its request may wait as a barrier, which excludes the part's lock. */
@@ -88,7 +88,7 @@ bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publi
             continue;
         struct publish_part *part = &txn->parts[txn->part_count++];
         *part = (struct publish_part){.callback.run = on_lock_requested, .txn = txn, .shard = to};
-        callback_send(shard, to, &part->callback, txn->part_count, 0);
+        outbox_add_callback(shard, to, &part->callback, txn->part_count, 0);
     }
     txn->pending = txn->part_count;
     atomic_init(&txn->refs, txn->part_count + 1); /* I3 */

@@ -260,7 +260,7 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
         if (UNLIKELY(shard->pubsub->skips_ports) && conn->is_shard_port)
             continue;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
-        conn_push_span(conn, buf_span_all(text));
+        shard_push(shard, conn, buf_span_all(text));
     }
     buf_clear(text, PUBSUB_KEEP_BYTES);
 }

@@ -3,10 +3,10 @@
  *   I1  engine_ops.on_changed is set while any key is tracked or broadcasting is on (shard_observe_changes).
  *   I2  Messages identify clients by ID and are dropped if the client is gone.
  *   I3  Push messages normally overtake a blocked command, but invalidations caused by that command must follow its
- *       reply. They arrive first, so the executing shard flags them (was_blocked).
+ *       reply. They arrive first, and their cause tells them apart.
  *
  * An invalidation cannot overtake a read's reply, because the owner sends both to the same inbox. Within one batch
- * the invalidation arrives first, but the reply slot is still open then, and pushes wait behind open slots
+ * the invalidation arrives first, but the reply position is still open then, and pushes wait behind open positions
  * (net/reply_order.h). FLUSHALL is an ordered multicast, so each shard notifies its own clients. */
 #include "shards/pubsub/tracking.h"
 
@@ -25,8 +25,7 @@ enum {
 /* An invalidation of one key for its readers on one shard. */
 struct tracking_change {
     struct message message;
-    uint64_t writer;  /* ID of the writing client; 0: none */
-    bool was_blocked; /* the writer was blocked; its reply follows (I3) */
+    struct push_cause cause;
     uint32_t count;
     uint32_t name_len;
     uint64_t conns[]; /* then the name */
@@ -94,7 +93,7 @@ static void tracking_push(struct conn *conn, struct bytes keys, bool is_redirect
         resp_bulk_cstr(&out, "__redis__:invalidate");
     }
     resp_raw(&out, keys.len ? keys : tracking_null(conn));
-    conn_push(conn, buf_bytes(&text));
+    shard_push(conn->host->ctx, conn, buf_span_all(&text));
     buf_deinit(&text);
 }
 
@@ -171,10 +170,11 @@ static void tracking_invalidate_readers(struct shard *shard, const struct tracki
     for (uint32_t i = 0; i < c->count; i++) {
         struct conn *conn = shard_find_conn(shard, c->conns[i]); /* I2 */
         if (!conn || !conn->tracking || (conn->tracking & CONN_TRACKING_BROADCAST) ||
-            ((conn->tracking & CONN_TRACKING_NOLOOP) && conn->id == c->writer))
+            ((conn->tracking & CONN_TRACKING_NOLOOP) && conn->id == c->cause.conn_id))
             continue;
-        if (c->was_blocked && conn->id == c->writer)
-            conn->is_served = conn->blocked_client != NULL; /* I3 */
+        if (conn->blocked_client != NULL && conn->id == c->cause.conn_id &&
+            c->cause.position + 1 == conn->order.next)
+            conn->is_served = true; /* I3 */
         tracking_send_invalidation(shard, conn, buf_bytes(&keys));
     }
     buf_deinit(&keys);
@@ -182,17 +182,18 @@ static void tracking_invalidate_readers(struct shard *shard, const struct tracki
 
 static void tracking_change_arrive(struct shard *shard, struct message *message) {
     struct tracking_change *c = CONTAINER_OF(message, struct tracking_change, message);
+    struct push_cause outer = shard->cause;
+    shard->cause = c->cause;
     tracking_invalidate_readers(shard, c);
+    shard->cause = outer;
     mem_free(c);
 }
 
-static struct tracking_change *tracking_change_new(const struct tracked_key *key, uint64_t writer,
-                                                   bool was_blocked, unsigned shard) {
+static struct tracking_change *tracking_change_new(const struct tracked_key *key, struct push_cause cause,
+                                                   unsigned shard) {
     struct tracking_change *c = mem_alloc(sizeof *c + key->count * sizeof c->conns[0] + key->name_len);
-    *c = (struct tracking_change){.message.run = tracking_change_arrive,
-                                  .writer = writer,
-                                  .was_blocked = was_blocked,
-                                  .name_len = key->name_len};
+    *c = (struct tracking_change){
+        .message.run = tracking_change_arrive, .cause = cause, .name_len = key->name_len};
     for (uint32_t i = 0; i < key->count; i++)
         if (tracking_table_reader_shard(key->readers[i]) == shard)
             c->conns[c->count++] = tracking_table_reader_conn(key->readers[i]);
@@ -201,35 +202,30 @@ static struct tracking_change *tracking_change_new(const struct tracked_key *key
 }
 
 /* Sends the invalidation to each shard with readers. Takes the key. */
-static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key, uint64_t writer) {
+static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key, struct push_cause cause) {
     struct shard_set shards = {{0}};
     for (uint32_t i = 0; i < key->count; i++)
         shard_set_add(&shards, tracking_table_reader_shard(key->readers[i]));
     for (unsigned to = shard_set_next(&shards, 0); to < SHARDS_MAX; to = shard_set_next(&shards, to + 1)) {
-        struct tracking_change *c = tracking_change_new(key, writer, shard->is_retry, to);
-        if (to == shard->index)
-            tracking_change_arrive(shard, &c->message);
+        struct tracking_change *c = tracking_change_new(key, cause, to);
+        if (to == shard->index || shard->pubsub->is_global)
+            tracking_change_arrive(shard->server->shards[to], &c->message);
         else
             shard_send(shard, to, &c->message);
     }
     tracking_table_free_key(key);
 }
 
-static uint64_t tracking_writer(const struct shard *shard) {
-    const struct request *r = shard->current;
-    return r && r->to.conn ? r->to.conn->id : shard->tracking->changed_by;
-}
-
 void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash) {
     struct tracking *t = shard->tracking;
-    uint64_t writer = tracking_writer(shard);
+    struct push_cause cause = shard_get_cause(shard);
     struct tracked_key *known = t->table.keys.count ? tracking_table_take(&t->table, key, hash) : NULL;
     if (known) {
         tracking_publish(shard);
-        tracking_invalidate_key(shard, known, writer);
+        tracking_invalidate_key(shard, known, cause);
     }
     if (t->is_broadcasting)
-        t->is_broadcasting = tracking_broadcast(shard, key, hash, writer);
+        t->is_broadcasting = tracking_broadcast(shard, key, hash, cause.conn_id);
     if (UNLIKELY(!tracking_is_on(t)))
         shard_observe_changes(shard, &t->is_observing, false); /* I1 */
 }
@@ -276,23 +272,11 @@ void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, u
     tracking_enforce_limit(shard);
 }
 
-void tracking_note_read(struct shard *shard, const struct request *r) {
-    if (!tracking_is_read(r->command))
-        return; /* nested commands record their own reads */
-    struct command_keys keys;
-    command_keys_init(&keys);
-    if (command_keys_find(r->command, r->argc, r->argv, &keys))
-        for (int i = 0; i < keys.count; i++) {
-            struct bytes key = r->argv[keys.index[i]];
-            tracking_note_key(shard, tracking_reader(r), key, keyhash_hash(key, shard->engine.hash_seed));
-        }
-    command_keys_deinit(&keys);
-}
-
 static void tracking_evict(struct shard *shard, uint64_t count) {
     struct tracking_table *known = &shard->tracking->table;
     for (uint64_t i = 0; i < count && i < TRACKING_EVICT_MAX && known->keys.count != 0; i++)
-        tracking_invalidate_key(shard, tracking_table_take_any(known, rng_next(&shard->engine.rng)), 0);
+        tracking_invalidate_key(shard, tracking_table_take_any(known, rng_next(&shard->engine.rng)),
+                                (struct push_cause){0});
     tracking_publish(shard);
 }
 

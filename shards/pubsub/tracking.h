@@ -24,7 +24,6 @@ struct conn;
 struct tracking {
     struct tracking_table table;            /* this shard's keys and their readers */
     struct hashtable changed;               /* keys to broadcast at the end of the iteration */
-    uint64_t changed_by;                    /* ID of the client whose transaction is being applied, or 0 */
     struct link dropped;                    /* flushed tables waiting for lazy free */
     bool is_broadcasting;                   /* some shard may have BCAST clients */
     uint64_t flushed_at;                    /* sequence number of the last flush command */
@@ -53,8 +52,7 @@ uint8_t tracking_flag(struct conn *conn, const struct command *command);
 /* The same for the rest of a transaction, after CLIENT TRACKING or CLIENT CACHING has run in it. */
 uint8_t tracking_flag_in_exec(struct conn *conn);
 
-/* Record all keys that a REQUEST_TRACK command has read on this shard, or a single key. */
-void tracking_note_read(struct shard *shard, const struct request *request);
+/* Records that `reader` has read a key of this shard. */
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash);
 
 /* Returns the reader ID (tracking_table.h) of the request's client. */

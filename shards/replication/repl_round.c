@@ -81,7 +81,7 @@ bool repl_round__merge_rest(struct server *server) {
     struct repl_segment *segments[SHARDS_MAX] = {0};
     for (unsigned i = 0; i < server->shard_count; i++) {
         const struct repl_segment *open = server->shards[i]->repl_log->segment;
-        if (open != NULL && open->open_slots != 0)
+        if (open != NULL && open->open_reservations != 0)
             return false;
     }
     for (unsigned i = 0; i < server->shard_count; i++)

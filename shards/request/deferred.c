@@ -39,7 +39,5 @@ struct deferred *deferred_begin(struct exec *x) {
     struct shard *shard = x->host;
     must(shard->current != NULL && !x->is_deferred);
     x->is_deferred = true;
-    struct deferred *p = deferred_new(shard, shard->current);
-    p->request.aof_slot = NULL; /* the current execution fills the slot */
-    return p;
+    return deferred_new(shard, shard->current);
 }

@@ -9,6 +9,7 @@
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/request.h"
+#include "shards/runtime/shard.h"
 
 struct deferred {
     struct message message;
@@ -22,10 +23,10 @@ struct deferred {
     uint64_t lsn;
     /* Called when it gets its key locks, before `conditions` is checked. May be NULL. */
     void (*on_locked)(struct shard *shard, struct deferred *deferred);
-    unsigned conditions;          /* that it waits for besides its key locks (lock_wait.h) */
-    struct repl_chunk *repl_slot; /* reserved while it waits for key locks; may be NULL */
-    bool is_refused;              /* already rejected; stays queued until it gets its locks */
-    struct link link;             /* in the list of whoever holds it, such as shard->waiting_for_keys */
+    unsigned conditions;                   /* that it waits for besides its key locks (lock_wait.h) */
+    struct effect_reservation reservation; /* while it waits for key locks */
+    bool is_refused;                       /* already rejected; stays queued until it gets its locks */
+    struct link link; /* in the list of whoever holds it, such as shard->waiting_for_keys */
 };
 
 /* Gives a copy of the request. */

@@ -12,13 +12,13 @@
 #include "shards/stats/commandlog.h"
 
 /* One allocation: the fan-out, `part_max` parts, and a part index for each of `key_count` keys. */
-struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
-                          const struct request *request, unsigned part_max, int key_count) {
+struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
+                          int key_count) {
     struct fanout *f =
         mem_alloc(sizeof *f + part_max * sizeof *f->parts + (size_t)key_count * sizeof *f->key_part);
     *f = (struct fanout){
-        .conn = conn,
-        .slot = slot,
+        .conn = request->to.conn,
+        .position = request->to.position,
         .command = request->command,
         .proto = request->proto,
         .txn_id = shard_next_txn_id(shard),
@@ -48,8 +48,11 @@ void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const str
     struct request r = *request;
     unsigned owner = f->parts[part].shard;
     r.flags |= REQUEST_IS_PART;
-    r.to = (struct reply_to){
-        .conn = f->conn, .fanout = f, .part = (uint16_t)part, .coordinator = (uint16_t)shard->index};
+    r.to = (struct reply_to){.conn = f->conn,
+                             .position = f->position,
+                             .fanout = f,
+                             .part = (uint16_t)part,
+                             .coordinator = (uint16_t)shard->index};
     outbox_add_part(shard, owner, &r);
 }
 
@@ -70,11 +73,10 @@ static void fanout_find_parts(struct shard *shard, struct fanout *f, const struc
 }
 
 /* The arguments of all parts are written side by side, in one pass over the keys. */
-void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                  const struct command_keys *keys) {
+void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *keys) {
     unsigned shard_count = shard->server->shard_count;
     unsigned part_max = (unsigned)keys->count < shard_count ? (unsigned)keys->count : shard_count;
-    struct fanout *f = fanout_new(shard, conn, slot, request, part_max, keys->count);
+    struct fanout *f = fanout_new(shard, request, part_max, keys->count);
     int key_counts[SHARDS_MAX];
     fanout_find_parts(shard, f, request, keys, key_counts);
     int first = request->command->keys[0].first;
@@ -103,9 +105,8 @@ void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const s
     mem_free(argv);
 }
 
-void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                      const struct shard_set *shards) {
-    struct fanout *f = fanout_new(shard, conn, slot, request, shard_set_count(shards), 0);
+void fanout_multicast(struct shard *shard, const struct request *request, const struct shard_set *shards) {
+    struct fanout *f = fanout_new(shard, request, shard_set_count(shards), 0);
     for (unsigned to = shard_set_next(shards, 0); to < SHARDS_MAX; to = shard_set_next(shards, to + 1))
         fanout_add_part(f, to);
     for (unsigned part = 0; part < f->part_count; part++)
@@ -151,7 +152,7 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
         fanout_merge(f, &out, &shard->engine.rng);
     if (UNLIKELY(buf_size(&shard->scratch) >= shard->large_output_bytes))
         fanout_log_large_reply(shard, f, buf_size(&shard->scratch));
-    reply_deliver_merged(shard, f->conn, f->slot, buf_span_all(&shard->scratch), sources, f->part_count);
+    reply_deliver_merged(shard, f->conn, f->position, buf_span_all(&shard->scratch), sources, f->part_count);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     fanout_free(f);
 }

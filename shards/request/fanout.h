@@ -27,7 +27,7 @@ struct fanout_part {
 
 struct fanout {
     struct conn *conn;
-    uint64_t slot;
+    uint64_t position;
     const struct command *command;
     uint64_t txn_id; /* identifies the transaction in the participants' AOFs */
     struct shard_set participants;
@@ -46,17 +46,16 @@ struct fanout {
     void *ctx;
 };
 
-/* Routes a SCOPE_SPLIT command whose keys (argv positions in `keys`) have several owners. Takes the slot. */
-void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                  const struct command_keys *keys);
+/* Routes a SCOPE_SPLIT command whose keys (argv positions in `keys`) have several owners. The reply goes to
+ * request->to. */
+void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *keys);
 
-/* Routes a command to every shard of the set, with all its arguments. Takes the slot. */
-void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                      const struct shard_set *shards);
+/* Routes a command to every shard of the set, with all its arguments. The reply goes to request->to. */
+void fanout_multicast(struct shard *shard, const struct request *request, const struct shard_set *shards);
 
-/* For other kinds of fan-out: allocate it, which takes the slot, add its parts, then send each, in order. */
-struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
-                          const struct request *request, unsigned part_max, int key_count);
+/* For other kinds of fan-out: allocate it, add its parts, then send each, in order. */
+struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
+                          int key_count);
 unsigned fanout_add_part(struct fanout *fanout, unsigned owner);
 void fanout_send(struct shard *shard, struct fanout *fanout, unsigned part, const struct request *request);
 

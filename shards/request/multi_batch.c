@@ -40,13 +40,6 @@ void multi_batch_add(struct multi_batch *batch, const struct command *command, i
     batch->subscribes |= command->scope == SCOPE_CONN && command->group == GROUP_PUBSUB;
 }
 
-struct multi_batch *multi_batch_of(int argc, const struct bytes *argv) {
-    struct multi_batch *batch;
-    must(argc == 2 && argv[1].len == sizeof batch);
-    memcpy(&batch, argv[1].ptr, sizeof batch);
-    return batch;
-}
-
 unsigned multi_batch_key_hashes(const struct multi_batch *batch, uint64_t seed, uint64_t *hashes,
                                 unsigned max) {
     for (unsigned i = 0; i < batch->keys.count && i < max; i++)

@@ -1,7 +1,7 @@
 /* multi_batch.h: the commands queued between MULTI and EXEC.
  *
- * The coordinator fills the batch. After EXEC its commands are constant, its address is the only argument of the
- * EXEC request, and the executing shard frees it. Sending a transaction of any length therefore costs as much as
+ * The coordinator fills the batch. After EXEC its commands are constant, it travels as request.multi,
+ * and the executing shard frees it. Sending a transaction of any length therefore costs as much as
  * sending a GET. Each part of a one-phase transaction has a batch of its own, which the coordinator frees.
  *
  * `keys` holds the keys of all commands and of WATCH, with databases that account for queued SELECTs. */
@@ -49,9 +49,6 @@ void multi_batch_free(struct multi_batch *batch);
 /* Copies the arguments, or shares those in `blobs` (may be NULL). */
 void multi_batch_add(struct multi_batch *batch, const struct command *command, int argc,
                      const struct bytes *argv, const struct blob_list *blobs);
-
-/* Returns the batch that the arguments of an EXEC request point to. */
-struct multi_batch *multi_batch_of(int argc, const struct bytes *argv);
 
 /* The key by which escalations.h records it; empty if there is none. */
 static inline struct bytes multi_batch_first_key(const struct multi_batch *batch) {

@@ -47,8 +47,8 @@ static void pending_replies_release(struct pending_reply_queue *q, uint64_t lsn,
             return;
         q->head++;
         if (UNLIKELY(is_failed))
-            reply_order_replace(&p.conn->order, p.slot, p.reply_bytes, bytes_cstr(error));
-        if (reply_order_commit(&p.conn->order, p.slot, &p.conn->out) && !p.conn->close_asap)
+            reply_order_replace(&p.conn->order, p.position, p.reply_bytes, bytes_cstr(error));
+        if (reply_order_commit(&p.conn->order, p.position, &p.conn->out) && !p.conn->close_asap)
             conn_schedule_flush(p.conn);
         reply_check_resume(p.conn);
         conn_release(p.conn, 1);

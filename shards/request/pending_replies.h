@@ -1,6 +1,6 @@
 /* pending_replies.h: replies that wait until the AOF frames they depend on are committed (ADR 40).
  *
- * A reply from shard S carries the LSN in S's AOF that it depends on. The coordinator holds the reply in its slot
+ * A reply from shard S carries the LSN in S's AOF that it depends on. The coordinator holds the reply in its position
  * until S reports that this LSN is committed. There is one FIFO queue per source shard.
  *
  * Owner: the coordinating shard. */
@@ -16,7 +16,7 @@ struct conn;
 struct pending_reply {
     uint64_t lsn;
     struct conn *conn; /* kept alive by its in_flight */
-    uint64_t slot;
+    uint64_t position;
     size_t reply_bytes;
 };
 

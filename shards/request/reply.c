@@ -1,4 +1,4 @@
-/* reply.c: fills reply slots, holds uncommitted replies and resumes suspended connections.
+/* reply.c: fills reply positions, holds uncommitted replies and resumes suspended connections.
  *
  * A connection suspended for too many commands in flight goes on the resume list once half of them have replied.
  * Only the event loop resumes parsing, because this code may run during a visit.
@@ -42,19 +42,19 @@ void reply_group_end(const struct reply_group *group) {
     conn_release(conn, group->count);
 }
 
-void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot, struct buf_span reply,
+void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t position, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count) {
     uint32_t pending = 0;
     for (unsigned i = 0; i < source_count; i++) {
         if (sources[i].lsn &&
             pending_replies_must_hold(shard->pending_replies, sources[i].from, sources[i].lsn)) {
             pending_replies_add(shard->pending_replies, sources[i].from,
-                                &(struct pending_reply){sources[i].lsn, conn, slot, reply.text.len});
+                                &(struct pending_reply){sources[i].lsn, conn, position, reply.text.len});
             pending++;
         }
     }
     struct reply_group group = {.conn = conn, .count = 1, .largest = buf_span_size(reply)};
-    reply_order_fill(&conn->order, slot, reply, pending, &conn->out);
+    reply_order_fill(&conn->order, position, reply, pending, &conn->out);
     reply_group_end(&group);
 }
 
@@ -66,5 +66,5 @@ void reply_deliver(struct shard *shard, const struct reply_to *to, struct buf_sp
         return;
     }
     struct reply_source source = {from, lsn};
-    reply_deliver_merged(shard, to->conn, to->slot, reply, &source, lsn ? 1 : 0);
+    reply_deliver_merged(shard, to->conn, to->position, reply, &source, lsn ? 1 : 0);
 }

@@ -24,9 +24,9 @@ struct reply_group {
     size_t largest;
 };
 
-/* Copies a reply into slot `slot` of the group's connection. */
-static inline void reply_group_put(struct reply_group *group, uint64_t slot, struct bytes reply) {
-    reply_order_fill_batched(&group->conn->order, slot, reply, &group->conn->out);
+/* Copies a reply into position `position` of the group's connection. */
+static inline void reply_group_put(struct reply_group *group, uint64_t position, struct bytes reply) {
+    reply_order_fill_batched(&group->conn->order, position, reply, &group->conn->out);
     group->count++;
     if (reply.len > group->largest)
         group->largest = reply.len;
@@ -49,5 +49,5 @@ struct reply_source {
 };
 
 /* Like reply_deliver, for a reply that depends on the AOFs of several shards. */
-void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot, struct buf_span reply,
+void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t position, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count);

@@ -17,8 +17,8 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *r, 
         hashes[0] = KEY_LOCKS_SUBSCRIBERS;
         return 1;
     }
-    if (r->command->id == COMMAND_EXEC)
-        return multi_batch_key_hashes(multi_batch_of(r->argc, r->argv), shard->engine.hash_seed, hashes, max);
+    if (r->multi != NULL)
+        return multi_batch_key_hashes(r->multi, shard->engine.hash_seed, hashes, max);
     struct command_keys keys;
     command_keys_init(&keys);
     unsigned count = 0;
@@ -38,9 +38,9 @@ static bool has_undeclared_keys(struct shard *shard, const struct command *comma
 }
 
 bool request_has_undeclared_keys(struct shard *shard, const struct request *r) {
-    if (r->command->id != COMMAND_EXEC)
+    if (r->multi == NULL)
         return has_undeclared_keys(shard, r->command, r->argc, r->argv);
-    const struct multi_batch *batch = multi_batch_of(r->argc, r->argv);
+    const struct multi_batch *batch = r->multi;
     for (unsigned i = 0; i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
         if (has_undeclared_keys(shard, item->command, item->argc, item->argv))

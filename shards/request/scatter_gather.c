@@ -4,7 +4,7 @@
  * order relative to commands is guaranteed.
  *
  *   I1  Only the initiating shard accesses `pending`.
- *   I2  The connection stays alive: its reply slot is open until the deferred reply is delivered.
+ *   I2  The connection stays alive: its reply position is open until the deferred reply is delivered.
  *   I3  Parts that need a shard's own thread run in arrival order, whichever thread took them from the inbox.
  *   I4  An inline scatter-gather that skips the inboxes first collects the outstanding parts of those with the same
  *       ops. Otherwise CONFIG SET inside EXEC would free a configuration that an older part then installs. */

@@ -151,8 +151,7 @@ static bool admission_stale(const struct shard *shard, const struct conn *conn, 
     if (LIKELY(!write_check_is_stale(shard)))
         return true;
     uint32_t common_flags = command->flags;
-    const struct multi_batch *queue =
-        conn->is_queueing && command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
+    const struct multi_batch *queue = multi_executed(conn, command);
     for (unsigned i = 0; queue != NULL && i < queue->count; i++)
         common_flags &= queue->items[i].command->flags;
     if (common_flags & CMD_STALE)

@@ -1,6 +1,6 @@
 /* route.c: routes commands by scope.
  *
- * A reply goes directly to the output buffer if no earlier reply is outstanding. Otherwise it takes a slot
+ * A reply goes directly to the output buffer if no earlier reply is outstanding. Otherwise it takes a position
  * (net/reply_order.h), so replies leave in request order.
  *
  * About twenty rare conditions need the slow path. They are checked once (route_allows_fast_path), and the result
@@ -9,8 +9,6 @@
 #include "shards/route/route.h"
 
 #include "cluster/replication/repl_log.h"
-#include "core/base/keyhash.h"
-#include "core/handlers/generic/sort_plan.h"
 #include "shards/clients/conn_move.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
@@ -23,7 +21,6 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/fanout.h"
-#include "shards/request/key_list.h"
 #include "shards/request/pending_replies.h"
 #include "shards/request/port_request.h"
 #include "shards/request/reply.h"
@@ -38,16 +35,11 @@
 #include "shards/suspend/busy.h"
 #include "shards/suspend/client_pause.h"
 #include "shards/suspend/conn_suspend.h"
-#include "shards/txn/escalations.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/himport.h"
 #include "shards/txn/multi.h"
-#include "shards/txn/txn_global.h"
-#include "shards/txn/txn_lend.h"
-#include "shards/txn/txn_pop.h"
-#include "shards/txn/txn_publishing.h"
 
-/* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a slot now dropped? */
+/* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a position now dropped? */
 static bool route_is_muted(struct conn *conn) {
     if (LIKELY(conn->reply_mode == CONN_REPLY_ON))
         return false;
@@ -56,23 +48,21 @@ static bool route_is_muted(struct conn *conn) {
     return true;
 }
 
-static uint64_t route_open_slot(struct conn *conn) {
+static uint64_t route_open_position(struct conn *conn) {
     conn->in_flight++;
     return reply_order_open(&conn->order, route_is_muted(conn));
 }
 
-void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t lsn) {
+void route_reply(struct shard *shard, struct conn *conn, struct buf_span reply, uint64_t lsn) {
     struct reply_source source = {shard->index, lsn};
-    uint64_t slot = route_open_slot(conn);
-    reply_deliver_merged(shard, conn, slot, buf_span_plain(reply), &source, 1);
+    uint64_t position = route_open_position(conn);
+    reply_deliver_merged(shard, conn, position, reply, &source, 1);
 }
 
 /* Like route_reply, for the reply in shard->scratch, which must not keep blobs alive afterwards. */
 static void route_reply_scratch(struct shard *shard, struct conn *conn, uint64_t lsn) {
-    struct reply_source source = {shard->index, lsn};
-    uint64_t slot = route_open_slot(conn);
     conn_note_delivered(conn, output_limit_count_reply(shard, conn, &shard->scratch, 0));
-    reply_deliver_merged(shard, conn, slot, buf_span_all(&shard->scratch), &source, 1);
+    route_reply(shard, conn, buf_span_all(&shard->scratch), lsn);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
 }
 
@@ -89,8 +79,9 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
         buf_clear(out, REPLY_SCRATCH_KEEP_BYTES);
     size_t before = out->len;
     uint64_t lsn;
-    /* A deferred request copies its slot number, so set it now. The slot is opened below only if needed. */
-    r->to = (struct reply_to){.conn = conn, .slot = conn->order.next, .coordinator = (uint16_t)shard->index};
+    /* A deferred request copies its position, so set it now. The position is opened below only if needed. */
+    r->to =
+        (struct reply_to){.conn = conn, .position = conn->order.next, .coordinator = (uint16_t)shard->index};
     bool is_answered = execute_request(shard, r, out, &lsn);
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) &&
         is_direct) { /* that was CLIENT REPLY OFF or SKIP itself */
@@ -101,20 +92,15 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
     }
     if (!is_answered) {
         bool is_muted = route_is_muted(conn) && !route_is_push(r->command);
-        uint64_t slot = reply_order_open(&conn->order, is_muted);
+        uint64_t position = reply_order_open(&conn->order, is_muted);
         conn->in_flight++;
-        must(slot == r->to.slot);
+        must(position == r->to.position);
         return;
     }
     if (is_direct && LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, lsn))) {
-        if (UNLIKELY(buf_size(out) >= shard->large_output_bytes)) {
-            commandlog_measure_reply(shard, r, out, before);
-            conn_schedule_flush(conn);
-        }
-        conn_link_output(conn);
+        conn_schedule_flush(conn);
         return;
     }
-    commandlog_measure_reply(shard, r, out, before);
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && route_is_push(r->command)) {
         conn_push_span(conn, buf_span_all(out));
         (void)route_is_muted(conn);
@@ -126,7 +112,7 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
     }
-    /* The reply must wait for the AOF: move it from the output buffer to a slot. */
+    /* The reply must wait for the AOF: move it from the output buffer to a position. */
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     buf_put_span(&shard->scratch, buf_span_from(out, before));
     buf_truncate(out, before);
@@ -135,12 +121,9 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
 
 /* The same, holding push messages to this client until after the reply. */
 static void route_run_local(struct shard *shard, struct conn *conn, struct request *r) {
-    bool can_receive_pushes = conn->can_receive_pushes;
-    if (UNLIKELY(can_receive_pushes))
-        conn_hold_pushes(conn);
+    conn_hold_pushes(conn);
     route_execute(shard, conn, r);
-    if (UNLIKELY(can_receive_pushes))
-        conn_release_pushes(conn);
+    conn_release_pushes(conn);
 }
 
 /* Records a destination of the connection in this iteration. A second destination makes the batches a multicast. */
@@ -164,94 +147,21 @@ ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned 
         route_run_local(shard, conn, r);
         return;
     }
-    r->to =
-        (struct reply_to){.conn = conn, .slot = route_open_slot(conn), .coordinator = (uint16_t)shard->index};
+    r->to = (struct reply_to){
+        .conn = conn, .position = route_open_position(conn), .coordinator = (uint16_t)shard->index};
     route_note_destination(shard, conn, owner);
     outbox_add(shard, owner, r);
 }
 
-uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn) {
+void route_note_ordered(const struct shard *shard, struct conn *conn) {
     conn->routed_iteration = shard->iteration;
     conn->routed_first = -1;
-    return route_open_slot(conn);
 }
 
-/* Routes keys with several owners, as a fan-out or a transaction. */
-static void route_cross_shard(struct shard *shard, struct conn *conn, struct request *r,
-                              const struct command_keys *keys) {
-    int tried_key = txn_pop_choose_key(shard, r, keys);
-    if (tried_key == 0) {
-        r->flags |= REQUEST_ONE_KEY;
-        route_to(shard, conn, shard_of_key(shard->server, r->argv[keys->index[0]]), r);
-        return;
-    }
-    uint64_t slot = route_open_ordered_slot(shard, conn);
-    if (tried_key > 0) {
-        r->to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
-        txn_pop_begin(shard, r, keys, tried_key);
-        return;
-    }
-    if (r->command->merge != MERGE_NONE) {
-        fanout_split(shard, conn, slot, r, keys);
-        return;
-    }
-    struct key_list key_list;
-    key_list_init(&key_list);
-    key_list_add_command(&key_list, shard->server, r->command, r->argc, r->argv, r->db);
-    txn_lend_begin(shard, conn, slot, r, &key_list);
-    key_list_deinit(&key_list);
-}
-
-/* Routes a script on a multi-shard server, to the shards that its recent calls have needed. */
-static void route_script(struct shard *shard, struct conn *conn, struct request *r) {
-    struct scripting_plan plan = scripting_plan(shard, r->command, r->argc, r->argv);
-    if (plan.may_be_long)
-        r->flags |= REQUEST_MAY_BE_LONG;
-    if (plan.retry_subject == 0) {
-        route_keys(shard, conn, r);
-        return;
-    }
-    if (escalations_has(shard, plan.retry_subject, plan.first_key)) {
-        txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r);
-        return;
-    }
-    struct key_list keys;
-    struct txn_publishing how = {.request = r, .keys = &keys};
-    escalations_get_subscribers(shard, plan.retry_subject, plan.first_key, &how.subscribers);
-    if (shard_set_is_empty(&how.subscribers)) {
-        route_keys(shard, conn, r);
-    } else {
-        key_list_init(&keys);
-        key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-        txn_publishing_begin(shard, conn, route_open_ordered_slot(shard, conn), &how);
-        key_list_deinit(&keys);
-    }
-    if (!INJECTED(NO_RETRY_BARRIER))
-        conn->barrier = conn->order.next; /* required by txn_retry.h */
-}
-
-void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
-    struct command_keys keys;
-    if (shard->server->shard_count > 1 && UNLIKELY(sort_plan_has_patterns(r->command, r->argc, r->argv))) {
-        txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r);
-        return;
-    }
-    command_keys_init(&keys);
-    if (!command_keys_find(r->command, r->argc, r->argv, &keys) || keys.count == 0) {
-        route_to(shard, conn, shard->index, r); /* the handler reports any error */
-        command_keys_deinit(&keys);
-        return;
-    }
-    r->hash = keyhash_hash(r->argv[keys.index[0]], shard->engine.hash_seed);
-    unsigned first = shard_of_key(shard->server, r->argv[keys.index[0]]);
-    bool has_one_owner = true;
-    for (int k = 1; k < keys.count && has_one_owner; k++)
-        has_one_owner = shard_of_key(shard->server, r->argv[keys.index[k]]) == first;
-    if (has_one_owner)
-        route_to(shard, conn, first, r);
-    else
-        route_cross_shard(shard, conn, r, &keys);
-    command_keys_deinit(&keys);
+void route_open_ordered(struct shard *shard, struct conn *conn, struct request *r) {
+    route_note_ordered(shard, conn);
+    r->to = (struct reply_to){
+        .conn = conn, .position = route_open_position(conn), .coordinator = (uint16_t)shard->index};
 }
 
 static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
@@ -267,14 +177,16 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
         return;
     }
     if (r->command->merge == MERGE_CURSOR) {
-        route_scan(shard, conn, route_open_ordered_slot(shard, conn), r);
+        route_open_ordered(shard, conn, r);
+        route_scan(shard, r);
         conn->barrier = conn->order.next;
         return;
     }
     struct shard_set all = {{0}};
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         shard_set_add(&all, i);
-    fanout_multicast(shard, conn, route_open_ordered_slot(shard, conn), r, &all);
+    route_open_ordered(shard, conn, r);
+    fanout_multicast(shard, r, &all);
 }
 
 /* Routes PUBLISH to the shards that may have subscribers, or runs it locally if there are none. */
@@ -285,14 +197,16 @@ static void route_publish(struct shard *shard, struct conn *conn, struct request
         shard_set_add(&subscribed, shard->index); /* the coordinator forwards it, in the client's order */
         count++;
     }
-    if (count == 0 && shard->repl_log->is_on) /* replicas must get it after earlier writes of the pipeline */
-        route_to(shard, conn, shard->index, r);
-    else if (count == 0)
-        route_run_local(shard, conn, r);
-    else if (count == 1)
+    if (count > 1) {
+        route_open_ordered(shard, conn, r);
+        fanout_multicast(shard, r, &subscribed);
+    } else if (count == 1) {
         route_to(shard, conn, shard_set_next(&subscribed, 0), r);
-    else
-        fanout_multicast(shard, conn, route_open_ordered_slot(shard, conn), r, &subscribed);
+    } else if (shard->repl_log->is_on) { /* replicas must get it after earlier writes of the pipeline */
+        route_to(shard, conn, shard->index, r);
+    } else {
+        route_run_local(shard, conn, r);
+    }
 }
 
 /* Expands HIMPORT SET and sends it to the owner of its key, or replies with the error. */
@@ -329,7 +243,7 @@ static void route_reply_error(struct shard *shard, struct conn *conn, const char
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, conn->proto);
     resp_error(&out, bytes_cstr(text));
-    route_reply(shard, conn, buf_bytes(&shard->scratch), 0);
+    route_reply(shard, conn, buf_span_all(&shard->scratch), 0);
 }
 
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text) {
@@ -365,13 +279,13 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,
                  const struct conn_request *parsed) {
     multi_queue(conn, command, parsed->argc, parsed->argv);
-    route_reply(shard, conn, BYTES_LIT("+QUEUED\r\n"), 0);
+    route_reply(shard, conn, buf_span_plain(BYTES_LIT("+QUEUED\r\n")), 0);
 }
 
 /* Writes wait while an AOF buffer is full, until the event loop resumes them. A busy script rejects them instead. */
 static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
-    bool may_write = parsed->command->id == COMMAND_EXEC ? route_may_write(shard, conn, parsed)
-                                                         : command_may_write(parsed->command);
+    bool may_write = multi_executed(conn, parsed->command) ? route_may_write(shard, conn, parsed)
+                                                           : command_may_write(parsed->command);
     if (!may_write && atomic_load(&shard->server->aof->repl_pause_count) != 0)
         may_write = (parsed->command->flags & CMD_MAY_REPLICATE) != 0;
     if (!may_write || busy_is_any(shard->server))
@@ -461,14 +375,9 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         if (r->slot_check != 0) /* all keys are in the slot of the first */
             route_key(shard, conn, r, parsed);
         else
-            route_keys(shard, conn, r);
+            route_planned(shard, conn, r);
         break;
-    case SCOPE_LEND:
-        if (UNLIKELY(r->command->group == GROUP_SCRIPTING) && shard->server->shard_count > 1)
-            route_script(shard, conn, r);
-        else
-            route_keys(shard, conn, r);
-        break;
+    case SCOPE_LEND: route_planned(shard, conn, r); break;
     case SCOPE_ALL:
         route_all(shard, conn, r);
         if (r->command->id == COMMAND_TRIMSLOTS || r->command->id == COMMAND_CLUSTER_FLUSHSLOT)
@@ -503,14 +412,13 @@ static inline struct request route_request_of(const struct conn *conn, const str
 
 /* Returns false after replying with a redirection. That of EXEC discards the transaction, but is no EXECABORT. */
 static bool route_admit_here(struct shard *shard, struct conn *conn, struct request *r) {
-    bool is_exec = conn->is_queueing && r->command->id == COMMAND_EXEC;
+    const struct multi_batch *queued = multi_executed(conn, r->command);
     struct buf error;
     buf_init(&error);
-    if (shard->slots || conn->is_shard_port
-            ? slot_check_admit(shard, conn, r, is_exec ? multi_queued(conn) : NULL, &error)
-            : admission_check_role(shard, conn, r->command, &error))
+    if (shard->slots || conn->is_shard_port ? slot_check_admit(shard, conn, r, queued, &error)
+                                            : admission_check_role(shard, conn, r->command, &error))
         return true;
-    if (is_exec)
+    if (queued != NULL)
         (void)multi_discard(conn);
     route_reply_rejected(shard, conn, r->command, &error);
     return false;
@@ -535,9 +443,8 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
 /* MIGRATE waits until its keys have been sent, and other writes until the keys that they may change have moved. */
 static bool route_waits_for_migration(struct shard *shard, struct conn *conn,
                                       const struct conn_request *parsed) {
-    bool is_migrate =
-        parsed->command->id == COMMAND_MIGRATE ||
-        (parsed->command->id == COMMAND_EXEC && conn->is_queueing && migration_is_migrate_exec(conn));
+    bool is_migrate = parsed->command->id == COMMAND_MIGRATE ||
+                      (multi_executed(conn, parsed->command) && migration_is_migrate_exec(conn));
     if (LIKELY(!is_migrate && shard->migration->pauses.len == 0) || multi_should_queue(conn, parsed->command))
         return false;
     if (is_migrate)
@@ -641,7 +548,7 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
            atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
 }
 
-/* The limits that must be checked per command: reply slots, output and memory. */
+/* The limits that must be checked per command: reply positions, output and memory. */
 static bool route_has_capacity(struct shard *shard, const struct conn *conn) {
     return reply_has_capacity(conn) && conn->waiting.count == 0 &&
            (shard->engine.config->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));

@@ -22,19 +22,25 @@ bool route_command(struct conn *conn, const struct conn_request *request);
 /* True if a request of this shard's connection, admitted earlier, must not start again now: writes are paused. */
 bool route_postpones_retry(struct shard *shard, const struct request *request);
 
+/* Plans and starts the requests whose first attempt has failed (txn_retry.h). Once per event loop iteration. */
+void route_retry_due(struct shard *shard);
+
 /* ---- shared by the files of route/ ---- */
 
 /* Sends the request to one shard, or runs it here if that keeps the order. */
 void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *request);
 
-/* Routes a multi-key command: to the keys' only owner, or else as a fan-out or transaction. */
-void route_keys(struct shard *shard, struct conn *conn, struct request *request);
+/* Routes a multi-key command, a script or EXEC the way that plan.h chooses. */
+void route_planned(struct shard *shard, struct conn *conn, struct request *request);
 
-/* Opens and returns the reply slot for a command sent in an ordered multicast. */
-uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn);
+/* Sets request->to, with a new reply position, for a command that is sent in an ordered multicast. */
+void route_open_ordered(struct shard *shard, struct conn *conn, struct request *request);
+
+/* Records that the connection has a command in this iteration's ordered multicast. */
+void route_note_ordered(const struct shard *shard, struct conn *conn);
 
 /* Replies with a copy of `reply`, which depends on the given LSN of this shard (0: none). */
-void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t lsn);
+void route_reply(struct shard *shard, struct conn *conn, struct buf_span reply, uint64_t lsn);
 
 /* Queues the command for EXEC and replies +QUEUED. */
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,

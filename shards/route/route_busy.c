@@ -1,10 +1,11 @@
 /* route_busy.c: commands that are answered while a script is busy: SCRIPT KILL, SHUTDOWN NOSAVE and a few others. */
 #include "shards/route/route.h"
 
-#include "core/exec/exec.h"
 #include "core/log/logger.h"
+#include "shards/call/call.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/suspend/busy.h"
 
@@ -16,7 +17,7 @@ static void route_busy_shutdown(struct shard *shard, struct conn *conn, const st
         route_fail(shard, conn, r->command, "ERR syntax error");
     } else if ((options & SHUTDOWN_ABORT) && shard->index == 0) {
         if (shutdown_cancel(shard))
-            route_reply(shard, conn, BYTES_LIT("+OK\r\n"), 0);
+            route_reply(shard, conn, buf_span_plain(BYTES_LIT("+OK\r\n")), 0);
         else
             route_fail(shard, conn, r->command, "ERR No shutdown in progress.");
     } else if (!(options & CONFIG_SHUTDOWN_NOSAVE)) {
@@ -37,17 +38,11 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
         route_busy_shutdown(shard, conn, r);
         return;
     }
-    struct buf text;
-    struct resp_out reply;
-    buf_init(&text);
-    resp_out_init(&reply, &text, conn->proto);
-    struct exec x = shard_exec(shard, r, &reply);
-    x.conn = conn;
-    const struct request *outer = shard->current;
-    shard->current = r;
-    exec_run(&x);
-    must(!x.is_deferred && !x.needs_retry);
-    shard->current = outer; /* I2 of busy_loop.c */
-    route_reply(shard, conn, buf_bytes(&text), 0);
-    buf_deinit(&text);
+    struct buf reply;
+    buf_init(&reply);
+    r->to = (struct reply_to){.conn = conn, .coordinator = (uint16_t)shard->index};
+    shard->ticks = cycles_now();
+    must(call_run(shard, &(struct call){.request = r, .reply = &reply}) == CALL_DONE);
+    route_reply(shard, conn, buf_span_all(&reply), 0);
+    buf_deinit(&reply);
 }

@@ -60,10 +60,10 @@ static void scan_merge(struct fanout *f, struct resp_out *out) {
     fanout_merge(f, out, NULL);
 }
 
-void route_scan(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request) {
+void route_scan(struct shard *shard, const struct request *request) {
     unsigned shard_count = shard->server->shard_count;
     unsigned first = cmd_scan_first_shard(request->argv[1], shard_count);
-    struct fanout *f = fanout_new(shard, conn, slot, request, shard_count - first, 0);
+    struct fanout *f = fanout_new(shard, request, shard_count - first, 0);
     f->ctx = deferred_new(shard, request);
     f->extend = scan_extend;
     f->merge = scan_merge;

@@ -77,7 +77,7 @@ ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, co
     *item = (struct batch_item){
         /* Copy field by field, as just written: a load that spans two recent stores stalls the CPU. */
         .to.conn = r->to.conn,
-        .to.slot = r->to.slot,
+        .to.position = r->to.position,
         .to.fanout = r->to.fanout,
         .to.part = r->to.part,
         .to.coordinator = r->to.coordinator,
@@ -89,5 +89,15 @@ ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, co
         .flags = r->flags,
         .slot_check = r->slot_check,
     };
+    if (UNLIKELY(r->multi != NULL)) {
+        item->kind = BATCH_EXEC;
+        item->multi = r->multi;
+    }
     batch_put_args(batch, r, blobs);
+}
+
+void batch_add_callback(struct batch *batch, struct callback *callback) {
+    if (UNLIKELY(batch->count == batch->cap))
+        batch_grow(batch);
+    batch->items[batch->count++] = (struct batch_item){.kind = BATCH_CALLBACK, .callback = callback};
 }

@@ -16,18 +16,31 @@
 
 enum { BATCH_KEEP_BYTES = 256 * 1024 };
 
-/* One request. Only the sender normally writes it, so it stays in the sender's cache. Arguments and replies are
- * stored in batch->args and batch->replies, in item order. */
+struct callback;
+
+enum batch_item_kind {
+    BATCH_COMMAND,
+    BATCH_EXEC,     /* its commands are in `multi`, so a transaction of any length travels like a GET */
+    BATCH_CALLBACK, /* only `callback` and to.sequence are valid; it has no arguments and no reply */
+    BATCH_REFUSED,  /* a command that was already rejected and must not run */
+};
+
+/* One request or callback. Only the sender normally writes it, so it stays in the sender's cache. Arguments and replies
+ * are stored in batch->args and batch->replies, in item order. */
 struct batch_item {
     struct reply_to to;
-    uint64_t hash; /* of the first key, 0: none */
+    union {
+        uint64_t hash; /* of a command's first key, 0: none */
+        struct multi_batch *multi;
+        struct callback *callback;
+    };
     int32_t db;
     uint32_t user;
     uint16_t command;
     uint16_t slot_check;
     uint16_t flags;
     uint8_t proto;
-    bool is_refused; /* already rejected; must not run */
+    uint8_t kind; /* enum batch_item_kind */
 };
 
 /* The result of an item. It is separate from the item so that few cache lines travel back: fetching one from another
@@ -65,6 +78,9 @@ void batch_free(struct batch *batch);
 
 /* Copies the request into the batch, sharing the arguments that are in `blobs` (may be NULL). */
 void batch_add(struct batch *batch, const struct request *request, const struct blob_list *blobs);
+
+/* Adds a callback, which it borrows until that has run. */
+void batch_add_callback(struct batch *batch, struct callback *callback);
 
 /* Empties a returned batch for reuse. */
 void batch_reset(struct batch *batch);

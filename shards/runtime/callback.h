@@ -1,9 +1,8 @@
 /* callback.h: calls a function on another shard, at the position in the serial order that a command would have.
  *
- * Transactions use it to queue for locks on several shards at one point of that order. A callback has no reply. */
+ * Transactions use it to queue for locks on several shards at one point of that order. A callback has no reply.
+ * outbox_add_callback sends it. */
 #pragma once
-
-#include "shards/runtime/request.h"
 
 struct shard;
 
@@ -11,12 +10,3 @@ struct shard;
 struct callback {
     void (*run)(struct shard *shard, struct callback *callback);
 };
-
-/* Adds the callback to this iteration's ordered multicast. The callbacks of one transaction are sent together, part 0
- * first. `flags` may have REQUEST_MAY_BE_LONG, and REQUEST_MAY_WRITE if shard `to` will write a part of the transaction
- * to the AOF. Only on the shard's own thread. */
-void callback_send(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
-                   uint16_t flags);
-
-/* Handles a REQUEST_CALLBACK request. */
-void callback_run(struct shard *shard, const struct request *request);

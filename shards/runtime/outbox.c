@@ -55,24 +55,46 @@ ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
     shard_set_add(&outbox->filled, to);
 }
 
-void outbox_add(struct shard *shard, unsigned to, const struct request *request) {
+/* Returns this iteration's batch for shard `to`. `flags` are those of the item to be added. */
+static inline struct batch *outbox_get_batch(struct shard *shard, unsigned to, uint16_t flags) {
     struct outbox *outbox = &shard->outbox;
     if (UNLIKELY(outbox->to[to] == NULL))
         outbox_begin_batch(shard, to);
-    if (UNLIKELY(request->flags & REQUEST_MAY_BE_LONG))
+    if (UNLIKELY(flags & REQUEST_MAY_BE_LONG))
         shard_set_add(&outbox->to_wake, to);
     shard->counters.hops += to != shard->index;
-    struct batch *batch = outbox->to[to];
-    batch_add(batch, request, shard->host.arg_blobs);
-    outbox->sequence += request->to.part == 0;
+    return outbox->to[to];
+}
+
+static inline void outbox_number_last(struct outbox *outbox, struct batch *batch, unsigned part) {
+    outbox->sequence += part == 0;
     batch->items[batch->count - 1].to.sequence = outbox->sequence;
+}
+
+static void outbox_note_part(struct outbox *outbox, unsigned to, bool may_write) {
+    outbox_order(outbox, to);
+    if (may_write)
+        shard_set_add(&outbox->writing, to);
+}
+
+void outbox_add(struct shard *shard, unsigned to, const struct request *request) {
+    struct batch *batch = outbox_get_batch(shard, to, request->flags);
+    batch_add(batch, request, shard->host.arg_blobs);
+    outbox_number_last(&shard->outbox, batch, request->to.part);
 }
 
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request) {
     outbox_add(shard, to, request);
-    outbox_order(&shard->outbox, to);
-    if (request_may_write(request))
-        shard_set_add(&shard->outbox.writing, to);
+    outbox_note_part(&shard->outbox, to, request_may_write(request));
+}
+
+void outbox_add_callback(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
+                         uint16_t flags) {
+    shard_assert_own_thread(shard);
+    struct batch *batch = outbox_get_batch(shard, to, flags);
+    batch_add_callback(batch, callback);
+    outbox_number_last(&shard->outbox, batch, part);
+    outbox_note_part(&shard->outbox, to, flags & REQUEST_MAY_WRITE);
 }
 
 /* The cross-shard writes of one push commit together. */

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/base/shard_set.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/message.h"
 
 struct batch;
@@ -44,6 +45,12 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
 
 /* The same for one part of a cross-shard transaction; implies outbox_order. */
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request);
+
+/* Adds the callback to this iteration's ordered multicast. The callbacks of one transaction are sent together, part 0
+ * first. `flags` may have REQUEST_MAY_BE_LONG, and REQUEST_MAY_WRITE if shard `to` will write a part of the transaction
+ * to the AOF. Only on the shard's own thread. */
+void outbox_add_callback(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
+                         uint16_t flags);
 
 /* Marks the batch for shard `to` as part of an ordered multicast. */
 static inline void outbox_order(struct outbox *outbox, unsigned to) {

@@ -6,35 +6,35 @@
 
 struct conn;
 struct fanout;
-struct aof_slot;
+struct multi_batch;
 struct publish_txn;
-struct txn_lend;
 
 /* The address of a reply. Only the coordinator may dereference the pointers, except to read constant fields
  * (fanout.h). */
 struct reply_to {
     struct conn *conn;
-    uint64_t slot; /* in conn->order; unused when fanout is set */
-    union {
-        struct fanout *fanout; /* NULL: the reply goes directly to the connection */
-        struct txn_lend *txn;  /* with REQUEST_LEND: the borrowing transaction */
-    };
-    uint16_t part;        /* of the fan-out or transaction */
-    uint16_t coordinator; /* shard number */
-    uint32_t sequence;    /* in a batch: routing order within one outbox_push; equal for all parts */
+    uint64_t position;     /* in conn->order */
+    struct fanout *fanout; /* NULL: the reply goes directly to the connection */
+    uint16_t part;         /* of the fan-out or transaction */
+    uint16_t coordinator;  /* shard number */
+    uint32_t sequence;     /* in a batch: routing order within one outbox_push; equal for all parts */
+};
+
+/* The command that has caused a push message. */
+struct push_cause {
+    uint64_t conn_id;  /* 0: none */
+    uint64_t position; /* of its reply */
 };
 
 enum request_flag {
     REQUEST_NO_TOUCH = 1 << 0,     /* CLIENT NO-TOUCH */
     REQUEST_IS_PART = 1 << 1,      /* one part of a SCOPE_SPLIT or SCOPE_ALL command */
-    REQUEST_LEND = 1 << 2,         /* argv are keys to lend; see txn_lend.h */
-    REQUEST_MAY_WRITE = 1 << 3,    /* its nested commands may write (EXEC) */
-    REQUEST_TRACK = 1 << 4,        /* track the keys it reads; see tracking.h */
-    REQUEST_MAY_BE_LONG = 1 << 5,  /* a script not known to be fast: wake, do not visit */
-    REQUEST_FROM_PRIMARY = 1 << 6, /* from the replication stream: never refused */
-    REQUEST_CALLBACK = 1 << 7,     /* not a command; see callback.h */
-    REQUEST_ONE_KEY = 1 << 8,      /* a blocking pop that tries only `tried_key`; see txn_pop.h */
-    REQUEST_SHARES_CLOCK = 1 << 9, /* a part of EXEC that reports its time; see txn_one_phase.h */
+    REQUEST_MAY_WRITE = 1 << 2,    /* its nested commands may write (EXEC) */
+    REQUEST_TRACK = 1 << 3,        /* track the keys it reads; see tracking.h */
+    REQUEST_MAY_BE_LONG = 1 << 4,  /* a script not known to be fast: wake, do not visit */
+    REQUEST_FROM_PRIMARY = 1 << 5, /* from the replication stream: never refused */
+    REQUEST_ONE_KEY = 1 << 6,      /* a blocking pop that tries only `tried_key`; see txn_pop.h */
+    REQUEST_SHARES_CLOCK = 1 << 7, /* a part of EXEC that reports its time; see txn_one_phase.h */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */
@@ -57,7 +57,7 @@ struct request {
     uint16_t slot_check; /* in cluster mode: its slot and enum request_slot_mode; 0: never redirected */
     uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */
     struct reply_to to;
-    struct aof_slot *aof_slot;   /* AOF slot reserved for its effects; NULL: none */
+    struct multi_batch *multi;   /* of EXEC, which frees it when it runs; NULL for any other command */
     struct publish_txn *publish; /* the subscribers that its nested commands can reach; may be NULL */
 };
 

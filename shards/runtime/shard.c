@@ -94,6 +94,21 @@ void shard_run_loop_once(struct shard *shard, bool may_sleep) {
     shard->server->hooks->run_loop_once(shard, may_sleep);
 }
 
+struct push_cause shard_get_cause(const struct shard *shard) {
+    const struct request *r = shard->current;
+    if (shard->cause.conn_id != 0 || r == NULL || r->to.conn == NULL)
+        return shard->cause;
+    return (struct push_cause){r->to.conn->id, r->to.position}; /* the ID is constant */
+}
+
+void shard_push(const struct shard *shard, struct conn *conn, struct buf_span message) {
+    struct push_cause cause = shard_get_cause(shard);
+    if (cause.conn_id == conn->id)
+        conn_push_after(conn, cause.position, message);
+    else
+        conn_push_span(conn, message);
+}
+
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg) {
     const struct shard *shard = ctx;
     return blob_list_find(shard->host.arg_blobs, arg.ptr);

@@ -5,6 +5,7 @@
  * thread woken. */
 #pragma once
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
 #include "core/base/shard_set.h"
 #include "core/exec/exec.h"
@@ -25,6 +26,20 @@
 struct server;
 struct aof;
 struct undo;
+
+/* A request's place in the AOF and the replication log; see effect_reservation.h. */
+struct effect_reservation {
+    struct aof_reservation *aof;      /* NULL: there is no AOF, or the request does not write */
+    struct repl_chunk *repl;          /* NULL: the replication log was off */
+    struct effect_reservation *outer; /* this and the next: what was entered before */
+    struct repl_target outer_target;
+};
+
+/* What a failed attempt has lacked (txn_retry.h). All zero: only the other keys that it names. */
+struct retry_needs {
+    struct shard_set subscribers;
+    bool all_shards;
+};
 
 struct shard {
     /* Any thread. Every sender reads the first cache line, so nothing in it changes while the shard runs. */
@@ -58,20 +73,22 @@ struct shard {
     struct key_locks locks;
     /* The key locks of the running command, if it had to wait for them; else NULL. */
     const struct lock_waiter *holder;
-    struct undo *undo;                  /* undo log of the running script or EXEC, or NULL */
-    struct shard_set retry_subscribers; /* between a rollback and txn_retry: what the retry needs */
-    struct link retries;                /* requests to start again (txn_retry.h) */
-    struct link postponed_retries;      /* those that wait for the end of a pause */
-    const struct request *current;      /* the request that is running, for handlers that answer later */
-    bool is_retry;                      /* `current` was blocked and is running again */
-    int change_observers;               /* see shard_observe_changes */
-    struct resp_client reply_client;    /* the connection of `current` */
-    struct buf scratch;                 /* replies that go through a slot */
-    struct bytes *argv;                 /* decoded arguments of a batch item */
+    struct effect_reservation *reservation; /* the one that is entered, or NULL */
+    struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
+    struct retry_needs retry_needs;         /* between a rollback and txn_retry */
+    struct link retries;                    /* requests to start again (txn_retry.h) */
+    struct link postponed_retries;          /* those that wait for the end of a pause */
+    const struct request *current;          /* the request that is running, for handlers that answer later */
+
+    struct push_cause cause; /* of work that is done for a command which is not `current`; else all zero */
+    int change_observers;    /* see shard_observe_changes */
+    struct resp_client reply_client; /* the connection of `current` */
+    struct buf scratch;              /* replies that go through a position */
+    struct bytes *argv;              /* decoded arguments of a batch item */
     int argv_cap;
     /* Sizes from which COMMANDLOG or other rare handling may apply (commandlog_configure). */
     size_t large_output_bytes; /* of a connection's output buffer */
-    size_t large_batch_reply_bytes;
+
     size_t large_request_bytes;
     struct shard_counters counters;
     uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
@@ -139,27 +156,16 @@ void shard_set_clock(struct shard *shard, int64_t wall_us);
  * nested event loop may have advanced the clock already. */
 void shard_advance_clock(struct shard *shard, int64_t begun_us, uint64_t ticks);
 
-/* Returns the basic execution context for a request on this shard. The caller sets any other fields. */
-static inline struct exec shard_exec(struct shard *shard, const struct request *r, struct resp_out *out) {
-    return (struct exec){
-        .engine = &shard->engine,
-        .command = r->command,
-        .argc = r->argc,
-        .argv = r->argv,
-        .out = out,
-        .db = r->db,
-        .is_no_touch = (r->flags & REQUEST_NO_TOUCH) != 0,
-        .is_from_primary = (r->flags & REQUEST_FROM_PRIMARY) != 0,
-        .host = shard,
-    };
+/* The place in the AOF that effects now go to; NULL: its end. */
+static inline struct aof_reservation *shard_aof_reservation(const struct shard *shard) {
+    return shard->reservation != NULL ? shard->reservation->aof : NULL;
 }
 
-/* Starts the reply to a request that is about to become `current`. The buffer must be passed on as a buf_span. */
-static inline void shard_reply_init(const struct shard *shard, const struct request *r, struct resp_out *out,
-                                    struct buf *buf) {
-    resp_out_init(out, buf, r->proto);
-    out->client = r->flags & REQUEST_FROM_PRIMARY ? NULL : &shard->reply_client;
-}
+/* The command that the shard is working for, if any. */
+struct push_cause shard_get_cause(const struct shard *shard);
+
+/* Queues a copy of a push message for one of the shard's connections; see conn_push_after. */
+void shard_push(const struct shard *shard, struct conn *conn, struct buf_span message);
 
 /* engine_ops.find_arg_blob */
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg);

@@ -34,6 +34,7 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/route/route.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/spin.h"
@@ -46,7 +47,6 @@
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_lend.h"
-#include "shards/txn/txn_retry.h"
 
 #include <stdio.h>
 
@@ -191,7 +191,7 @@ static void event_loop_run_inbox(struct shard *shard) {
     accept_open_pending(shard);
     scatter_gather_run_waiting(shard);
     event_loop_resume_conns(shard);
-    txn_retry_start_due(shard);
+    route_retry_due(shard);
     txn_lend_retry_blocked(shard);
     txn_global_run_due(shard);
 }

@@ -95,7 +95,6 @@ void shard_free(struct shard *shard) {
     buf_deinit(&shard->scratch);
     while (shard->host.spare_count)
         buf_deinit(&shard->host.spares[--shard->host.spare_count]);
-    buf_deinit(&shard->host.held);
     mem_free(shard->argv);
     inbox_free(shard->inbox);
     mem_free(shard);

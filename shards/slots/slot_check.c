@@ -139,8 +139,7 @@ static bool check_or_reply(struct shard *shard, const struct check *check, const
 bool slot_check_allows(struct shard *shard, const struct request *r, struct resp_out *out) {
     if (r->slot_check == 0 || (r->command->flags & CMD_PUBSUB))
         return true;
-    const struct multi_batch *queued =
-        r->command->id == COMMAND_EXEC ? multi_batch_of(r->argc, r->argv) : NULL;
+    const struct multi_batch *queued = r->multi;
     struct check check = check_of(r->command, queued ? queued->flags : 0, r->slot_check);
     check.query.is_tls = is_from_tls_client(r);
     struct shard *owner = shard->server->shards[shard_of_slot(shard->server, request_slot(r))];

@@ -18,7 +18,7 @@ static inline bool slot_check_is_needed(const struct shard *shard, const struct 
     if (LIKELY(r->slot_check == 0))
         return false;
     unsigned slot = request_slot(r);
-    return !(shard->slots->stable[slot / 64] >> slot % 64 & 1) || shard->slots->counters != NULL;
+    return !(shard->slots->stable[slot / 64] >> slot % 64 & 1);
 }
 
 /* The final check. Returns false after writing and counting the error. The caller also holds the baton of the slot's

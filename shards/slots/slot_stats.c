@@ -20,12 +20,10 @@ void slot_stats_reset(struct shard *shard) {
         memset(shard->slots->counters, 0, KEYHASH_SLOT_COUNT * sizeof(struct slot_counters));
 }
 
-uint64_t slot_stats_request_bytes(const struct shard *shard, const struct request *r) {
-    if (!slot_stats_is_on(shard))
-        return 0;
-    if (r->command->id != COMMAND_EXEC)
+uint64_t slot_stats_request_bytes(const struct request *r) {
+    if (r->multi == NULL)
         return stats_command_bytes(r->argc, r->argv);
-    const struct multi_batch *batch = multi_batch_of(r->argc, r->argv);
+    const struct multi_batch *batch = r->multi;
     uint64_t bytes = sizeof "*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n" - 1;
     for (unsigned i = 0; i < batch->count; i++)
         bytes += stats_command_bytes(batch->items[i].argc, batch->items[i].argv);

@@ -20,8 +20,8 @@ void slot_stats_configure(struct shard *shard);
 /* CONFIG RESETSTAT. */
 void slot_stats_reset(struct shard *shard);
 
-/* The request's size in RESP, for EXEC that of the whole transaction; 0 while statistics are off. */
-uint64_t slot_stats_request_bytes(const struct shard *shard, const struct request *r);
+/* The request's size in RESP, for EXEC that of the whole transaction. */
+uint64_t slot_stats_request_bytes(const struct request *r);
 
 /* Adds to a slot's counters, if statistics are on. */
 void slot_stats_add(struct shard *shard, unsigned slot, struct slot_counters amounts);

@@ -82,7 +82,6 @@ void commandlog_configure(struct shard *shard) {
     const struct config *config = shard->engine.config;
     uint64_t reply_bytes = commandlog_threshold(config, COMMANDLOG_LARGE_REPLY);
     shard->large_output_bytes = reply_bytes < CONN_OUTPUT_BLOCK_BYTES ? reply_bytes : CONN_OUTPUT_BLOCK_BYTES;
-    shard->large_batch_reply_bytes = reply_bytes < BLOB_SHARE_MIN_BYTES ? reply_bytes : BLOB_SHARE_MIN_BYTES;
     shard->large_request_bytes = commandlog_threshold(config, COMMANDLOG_LARGE_REQUEST);
     shard->host.window.may_be_large = shard->large_request_bytes < CONN_LARGE_REQUEST_BYTES;
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++)

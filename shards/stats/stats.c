@@ -1,6 +1,6 @@
 /* stats.c: updates one shard's counters.
  *
- * The hot path is stats_record: a few additions to the command's counters and one to its histogram. Rare cases
+ * The hot path is stats_record_call: a few additions to the command's counters and one to its histogram. Rare cases
  * (errors, slow commands) cost one comparison each.
  *
  * A fanned-out command (MGET over three shards) counts as one call, on part 0. Its duration is the sum over all
@@ -171,28 +171,14 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
         stats_journal_append(shard->stats, r->command, error, false, ticks);
 }
 
-ATTR_LINK_INLINE void stats_record_execution(struct shard *shard, const struct request *r,
-                                             const struct resp_out *reply, uint64_t ticks, bool is_answered) {
-    stats_count(shard, r, reply, ticks);
-    if (UNLIKELY(ticks >= shard->stats->inspect_ticks))
-        stats_inspect(shard, r, reply->buf, reply->begin, ticks, is_answered);
-}
-
-void stats_record(struct shard *shard, const struct request *r, const struct resp_out *reply, uint64_t ticks,
-                  bool is_answered) {
-    stats_record_execution(shard, r, reply, ticks, is_answered);
-    commandlog_measure_reply(shard, r, reply->buf, reply->begin);
-}
-
-void stats_record_nested(struct shard *shard, const struct request *r, const struct resp_out *reply,
-                         uint64_t ticks, size_t reply_at, bool is_in_script) {
-    stats_count(shard, r, reply, ticks);
-    if (UNLIKELY(ticks >= shard->stats->inspect_ticks))
-        stats_inspect(shard, r, is_in_script ? NULL : reply->buf, reply_at, ticks, true);
-    if (!is_in_script && UNLIKELY(buf_size(reply->buf) >= shard->large_output_bytes) &&
-        reply_at < reply->buf->len)
-        commandlog_record(shard, COMMANDLOG_LARGE_REPLY, r,
-                          buf_span_size(buf_span_from(reply->buf, reply_at)), 0);
+ATTR_LINK_INLINE void stats_record_call(struct shard *shard, const struct request *r,
+                                        const struct resp_out *reply, struct stats_call call) {
+    stats_count(shard, r, reply, call.ticks);
+    if (UNLIKELY(call.ticks >= shard->stats->inspect_ticks))
+        stats_inspect(shard, r, call.is_in_script ? NULL : reply->buf, call.reply_at, call.ticks,
+                      call.is_answered);
+    if (!call.is_in_script)
+        commandlog_measure_reply(shard, r, reply->buf, call.reply_at);
 }
 
 /* Returns the index of the error code in stats.errors. */
@@ -220,7 +206,7 @@ void stats_record_failure(struct shard *shard, const struct command *command, st
 void stats_record_deferred(struct shard *shard, const struct request *r, const struct resp_out *reply,
                            uint64_t ticks) {
     shard->engine.stats.errors += reply->errors;
-    stats_record(shard, r, reply, ticks, true);
+    stats_record_call(shard, r, reply, (struct stats_call){ticks, reply->begin, .is_answered = true});
 }
 
 void stats_sample_client(struct shard *shard, struct conn *conn) {

@@ -106,19 +106,17 @@ void stats_deinit(struct shard *shard);
 /* Applies the configured thresholds, latency-tracking and the state of HOTKEYS. */
 void stats_configure(struct shard *shard);
 
-/* Records an executed command. If `is_answered` is false the reply is deferred, and its sender does the slow command
- * check. */
-void stats_record(struct shard *shard, const struct request *request, const struct resp_out *reply,
-                  uint64_t ticks, bool is_answered);
+struct stats_call {
+    uint64_t ticks;
+    size_t reply_at;  /* offset of its reply in the buffer */
+    bool is_answered; /* false: the reply is deferred, and its sender does the slow command check */
+    bool
+        is_in_script; /* its reply is not the client's, and HOTKEYS charges the script's declared keys instead */
+};
 
-/* The same without the check for a large reply, which the caller merges with its own check of the size. */
-void stats_record_execution(struct shard *shard, const struct request *request, const struct resp_out *reply,
-                            uint64_t ticks, bool is_answered);
-
-/* Records a command of a script or of EXEC, whose reply starts at offset `reply_at`. HOTKEYS charges the work of a
- * script to the script's declared keys instead. */
-void stats_record_nested(struct shard *shard, const struct request *request, const struct resp_out *reply,
-                         uint64_t ticks, size_t reply_at, bool is_in_script);
+/* Records an executed command: its counters, and its entries in SLOWLOG, COMMANDLOG and HOTKEYS. */
+void stats_record_call(struct shard *shard, const struct request *request, const struct resp_out *reply,
+                       struct stats_call call);
 
 /* The size of a command in RESP. */
 uint64_t stats_command_bytes(int argc, const struct bytes *argv);
@@ -135,7 +133,8 @@ void stats_rollback(struct shard *shard, struct bytes journal);
 /* Records a call that failed outside a command handler, for example in the router. */
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error);
 
-/* Records a command with a deferred reply, `ticks` after it began, including the error count and slow command check. */
+/* Records a command that was answered after its handler returned, `ticks` after it began, including the error count and
+ * slow command check. */
 void stats_record_deferred(struct shard *shard, const struct request *request, const struct resp_out *reply,
                            uint64_t ticks);
 

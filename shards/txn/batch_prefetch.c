@@ -31,7 +31,7 @@ static void plan_keys(struct keyspace_plan *plan, const struct batch *batch, uin
     bool has_long_values = batch->args.len / KEYSPACE_LONG_VALUE_BYTES >= batch->count;
     const struct batch_item *end = &batch->items[from + window_count(batch, from)];
     for (const struct batch_item *item = &batch->items[from]; item < end; item++)
-        if (item->hash != 0 && item->db == db)
+        if (item->kind == BATCH_COMMAND && item->hash != 0 && item->db == db)
             keyspace_plan_add(plan, item->hash,
                               has_long_values || !(command_get(item->command)->flags & CMD_WRITE));
 }

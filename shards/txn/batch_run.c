@@ -10,6 +10,7 @@
 #include "shards/request/pending_replies.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/batch.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/commandlog.h"
@@ -99,7 +100,7 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
                 reply_group_end(&group);
                 group = (struct reply_group){.conn = item->to.conn};
             }
-            reply_group_put(&group, item->to.slot, text);
+            reply_group_put(&group, item->to.position, text);
         } else if (result->reply_bytes != BATCH_DEFERRED) {
             reply_deliver(shard, &item->to, buf_span_plain(text), batch->to, result->lsn);
         }
@@ -107,11 +108,8 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
     reply_group_end(&group);
 }
 
-/* Runs item `at`, advances *args past its arguments, and appends its reply to batch->replies. */
-static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at, const char **args) {
-    const struct batch_item *item = &batch->items[at];
-    struct batch_result *result = &batch->results[at];
-    struct request request = {
+static inline struct request batch_request_of(const struct batch_item *item) {
+    return (struct request){
         .command = command_get(item->command),
         .db = item->db,
         .hash = item->hash,
@@ -121,21 +119,33 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
         .user = item->user,
         .to = item->to,
     };
-    *args = batch_get_args(shard, *args, &request.argc);
+}
+
+/* Runs item `at`, advances *args past its arguments, and appends its reply to batch->replies. */
+static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at, const char **args) {
+    const struct batch_item *item = &batch->items[at];
+    struct batch_result *result = &batch->results[at];
     result->reply_bytes = BATCH_DEFERRED;
-    if (UNLIKELY(item->is_refused))
-        return;
-    request.argv = shard->argv;
     if (UNLIKELY(shard->repl_log->position.group != 0))
         shard->repl_log->position.sequence = item->to.sequence;
+    if (UNLIKELY(item->kind == BATCH_CALLBACK)) {
+        item->callback->run(shard, item->callback);
+        return;
+    }
+    struct request request = batch_request_of(item);
+    *args = batch_get_args(shard, *args, &request.argc);
+    request.argv = shard->argv;
+    if (UNLIKELY(item->kind != BATCH_COMMAND)) {
+        if (item->kind == BATCH_REFUSED)
+            return;
+        request.multi = item->multi;
+        request.hash = 0;
+    }
     size_t before = batch->replies.len;
     if (!execute_request(shard, &request, &batch->replies, &result->lsn))
         return;
-    if (UNLIKELY(batch->replies.len - before >= shard->large_batch_reply_bytes ||
-                 batch->replies.refs != NULL)) {
-        commandlog_measure_reply(shard, &request, &batch->replies, before);
+    if (UNLIKELY(batch->replies.len - before >= BLOB_SHARE_MIN_BYTES || batch->replies.refs != NULL))
         batch_note_large_reply(shard, batch, item, before);
-    }
     result->reply_bytes = batch->replies.len - before;
 }
 
@@ -222,19 +232,18 @@ static bool batch_refuse(struct shard *shard, struct batch *batch, uint32_t firs
     bool is_over = true;
     for (uint32_t i = first; i < batch->count; i++) {
         struct batch_item *item = &batch->items[i];
-        if (item->is_refused)
+        if (item->kind != BATCH_COMMAND) {
+            is_over &= item->kind == BATCH_REFUSED;
             continue;
-        struct request request = {.command = command_get(item->command),
-                                  .proto = item->proto,
-                                  .flags = item->flags,
-                                  .to = item->to};
+        }
+        struct request request = batch_request_of(item);
         if (!lock_wait_may_refuse(shard, &request)) {
             is_over = false;
             continue;
         }
         lock_wait_refuse(shard, &request, error);
         batch->results[i].reply_bytes = BATCH_DEFERRED;
-        item->is_refused = true;
+        item->kind = BATCH_REFUSED;
     }
     return is_over;
 }

@@ -1,7 +1,7 @@
 /* cmd_multi.c: MULTI, EXEC, DISCARD, WATCH, UNWATCH.
  *
  * MULTI, DISCARD and UNWATCH run on the connection's shard, and WATCH on the owners of its keys. EXEC runs its
- * commands atomically wherever all their keys are accessible (route_multi.c). */
+ * commands atomically wherever all their keys are accessible (route_plan.c). */
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/exec/key_view.h"
@@ -170,7 +170,7 @@ static bool exec_is_demoted(const struct exec *x, const struct multi_batch *batc
 
 /* EXEC. Frees the batch, unless it is a part or is retried. */
 void cmd_exec(struct exec *x) {
-    struct multi_batch *batch = multi_batch_of(x->argc, x->argv);
+    struct multi_batch *batch = ((struct shard *)x->host)->current->multi;
     if (!exec_is_clean(x, batch))
         resp_null_array(x->out);
     else if (exec_is_demoted(x, batch))
@@ -181,7 +181,7 @@ void cmd_exec(struct exec *x) {
     else if (batch->clock_us != 0)
         exec_run_at(x, batch);
     else
-        must(exec_run_items(x, batch)); /* guaranteed by exec_plan in route_multi.c */
+        must(exec_run_items(x, batch)); /* guaranteed by route_plan.c */
     if (x->part == NULL && !x->needs_retry)
         multi_batch_free(batch);
 }

@@ -20,5 +20,5 @@ bool execute_request_unlocked(struct shard *shard, const struct request *request
  * refused, and the error is appended to `out`. One part of a multi-shard command is never refused. */
 bool execute_check_maxmemory(struct shard *shard, const struct request *request, struct buf *out);
 
-/* slot_check_allows, which also discards the transaction of a redirected EXEC. */
-bool execute_check_slot(struct shard *shard, const struct request *request, struct resp_out *reply);
+/* slot_check_allows, which appends its error to `out` and also discards the transaction of a redirected EXEC. */
+bool execute_check_slot(struct shard *shard, const struct request *request, struct buf *out);

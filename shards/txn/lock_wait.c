@@ -2,13 +2,12 @@
 #include "shards/txn/lock_wait.h"
 #include "shards/stats/commandlog.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
 #include "core/base/link.h"
 #include "core/base/mem.h"
 #include "core/command/command.h"
 #include "core/exec/exec.h"
-#include "shards/durability/aof.h"
+#include "shards/durability/effect_reservation.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/output_limit.h"
@@ -17,6 +16,7 @@
 #include "shards/request/fanout_clock.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/callback.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
@@ -29,8 +29,7 @@ bool lock_wait_may_refuse(const struct shard *shard, const struct request *r) {
     if (r->flags & REQUEST_FROM_PRIMARY)
         return false;
     bool is_part = (r->flags & REQUEST_IS_PART) || r->to.fanout != NULL;
-    return !(r->flags & (REQUEST_LEND | REQUEST_CALLBACK)) &&
-           !(is_part && !(r->command->flags & CMD_READONLY)) && r->command->scope != SCOPE_MULTI &&
+    return !(is_part && !(r->command->flags & CMD_READONLY)) && r->command->scope != SCOPE_MULTI &&
            !busy_is_caller(shard->server, r->to.conn);
 }
 
@@ -66,54 +65,60 @@ void lock_wait_refuse_all(struct shard *shard) {
 
 /* ---- waiting for keys ---- */
 
-void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter, struct aof_slot *aof_slot,
-                     struct repl_chunk *repl_slot) {
-    if (waiter->is_barrier || (shard->aof != NULL) != (aof_slot != NULL) ||
+void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
+                     struct effect_reservation *reservation) {
+    if (waiter->is_barrier || (shard->aof != NULL) != (reservation->aof != NULL) ||
         !eviction_needs_locked_keys(shard))
         return;
-    aof_slot_begin(shard, aof_slot);
-    struct repl_target outer = repl_log_enter(shard->repl_log, repl_slot, REPL_PHASE_BEFORE);
+    effect_reservation_enter(shard, reservation, REPL_PHASE_BEFORE);
     eviction_victim_evict_held(shard, waiter);
-    repl_log_leave(shard->repl_log, outer);
-    aof_slot_end(shard, aof_slot);
+    effect_reservation_leave(shard);
+}
+
+/* Checks maxmemory again. Evictions of other keys follow the requests that have run meanwhile, so they stay out of the
+ * reservation, unless all those wait behind it. */
+static bool lock_wait_make_room(struct shard *shard, struct deferred *p) {
+    if (!p->waiter.is_barrier) {
+        if (request_may_write(&p->request))
+            lock_wait_evict(shard, &p->waiter, &p->reservation);
+        return execute_check_maxmemory(shard, &p->request, &p->reply);
+    }
+    effect_reservation_enter(shard, &p->reservation, REPL_PHASE_BEFORE);
+    bool has_room = execute_check_maxmemory(shard, &p->request, &p->reply);
+    effect_reservation_leave(shard);
+    return has_room;
+}
+
+/* Returns true if the reply is in p->reply. Otherwise the handler has made its own deferred copy. */
+static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
+    bool is_answered = true;
+    const struct blob_list *outer_blobs = shard->host.arg_blobs;
+    shard->host.arg_blobs = &p->blobs;
+    shard->holder = &p->waiter;
+    if (lock_wait_make_room(shard, p)) {
+        effect_reservation_enter(shard, &p->reservation, REPL_PHASE_COMMAND);
+        shard->ticks = cycles_now();
+        is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->lsn);
+        effect_reservation_leave(shard);
+    }
+    shard->holder = NULL;
+    shard->host.arg_blobs = outer_blobs;
+    return is_answered;
 }
 
 /* Runs the request, unlocks and replies. */
 static void lock_wait_run(struct shard *shard, struct deferred *p) {
-    struct lock_waiter *waiter = &p->waiter;
     link_remove(&p->link);
-    if (UNLIKELY(p->is_refused)) {
-        publish_txn_end(shard, p->request.publish);
-        repl_log_close(p->repl_slot);
-        if (p->request.aof_slot)
-            (void)aof_slot_fill(shard, p->request.aof_slot);
-        key_locks_leave(&shard->locks, waiter);
+    bool is_answered = !p->is_refused && lock_wait_execute(shard, p);
+    publish_txn_end(shard, p->request.publish);
+    (void)effect_reservation_finish(shard, &p->reservation);
+    key_locks_leave(&shard->locks, &p->waiter);
+    if (!is_answered) {
         deferred_free(p);
         return;
     }
-    if (request_may_write(&p->request))
-        lock_wait_evict(shard, waiter, p->request.aof_slot, p->repl_slot);
-    struct repl_target outer = repl_log_enter(shard->repl_log, p->repl_slot, REPL_PHASE_COMMAND);
-    shard->holder = waiter;
-    const struct blob_list *outer_blobs = shard->host.arg_blobs;
-    shard->host.arg_blobs = &p->blobs;
-    bool is_answered = true;
-    if (execute_check_maxmemory(shard, &p->request, &p->reply))
-        is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->lsn);
-    else if (p->request.aof_slot)
-        (void)aof_slot_fill(shard, p->request.aof_slot);
-    shard->host.arg_blobs = outer_blobs;
-    shard->holder = NULL;
-    publish_txn_end(shard, p->request.publish);
-    repl_log_leave(shard->repl_log, outer);
-    repl_log_close(p->repl_slot);
-    key_locks_leave(&shard->locks, waiter);
-    commandlog_measure_reply(shard, &p->request, &p->reply, 0);
     p->undelivered_bytes = output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0);
-    if (is_answered)
-        deferred_reply(shard, p);
-    else
-        deferred_free(p); /* the handler made its own deferred copy */
+    deferred_reply(shard, p);
 }
 
 static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
@@ -134,8 +139,7 @@ void lock_wait_meet_condition(struct shard *shard, struct deferred *p) {
 
 static void lock_wait_queue(struct shard *shard, struct deferred *p) {
     p->owner = shard->index;
-    p->request.aof_slot = aof_reserve_slot(shard, &p->request);
-    p->repl_slot = repl_log_reserve(shard->repl_log);
+    effect_reservation_reserve(shard, &p->reservation, &p->request);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
     bool is_barrier = request_has_undeclared_keys(shard, &p->request);
@@ -171,7 +175,8 @@ void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferr
     struct arrival *arrival = mem_alloc(sizeof *arrival);
     *arrival = (struct arrival){{on_arrival}, deferred};
     shard->counters.txns++;
-    callback_send(shard, owner, &arrival->callback, part, deferred->request.flags & REQUEST_MAY_BE_LONG);
+    outbox_add_callback(shard, owner, &arrival->callback, part,
+                        deferred->request.flags & REQUEST_MAY_BE_LONG);
 }
 
 void lock_wait_begin(struct shard *shard, const struct request *request) {

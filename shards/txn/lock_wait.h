@@ -5,9 +5,9 @@
 
 struct deferred;
 struct request;
-struct aof_slot;
+struct effect_reservation;
 struct lock_waiter;
-struct repl_chunk;
+
 struct shard;
 
 /* Copies the request, and runs it and replies once its keys are unlocked. While a script is busy, rejects it instead
@@ -38,6 +38,6 @@ void lock_wait_refuse(struct shard *shard, const struct request *request, struct
 void lock_wait_refuse_all(struct shard *shard);
 
 /* Evicts the keys of a write that has just got its locks, if nothing else can keep maxmemory. Under a pipeline they may
- * never be unlocked. The effects go into the write's reserved slots, which may be NULL. */
-void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter, struct aof_slot *aof_slot,
-                     struct repl_chunk *repl_slot);
+ * never be unlocked. The effects go into the write's reservation. */
+void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
+                     struct effect_reservation *reservation);

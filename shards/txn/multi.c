@@ -81,10 +81,13 @@ void multi_mark_aborted(struct conn *conn) {
         conn->multi->is_aborted = true;
 }
 
+const struct multi_batch *multi_executed(const struct conn *conn, const struct command *command) {
+    return UNLIKELY(conn->is_queueing) && command->id == COMMAND_EXEC ? conn->multi->queue : NULL;
+}
+
 uint32_t multi_flags(const struct conn *conn, const struct command *command) {
-    if (UNLIKELY(conn->is_queueing) && command->id == COMMAND_EXEC)
-        return command->flags | conn->multi->queue->flags;
-    return command->flags;
+    const struct multi_batch *queue = multi_executed(conn, command);
+    return command->flags | (queue != NULL ? queue->flags : 0);
 }
 
 bool multi_open(struct conn *conn) {
@@ -158,7 +161,7 @@ void multi_free(struct conn *conn) {
 
 void multi_monitor(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
                    const struct bytes *argv) {
-    const struct multi_batch *queue = conn->multi && command->id == COMMAND_EXEC ? conn->multi->queue : NULL;
+    const struct multi_batch *queue = multi_executed(conn, command);
     for (unsigned i = 0; queue && i < queue->count; i++)
         monitor_feed(shard, conn, queue->items[i].command, queue->items[i].argc, queue->items[i].argv);
     monitor_feed(shard, conn, command, argc, argv);

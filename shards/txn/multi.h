@@ -49,6 +49,9 @@ void multi_watch(struct shard *shard, struct conn *conn, const struct request *r
 /* The commands queued so far. MULTI must be open. */
 const struct multi_batch *multi_queued(const struct conn *conn);
 
+/* Those commands if `command` is the EXEC that runs them; else NULL. */
+const struct multi_batch *multi_executed(const struct conn *conn, const struct command *command);
+
 /* Closes the open MULTI for EXEC and gives its commands and watched keys; `db` is the selected database. Returns NULL,
  * and discards the transaction, if a command was refused while queueing. */
 struct multi_batch *multi_take(struct conn *conn, int db);

@@ -5,7 +5,7 @@
  *   I2  The coordinator's own thread holds all batons exactly while it runs the handler and finishes the parts. It
  *       increments server->all_batons_wanted before taking the first.
  *   I3  All shards use the latest of their clocks while the handler runs.
- *   I4  A command that may write reserves an AOF slot on each shard on arrival. The slots are filled together, and
+ *   I4  A command that may write reserves a frame on each shard on arrival. The frames are filled together, and
  *       recovery keeps all parts or none.
  *   I5  The handler delivers messages and keyspace events directly, so no older event may be in transit. With events
  *       on, one more message therefore passes through every inbox after the grants.
@@ -16,14 +16,14 @@
  * Fetching each key by message instead would cost a hop per key and need handlers that can be suspended. */
 #include "shards/txn/txn_global.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
 #include "shards/blocking/wait_queue.h"
+#include "shards/call/call.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/effect_reservation.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
-#include "shards/pubsub/tracking.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/callback.h"
@@ -32,8 +32,6 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
-#include "shards/slots/slot_stats.h"
-#include "shards/stats/stats.h"
 #include "shards/txn/execute.h"
 
 #include <sched.h>
@@ -45,16 +43,13 @@ struct txn_global_part {
     struct message message;
     struct lock_waiter waiter;
     struct txn_global *txn;
-    struct aof_slot *aof_slot;    /* I4; NULL: nothing goes to the AOF */
-    struct repl_chunk *repl_slot; /* part 0 only: takes the effects on all shards; may be NULL */
+    struct effect_reservation reservation; /* I4 */
     int64_t clock_us;
     uint64_t lsn;
 };
 
 struct txn_global {
-    struct link due; /* shard->global_txns->ready */
-    struct conn *conn;
-    uint64_t slot;
+    struct link due;        /* shard->global_txns->ready */
     struct request request; /* its argv points to the copy below */
     struct bytes *argv;
     uint64_t id;
@@ -71,17 +66,15 @@ struct txn_global {
 
 static void txn_global_barrier(struct shard *shard, struct callback *arrival);
 
-void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request) {
+void txn_global_begin(struct shard *shard, const struct request *request) {
     struct txn_global *txn = mem_zalloc(sizeof *txn);
-    txn->conn = conn;
-    txn->slot = slot;
     txn->id = shard_next_txn_id(shard);
     txn->coordinator = shard->index;
     txn->part_count = txn->pending = shard->server->shard_count;
     txn->parts = mem_zalloc(txn->part_count * sizeof *txn->parts);
     txn->request = *request;
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
-    txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
+
     shard->counters.txns++;
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_enter_gate(shard->server); /* I6 */
@@ -90,8 +83,8 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
         shard_set_add(&txn->participants, i);
     for (unsigned i = 0; i < txn->part_count; i++) {
         txn->parts[i] = (struct txn_global_part){.arrival.run = txn_global_barrier, .txn = txn};
-        callback_send(shard, i, &txn->parts[i].arrival, i,
-                      request_may_write(request) ? REQUEST_MAY_WRITE : 0);
+        outbox_add_callback(shard, i, &txn->parts[i].arrival, i,
+                            request_may_write(request) ? REQUEST_MAY_WRITE : 0);
     }
 }
 
@@ -131,10 +124,8 @@ static void txn_global_barrier_ready(struct shard *shard, struct lock_waiter *wa
 static void txn_global_barrier(struct shard *shard, struct callback *arrival) {
     struct txn_global_part *part = CONTAINER_OF(arrival, struct txn_global_part, arrival);
     const struct txn_global *txn = part->txn;
-    if (request_may_write(&txn->request)) /* I4 */
-        part->aof_slot = aof_reserve_txn_slot(shard, txn->id, &txn->participants);
-    if (shard->index == 0)
-        part->repl_slot = repl_log_reserve(shard->repl_log);
+    effect_reservation_reserve_part(shard, &part->reservation, txn->id,
+                                    request_may_write(&txn->request) ? &txn->participants : NULL); /* I4 */
     part->waiter.on_ready = txn_global_barrier_ready;
     key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
@@ -198,25 +189,15 @@ static void txn_global_release_batons(struct shard *shard) {
     atomic_fetch_sub_explicit(&server->all_batons_wanted, 1, memory_order_seq_cst);
 }
 
-/* Moves the effects so far into the reserved AOF slots. Otherwise a resumed shard would append them after its slot. */
-static void txn_global_put_effects(struct shard *shard) {
-    const struct txn_global *txn = shard->global_txns->running;
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        aof_slot_end(shard->server->shards[i], txn->parts[i].aof_slot);
-        (void)repl_log_enter_tail(shard->server->shards[i]->repl_log);
-    }
-}
-
-static void txn_global_begin_effects(struct shard *shard) {
-    const struct txn_global *txn = shard->global_txns->running;
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        aof_slot_begin(shard->server->shards[i], txn->parts[i].aof_slot);
-        (void)repl_log_enter(shard->server->shards[i]->repl_log, txn->parts[0].repl_slot, REPL_PHASE_COMMAND);
-    }
+static void txn_global_enter_reservations(const struct server *server, struct txn_global *txn) {
+    for (unsigned i = 0; i < txn->part_count; i++)
+        effect_reservation_enter_txn(server->shards[i], &txn->parts[i].reservation,
+                                     &txn->parts[0].reservation);
 }
 
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx) {
-    txn_global_put_effects(shard);
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        effect_reservation_leave(shard->server->shards[i]);
     txn_global_release_batons(shard);
     while (!is_over(ctx)) {
         outbox_notify(shard);
@@ -225,7 +206,7 @@ void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), con
         YIELD_SPIN();
     }
     txn_global_take_batons(shard);
-    txn_global_begin_effects(shard);
+    txn_global_enter_reservations(shard->server, shard->global_txns->running);
 }
 
 /* ---- running ---- */
@@ -239,50 +220,39 @@ static void txn_global_set_clock(struct shard *shard, const struct txn_global *t
 }
 
 /* Runs the handler and returns its duration in ticks. */
-static uint64_t txn_global_exec(struct shard *shard, struct txn_global *txn, struct buf *text) {
+static uint64_t txn_global_call(struct shard *shard, const struct request *r, struct buf *reply) {
     struct server *server = shard->server;
-    struct resp_out reply;
-    shard_reply_init(shard, &txn->request, &reply, text);
-    if (!execute_check_slot(shard, &txn->request, &reply))
+    if (!execute_check_slot(shard, r, reply))
         return 0;
-    uint64_t in_bytes = slot_stats_request_bytes(shard, &txn->request);
-    struct engine **engines = mem_alloc(server->shard_count * sizeof(struct engine *));
-    for (unsigned i = 0; i < server->shard_count; i++)
+    struct engine *engines[SHARDS_MAX];
+    for (unsigned i = 0; i < server->shard_count; i++) {
         engines[i] = &server->shards[i]->engine;
-    struct exec x = shard_exec(shard, &txn->request, &reply);
-    x.engines = engines;
-    x.is_lazy_expiry_paused = !request_may_write(&txn->request);
-    x.is_nested = true; /* it cannot block or defer */
-    x.conn = txn->request.command->scope == SCOPE_MULTI ? txn->conn : NULL;
-    const struct request *outer = shard->current;
-    shard->current = &txn->request;
+        server->shards[i]->cause = (struct push_cause){r->to.conn->id, r->to.position};
+    }
+    uint64_t begun = shard->ticks = cycles_now();
+    must(call_run(shard, &(struct call){.request = r, .reply = reply, .keys.engines = engines}) == CALL_DONE);
     for (unsigned i = 0; i < server->shard_count; i++)
-        server->shards[i]->tracking->changed_by = txn->conn->id;
-    uint64_t begun = cycles_now();
-    exec_run(&x);
-    uint64_t ticks = cycles_now() - begun;
-    stats_record(shard, &txn->request, &reply, ticks, true);
-    slot_stats_record(shard, &txn->request, (struct slot_counters){ticks, in_bytes, buf_size(text)});
-    for (unsigned i = 0; i < server->shard_count; i++)
-        server->shards[i]->tracking->changed_by = 0;
-    shard->current = outer;
-    mem_free(engines);
-    return ticks;
+        server->shards[i]->cause = (struct push_cause){0};
+    return shard->ticks - begun;
 }
 
-/* Finishes one shard's part: serves its blocked clients, fills its AOF slot and releases its barrier. */
-static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part) {
+/* Serves a shard's blocked clients, as the last that the transaction writes. */
+static void txn_global_serve_blocked(struct shard *owner) {
     mem_use_heap(owner->engine.heap);
     if (wait_queue_is_due(owner->wait_queue))
-        wait_queue_serve(owner, true);
-    (void)repl_log_enter_tail(owner->repl_log);
-    if (part->aof_slot != NULL) {
-        aof_slot_end(owner, part->aof_slot);
-        part->lsn = aof_slot_fill(owner, part->aof_slot);
+        wait_queue_serve(owner);
+    effect_reservation_leave(owner);
+}
+
+/* Finishes one shard's reservation and releases its barrier. */
+static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part) {
+    mem_use_heap(owner->engine.heap);
+    bool is_logged = part->reservation.aof != NULL;
+    part->lsn = effect_reservation_finish(owner, &part->reservation);
+    if (is_logged)
         aof_track_write_all(owner, part->lsn);
-    } else if (owner->aof != NULL) {
+    else if (owner->aof != NULL)
         part->lsn = aof_read_all_lsn(owner);
-    }
     wait_queue_send_replies(owner, part->lsn);
     if (part->lsn)
         aof_request_commit_notice(owner, part->txn->coordinator);
@@ -307,7 +277,7 @@ static void txn_global_resume(struct shard *shard, struct shard *owner) {
 static void txn_global_count(struct shard *shard, const struct txn_global *txn) {
     const struct command *command = txn->request.command;
     enum global_stop_cause cause = GLOBAL_STOP_ADMIN;
-    if (command->id == COMMAND_EXEC)
+    if (txn->request.multi != NULL)
         cause = GLOBAL_STOP_MULTI;
     else if (command->group == GROUP_SCRIPTING)
         cause = GLOBAL_STOP_SCRIPT;
@@ -330,17 +300,20 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     txn_global_take_batons(shard);
     txn_global_set_clock(shard, txn);
     shard->global_txns->running = txn;
-    txn_global_begin_effects(shard);
+    txn_global_enter_reservations(server, txn);
     int64_t begun_us = shard->engine.now_us;
-    uint64_t ticks = txn_global_exec(shard, txn, &reply);
+    uint64_t ticks = txn_global_call(shard, &txn->request, &reply);
     shard->global_txns->running = NULL;
     struct reply_source *sources = mem_alloc(txn->part_count * sizeof *sources);
     for (unsigned i = 0; i < txn->part_count; i++) {
         shard_advance_clock(server->shards[i], begun_us, ticks);
+        txn_global_serve_blocked(server->shards[i]);
+    }
+    for (unsigned i = 0; i < txn->part_count; i++) {
         txn_global_finish_part(server->shards[i], &txn->parts[i]);
         sources[i] = (struct reply_source){i, txn->parts[i].lsn};
     }
-    repl_log_close(txn->parts[0].repl_slot);
+
     for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_resume(shard, server->shards[i]);
     server->actor = NULL;
@@ -348,8 +321,10 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
-    conn_note_delivered(txn->conn, output_limit_count_reply(shard, txn->conn, &reply, 0));
-    reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&reply), sources, txn->part_count);
+    conn_note_delivered(txn->request.to.conn,
+                        output_limit_count_reply(shard, txn->request.to.conn, &reply, 0));
+    reply_deliver_merged(shard, txn->request.to.conn, txn->request.to.position, buf_span_all(&reply), sources,
+                         txn->part_count);
     mem_free(sources);
     buf_deinit(&reply);
     txn_global_free(txn);

@@ -20,7 +20,6 @@
 #include "core/base/link.h"
 #include "shards/runtime/request.h"
 
-struct conn;
 struct scatter_gather;
 struct server;
 struct shard;
@@ -31,8 +30,8 @@ struct txn_global_queue {
     struct txn_global *running; /* the one that runs; NULL: none */
 };
 
-/* Starts a global transaction on the coordinator; the reply goes to `slot`. Copies the request. */
-void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request);
+/* Starts a global transaction on the coordinator. Copies the request. */
+void txn_global_begin(struct shard *shard, const struct request *request);
 
 /* Runs the ready transactions. Called once per event loop iteration. Only on the shard's own thread. */
 void txn_global_run_due(struct shard *shard);

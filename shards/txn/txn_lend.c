@@ -10,7 +10,6 @@
  * Sending copies of the values and writing the results back would copy every large value twice. */
 #include "shards/txn/txn_lend.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
@@ -18,8 +17,9 @@
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
+#include "shards/call/call.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/write_check.h"
+#include "shards/durability/effect_reservation.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
@@ -29,17 +29,18 @@
 #include "shards/request/key_list.h"
 #include "shards/request/multi_batch.h"
 #include "shards/request/reply.h"
+#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
-#include "shards/stats/stats.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
 /* One owner's part of a transaction. */
 struct lend {
+    struct callback arrival;
     struct message message;
     struct lock_waiter waiter;
     struct txn_lend *txn; /* owners may read only its constant fields */
@@ -47,18 +48,17 @@ struct lend {
     unsigned coordinator;
     unsigned part; /* index of this owner in the transaction */
     unsigned key_count;
-    struct lent_key *keys;   /* names point into `names` */
-    struct lent_index index; /* finds duplicates while `keys` is built */
+    struct lent_key *keys; /* names point into `names` */
+
     struct buf names;
     struct buf effects; /* set by the coordinator on return */
     uint64_t dirty;
     size_t bytes;     /* entry sizes when lent; counted in the owner's lent_bytes */
     int64_t clock_ms; /* the owner's, when it lent */
     bool is_write;
-    uint64_t client;              /* connection ID */
-    bool has_changed;             /* a watched key has changed (EXEC) */
-    struct aof_slot *aof_slot;    /* AOF slot reserved for its effects; NULL: none */
-    struct repl_chunk *repl_slot; /* that of part 0 also takes the command's effects; may be NULL */
+    struct push_cause cause;
+    bool has_changed;                      /* a watched key has changed (EXEC) */
+    struct effect_reservation reservation; /* that of part 0 also takes the command's effects for replicas */
     /* Set on return: the client that is now, or still, blocked on these keys; or NULL. */
     struct blocked_client_part *blocked_part;
     bool wants_done; /* the coordinator holds the reply until it gets `lsn` */
@@ -66,9 +66,8 @@ struct lend {
 };
 
 struct txn_lend {
-    struct conn *conn;
-    uint64_t slot;
-    struct request request; /* its argv points to the copy below */
+    struct request
+        request; /* its argv points to the copy below; owners read its multi_batch while they lend */
     struct bytes *argv;
     struct blob_list blobs; /* of its long arguments */
     uint64_t id;
@@ -80,87 +79,88 @@ struct txn_lend {
     size_t undelivered_bytes; /* its part of conn->undelivered_bytes */
     struct reply_source *sources;
     struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
-    bool needs_retry;               /* with more shards (txn_retry.h) */
-    struct multi_batch *batch;      /* of EXEC, else NULL; owners read it while they lend */
 };
 
 /* ---- coordinator: start ---- */
 
-/* Sends owner `owner` the databases and names of its keys, as pairs of arguments. */
-static void txn_send(struct shard *shard, struct txn_lend *txn, unsigned owner, unsigned part,
-                     const struct key_list *keys) {
-    struct bytes *argv = mem_alloc((size_t)keys->count * 2 * sizeof *argv);
-    int argc = 0;
-    for (unsigned k = 0; k < keys->count; k++) {
-        if (keys->items[k].owner != owner)
-            continue;
-        argv[argc++] = bytes_of(&keys->items[k].db, sizeof keys->items[k].db);
-        argv[argc++] = keys->items[k].name;
-    }
-    struct request r = txn->request;
-    r.argv = argv;
-    r.argc = argc;
-    r.hash = 0;
-    r.flags |= REQUEST_LEND;
-    r.to = (struct reply_to){.conn = txn->conn,
-                             .slot = txn->slot,
-                             .txn = txn,
-                             .part = (uint16_t)part,
-                             .coordinator = (uint16_t)shard->index};
-    outbox_add_part(shard, owner, &r);
-    mem_free(argv);
-}
-
+static void txn_on_request(struct shard *shard, struct callback *arrival);
 static void txn_on_locked(struct shard *shard, void *ctx);
 
-static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                      const struct key_list *keys, struct blocked_client *retried) {
-    struct txn_lend *txn = mem_zalloc(sizeof *txn);
-    txn->retried = retried;
-    txn->conn = conn;
-    txn->slot = slot;
-    txn->id = shard_next_txn_id(shard);
-    txn->request = *request;
-    txn->request.argv = txn->argv =
-        request_share_args(request->argc, request->argv, shard->host.arg_blobs, &txn->blobs);
-    txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
-    if (request->command->id == COMMAND_EXEC)
-        txn->batch = multi_batch_of(request->argc, request->argv);
+/* Copies the names of the owner's keys. RENAME a a lends one key. */
+static void txn_add_keys(const struct shard *shard, struct lend *lend, const struct key_list *keys) {
+    unsigned count = 0;
+    size_t name_bytes = 0;
+    for (const struct key_ref *key = keys->items; key < keys->items + keys->count; key++) {
+        count += key->owner == lend->owner;
+        name_bytes += key->owner == lend->owner ? key->name.len : 0;
+    }
+    struct lent_index index;
+    lent_index_init(&index, count);
+    lend->keys = mem_alloc(count * sizeof *lend->keys);
+    char *name = buf_room(&lend->names, name_bytes + 1);
+    for (const struct key_ref *key = keys->items; key < keys->items + keys->count; key++) {
+        if (key->owner != lend->owner || key->db < 0 || key->db >= shard->engine.db_count)
+            continue;
+        uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
+        if (lent_index_find(&index, lend->keys, lend->key_count, key->db, key->name, hash) < lend->key_count)
+            continue;
+        if (key->name.len)
+            memcpy(name, key->name.ptr, key->name.len);
+        lend->keys[lend->key_count] = (struct lent_key){
+            .key = bytes_of(name, key->name.len), .hash = hash, .db = key->db, .owner = lend->part};
+        lent_index_add(&index, lend->keys, lend->key_count++);
+        name += key->name.len;
+    }
+    lent_index_deinit(&index);
+}
+
+static void txn_request_keys(struct shard *shard, struct txn_lend *txn, const struct key_list *keys) {
     for (unsigned k = 0; k < keys->count; k++)
         shard_set_add(&txn->participants, keys->items[k].owner);
     txn->lend_count = txn->pending = shard_set_count(&txn->participants);
-    txn->lends = mem_zalloc(txn->lend_count * sizeof *txn->lends);
+    must(txn->lend_count != 0);
+    txn->lends = mem_alloc(txn->lend_count * sizeof *txn->lends);
+    for (unsigned part = 0, owner = 0; part < txn->lend_count; part++, owner++) {
+        owner = shard_set_next(&txn->participants, owner);
+        struct lend *lend = txn->lends[part] = mem_alloc(sizeof *lend);
+        *lend = (struct lend){.arrival.run = txn_on_request,
+                              .txn = txn,
+                              .owner = owner,
+                              .coordinator = shard->index,
+                              .part = part,
+                              .is_write = request_may_write(&txn->request),
+                              .cause = {txn->request.to.conn->id, txn->request.to.position}};
+        txn_add_keys(shard, lend, keys);
+        outbox_add_callback(shard, owner, &lend->arrival, part, lend->is_write ? REQUEST_MAY_WRITE : 0);
+    }
+}
+
+static void txn_start(struct shard *shard, const struct request *r, struct blocked_client *retried) {
+    struct txn_lend *txn = mem_zalloc(sizeof *txn);
+    txn->retried = retried;
+    txn->id = shard_next_txn_id(shard);
+    txn->request = *r;
+    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
     shard->counters.txns++;
-    unsigned part = 0;
-    for (unsigned owner = shard_set_next(&txn->participants, 0); owner < SHARDS_MAX;
-         owner = shard_set_next(&txn->participants, owner + 1))
-        txn_send(shard, txn, owner, part++, keys);
-    if (request->publish != NULL)
-        txn->pending += publish_txn_lock(
-            shard, request->publish, (struct publish_txn_runner){shard->index, false, txn_on_locked, txn});
-}
-
-void txn_lend_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                    const struct key_list *keys) {
-    txn_start(shard, conn, slot, request, keys, NULL);
-}
-
-/* Retries a blocked command whose keys have several owners. If another client was faster, it stays blocked. Only on
- * the shard's own thread. */
-static void txn_begin_retry(struct shard *shard, struct blocked_client *retried) {
-    const struct request *r = &retried->request;
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-    must(keys.count != 0);
-    txn_start(shard, r->to.conn, r->to.slot, r, &keys, retried);
+    txn_request_keys(shard, txn, r->multi != NULL ? &r->multi->keys : &keys);
     key_list_deinit(&keys);
+    if (r->publish != NULL)
+        txn->pending += publish_txn_lock(
+            shard, r->publish, (struct publish_txn_runner){shard->index, false, txn_on_locked, txn});
 }
 
+void txn_lend_begin(struct shard *shard, const struct request *request) {
+    txn_start(shard, request, NULL);
+}
+
+/* If another client was faster, the command stays blocked. */
 void txn_lend_retry_blocked(struct shard *shard) {
     struct blocked_client *retried;
     while ((retried = blocking_take_due(shard)) != NULL)
-        txn_begin_retry(shard, retried);
+        txn_start(shard, &retried->request, retried);
 }
 
 /* ---- owner: lending ---- */
@@ -198,17 +198,13 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
 static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct lend *lend = CONTAINER_OF(waiter, struct lend, waiter);
     if (lend->is_write)
-        lock_wait_evict(shard, waiter, lend->aof_slot, lend->repl_slot);
-    if (UNLIKELY(lend->txn->batch != NULL))
-        lend->has_changed = !watch_take_all(lend->txn->batch, shard);
-    if (shard->aof)
-        aof_slot_begin(shard, lend->aof_slot);
-    struct repl_target outer = repl_log_enter(shard->repl_log, lend->repl_slot, REPL_PHASE_BEFORE);
+        lock_wait_evict(shard, waiter, &lend->reservation);
+    if (UNLIKELY(lend->txn->request.multi != NULL))
+        lend->has_changed = !watch_take_all(lend->txn->request.multi, shard);
+    effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
     for (unsigned i = 0; i < lend->key_count; i++)
         txn_take_key(shard, lend, &lend->keys[i]);
-    repl_log_leave(shard->repl_log, outer);
-    if (shard->aof)
-        aof_slot_end(shard, lend->aof_slot);
+    effect_reservation_leave(shard);
     for (unsigned i = 0; i < lend->key_count; i++)
         lend->bytes += lend->keys[i].entry ? entry_bytes(lend->keys[i].entry) : 0;
     shard->eviction->lent_bytes += lend->bytes;
@@ -219,54 +215,15 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     shard_send(shard, lend->coordinator, &lend->message);
 }
 
-/* RENAME a a lends one key. */
-static void txn_lend_add(struct shard *shard, struct lend *lend, int db, struct bytes key, uint64_t hash,
-                         char **name_at) {
-    if (db < 0 || db >= shard->engine.db_count ||
-        lent_index_find(&lend->index, lend->keys, lend->key_count, db, key, hash) < lend->key_count)
-        return;
-    if (key.len)
-        memcpy(*name_at, key.ptr, key.len);
-    lend->keys[lend->key_count] = (struct lent_key){
-        .key = bytes_of(*name_at, key.len),
-        .hash = hash,
-        .db = db,
-        .owner = lend->part,
-    };
-    lent_index_add(&lend->index, lend->keys, lend->key_count++);
-    *name_at += key.len;
-}
-
-void txn_lend_keys(struct shard *shard, const struct request *r) {
-    struct lend *lend = mem_zalloc(sizeof *lend);
-    lend->txn = r->to.txn;
-    lend->owner = shard->index;
-    lend->coordinator = r->to.coordinator;
-    lend->part = r->to.part;
-    lend->is_write = request_may_write(r);
-    lend->client = r->to.conn->id; /* constant */
-    if (lend->is_write)
-        lend->aof_slot = aof_reserve_txn_slot(shard, r->to.txn->id, &r->to.txn->participants);
-    lend->repl_slot = repl_log_reserve(shard->repl_log);
-    lend->keys = mem_zalloc((size_t)r->argc / 2 * sizeof *lend->keys);
-    lent_index_init(&lend->index, (unsigned)r->argc / 2);
-    size_t name_bytes = 0;
-    for (int i = 1; i < r->argc; i += 2)
-        name_bytes += r->argv[i].len;
-    char *name_at = buf_room(&lend->names, name_bytes + 1);
-    uint64_t *hashes = mem_alloc((size_t)r->argc * sizeof *hashes);
-    unsigned hash_count = 0;
-    for (int i = 0; i + 1 < r->argc; i += 2) {
-        int db;
-        memcpy(&db, r->argv[i].ptr, sizeof db);
-        hashes[hash_count++] = keyhash_hash(r->argv[i + 1], shard->engine.hash_seed);
-        txn_lend_add(shard, lend, db, r->argv[i + 1], hashes[hash_count - 1], &name_at);
-        if (UNLIKELY(r->flags & REQUEST_TRACK) && tracking_is_read(r->command))
-            tracking_note_key(shard, tracking_reader(r), r->argv[i + 1], hashes[hash_count - 1]);
-    }
-    lent_index_deinit(&lend->index);
+static void txn_on_request(struct shard *shard, struct callback *arrival) {
+    struct lend *lend = CONTAINER_OF(arrival, struct lend, arrival);
+    effect_reservation_reserve_part(shard, &lend->reservation, lend->txn->id,
+                                    lend->is_write ? &lend->txn->participants : NULL);
+    uint64_t *hashes = mem_alloc((lend->key_count + 1) * sizeof *hashes);
+    for (unsigned i = 0; i < lend->key_count; i++)
+        hashes[i] = lend->keys[i].hash;
     lend->waiter.on_ready = txn_lend_ready;
-    key_locks_enter(&shard->locks, &lend->waiter, hashes, hash_count, shard->engine.now_ms); /* I1 */
+    key_locks_enter(&shard->locks, &lend->waiter, hashes, lend->key_count, shard->engine.now_ms); /* I1 */
     mem_free(hashes);
     key_locks_run_ready(shard, &shard->locks);
 }
@@ -342,78 +299,58 @@ static void txn_attach_parts(struct txn_lend *txn, struct blocked_client *w, boo
     }
 }
 
-/* Runs the handler. Returns false if there is no reply yet, because it blocked or needs a retry. */
-static bool txn_exec(struct shard *shard, struct txn_lend *txn, struct lent_set *set) {
-    struct resp_out reply;
-    shard_reply_init(shard, &txn->request, &reply, &txn->reply);
-    struct exec x = shard_exec(shard, &txn->request, &reply);
-    x.is_block_retry = txn->retried != NULL;
-    x.block_deadline_ms = txn->retried ? txn->retried->deadline_ms : 0;
-    x.lent = set;
-    x.conn = txn->batch ? txn->conn : NULL;
-    uint64_t begun = cycles_now();
-    const struct request *outer = shard->current;
-    shard->current = &txn->request;
-    struct repl_target target = repl_log_enter(shard->repl_log, txn->lends[0]->repl_slot, REPL_PHASE_COMMAND);
+static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, struct lent_set *set,
+                                 struct call_wait *wait) {
+    struct call call = {.request = &txn->request, .reply = &txn->reply, .keys.lent = set, .wait = wait};
+    struct effect_reservation none = {0}; /* the effects for the AOF go to `set` */
+    effect_reservation_enter_txn(shard, &none, &txn->lends[0]->reservation);
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &txn->blobs;
-    exec_run(&x);
+    shard->ticks = cycles_now();
+    enum call_result result = call_run(shard, &call);
     shard->host.arg_blobs = outer_blobs;
-    repl_log_leave(shard->repl_log, target);
-    shard->current = outer;
-    txn->needs_retry = x.needs_retry;
-    if (x.needs_retry)
-        return false;
-    if (!x.is_waiting)
-        stats_record(shard, &txn->request, &reply, cycles_now() - begun, true);
-    else if (txn->retried)
-        txn->retried->retry_at_ms = x.block_retry_at_ms;
-    return !x.is_waiting;
+    effect_reservation_leave(shard);
+    return result;
 }
 
-/* The same for a retry, provided that the client is still blocked. */
-static bool txn_exec_retry(struct shard *shard, struct txn_lend *txn, struct lent_set *set,
-                           bool *was_claimed_out) {
+/* The same for a blocked command. CALL_BLOCKED also if another shard is serving it or has done so. */
+static enum call_result txn_call_again(struct shard *shard, struct txn_lend *txn, struct lent_set *set) {
     struct blocked_client *w = txn->retried;
-    *was_claimed_out = blocked_client_claim(w);
-    if (!*was_claimed_out)
-        return false;
+    if (!blocked_client_claim(w))
+        return CALL_BLOCKED;
     txn_attach_parts(txn, w, false);
-    struct buf error;
-    buf_init(&error);
-    bool is_served = true;
-    if (write_check(shard, w->request.command->flags, &error)) {
-        is_served = txn_exec(shard, txn, set);
-    } else {
-        struct resp_out reply;
-        resp_out_init(&reply, &txn->reply, txn->request.proto);
-        resp_error(&reply, buf_bytes(&error));
-        stats_record_rejected(shard, w->request.command, buf_bytes(&error));
-        buf_deinit(&error);
-    }
-    if (!is_served)
-        must(!blocked_client_release(w)); /* no contention: all its keys are lent here */
-    return is_served;
+    if (!wait_queue_admit(shard, w, &txn->reply))
+        return CALL_DONE;
+    struct call_wait wait = {w->deadline_ms, w->retry_at_ms};
+    if (txn_call(shard, txn, set, &wait) == CALL_DONE)
+        return CALL_DONE;
+    w->retry_at_ms = wait.retry_at_ms;
+    must(!blocked_client_release(w)); /* no contention: all its keys are lent here */
+    return CALL_BLOCKED;
+}
+
+static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source_count) {
+    const struct reply_to *to = &txn->request.to;
+    conn_note_delivered(to->conn, txn->undelivered_bytes);
+    reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), txn->sources,
+                         source_count);
 }
 
 static void txn_run(struct shard *shard, struct txn_lend *txn) {
     struct lent_set set;
     struct blocked_client *retried = txn->retried;
-    bool was_claimed = false;
+    struct conn *conn = txn->request.to.conn;
     txn_gather(shard, txn, &set);
     txn_set_clock(shard, txn);
-    bool is_answered = retried ? txn_exec_retry(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
-    struct blocked_client *newly_blocked = !retried && !is_answered && !txn->needs_retry
-                                               ? wait_queue_take_newly_blocked(shard->wait_queue)
-                                               : NULL;
-    if (newly_blocked) {
-        newly_blocked->request.to =
-            (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
+    enum call_result result = retried ? txn_call_again(shard, txn, &set) : txn_call(shard, txn, &set, NULL);
+    struct blocked_client *newly_blocked =
+        !retried && result == CALL_BLOCKED ? wait_queue_take_newly_blocked(shard->wait_queue) : NULL;
+    if (newly_blocked)
         txn_attach_parts(txn, newly_blocked, true);
-    }
     publish_txn_end(shard, txn->request.publish);
-    txn->undelivered_bytes = output_limit_count_reply(shard, txn->conn, &txn->reply, 0);
-    bool wants_done = is_answered && aof_holds_replies(shard);
+    txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0);
+    /* Invalidations leave the owners when the keys return, and must reach the client before any later reply. */
+    bool wants_done = result == CALL_DONE && (aof_holds_replies(shard) || conn->can_receive_pushes);
     txn->pending = txn->lend_count; /* with wants_done: owners yet to report their LSN */
     txn->sources = mem_zalloc(txn->lend_count * sizeof *txn->sources);
     txn_return_keys(shard, txn, &set, wants_done);
@@ -421,17 +358,13 @@ static void txn_run(struct shard *shard, struct txn_lend *txn) {
     if (newly_blocked)
         blocking_begin(shard, newly_blocked); /* may send cancel messages, which must follow the parts */
     if (retried)
-        blocking_txn_ran(shard, retried, was_claimed && is_answered);
+        blocking_txn_ran(shard, retried, result == CALL_DONE);
     if (wants_done)
         return;
-    if (UNLIKELY(txn->needs_retry)) {
-        txn->request.to =
-            (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
+    if (UNLIKELY(result == CALL_RETRY))
         txn_retry(shard, &txn->request);
-    } else if (is_answered) {
-        conn_note_delivered(txn->conn, txn->undelivered_bytes);
-        reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&txn->reply), NULL, 0);
-    }
+    else if (result == CALL_DONE)
+        txn_reply(shard, txn, 0);
     txn_free(txn);
 }
 
@@ -444,10 +377,9 @@ static void txn_on_locked(struct shard *shard, void *ctx) {
 static void txn_lend_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct txn_lend *txn = lend->txn;
-    must(txn->pending > 0 && !txn->lends[lend->part]);
+    must(txn->pending > 0);
     if (UNLIKELY(lend->has_changed))
-        txn->batch->has_changed = true;
-    txn->lends[lend->part] = lend;
+        txn->request.multi->has_changed = true;
     txn_on_locked(shard, txn);
 }
 
@@ -460,16 +392,16 @@ static void txn_lend_free(struct lend *lend) {
     mem_free(lend);
 }
 
-/* Fills the reserved AOF slot with this part's effects, followed by those of the clients it unblocked. A read-only
- * part depends on the last writes to its keys. */
-static void txn_aof_append_part(struct shard *shard, struct lend *lend) {
-    if (lend->aof_slot)
-        lend->lsn = aof_slot_fill(shard, lend->aof_slot);
-    for (unsigned i = 0; i < lend->key_count; i++) {
+/* Completes this part's effects, which those of the clients that it unblocked follow. A read-only part depends on the
+ * last writes to its keys. */
+static void txn_finish_effects(struct shard *shard, struct lend *lend) {
+    bool is_logged = lend->reservation.aof != NULL;
+    lend->lsn = effect_reservation_finish(shard, &lend->reservation);
+    for (unsigned i = 0; shard->aof && i < lend->key_count; i++) {
         uint64_t hash = lend->keys[i].hash;
-        if (lend->aof_slot && lend->lsn)
+        if (is_logged && lend->lsn)
             aof_track_write(shard, hash, lend->lsn);
-        else if (!lend->aof_slot && aof_read_lsn(shard, hash) > lend->lsn)
+        else if (!is_logged && aof_read_lsn(shard, hash) > lend->lsn)
             lend->lsn = aof_read_lsn(shard, hash);
     }
 }
@@ -487,19 +419,19 @@ static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
     }
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
-    if (!lend->aof_slot) {
+    effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_AFTER);
+    if (lend->reservation.aof != NULL)
+        wait_queue_serve(shard);
+    else
         wait_queue_serve_standalone(shard, true);
-        return;
-    }
-    aof_slot_begin(shard, lend->aof_slot);
-    wait_queue_serve(shard, true);
-    aof_slot_end(shard, lend->aof_slot);
+    effect_reservation_leave(shard);
 }
 
 static void txn_return_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct engine *engine = &shard->engine;
-    shard->tracking->changed_by = lend->client;
+    struct push_cause outer = shard->cause;
+    shard->cause = lend->cause;
     for (unsigned i = 0; i < lend->key_count; i++) {
         struct lent_key *key = &lend->keys[i];
         if (key->entry && lend->is_write && lend->coordinator != shard->index)
@@ -507,24 +439,19 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
         if (UNLIKELY(key->is_read)) /* track first: a spurious invalidation is safe */
-            tracking_note_key(shard, tracking_table_reader(lend->client, lend->coordinator), key->key,
+            tracking_note_key(shard, tracking_table_reader(lend->cause.conn_id, lend->coordinator), key->key,
                               key->hash);
         if (key->is_changed && engine->ops.on_changed != NULL)
             engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash);
     }
     shard->eviction->lent_bytes -= lend->bytes;
     eviction_publish_change(shard);
-    shard->tracking->changed_by = 0;
+    shard->cause = outer;
     engine->stats.dirty += lend->dirty;
     bool is_write = lend->is_write;
-    if (shard->aof && lend->aof_slot)
-        aof_slot_append(lend->aof_slot, buf_bytes(&lend->effects));
-    struct repl_target outer = repl_log_enter(shard->repl_log, lend->repl_slot, REPL_PHASE_AFTER);
+    effect_reservation_append(&lend->reservation, buf_bytes(&lend->effects));
     txn_serve_blocked(shard, lend);
-    repl_log_leave(shard->repl_log, outer);
-    repl_log_close(lend->repl_slot);
-    if (shard->aof)
-        txn_aof_append_part(shard, lend);
+    txn_finish_effects(shard, lend);
     wait_queue_send_replies(shard, lend->lsn);
     if (!INJECTED(EARLY_UNLOCK))
         key_locks_leave(&shard->locks, &lend->waiter);
@@ -545,7 +472,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
-/* On the coordinator, with the AOF on: one owner has appended its part. */
+/* On the coordinator, with wants_done: one owner has its keys back. */
 static void txn_done_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct txn_lend *txn = lend->txn;
@@ -553,8 +480,6 @@ static void txn_done_arrive(struct shard *shard, struct message *message) {
     txn_lend_free(lend);
     if (--txn->pending != 0)
         return;
-    conn_note_delivered(txn->conn, txn->undelivered_bytes);
-    reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&txn->reply), txn->sources,
-                         txn->lend_count);
+    txn_reply(shard, txn, txn->lend_count);
     txn_free(txn);
 }

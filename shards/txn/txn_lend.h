@@ -8,20 +8,16 @@
  * The reply may be sent right after `run`, because no command can see the keys until they are unlocked. With the AOF
  * on, it is held until every owner has committed its part.
  *
- * The coordinator owns struct txn_lend. Each owner allocates a struct lend, which travels between the two. */
+ * The coordinator owns struct txn_lend. It allocates a struct lend for each owner, which travels between the two. */
 #pragma once
 
 #include "shards/runtime/request.h"
 
-struct key_list;
 struct shard;
 
-/* Routes a SCOPE_LEND command, or EXEC, whose keys have several owners. Takes the slot and request->publish. */
-void txn_lend_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                    const struct key_list *keys);
-
-/* Handles a REQUEST_LEND request on a key owner. */
-void txn_lend_keys(struct shard *shard, const struct request *request);
+/* Starts a command or EXEC whose keys have several owners. Copies the request and takes request->publish. Only on the
+ * coordinator's own thread. */
+void txn_lend_begin(struct shard *shard, const struct request *request);
 
 /* Retries the blocked commands that are due and need keys of several shards. Once per event loop iteration. */
 void txn_lend_retry_blocked(struct shard *shard);

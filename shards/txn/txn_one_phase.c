@@ -178,9 +178,9 @@ static void send_parts(struct shard *shard, struct one_phase *txn, struct fanout
     atomic_init(&txn->unreported, owner_count);
     for (unsigned i = 0; i < txn->part_count; i++) {
         struct multi_batch *batch = &txn->parts[i].batch;
-        struct bytes argv[2] = {request->argv[0], bytes_of(&batch, sizeof batch)};
+
         struct request r = *request;
-        r.argv = argv;
+        r.multi = batch;
         if (batch->keys.count == 0)
             r.flags &= (uint16_t)~REQUEST_MAY_WRITE;
         else if (shares_clock)
@@ -189,24 +189,27 @@ static void send_parts(struct shard *shard, struct one_phase *txn, struct fanout
     }
 }
 
-void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                         const struct shard_set *shards) {
-    struct multi_batch *whole = multi_batch_of(request->argc, request->argv);
-    unsigned part_max = shard_set_count(shards);
+void txn_one_phase_begin(struct shard *shard, const struct request *request,
+                         const struct shard_set *all_subscribers) {
+    struct multi_batch *whole = request->multi;
+    struct shard_set shards = *all_subscribers;
+    for (unsigned k = 0; k < whole->keys.count; k++)
+        shard_set_add(&shards, whole->keys.items[k].owner);
+    unsigned part_max = shard_set_count(&shards);
     struct one_phase *txn = mem_alloc(sizeof *txn);
     *txn = (struct one_phase){.whole = whole, .parts = mem_alloc(part_max * sizeof *txn->parts)};
-    struct fanout *f = fanout_new(shard, conn, slot, request, part_max, (int)whole->count);
+    struct fanout *f = fanout_new(shard, request, part_max, (int)whole->count);
     f->merge = merge;
     f->ctx = txn;
     struct split split = {.shard = shard, .txn = txn, .fanout = f};
-    (void)get_part(&split, whole->keys.count != 0 ? whole->keys.items[0].owner : shard_set_next(shards, 0));
+    (void)get_part(&split, whole->keys.count != 0 ? whole->keys.items[0].owner : shard_set_next(&shards, 0));
     for (unsigned position = 0; position < whole->count; position++) {
         const struct multi_batch_item *item = &whole->items[position];
         struct shard_set subscribers = {{0}};
         if (item->command->scope == SCOPE_SUBSCRIBERS)
             (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
         for (unsigned w = 0; w < SHARD_SET_WORDS; w++) /* later subscribers follow the transaction */
-            subscribers.words[w] &= shards->words[w];
+            subscribers.words[w] &= shards.words[w];
         split_item(&split, position, &subscribers);
     }
     send_parts(shard, txn, f, request);
@@ -215,7 +218,7 @@ void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, 
 /* ---- on the owners: the time ---- */
 
 static struct one_phase_part *part_of(const struct request *r) {
-    return CONTAINER_OF(multi_batch_of(r->argc, r->argv), struct one_phase_part, batch);
+    return CONTAINER_OF(r->multi, struct one_phase_part, batch);
 }
 
 /* I2 */

@@ -11,13 +11,12 @@
 #include "core/base/shard_set.h"
 #include "shards/runtime/request.h"
 
-struct conn;
 struct shard;
 
-/* Sends the parts of an EXEC request. `shards` has the owners of its keys and the shards of its subscribers. Takes the
- * slot and the request's multi_batch. Only on the coordinator's own thread. */
-void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                         const struct shard_set *shards);
+/* Sends the parts of an EXEC request to the owners of its keys and to the shards of its `subscribers`. Takes
+ * request->multi. Only on the coordinator's own thread. */
+void txn_one_phase_begin(struct shard *shard, const struct request *request,
+                         const struct shard_set *subscribers);
 
 /* For a REQUEST_SHARES_CLOCK part that has just arrived. Returns true if the caller must run it now. Otherwise it was
  * copied and replies by itself. */

@@ -8,10 +8,8 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/exec/lent.h"
 #include "shards/durability/aof.h"
 #include "shards/request/deferred.h"
-#include "shards/request/key_list.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/shard.h"
@@ -43,11 +41,6 @@ int txn_pop_choose_key(const struct shard *shard, const struct request *r, const
         if (!escalations_has(shard, r->command->id, r->argv[keys->index[i]]))
             return i;
     return -1;
-}
-
-void txn_pop_note_miss(const struct shard *shard, const struct request *r, const struct key_list *keys) {
-    if (r->tried_key != POP_NO_KEY)
-        escalations_put(shard, r->command->id, keys->items[r->tried_key].name, POP_EMPTY_TTL_MS);
 }
 
 /* ---- probes ---- */
@@ -96,21 +89,24 @@ void txn_pop_begin(struct shard *shard, const struct request *request, const str
                                 .pop_shard = owner,
                                 .key = key,
                                 .hash = keyhash_hash(key, shard->engine.hash_seed)};
-        callback_send(shard, shard_of_key(shard->server, key), &probe->callback, i, 0);
+        outbox_add_callback(shard, shard_of_key(shard->server, key), &probe->callback, i, 0);
     }
     lock_wait_send(shard, owner, pop, pop->conditions); /* I2 */
 }
 
-void txn_pop_run(struct exec *x, const struct request *r) {
-    x->needs_retry = r->tried_key == POP_NO_KEY;
-    if (x->needs_retry)
-        return;
+const struct bytes *txn_pop_get_key(const struct request *r) {
+    if (r->tried_key == POP_NO_KEY)
+        return NULL;
     struct command_keys keys;
     command_keys_init(&keys);
-    must(command_keys_find(x->command, x->argc, x->argv, &keys));
-    struct lent_set one = {.only_key = &x->argv[keys.index[r->tried_key]]};
-    x->lent = &one;
-    exec_run(x);
-    x->lent = NULL;
+    must(command_keys_find(r->command, r->argc, r->argv, &keys));
+    const struct bytes *key = &r->argv[keys.index[r->tried_key]];
     command_keys_deinit(&keys);
+    return key;
+}
+
+void txn_pop_note_miss(const struct shard *shard, const struct request *r) {
+    const struct bytes *key = txn_pop_get_key(r);
+    if (key != NULL)
+        escalations_put(shard, r->command->id, *key, POP_EMPTY_TTL_MS);
 }

@@ -8,7 +8,6 @@
 #include "core/exec/exec.h"
 #include "shards/runtime/request.h"
 
-struct key_list;
 struct shard;
 
 /* Returns the position in `keys` of the key to try, or -1 if there is none or the request is no blocking pop. For 0,
@@ -20,8 +19,8 @@ int txn_pop_choose_key(const struct shard *shard, const struct request *request,
 void txn_pop_begin(struct shard *shard, const struct request *request, const struct command_keys *keys,
                    int tried_key);
 
-/* On the key's owner: runs a REQUEST_ONE_KEY request as if its other keys were missing. May set x->needs_retry. */
-void txn_pop_run(struct exec *x, const struct request *request);
+/* The argument that a REQUEST_ONE_KEY request is to try; NULL if an earlier key exists, so that it must be retried. */
+const struct bytes *txn_pop_get_key(const struct request *request);
 
-/* Records that the attempt has failed. `keys` are those of the request. */
-void txn_pop_note_miss(const struct shard *shard, const struct request *request, const struct key_list *keys);
+/* Records that the attempt has failed. */
+void txn_pop_note_miss(const struct shard *shard, const struct request *request);

@@ -9,37 +9,28 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/request/deferred.h"
-#include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
 #include "shards/suspend/client_pause.h"
 #include "shards/txn/escalations.h"
 #include "shards/txn/lock_wait.h"
-#include "shards/txn/txn_global.h"
-#include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_pop.h"
-#include "shards/txn/txn_publishing.h"
-
-struct retry {
-    struct message message;
-    struct link link; /* in shard->retries */
-    struct deferred *deferred;
-    struct shard_set subscribers; /* empty: no message has missed any */
-};
 
 /* ---- where the attempt ran ---- */
 
 static void roll_back_for_global(struct undo *undo, struct bytes key) {
+    struct shard *shard = undo->x->host;
     undo->missed_subscribers = (struct shard_set){{0}};
     undo_rollback(undo);
-    escalations_put(undo->x->host, undo->subject, key, ESCALATIONS_TTL_MS);
+    shard->retry_needs.all_shards = true;
+    escalations_put(shard, undo->subject, key, ESCALATIONS_TTL_MS);
 }
 
 static void roll_back_for_subscribers(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     undo_rollback(undo);
-    shard->retry_subscribers = undo->missed_subscribers;
-    publish_txn_get_shards(shard->current->publish, &shard->retry_subscribers);
+    shard->retry_needs.subscribers = undo->missed_subscribers;
+    publish_txn_get_shards(shard->current->publish, &shard->retry_needs.subscribers);
     escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers);
 }
 
@@ -58,56 +49,40 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_globa
 
 /* On the coordinator. This may be a visit, so routing is left to the shard's own thread. */
 static void on_retry(struct shard *shard, struct message *message) {
-    link_push_back(&shard->retries, &CONTAINER_OF(message, struct retry, message)->link);
+    link_push_back(&shard->retries, &CONTAINER_OF(message, struct txn_retry, message)->link);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
 void txn_retry(struct shard *shard, const struct request *request) {
-    struct retry *retry = mem_alloc(sizeof *retry);
-    *retry = (struct retry){.message.run = on_retry,
-                            .deferred = deferred_new(shard, request),
-                            .subscribers = shard->retry_subscribers};
-    shard->retry_subscribers = (struct shard_set){{0}};
-    retry->deferred->request.aof_slot = NULL;
+    struct txn_retry *retry = mem_alloc(sizeof *retry);
+    *retry = (struct txn_retry){
+        .message.run = on_retry, .deferred = deferred_new(shard, request), .lacks = shard->retry_needs};
+    shard->retry_needs = (struct retry_needs){0};
     retry->deferred->request.publish = NULL;
     shard_send(shard, request->to.coordinator, &retry->message);
 }
 
 /* ---- on the coordinator ---- */
 
-static void start(struct shard *shard, struct request *r, const struct shard_set *subscribers) {
+/* Returns false after replying with an error. */
+static bool admit(struct shard *shard, struct request *r) {
     if ((r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY) &&
         write_check_is_read_only(shard)) {
         lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_READONLY));
-        return;
+        return false;
     }
-    struct conn *conn = r->to.conn;
-    if ((r->flags & REQUEST_ONE_KEY) &&
-        conn->close_asap) { /* it would take an element that nobody receives */
+    if (!(r->flags & REQUEST_ONE_KEY))
+        return true;
+    if (r->to.conn->close_asap) { /* it would take an element that nobody receives */
         lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_UNBLOCKED));
-        return;
+        return false;
     }
-    conn->routed_iteration = shard->iteration;
-    conn->routed_first = -1;
-    struct key_list keys;
-    key_list_init(&keys);
-    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-    if (r->flags & REQUEST_ONE_KEY) {
-        txn_pop_note_miss(shard, r, &keys);
-        r->flags &= (uint16_t)~REQUEST_ONE_KEY;
-        txn_lend_begin(shard, conn, r->to.slot, r, &keys);
-    } else if (shard_set_is_empty(subscribers)) {
-        txn_global_begin(shard, conn, r->to.slot, r);
-    } else {
-        struct txn_publishing how = {.request = r, .keys = &keys, .subscribers = *subscribers};
-        if (r->command->id == COMMAND_EXEC)
-            how.keys = &multi_batch_of(r->argc, r->argv)->keys;
-        txn_publishing_begin(shard, conn, r->to.slot, &how);
-    }
-    key_list_deinit(&keys);
+    txn_pop_note_miss(shard, r);
+    r->flags &= (uint16_t)~REQUEST_ONE_KEY;
+    return true;
 }
 
-void txn_retry_start_due(struct shard *shard) {
+struct txn_retry *txn_retry_take_due(struct shard *shard) {
     if (UNLIKELY(shard->pause->may_have_ended)) {
         shard->pause->may_have_ended = false;
         link_move_all(&shard->retries, &shard->postponed_retries);
@@ -115,15 +90,20 @@ void txn_retry_start_due(struct shard *shard) {
     }
     struct link *node;
     while (UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
-        struct retry *retry = CONTAINER_OF(node, struct retry, link);
-        if (shard->server->hooks->postpones_retry(shard, &retry->deferred->request)) {
+        struct txn_retry *retry = CONTAINER_OF(node, struct txn_retry, link);
+        if (shard->server->hooks->postpones_retry(shard, &retry->deferred->request))
             link_push_back(&shard->postponed_retries, node);
-            continue;
-        }
-        start(shard, &retry->deferred->request, &retry->subscribers);
-        deferred_free(retry->deferred);
-        mem_free(retry);
+        else if (admit(shard, &retry->deferred->request))
+            return retry;
+        else
+            txn_retry_free(retry);
     }
+    return NULL;
+}
+
+void txn_retry_free(struct txn_retry *retry) {
+    deferred_free(retry->deferred);
+    mem_free(retry);
 }
 
 void txn_retry_tick(struct shard *shard) {

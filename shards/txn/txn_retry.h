@@ -10,11 +10,20 @@
  * the shard's baton. */
 #pragma once
 
+#include "shards/request/deferred.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/request.h"
 
 struct conn;
 struct shard;
+
+/* A request that is back on its coordinator. */
+struct txn_retry {
+    struct message message;
+    struct link link; /* in shard->retries */
+    struct deferred *deferred;
+    struct retry_needs lacks;
+};
 
 /* Ends an attempt that has an undo log. If it `needs_global` or has missed subscribers, rolls it back, sets
  * undo->x->needs_retry and records the escalation for `key`, its first. Otherwise delivers its messages. */
@@ -23,8 +32,10 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_globa
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */
 void txn_retry(struct shard *shard, const struct request *request);
 
-/* Starts the requests that have come back. Once per event loop iteration, on the shard's own thread. */
-void txn_retry_start_due(struct shard *shard);
+/* Gives the next request that may start again, or NULL. Those that are no longer allowed get their error instead. Call
+ * it in each event loop iteration, on the shard's own thread. */
+struct txn_retry *txn_retry_take_due(struct shard *shard);
+void txn_retry_free(struct txn_retry *retry);
 
 /* Checks again the requests that wait because writes are paused. Once per tick. */
 void txn_retry_tick(struct shard *shard);

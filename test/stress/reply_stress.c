@@ -20,7 +20,7 @@ struct reply_run;
 struct test_message {
     struct message message;
     unsigned number;
-    uint64_t slot;
+    uint64_t position;
     unsigned owner_count;
     unsigned done;
     struct reply_source sources[2];
@@ -121,7 +121,7 @@ static void reply_receive(struct reply_run *run, struct test_message *e) {
     } else {
         memset(run->depends_on[e->number % OUTSTANDING], 0, sizeof run->depends_on[0]);
         memcpy(run->depends_on[e->number % OUTSTANDING], e->sources, e->owner_count * sizeof e->sources[0]);
-        reply_deliver_merged(run->shard, run->conn, e->slot,
+        reply_deliver_merged(run->shard, run->conn, e->position,
                              buf_span_plain(bytes_of(&e->number, sizeof e->number)), e->sources,
                              e->owner_count);
     }
@@ -137,7 +137,7 @@ static void reply_coordinate(struct reply_run *run) {
             struct test_message *e = mem_zalloc(sizeof *e);
             *e = (struct test_message){.number = sent++, .owner_count = 1 + (rng_below(&rng, 4) == 0)};
             run->conn->in_flight++;
-            e->slot = reply_order_open(&run->conn->order, false);
+            e->position = reply_order_open(&run->conn->order, false);
             inbox_push(run->owners[rng_below(&rng, OWNERS)].inbox, &e->message);
         }
         struct message *message = inbox_take(run->home);

@@ -23,7 +23,7 @@ static struct bytes model_text(uint64_t number, char *scratch) {
     return bytes_of(scratch, number % 7 == 0 ? 0 : (size_t)len);
 }
 
-/* Appends the ready replies and returns the first slot that is not ready. */
+/* Appends the ready replies and returns the first position that is not ready. */
 static uint64_t model_release(uint64_t head, uint64_t next, struct buf *out) {
     char scratch[64];
     for (; head < next && model[head].is_filled && model[head].commits == 0; head++)
@@ -55,14 +55,15 @@ Test(reply_order, replies_are_released_in_request_order) {
             next++;
         } else if (head < next) {
             uint64_t n = head + rng_below(&rng, next - head);
-            struct model_slot *slot = &model[n];
+            struct model_slot *position = &model[n];
             bool grew = false;
-            if (!slot->is_filled) {
-                slot->is_filled = true;
-                slot->commits = rng_below(&rng, 4) == 0 ? (uint32_t)rng_below(&rng, 3) : 0;
-                grew = reply_order_fill(&ro, n, buf_span_plain(model_text(n, scratch)), slot->commits, &out);
-            } else if (slot->commits > 0) {
-                slot->commits--;
+            if (!position->is_filled) {
+                position->is_filled = true;
+                position->commits = rng_below(&rng, 4) == 0 ? (uint32_t)rng_below(&rng, 3) : 0;
+                grew =
+                    reply_order_fill(&ro, n, buf_span_plain(model_text(n, scratch)), position->commits, &out);
+            } else if (position->commits > 0) {
+                position->commits--;
                 grew = reply_order_commit(&ro, n, &out);
             }
             head = model_release(head, next, &expected);
@@ -83,7 +84,7 @@ Test(reply_order, replies_are_released_in_request_order) {
     buf_deinit(&expected);
 }
 
-Test(reply_order, trimming_preserves_slot_numbers) {
+Test(reply_order, trimming_preserves_position_numbers) {
     struct reply_order ro;
     struct buf out;
     reply_order_init(&ro);
@@ -116,7 +117,7 @@ Test(reply_order, pushes_follow_earlier_replies) {
     uint64_t muted = reply_order_open(&ro, true);
     cr_expect(!reply_order_push(&ro, buf_span_plain(BYTES_LIT("b")), false, &out));
     cr_expect(!reply_order_push(&ro, buf_span_plain(BYTES_LIT("c")), false, &out));
-    cr_expect_eq(reply_order_outstanding(&ro), 3); /* both in one slot */
+    cr_expect_eq(reply_order_outstanding(&ro), 3); /* both in one position */
     uint64_t last = reply_order_open(&ro, false);
     cr_expect(!reply_order_push(&ro, buf_span_plain(BYTES_LIT("d")), false, &out));
     reply_order_fill(&ro, muted, buf_span_plain(BYTES_LIT("never seen")), 0, &out);

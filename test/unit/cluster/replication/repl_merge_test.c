@@ -8,9 +8,9 @@
 
 enum { SHARDS = 16, STEPS = 40, GROUP_REQUESTS = 6 };
 
-/* Commands that will be written into a slot after the log has been sealed. */
+/* Commands that will be written into a reservation after the log has been sealed. */
 struct delayed {
-    struct repl_chunk *slot;
+    struct repl_chunk *reservation;
     enum repl_phase phase;
     unsigned number;
 };
@@ -85,11 +85,11 @@ static bool merge(struct model *m, struct buf *stream) {
     while (m->delayed_count != 0) {
         const struct delayed *d = &m->delayed[--m->delayed_count];
         for (unsigned i = 0; i < m->shard_count; i++)
-            must(m->segments[i] != d->slot->segment);
-        struct repl_target outer = repl_log_enter(&m->logs[0], d->slot, d->phase);
+            must(m->segments[i] != d->reservation->segment);
+        struct repl_target outer = repl_log_enter(&m->logs[0], d->reservation, d->phase);
         put(&m->logs[0], d->number);
         repl_log_leave(&m->logs[0], outer);
-        repl_log_close(d->slot);
+        repl_log_close(d->reservation);
     }
     bool ok = repl_merge(&backlog, m->segments, m->shard_count);
     while (backlog.start < backlog.end)

@@ -168,22 +168,17 @@ static void wait_for_keys(struct model *t, struct model_client *c) {
             expect_item(t, c, c->keys[k]);
     struct request r = {
         .command = command_get(COMMAND_BLPOP), .argv = argv, .argc = c->key_count + 2, .proto = 2};
-    struct key_list keys;
-    key_list_init(&keys);
-    key_list_add_command(&keys, t->server, r.command, r.argc, r.argv, 0);
     unsigned owner = shard_of_key(t->server, argv[1]);
     bool is_one = true;
     for (int k = 1; k < c->key_count; k++)
         is_one &= shard_of_key(t->server, argv[1 + k]) == owner;
     c->conn.in_flight++;
-    uint64_t slot = reply_order_open(&c->conn.order, false);
-    if (is_one) {
-        r.to = (struct reply_to){.conn = &c->conn, .slot = slot, .coordinator = (uint16_t)c->home->index};
+    uint64_t position = reply_order_open(&c->conn.order, false);
+    r.to = (struct reply_to){.conn = &c->conn, .position = position, .coordinator = (uint16_t)c->home->index};
+    if (is_one)
         outbox_add(c->home, owner, &r);
-    } else {
-        txn_lend_begin(c->home, &c->conn, slot, &r, &keys);
-    }
-    key_list_deinit(&keys);
+    else
+        txn_lend_begin(c->home, &r);
 }
 
 static void expect_unserved(struct model_client *c, const char *reply) {

@@ -1,4 +1,4 @@
-/* aof_test.c: LSNs, reserved slots and backpressure of a shard's AOF. */
+/* aof_test.c: LSNs, reservations and backpressure of a shard's AOF. */
 #include "shards/durability/aof.h"
 
 #include "core/base/crc64.h"
@@ -80,7 +80,8 @@ Test(aof, reads_wait_for_eviction_effects) {
     fixture_end(&fixture);
 }
 
-/* A write that waits for its key reserves a slot. Later frames follow it in the file and are not written before it. */
+/* A write that waits for its key makes a reservation. Later frames follow it in the file and are not written before
+ * it. */
 Test(aof, frames_wait_for_an_earlier_reserved_slot) {
     struct aof_fixture fixture;
     fixture_begin(&fixture);
@@ -88,14 +89,15 @@ Test(aof, frames_wait_for_an_earlier_reserved_slot) {
     struct shard *shard = fixture.server->shards[0];
     fixture_iterate(&fixture);
     struct shard_set alone = {{1}};
-    struct aof_slot *slot = aof_reserve_txn_slot(shard, 256, &alone);
+    struct aof_reservation *reservation = aof_reserve_part(shard, 256, &alone);
     uint64_t behind = lsn_of(&fixture, "SET", "k", "behind");
     fixture_iterate(&fixture);
     cr_assert_eq(lsn_of(&fixture, "GET", "k", NULL), behind,
-                 "it became durable before the earlier slot was filled");
-    aof_slot_append(
-        slot, BYTES_LIT("*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$6\r\nbefore\r\n"));
-    uint64_t filled = aof_slot_fill(shard, slot);
+                 "it became durable before the earlier reservation was filled");
+    aof_append_reserved(
+        reservation,
+        BYTES_LIT("*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$6\r\nbefore\r\n"));
+    uint64_t filled = aof_fill(shard, reservation);
     cr_assert_eq(filled + 1, behind);
     fixture_iterate(&fixture);
     cr_assert_eq(lsn_of(&fixture, "GET", "k", NULL), 0);

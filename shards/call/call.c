@@ -1,0 +1,164 @@
+/* call.c: fills struct exec, runs the handler and accounts for it.
+ *
+ * call_run is inlined into its callers, which pass most of struct call as constants. The common path therefore pays
+ * nothing for the other kinds of call. */
+#include "shards/call/call.h"
+
+#include "core/base/keyhash.h"
+#include "core/exec/lent.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/fanout_clock.h"
+#include "shards/request/key_list.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/server.h"
+#include "shards/slots/slot_stats.h"
+#include "shards/stats/stats.h"
+#include "shards/suspend/client_pause.h"
+
+/* The connection of a command that uses it, which includes a whole EXEC on the connection's shard; else NULL. */
+static struct conn *conn_of(const struct shard *shard, const struct request *r) {
+    bool is_exec = r->multi != NULL && r->to.coordinator == shard->index && !(r->flags & REQUEST_IS_PART);
+    return r->command->scope == SCOPE_CONN || UNLIKELY(is_exec) ? r->to.conn : NULL;
+}
+
+static void inherit(struct exec *x, const struct exec *outer) {
+    /* A rollback discards effects and events, but restores only the keys of write commands. */
+    bool may_lose_effects = outer->undo != NULL && !(x->command->flags & CMD_WRITE);
+    x->is_lazy_expiry_paused = outer->is_lazy_expiry_paused || may_lose_effects;
+    x->is_nested = true;
+    x->engines = outer->engines;
+    x->lent = outer->lent;
+    x->undo = outer->undo;
+    x->omitted_sinks = outer->omitted_sinks;
+    x->conn = outer->conn;
+    if (x->out->buf == outer->out->buf) { /* part of the reply to EXEC */
+        x->out->client = outer->out->client;
+        x->out->begin = outer->out->begin;
+    }
+}
+
+static bool is_lazy_expiry_paused(const struct shard *shard, const struct call *call) {
+    if (call->keys.engines != NULL) /* a read has no reservation for its effects */
+        return !request_may_write(call->request);
+    if (call->keys.lent != NULL && call->keys.lent->only_key == NULL) /* the owners have handled expiry */
+        return false;
+    return !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;
+}
+
+ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, struct exec *x) {
+    const struct request *r = call->request;
+    if (call->outer != NULL) {
+        inherit(x, call->outer);
+        return;
+    }
+    x->out->client = r->flags & REQUEST_FROM_PRIMARY ? NULL : &shard->reply_client;
+    x->first_key_hash = r->hash;
+    x->conn = conn_of(shard, r);
+    x->is_lazy_expiry_paused = is_lazy_expiry_paused(shard, call);
+    x->is_nested = call->keys.engines != NULL; /* it cannot block or defer */
+    x->engines = call->keys.engines;
+    x->lent = call->keys.lent;
+    x->is_block_retry = call->wait != NULL;
+    x->block_deadline_ms = call->wait != NULL ? call->wait->deadline_ms : 0;
+}
+
+/* Has the client told when the keys that it has read change. A lent key is recorded by its owner, when it returns. */
+ATTR_NOINLINE static void track(const struct shard *shard, const struct request *r, const struct exec *x) {
+    if (!tracking_is_read(r->command)) /* nested commands record their own reads */
+        return;
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    for (const struct key_ref *key = keys.items; key != NULL && key < keys.items + keys.count; key++) {
+        bool is_lent = x->lent != NULL && x->lent->only_key == NULL;
+        struct lent_key *lent = is_lent ? lent_set_find(x->lent, key->db, key->name) : NULL;
+        if (lent != NULL)
+            lent->is_read = true;
+        else if (x->engines != NULL || key->owner == shard->index)
+            tracking_note_key(shard->server->shards[key->owner], tracking_reader(r), key->name,
+                              keyhash_hash(key->name, shard->engine.hash_seed));
+    }
+    key_list_deinit(&keys);
+}
+
+static enum call_result result_of(const struct exec *x) {
+    if (LIKELY(!x->is_deferred && !x->needs_retry))
+        return CALL_DONE;
+    if (x->needs_retry)
+        return CALL_RETRY;
+    return x->is_waiting ? CALL_BLOCKED : CALL_DEFERRED;
+}
+
+/* A call that ends later is counted then: by the next run, the timeout or the scatter-gather. */
+ATTR_HOT_INLINE void call_count(struct shard *shard, const struct call *call, const struct exec *x,
+                                uint64_t ticks, size_t reply_at) {
+    bool is_in_script = call->outer != NULL && call->outer->command->group == GROUP_SCRIPTING;
+    if (LIKELY(!x->is_waiting && !x->needs_retry && !x->is_gathering))
+        stats_record_call(shard, call->request, x->out,
+                          (struct stats_call){ticks, reply_at, !x->is_deferred, is_in_script});
+}
+
+ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r, const struct exec *x) {
+    fanout_clock_append(x->part, shard->engine.now_ms, x->out->buf);
+    if (r->to.part != 0 && r->command->scope != SCOPE_MULTI) /* the client gets one error */
+        shard->engine.stats.errors -= x->out->errors;
+}
+
+/* Everything but the slot statistics. */
+ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct call *call) {
+    const struct request *r = call->request;
+    struct resp_out out;
+    struct exec_part part = {0};
+    resp_out_init(&out, call->reply, r->proto);
+    size_t reply_at = out.begin;
+    struct exec x = {.engine = &shard->engine,
+                     .command = r->command,
+                     .argc = r->argc,
+                     .argv = r->argv,
+                     .out = &out,
+                     .db = r->db,
+                     .host = shard,
+                     .part = r->flags & REQUEST_IS_PART ? &part : NULL,
+                     .is_no_touch = (r->flags & REQUEST_NO_TOUCH) != 0,
+                     .is_from_primary = (r->flags & REQUEST_FROM_PRIMARY) != 0};
+    call_fill(shard, call, &x);
+    const struct request *previous = shard->current;
+    shard->current = r;
+    uint64_t begun = call->outer != NULL ? cycles_now() : shard->ticks;
+    exec_run(&x);
+    uint64_t ended = cycles_now();
+    if (call->outer == NULL)
+        shard->ticks = ended;
+    call_count(shard, call, &x, ended - begun, call->outer != NULL ? reply_at : out.begin);
+    if (UNLIKELY(r->flags & (REQUEST_TRACK | REQUEST_IS_PART))) {
+        if ((r->flags & REQUEST_TRACK) && !x.needs_retry)
+            track(shard, r, &x);
+        if ((r->flags & REQUEST_IS_PART) && !x.is_deferred)
+            call_end_part(shard, r, &x);
+    }
+    shard->current = previous;
+    if (call->db != NULL)
+        *call->db = x.db;
+    if (call->wait != NULL && x.is_waiting)
+        call->wait->retry_at_ms = x.block_retry_at_ms;
+    return result_of(&x);
+}
+
+/* A request that runs again has been counted as input before. */
+ATTR_NOINLINE static enum call_result run_in_slot(struct shard *shard, struct call call) {
+    uint64_t begun = shard->ticks;
+    uint64_t in_bytes = call.wait == NULL ? slot_stats_request_bytes(call.request) : 0;
+    size_t before = buf_size(call.reply);
+    enum call_result result = call_handler(shard, &call);
+    struct slot_counters amounts = {shard->ticks - begun, result == CALL_RETRY ? 0 : in_bytes,
+                                    buf_size(call.reply) - before};
+    slot_stats_record(shard, call.request, amounts);
+    return result;
+}
+
+ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct call *call) {
+    shard_assert_baton(shard);
+    if (call->outer == NULL && UNLIKELY(call->request->slot_check != 0) && slot_stats_is_on(shard))
+        return run_in_slot(shard, *call);
+    return call_handler(shard, call);
+}

@@ -1,0 +1,44 @@
+/* call.h: the one function that runs a command handler on a shard.
+ *
+ * Whatever a client can observe about a command besides its reply and effects is done here, so that it is the same for
+ * a local command, a lent or global transaction, a command of EXEC or a script, and an unblocked client: command and
+ * slot statistics, SLOWLOG, COMMANDLOG, HOTKEYS, client tracking and CLIENT NO-TOUCH. The caller decides where the keys
+ * are, where the effects go, and when the reply is sent. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+
+/* Where a handler finds its keys. All zero: in the shard's own databases. */
+struct call_keys {
+    struct lent_set *lent;         /* lent keys, or one key of this shard (lent.h) */
+    struct engine *const *engines; /* of all shards, in a global transaction */
+};
+
+/* The times of a blocked command that runs again; see struct exec_block. */
+struct call_wait {
+    int64_t deadline_ms;
+    int64_t retry_at_ms; /* set with CALL_BLOCKED */
+};
+
+/* Everything is borrowed. */
+struct call {
+    const struct request *request;
+    struct buf *reply;        /* appended to; pass it on as a buf_span, since it may reference blobs */
+    struct call_keys keys;    /* ignored with `outer`, whose keys apply */
+    const struct exec *outer; /* of EXEC or a script; else NULL */
+    int *db;                /* with `outer`: receives the database that is selected afterwards; may be NULL */
+    struct call_wait *wait; /* of a blocked command that runs again; else NULL */
+};
+
+enum call_result {
+    CALL_DONE,     /* the reply was appended; with REQUEST_IS_PART also the trailer of fanout_clock.h */
+    CALL_BLOCKED,  /* it waits for a key (exec_block) */
+    CALL_DEFERRED, /* the handler has copied the request and replies later */
+    CALL_RETRY,    /* it changed nothing and needs more shards (txn_retry.h) */
+};
+
+/* Runs an admitted request. The caller holds the shard's baton, and with keys.engines all batons.
+ *
+ * A call without `outer` is timed from shard->ticks, which it advances, so that a pipeline needs one clock read per
+ * command. Set that to cycles_now() first if other work has come in between. */
+enum call_result call_run(struct shard *shard, const struct call *call);

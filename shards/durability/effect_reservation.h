@@ -1,0 +1,45 @@
+/* effect_reservation.h: keeps a request's place in the AOF and in the replication log until it runs.
+ *
+ * Both logs are in arrival order (aof.c, repl_log.h). A request that runs later than it arrived, because it waits for
+ * key locks or is part of a transaction, therefore reserves its place on arrival:
+ *
+ *   reserve   once, on arrival
+ *   enter     effects now go to the reservation
+ *   leave     they go where they went before; enter and leave may be repeated
+ *   finish    once, also if the request never ran; what follows it in the logs may then be written
+ *
+ * All functions work with either log off. The struct is in shard.h, for the layers that embed it. The caller holds
+ * the baton of `shard`, which is the one that made the reservation unless stated otherwise. */
+#pragma once
+
+#include "cluster/replication/repl_log.h"
+#include "shards/runtime/shard.h"
+
+/* For a request that waits on this shard. */
+void effect_reservation_reserve(struct shard *shard, struct effect_reservation *reservation,
+                                const struct request *request);
+
+/* For this shard's part of a transaction. `writers` are the shards that write a part to their AOF; NULL if it only
+ * reads. */
+void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
+                                     uint64_t txn_id, const struct shard_set *writers);
+
+void effect_reservation_enter(struct shard *shard, struct effect_reservation *reservation,
+                              enum repl_phase phase);
+
+/* Like effect_reservation_enter, for the command of a transaction. Replicas get all its effects in one piece, from the
+ * reservation of its `first` part, which may be another shard's. `own` is all zero on a shard that has no part. */
+void effect_reservation_enter_txn(struct shard *shard, struct effect_reservation *own,
+                                  const struct effect_reservation *first);
+
+/* Leaves the reservation that was entered last. */
+void effect_reservation_leave(struct shard *shard);
+
+/* Copies the RESP-encoded effects that another shard has produced on this one's keys. Replicas have them already. */
+void effect_reservation_append(struct effect_reservation *reservation, struct bytes effects);
+
+/* Returns the LSN that a reply to its effects must wait for, or 0. */
+uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation);
+
+/* True if effects now go to a place before those of requests that have already run. */
+bool effect_reservation_is_entered(const struct shard *shard);

@@ -1,0 +1,32 @@
+/* plan.c: the rules of plan.h; the first that applies decides. */
+#include "shards/route/plan.h"
+
+/* Only a transaction that runs in one place keeps the order of its messages and keyspace events. */
+static bool mixes_messages_and_events(const struct plan_needs *n) {
+    return n->emits_events && !shard_set_is_empty(&n->subscribers);
+}
+
+static enum plan_method choose_method(const struct plan_needs *n) {
+    if (n->shard_count == 1)
+        return PLAN_ONE_SHARD;
+    bool fits_owner = !n->has_other_owners && (!n->conn || n->owner == n->coordinator);
+    /* A rollback restores neither the connection's state nor the watches on other shards. */
+    if (n->all_shards || (n->may_retry && (n->conn || (n->watches && !fits_owner))))
+        return PLAN_GLOBAL;
+    if (fits_owner && shard_set_count(&n->subscribers) == shard_set_has(&n->subscribers, n->owner))
+        return PLAN_ONE_SHARD;
+    if (n->keeps_keys)
+        return fits_owner ? PLAN_PUBLISHING : PLAN_GLOBAL;
+    if (n->split != PLAN_ONE_SHARD && !n->watches && !n->conn && !n->may_retry &&
+        !mixes_messages_and_events(n))
+        return n->split;
+    return fits_owner ? PLAN_PUBLISHING : PLAN_LEND;
+}
+
+struct plan plan_choose(const struct plan_needs *n) {
+    enum plan_method method = choose_method(n);
+    /* The event of a later command does not wait for the subscribers' lock. */
+    bool may_be_overtaken =
+        (method == PLAN_PUBLISHING || method == PLAN_LEND) && mixes_messages_and_events(n);
+    return (struct plan){method, n->conn || may_be_overtaken || (n->may_retry && method != PLAN_GLOBAL)};
+}

@@ -1,0 +1,212 @@
+/* route_plan.c: finds what a multi-key command, script or EXEC needs, and starts it the way that plan.h chooses. */
+#include "shards/route/route.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/num.h"
+#include "core/handlers/generic/sort_plan.h"
+#include "shards/pubsub/publish_txn.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/request/fanout.h"
+#include "shards/request/key_list.h"
+#include "shards/request/multi_batch.h"
+#include "shards/route/plan.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/server.h"
+#include "shards/scripting/scripting.h"
+#include "shards/txn/escalations.h"
+#include "shards/txn/himport.h"
+#include "shards/txn/txn_global.h"
+#include "shards/txn/txn_lend.h"
+#include "shards/txn/txn_one_phase.h"
+#include "shards/txn/txn_pop.h"
+#include "shards/txn/txn_publishing.h"
+#include "shards/txn/txn_retry.h"
+
+/* Distinguishes the escalations of a transaction from those of its script alone. Subjects are odd. */
+enum { SUBJECT_IN_EXEC = 2 };
+
+/* A request being planned. */
+struct planned {
+    struct request *request;
+    struct plan_needs needs;
+    struct command_keys keys; /* of a single command; those of EXEC are in its batch */
+    int pop_key;              /* with PLAN_POP: the key to try */
+};
+
+/* ---- what it needs ---- */
+
+/* Adds the shards that recent calls of a script have turned out to need. */
+static void add_escalations(const struct shard *shard, struct plan_needs *needs, uint64_t subject,
+                            struct bytes first_key) {
+    needs->may_retry = true;
+    needs->all_shards |= escalations_has(shard, subject, first_key);
+    escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);
+}
+
+/* Without valid keys, the command runs on the coordinator, where its handler reports the error. */
+static void find_command_needs(struct shard *shard, struct planned *p) {
+    struct request *r = p->request;
+    struct plan_needs *needs = &p->needs;
+    if (command_keys_find(r->command, r->argc, r->argv, &p->keys) && p->keys.count != 0) {
+        r->hash = keyhash_hash(r->argv[p->keys.index[0]], shard->engine.hash_seed);
+        needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
+    }
+    if (needs->shard_count == 1)
+        return;
+    for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
+        needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
+    needs->all_shards = sort_plan_has_patterns(r->command, r->argc, r->argv);
+    if (r->command->merge != MERGE_NONE)
+        needs->split = PLAN_FAN_OUT;
+    else if (needs->has_other_owners && (p->pop_key = txn_pop_choose_key(shard, r, &p->keys)) >= 0)
+        needs->split = PLAN_POP;
+    if (LIKELY(r->command->group != GROUP_SCRIPTING))
+        return;
+    struct scripting_plan script = scripting_plan(shard, r->command, r->argc, r->argv);
+    r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
+    if (script.retry_subject != 0)
+        add_escalations(shard, needs, script.retry_subject, script.first_key);
+}
+
+static void add_scope(const struct shard *shard, struct plan_needs *needs,
+                      const struct multi_batch_item *item) {
+    struct shard_set subscribers;
+    switch ((enum command_scope)item->command->scope) {
+    case SCOPE_KEY:
+    case SCOPE_SPLIT:
+    case SCOPE_LEND:
+        needs->all_shards |= sort_plan_has_patterns(item->command, item->argc, item->argv);
+        needs->conn |= himport_is_set(item->command);
+        break;
+    case SCOPE_CONN:
+        needs->all_shards |= command_queries_all_shards(item->command);
+        needs->conn = true;
+        break;
+    case SCOPE_SUBSCRIBERS:
+        (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
+        shard_set_add_all(&needs->subscribers, &subscribers);
+        break;
+    case SCOPE_ALL:
+    case SCOPE_NODE:
+    case SCOPE_MULTI: needs->all_shards = true; break;
+    }
+}
+
+/* Fills batch->keys, with the databases that queued SELECTs give them. */
+static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, const struct request *r) {
+    struct multi_batch *batch = r->multi;
+    struct key_list *keys = &batch->keys;
+    int64_t db = batch->db, selected;
+    keys->count = 0;
+    needs->split = PLAN_ONE_PHASE;
+    for (const struct multi_batch_item *item = batch->items;
+         item != NULL && item < batch->items + batch->count; item++) {
+        if (item->command->id == COMMAND_SELECT) {
+            if (num_parse_int(item->argv[1], &selected) && selected >= 0 && selected < shard->engine.db_count)
+                db = selected;
+            /* EXEC checks permissions again. If it denies SELECT, later commands use keys of another database. */
+            needs->all_shards |= r->user != 0 || (batch->flags & CMD_NO_AUTH);
+        }
+        unsigned first = keys->count;
+        key_list_add_command(keys, shard->server, item->command, item->argc, item->argv, (int)db);
+        for (unsigned k = first + 1; k < keys->count; k++)
+            if (keys->items[k].owner != keys->items[first].owner)
+                needs->split = PLAN_ONE_SHARD;
+    }
+    for (unsigned i = 0; i < batch->watched.count; i++)
+        key_list_add(keys, shard->server, batch->watched.items[i].name, batch->watched.items[i].db);
+    if (keys->count != 0)
+        needs->has_other_owners = !key_list_has_one_owner(keys, &needs->owner);
+    if (needs->has_other_owners)
+        needs->owner = keys->items[0].owner;
+}
+
+static void find_exec_needs(struct shard *shard, struct planned *p) {
+    struct request *r = p->request;
+    struct multi_batch *batch = r->multi;
+    struct plan_needs *needs = &p->needs;
+    uint64_t subject = 0;
+    for (unsigned i = 0; i < batch->count; i++) {
+        const struct multi_batch_item *item = &batch->items[i];
+        add_scope(shard, needs, item);
+        struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
+        r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
+        subject = script.retry_subject > subject ? script.retry_subject : subject;
+    }
+    add_exec_keys(shard, needs, r);
+    needs->watches = batch->watcher != NULL;
+    needs->keeps_keys = shard->slots != NULL;
+    if (batch->subscribes) /* not while another transaction counts them */
+        shard_set_add(&needs->subscribers, shard->index);
+    if (subject != 0)
+        batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
+    if (batch->retry_subject != 0)
+        add_escalations(shard, needs, batch->retry_subject, multi_batch_first_key(batch));
+}
+
+/* Call command_keys_deinit on p->keys afterwards. */
+static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
+    p->request = r;
+    p->pop_key = -1;
+    p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
+                                   .coordinator = shard->index,
+                                   .owner = shard->index,
+                                   .emits_events =
+                                       shard->engine.ops.on_event != NULL && !INJECTED(ONE_PHASE_EVENTS)};
+    command_keys_init(&p->keys);
+    if (r->multi != NULL)
+        find_exec_needs(shard, p);
+    else
+        find_command_needs(shard, p);
+}
+
+/* ---- starting ---- */
+
+/* Sends the request in this iteration's multicast. Its reply position is open. This may free its multi_batch. */
+static void start(struct shard *shard, struct planned *p, enum plan_method method) {
+    struct request *r = p->request;
+    if ((method == PLAN_PUBLISHING || method == PLAN_LEND) && !shard_set_is_empty(&p->needs.subscribers))
+        r->publish = publish_txn_new(&p->needs.subscribers);
+    switch (method) {
+    case PLAN_ONE_SHARD: must(!"it needs no multicast"); break;
+    case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
+    case PLAN_FAN_OUT: fanout_split(shard, r, &p->keys); break;
+    case PLAN_ONE_PHASE: txn_one_phase_begin(shard, r, &p->needs.subscribers); break;
+    case PLAN_PUBLISHING: txn_publishing_begin(shard, r, p->needs.owner); break;
+    case PLAN_LEND: txn_lend_begin(shard, r); break;
+    case PLAN_GLOBAL: txn_global_begin(shard, r); break;
+    }
+}
+
+void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
+    struct planned p;
+    find_needs(shard, r, &p);
+    struct plan plan = plan_choose(&p.needs);
+    bool tries_first_key = plan.method == PLAN_POP && p.pop_key == 0; /* no other owner has to be asked */
+    if (plan.method == PLAN_ONE_SHARD || tries_first_key) {
+        r->flags |= tries_first_key ? REQUEST_ONE_KEY : 0;
+        route_to(shard, conn, p.needs.owner, r);
+    } else {
+        route_open_ordered(shard, conn, r);
+        start(shard, &p, plan.method);
+    }
+    if (plan.is_barrier && !(INJECTED(NO_RETRY_BARRIER) && r->command->group == GROUP_SCRIPTING))
+        conn->barrier = conn->order.next;
+    command_keys_deinit(&p.keys);
+}
+
+void route_retry_due(struct shard *shard) {
+    struct txn_retry *retry;
+    while (UNLIKELY((retry = txn_retry_take_due(shard)) != NULL)) {
+        struct request *r = &retry->deferred->request;
+        struct planned p;
+        find_needs(shard, r, &p);
+        p.needs.split = PLAN_ONE_SHARD;
+        p.needs.all_shards |= retry->lacks.all_shards;
+        shard_set_add_all(&p.needs.subscribers, &retry->lacks.subscribers);
+        route_note_ordered(shard, r->to.conn);
+        start(shard, &p, plan_choose(&p.needs).method);
+        command_keys_deinit(&p.keys);
+        txn_retry_free(retry);
+    }
+}
