@@ -506,7 +506,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     }
     bool is_refused = UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error);
-    if (!is_refused && route_waits_for_publisher(shard, conn, command))
+    if (!is_refused &&
+        (route_waits_for_publisher(shard, conn, command) || script_wait_postpone(shard, conn, &r, is_busy)))
         return false;
     route_count(shard, conn, &r);
     if (is_refused) {

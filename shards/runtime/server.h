@@ -113,6 +113,7 @@ struct server {
     bool may_serve;            /* recovery is done: shards may run */
     struct recovery *recovery; /* the last one; NULL: there was none */
     atomic_uint busy_shards;   /* shards running a busy script; see busy.h */
+    atomic_uint slow_scripts;  /* see script_wait.h */
 };
 
 /* Writes RUN_ID_CHARS random hex digits to `id`. Any thread. */

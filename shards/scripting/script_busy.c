@@ -128,6 +128,8 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
     int64_t elapsed_ms = (now_ns - busy->seen_ns) / NS_PER_MS;
     if (word == 0) {
+        if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
+            script_wait_note_slow(shard);
         if (threshold_ms > 0 && elapsed_ms >= threshold_ms)
             busy_announce(shard, run, elapsed_ms);
         return false;
@@ -238,33 +240,46 @@ bool script_busy_show(struct server *server, struct resp_out *out) {
     return true;
 }
 
-/* Returns the word of a busy shard that the request needs, or 0. Keyless commands check all shards, so PING gets
- * -BUSY as in Redis. */
-static uint64_t busy_word_for_request(struct shard *shard, const struct request *r) {
-    const struct server *server = shard->server;
-    uint64_t word = 0;
+void script_busy_add_shards(struct shard *shard, const struct request *r, struct shard_set *shards) {
     struct shard_set subscribed;
     struct key_list keys;
     switch ((enum command_scope)r->command->scope) {
     case SCOPE_SUBSCRIBERS:
         (void)pubsub_find_shards(shard, r->command, r->argv[1], &subscribed);
-        for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX && word == 0;
-             i = shard_set_next(&subscribed, i + 1))
-            word = busy_word(server, i);
-        return word;
-    case SCOPE_CONN:
-    case SCOPE_NODE:
-    case SCOPE_ALL:
-    case SCOPE_MULTI: return busy_any_word(server);
+        shard_set_add_all(shards, &subscribed);
+        return;
     case SCOPE_KEY:
     case SCOPE_SPLIT:
-    case SCOPE_LEND: break;
+    case SCOPE_LEND:
+        key_list_init(&keys);
+        key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+        for (unsigned i = 0; i < keys.count; i++)
+            shard_set_add(shards, keys.items[i].owner);
+        key_list_deinit(&keys);
+        return;
+    case SCOPE_CONN:
+        if (!command_queries_all_shards(r->command))
+            return;
+        break;
+    case SCOPE_NODE:
+    case SCOPE_ALL:
+    case SCOPE_MULTI: break;
     }
-    key_list_init(&keys);
-    key_list_add_command(&keys, server, r->command, r->argc, r->argv, r->db);
-    for (unsigned i = 0; i < keys.count && word == 0; i++)
-        word = busy_word(server, keys.items[i].owner);
-    key_list_deinit(&keys);
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        shard_set_add(shards, i);
+}
+
+/* Returns the word of a busy shard that the request needs, or 0. Connection commands check all shards, so PING gets
+ * -BUSY as in Redis. */
+static uint64_t busy_word_for_request(struct shard *shard, const struct request *r) {
+    if (r->command->scope == SCOPE_CONN)
+        return busy_any_word(shard->server);
+    struct shard_set needed = {{0}};
+    script_busy_add_shards(shard, r, &needed);
+    uint64_t word = 0;
+    for (unsigned i = shard_set_next(&needed, 0); i < SHARDS_MAX && word == 0;
+         i = shard_set_next(&needed, i + 1))
+        word = busy_word(shard->server, i);
     return word;
 }
 

@@ -19,6 +19,7 @@ struct message;
 struct request;
 struct server;
 struct shard;
+struct shard_set;
 
 struct script_busy {
     uint64_t run;           /* number of busy scripts so far */
@@ -57,6 +58,9 @@ bool script_busy_show(struct server *server, struct resp_out *out);
 
 /* SCRIPT KILL and FUNCTION KILL: kills all busy scripts of that kind that have not written, and replies. Any thread. */
 void script_busy_kill(struct server *server, bool is_function, struct resp_out *out);
+
+/* Adds the shards, other than its connection's, on which a script would hold up the command. */
+void script_busy_add_shards(struct shard *shard, const struct request *request, struct shard_set *shards);
 
 /* Returns true, with the -BUSY text in `error`, if the request needs a busy shard. */
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error);

@@ -265,7 +265,9 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
                     !x->engines && !x->is_nested;
     if (has_undo)
         undo_begin(&undo, x, scripting_subject(shard, run->name));
+    script_wait_begin(shard, x);
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
+    script_wait_end(shard);
     bool was_quick = !script_busy_is_noticed(&shard->scripting->busy);
     if (UNLIKELY(!was_quick))
         script_busy_end(shard);

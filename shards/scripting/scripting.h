@@ -7,6 +7,7 @@
 
 #include "shards/scripting/script_busy.h"
 #include "shards/scripting/script_cache.h"
+#include "shards/scripting/script_wait.h"
 #include "shards/slots/slot_check.h"
 
 struct shard;
@@ -15,6 +16,7 @@ struct scripting {
     struct script_vm *vm; /* created on first use */
     struct script_cache cache;
     struct script_busy busy;
+    struct script_wait wait;
     struct slot_check_script slots; /* of the running script, in cluster mode */
     uint64_t random;  /* state of math.random, for scripts and functions; 0 before the first VM */
     unsigned flushes; /* last seen value of store->flushes */

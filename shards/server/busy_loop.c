@@ -17,6 +17,7 @@
 #include "shards/route/admission.h"
 #include "shards/route/route.h"
 #include "shards/runtime/server.h"
+#include "shards/scripting/script_wait.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
@@ -196,6 +197,8 @@ static void run_iteration(struct shard *shard) {
     serve_inbox(shard);
     accept_open_pending(shard);
     conn_move_while_busy(shard);
+    if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
+        script_wait_poll(shard);
     io_dispatch(shard->io);
     serve_aof(shard);
     outbox_wake(shard);

@@ -40,6 +40,7 @@
 #include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
 #include "shards/runtime/yield.h"
+#include "shards/scripting/script_wait.h"
 #include "shards/server/busy_loop.h"
 #include "shards/server/cron.h"
 #include "shards/stats/monitor.h"
@@ -54,7 +55,7 @@ enum {
     EVENT_LOOP_SPINS = 400,            /* inbox checks for outstanding replies: about 20 us */
     EVENT_LOOP_LOCAL_ROUNDS = 8,       /* maximum rounds of step 4 */
     EVENT_LOOP_TIMER_MAX_MS = 1000,    /* a cron tick always precedes later timers */
-    EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether writes may continue */
+    EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether suspended commands may continue */
 };
 
 bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
@@ -112,7 +113,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = task_next_ns(shard);
     if (shard->aof && aof_next_ns(shard) < at_ns)
         at_ns = aof_next_ns(shard);
-    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) && now_ns + EVENT_LOOP_STALLED_NS < at_ns)
+    if ((conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_SCRIPT)) &&
+        now_ns + EVENT_LOOP_STALLED_NS < at_ns)
         at_ns = now_ns + EVENT_LOOP_STALLED_NS;
     if (replication_next_ns(shard) < at_ns)
         at_ns = replication_next_ns(shard);
@@ -177,6 +179,8 @@ static void event_loop_resume_conns(struct shard *shard) {
     conn_suspend_end_now(shard, SUSPEND_MOVE);
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) && !aof_is_full(shard))
         conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
+    if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
+        script_wait_poll(shard);
     conn_resume_due(shard);
     publish_txn_after_resume(shard);
 }

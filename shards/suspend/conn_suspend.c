@@ -20,6 +20,12 @@ void conn_suspend_end(struct shard *shard, enum suspend_reason reason) {
     link_move_all(&shard->resume, &shard->suspend->waiting[reason]);
 }
 
+struct conn *conn_suspend_take(struct shard *shard, enum suspend_reason reason) {
+    shard_assert_own_thread(shard);
+    struct link *node = link_pop_front(&shard->suspend->waiting[reason]);
+    return node ? CONTAINER_OF(node, struct conn, paused_link) : NULL;
+}
+
 void conn_resume_soon(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     if (!link_is_linked(&conn->paused_link))

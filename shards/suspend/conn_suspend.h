@@ -16,6 +16,7 @@ enum suspend_reason {
     SUSPEND_SUBSCRIBERS,  /* a transaction has counted the shard's subscribers (publish_txn.h) */
     SUSPEND_MIGRATION,    /* a write to a key or slot that is being migrated (migration.h) */
     SUSPEND_MOVE,         /* the input was held for a move to another shard (conn_move.h) */
+    SUSPEND_SCRIPT,       /* a script runs and is not busy yet (script_wait.h) */
     SUSPEND_REASON_COUNT,
 };
 
@@ -33,6 +34,9 @@ void conn_suspend_end(struct shard *shard, enum suspend_reason reason);
 
 /* Resumes them immediately, unless the server is stopping. Only on the shard's own thread, outside of a command. */
 void conn_suspend_end_now(struct shard *shard, enum suspend_reason reason);
+
+/* Removes the connection that has waited longest, for the caller to resume; NULL if none waits. */
+struct conn *conn_suspend_take(struct shard *shard, enum suspend_reason reason);
 
 /* Has one connection resumed in the next iteration, unless it is suspended. */
 void conn_resume_soon(struct conn *conn);

@@ -1,7 +1,9 @@
 """Long-running scripts and functions: BUSY replies, SCRIPT KILL, FUNCTION KILL and shutdown."""
 
 import signal
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -358,3 +360,75 @@ def test_earlier_pipeline_replies_are_sent_while_a_script_runs(new_server):
             if is_early:
                 return
     raise AssertionError("no reply arrived before the script finished")
+
+
+# ---- before the threshold: the replies are those of Redis 8.8.0 ----
+
+LATE = {"busy-reply-threshold": "400"}
+# The log line tells the test that the script has run for a while, but not up to the threshold.
+ANNOUNCED = "for i = 1, 1e7 do end redis.log(redis.LOG_WARNING, 'is running') "
+
+
+def start_forever(new_server, is_function=False, keys=("key",)):
+    server = new_server(shards=4, args=LATE)
+    runner, *others = [server.client() for _ in range(13)]
+    runner("FUNCTION", "LOAD", LIBRARY.replace("while", ANNOUNCED + "while"))
+    runner.send(*(("FCALL", "forever") if is_function else ("EVAL", ANNOUNCED + FOREVER)), len(keys), *keys)
+    await_log(server, "is running")
+    return runner, others
+
+
+@pytest.mark.parametrize("family", ["SCRIPT", "FUNCTION"])
+def test_an_early_kill_waits_for_the_threshold_on_every_shard(new_server, family):
+    runner, others = start_forever(new_server, family == "FUNCTION")
+    for client in others[:4]:
+        client.send(family, "KILL")
+    assert "Script killed by user" in runner.reply()
+    assert "OK" in [client.reply() for client in others[:4]]
+
+
+def test_an_early_function_stats_shows_the_function(new_server):
+    _, others = start_forever(new_server, True)
+    for client in others[:4]:
+        client.send("FUNCTION", "STATS")
+    assert [client.reply()[1][:2] for client in others[:4]] == [[b"name", b"forever"]] * 4
+
+
+@pytest.mark.parametrize("keys", [["a"], ["a", "b"]], ids=["one shard", "lent keys"])
+def test_early_commands_for_several_shards_get_busy_and_change_nothing(new_server, keys):
+    runner, (killer, *others) = start_forever(new_server, keys=keys)
+    lines = ["FLUSHDB", "FLUSHALL", "SWAPDB 0 1", "MSET a 1 b 1 c 1", "DEL a b", "RENAME b a", "INFO", "CONFIG SET maxmemory 1gb", "CLIENT LIST"]
+    for client, line in zip(others, lines):
+        client.send(*line.split())
+    others[-1].send_raw(b"MULTI\r\nSET a 1\r\nSET b 1\r\nEXEC\r\n")
+    assert [client.reply() for client, _ in zip(others, lines)] == [BUSY] * len(lines)
+    assert [others[-1].reply() for _ in range(4)][-1].code == "EXECABORT"
+    assert killer("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
+    wait_until(lambda: killer("DBSIZE") == 0)
+
+
+def test_an_early_kill_spares_a_script_that_ends_before_the_threshold(new_server):
+    server = new_server(shards=4, args={"busy-reply-threshold": 600000})
+    runner, *others = [server.client() for _ in range(5)]
+    runner.send("EVAL", ANNOUNCED + "for i = 1, 2e7 do end return 7", 1, "key")
+    await_log(server, "is running")
+    assert [client("SCRIPT", "KILL").code for client in others] == ["NOTBUSY"] * 4
+    assert runner.reply() == 7
+
+
+def test_a_stream_of_scripts_does_not_starve_script_kill(new_server):
+    server = new_server(shards=4, args={"busy-reply-threshold": 600000})
+    killer, is_done = server.client(), threading.Event()
+
+    def keep_busy(client, key):
+        while not is_done.is_set():
+            client("EVAL", ANNOUNCED.replace("1e7", "2e6"), 1, key)
+
+    with ThreadPoolExecutor(9) as threads:
+        try:
+            for key in "abc" * 3:
+                threads.submit(keep_busy, server.client(), key)
+            wait_until(lambda: server.log().count("is running") > 9)
+            assert killer("SCRIPT", "KILL").code == "NOTBUSY"
+        finally:
+            is_done.set()

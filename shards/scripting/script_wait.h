@@ -1,0 +1,42 @@
+/* script_wait.h: commands that wait for a running script until it ends or becomes busy, as all do in Redis (ADR 126).
+ *
+ * SCRIPT KILL, FUNCTION KILL and FUNCTION STATS wait for any script, so that they see it once it is busy. A command for
+ * several shards waits for a *slow* script on one of them, because it cannot get -BUSY after its first part has run.
+ * Neither waits for a script that started after it arrived.
+ *
+ * The caller holds the shard's baton. */
+#pragma once
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct conn;
+struct exec;
+struct request;
+struct shard;
+
+enum { SCRIPT_WAIT_SLOW_MS = 5 }; /* a script is slow after this time */
+
+struct script_wait {
+    atomic_uint_fast64_t
+        running;        /* the running script's start time and flags; 0: none. Read by any thread. */
+    int64_t polled_ms;  /* when the waiting commands were last offered again */
+    int64_t horizon_ms; /* while a command is offered again: it ignores later scripts; else 0 */
+};
+
+/* Bracket each run of a script. They write a shared cache line only if it was slow. */
+void script_wait_begin(struct shard *shard, const struct exec *x);
+void script_wait_end(struct shard *shard);
+
+/* Marks the running script as slow, if it is not yet. */
+void script_wait_note_slow(struct shard *shard);
+
+/* Suspends the connection and returns true if its admitted command must wait. `is_busy` is what the caller has read
+ * from busy_is_any. */
+bool script_wait_postpone(struct shard *shard, struct conn *conn, const struct request *request,
+                          bool is_busy);
+
+/* Offers the waiting commands again, at most once per millisecond. In each iteration with SUSPEND_SCRIPT connections,
+ * on the shard's own thread. */
+void script_wait_poll(struct shard *shard);
