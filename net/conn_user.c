@@ -7,7 +7,13 @@
 static void conn_user_set(struct conn *conn, const struct acl_user *user, bool is_authenticated) {
     conn->user = user;
     conn->is_authenticated = is_authenticated;
-    conn->acl_user_id = is_authenticated && (user->is_unlimited || conn->is_internal) ? 0 : user->id;
+    conn->acl_user_id = is_authenticated && user->is_unlimited ? 0 : conn_user_get_id(conn);
+}
+
+uint32_t conn_user_get_id(const struct conn *conn) {
+    if (conn->is_internal || conn->is_primary)
+        return 0;
+    return conn->is_authenticated ? conn->user->id : CONN_USER_NONE;
 }
 
 bool conn_user_is_open(const struct acl_users *users) {
@@ -59,7 +65,8 @@ bool conn_user_rebind(struct conn *conn, const struct acl_users *users) {
         conn_user_set(conn, acl_users_default(users), false);
         return false;
     }
-    conn->is_provisional = !was_authenticated && conn_user_is_open(users);
+    conn->is_provisional =
+        !was_authenticated && conn_user_is_open(users) && conn->close_reason != CONN_CLOSED_BY_KILL;
     conn_user_set(conn, user, was_authenticated || conn->is_provisional);
     return true;
 }

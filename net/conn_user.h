@@ -6,6 +6,13 @@
 
 #include "net/conn.h"
 
+/* The ID of no user, who may do nothing. */
+#define CONN_USER_NONE UINT32_MAX
+
+/* The ID of the connection's user, also if it is unrestricted now. CONN_USER_NONE without authentication; 0 for the
+ * primary and other nodes, to which no ACL ever applies. */
+uint32_t conn_user_get_id(const struct conn *conn);
+
 /* Selects the default user, for a new connection or RESET. */
 void conn_user_begin(struct conn *conn);
 

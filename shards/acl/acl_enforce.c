@@ -10,7 +10,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/topics.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 
 /* ---- error texts ---- */
 
@@ -121,6 +121,14 @@ bool acl_enforce_recheck(struct shard *shard, const struct request *r, struct bu
     return acl_enforce_check(shard, r->to.conn, &request, error);
 }
 
+bool acl_enforce_check_latest(struct shard *shard, const struct request *r, struct buf *error) {
+    if (r->user == 0)
+        return true;
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
+    const struct acl_user *user = acl_users_find_id(shard->server->acl->users, r->user);
+    return acl_enforce_check_user(shard, r->to.conn, user, &request, error);
+}
+
 bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
                               const struct acl_request *request, struct buf *error) {
     if (outer->user == 0)
@@ -210,6 +218,8 @@ void acl_enforce_install(struct shard *shard, const struct acl_users *users, uin
             acl_enforce_recheck_blocked(shard, conn);
             continue;
         }
+        if (conn->blocked_client) /* closing does not wait for an owner that is trying to serve it */
+            blocking_refuse(shard, conn->blocked_client, reply_err_text(REPLY_ERR_UNBLOCKED), false);
         if (conn->id == caller_id)
             conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
         else

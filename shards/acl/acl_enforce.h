@@ -2,7 +2,8 @@
  *
  * Every shard has an immutable user table (host.users), which is replaced by message (acl_update.h). A command is
  * checked on its connection's shard before routing. Commands nested in EXEC or a script are checked on the executing
- * shard, for request->user. */
+ * shard, for request->user. A command that takes effect after a change could have been drained (drain.h) is checked
+ * again: a blocked client, a retry, a subscription. */
 #pragma once
 
 #include "core/acl/acl_check.h"
@@ -46,6 +47,10 @@ bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struc
 
 /* Like acl_enforce_check, for a request that was admitted earlier and is about to take effect. On its coordinator. */
 bool acl_enforce_recheck(struct shard *shard, const struct request *request, struct buf *error) ATTR_MUST_USE;
+
+/* The same on shard 0, against the latest table, which the shards may not have yet. */
+bool acl_enforce_check_latest(struct shard *shard, const struct request *request,
+                              struct buf *error) ATTR_MUST_USE;
 
 /* Like acl_enforce_check, for a command nested in `outer`, which this shard runs. Always true if outer->user is 0. */
 bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,

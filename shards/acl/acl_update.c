@@ -63,6 +63,7 @@ static const struct scatter_gather_ops acl_update_ops = {
     .finish = acl_update_finish,
     .free_input = acl_update_free,
     .needs_thread = true,
+    .needs_drain = true,
 };
 
 /* Takes `users` and makes it the server's latest table. */
@@ -73,8 +74,22 @@ static struct acl_update *acl_update_new(struct server *server, struct acl_users
     return change;
 }
 
+bool acl_update_admits(struct exec *x) {
+    struct shard *shard = x->host;
+    struct buf error = {0};
+    bool is_allowed = x->is_nested || acl_enforce_check_latest(shard, shard->current, &error);
+    if (!is_allowed)
+        resp_error(x->out, buf_bytes(&error));
+    buf_deinit(&error);
+    return is_allowed;
+}
+
 void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) {
     struct shard *shard = x->host;
+    if (!acl_update_admits(x)) {
+        acl_users_free(users);
+        return;
+    }
     const struct conn *caller = shard->current->to.conn; /* alive until it gets the reply */
     struct acl_update *change = acl_update_new(shard->server, users);
     dcheck(shard->index == 0);

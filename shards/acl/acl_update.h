@@ -1,8 +1,8 @@
 /* acl_update.h: publishes changes to ACL users, on shard 0.
  *
  * server->acl->users is the latest user table. A change builds a new table and installs it on every shard
- * (acl_enforce_install). Only then is the old table freed and the reply sent, so the change is in effect everywhere
- * when the client sees the reply. */
+ * (acl_enforce_install). The commands admitted under the old table are then drained (drain.h). Only then is that table
+ * freed and the reply sent, so nothing that the change forbids takes effect after the reply. */
 #pragma once
 
 #include "core/acl/acl_users.h"
@@ -26,7 +26,12 @@ bool acl_update_has_file(const struct server *server);
 /* Returns the context for parsing rules: the command catalog and acl-pubsub-default. */
 struct acl_rules acl_update_rules(const struct server *server);
 
-/* For command handlers: takes `users` and installs it on all shards. Then replies with `count`, or +OK if it is
+/* For handlers that change users or passwords. Returns false after replying with an error if the caller has lost its
+ * permission on the way here; otherwise it could undo that loss. */
+bool acl_update_admits(struct exec *x) ATTR_MUST_USE;
+
+/* For command handlers: takes `users` and, if acl_update_admits, installs it on all shards. Then
+ * replies with `count`, or +OK if it is
  * negative. If the caller's user was deleted, its connection closes after the reply. */
 void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count);
 

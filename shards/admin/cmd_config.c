@@ -203,6 +203,8 @@ void cmd_config_set(struct exec *x) {
         resp_err(x->out, REPLY_ERR_LOADING);
         return;
     }
+    if (!acl_update_admits(x))
+        return;
     if (shard->server->shard_count > 1 && config_needs_thread(x)) {
         scatter_gather_start_with_request(x, &config_thread);
         return;

@@ -125,7 +125,10 @@ static enum blocked_client_race end_wait(struct shard *shard, struct blocked_cli
 }
 
 void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes error, bool is_rejected) {
-    if (blocked_client_try_end(w) != BLOCKED_CLIENT_RACE_WON)
+    enum blocked_client_race race;
+    for (unsigned spins = 0; (race = blocked_client_try_end(w)) == BLOCKED_CLIENT_RACE_BUSY; spins++)
+        baton_pause(spins); /* a claim lasts for one handler, which waits for nothing */
+    if (race != BLOCKED_CLIENT_RACE_WON)
         return;
     struct buf text;
     struct resp_out out;
@@ -139,10 +142,16 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
 
 /* ---- blocking ---- */
 
-/* True for a write that was admitted by a primary, and missed the unblocking of all clients at its demotion. */
-static bool is_demoted(const struct shard *shard, const struct request *r) {
-    return write_check_is_read_only(shard) && (r->command->flags & CMD_WRITE) &&
-           !(r->flags & REQUEST_FROM_PRIMARY);
+/* A command that was on its way has missed the check of all blocked clients at a demotion or an ACL change. Returns
+ * false after appending the error. */
+static bool is_still_admitted(struct shard *shard, const struct request *r, struct buf *error) {
+    if (!shard->server->hooks->recheck_acl(shard, r, error))
+        return false;
+    if (!write_check_is_read_only(shard) || !(r->command->flags & CMD_WRITE) ||
+        (r->flags & REQUEST_FROM_PRIMARY))
+        return true;
+    buf_put_bytes(error, reply_err_text(REPLY_ERR_READONLY));
+    return false;
 }
 
 static void begin(struct shard *shard, struct blocked_client *w) {
@@ -161,10 +170,12 @@ static void begin(struct shard *shard, struct blocked_client *w) {
         set_timer(shard, w, w->deadline_ms);
     conn_mark_blocked(conn, w->request.to.position);
     /* While the connection is being read, the reply position is not open yet; on_abandoned follows the read. */
-    if (conn->close_asap || (conn_has_peer_left(conn) && !conn->is_reading))
+    struct buf error = {0};
+    if (!conn->is_reading && !is_still_admitted(shard, &w->request, &error))
+        blocking_refuse(shard, w, buf_bytes(&error), true);
+    else if (conn->close_asap || (conn_has_peer_left(conn) && !conn->is_reading))
         blocking_conn_closing(conn);
-    else if (is_demoted(shard, &w->request) && !conn->is_reading)
-        blocking_refuse(shard, w, reply_err_text(REPLY_ERR_READONLY), true);
+    buf_deinit(&error);
 }
 
 void blocking_begin(struct shard *shard, struct blocked_client *w) {

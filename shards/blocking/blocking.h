@@ -51,8 +51,8 @@ void blocking_txn_ran(struct shard *shard, struct blocked_client *w, bool is_ser
 /* CLIENT UNBLOCK. Returns LOST if no client with this ID is blocked here. */
 enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id, bool is_error);
 
-/* Unblocks the client with `error`, unless it is being served at this moment. The statistics count the call as
- * rejected or else as failed. May free `w`. */
+/* Unblocks the client with `error`, unless it has been served. Waits for an owner that is trying at this moment.
+ * The statistics count the call as rejected or else as failed. May free `w`. */
 void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes error, bool is_rejected);
 
 /* conn_host.on_closing: the connection is being closed. */

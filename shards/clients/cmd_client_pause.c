@@ -1,8 +1,6 @@
 /* cmd_client_pause.c: CLIENT PAUSE and UNPAUSE.
  *
- * PAUSE takes two scatter-gather rounds so that no write is in flight when it replies. In the first, each shard
- * pauses, after all commands that it has sent to others. In the second, each shard acknowledges, after all commands
- * that others had sent to it. A cross-shard transaction that has already begun may still be running. */
+ * PAUSE pauses each shard and then drains (drain.h), so no write is in flight when it replies. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
@@ -29,15 +27,8 @@ static void pause_reply(struct shard *shard, struct scatter_gather *gather, stru
     resp_ok(out);
 }
 
-static const struct scatter_gather_ops pause_drain_ops = {.finish = pause_reply};
-
-static void pause_drain(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    (void)out;
-    scatter_gather_again(shard, gather, &pause_drain_ops, NULL);
-}
-
 static const struct scatter_gather_ops pause_begin_ops = {
-    .collect = pause_collect, .finish = pause_drain, .free_input = mem_free};
+    .collect = pause_collect, .finish = pause_reply, .needs_drain = true, .free_input = mem_free};
 static const struct scatter_gather_ops pause_end_ops = {
     .collect = pause_collect, .finish = pause_reply, .free_input = mem_free};
 

@@ -12,6 +12,7 @@
 
 #include "core/base/mem.h"
 #include "shards/request/deferred.h"
+#include "shards/request/drain.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -30,6 +31,7 @@ struct scatter_gather {
     struct link link;          /* on the origin's `gathers`, unless is_inline */
     struct deferred *deferred; /* NULL: no command waits, or scatter_gather_again took it */
     void *input;
+    struct drain drain;
     uint64_t begun; /* in ticks */
     bool is_inline; /* nested in another command: completes synchronously */
     unsigned origin;
@@ -91,11 +93,20 @@ static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g)
     scatter_gather_free(shard, g);
 }
 
+static void scatter_gather_on_drained(struct shard *shard, struct drain *drain) {
+    scatter_gather_finish(shard, CONTAINER_OF(drain, struct scatter_gather, drain));
+}
+
 static void scatter_gather_on_result(struct shard *shard, struct message *message) {
     struct scatter_gather *g = CONTAINER_OF(message, struct scatter_gather_part, message)->gather;
     dcheck(g->origin == shard->index);
     must(g->pending > 0);
-    if (--g->pending == 0 && !g->is_inline) /* I1 */
+    if (--g->pending != 0 || g->is_inline) /* I1 */
+        return;
+    g->drain.on_done = scatter_gather_on_drained;
+    if (g->ops->needs_drain && g->deferred)
+        drain_start(shard, &g->drain);
+    else
         scatter_gather_finish(shard, g);
 }
 
@@ -166,6 +177,8 @@ static void scatter_gather_collect_inline(struct shard *shard, struct scatter_ga
         scatter_gather_collect_older(server, g->ops);
         scatter_gather_collect_all(server, g);
     }
+    if (g->ops->needs_drain && server->actor != NULL) /* a single shard has nothing in flight */
+        server->wants_drain = true;
     scatter_gather_finish(shard, g);
 }
 

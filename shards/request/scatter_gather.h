@@ -40,6 +40,9 @@ struct scatter_gather_ops {
     void (*finish)(struct shard *shard, struct scatter_gather *gather, struct resp_out *out);
     /* `collect` must run on the shard's own thread, not by a visitor: the shard is woken for it. */
     bool needs_thread;
+    /* `collect` changes which commands are admitted, so the reply waits for those admitted before (drain.h). Inside
+     * EXEC, the reply to EXEC does. */
+    bool needs_drain;
     /* Only shard 0 is asked. */
     bool is_first_only;
     /* Frees the input; may be NULL. */

@@ -9,6 +9,7 @@
 #include "shards/route/route.h"
 
 #include "cluster/replication/repl_log.h"
+#include "net/conn_user.h"
 #include "shards/clients/conn_move.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
@@ -386,6 +387,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_CONN: route_run_local(shard, conn, r); break;
     case SCOPE_SUBSCRIBERS: route_publish(shard, conn, r); break;
     case SCOPE_NODE:
+        r->user = conn_user_get_id(conn); /* for acl_update_admits */
         route_to(shard, conn, 0, r);
         if (r->command->flags & CMD_WRITE) /* FUNCTION LOAD: all shards see what it changes */
             conn->barrier = conn->order.next;

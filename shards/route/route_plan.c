@@ -4,6 +4,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/num.h"
 #include "core/handlers/generic/sort_plan.h"
+#include "shards/acl/acl_enforce.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/fanout.h"
@@ -121,6 +122,18 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
         needs->owner = keys->items[0].owner;
 }
 
+/* Shards get a new ACL at different times, so the parts of a split EXEC cannot check permissions. True if they need
+ * not: every command is allowed now, and none calls others. */
+static bool is_allowed_in_advance(const struct shard *shard, const struct request *r) {
+    for (unsigned i = 0; r->user != 0 && i < r->multi->count; i++) {
+        const struct multi_batch_item *item = &r->multi->items[i];
+        struct acl_request request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv, r->multi->db};
+        if (item->command->group == GROUP_SCRIPTING || !acl_enforce_is_allowed(shard, r, &request))
+            return false;
+    }
+    return true;
+}
+
 static void find_exec_needs(struct shard *shard, struct planned *p) {
     struct request *r = p->request;
     struct multi_batch *batch = r->multi;
@@ -134,6 +147,8 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         subject = script.retry_subject > subject ? script.retry_subject : subject;
     }
     add_exec_keys(shard, needs, r);
+    if (needs->split == PLAN_ONE_PHASE && !is_allowed_in_advance(shard, r))
+        needs->split = PLAN_ONE_SHARD;
     needs->watches = batch->watcher != NULL;
     needs->keeps_keys = shard->slots != NULL;
     if (batch->subscribes) /* not while another transaction counts them */
@@ -171,7 +186,10 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
     case PLAN_ONE_SHARD: must(!"it needs no multicast"); break;
     case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
     case PLAN_FAN_OUT: fanout_split(shard, r, &p->keys); break;
-    case PLAN_ONE_PHASE: txn_one_phase_begin(shard, r, &p->needs.subscribers); break;
+    case PLAN_ONE_PHASE:
+        r->user = 0; /* is_allowed_in_advance */
+        txn_one_phase_begin(shard, r, &p->needs.subscribers);
+        break;
     case PLAN_PUBLISHING: txn_publishing_begin(shard, r, p->needs.owner); break;
     case PLAN_LEND: txn_lend_begin(shard, r); break;
     case PLAN_GLOBAL: txn_global_begin(shard, r); break;

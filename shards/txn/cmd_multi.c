@@ -91,12 +91,8 @@ static void exec_note_tracking(struct conn *conn, const struct command *command,
 
 /* Delivers a message that another part of the transaction accounts for. */
 static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *item) {
-    struct shard *shard = x->host;
-    struct acl_request acl_request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv, x->db};
-    uint64_t receivers = 0;
-    if (acl_enforce_is_allowed(shard, shard->current, &acl_request))
-        receivers = pubsub_deliver(shard, pubsub_kind(item->command), item->argv[1], item->argv[2]);
-    resp_int(x->out, (int64_t)receivers);
+    resp_int(x->out,
+             (int64_t)pubsub_deliver(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
 }
 
 /* Returns false if a command needs a global transaction. */
@@ -107,6 +103,9 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     enum nested_result end = NESTED_DONE;
     const struct request *outer = shard->current;
     struct request request = *outer;
+    if (batch->subscribes &&
+        request.user == 0) /* a subscription would outlast an ACL change since admission */
+        request.user = x->conn->acl_user_id;
     shard->current = &request;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &batch->blobs;
@@ -120,7 +119,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
                                    .proto = x->conn ? x->conn->proto : x->out->proto};
         size_t before = x->out->buf->len;
         shard->repl_log->step = item->position < UINT16_MAX ? (uint16_t)item->position : UINT16_MAX;
-        is_last_denied = UNLIKELY(request.user) && !item->is_copy && !exec_is_allowed(x, &call);
+        uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
+        is_last_denied = UNLIKELY(request.user) && !exec_is_allowed(x, &call);
         if (item->is_copy)
             exec_deliver_copy(x, item);
         else if (!is_last_denied)
@@ -128,7 +128,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         item->reply_bytes = x->out->buf->len - before;
         if (x->conn && !is_last_denied)
             exec_note_tracking(x->conn, call.command, &request);
-        if (x->conn) /* AUTH, HELLO and ACL SETUSER apply to the rest of the transaction */
+        if (x->conn && x->conn->acl_user_id != user_before) /* AUTH or ACL SETUSER: applies to the rest */
             request.user = x->conn->acl_user_id;
     }
     shard->repl_log->step = 0;

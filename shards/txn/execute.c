@@ -28,9 +28,9 @@ enum { EXECUTE_HASHES = 64 };
 static bool execute_must_wait(struct shard *shard, const struct request *r) {
     if (request_has_undeclared_keys(shard, r))
         return true;
-    if (r->command->scope ==
-        SCOPE_NODE) /* FUNCTION DELETE must not overtake a snapshot or a global transaction */
-        return (r->command->flags & CMD_WRITE) != 0;
+    /* FUNCTION DELETE must not overtake a snapshot or a global transaction, nor ACL SETUSER interrupt one. */
+    if (r->command->scope == SCOPE_NODE)
+        return (r->command->flags & CMD_WRITE) || r->command->parent == COMMAND_ACL;
     bool has_keys = r->command->keyspec_count != 0 || r->command->scope == SCOPE_SUBSCRIBERS;
     if (!has_keys && r->multi == NULL)
         return false;

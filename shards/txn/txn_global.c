@@ -24,6 +24,7 @@
 #include "shards/durability/effect_reservation.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/request/drain.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/callback.h"
@@ -60,6 +61,8 @@ struct txn_global {
     unsigned pending;
     bool is_flushed; /* I5 */
     struct txn_global_part *parts;
+    struct buf reply;
+    struct drain drain; /* before the reply, if a command has changed what is admitted */
 };
 
 /* ---- start ---- */
@@ -288,32 +291,42 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
 }
 
 static void txn_global_free(struct txn_global *txn) {
+    buf_deinit(&txn->reply);
     mem_free(txn->argv);
     mem_free(txn->parts);
     mem_free(txn);
 }
 
+/* Frees the transaction. */
+static void txn_global_reply(struct shard *shard, struct drain *drain) {
+    struct txn_global *txn = CONTAINER_OF(drain, struct txn_global, drain);
+    const struct reply_to *to = &txn->request.to;
+    struct reply_source *sources = mem_alloc(txn->part_count * sizeof *sources);
+    for (unsigned i = 0; i < txn->part_count; i++)
+        sources[i] = (struct reply_source){i, txn->parts[i].lsn};
+    conn_note_delivered(to->conn, output_limit_count_reply(shard, to->conn, &txn->reply, 0));
+    reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), sources, txn->part_count);
+    mem_free(sources);
+    txn_global_free(txn);
+}
+
 static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     struct server *server = shard->server;
-    struct buf reply;
-    buf_init(&reply);
     txn_global_take_batons(shard);
     txn_global_set_clock(shard, txn);
     shard->global_txns->running = txn;
     txn_global_enter_reservations(server, txn);
     int64_t begun_us = shard->engine.now_us;
-    uint64_t ticks = txn_global_call(shard, &txn->request, &reply);
+    uint64_t ticks = txn_global_call(shard, &txn->request, &txn->reply);
     shard->global_txns->running = NULL;
-    struct reply_source *sources = mem_alloc(txn->part_count * sizeof *sources);
+    bool wants_drain = server->wants_drain;
+    server->wants_drain = false;
     for (unsigned i = 0; i < txn->part_count; i++) {
         shard_advance_clock(server->shards[i], begun_us, ticks);
         txn_global_serve_blocked(server->shards[i]);
     }
-    for (unsigned i = 0; i < txn->part_count; i++) {
+    for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_finish_part(server->shards[i], &txn->parts[i]);
-        sources[i] = (struct reply_source){i, txn->parts[i].lsn};
-    }
-
     for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_resume(shard, server->shards[i]);
     server->actor = NULL;
@@ -321,13 +334,11 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
-    conn_note_delivered(txn->request.to.conn,
-                        output_limit_count_reply(shard, txn->request.to.conn, &reply, 0));
-    reply_deliver_merged(shard, txn->request.to.conn, txn->request.to.position, buf_span_all(&reply), sources,
-                         txn->part_count);
-    mem_free(sources);
-    buf_deinit(&reply);
-    txn_global_free(txn);
+    txn->drain.on_done = txn_global_reply;
+    if (wants_drain)
+        drain_start(shard, &txn->drain);
+    else
+        txn_global_reply(shard, &txn->drain);
 }
 
 void txn_global_run_due(struct shard *shard) {

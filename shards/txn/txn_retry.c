@@ -4,6 +4,8 @@
 #include "shards/txn/txn_retry.h"
 
 #include "core/base/mem.h"
+#include "net/conn_user.h"
+#include "shards/acl/acl_enforce.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/write_check.h"
 #include "shards/pubsub/notify.h"
@@ -64,8 +66,21 @@ void txn_retry(struct shard *shard, const struct request *request) {
 
 /* ---- on the coordinator ---- */
 
+/* Applies the permissions that the connection has now. EXEC is not refused, but each of its commands. */
+static bool admit_user(struct shard *shard, struct request *r) {
+    struct buf error = {0};
+    bool is_allowed = acl_enforce_recheck(shard, r, &error);
+    r->user = is_allowed ? r->to.conn->acl_user_id : CONN_USER_NONE;
+    if (!is_allowed && r->multi == NULL)
+        lock_wait_refuse(shard, r, buf_bytes(&error));
+    buf_deinit(&error);
+    return is_allowed || r->multi != NULL;
+}
+
 /* Returns false after replying with an error. */
 static bool admit(struct shard *shard, struct request *r) {
+    if (!admit_user(shard, r))
+        return false;
     if ((r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY) &&
         write_check_is_read_only(shard)) {
         lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_READONLY));

@@ -12,7 +12,7 @@ import pytest
 from support import network, stall
 from support.matrix import BACKENDS
 from support.placement import client_on, keys_of
-from support.resp import Client, Closed, Error, info_dict
+from support.resp import Client, Closed, Error, encode, info_dict
 from support.stall import settle, stalled
 from support.wait import wait_until
 
@@ -93,6 +93,120 @@ def test_a_subscription_in_progress_does_not_survive_its_permission(site, comman
     assert site.admin.read() == "OK"
     assert user.read() == Error("NOPERM No permissions to access a channel")
     assert site.admin(publish, "secret", "x") == 0
+
+
+def revoke(site, change, is_transaction=False):
+    """Sends the change, and returns a function that waits for its reply."""
+    if is_transaction:
+        assert site.admin.pipeline("MULTI", change) == ["OK", "QUEUED"]
+    site.send(site.admin, *(["EXEC"] if is_transaction else change.split()))
+    return site.admin.read
+
+
+def code_of(client):
+    """The code of the error that the client gets; None for another reply."""
+    try:
+        return getattr(client.read(), "code", None)
+    except (Closed, ConnectionError):
+        return "closed"
+
+
+@pytest.mark.parametrize("is_transaction", (False, True))
+@pytest.mark.parametrize("change", ("ACL SETUSER u -copy", "ACL DELUSER u", "CLIENT PAUSE 100000 WRITE"))
+def test_commands_that_wait_for_locks_have_run_when_a_change_replies(site, change, is_transaction):
+    user, copies = site.user(), encode("COPY", site.keys[1], site.keys[2], "REPLACE") * 100
+    user("SET", site.keys[1], "v")
+    with stalled(site.server, 2):
+        await_reply = revoke(site, change, is_transaction) if is_transaction else None
+        user.send_raw(copies)
+        settle(*site.witnesses)
+        await_reply = await_reply or revoke(site, change)
+    await_reply()
+    assert info_dict(site.admin("INFO", "commandstats")).get("cmdstat_copy", "").startswith("calls=100,")
+
+
+@pytest.mark.parametrize("command", ("BLPOP {2} 0", "BLPOP {2} {1} 0", "BLMOVE {2} {1} LEFT LEFT 0"))
+def test_a_command_that_blocks_after_losing_its_permission_takes_nothing(site, command):
+    user = site.user()
+    with stalled(site.server, 2):
+        site.send(user, *command.format(*site.keys).split())
+        await_reply = revoke(site, "ACL SETUSER u resetkeys")
+    await_reply()
+    assert site.admin("RPUSH", site.keys[2], "x") == 1
+    assert code_of(user) == "NOPERM"
+    assert site.admin("LLEN", site.keys[2]) == 1
+
+
+@pytest.mark.parametrize("is_transaction", (False, True))
+@pytest.mark.parametrize("change", ("ACL SETUSER u -eval", "ACL SETUSER u -set", "ACL DELUSER u"))
+def test_a_retried_script_has_the_permissions_of_its_retry(site, change, is_transaction):
+    user, script = site.user(), ("EVAL", "return redis.call('SET', ARGV[1], 1)", 1, site.keys[2], site.keys[1])
+    assert site.admin.do("ACL SETUSER u +@all") == "OK"  # unrestricted when it is admitted
+    if is_transaction:
+        assert user.pipeline("MULTI", script) == ["OK", "QUEUED"]
+    with stalled(site.server, 2):
+        site.send(user, *(["EXEC"] if is_transaction else script))
+        await_reply = revoke(site, change)
+    await_reply()
+    assert code_of(user) is not None or is_transaction
+    assert site.admin("GET", site.keys[1]) is None
+
+
+def hold_key_of_shard_1(site, holder):
+    """While shard 2 is stalled."""
+    site.send(holder, "COPY", site.keys[1], site.keys[2])
+
+
+@pytest.mark.parametrize("write", (("SET", "{}", 1), ("EVAL", "return redis.call('SET', KEYS[1], 1)", 1, "{}")))
+def test_a_transaction_on_several_shards_is_allowed_or_refused_as_a_whole(site, write):
+    user, holder, keys = site.user(), site.user(), site.keys[:2]
+    user.pipeline("MULTI", *([str(word).replace("{}", key) for word in write] for key in keys))
+    with stalled(site.server, 2):
+        hold_key_of_shard_1(site, holder)
+        site.send(user, "EXEC")
+        await_reply = revoke(site, "ACL SETUSER u -set")
+    await_reply()
+    assert [reply == "OK" for reply in user.read()] in ([True, True], [False, False])
+    assert site.admin("EXISTS", *keys) in (0, 2)
+
+
+def test_a_transaction_that_waits_for_locks_does_not_subscribe_to_a_forbidden_channel(site):
+    user, holder = site.user(), site.user()
+    assert site.admin.do("ACL SETUSER u +@all") == "OK"
+    user.pipeline("MULTI", "SUBSCRIBE secret", ("GET", site.keys[1]))
+    with stalled(site.server, 2):
+        hold_key_of_shard_1(site, holder)
+        site.send(user, "EXEC")
+        await_reply = revoke(site, "ACL SETUSER u resetchannels")
+    await_reply()
+    assert user.read()[0].code == "NOPERM"
+    assert site.admin("PUBLISH", "secret", "x") == 0
+
+
+@pytest.mark.parametrize("change, undo", (("ACL SETUSER u -@all", "ACL SETUSER u +@all"), ("ACL DELUSER u", "ACL SETUSER u on nopass"),
+                                          ("ACL SETUSER u -config", "CONFIG SET requirepass mine")))
+def test_a_user_cannot_undo_the_loss_of_its_permissions(site, change, undo):
+    admin, user = client_on(site.server, 1), site.user()
+    assert admin.do("ACL SETUSER u +@all") == "OK"
+    with stalled(site.server, 0):
+        for client, command in ((admin, change), (user, undo)):
+            client.send(*command.split())
+            settle(site.witnesses[1])
+    assert admin.read() in ("OK", 1)
+    assert code_of(user) in ("NOPERM", "closed")
+    assert not [line for line in admin.do("ACL LIST") if line.startswith(b"user u ") and (b"nopass" in line or line.endswith(b"+@all"))]
+    assert site.server.client()("PING") == "PONG"
+
+
+def test_a_user_that_deletes_itself_in_a_transaction_runs_nothing_more(site):
+    assert site.user().pipeline("MULTI", "ACL DELUSER u", "SET k v", "EXEC")[-1][1].code == "NOPERM"
+    assert site.admin("GET", "k") is None
+
+
+def test_a_later_login_does_not_apply_to_a_transaction_in_flight(site):
+    assert site.admin.do("ACL SETUSER nobody on nopass") == "OK"
+    replies = site.user().pipeline("MULTI", ("SET", site.keys[0], 1), ("RENAME", site.keys[0], site.keys[2]), "EXEC", "AUTH nobody x")
+    assert replies[3:] == [["OK", "OK"], "OK"]
 
 
 def test_a_change_inside_a_transaction_does_not_overtake_one_in_flight(new_server):
