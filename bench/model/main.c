@@ -52,6 +52,7 @@ static void configure(struct config *config, const struct settings *s) {
     struct buf line = {0};
     buf_printf(&line, "-- --shards %u --bind 127.0.0.1 --maxclients 100000 --loglevel warning",
                (unsigned)s->shards);
+    buf_printf(&line, " --protected-mode no"); /* modelled clients have no address */
     if (s->has_shard_ports)
         buf_printf(&line, " --shard-ports yes");
     if (s->is_cache_full)

@@ -11,6 +11,7 @@ import argparse
 import json
 import pathlib
 import re
+import shlex
 import subprocess
 import sys
 
@@ -33,11 +34,21 @@ WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75
     "64 connections, AOF everysec": ("--connections 64 --aof", POINTS),
     "64 connections, a replica": ("--connections 64 --replica --operations 2000000", POINTS),
 }
+# Moving connections (ADR 89). With affinity each client uses the keys of one shard; with one tag all use the same shard.
+# A shard takes one connection per tick, so fast ticks and a long warm-up let the moves finish before the measurement.
+MOVES = {
+    "affinity": "--affinity --operations 1000000",
+    "affinity, no pipeline": "--affinity --pipeline 1 --operations 100000",
+    "one tag": "--command 'SET {t}__key__ __data__' --operations 500000",
+}
+for moves in ("yes", "no"):
+    for name, options in MOVES.items():
+        WORKLOADS[f"move-clients {moves}, {name}"] = (f"{options} -- --hz 500 --move-clients {moves}", [2, 8])
 CALIBRATION_CONNECTIONS = 50
 
 
 def run(program, arguments):
-    argv = [program, "--json", *arguments.split()]
+    argv = [program, "--json", *shlex.split(arguments)]
     done = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(argv)} failed")
@@ -53,7 +64,7 @@ def table(options):
     results = {}
     for title, (arguments, shard_counts) in WORKLOADS.items():
         for shards in (options.shards or shard_counts) if re.search(options.only, title) else []:
-            runs = [run(options.model, f"{arguments} --shards {shards} --seed {seed + 1}") for seed in range(options.seeds)]
+            runs = [run(options.model, f"--shards {shards} --seed {seed + 1} {arguments}") for seed in range(options.seeds)]
             results.setdefault(title, {})[shards] = load.medians(runs)
             print(f"# {title}, {shards} shards: {[r['million_ops_per_s'] for r in runs]}", file=sys.stderr, flush=True)
     columns = sorted({shards for row in results.values() for shards in row})
