@@ -11,6 +11,7 @@
 #include "shards/durability/write_check.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
+#include "shards/scripting/scripting.h"
 #include "shards/txn/multi.h"
 
 enum { ADMISSION_QUOTE_MAX = 128 };
@@ -64,10 +65,8 @@ static bool admission_debug(const struct shard *shard, const struct conn *conn, 
     return false;
 }
 
-/* A RESP2 subscriber cannot distinguish replies from messages, so only subscription commands, PING, QUIT and RESET
- * are allowed. */
-static bool admission_subscriber(const struct conn *conn, const struct command *command, struct buf *error) {
-    if (conn->proto != 2 || command_has(command, TRAIT_WHILE_SUBSCRIBED))
+bool admission_check_subscriber(const struct conn *conn, const struct command *command, struct buf *error) {
+    if (LIKELY(!conn_is_subscribed(conn)) || conn->proto != 2 || command_has(command, TRAIT_WHILE_SUBSCRIBED))
         return true;
     buf_printf(error,
                "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
@@ -124,8 +123,6 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
             BUF_PUT_LIT(error, "ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients");
         return NULL;
     }
-    if (UNLIKELY(conn_is_subscribed(conn)) && !admission_subscriber(conn, command, error))
-        return NULL;
     if (UNLIKELY(conn->is_monitor) && (command->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
         BUF_PUT_LIT(error, "ERR Replica can't interact with the keyspace");
         return NULL;
@@ -145,27 +142,55 @@ bool admission_check_role(struct shard *shard, const struct conn *conn, const st
     return !(multi_flags(conn, command) & redirected) || !server_put_redirect(shard->server, error);
 }
 
-/* Applies replica-serve-stale-data. */
-static bool admission_stale(const struct shard *shard, const struct conn *conn, const struct command *command,
+/* Command flags of a request and, for EXEC, of its queued commands. Those of a script depend on its own flags. */
+struct admission_flags {
+    uint32_t of_any;
+    uint32_t of_all;
+};
+
+static struct admission_flags admission_find_flags(struct shard *shard, const struct conn *conn,
+                                                   const struct conn_request *request) {
+    uint32_t own = scripting_command_flags(shard, request->command, request->argv);
+    struct admission_flags flags = {own, own};
+    const struct multi_batch *queue =
+        conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
+    for (unsigned i = 0; queue != NULL && i < queue->count; i++) {
+        uint32_t queued = scripting_command_flags(shard, queue->items[i].command, queue->items[i].argv);
+        flags.of_any |= queued;
+        flags.of_all &= queued;
+    }
+    return flags;
+}
+
+/* Applies write_check. Scripts are looked up only while some writes are refused. */
+static bool admission_write(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    if (LIKELY(!write_check_is_stale(shard)))
+    uint32_t flags = multi_flags(conn, request->command);
+    if (LIKELY(!(flags & CMD_MAY_WRITE)))
+        return write_check(shard, flags, error);
+    if (write_check(shard, CMD_WRITE | CMD_DENYOOM, error))
         return true;
-    uint32_t common_flags = command->flags;
-    const struct multi_batch *queue = multi_executed(conn, command);
-    for (unsigned i = 0; queue != NULL && i < queue->count; i++)
-        common_flags &= queue->items[i].command->flags;
-    if (common_flags & CMD_STALE)
+    buf_truncate(error, 0);
+    return write_check(shard, admission_find_flags(shard, conn, request).of_any, error);
+}
+
+/* Applies replica-serve-stale-data. */
+static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
+                            struct buf *error) {
+    if (LIKELY(!write_check_is_stale(shard)) ||
+        (admission_find_flags(shard, conn, request).of_all & CMD_STALE))
         return true;
     buf_put_bytes(error, reply_err_text(REPLY_ERR_MASTERDOWN));
     return false;
 }
 
-bool admission_check_server(struct shard *shard, struct conn *conn, const struct command *command,
+bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    if (UNLIKELY(command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
+    if (UNLIKELY(request->command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
         return false;
-    uint32_t flags = multi_flags(conn, command);
-    return write_check(shard, flags, error) && admission_stale(shard, conn, command, error);
+    return admission_write(shard, conn, request, error) &&
+           admission_check_subscriber(conn, request->command, error) &&
+           admission_stale(shard, conn, request, error);
 }
 
 ATTR_LINK_INLINE bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {

@@ -14,9 +14,14 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
 /* True if both checks would accept any simple request (net/conn.h) of this client, apart from maxmemory. */
 bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn);
 
-/* The checks that follow: maxmemory, RDB, AOF and replication state. False after appending the error. */
-bool admission_check_server(struct shard *shard, struct conn *conn, const struct command *command,
+/* The checks that follow: maxmemory, RDB, AOF and replication state, and the next one. False after writing the error
+ * to the empty buffer. */
+bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,
                             struct buf *error);
+
+/* A RESP2 subscriber cannot distinguish replies from messages, so it may send only subscription commands, PING, QUIT
+ * and RESET. */
+bool admission_check_subscriber(const struct conn *conn, const struct command *command, struct buf *error);
 
 /* For a client with CLIENT CAPA redirect: a standalone replica refuses its writes, and its reads unless it has sent
  * READONLY, with REDIRECT and the primary's address. */

@@ -435,7 +435,7 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
         if (UNLIKELY(shard->slots || conn->is_shard_port || conn->follows_redirects) &&
             !route_admit_here(shard, conn, r))
             return false;
-        if (admission_check_server(shard, conn, r->command, &error))
+        if (admission_check_server(shard, conn, parsed, &error))
             return true;
     }
     route_reject(shard, conn, r->command, &error);

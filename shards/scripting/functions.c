@@ -120,7 +120,7 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
 uint32_t functions_flags(struct shard *shard, struct bytes name) {
     int function;
     const struct cached_library *cached = functions_lookup(shard, name, &function);
-    return cached ? cached->library->compiled.functions[function].flags : 0;
+    return cached ? cached->library->compiled.functions[function].flags | SCRIPT_HAS_FLAGS : 0;
 }
 
 void functions_tick(struct shard *shard) {

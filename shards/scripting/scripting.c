@@ -200,9 +200,7 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
         return false;
     }
     if (shard->scripting->is_full && !(run->flags & SCRIPT_ALLOW_OOM)) {
-        resp_error(out,
-                   BYTES_LIT("OOM allow-oom flag is not set on the script, can not run it when used memory > "
-                             "'maxmemory'"));
+        resp_err(out, REPLY_ERR_OOM);
         return false;
     }
     struct buf error = {0};
@@ -332,15 +330,31 @@ bool scripting_is_declared(struct shard *shard, const struct command *command, c
     return text != NULL && text->is_declared;
 }
 
-bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv) {
-    if (!(command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)))
-        return false;
+/* enum script_flag of what the command runs; 0 if it is unknown or the command runs no script. */
+static uint32_t scripting_flags(struct shard *shard, const struct command *command,
+                                const struct bytes *argv) {
     if (command_has(command, TRAIT_CALLS_FUNCTION))
-        return !(functions_flags(shard, argv[1]) & SCRIPT_NO_WRITES);
+        return functions_flags(shard, argv[1]);
     if (!command_has(command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA))
-        return true;
+        return 0;
     const struct script_text *text = scripting_find(shard, command, argv);
-    return !text || !(text->flags & SCRIPT_NO_WRITES);
+    return text ? text->flags : 0;
+}
+
+bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv) {
+    return (command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)) &&
+           !(scripting_flags(shard, command, argv) & SCRIPT_NO_WRITES);
+}
+
+uint32_t scripting_command_flags(struct shard *shard, const struct command *command,
+                                 const struct bytes *argv) {
+    uint32_t script = scripting_flags(shard, command, argv);
+    if (!(script & SCRIPT_HAS_FLAGS))
+        return command->flags;
+    uint32_t flags = script & SCRIPT_ALLOW_STALE ? command->flags : command->flags & ~(uint32_t)CMD_STALE;
+    if (!(script & SCRIPT_NO_WRITES))
+        flags |= script & SCRIPT_ALLOW_OOM ? CMD_WRITE : CMD_WRITE | CMD_DENYOOM;
+    return flags;
 }
 
 bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,

@@ -66,6 +66,11 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
 /* True if the command is known to use only the keys that its arguments name. */
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv);
 
+/* The command's flags (enum command_flag). If it runs a script or function with flags, CMD_WRITE, CMD_DENYOOM and
+ * CMD_STALE follow those, as in Redis. */
+uint32_t scripting_command_flags(struct shard *shard, const struct command *command,
+                                 const struct bytes *argv);
+
 /* True if the command may write or be propagated. False for scripts and functions flagged no-writes. */
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv);
 

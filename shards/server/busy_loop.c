@@ -73,6 +73,8 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
     struct buf error;
     buf_init(&error);
     const struct command *command = admission_check_client(shard, conn, parsed, &error);
+    if (command && !admission_check_subscriber(conn, command, &error))
+        command = NULL;
     if (command && !(command->flags & CMD_ALLOW_BUSY)) {
         busy_put_error(shard->server, &error);
         command = NULL;

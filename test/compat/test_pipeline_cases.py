@@ -17,6 +17,12 @@ CASES = {
         "SUBSCRIBE ch1; CONFIG nosuch; RESET; EVAL \"return redis.pcall('OBJECT', 'nosuch')\" 0; COMMAND GETKEYS OBJECT nosuch a",
     "CLIENT REPLY SKIP applies to RESET": "CLIENT REPLY SKIP; RESET; PING",
     "the first overlapping prefix is reported": "CLIENT TRACKING ON BCAST PREFIX fb PREFIX fa; CLIENT TRACKING ON BCAST PREFIX f",
+    "a script with flags is refused like a write, also when it is queued":
+        'CONFIG SET maxmemory 1; EVAL "#!lua\\nreturn 1" 0; MULTI; EVAL "#!lua\\nreturn 1" 0; EXEC; '
+        'EVAL "#!lua flags=allow-oom\\nreturn 1" 0; EVAL "#!lua flags=no-writes\\nreturn 1" 0; EVAL "return 1" 0',
+    "a replica does not queue a function that may write":
+        "FUNCTION LOAD \"#!lua name=lib\\nredis.register_function('f', function() end)\"; REPLICAOF 127.0.0.1 1; MULTI; FCALL f 0; EXEC",
+    "a subscriber's write is refused as a write first": "CONFIG SET min-replicas-to-write 9; SUBSCRIBE ch1; SET a 1; GET a",
 }
 
 
