@@ -29,6 +29,9 @@ class Command:
         return self.args[:len(words)] == words
 
 
+QUIT = Command((b"QUIT",))
+
+
 @dataclass(frozen=True)
 class Pipeline:
     """A waiting pipeline is one blocking command. It is unblocked after the next pipeline, unless that has served it."""
@@ -48,7 +51,7 @@ class Generator(Expander):
         self.steps = [FAMILIES[name].steps for name in self.names if name != "waiting"]
         for name, (common, rare) in VARIABLES.items():
             if len(common) > 2 and self.chance(0.4):
-                self.variables[name] = self.random.sample(common, 2), rare
+                self.variables[name] = self.random.sample(common, 2) + self.random.sample(rare, self.chance(0.5)), rare
         self.multi_share = self.pick((0, 0.1, 0.3))
         self.script_share = 0.2 if {"scripts", "functions"} & set(self.names) else 0
         self.cut_share = self.pick((0, 0, 0.05, 0.3))
@@ -86,11 +89,13 @@ class Generator(Expander):
         queued = [args for _ in range(self.pick((1, 1, 2, 4, 7))) for args in self.plain_step(is_queued=True)]
         return [[b"MULTI"], *queued, [b"DISCARD" if self.chance(0.05) else b"EXEC"]]
 
+    def marked_steps(self, mark):
+        """Returns steps with this mark, from most of the families that have some."""
+        choices = ([step for step in family if mark in step[0].mode] for family in self.steps)
+        return [[self.arguments(template) for template in self.pick(steps)] for steps in choices if steps and self.chance(0.65)]
+
     def opening(self):
-        steps = [[[b"HELLO", b"3"]]] if self.chance(0.7) else []
-        for family in self.steps:
-            if (openings := [step for step in family if "opening" in step[0].mode]) and self.chance(0.5):
-                steps.append([self.arguments(template) for template in self.pick(openings)])
+        steps = self.marked_steps("opening") + [[[b"HELLO", b"3"]]] * self.chance(0.7)
         return self.random.sample(steps, len(steps))
 
     def pipeline(self, connection, is_first):
@@ -100,10 +105,12 @@ class Generator(Expander):
 
     def episode(self):
         pipelines, opened = [], set()
+        if setup := [Command(tuple(args)) for step in self.marked_steps("setup") for args in step]:
+            pipelines.append(Pipeline(0, (*setup, QUIT)))
         while len(pipelines) < PIPELINES:
             connection = self.pick((0, *range(CONNECTIONS)))
             if connection in opened and self.chance(self.reconnect_share):
-                pipelines.append(Pipeline(connection, (Command((b"QUIT",)),)))
+                pipelines.append(Pipeline(connection, (QUIT,)))
                 opened.remove(connection)
             if "waiting" in self.names and self.chance(0.4):
                 args = self.arguments(self.pick(FAMILIES["waiting"].steps)[0])

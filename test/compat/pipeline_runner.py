@@ -183,16 +183,20 @@ class Runner:
 
 
 class RedisRunner(Runner):
-    """In an episode with authentication, Redis gets one command at a time, because its results depend on how it reads. While replies
+    """In an episode with certain words, Redis gets one command at a time, because its results depend on how it reads. While replies
     are unsent, it omits the error of a failed AUTH and may close an unauthenticated connection. It frees the connections that an ACL
     change closes only when it next waits for input."""
 
+    PACED_WORDS = {b"AUTH", b"ACL", b"requirepass", b"REPLY"}
+
     def run(self, pipelines):
-        self.is_paced = any({b"AUTH", b"ACL", b"requirepass"} & set(command.args) for pipeline in pipelines for command in pipeline.commands)
+        self.is_paced = any(self.PACED_WORDS & set(command.args) for pipeline in pipelines for command in pipeline.commands)
         return super().run(pipelines)
 
     def is_idle(self, connection):
         fields = self.client_fields(connection)
+        if fields and "c" in fields["flags"] and fields["obl"] == fields["oll"] == "0":  # it would close after a reply, but replies are off
+            self.control("CLIENT", "KILL", "ID", connection.id)
         return not fields or (int(fields["tot-net-in"]) == connection.sent_bytes and fields["qbuf"] == "0" and "b" not in fields["flags"])
 
     def send(self, pipeline):
