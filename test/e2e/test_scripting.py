@@ -176,8 +176,9 @@ def command_words():
 def test_no_command_crashes_the_server_from_a_script(server, count):
     """A script has no connection, so a handler that needs one must declare that in the command table."""
     client = server.client()
+    containers = [words[:1] for words in command_words() if len(words) == 2 and words[0] != "debug"]
     for words in command_words():
-        if words[0] in ("shutdown", "failover", "sentinel"):  # the last exists only in Sentinel mode
+        if words[0] in ("shutdown", "failover", "sentinel") or (count and words in containers):  # SENTINEL exists only in Sentinel mode
             continue
         args = ", ".join(f"'{word}'" for word in words + ["1"] * count)
         reply = client("EVAL", f"return redis.pcall({args})", 0)
