@@ -11,6 +11,7 @@ FENCED_CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 WORD = re.compile(r"[\w./*<>{}$:-]+")
 ROOTED_PATH = re.compile(r"(?:core|shards|net|persist|cluster|bench|test|cmake|docs|findings)/[\w./-]*")
 FILE_NAME = re.compile(r"\w[\w./-]*\.(?:c|h|def|py|sh|cmake|md|pml)")
+IDENTIFIER = re.compile(r"`(?:struct |enum )?([a-z][a-z0-9]*(?:_+[a-z0-9]+)+)(?:\(\))?`")
 SOURCE_SUFFIXES = (".c", ".h", ".def", ".py", ".sh", ".cmake", ".pml")
 
 
@@ -56,6 +57,17 @@ def rule_file_names(tree):
                     yield page.path, number, f"{name} is not in the repository"
 
 
+def rule_identifiers(tree):
+    """A name with an underscore in code font, in the internals, ADRs and READMEs, occurs in a source file or is the name of one."""
+    known = {word for source in tree if source.suffix in SOURCE_SUFFIXES + (".txt",) and source.path != "cmake/rules_selftest.py"
+             for word in re.findall(r"\w+", source.text + " " + source.path)}
+    for page in pages(tree):
+        if page.path.startswith(("docs/internals/", "docs/adr/")) or (page.stem == "README" and "/" in page.path):
+            for match in IDENTIFIER.finditer(page.text):
+                if match[1] not in known:
+                    yield page.path, page.line_of(match.start()), f"{match[1]} is not in the source"
+
+
 def rule_readmes(tree):
     """Each directory with source files in or below it has a README. One covers test/unit, which mirrors the source tree."""
     paths = {source.path for source in tree}
@@ -66,4 +78,4 @@ def rule_readmes(tree):
             yield directory, 1, "has no README.md"
 
 
-RULES = [rule_links, rule_file_names, rule_readmes]
+RULES = [rule_links, rule_file_names, rule_identifiers, rule_readmes]

@@ -129,6 +129,8 @@ CASES += [
     (rules_docs.rule_file_names, "docs/a.md", "net/*.c, *_gen.c, <lua.h>, dump.rdb, build/test/x, https://a.org/b.md\n", 0),
     (rules_docs.rule_file_names, "short forms", {"a.md": "net/x/a.c, x/a.c, a.c, net/x/a, net/x/.", "net/x/a.c": ""}, 0),
     (rules_docs.rule_file_names, "moved file", {"a.md": "net/a.c", "net/x/a.c": ""}, 1),
+    (rules_docs.rule_identifiers, "docs/internals/a.md", "`conn_gone`, `struct conn_gone` and `conn_gone()`\n", 3),
+    (rules_docs.rule_identifiers, "present", {"net/README.md": "`conn_open` `conn_read` `is_`", "net/conn_read.c": "conn_open();"}, 0),
     (rules_docs.rule_readmes, "net/x/a.c", "", 2),
     (rules_docs.rule_readmes, "present", {"net/a.c": "", "net/README.md": "", "net/data/a.txt": ""}, 0),
     (rules_docs.rule_readmes, "unit tests", {"test/unit/net/a.c": "", "test/README.md": "", "test/unit/README.md": ""}, 0),
@@ -151,7 +153,7 @@ def findings_of_case(rule, path, text):
     files = text if isinstance(text, dict) else {path: text}
     tree = [Source(*file) for file in files.items()]
     if rule is rules.rule_paths:
-        return [finding for checkout in ("/place/of/checkout", "/src", "/src/basalt") for finding in rule(tree, checkout)]
+        return sorted({finding for checkout in ("/place/of/checkout", "/src", "/src/basalt") for finding in rule(tree, checkout)})
     return list(rule(tree))
 
 
