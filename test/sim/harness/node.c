@@ -81,6 +81,7 @@ static void node_listen(struct node *node) {
     listener->io.fd = node->listen_fd =
         io_sim_listen(node->sim, node->config.replicaof.count ? NODE_REPLICA_PORT : NODE_PORT);
     must(io_listener_start(server->shards[0]->io, &listener->io) == ERR_OK);
+    server->listeners->polled_count++;
 }
 
 static void node_open_shards(struct node *node) {
