@@ -74,7 +74,8 @@ add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${du
                                    shards/blocking shards/txn)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
-add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication shards/txn)
+add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication shards/txn
+                                   shards/acl)
 add_layer(shards/clients      USES ${feature} shards/memory shards/blocking shards/acl)
 add_layer(shards/gossip       USES ${feature} shards/pubsub shards/replication shards/migration)
 list(APPEND feature shards/gossip)

@@ -137,11 +137,10 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
     return acl_enforce_check_user(shard, outer->to.conn, user, request, error);
 }
 
-bool acl_enforce_is_allowed(const struct shard *shard, const struct request *outer,
-                            const struct acl_request *request) {
-    if (outer->user == 0)
+bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const struct acl_request *request) {
+    if (user_id == 0)
         return true;
-    const struct acl_user *user = acl_users_find_id(shard->host.users, outer->user);
+    const struct acl_user *user = acl_users_find_id(shard->host.users, user_id);
     int at;
     struct acl_call call = acl_enforce_call(shard, request);
     return user && acl_check(user, &call, &at) == ACL_ALLOWED;

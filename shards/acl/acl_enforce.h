@@ -3,7 +3,7 @@
  * Every shard has an immutable user table (host.users), which is replaced by message (acl_update.h). A command is
  * checked on its connection's shard before routing. Commands nested in EXEC or a script are checked on the executing
  * shard, for request->user. A command that takes effect after a change could have been drained (drain.h) is checked
- * again: a blocked client, a retry, a subscription. */
+ * again: a blocked client, a retry, a subscription, MIGRATE and the next shard of SCAN. */
 #pragma once
 
 #include "core/acl/acl_check.h"
@@ -56,9 +56,8 @@ bool acl_enforce_check_latest(struct shard *shard, const struct request *request
 bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
                               const struct acl_request *request, struct buf *error) ATTR_MUST_USE;
 
-/* Like acl_enforce_check_nested, without an error text or an ACL LOG entry. */
-bool acl_enforce_is_allowed(const struct shard *shard, const struct request *outer,
-                            const struct acl_request *request);
+/* Checks against this shard's table, without an error text or an ACL LOG entry. Always true for user 0. */
+bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const struct acl_request *request);
 
 /* conn_host.on_auth_failure: records a failed AUTH or HELLO in ACL LOG. */
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user);

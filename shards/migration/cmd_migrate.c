@@ -6,6 +6,7 @@
  *   I1  conn->migrate_job changes only while no command is in flight, so the handler may read it on any shard. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
+#include "net/conn_user.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/request/multi_batch.h"
 #include "shards/suspend/conn_suspend.h"
@@ -29,7 +30,9 @@ static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struc
     }
     struct migrate_job *job = mem_alloc(sizeof *job);
     *job = (struct migrate_job){
+        .argc = argc,
         .argv = copy,
+        .user = conn_user_get_id(conn),
         .home = shard->index,
         .db = conn->db,
         .first = last ? last->first : job,

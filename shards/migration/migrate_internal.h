@@ -32,7 +32,9 @@ struct migrate_job {
     struct key_transfer transfer; /* I1 */
 
     /* Constant. */
+    int argc;
     struct bytes *argv;
+    uint32_t user; /* conn_user_get_id */
     unsigned home; /* the client's shard */
     int db;
     /* The jobs of one EXEC run in turn before it is routed. The first stands for all of them on the client's shard. */

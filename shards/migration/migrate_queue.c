@@ -2,6 +2,7 @@
  *
  * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it. */
 #include "core/base/mem.h"
+#include "shards/acl/acl_enforce.h"
 #include "shards/migration/migrate_internal.h"
 
 enum { IDLE_SOCKETS_MAX = 64, IDLE_MS_MAX = 10000 }; /* as in Redis */
@@ -208,6 +209,21 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
     return MIGRATE_CONNECTING;
 }
 
+/* The keys leave before the command runs, and the job may have waited in MULTI or behind others. Its permissions are
+ * therefore checked when they are read. */
+static enum migrate_step read_keys(struct shard *shard, struct migrate_job *job) {
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_MIGRATE), job->argc, job->argv,
+                                  job->db};
+    if (!acl_enforce_is_allowed(shard, job->user, &request)) {
+        key_transfer_fail(&job->transfer,
+                          false); /* the client gets NOPERM when the command is checked again */
+        return return_job(shard, job);
+    }
+    migrate_dump__start(shard, job);
+    job->progress_ms = migration__now_ms(shard);
+    return MIGRATE_CONNECTING;
+}
+
 static void run_job(struct shard *shard, struct migrate_job *job) {
     enum migrate_step before = job->step;
     if (job->pause.is_changing || job->pending_dumps != 0) {
@@ -223,11 +239,7 @@ static void run_job(struct shard *shard, struct migrate_job *job) {
         key_pause_set(shard, &job->pause, true);
         job->step = MIGRATE_PAUSING;
         return;
-    case MIGRATE_PAUSING:
-        migrate_dump__start(shard, job);
-        job->progress_ms = migration__now_ms(shard);
-        job->step = MIGRATE_CONNECTING;
-        break;
+    case MIGRATE_PAUSING: job->step = read_keys(shard, job); break;
     case MIGRATE_CONNECTING: job->step = connect_job(shard, job); break;
     case MIGRATE_SENDING: job->step = exchange(shard, job); break;
     case MIGRATE_DELETING: break;

@@ -128,7 +128,7 @@ static bool is_allowed_in_advance(const struct shard *shard, const struct reques
     for (unsigned i = 0; r->user != 0 && i < r->multi->count; i++) {
         const struct multi_batch_item *item = &r->multi->items[i];
         struct acl_request request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv, r->multi->db};
-        if (item->command->group == GROUP_SCRIPTING || !acl_enforce_is_allowed(shard, r, &request))
+        if (item->command->group == GROUP_SCRIPTING || !acl_enforce_is_allowed(shard, r->user, &request))
             return false;
     }
     return true;

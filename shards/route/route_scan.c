@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/handlers/generic/cmd_scan.h"
+#include "shards/acl/acl_enforce.h"
 #include "shards/memory/output_limit.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout.h"
@@ -31,13 +32,14 @@ static void scan_arrive(struct shard *shard, struct message *message) {
 static void scan_extend(struct shard *shard, struct fanout *f) {
     const struct fanout_part *last = &f->parts[f->part_count - 1];
     int64_t count_left = fanout_merge_count_left(last);
-    if (count_left == 0)
+    struct request r = ((const struct deferred *)f->ctx)->request;
+    struct acl_request again = {ACL_CONTEXT_TOPLEVEL, r.command, r.argc, r.argv, r.db};
+    if (count_left == 0 || !acl_enforce_is_allowed(shard, f->conn->acl_user_id, &again))
         return;
     unsigned next = last->shard + 1;
     must(next < shard->server->shard_count);
     char cursor[NUM_INT_TEXT_MAX];
     char count[NUM_INT_TEXT_MAX];
-    struct request r = ((const struct deferred *)f->ctx)->request;
     struct bytes *argv = mem_alloc((size_t)(r.argc + 2) * sizeof *argv);
     memcpy(argv, r.argv, (size_t)r.argc * sizeof *argv);
     argv[1] = bytes_of(cursor, num_from_uint(cursor, next));

@@ -94,7 +94,7 @@ static bool scripting_may_call(void *ctx, struct script_run *run, const struct c
                                const struct bytes *argv) {
     const struct shard *shard = ctx;
     struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv, run->db};
-    return acl_enforce_is_allowed(shard, shard->current, &acl_request);
+    return acl_enforce_is_allowed(shard, shard->current->user, &acl_request);
 }
 
 static void scripting_log(void *ctx, int level, struct bytes text) {

@@ -152,6 +152,38 @@ def test_a_retried_script_has_the_permissions_of_its_retry(site, change, is_tran
     assert site.admin("GET", site.keys[1]) is None
 
 
+def test_scan_does_not_continue_on_the_next_shard_after_losing_its_permission(site):
+    user = site.user(0)
+    site.admin("SET", site.keys[2], 1)
+    with stalled(site.server, 1):
+        for client, command in ((user, "SCAN 0"), (site.admin, "ACL SETUSER u -scan")):
+            client.send(*command.split())
+            settle(site.witnesses[0])
+    assert site.admin.read() == "OK"
+    assert user.read()[1] == []
+
+
+def test_a_queued_migrate_sends_nothing_after_losing_its_permission(site, new_server):
+    user, target = site.user(), new_server()
+    site.admin("SET", "k", "secret")
+    assert user.pipeline("MULTI", ("MIGRATE", "127.0.0.1", target.port, "k", 0, 30000)) == ["OK", "QUEUED"]
+    assert site.admin.do("ACL SETUSER u resetkeys") == "OK"
+    assert user("EXEC")[0].code == "NOPERM"
+    assert (target.client()("DBSIZE"), site.admin.do("SET k other")) == (0, "OK")
+
+
+def test_a_migrate_that_waits_for_another_sends_nothing_after_losing_its_permission(site, new_server):
+    first, second, target = site.user(), site.user(), new_server()
+    site.admin("SET", "k", "secret")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        site.send(first, "MIGRATE", *silent.getsockname(), "k", 0, 30000)
+        with silent.accept()[0]:
+            site.send(second, "MIGRATE", "127.0.0.1", target.port, "k", 0, 30000)
+            assert site.admin.do("ACL SETUSER u -migrate") == "OK"
+    assert [first.read().code, second.read().code] == ["NOPERM"] * 2
+    assert (target.client()("DBSIZE"), site.admin.do("SET k other")) == (0, "OK")
+
+
 def hold_key_of_shard_1(site, holder):
     """While shard 2 is stalled."""
     site.send(holder, "COPY", site.keys[1], site.keys[2])
