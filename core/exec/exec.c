@@ -10,7 +10,7 @@ void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t
     if (e == NULL || !entry_has_expire(e))
         return;
     expiring.expire_ms = entry_expire_ms(e);
-    if (expiring.expire_ms > now_ms && expiring.expire_ms - now_ms <= EXEC_EXPIRY_WINDOW_MS)
+    if (expiring.expire_ms > now_ms)
         buf_put(&part->expiring, (const char *)&expiring, sizeof expiring);
 }
 

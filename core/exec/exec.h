@@ -45,10 +45,8 @@ struct engine_stats {
 };
 
 /* Shard clocks differ slightly, but a multi-shard reply must apply one expiry time to all keys. Each shard's part of
- * the command (struct exec_part) therefore records its live keys that expire within this window, and the coordinator
- * rechecks them when merging. Keys are numbered (`nth`) in the order they are opened or, for KEYS, listed. */
-enum { EXEC_EXPIRY_WINDOW_MS = 10000 };
-
+ * the command (struct exec_part) therefore records its live keys that have a TTL, and the coordinator rechecks them
+ * when merging. Keys are numbered (`nth`) in the order they are opened or, for KEYS, listed. */
 struct exec_expiring_key {
     int64_t expire_ms;
     int64_t nth;
@@ -59,7 +57,7 @@ struct exec_part {
     struct buf expiring; /* array of struct exec_expiring_key */
 };
 
-/* Counts a key and records it if it expires within the window. `e` is its entry, or NULL if the key is missing. */
+/* Counts a key and records it if it is live and has a TTL. `e` is its entry, or NULL if the key is missing. */
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms);
 
 /* The remaining work of a long command (KEYS on a large database), run incrementally with other commands in between.

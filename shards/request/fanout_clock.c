@@ -1,4 +1,4 @@
-/* fanout_clock.c: the trailer of a part's reply. Nearly always it is empty: 12 bytes. */
+/* fanout_clock.c: the trailer of a part's reply. Without keys that have a TTL, it is 12 bytes. */
 #include "shards/request/fanout_clock.h"
 
 enum { CLOCK_TRAILER_BYTES = sizeof(int64_t) + sizeof(uint32_t) };

@@ -2,7 +2,7 @@
  *
  * Each shard reads its clock once per iteration. One MGET could therefore see two keys with the same expiration time
  * differently: live on the shard whose clock lags, expired on the other. So each part reports its clock and the live
- * keys that are about to expire, and the coordinator checks those against the latest clock.
+ * keys that have a TTL, and the coordinator checks those against the latest clock.
  *
  * This suffices because no shard's clock is ahead of real time, and a key that was expired by one part's clock is
  * also expired by the latest. Only the reply is corrected; the key expires on its shard at the next clock update.

@@ -2,7 +2,7 @@
  *
  *   I1  A part reports once, when its keys are available. It writes `reported_us` and `waiting` before it decrements
  *       `unreported`, and the part that decrements last reads them all.
- *   I2  A part that does not wait has no key that expires within EXEC_EXPIRY_WINDOW_MS, so it would give the same
+ *   I2  A part that does not wait is the last, or neither reads the clock nor has a TTL, so it gives the same
  *       result at the agreed time. A part that waits holds its key locks, so nothing has expired its keys meanwhile.
  *   I3  The transaction is freed when all parts have replied, so it outlives each part's run.
  *   I4  Part 0 runs every PUBLISH, so it is counted and propagated once. Other parts only deliver copies.
@@ -34,7 +34,6 @@ struct one_phase_part {
 struct one_phase {
     struct multi_batch *whole;
     atomic_uint unreported;
-    unsigned timed_count; /* parts with uses_time */
     unsigned part_count;
     struct one_phase_part *parts;
 };
@@ -118,9 +117,7 @@ static void add_item(struct one_phase_part *part, unsigned position, bool is_cop
     batch->items[batch->count].position = position;
     batch->items[batch->count++].is_copy = is_copy;
     batch->publishes |= item->command->scope == SCOPE_SUBSCRIBERS;
-    bool uses_time = command_uses_clock(item->command, item->argc);
-    part->txn->timed_count += !part->uses_time && uses_time;
-    part->uses_time |= uses_time;
+    part->uses_time |= command_uses_clock(item->command, item->argc);
 }
 
 struct split {
@@ -223,14 +220,13 @@ static struct one_phase_part *part_of(const struct request *r) {
 
 /* I2 */
 static bool needs_agreed_time(const struct shard *shard, const struct one_phase_part *part) {
-    if (part->uses_time && part->txn->timed_count > 1)
+    if (part->uses_time)
         return true;
     for (unsigned i = 0; i < part->batch.keys.count; i++) {
         const struct key_ref *key = &part->batch.keys.items[i];
         const struct keyspace *ks = engine_find_db(&shard->engine, key->db);
         const struct entry *e = ks ? keyspace_find(ks, key->name, keyspace_hash(ks, key->name)) : NULL;
-        int64_t due_ms = e ? entry_due_ms(e) : ENTRY_NO_EXPIRE;
-        if (due_ms != ENTRY_NO_EXPIRE && due_ms <= shard->engine.now_ms + EXEC_EXPIRY_WINDOW_MS)
+        if (e != NULL && entry_due_ms(e) != ENTRY_NO_EXPIRE)
             return true;
     }
     return false;

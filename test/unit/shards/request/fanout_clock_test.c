@@ -14,13 +14,12 @@ static void note(struct exec_part *part, int64_t expire_ms) {
     entry_free(e);
 }
 
-Test(fanout_clock, a_part_without_keys_that_expire_soon_has_an_empty_trailer) {
+Test(fanout_clock, a_part_without_ttls_has_an_empty_trailer) {
     struct exec_part part = {0};
     struct buf reply;
     buf_init(&reply);
     BUF_PUT_LIT(&reply, "*1\r\n$1\r\nv\r\n");
     note(&part, ENTRY_NO_EXPIRE);
-    note(&part, NOW_MS + EXEC_EXPIRY_WINDOW_MS + 1);
     exec_part_record_key(&part, NULL, NOW_MS);
     fanout_clock_append(&part, NOW_MS, &reply);
     struct fanout_clock clock;
@@ -61,5 +60,17 @@ Test(fanout_clock, expiration_depends_on_key_index_and_the_given_clock) {
             cr_assert_eq(fanout_clock_is_expired(&clock, nth, table[i].at_ms), table[i].is_gone[nth],
                          "row %zu key %u", i, nth);
     }
+    buf_deinit(&reply);
+}
+
+/* Another part may wait for a script for any length of time. */
+Test(fanout_clock, a_distant_expiry_is_recorded) {
+    struct exec_part part = {0};
+    struct buf reply = {0};
+    note(&part, INT64_C(1000) * NOW_MS);
+    fanout_clock_append(&part, NOW_MS, &reply);
+    struct fanout_clock clock;
+    fanout_clock_split(buf_bytes(&reply), &clock);
+    cr_assert(fanout_clock_is_expired(&clock, 0, INT64_C(1000) * NOW_MS));
     buf_deinit(&reply);
 }
