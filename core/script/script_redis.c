@@ -93,12 +93,13 @@ static const char *take_arguments(struct script_vm *vm, lua_State *L, int argc) 
     return NULL;
 }
 
-/* DEBUG SET-DISABLE-DENY-SCRIPTS allows every command that MULTI allows, except connection commands. */
+/* DEBUG SET-DISABLE-DENY-SCRIPTS allows every command that MULTI allows, except connection commands and
+ * those that would enter or free the running VM. */
 static bool is_denied(const struct script_run *run, const struct command *command) {
     if (LIKELY(!(command->flags & CMD_NOSCRIPT)))
         return false;
     return !run->x->engine->is_script_denial_off || (command->flags & CMD_NO_MULTI) ||
-           command->scope == SCOPE_CONN || command->scope == SCOPE_MULTI;
+           command->scope == SCOPE_CONN || command->scope == SCOPE_MULTI || command->group == GROUP_SCRIPTING;
 }
 
 /* Returns the error message if scripts may not call the command, else NULL. */

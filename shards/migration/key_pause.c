@@ -65,7 +65,9 @@ static bool is_command_paused(struct shard *shard, const struct command *command
                               const struct bytes *argv) {
     if (!command_may_write(command))
         return false;
-    if (command->scope == SCOPE_ALL ||
+    /* A new library could make a function write that has passed as no-writes. */
+    bool changes_library = command->group == GROUP_SCRIPTING && command->scope == SCOPE_NODE;
+    if (command->scope == SCOPE_ALL || changes_library ||
         (command->group == GROUP_SCRIPTING && !shard->server->hooks->has_declared_keys(shard, command, argv)))
         return true;
     struct command_keys keys;

@@ -197,6 +197,7 @@ ATTR_LINK_INLINE bool admission_allows_fast_path(const struct shard *shard, cons
     const struct server *server = shard->server;
     return !conn->is_queueing && !conn->is_asking && !conn->acl_user_id &&
            conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_monitor &&
+           !(conn->follows_redirects && atomic_load_explicit(&server->is_replica, memory_order_relaxed)) &&
            !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
            !atomic_load_explicit(&server->save->is_failing, memory_order_relaxed) &&
            !disk_stall_is_any(server) && write_check_has_replicas(shard) &&

@@ -80,9 +80,8 @@ static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct
 }
 
 /* Sends the commands that a replica may refuse to the slow path. */
-static void prefetch_restrict_for_replica(const struct shard *shard, const struct conn *conn,
-                                          struct conn_window *window) {
-    bool refuses_reads = write_check_is_stale(shard) || conn->follows_redirects;
+static void prefetch_restrict_for_replica(const struct shard *shard, struct conn_window *window) {
+    bool refuses_reads = write_check_is_stale(shard);
     for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
         p->is_simple = p->is_simple && !refuses_reads && !(p->command->flags & CMD_WRITE);
 }
@@ -144,7 +143,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         prefetch_elements(ks, window, local_count);
     keyspace_plan_init(&shard->prefetch->plan);
     if (UNLIKELY(atomic_load(&shard->server->is_replica)) && !conn->is_primary)
-        prefetch_restrict_for_replica(shard, conn, window);
+        prefetch_restrict_for_replica(shard, window);
     if (UNLIKELY(conn->is_shard_port))
         prefetch_restrict_for_port(shard, window);
     if (UNLIKELY(window->may_be_large))

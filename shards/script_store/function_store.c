@@ -202,10 +202,12 @@ static void store_unindex_all(struct function_store *store, struct function_list
 
 /* Removes the libraries that the new ones replace. Returns false if replacing is not allowed. */
 static bool store_unindex_replaced(struct function_store *store, const struct function_list *added,
-                                   bool is_replacing, struct function_list *removed, struct buf *error) {
+                                   enum function_restore how, struct function_list *removed,
+                                   struct buf *error) {
     for (unsigned i = 0; i < added->count; i++) {
         struct function_library *old = store_get(store, added->items[i]->name);
-        if (old && !is_replacing) {
+        if (old && how != FUNCTION_RESTORE_REPLACE &&
+            !(how == FUNCTION_RESTORE_REPEAT && bytes_equal(old->text, added->items[i]->text))) {
             buf_printf(error, "Library %.*s already exists", (int)old->name.len, old->name.ptr);
             return false;
         }
@@ -226,7 +228,7 @@ static bool store_change(struct function_store *store, struct function_list *add
     if (how == FUNCTION_RESTORE_FLUSH)
         store_unindex_all(store, &removed);
     else
-        ok = store_unindex_replaced(store, added, how == FUNCTION_RESTORE_REPLACE, &removed, error);
+        ok = store_unindex_replaced(store, added, how, &removed, error);
     for (unsigned i = 0; i < added->count && ok; i++)
         ok = store_index(store, added->items[i], error);
     if (ok) {
@@ -297,7 +299,7 @@ static bool store_may_load(struct function_store *store, struct bytes text, stru
 
 bool function_store_load(struct function_store *store, struct bytes text, struct function_load how,
                          struct buf *name, struct buf *error) {
-    if (!how.is_replacing && !store_may_load(store, text, error))
+    if (!how.is_replacing && !how.is_repeat && !store_may_load(store, text, error))
         return false;
     struct function_library *library = library_make(store, text, how.is_replay, error);
     if (!library)
@@ -305,8 +307,8 @@ bool function_store_load(struct function_store *store, struct bytes text, struct
     struct function_list added = {0};
     list_add(&added, library);
     buf_put_bytes(name, library->name);
-    bool ok = store_change(store, &added,
-                           how.is_replacing ? FUNCTION_RESTORE_REPLACE : FUNCTION_RESTORE_APPEND, error);
+    enum function_restore policy = how.is_repeat ? FUNCTION_RESTORE_REPEAT : FUNCTION_RESTORE_APPEND;
+    bool ok = store_change(store, &added, how.is_replacing ? FUNCTION_RESTORE_REPLACE : policy, error);
     function_list_deinit(&added);
     return ok;
 }

@@ -59,6 +59,7 @@ void function_list_deinit(struct function_list *list);
 
 struct function_load {
     bool is_replacing; /* replace a library of the same name */
+    bool is_repeat;    /* replace it only if its source is the same */
     bool is_replay;    /* loading from disk: no time limit */
 };
 
@@ -76,7 +77,12 @@ void function_store_flush(struct function_store *store);
 /* Writes each library as an RDB record. Any thread. For a snapshot, call it at the snapshot point. */
 void function_store_save(struct function_store *store, struct rdb_writer *w);
 
-enum function_restore { FUNCTION_RESTORE_APPEND, FUNCTION_RESTORE_REPLACE, FUNCTION_RESTORE_FLUSH };
+enum function_restore {
+    FUNCTION_RESTORE_APPEND,
+    FUNCTION_RESTORE_REPLACE,
+    FUNCTION_RESTORE_FLUSH,
+    FUNCTION_RESTORE_REPEAT, /* like APPEND, but accepts a library that exists with the same source */
+};
 
 /* Loads a FUNCTION DUMP payload atomically. Fails like function_store_load. */
 bool function_store_restore(struct function_store *store, struct bytes payload, enum function_restore how,

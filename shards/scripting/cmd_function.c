@@ -47,7 +47,7 @@ void cmd_function_load(struct exec *x) {
     buf_init(&error);
     bool is_done = function_store_load(function_store_of(x), text, how, &name, &error);
     if (function_is_repeat(x, is_done, &error)) {
-        how.is_replacing = true;
+        how.is_repeat = true;
         name.len = 0;
         is_done = function_store_load(function_store_of(x), text, how, &name, &error);
     }
@@ -120,7 +120,7 @@ void cmd_function_restore(struct exec *x) {
     bool is_done = function_store_restore(function_store_of(x), x->argv[2], how, exec_is_replay(x), &error);
     if (how == FUNCTION_RESTORE_APPEND && function_is_repeat(x, is_done, &error))
         is_done =
-            function_store_restore(function_store_of(x), x->argv[2], FUNCTION_RESTORE_REPLACE, false, &error);
+            function_store_restore(function_store_of(x), x->argv[2], FUNCTION_RESTORE_REPEAT, false, &error);
     if (is_done) {
         struct bytes again = how == FUNCTION_RESTORE_FLUSH ? BYTES_LIT("FLUSH") : BYTES_LIT("REPLACE");
         effect_put_global(x, 4, (struct bytes[]){x->argv[0], x->argv[1], x->argv[2], again});

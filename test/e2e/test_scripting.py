@@ -216,3 +216,9 @@ def test_script_sort_is_deterministic_and_big_numbers_are_sanitized(server):
     client("SADD", "s", "b", "a", "aa", "c", "azz")
     assert client("EVAL", "return redis.call('sort', KEYS[1], 'by', '_')", 1, "s") == [b"a", b"aa", b"azz", b"b", b"c"]
     assert client("EVAL", r"return {big_number='12\r\n3'}", 0) == b"12  3"
+
+
+def test_a_script_never_runs_another(new_server):
+    client = new_server(args={"enable-debug-command": "yes"}).client()
+    assert client("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 1) == "OK"
+    assert "not allowed from script" in client("EVAL", "return redis.call('EVAL', 'return 1', 0)", 0)

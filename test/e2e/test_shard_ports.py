@@ -99,6 +99,18 @@ def test_server_wide_commands_succeed_once_on_every_port(new_server):
     assert run_everywhere("BGSAVE") == {"Background saving started"}
 
 
+def test_a_late_copy_of_a_command_does_not_replace_a_newer_library(new_server):
+    server, ports = start_with_shard_ports(new_server)
+    main = server.client()
+    ports[0]("FUNCTION", "LOAD", LIBRARY)
+    dump = main("FUNCTION", "DUMP")
+    main("FUNCTION", "FLUSH")
+    assert ports[0]("FUNCTION", "RESTORE", dump) == "OK"
+    main("FUNCTION", "LOAD", "REPLACE", LIBRARY.replace("return 1", "return 2"))
+    assert "already exists" in ports[1]("FUNCTION", "LOAD", LIBRARY) and "already exists" in ports[1]("FUNCTION", "RESTORE", dump)
+    assert main("FCALL", "one", 0) == 2
+
+
 def test_messages_reach_all_ports_and_keyspace_events_only_the_keys_port(new_server):
     server, ports = start_with_shard_ports(new_server, args={"notify-keyspace-events": "E$"})
     channel = b"__keyevent@0__:set"

@@ -254,9 +254,11 @@ def test_the_hand_over_pauses_only_its_slots_and_a_late_destination_does_not_cla
     writer.send("INCR", KEYS[0])
     assert source.client.pipeline("SET {c} v", ("GET", KEYS[0]), "CLUSTER MIGRATION CANCEL ALL") == ["OK", b"1", 0]
     assert writer.is_silent()
+    (loader := source.server.client()).send("FUNCTION", "LOAD", LIBRARY)  # it could add writes to a running FCALL
+    assert loader.is_silent()
     for node in source, dest:
         node("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 0)
-    assert writer.reply() == 2
+    assert (writer.reply(), loader.reply()) == (2, b"lib")
     source("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 600000)
     gate.opened.set()
     wait_until(lambda: status(dest)["last_error"])
