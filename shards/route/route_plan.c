@@ -139,12 +139,16 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     struct multi_batch *batch = r->multi;
     struct plan_needs *needs = &p->needs;
     uint64_t subject = 0;
+    bool has_missing_script = false;
     for (unsigned i = 0; i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
         add_scope(shard, needs, item);
         struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
         r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
         subject = script.retry_subject > subject ? script.retry_subject : subject;
+        /* A rollback does not unload the script of an EVAL, so a retry could find the missing one. */
+        needs->all_shards |= has_missing_script && command_has(item->command, TRAIT_SCRIPT_SOURCE);
+        has_missing_script |= script.is_missing;
     }
     add_exec_keys(shard, needs, r);
     if (needs->split == PLAN_ONE_PHASE && !is_allowed_in_advance(shard, r))

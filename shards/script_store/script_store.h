@@ -27,6 +27,7 @@ struct script_text {
     uint32_t flags;               /* enum script_flag */
     size_t skip;                  /* length of the shebang line */
     bool is_declared;             /* uses only declared keys; see script_keys.h */
+    atomic_bool is_visible;       /* EVAL or SCRIPT LOAD has run; until then only routing knows it */
     atomic_bool is_reported;      /* the log says that it needs a global transaction */
     atomic_uint quick_runs;       /* in a row, up to SCRIPT_STORE_QUICK_RUNS */
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */

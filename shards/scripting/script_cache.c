@@ -78,7 +78,7 @@ static struct bytes body_of(const struct script_text *script) {
     return bytes_of(script->text.ptr + script->skip, script->text.len - script->skip);
 }
 
-struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha) {
+static struct script_entry *cache_find_sha(struct script_cache *cache, struct bytes sha) {
     if (sha.len != SHA1_HEX_BYTES)
         return NULL;
     char digits[SHA1_HEX_BYTES];
@@ -108,6 +108,15 @@ struct script_entry *script_cache_find(struct script_cache *cache, struct bytes 
     return cache_use(cache, cache_add(cache, text, keyhash_hash(text->text, cache->hash_seed), function));
 }
 
+static bool entry_is_visible(const struct script_entry *entry) {
+    return LIKELY(atomic_load_explicit(&entry->text->is_visible, memory_order_relaxed));
+}
+
+struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha) {
+    struct script_entry *entry = cache_find_sha(cache, sha);
+    return entry && entry_is_visible(entry) ? entry : NULL;
+}
+
 static struct script_entry *cache_find_text(const struct script_cache *cache, struct bytes text,
                                             uint64_t hash) {
     for (struct hashtable_node *n = hashtable_find(&cache->by_text, hash); n; n = hashtable_find_next(n)) {
@@ -118,7 +127,7 @@ static struct script_entry *cache_find_text(const struct script_cache *cache, st
     return NULL;
 }
 
-struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
+static struct script_entry *cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
                                       struct buf *error) {
     uint64_t hash = keyhash_hash(text, cache->hash_seed);
     struct script_entry *entry = cache_find_text(cache, text, hash);
@@ -141,4 +150,20 @@ struct script_entry *script_cache_get(struct script_cache *cache, struct bytes t
     script.is_declared = script_keys_are_declared(body_of(&script), cache->names);
     return cache_use(cache,
                      cache_add(cache, script_store_add(cache->store, &script, is_loaded), hash, function));
+}
+
+struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
+                                      struct buf *error) {
+    struct script_entry *entry = cache_get(cache, text, is_loaded, error);
+    if (entry && !entry_is_visible(entry))
+        atomic_store_explicit(&entry->text->is_visible, true, memory_order_relaxed);
+    return entry;
+}
+
+struct script_entry *script_cache_prepare(struct script_cache *cache, struct bytes text) {
+    struct buf error;
+    buf_init(&error);
+    struct script_entry *entry = cache_get(cache, text, false, &error);
+    buf_deinit(&error);
+    return entry;
 }

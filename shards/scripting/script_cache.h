@@ -35,3 +35,7 @@ struct script_entry *script_cache_find(struct script_cache *cache, struct bytes 
  * in `error`, if it is invalid. */
 struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
                                       struct buf *error);
+
+/* The same for a command that has not run yet, and may never: script_cache_find does not see the script because of
+ * this call. Returns NULL if it is invalid. */
+struct script_entry *script_cache_prepare(struct script_cache *cache, struct bytes text);

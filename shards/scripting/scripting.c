@@ -290,15 +290,9 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
 static const struct script_text *scripting_find(struct shard *shard, const struct command *command,
                                                 const struct bytes *argv) {
     struct script_cache *cache = &scripting_of(shard)->cache;
-    struct script_entry *entry;
-    if (command_has(command, TRAIT_SCRIPT_SHA)) {
-        entry = script_cache_find(cache, argv[1]);
-    } else {
-        struct buf error;
-        buf_init(&error);
-        entry = script_cache_get(cache, argv[1], false, &error);
-        buf_deinit(&error);
-    }
+    struct script_entry *entry = command_has(command, TRAIT_SCRIPT_SHA)
+                                     ? script_cache_find(cache, argv[1])
+                                     : script_cache_prepare(cache, argv[1]);
     return entry ? entry->text : NULL;
 }
 
@@ -313,6 +307,7 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
     plan.first_key = keys != 0 ? argv[3] : BYTES_NONE;
     bool is_function = command_has(command, TRAIT_CALLS_FUNCTION);
     const struct script_text *text = is_function ? NULL : scripting_find(shard, command, argv);
+    plan.is_missing = text == NULL && command_has(command, TRAIT_SCRIPT_SHA);
     plan.may_be_long = text != NULL && !script_text_is_quick(text);
     if (text == NULL) /* an unknown script fails, unless it is loaded before it runs */
         plan.retry_subject = scripting_subject(shard, argv[1]);

@@ -58,6 +58,7 @@ struct scripting_plan {
         retry_subject; /* for escalations.h if it may need a retry, which later commands must wait for; else 0 */
     struct bytes first_key; /* empty if it declares none */
     bool may_be_long;       /* it is not known to be fast */
+    bool is_missing;        /* EVALSHA of a script that is not loaded */
 };
 
 struct scripting_plan scripting_plan(struct shard *shard, const struct command *command, int argc,

@@ -64,12 +64,15 @@ class Connection:
         self.client = server.client(timeout=timeout)
         _, self.id, _ = self.client.pipeline(("AUTH", *ADMIN), "CLIENT ID", "RESET")
         self.sent_bytes = sum(len(encode(*args)) for args in (("AUTH", *ADMIN), ("CLIENT", "ID"), ("RESET",)))
-        self.is_closed = False
+        self.can_send, self.is_closed = True, False
 
     def send(self, data):
         self.sent_bytes += len(data)
-        with contextlib.suppress(OSError):  # receive() notices a closed connection
-            self.client.send_raw(data)
+        try:
+            if self.can_send:
+                self.client.send_raw(data)
+        except OSError:  # after another attempt, OpenSSL would also refuse to read the last replies
+            self.can_send = False
 
     def receive(self):
         """Returns the replies up to the marker's."""

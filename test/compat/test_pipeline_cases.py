@@ -11,6 +11,7 @@ from pipeline_generator import Command, Pipeline
 from pipeline_runner import REDIS_ARGS, BasaltRunner, Configuration, RedisRunner
 from support.resp import split_line
 
+SCRIPT, SHA = """ "return redis.call('GET', KEYS[1])" """, "d3c21d0c2b9ca22f82737626a27bcaf5d288f99f"
 CASES = {
     "an unknown subcommand aborts a transaction": "MULTI; CLIENT nosuch; SET a 1; EXEC",
     "an unknown subcommand is an unknown command everywhere":
@@ -22,6 +23,11 @@ CASES = {
         'EVAL "#!lua flags=allow-oom\\nreturn 1" 0; EVAL "#!lua flags=no-writes\\nreturn 1" 0; EVAL "return 1" 0',
     "a replica does not queue a function that may write":
         "FUNCTION LOAD \"#!lua name=lib\\nredis.register_function('f', function() end)\"; REPLICAOF 127.0.0.1 1; MULTI; FCALL f 0; EXEC",
+    "a script is cached when EVAL runs, not when it is routed":
+        f"MULTI; SCRIPT EXISTS {SHA}; EVALSHA {SHA} 1 a; EVAL {SCRIPT} 1 b; EVALSHA {SHA} 1 c; EXEC; SCRIPT FLUSH; "
+        f"WATCH a; SET a 1; MULTI; EVAL {SCRIPT} 1 b; EXEC; EVALSHA {SHA} 1 a; EVAL {SCRIPT} 1 b",
+    "a retried transaction does not find the script of its first attempt":
+        f"MULTI; EVALSHA {SHA} 1 a; EVAL {SCRIPT} 1 a; EVAL \"return redis.call('MGET', 'b', 'c', 'd')\" 0; EXEC",
     "a subscriber's write is refused as a write first": "CONFIG SET min-replicas-to-write 9; SUBSCRIBE ch1; SET a 1; GET a",
 }
 
