@@ -3,7 +3,7 @@
 import re
 
 # Each comparison is a fact that the command table does not show. Lower this limit when some are removed.
-ID_COMPARISONS_MAX = 88
+ID_COMPARISONS_MAX = 56
 COMMAND_ID = r"COMMAND_(?!NONE\b|COUNT\b)[A-Z][A-Z_]*\b"
 ID_COMPARISON = re.compile(rf"(?:[=!]=|\bcase)\s*{COMMAND_ID}|\b{COMMAND_ID}\s*[=!]=")
 
@@ -26,4 +26,13 @@ def rule_handler_clock(tree):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use exec_now_ms or exec_local_ms"
 
 
-RULES = [rule_command_ids, rule_handler_clock]
+def rule_one_call(tree):
+    """In shards/, only call_run runs a handler, so that statistics and tracking cannot be forgotten."""
+    for source in tree:
+        if source.is_c and source.path.startswith("shards/"):
+            calls = list(re.finditer(r"\bexec_run\s*\(", source.code))
+            for match in calls[1:] if source.path == "shards/call/call.c" else calls:
+                yield source.path, source.line_of(match.start()), "exec_run: use call_run"
+
+
+RULES = [rule_one_call, rule_command_ids, rule_handler_clock]

@@ -116,6 +116,10 @@ CASES += [(rules_commands.rule_command_ids, "shards/a.c", AT_ID_LIMIT + more, ex
     ("parent == COMMAND_NONE /* id == COMMAND_SET */ || REPL_COMMAND_EXEC == kind", 0)]]
 CASES += [
     (rules_commands.rule_command_ids, "core/handlers/a.c", AT_ID_LIMIT + "id == COMMAND_SET", 0),
+    (rules_commands.rule_one_call, "shards/txn/a.c", "exec_run(&x);", 1),
+    (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x);", 0),
+    (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x); exec_run(&y);", 1),
+    (rules_commands.rule_one_call, "persist/aof/a.c", "exec_run(&x);", 0),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = x->engine->now_ms;", 1),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = exec_now_ms(x);", 0),
 ]

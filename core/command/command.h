@@ -91,7 +91,8 @@ enum command_trait {
     TRAIT_SCRIPT_SOURCE = 1 << 11,   /* runs the script whose source is argv[1] */
     TRAIT_SCRIPT_SHA = 1 << 12,      /* runs the script whose SHA-1 is argv[1] */
     TRAIT_CALLS_FUNCTION = 1 << 13,  /* runs the function named argv[1] */
-    TRAIT_AFTER_SCRIPTS = 1 << 14,   /* waits until the connection's earlier scripts have run */
+    TRAIT_UNORDERED = 1 << 14, /* SCOPE_CONN, and independent of commands in flight; see command_is_ordered */
+    TRAIT_QUERIES_SHARDS = 1 << 15, /* SCOPE_CONN and not CMD_ADMIN, but needs the state of all shards */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */
@@ -254,9 +255,14 @@ static inline bool command_may_write(const struct command *c) {
 
 /* True for SCOPE_CONN commands that read the state of all shards (CLIENT LIST, PUBSUB, WAIT). */
 static inline bool command_queries_all_shards(const struct command *c) {
-    bool is_about_clients = (c->flags & CMD_ADMIN) || c->id == COMMAND_CLIENT_TRACKING;
-    return c->scope == SCOPE_CONN && (is_about_clients || c->parent == COMMAND_PUBSUB ||
-                                      c->id == COMMAND_WAIT || c->id == COMMAND_WAITAOF);
+    return c->scope == SCOPE_CONN && ((c->flags & CMD_ADMIN) || (c->traits & TRAIT_QUERIES_SHARDS));
+}
+
+/* True if no key gives the command its place in the serial order, so that it must start after the earlier commands of
+ * its connection have finished, and finish before the later ones start. That is the default for commands without keys.
+ * The exceptions use no state, or only state that each request carries with it, such as the database. */
+static inline bool command_is_ordered(const struct command *c) {
+    return (c->scope == SCOPE_CONN || c->scope == SCOPE_NODE) && !(c->traits & TRAIT_UNORDERED);
 }
 
 /* Positions of the keys in argv. */

@@ -241,7 +241,7 @@ struct exec {
     uint64_t first_key_hash;   /* precomputed hash of argv[1], or 0 */
     bool is_block_retry;       /* a blocked command is being retried */
     bool is_from_primary;      /* the command comes from the replication stream */
-    bool is_no_touch;          /* CLIENT NO-TOUCH: reads do not update LRU/LFU data */
+    bool is_no_touch;          /* CLIENT NO-TOUCH: accesses do not update LRU/LFU data */
     /* Reads hide expired keys instead of deleting them, because requests are queued on key locks or writes are
      * paused. */
     bool is_lazy_expiry_paused;

@@ -127,7 +127,8 @@ bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view
         key_expire_now(kv);
         return false;
     }
-    evict_touch_write(kv->entry, &x->engine->evict, &x->engine->rng);
+    if (LIKELY(!x->is_no_touch) || evict_policy_is_lrm(x->engine->evict.policy))
+        evict_touch_write(kv->entry, &x->engine->evict, &x->engine->rng);
     return true;
 }
 

@@ -133,7 +133,8 @@ static void debug_digest_finish(struct shard *shard, struct scatter_gather *gath
 
 static const struct scatter_gather_ops debug_digest_ops = {.result_bytes = sizeof(struct debug_digest_result),
                                                            .collect = debug_digest_collect,
-                                                           .finish = debug_digest_finish};
+                                                           .finish = debug_digest_finish,
+                                                           .is_barrier = true};
 
 static void debug_digest(struct exec *x) {
     scatter_gather_start(x, &debug_digest_ops, NULL);
@@ -191,7 +192,7 @@ static void debug_populate_collect(struct shard *shard, const void *input, void 
 }
 
 static const struct scatter_gather_ops debug_populate_ops = {
-    .collect = debug_populate_collect, .finish = debug_finish_ok, .free_input = mem_free};
+    .collect = debug_populate_collect, .finish = debug_finish_ok, .is_barrier = true, .free_input = mem_free};
 
 static void debug_populate(struct exec *x) {
     int64_t count;

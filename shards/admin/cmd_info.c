@@ -31,6 +31,7 @@ static const struct scatter_gather_ops info_ops = {
     .result_bytes = sizeof(struct info_shard),
     .collect = info_query_shard,
     .finish = info_finish,
+    .is_barrier = true,
     .free_input = mem_free,
 };
 

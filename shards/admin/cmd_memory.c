@@ -147,6 +147,7 @@ static const struct scatter_gather_ops memory_ops = {
     .result_bytes = sizeof(struct info_shard),
     .collect = info_query_shard,
     .finish = memory_finish,
+    .is_barrier = true,
     .free_input = mem_free,
 };
 

@@ -27,6 +27,7 @@
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/client_pause.h"
 
 enum { WAIT_QUEUE_HASHES = 64 };
 
@@ -275,7 +276,10 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     struct blocked_client_part *part = CONTAINER_OF(client, struct blocked_client_part, locked);
     struct blocked_client *w = part->client;
     struct request r = w->request;
-    bool is_claimed = blocked_client_claim(w); /* I1 */
+    /* It may have queued behind the drain of CLIENT PAUSE. The coordinator then postpones it. */
+    bool is_paused =
+        shard->pause->until_ms != 0 && command_may_write(r.command) && !blocked_client_is_done(w);
+    bool is_claimed = !is_paused && blocked_client_claim(w); /* I1 */
     bool is_refused =
         is_claimed &&
         !wait_queue_admit(shard, w, &w->reply); /* first: evictions must not go into the reservation */
@@ -283,6 +287,8 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     if (shard->aof)
         aof_begin(shard, &r);
     wait_queue__end_retry(shard, part);
+    if (is_paused)
+        request_txn_retry(shard, part);
     if (is_claimed)
         end_claim(shard, part, is_refused || retry_command(shard, w, part->only ? &part->only->name : NULL));
     if (wait_queue_is_due(shard->wait_queue))

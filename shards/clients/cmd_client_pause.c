@@ -1,6 +1,6 @@
 /* cmd_client_pause.c: CLIENT PAUSE and UNPAUSE.
  *
- * PAUSE pauses each shard and then drains (drain.h), so no write is in flight when it replies. */
+ * PAUSE pauses each shard and then drains (drain.h), so data and replication offset are final when it replies. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
@@ -43,7 +43,6 @@ static bool pause_parse_deadline(struct exec *x, int64_t *until_ms_out) {
 }
 
 void cmd_client_pause(struct exec *x) {
-    struct shard *shard = x->host;
     int64_t until_ms;
     bool is_for_all = true;
     if (x->argc > 4) {
@@ -62,8 +61,6 @@ void cmd_client_pause(struct exec *x) {
         return;
     struct pause_request *request = mem_alloc(sizeof *request);
     *request = (struct pause_request){until_ms, is_for_all};
-    pause_collect(shard, request,
-                  NULL); /* pause this shard now, so that the rest of the pipeline waits too */
     scatter_gather_start(x, &pause_begin_ops, request);
 }
 

@@ -194,8 +194,7 @@ void cmd_cluster_change(struct exec *x) {
     if (host && x->is_nested) {
         change_now(x, host);
     } else if (host && gives_away_writable_slot(x)) {
-        struct shard *shard = x->host;
-        x->needs_retry = shard->retry_needs.all_shards = true;
+        x->needs_retry = true;
     } else if (host) {
         scatter_gather_start_silent(x->host, &ops, deferred_begin(x));
         x->is_gathering = true;

@@ -231,8 +231,6 @@ void cmd_client_tracking(struct exec *x) {
         tracking_change(shard, shard->current, REDIRECT_NONE, x->out);
         return;
     }
-    if (!x->is_nested)
-        x->conn->barrier = x->conn->order.next + 1; /* the position of this command is the next */
     /* Register until all shards have answered: one that saw no BCAST client would stop reporting changes. */
     subscriber_index_add(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, shard->index);
     scatter_gather_start_with_request(x, &tracking_ops);

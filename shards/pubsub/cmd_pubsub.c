@@ -122,7 +122,6 @@ static void subscribe(struct exec *x) {
         unpin_all(shard, shard->current);
         return;
     }
-    x->conn->barrier = x->conn->order.next + 1; /* the slot of this command is the next */
     x->is_gathering = true;
     link_push_back(&shard->pubsub->unannounced, &deferred_begin(x)->link);
     announce(shard);

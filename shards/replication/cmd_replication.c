@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/request/scatter_gather.h"
 
 #include <stdio.h>
 
@@ -124,26 +125,38 @@ static void reply_replica_role(const struct server *server, struct resp_out *out
 }
 
 /* ROLE */
-void cmd_role(struct exec *x) {
-    const struct shard *shard = x->host;
+static void role_finish(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                        struct resp_out *out) {
     const struct repl_primary *primary = shard->server->primary;
     if (atomic_load(&shard->server->is_replica)) {
-        reply_replica_role(shard->server, x->out);
+        reply_replica_role(shard->server, out);
         return;
     }
-    resp_array(x->out, 3);
-    resp_bulk_cstr(x->out, "master");
-    resp_int(x->out, primary->backlog.end);
-    size_t list = resp_defer(x->out), count = 0;
+    resp_array(out, 3);
+    resp_bulk_cstr(out, "master");
+    resp_int(out, primary->backlog.end);
+    size_t list = resp_defer(out), count = 0;
     REPL_EACH_SESSION(session, primary) {
         const struct repl_replica *replica = &session->replica;
         if (replica->state != REPL_STATE_ONLINE)
             continue;
-        resp_array(x->out, 3);
-        resp_bulk_cstr(x->out, replica->peer.host);
-        resp_bulk_int(x->out, replica->peer.port);
-        resp_bulk_int(x->out, replica->ack.applied < 0 ? 0 : replica->ack.applied);
+        resp_array(out, 3);
+        resp_bulk_cstr(out, replica->peer.host);
+        resp_bulk_int(out, replica->peer.port);
+        resp_bulk_int(out, replica->ack.applied < 0 ? 0 : replica->ack.applied);
         count++;
     }
-    resp_defer_array(x->out, list, count);
+    resp_defer_array(out, list, count);
+}
+
+/* The offset is current once the round that replication_collect starts has passed all shards. */
+void cmd_role(struct exec *x) {
+    static const struct scatter_gather_ops ops = {.finish = role_finish, .is_barrier = true};
+    struct shard *shard = x->host;
+    if (x->is_nested || !shard->server->primary->is_active || atomic_load(&shard->server->is_replica)) {
+        role_finish(shard, NULL, x->out);
+        return;
+    }
+    replication_collect(shard);
+    scatter_gather_start(x, &ops, NULL);
 }

@@ -4,7 +4,8 @@
  * is therefore installed on all shards and then drains, before it replies (ADR 122).
  *
  * After a drain, each such command has run on all its shards, or is back with its coordinator as a blocked client or a
- * retry. Those are checked again there. It costs four messages per shard. */
+ * retry. Those are checked again there. Its effects count in the replication offset. It costs four messages per
+ * shard, and a replication round. */
 #pragma once
 
 struct shard;
@@ -16,5 +17,5 @@ struct drain {
 };
 
 /* Returns before on_done is called. The caller holds the baton of `shard`. A drain waits for global transactions, so a
- * command inside one sets server->wants_drain instead. */
+ * command inside one must not start it. */
 void drain_start(struct shard *shard, struct drain *drain);

@@ -31,6 +31,8 @@ struct multi_batch {
     size_t bytes;           /* memory of the arguments */
     uint32_t flags;         /* enum command_flag of all commands together */
 
+    bool is_ordered; /* command_is_ordered for any of them */
+
     /* Set at EXEC. */
     int db; /* selected when it begins */
     struct key_list keys;

@@ -1,7 +1,7 @@
 /* scatter_gather.c: one message per shard, which carries the input out and the result back.
  *
  * Results are on separate cache lines because shards fill them concurrently. The parts are no multicast, since no
- * order relative to commands is guaranteed.
+ * order relative to commands is guaranteed. One that needs that order sends a barrier instead of its parts.
  *
  *   I1  Only the initiating shard accesses `pending`.
  *   I2  The connection stays alive: its reply position is open until the deferred reply is delivered.
@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "shards/request/deferred.h"
 #include "shards/request/drain.h"
+#include "shards/runtime/barrier.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -28,7 +29,7 @@ struct scatter_gather_part {
 
 struct scatter_gather {
     const struct scatter_gather_ops *ops;
-    struct link link;          /* on the origin's `gathers`, unless is_inline */
+    struct link link;          /* on the origin's `gathers`, unless it is inline or a barrier */
     struct deferred *deferred; /* NULL: no command waits, or scatter_gather_again took it */
     void *input;
     struct drain drain;
@@ -143,6 +144,15 @@ static void scatter_gather_arrive(struct shard *shard, struct message *message) 
     }
 }
 
+static void scatter_gather_on_exclusive(struct shard *shard, void *ctx) {
+    struct scatter_gather *g = ctx;
+    scatter_gather_collect_once(shard, &g->parts[shard->index]);
+}
+
+static void scatter_gather_on_passed(struct shard *shard, void *ctx) {
+    scatter_gather_finish(shard, ctx);
+}
+
 static bool scatter_gather_is_complete(const void *ctx) {
     const struct scatter_gather *g = ctx;
     return g->pending == 0; /* I1 */
@@ -177,8 +187,6 @@ static void scatter_gather_collect_inline(struct shard *shard, struct scatter_ga
         scatter_gather_collect_older(server, g->ops);
         scatter_gather_collect_all(server, g);
     }
-    if (g->ops->needs_drain && server->actor != NULL) /* a single shard has nothing in flight */
-        server->wants_drain = true;
     scatter_gather_finish(shard, g);
 }
 
@@ -203,6 +211,13 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
             (struct scatter_gather_part){.message.run = scatter_gather_arrive, .gather = g, .shard = i};
     if (UNLIKELY(is_inline)) {
         scatter_gather_collect_inline(shard, g);
+        return;
+    }
+    if (ops->is_barrier) {
+        static const struct barrier_ops barrier = {.on_exclusive = scatter_gather_on_exclusive,
+                                                   .on_done = scatter_gather_on_passed};
+        must(!ops->needs_thread && !ops->is_first_only);
+        barrier_broadcast(shard, &barrier, g);
         return;
     }
     link_push_back(&shard->gathers, &g->link);

@@ -10,8 +10,8 @@
  *   static const struct scatter_gather_ops len_ops = {sizeof(struct len_result), len_collect, len_finish};
  *   void cmd_example_len(struct exec *x) { scatter_gather_start(x, &len_ops, NULL); }
  *
- * Shards run the callback at different times, so the result is not a consistent snapshot. The only ordering guarantee
- * is that what a shard did before its callback returned happens before the reply.
+ * Unless it is a barrier, the result is not a consistent snapshot. The only ordering guarantee is then
+ * that what a shard did before its callback returned happens before the reply.
  *
  * Inside EXEC the handler runs in a global transaction (txn_global.h), and the reply is complete when
  * scatter_gather_start returns.
@@ -41,8 +41,11 @@ struct scatter_gather_ops {
     /* `collect` must run on the shard's own thread, not by a visitor: the shard is woken for it. */
     bool needs_thread;
     /* `collect` changes which commands are admitted, so the reply waits for those admitted before (drain.h). Inside
-     * EXEC, the reply to EXEC does. */
+     * EXEC there are none (txn_global.h). */
     bool needs_drain;
+    /* `collect` runs at one point of the serial order, when no key is lent (barrier.h). For those that use keys.
+     * Excludes needs_thread and is_first_only. */
+    bool is_barrier;
     /* Only shard 0 is asked. */
     bool is_first_only;
     /* Frees the input; may be NULL. */

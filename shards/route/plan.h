@@ -29,7 +29,7 @@ struct plan_needs {
     enum plan_method split;
     bool has_other_owners;
     bool all_shards;   /* its keys are not known, or it has a server-wide command */
-    bool conn;         /* it reads or changes the state of its connection */
+    bool conn;         /* it uses its connection, or changes how later commands are admitted */
     bool watches;      /* it depends on WATCH */
     bool may_retry;    /* it has a script that may turn out to need more */
     bool keeps_keys;   /* keys may not leave their owner, which checks and counts their slot */

@@ -180,7 +180,6 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
     if (r->command->merge == MERGE_CURSOR) {
         route_open_ordered(shard, conn, r);
         route_scan(shard, r);
-        conn->barrier = conn->order.next;
         return;
     }
     struct shard_set all = {{0}};
@@ -295,19 +294,14 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
     return true;
 }
 
-/* True if later commands must wait for this one's reply: blocking commands, and those that affect authentication.
- * Stream reads block only with BLOCK. */
+/* True if later commands must wait for this one's reply. A command on all shards may finish incrementally. Stream reads
+ * block only with BLOCK. */
 static bool route_is_barrier(const struct request *r) {
-    if (r->command->id == COMMAND_CLIENT_KILL || r->command->id == COMMAND_SHUTDOWN)
-        return true; /* they may close their own connection */
-    if (r->command->flags & CMD_ADMIN)
-        return r->command->scope == SCOPE_NODE &&
-               (r->command->parent == COMMAND_ACL || r->command->parent == COMMAND_CLUSTER ||
-                r->command->id == COMMAND_CONFIG_SET || r->command->id == COMMAND_REPLICAOF ||
-                r->command->id == COMMAND_SLAVEOF || r->command->id == COMMAND_FAILOVER ||
-                r->command->id == COMMAND_SAVE || r->command->id == COMMAND_BGSAVE ||
-                r->command->parent == COMMAND_HOTKEYS);
-    if (r->command->keyspec_count == 0 || r->command->keys[0].find != KEYFIND_STREAMS)
+    if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL)
+        return true;
+    if (LIKELY(!(r->command->flags & CMD_BLOCKING)))
+        return false;
+    if (r->command->keys[0].find != KEYFIND_STREAMS)
         return true;
     for (int i = 1; i < r->argc && !bytes_is_word(r->argv[i], "streams"); i++)
         if (bytes_is_word(r->argv[i], "block"))
@@ -328,9 +322,10 @@ static bool route_must_yield(struct shard *shard, struct conn *conn) {
     return true;
 }
 
-/* WAIT and WAITAOF cover all earlier writes of the connection, so they wait for those replies. */
-static bool route_is_wait_command(const struct command *command) {
-    return (command->flags & CMD_BLOCKING) && command->keyspec_count == 0;
+static bool route_is_ordered(const struct conn *conn, const struct command *command) {
+    const struct multi_batch *queued = multi_executed(conn, command);
+    return queued != NULL ? queued->is_ordered
+                          : command_is_ordered(command) && !multi_should_queue(conn, command);
 }
 
 /* Key owners publish keyspace events when a command runs. A PUBLISH pipelined after it must not overtake them. */
@@ -360,7 +355,7 @@ static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *c
 /* Must the command wait until all older ones of its connection have been answered? */
 static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command) {
-    return UNLIKELY(route_is_wait_command(command)) ||
+    return route_is_ordered(conn, command) ||
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
             scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
            route_may_overtake_events(shard, conn, parsed, command) ||
@@ -379,22 +374,16 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
             route_planned(shard, conn, r);
         break;
     case SCOPE_LEND: route_planned(shard, conn, r); break;
-    case SCOPE_ALL:
-        route_all(shard, conn, r);
-        if (r->command->id == COMMAND_TRIMSLOTS || r->command->id == COMMAND_CLUSTER_FLUSHSLOT)
-            conn->barrier = conn->order.next; /* they delete incrementally */
-        break;
+    case SCOPE_ALL: route_all(shard, conn, r); break;
     case SCOPE_CONN: route_run_local(shard, conn, r); break;
     case SCOPE_SUBSCRIBERS: route_publish(shard, conn, r); break;
     case SCOPE_NODE:
         r->user = conn_user_get_id(conn); /* for acl_update_admits */
         route_to(shard, conn, 0, r);
-        if (r->command->flags & CMD_WRITE) /* FUNCTION LOAD: all shards see what it changes */
-            conn->barrier = conn->order.next;
         break;
     case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
-    if (UNLIKELY(r->command->flags & (CMD_BLOCKING | CMD_ADMIN)) && route_is_barrier(r))
+    if (route_is_barrier(r))
         conn->barrier = conn->order.next;
     if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
         conn->events_until = conn->order.next;
@@ -469,6 +458,25 @@ static void route_count(struct shard *shard, struct conn *conn, struct request *
     commandlog_record(shard, COMMANDLOG_LARGE_REQUEST, r, stats_command_bytes(r->argc, r->argv), 0);
 }
 
+/* True if the admitted command must stay in the input for now. The connection is resumed when that may have changed. */
+static bool route_postpones(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+    /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
+    if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, parsed))
+        return true;
+    if (UNLIKELY(client_pause_is_on(shard->pause)) &&
+        (client_pause_holds(shard, conn) ||
+         client_pause_applies(shard, conn, route_may_write(shard, conn, parsed)))) {
+        client_pause_wait(conn);
+        return true;
+    }
+    if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, parsed->command)) {
+        conn->barrier = conn->order.next;
+        return true;
+    }
+    return (UNLIKELY(busy_is_any(shard->server)) && busy_is_caller(shard->server, conn)) ||
+           route_waits_for_migration(shard, conn, parsed);
+}
+
 /* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
@@ -487,26 +495,9 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     struct request r = route_request_of(conn, parsed);
     if (UNLIKELY(!route_admit(shard, conn, parsed, &r)))
         return true;
-    /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
-    if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, parsed))
+    if (route_postpones(shard, conn, parsed))
         return false;
-    if (UNLIKELY(shard->pause->until_ms) &&
-        client_pause_applies(shard, conn, route_may_write(shard, conn, parsed))) {
-        client_pause_wait(conn);
-        buf_deinit(&error);
-        return false;
-    }
-    if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, command)) {
-        conn->barrier = conn->order.next;
-        buf_deinit(&error);
-        return false;
-    }
     bool is_busy = busy_is_any(shard->server);
-    if ((UNLIKELY(is_busy) && busy_is_caller(shard->server, conn)) ||
-        route_waits_for_migration(shard, conn, parsed)) {
-        buf_deinit(&error);
-        return false;
-    }
     bool is_refused = UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error);
     if (!is_refused &&
         (route_waits_for_publisher(shard, conn, command) || script_wait_postpone(shard, conn, &r, is_busy)))
@@ -546,8 +537,8 @@ static bool route_with_state(struct shard *shard, struct conn *conn, const struc
 /* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
 static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     return admission_allows_fast_path(shard, conn) && !conn->can_receive_pushes && !aof_is_full(shard) &&
-           shard->pause->until_ms == 0 && shard->migration->pauses.len == 0 && !busy_is_any(shard->server) &&
-           shard->engine.ops.on_event == NULL &&
+           !client_pause_is_on(shard->pause) && shard->migration->pauses.len == 0 &&
+           !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
 }
 
@@ -557,6 +548,20 @@ static bool route_has_capacity(struct shard *shard, const struct conn *conn) {
            (shard->engine.config->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
 }
 
+/* For debug builds: would the slow path do what the fast path does? The owner checks the slot and the role in cluster
+ * mode. The answer may also be no because another thread has just changed a condition. */
+static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn,
+                                          const struct conn_request *parsed) {
+    const struct command *command = parsed->command;
+    struct buf error = {0};
+    bool agrees = admission_check_client(shard, conn, parsed, &error) &&
+                  (shard->slots != NULL || admission_check_server(shard, conn, parsed, &error)) &&
+                  !multi_should_queue(conn, command) && !route_is_ordered(conn, command) && !conn->tracking &&
+                  !client_pause_applies(shard, conn, true) && !client_pause_holds(shard, conn);
+    buf_deinit(&error);
+    return agrees || !admission_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
+}
+
 bool route_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
     struct conn_window *window = &conn->host->window;
@@ -564,6 +569,7 @@ bool route_command(struct conn *conn, const struct conn_request *parsed) {
     if (!window->is_fast_path || UNLIKELY(!route_has_capacity(shard, conn)))
         return UNLIKELY(conn->is_asking || conn->migrate_job) ? route_with_state(shard, conn, parsed)
                                                               : route_slow_path(shard, conn, parsed);
+    dcheck(route_slow_path_agrees(shard, conn, parsed));
     struct request r = route_request_of(conn, parsed);
     r.hash = parsed->hash;
     if (UNLIKELY(shard->slots != NULL))

@@ -2,8 +2,9 @@
  *
  * Routing follows the scope column of commands.def. A command with a local key runs immediately if its connection
  * has routed nothing elsewhere in this iteration; all others go into the outbox. After a connection has routed to
- * another shard, its local commands go through the local inbox in the same push, so they cannot overtake. Only on
- * the shard's own thread. */
+ * another shard, its local commands go through the local inbox in the same push, so they cannot overtake. A command
+ * without keys waits for the connection's earlier replies instead (command_is_ordered). Only on the shard's own
+ * thread. */
 #pragma once
 
 #include "net/conn.h"

@@ -87,8 +87,8 @@ static void add_scope(const struct shard *shard, struct plan_needs *needs,
         (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
         shard_set_add_all(&needs->subscribers, &subscribers);
         break;
+    case SCOPE_NODE: needs->all_shards = needs->conn = true; break;
     case SCOPE_ALL:
-    case SCOPE_NODE:
     case SCOPE_MULTI: needs->all_shards = true; break;
     }
 }
@@ -224,8 +224,8 @@ void route_retry_due(struct shard *shard) {
         struct planned p;
         find_needs(shard, r, &p);
         p.needs.split = PLAN_ONE_SHARD;
-        p.needs.all_shards |= retry->lacks.all_shards;
-        shard_set_add_all(&p.needs.subscribers, &retry->lacks.subscribers);
+        p.needs.all_shards |= retry->needs_all_shards;
+        shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
         route_note_ordered(shard, r->to.conn);
         start(shard, &p, plan_choose(&p.needs).method);
         command_keys_deinit(&p.keys);

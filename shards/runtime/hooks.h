@@ -19,6 +19,8 @@ struct snapshot;
 struct hooks {
     /* See replication_put_position. */
     void (*put_repl_position)(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
+    /* See replication_collect. */
+    void (*collect_replication)(struct shard *shard);
     /* See replication_restore. */
     void (*restore_replication)(struct shard *shard, struct bytes state);
     /* See gossip_host_secret and gossip_host_claim_slots. */

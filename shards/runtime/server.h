@@ -102,7 +102,6 @@ struct server {
     atomic_int stop_signal;        /* signal of the pending shutdown; 0: none */
     atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
     struct shard *actor;           /* the shard that holds all batons; read under any baton */
-    bool wants_drain;              /* that transaction replies after a drain (drain.h); under all batons */
     atomic_bool is_visiting_on;
     pthread_mutex_t start_mutex; /* guards the next three: start-up only */
     pthread_cond_t start_changed;

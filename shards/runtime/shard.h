@@ -35,12 +35,6 @@ struct effect_reservation {
     struct repl_target outer_target;
 };
 
-/* What a failed attempt has lacked (txn_retry.h). All zero: only the other keys that it names. */
-struct retry_needs {
-    struct shard_set subscribers;
-    bool all_shards;
-};
-
 struct shard {
     /* Any thread. Every sender reads the first cache line, so nothing in it changes while the shard runs. */
     struct inbox *inbox;
@@ -75,7 +69,7 @@ struct shard {
     const struct lock_waiter *holder;
     struct effect_reservation *reservation; /* the one that is entered, or NULL */
     struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
-    struct retry_needs retry_needs;         /* between a rollback and txn_retry */
+    struct shard_set retry_subscribers;     /* between a rollback and txn_retry: what the retry needs */
     struct link retries;                    /* requests to start again (txn_retry.h) */
     struct link postponed_retries;          /* those that wait for the end of a pause */
     const struct request *current;          /* the request that is running, for handlers that answer later */

@@ -354,7 +354,5 @@ uint32_t scripting_command_flags(struct shard *shard, const struct command *comm
 
 bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,
                          const struct bytes *argv) {
-    if (command_has(command, TRAIT_SCRIPT_SHA))
-        return argc > 1 && !scripting_find(shard, command, argv);
-    return command_has(command, TRAIT_AFTER_SCRIPTS);
+    return command_has(command, TRAIT_SCRIPT_SHA) && argc > 1 && !scripting_find(shard, command, argv);
 }

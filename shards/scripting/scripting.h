@@ -75,7 +75,7 @@ uint32_t scripting_command_flags(struct shard *shard, const struct command *comm
 /* True if the command may write or be propagated. False for scripts and functions flagged no-writes. */
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv);
 
-/* True if the command must wait for the connection's earlier replies. Changes to the script and function stores are
- * visible to all shards at once, so commands that change or query them must not overtake commands in flight. */
+/* True if the command must wait for the connection's earlier replies: it names an unknown script, which an EVAL in
+ * flight may yet load. */
 bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,
                          const struct bytes *argv);

@@ -18,6 +18,7 @@
 #include "shards/route/route.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_wait.h"
+#include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
@@ -97,6 +98,8 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
             .proto = conn->proto,
             .user = conn->acl_user_id,
         };
+        if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
+            monitor_feed(shard, conn, command, parsed->argc, parsed->argv); /* sent when the script ends */
         route_busy_run(shard, conn, &r);
     }
     conn->commands++;

@@ -194,10 +194,10 @@ static void event_loop_run_inbox(struct shard *shard) {
     blocking_tick(shard);
     accept_open_pending(shard);
     scatter_gather_run_waiting(shard);
+    txn_global_run_due(shard);
     event_loop_resume_conns(shard);
     route_retry_due(shard);
     txn_lend_retry_blocked(shard);
-    txn_global_run_due(shard);
 }
 
 /* Step 3, for clients and for the streams from a primary or a migrating node. */

@@ -65,6 +65,7 @@ const struct hooks *server_hooks(void) {
         .claim_slots = gossip_host_claim_slots,
         .route_replicated = route_replicated,
         .put_repl_position = replication_put_position,
+        .collect_replication = replication_collect,
         .restore_replication = replication_restore,
         .end_visit = server_end_visit,
         .on_key_changed = shard_on_changed,

@@ -7,6 +7,7 @@
 
 #include "net/conn.h"
 #include "shards/runtime/shard.h"
+#include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
 
 bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write) {
@@ -42,6 +43,20 @@ void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all) 
 void client_pause_end(struct shard *shard) {
     shard->pause->until_ms = 0;
     client_pause_resume_all(shard);
+}
+
+void client_pause_hold(struct shard *shard) {
+    shard->pause->hold_count++;
+}
+
+void client_pause_release(struct shard *shard) {
+    must(shard->pause->hold_count > 0);
+    if (--shard->pause->hold_count == 0)
+        client_pause_resume_all(shard);
+}
+
+bool client_pause_holds(const struct shard *shard, const struct conn *conn) {
+    return shard->pause->hold_count != 0 && !conn->is_exempt_from_pause && !busy_is_any(shard->server);
 }
 
 void client_pause_check(struct shard *shard) {

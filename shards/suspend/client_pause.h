@@ -15,11 +15,16 @@ struct conn;
 
 struct client_pause {
     int64_t until_ms;    /* wall clock; 0: no pause */
+    unsigned hold_count; /* of client_pause_hold */
     bool is_for_all;     /* false: only writes are paused */
     bool may_have_ended; /* this or another pause of writes: postponed retries are due (txn_retry.h) */
 };
 
-/* Must this connection's next command wait? */
+static inline bool client_pause_is_on(const struct client_pause *pause) {
+    return pause->until_ms != 0 || pause->hold_count != 0;
+}
+
+/* Must this connection's next command wait for the end of CLIENT PAUSE? */
 bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write);
 
 /* Postpones the connection's next command until the pause ends. */
@@ -31,6 +36,14 @@ void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all);
 
 /* Ends the pause, if any. */
 void client_pause_end(struct shard *shard);
+
+/* Between these calls the shard admits no command and starts no retry, so that a transaction can change the rules of
+ * admission with nothing in flight (txn_global.h). Holds nest. */
+void client_pause_hold(struct shard *shard);
+void client_pause_release(struct shard *shard);
+
+/* Must this connection's next command wait for that? Not while a script is busy: it must be possible to kill it. */
+bool client_pause_holds(const struct shard *shard, const struct conn *conn);
 
 /* Has the postponed retries checked again. Call it when any pause of writes ends or may have ended. */
 void client_pause_recheck_retries(struct shard *shard);

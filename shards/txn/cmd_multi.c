@@ -162,10 +162,11 @@ static void exec_run_at(struct exec *x, struct multi_batch *batch) {
         engine_set_clock(x->engine, own_us);
 }
 
-/* A retry may begin after the server has become a replica. Scripts check that themselves; other writes do not. */
+/* A retry, or a transaction that has drained first, may begin after the server has become a replica. Scripts check
+ * that themselves; other writes do not. */
 static bool exec_is_demoted(const struct exec *x, const struct multi_batch *batch) {
-    return batch->retry_subject != 0 && (batch->flags & CMD_WRITE) && !x->is_from_primary &&
-           write_check_is_read_only(x->host);
+    return (batch->retry_subject != 0 || (batch->flags & CMD_ADMIN)) && (batch->flags & CMD_WRITE) &&
+           !x->is_from_primary && write_check_is_read_only(x->host);
 }
 
 /* EXEC. Frees the batch, unless it is a part or is retried. */

@@ -10,6 +10,8 @@
  *   I5  The handler delivers messages and keyspace events directly, so no older event may be in transit. With events
  *       on, one more message therefore passes through every inbox after the grants.
  *   I6  No connection is in transit: moves are excluded from before the barriers are sent.
+ *   I7  Transactions that hold the clients do not hold each other, and a drain does not wait for them. Each is
+ *       therefore checked like a retry when it is about to run.
  *
  * A thread that wakes during the handler cannot use its engine, because it must first reacquire its baton (I2).
  *
@@ -25,6 +27,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/drain.h"
+#include "shards/request/multi_batch.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/callback.h"
@@ -33,7 +36,9 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/execute.h"
+#include "shards/txn/txn_retry.h"
 
 #include <sched.h>
 
@@ -60,14 +65,45 @@ struct txn_global {
     unsigned part_count;
     unsigned pending;
     bool is_flushed; /* I5 */
+    bool holds_clients;
+    bool has_barriers; /* they have been sent */
     struct txn_global_part *parts;
     struct buf reply;
-    struct drain drain; /* before the reply, if a command has changed what is admitted */
+    struct drain drain; /* with holds_clients, before the barriers */
 };
 
 /* ---- start ---- */
 
 static void txn_global_barrier(struct shard *shard, struct callback *arrival);
+
+static void txn_global_schedule(struct shard *shard, struct txn_global *txn) {
+    link_push_back(&shard->global_txns->ready, &txn->due); /* I2: for our own thread */
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+static void txn_global_send_barriers(struct shard *shard, struct txn_global *txn) {
+    txn->has_barriers = true;
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        txn->parts[i] = (struct txn_global_part){.arrival.run = txn_global_barrier, .txn = txn};
+        outbox_add_callback(shard, i, &txn->parts[i].arrival, i,
+                            request_may_write(&txn->request) ? REQUEST_MAY_WRITE : 0);
+    }
+}
+
+static void txn_global_on_drained(struct shard *shard, struct drain *drain) {
+    txn_global_schedule(shard, CONTAINER_OF(drain, struct txn_global, drain));
+}
+
+static void txn_global_on_held(struct shard *shard, struct scatter_gather *gather,
+                               ATTR_UNUSED struct resp_out *out) {
+    struct txn_global *txn = scatter_gather_input(gather);
+    txn->drain.on_done = txn_global_on_drained;
+    drain_start(shard, &txn->drain);
+}
+
+static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    client_pause_hold(shard);
+}
 
 void txn_global_begin(struct shard *shard, const struct request *request) {
     struct txn_global *txn = mem_zalloc(sizeof *txn);
@@ -84,11 +120,12 @@ void txn_global_begin(struct shard *shard, const struct request *request) {
     txn->begun_ticks = cycles_now();
     for (unsigned i = 0; i < txn->part_count; i++)
         shard_set_add(&txn->participants, i);
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        txn->parts[i] = (struct txn_global_part){.arrival.run = txn_global_barrier, .txn = txn};
-        outbox_add_callback(shard, i, &txn->parts[i].arrival, i,
-                            request_may_write(request) ? REQUEST_MAY_WRITE : 0);
-    }
+    static const struct scatter_gather_ops hold = {.collect = txn_global_hold, .finish = txn_global_on_held};
+    txn->holds_clients = request->multi != NULL && (request->multi->flags & CMD_ADMIN);
+    if (txn->holds_clients)
+        scatter_gather_start_silent(shard, &hold, txn);
+    else
+        txn_global_send_barriers(shard, txn);
 }
 
 /* ---- on every shard: the barrier ---- */
@@ -109,8 +146,7 @@ static void txn_global_on_granted(struct shard *shard, struct message *message) 
         }
         return;
     }
-    link_push_back(&shard->global_txns->ready, &txn->due); /* I2: for our own thread */
-    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+    txn_global_schedule(shard, txn);
 }
 
 static void txn_global_grant(struct shard *shard, struct message *message) {
@@ -298,16 +334,13 @@ static void txn_global_free(struct txn_global *txn) {
 }
 
 /* Frees the transaction. */
-static void txn_global_reply(struct shard *shard, struct drain *drain) {
-    struct txn_global *txn = CONTAINER_OF(drain, struct txn_global, drain);
+static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
     const struct reply_to *to = &txn->request.to;
-    struct reply_source *sources = mem_alloc(txn->part_count * sizeof *sources);
+    struct reply_source sources[SHARDS_MAX];
     for (unsigned i = 0; i < txn->part_count; i++)
         sources[i] = (struct reply_source){i, txn->parts[i].lsn};
     conn_note_delivered(to->conn, output_limit_count_reply(shard, to->conn, &txn->reply, 0));
     reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), sources, txn->part_count);
-    mem_free(sources);
-    txn_global_free(txn);
 }
 
 static void txn_global_run(struct shard *shard, struct txn_global *txn) {
@@ -317,32 +350,39 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     shard->global_txns->running = txn;
     txn_global_enter_reservations(server, txn);
     int64_t begun_us = shard->engine.now_us;
-    uint64_t ticks = txn_global_call(shard, &txn->request, &txn->reply);
+    bool is_stale = txn->holds_clients && !txn_retry_may_start(shard, &txn->request); /* I7 */
+    uint64_t ticks = is_stale ? 0 : txn_global_call(shard, &txn->request, &txn->reply);
     shard->global_txns->running = NULL;
-    bool wants_drain = server->wants_drain;
-    server->wants_drain = false;
     for (unsigned i = 0; i < txn->part_count; i++) {
         shard_advance_clock(server->shards[i], begun_us, ticks);
         txn_global_serve_blocked(server->shards[i]);
     }
     for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_finish_part(server->shards[i], &txn->parts[i]);
-    for (unsigned i = 0; i < txn->part_count; i++)
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        if (txn->holds_clients)
+            client_pause_release(server->shards[i]);
         txn_global_resume(shard, server->shards[i]);
+    }
     server->actor = NULL;
     txn_global_release_batons(shard);
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
-    txn->drain.on_done = txn_global_reply;
-    if (wants_drain)
-        drain_start(shard, &txn->drain);
+    if (is_stale)
+        txn_retry(shard, &txn->request);
     else
-        txn_global_reply(shard, &txn->drain);
+        txn_global_reply(shard, txn);
+    txn_global_free(txn);
 }
 
 void txn_global_run_due(struct shard *shard) {
     struct link *node;
-    while (UNLIKELY((node = link_pop_front(&shard->global_txns->ready)) != NULL))
-        txn_global_run(shard, CONTAINER_OF(node, struct txn_global, due));
+    while (UNLIKELY((node = link_pop_front(&shard->global_txns->ready)) != NULL)) {
+        struct txn_global *txn = CONTAINER_OF(node, struct txn_global, due);
+        if (txn->has_barriers)
+            txn_global_run(shard, txn);
+        else
+            txn_global_send_barriers(shard, txn);
+    }
 }

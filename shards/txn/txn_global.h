@@ -14,6 +14,10 @@
  * There is no deadlock: barriers have the same order everywhere, so only one command at a time reaches step 3, and
  * at a safepoint a shard holds nothing else that another could wait for.
  *
+ * An EXEC with administrative commands may change how commands are admitted: CLIENT PAUSE, ACL SETUSER, REPLICAOF. One
+ * that was admitted under the old rules must not follow it. Before step 1, all shards therefore hold their clients
+ * (client_pause.h) and drain (drain.h).
+ *
  * It costs two hops and pauses all shards. Prefer txn_lend.h where possible. */
 #pragma once
 
@@ -26,14 +30,16 @@ struct shard;
 
 /* The global transactions that a shard coordinates; owned by the holder of its baton. */
 struct txn_global_queue {
-    struct link ready;          /* transactions whose barriers are all granted */
+    struct link ready;          /* transactions that have drained, or whose barriers are all granted */
     struct txn_global *running; /* the one that runs; NULL: none */
 };
 
 /* Starts a global transaction on the coordinator. Copies the request. */
 void txn_global_begin(struct shard *shard, const struct request *request);
 
-/* Runs the ready transactions. Called once per event loop iteration. Only on the shard's own thread. */
+/* Runs the ready transactions. Called once per event loop iteration, before any command is added to the outbox:
+ * a transaction may process the inbox, and so pass a drain that those commands must precede. Only on the shard's own
+ * thread. */
 void txn_global_run_due(struct shard *shard);
 
 /* Releases the baton for as long as a global transaction wants it. Call it between iterations. */

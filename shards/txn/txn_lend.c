@@ -34,6 +34,7 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
@@ -159,7 +160,7 @@ void txn_lend_begin(struct shard *shard, const struct request *request) {
 /* If another client was faster, the command stays blocked. */
 void txn_lend_retry_blocked(struct shard *shard) {
     struct blocked_client *retried;
-    while ((retried = blocking_take_due(shard)) != NULL)
+    while (shard->pause->hold_count == 0 && (retried = blocking_take_due(shard)) != NULL)
         txn_start(shard, &retried->request, retried);
 }
 

@@ -24,15 +24,15 @@ static void roll_back_for_global(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     undo->missed_subscribers = (struct shard_set){{0}};
     undo_rollback(undo);
-    shard->retry_needs.all_shards = true;
+
     escalations_put(shard, undo->subject, key, ESCALATIONS_TTL_MS);
 }
 
 static void roll_back_for_subscribers(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     undo_rollback(undo);
-    shard->retry_needs.subscribers = undo->missed_subscribers;
-    publish_txn_get_shards(shard->current->publish, &shard->retry_needs.subscribers);
+    shard->retry_subscribers = undo->missed_subscribers;
+    publish_txn_get_shards(shard->current->publish, &shard->retry_subscribers);
     escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers);
 }
 
@@ -57,9 +57,12 @@ static void on_retry(struct shard *shard, struct message *message) {
 
 void txn_retry(struct shard *shard, const struct request *request) {
     struct txn_retry *retry = mem_alloc(sizeof *retry);
-    *retry = (struct txn_retry){
-        .message.run = on_retry, .deferred = deferred_new(shard, request), .lacks = shard->retry_needs};
-    shard->retry_needs = (struct retry_needs){0};
+    *retry = (struct txn_retry){.message.run = on_retry,
+                                .deferred = deferred_new(shard, request),
+                                .subscribers = shard->retry_subscribers,
+                                .needs_all_shards = shard_set_is_empty(&shard->retry_subscribers) &&
+                                                    !(request->flags & REQUEST_ONE_KEY)};
+    shard->retry_subscribers = (struct shard_set){{0}};
     retry->deferred->request.publish = NULL;
     shard_send(shard, request->to.coordinator, &retry->message);
 }
@@ -97,6 +100,11 @@ static bool admit(struct shard *shard, struct request *r) {
     return true;
 }
 
+bool txn_retry_may_start(struct shard *shard, struct request *exec) {
+    must(exec->multi != NULL);
+    return !shard->server->hooks->postpones_retry(shard, exec) && admit_user(shard, exec);
+}
+
 struct txn_retry *txn_retry_take_due(struct shard *shard) {
     if (UNLIKELY(shard->pause->may_have_ended)) {
         shard->pause->may_have_ended = false;
@@ -104,7 +112,7 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
         blocking_resume_retries(shard);
     }
     struct link *node;
-    while (UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
+    while (shard->pause->hold_count == 0 && UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
         struct txn_retry *retry = CONTAINER_OF(node, struct txn_retry, link);
         if (shard->server->hooks->postpones_retry(shard, &retry->deferred->request))
             link_push_back(&shard->postponed_retries, node);

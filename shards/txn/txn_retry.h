@@ -22,7 +22,9 @@ struct txn_retry {
     struct message message;
     struct link link; /* in shard->retries */
     struct deferred *deferred;
-    struct retry_needs lacks;
+    /* What the attempt lacked. With neither, it was a pop that lacked its other keys. */
+    struct shard_set subscribers;
+    bool needs_all_shards;
 };
 
 /* Ends an attempt that has an undo log. If it `needs_global` or has missed subscribers, rolls it back, sets
@@ -36,6 +38,10 @@ void txn_retry(struct shard *shard, const struct request *request);
  * it in each event loop iteration, on the shard's own thread. */
 struct txn_retry *txn_retry_take_due(struct shard *shard);
 void txn_retry_free(struct txn_retry *retry);
+
+/* Checks an EXEC that no drain has waited for like a retry, on its coordinator, and updates its user. If this returns
+ * false, writes are paused: pass it to txn_retry. */
+bool txn_retry_may_start(struct shard *shard, struct request *exec);
 
 /* Checks again the requests that wait because writes are paused. Once per tick. */
 void txn_retry_tick(struct shard *shard);

@@ -8,15 +8,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { MODEL_SLOTS = 4000, MODEL_OPEN_MAX = 300 };
+enum { MODEL_ENTRIES = 4000, MODEL_OPEN_MAX = 300 };
 
-struct model_slot {
+struct model_entry {
     bool is_filled;
     bool is_muted;
     uint32_t commits;
 };
 
-static struct model_slot model[MODEL_SLOTS];
+static struct model_entry model[MODEL_ENTRIES];
 
 static struct bytes model_text(uint64_t number, char *scratch) {
     int len = snprintf(scratch, 64, "<%llu>", (unsigned long long)number);
@@ -45,25 +45,24 @@ Test(reply_order, replies_are_released_in_request_order) {
     reply_order_init(&ro);
     buf_init(&out);
     buf_init(&expected);
-    while (head < MODEL_SLOTS) {
+    while (head < MODEL_ENTRIES) {
         char scratch[64];
         size_t before = out.len;
-        if (next < MODEL_SLOTS && next - head < MODEL_OPEN_MAX && rng_below(&rng, 2) == 0) {
-            model[next] = (struct model_slot){.is_muted = rng_below(&rng, 10) == 0};
+        if (next < MODEL_ENTRIES && next - head < MODEL_OPEN_MAX && rng_below(&rng, 2) == 0) {
+            model[next] = (struct model_entry){.is_muted = rng_below(&rng, 10) == 0};
             cr_assert_eq(reply_order_open(&ro, model[next].is_muted), next, "seed %llu",
                          (unsigned long long)seed);
             next++;
         } else if (head < next) {
             uint64_t n = head + rng_below(&rng, next - head);
-            struct model_slot *position = &model[n];
+            struct model_entry *entry = &model[n];
             bool grew = false;
-            if (!position->is_filled) {
-                position->is_filled = true;
-                position->commits = rng_below(&rng, 4) == 0 ? (uint32_t)rng_below(&rng, 3) : 0;
-                grew =
-                    reply_order_fill(&ro, n, buf_span_plain(model_text(n, scratch)), position->commits, &out);
-            } else if (position->commits > 0) {
-                position->commits--;
+            if (!entry->is_filled) {
+                entry->is_filled = true;
+                entry->commits = rng_below(&rng, 4) == 0 ? (uint32_t)rng_below(&rng, 3) : 0;
+                grew = reply_order_fill(&ro, n, buf_span_plain(model_text(n, scratch)), entry->commits, &out);
+            } else if (entry->commits > 0) {
+                entry->commits--;
                 grew = reply_order_commit(&ro, n, &out);
             }
             head = model_release(head, next, &expected);
@@ -153,4 +152,72 @@ Test(reply_order, pushes_overtake_a_blocked_command) {
     cr_expect_eq(ro.stored_bytes, 0);
     buf_deinit(&out);
     reply_order_deinit(&ro);
+}
+
+struct scene {
+    struct reply_order ro;
+    struct buf out;
+};
+
+static struct buf_span text(const char *word) {
+    return buf_span_plain(bytes_cstr(word));
+}
+
+static void scene_begin(struct scene *s, unsigned command_count) {
+    *s = (struct scene){0};
+    for (unsigned i = 0; i < command_count; i++)
+        (void)reply_order_open(&s->ro, false);
+}
+
+static void scene_end(struct scene *s, const char *expected) {
+    cr_expect(bytes_equal(buf_bytes(&s->out), bytes_cstr(expected)), "%.*s", (int)s->out.len, s->out.ptr);
+    cr_expect(reply_order_is_idle(&s->ro));
+    cr_expect_eq(s->ro.stored_bytes, 0);
+    reply_order_deinit(&s->ro);
+    buf_deinit(&s->out);
+}
+
+Test(reply_order, a_push_follows_the_reply_of_the_command_that_caused_it) {
+    struct scene s;
+    scene_begin(&s, 3);
+    cr_assert(reply_order_push_after(&s.ro, 1, text("b")));
+    cr_assert(reply_order_push_after(&s.ro, 0, text("a")));
+    reply_order_fill(&s.ro, 2, text("2"), 0, &s.out);
+    reply_order_fill(&s.ro, 1, text("1"), 1, &s.out);
+    cr_assert(reply_order_push_after(&s.ro, 1, text("c")));
+    reply_order_replace(&s.ro, 1, 1, BYTES_LIT("E"));
+    reply_order_fill_batched(&s.ro, 0, BYTES_LIT("0"), &s.out);
+    cr_assert_not(reply_order_push_after(&s.ro, 0, text("x")), "that reply has left");
+    reply_order_commit(&s.ro, 1, &s.out);
+    scene_end(&s, "0aEbc2");
+}
+
+Test(reply_order, an_own_push_does_not_overtake_that_of_another_client) {
+    struct scene s;
+    scene_begin(&s, 2);
+    reply_order_push(&s.ro, text("p"), false, &s.out);
+    cr_assert_not(reply_order_push_after(&s.ro, 0, text("a")));
+    reply_order_fill(&s.ro, 0, text("0"), 0, &s.out);
+    reply_order_fill(&s.ro, 1, text("1"), 0, &s.out);
+    scene_end(&s, "01p");
+}
+
+Test(reply_order, all_pushes_overtake_a_command_that_blocks) {
+    struct scene s;
+    scene_begin(&s, 1);
+    cr_assert(reply_order_push_after(&s.ro, 0, text("a")));
+    reply_order_push(&s.ro, text("p"), false, &s.out);
+    cr_assert(reply_order_mark_blocked(&s.ro, 0, &s.out));
+    reply_order_fill(&s.ro, 0, text("0"), 0, &s.out);
+    scene_end(&s, "ap0");
+}
+
+Test(reply_order, a_command_may_block_before_its_position_is_open) {
+    struct scene s;
+    scene_begin(&s, 1);
+    reply_order_push(&s.ro, text("p"), false, &s.out);
+    cr_assert_not(reply_order_mark_blocked(&s.ro, s.ro.next, &s.out));
+    reply_order_fill(&s.ro, reply_order_open(&s.ro, false), text("1"), 0, &s.out);
+    reply_order_fill(&s.ro, 0, text("0"), 0, &s.out);
+    scene_end(&s, "0p1");
 }
