@@ -95,11 +95,9 @@ def test_a_subscription_in_progress_does_not_survive_its_permission(site, comman
     assert site.admin(publish, "secret", "x") == 0
 
 
-def revoke(site, change, is_transaction=False):
+def revoke(site, change):
     """Sends the change, and returns a function that waits for its reply."""
-    if is_transaction:
-        assert site.admin.pipeline("MULTI", change) == ["OK", "QUEUED"]
-    site.send(site.admin, *(["EXEC"] if is_transaction else change.split()))
+    site.send(site.admin, *change.split())
     return site.admin.read
 
 
@@ -111,18 +109,41 @@ def code_of(client):
         return "closed"
 
 
-@pytest.mark.parametrize("is_transaction", (False, True))
-@pytest.mark.parametrize("change", ("ACL SETUSER u -copy", "ACL DELUSER u", "CLIENT PAUSE 100000 WRITE"))
-def test_commands_that_wait_for_locks_have_run_when_a_change_replies(site, change, is_transaction):
-    user, copies = site.user(), encode("COPY", site.keys[1], site.keys[2], "REPLACE") * 100
+STOP_COPYING = ("ACL SETUSER u -copy", "ACL DELUSER u", "CLIENT PAUSE 100000 WRITE")
+
+
+def start_copying(site, user):
+    user.send_raw(encode("COPY", site.keys[1], site.keys[2], "REPLACE") * 100)
+
+
+def change_count(info):
+    return int(info_dict(info)["rdb_changes_since_last_save"])
+
+
+@pytest.mark.parametrize("change", STOP_COPYING)
+def test_commands_that_wait_for_locks_have_run_when_a_change_replies(site, change):
+    user = site.user()
     user("SET", site.keys[1], "v")
     with stalled(site.server, 2):
-        await_reply = revoke(site, change, is_transaction) if is_transaction else None
-        user.send_raw(copies)
+        start_copying(site, user)
         settle(*site.witnesses)
-        await_reply = await_reply or revoke(site, change)
+        await_reply = revoke(site, change)
     await_reply()
-    assert info_dict(site.admin("INFO", "commandstats")).get("cmdstat_copy", "").startswith("calls=100,")
+    assert change_count(site.admin("INFO", "persistence")) == 101
+
+
+@pytest.mark.parametrize("change", STOP_COPYING)
+def test_no_forbidden_command_follows_a_change_inside_a_transaction(site, change):
+    user = site.user()
+    user("SET", site.keys[1], "v")
+    site.admin.pipeline("MULTI", change, "INFO persistence")
+    with stalled(site.server, 2):
+        site.admin.send("EXEC")
+        for _ in range(3):  # no PING: a transaction with such a change holds all clients
+            start_copying(site, user)
+    inside = change_count(site.admin.read()[1])
+    site.admin("MGET", *site.keys)  # waits for all that holds their locks
+    assert change_count(site.admin("INFO", "persistence")) == inside
 
 
 @pytest.mark.parametrize("command", ("BLPOP {2} 0", "BLPOP {2} {1} 0", "BLMOVE {2} {1} LEFT LEFT 0"))

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from support.wait import wait_until
+
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -17,7 +19,9 @@ ARGS = {"visiting": "no"}  # the server needs these, or another thread does the 
 def stalled(server, shard):
     """A context in which the shard does nothing. Open connections first: shard 0 accepts them for all shards."""
     tasks = Path(f"/proc/{server.process.pid}/task").iterdir()
-    thread = next(int(task.name) for task in tasks if (task / "comm").read_text().strip() == f"shard-{shard}")
+    task = next(task for task in tasks if (task / "comm").read_text().strip() == f"shard-{shard}")
+    thread = int(task.name)
+    wait_until(lambda: (task / "stat").read_text().split()[2] == "S")  # asleep, so it holds nothing that others need
     if LIBC.ptrace(PTRACE_SEIZE, thread, None, None) != 0:
         pytest.skip("ptrace is not permitted: " + os.strerror(ctypes.get_errno()))
     try:
