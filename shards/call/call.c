@@ -37,7 +37,7 @@ static void inherit(struct exec *x, const struct exec *outer) {
     }
 }
 
-static bool is_lazy_expiry_paused(const struct shard *shard, const struct call *call) {
+ATTR_HOT_INLINE bool call_pauses_expiry(const struct shard *shard, const struct call *call) {
     if (call->keys.engines != NULL) /* a read has no reservation for its effects */
         return !request_may_write(call->request);
     if (call->keys.lent != NULL && call->keys.lent->only_key == NULL) /* the owners have handled expiry */
@@ -51,10 +51,10 @@ ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, str
         inherit(x, call->outer);
         return;
     }
-    x->out->client = r->flags & REQUEST_FROM_PRIMARY ? NULL : &shard->reply_client;
+    x->out->client = &shard->reply_client;
     x->first_key_hash = r->hash;
     x->conn = conn_of(shard, r);
-    x->is_lazy_expiry_paused = is_lazy_expiry_paused(shard, call);
+    x->is_lazy_expiry_paused = call_pauses_expiry(shard, call);
     x->is_nested = call->keys.engines != NULL; /* it cannot block or defer */
     x->engines = call->keys.engines;
     x->lent = call->keys.lent;
@@ -81,21 +81,12 @@ ATTR_NOINLINE static void track(const struct shard *shard, const struct request 
     key_list_deinit(&keys);
 }
 
-static enum call_result result_of(const struct exec *x) {
+ATTR_HOT_INLINE enum call_result call_result_of(const struct exec *x) {
     if (LIKELY(!x->is_deferred && !x->needs_retry))
         return CALL_DONE;
     if (x->needs_retry)
         return CALL_RETRY;
     return x->is_waiting ? CALL_BLOCKED : CALL_DEFERRED;
-}
-
-/* A call that ends later is counted then: by the next run, the timeout or the scatter-gather. */
-ATTR_HOT_INLINE void call_count(struct shard *shard, const struct call *call, const struct exec *x,
-                                uint64_t ticks, size_t reply_at) {
-    bool is_in_script = call->outer != NULL && call->outer->command->group == GROUP_SCRIPTING;
-    if (LIKELY(!x->is_waiting && !x->needs_retry && !x->is_gathering))
-        stats_record_call(shard, call->request, x->out,
-                          (struct stats_call){ticks, reply_at, !x->is_deferred, is_in_script});
 }
 
 ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r, const struct exec *x) {
@@ -108,7 +99,7 @@ ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r,
 ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct call *call) {
     const struct request *r = call->request;
     struct resp_out out;
-    struct exec_part part = {0};
+    struct exec_part part;
     resp_out_init(&out, call->reply, r->proto);
     size_t reply_at = out.begin;
     struct exec x = {.engine = &shard->engine,
@@ -117,11 +108,15 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
                      .argv = r->argv,
                      .out = &out,
                      .db = r->db,
-                     .host = shard,
-                     .part = r->flags & REQUEST_IS_PART ? &part : NULL,
-                     .is_no_touch = (r->flags & REQUEST_NO_TOUCH) != 0,
-                     .is_from_primary = (r->flags & REQUEST_FROM_PRIMARY) != 0};
+                     .host = shard};
     call_fill(shard, call, &x);
+    if (UNLIKELY(r->flags & (REQUEST_IS_PART | REQUEST_NO_TOUCH | REQUEST_FROM_PRIMARY))) {
+        part = (struct exec_part){0};
+        x.part = r->flags & REQUEST_IS_PART ? &part : NULL;
+        x.is_no_touch = r->flags & REQUEST_NO_TOUCH;
+        x.is_from_primary = r->flags & REQUEST_FROM_PRIMARY;
+        out.client = x.is_from_primary ? NULL : out.client;
+    }
     const struct request *previous = shard->current;
     shard->current = r;
     uint64_t begun = call->outer != NULL ? cycles_now() : shard->ticks;
@@ -129,19 +124,25 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     uint64_t ended = cycles_now();
     if (call->outer == NULL)
         shard->ticks = ended;
-    call_count(shard, call, &x, ended - begun, call->outer != NULL ? reply_at : out.begin);
+    enum call_result result = call_result_of(&x);
+    /* A call that ends later is counted then: by the next run, the timeout or the scatter-gather. */
+    if (LIKELY(result == CALL_DONE) || (result == CALL_DEFERRED && !x.is_gathering)) {
+        bool is_in_script = call->outer != NULL && call->outer->command->group == GROUP_SCRIPTING;
+        stats_record_call(shard, r, &out,
+                          (struct stats_call){ended - begun, reply_at, result == CALL_DONE, is_in_script});
+    }
     if (UNLIKELY(r->flags & (REQUEST_TRACK | REQUEST_IS_PART))) {
-        if ((r->flags & REQUEST_TRACK) && !x.needs_retry)
+        if ((r->flags & REQUEST_TRACK) && result != CALL_RETRY)
             track(shard, r, &x);
-        if ((r->flags & REQUEST_IS_PART) && !x.is_deferred)
+        if ((r->flags & REQUEST_IS_PART) && result == CALL_DONE)
             call_end_part(shard, r, &x);
     }
     shard->current = previous;
     if (call->db != NULL)
         *call->db = x.db;
-    if (call->wait != NULL && x.is_waiting)
+    if (call->wait != NULL && result == CALL_BLOCKED)
         call->wait->retry_at_ms = x.block_retry_at_ms;
-    return result_of(&x);
+    return result;
 }
 
 /* A request that runs again has been counted as input before. */

@@ -168,11 +168,16 @@ void commandlog_record(struct shard *shard, enum commandlog_kind kind, const str
     }
 }
 
-void commandlog_measure_reply(struct shard *shard, const struct request *r, const struct buf *reply,
-                              size_t begin) {
-    if (UNLIKELY(buf_size(reply) >= shard->large_output_bytes) && begin < reply->len &&
-        !(r->flags & REQUEST_IS_PART))
+ATTR_COLD static void commandlog_record_reply(struct shard *shard, const struct request *r,
+                                              const struct buf *reply, size_t begin) {
+    if (begin < reply->len && !(r->flags & REQUEST_IS_PART))
         commandlog_record(shard, COMMANDLOG_LARGE_REPLY, r, buf_span_size(buf_span_from(reply, begin)), 0);
+}
+
+ATTR_LINK_INLINE void commandlog_measure_reply(struct shard *shard, const struct request *r,
+                                               const struct buf *reply, size_t begin) {
+    if (UNLIKELY(buf_size(reply) >= shard->large_output_bytes))
+        commandlog_record_reply(shard, r, reply, begin);
 }
 
 /* ---- serialization ---- */
