@@ -266,10 +266,6 @@ int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
 void io_file_block_begin(struct io *io);
 void io_file_block_end(struct io *io);
 
-/* Yields the CPU to the file I/O thread; if both share a CPU, an fsync would otherwise wait until all replies of
- * this iteration are sent. Call before the iteration's first io_stream_send. */
-void io_file_yield(const struct io *io);
-
 /* ---- synchronous files: start-up, manifest, recovery (real or simulated disk) ---- */
 
 struct io_fs;

@@ -213,10 +213,8 @@ static void flush_writer(struct aof *aof) {
     bool may_wait = is_always && !aof->writer.is_writing && aof->rotation == NULL;
     if (fsync_delay_must_wait(&aof->fsync_delay, io_now_ns(io), may_wait))
         return;
-    if (aof_writer_flush(&aof->writer, aof__write_policy(aof)) && is_always) {
+    if (aof_writer_flush(&aof->writer, aof__write_policy(aof)) && is_always)
         fsync_delay_begin(&aof->fsync_delay);
-        io_file_yield(io);
-    }
 }
 
 void aof_flush(struct shard *shard) {
