@@ -233,7 +233,11 @@ static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops
         return;
     }
     x->is_deferred = false;
-    resp_raw(x->out, buf_bytes(&deferred->reply));
+    struct bytes reply = buf_bytes(&deferred->reply);
+    if (reply.len != 0 && reply.ptr[0] == '-') /* so that it is counted */
+        resp_error(x->out, bytes_of(reply.ptr + 1, reply.len - 1));
+    else
+        resp_raw(x->out, reply);
     deferred_free(deferred);
 }
 
