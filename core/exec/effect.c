@@ -67,7 +67,7 @@ static inline void signal_modified(const struct engine *engine, const struct key
 
 void effect_signal_modified(struct key_view *kv) {
     if (kv->lent)
-        kv->lent->is_changed = true; /* the owner signals it later */
+        lent_uses_add_change(&kv->lent->uses); /* the owner signals it later */
     else
         signal_modified(key_engine(kv), kv);
 }
@@ -100,7 +100,8 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc,
     if (kv->lent) {
         struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
         owner_effects->dirty++;
-        kv->lent->is_changed |= !kv->is_metadata_only;
+        if (!kv->is_metadata_only)
+            lent_uses_add_change(&kv->lent->uses);
         if (goes_to_aof(kv->x, kv->x->engine)) {
             effect_select(&owner_effects->text, &owner_effects->db, db);
             effect_write(&owner_effects->text, effect_name(kv->x, argv[0]), argc, argv);

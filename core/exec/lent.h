@@ -10,15 +10,30 @@
 #include "core/base/buf.h"
 #include "core/exec/exec.h"
 
+/* The changes to a lent key and its reads by a client with tracking enabled, in the order of the fields. The owner
+ * repeats them for WATCH and tracking when the key returns. */
+struct lent_uses {
+    bool is_changed_first;
+    uint16_t rounds; /* of a read and then a change; saturates */
+    bool is_read_last;
+};
+
+static inline void lent_uses_add_change(struct lent_uses *uses) {
+    if (uses->is_read_last && uses->rounds < UINT16_MAX)
+        uses->rounds++;
+    else if (uses->rounds == 0)
+        uses->is_changed_first = true;
+    uses->is_read_last = false;
+}
+
 struct lent_key {
     struct bytes key; /* borrowed from the transaction's arguments */
     uint64_t hash;
     int db;
     unsigned owner;      /* index into effects[] */
     struct entry *entry; /* NULL: absent or deleted */
-    bool is_changed;     /* the owner must signal WATCH and client tracking */
-    bool is_read;        /* read by a client with tracking enabled */
-    bool is_ready;       /* the owner must serve blocked clients once the key is returned */
+    struct lent_uses uses;
+    bool is_ready; /* the owner must serve blocked clients once the key is returned */
 };
 
 /* Effects to append to one owner's AOF segment. */

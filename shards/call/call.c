@@ -73,7 +73,7 @@ ATTR_NOINLINE static void track(const struct shard *shard, const struct request 
         bool is_lent = x->lent != NULL && x->lent->only_key == NULL;
         struct lent_key *lent = is_lent ? lent_set_find(x->lent, key->db, key->name) : NULL;
         if (lent != NULL)
-            lent->is_read = true;
+            lent->uses.is_read_last = true;
         else if (x->engines != NULL || key->owner == shard->index)
             tracking_note_key(shard->server->shards[key->owner], tracking_reader(r), key->name,
                               keyhash_hash(key->name, shard->engine.hash_seed));

@@ -17,8 +17,9 @@
 #include "shards/runtime/server.h"
 
 enum {
-    TRACKING_FREE_KEYS = 64,   /* freed between two clock reads */
-    TRACKING_EVICT_MAX = 100,  /* keys evicted per call */
+    TRACKING_FREE_KEYS = 64,  /* freed between two clock reads */
+    TRACKING_EVICT_MAX = 100, /* keys evicted per call */
+    TRACKING_HELD_BYTES_MAX = 1 << 20,
     TRACKING_SHARE_MIN = 1000, /* per-shard limits from this size on are enforced locally */
 };
 
@@ -216,7 +217,7 @@ static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key
     tracking_table_free_key(key);
 }
 
-void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash) {
+static void tracking_apply_change(struct shard *shard, struct bytes key, uint64_t hash) {
     struct tracking *t = shard->tracking;
     struct push_cause cause = shard_get_cause(shard);
     struct tracked_key *known = t->table.keys.count ? tracking_table_take(&t->table, key, hash) : NULL;
@@ -265,11 +266,58 @@ uint64_t tracking_reader(const struct request *r) {
     return tracking_table_reader(r->to.conn->id, r->to.coordinator);
 }
 
-void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
+static void tracking_apply_read(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
     tracking_table_add(&shard->tracking->table, key, hash, reader);
     tracking_publish(shard);
     shard_observe_changes(shard, &shard->tracking->is_observing, true); /* I1 */
     tracking_enforce_limit(shard);
+}
+
+/* A read or change in tracking->held. The key's name follows. */
+struct tracking_use {
+    uint64_t reader;
+    uint64_t hash;
+    size_t name_len;
+    bool is_read;
+};
+
+static void tracking_apply_use(struct shard *shard, const struct tracking_use *use, const char *name) {
+    if (use->is_read)
+        tracking_apply_read(shard, use->reader, bytes_of(name, use->name_len), use->hash);
+    else
+        tracking_apply_change(shard, bytes_of(name, use->name_len), use->hash);
+}
+
+void tracking_end_attempt(struct shard *shard, bool is_kept) {
+    struct buf *held = &shard->tracking->held;
+    struct tracking_use use;
+    for (size_t at = 0; is_kept && at < held->len; at += sizeof use + use.name_len) {
+        memcpy(&use, held->ptr + at, sizeof use);
+        tracking_apply_use(shard, &use, held->ptr + at + sizeof use);
+    }
+    buf_deinit(held);
+    buf_init(held);
+}
+
+static void tracking_note_use(struct shard *shard, struct tracking_use use, const char *name) {
+    struct tracking *t = shard->tracking;
+    if (LIKELY(shard->undo == NULL)) {
+        tracking_apply_use(shard, &use, name);
+        return;
+    }
+    buf_put(&t->held, &use, sizeof use);
+    buf_put_bytes(&t->held, bytes_of(name, use.name_len));
+    shard_observe_changes(shard, &t->is_observing, true); /* I1 */
+    if (t->held.len > TRACKING_HELD_BYTES_MAX) /* a rollback then causes needless invalidations at worst */
+        tracking_end_attempt(shard, true);
+}
+
+void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
+    tracking_note_use(shard, (struct tracking_use){reader, hash, key.len, true}, key.ptr);
+}
+
+void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash) {
+    tracking_note_use(shard, (struct tracking_use){0, hash, key.len, false}, key.ptr);
 }
 
 static void tracking_evict(struct shard *shard, uint64_t count) {

@@ -12,6 +12,7 @@
  * The caller holds the shard's baton. */
 #pragma once
 
+#include "core/base/buf.h"
 #include "core/base/link.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/runtime/request.h"
@@ -25,6 +26,7 @@ struct tracking {
     struct tracking_table table;            /* this shard's keys and their readers */
     struct hashtable changed;               /* keys to broadcast at the end of the iteration */
     struct link dropped;                    /* flushed tables waiting for lazy free */
+    struct buf held;                        /* reads and changes by a script that may be rolled back */
     bool is_broadcasting;                   /* some shard may have BCAST clients */
     uint64_t flushed_at;                    /* sequence number of the last flush command */
     uint32_t clients;                       /* local connections with tracking on */
@@ -55,12 +57,16 @@ uint8_t tracking_flag_in_exec(struct conn *conn);
 /* Records that `reader` has read a key of this shard. */
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash);
 
+/* While a script may be rolled back (undo_log.h), up to 1 MiB of its reads and changes are held. This applies or
+ * discards them. */
+void tracking_end_attempt(struct shard *shard, bool is_kept);
+
 /* Returns the reader ID (tracking_table.h) of the request's client. */
 uint64_t tracking_reader(const struct request *request);
 
 /* True if tracking needs to observe this shard's key changes. */
 static inline bool tracking_is_on(const struct tracking *tracking) {
-    return tracking->table.keys.count != 0 || tracking->is_broadcasting;
+    return tracking->held.len != 0 || tracking->table.keys.count != 0 || tracking->is_broadcasting;
 }
 
 /* Sends invalidations for a created, modified or deleted key. */

@@ -173,6 +173,8 @@ void undo_rollback(struct undo *undo) {
         x->engine->stats.dirty = undo->positions[0].dirty;
         return;
     }
+    for (unsigned i = 0; i < x->lent->key_count; i++)
+        x->lent->keys[i].uses = (struct lent_uses){0};
     for (unsigned i = 0; i < x->lent->owner_count; i++) {
         x->lent->effects[i].text.len = undo->positions[i].len;
         x->lent->effects[i].db = undo->positions[i].db;

@@ -428,6 +428,22 @@ static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
     effect_reservation_leave(shard);
 }
 
+static void txn_signal_change(const struct engine *engine, const struct lent_key *key) {
+    if (engine->ops.on_changed != NULL)
+        engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash);
+}
+
+static void txn_repeat_uses(struct shard *shard, const struct lend *lend, const struct lent_key *key) {
+    if (key->uses.is_changed_first)
+        txn_signal_change(&shard->engine, key);
+    for (unsigned i = 0; i < (unsigned)key->uses.rounds + key->uses.is_read_last; i++) {
+        tracking_note_key(shard, tracking_table_reader(lend->cause.conn_id, lend->coordinator), key->key,
+                          key->hash);
+        if (i < key->uses.rounds)
+            txn_signal_change(&shard->engine, key);
+    }
+}
+
 static void txn_return_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct engine *engine = &shard->engine;
@@ -439,11 +455,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
             key->entry = defrag_adopt(key->entry);
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
-        if (UNLIKELY(key->is_read)) /* track first: a spurious invalidation is safe */
-            tracking_note_key(shard, tracking_table_reader(lend->cause.conn_id, lend->coordinator), key->key,
-                              key->hash);
-        if (key->is_changed && engine->ops.on_changed != NULL)
-            engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash);
+        txn_repeat_uses(shard, lend, key);
     }
     shard->eviction->lent_bytes -= lend->bytes;
     eviction_publish_change(shard);

@@ -10,6 +10,7 @@
 #include "shards/durability/write_check.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
+#include "shards/pubsub/tracking.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
@@ -45,7 +46,10 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_globa
         roll_back_for_subscribers(undo, key);
     else
         notify_release_held(undo);
+    bool is_kept = !undo->x->needs_retry;
     undo_end(undo);
+    if (UNLIKELY(shard->tracking->held.len != 0))
+        tracking_end_attempt(shard, is_kept);
     monitor_flush(shard);
 }
 

@@ -28,6 +28,13 @@ CASES = {
         f"WATCH a; SET a 1; MULTI; EVAL {SCRIPT} 1 b; EXEC; EVALSHA {SHA} 1 a; EVAL {SCRIPT} 1 b",
     "a retried transaction does not find the script of its first attempt":
         f"MULTI; EVALSHA {SHA} 1 a; EVAL {SCRIPT} 1 a; EVAL \"return redis.call('MGET', 'b', 'c', 'd')\" 0; EXEC",
+    "a command that asks all shards counts its error inside MULTI":
+        "MULTI; CLIENT TRACKING ON REDIRECT 999999; EXEC; INFO commandstats errorstats stats",
+    "a transaction's reads are tracked in their order among its writes":
+        "HELLO 3; CLIENT TRACKING ON; WATCH a b c; MULTI; SET a 1; GET a; GET b; SET b 1; GET b; SET b 2; GET b; EXEC; MSET a 2 b 3",
+    "an attempt that is rolled back tracks and invalidates nothing": " | ".join(
+        f"HELLO 3; CLIENT TRACKING ON; EVAL \"redis.call('SET', KEYS[1], {len(keys)}) redis.call('GET', KEYS[1]) redis.call('MGET', 'd', 'e', 'f')\" "
+        f"{len(keys)} {' '.join(keys)}; PING; SET {keys[0]} 3" for keys in ("a", "bca")),
     "a subscriber's write is refused as a write first": "CONFIG SET min-replicas-to-write 9; SUBSCRIBE ch1; SET a 1; GET a",
 }
 
