@@ -218,7 +218,7 @@ def stage_asan(tier, tally):
            "BASALT_TLS": "7",  # about half of the cases
            "BASALT_STOP": "gentle"}
     try:
-        pytest(tally, "-m", "smoke", "test/e2e", f"--matrix={tier.asan_matrix}", env=env)
+        pytest(tally, "-m", "smoke", "test/e2e", "test/compat/test_pipelines.py", f"--matrix={tier.asan_matrix}", env=env)
     finally:
         no_sanitizer_reports(logs)
 
@@ -247,7 +247,7 @@ def stage_e2e(tier, tally):
 
 
 def stage_soak(_tier, tally):
-    """More simulator seeds, crashes, random commands and histories; servers with injected bugs"""
+    """More simulator seeds, crashes, random commands, pipelines and histories; servers with injected bugs"""
     env = {"BASALT_SERVER": built_server("release")}
     for source in sorted(ROOT.glob("test/sim/*.c")):
         call(f"build/dev/test/sim_{source.stem}", "5000")
@@ -263,6 +263,10 @@ def stage_soak(_tier, tally):
     call(PYTHON, "bench/model/model.py", "table", "--shards", "4")
     call(PYTHON, "test/history/long_run.py", "--minutes", "20", env=env)
     tally.add(1, 0)
+    status = call(PYTHON, "test/compat/pipeline_long_run.py", "--minutes", "20", env=env, check=False)
+    if status not in (0, 77):  # skipped without Redis 8.8
+        raise StageFailed("random pipelines differ from Redis")
+    tally.add(int(status == 0), 0)
 
 
 # In execution order.

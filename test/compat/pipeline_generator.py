@@ -13,6 +13,7 @@ from support.resp import encode, quote
 VARIABLES, FAMILIES = read_templates([Path(__file__).with_name("pipeline_templates.txt")])
 KEYS = {key for name in (b"<str>", b"<list>", b"<set>", b"<zset>", b"<key>") for key in VARIABLES[name][0] if key not in VARIABLES}
 CONNECTIONS = 3
+NEVER_QUEUED = {b"REPLY", b"REPLICAOF", b"resetkeys", b"resetchannels"}
 PIPELINES = 8  # in an episode
 # Their effects reach beyond the connection, so concurrent connections can collide in them.
 ADMIN_FAMILIES = ("config", "acl", "functions", "scripts", "keyspace", "notifications", "passwords", "pause", "info")
@@ -121,7 +122,7 @@ class Generator(Expander):
 
 
 def episode(seed):
-    return Generator(seed).episode()
+    return next(filter(is_valid, iter(Generator(seed).episode, None)))
 
 
 def concurrent_rounds(seed, connections, rounds):
@@ -134,16 +135,17 @@ def concurrent_rounds(seed, connections, rounds):
 
 
 def is_valid(pipelines):
-    """False for what the generator never makes, but removing commands can."""
+    """False for what has no single right result, or a documented difference. Removing commands can lead to that too."""
     for pipeline, following in zip(pipelines, [*pipelines[1:], None]):
         if pipeline.is_waiting and (not following or following.is_waiting or following.connection == pipeline.connection):
             return False
-        is_queuing = False
-        for command in pipeline.commands:
-            is_alone = {b"REPLY", b"REPLICAOF"} & set(command.args) or (b"AUTH" in command.args and command.args[-2:] != (b"default", b"p"))
-            if is_queuing and is_alone:
+        is_queuing = is_muted = False
+        for args in (command.args for command in pipeline.commands):
+            is_alone = NEVER_QUEUED & set(args) or (b"AUTH" in args and args[-2:] != (b"default", b"p"))
+            if is_queuing and (is_alone or (is_muted and args[0].endswith(b"SUBSCRIBE"))):
                 return False
-            is_queuing = command.starts_with(b"MULTI") or (is_queuing and command.args[0] not in (b"EXEC", b"DISCARD"))
+            is_muted |= args == (b"CLIENT", b"REPLY", b"OFF")
+            is_queuing = args[0] == b"MULTI" or (is_queuing and args[0] not in (b"EXEC", b"DISCARD"))
         if is_queuing:
             return False
     return True

@@ -22,6 +22,7 @@ from pipeline_runner import CONFIGURATIONS, REDIS_ARGS, BasaltRunner, RedisRunne
 from support.reference import Reference, find_peer  # noqa: E402
 
 CONCURRENT_EVERY = 10
+SKIPPED = 77  # an exit status
 
 
 def parse_options():
@@ -51,7 +52,8 @@ def main():
     options = parse_options()
     program = find_peer("Redis server v=8.8.")
     if not program:
-        sys.exit("Redis 8.8 is not installed; see BASALT_PEERS in docs/internals/TESTING.md")
+        print("skipped: Redis 8.8 is not installed; see BASALT_PEERS in docs/internals/TESTING.md")
+        return SKIPPED
     configurations = [c for c in CONFIGURATIONS if not options.configuration or str(c) in options.configuration]
     random.Random(options.seed).shuffle(configurations)
     counts, started = collections.Counter(), time.monotonic()

@@ -11,14 +11,14 @@ from pipeline_generator import KEYS, VARIABLES
 from support.resp import Map, info_dict
 
 CLOSED = "the connection is closed"
-NAMES = KEYS | {*VARIABLES[b"<channel>"][0], b"__redis__:invalidate"}  # a list of these comes from a hash table
+NAMES = KEYS | {*VARIABLES[b"<channel>"][0], b"__redis__:invalidate", b""}  # a list of these has no specified order
 MESSAGES = (b"message", b"pmessage", b"smessage")
 UNSUBSCRIBED = (b"unsubscribe", b"punsubscribe", b"sunsubscribe")
 VARYING_FIELDS = (b"id", b"modules", b"redirect", b"tracking-redir-broken", b"age-seconds", b"client-info", b"entry-id",
                   b"timestamp-created", b"timestamp-last-updated")
-CLIENT_FIELDS = re.compile(rb" ((?:name|db|sub|psub|ssub|watch|user|resp|lib-name)=\S*)")
+CLIENT_FIELDS = re.compile(rb" ((?:name|db|sub|psub|ssub|user|resp|lib-name)=\S*)")
 # The runner itself sends CLIENT LIST and EVAL_RO, and a replica REPLCONF.
-INFO_FIELDS = re.compile(r"db\d+|cmdstat_(?!client\|list|eval_ro|replconf).*|errorstat_.*|(blocked|tracking|pubsub|watching)_clients"
+INFO_FIELDS = re.compile(r"db\d+|cmdstat_(?!client\|list|eval_ro|replconf).*|errorstat_.*|(blocked|tracking|pubsub)_clients"
                          r"|pubsub(shard)?_(channels|patterns)|total_error_replies")
 INFO_TIMES = re.compile(r",(avg_ttl|usec|usec_per_call|slowlog_\w+)=[\d.]+")
 
@@ -51,6 +51,7 @@ def reduce_reply(reply):
     if not isinstance(reply, list):
         return repr(reply)
     items = [item for pair in reply for item in pair] if isinstance(reply, Map) else sort_unsubscribed(reply)
+    items = [item for item in items if item != b"broken_redirect"]  # set when an invalidation has come back
     if all(isinstance(item, bytes) and item in NAMES for item in items):
         items = sorted(items)
     texts = ["_" if isinstance(name, bytes) and name in VARYING_FIELDS else reduce_reply(item) for name, item in zip([None, *items], items)]
@@ -58,12 +59,12 @@ def reduce_reply(reply):
 
 
 def is_invalidation(reply):
-    return head(reply) == b"invalidate" or (head(reply) == b"message" and reply[1] == b"__redis__:invalidate")
+    return head(reply) in (b"invalidate", b"tracking-redir-broken") or (head(reply) == b"message" and reply[1] == b"__redis__:invalidate")
 
 
 def order_class(reply):
     """Messages of one class keep their order. Returns None for a reply to a command."""
-    if is_invalidation(reply) or head(reply) == b"tracking-redir-broken":
+    if is_invalidation(reply):
         return "invalidation", reduce_reply(reply)
     if head(reply) not in MESSAGES:
         return None
@@ -74,7 +75,8 @@ def order_class(reply):
 
 
 def invalidated_keys(replies):
-    return sorted({repr(key) for reply in replies if is_invalidation(reply) for key in reply[-1] or [None]})
+    return sorted({repr(key) for reply in replies if is_invalidation(reply)
+                   for key in (reply[-1] if isinstance(reply[-1], list) else ["broken" if reply[-1] else None])})
 
 
 def reduce_replies(replies, is_sender):

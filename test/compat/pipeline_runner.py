@@ -29,13 +29,16 @@ SLOW_SCRIPT = "for i = 1, 100000 do end"
 DEFAULTS = """CLIENT UNPAUSE; REPLICAOF NO ONE
 CONFIG SET maxmemory 0 maxmemory-policy noeviction min-replicas-to-write 0 notify-keyspace-events "" requirepass ""
 CONFIG SET slowlog-max-len 9 maxmemory-samples 9 lfu-log-factor 9 hash-max-listpack-entries 9
-ACL DELUSER u v; ACL LOG RESET; FLUSHALL; SCRIPT FLUSH; FUNCTION FLUSH""".replace("\n", "; ").split("; ")
+ACL DELUSER u v w; ACL LOG RESET; FLUSHALL; SCRIPT FLUSH; FUNCTION FLUSH""".replace("\n", "; ").split("; ")
 # Every shard has a copy of what these read.
 SHARED_STATE = ("CONFIG GET slowlog-max-len maxmemory* lfu-log-factor hash-max-listpack-entries notify-keyspace-events requirepass",
                 "ACL LIST", "FUNCTION LIST WITHCODE", "SCRIPT EXISTS d3c21d0c2b9ca22f82737626a27bcaf5d288f99f")
 GAUGES = ("blocked_clients", "tracking_clients", "pubsub_clients", "watching_clients", "pubsub_channels", "pubsub_patterns")
-# Redis sends BCAST invalidations when it next waits for input. What these commands do to unsent ones depends on its reads.
-AFFECT_BROADCAST = ((b"CLIENT", b"TRACKING"), (b"CLIENT", b"KILL"), (b"CLIENT", b"REPLY"), (b"RESET",), (b"HELLO",), (b"QUIT",), (b"ACL",),
+# Invalidations have no fixed position with BCAST, where Redis sends them when it next waits for input, and with REDIRECT, where
+# Basalt passes them through up to three shards. Only their keys are compared, and not even those around commands that affect delivery.
+LATE_MODES = {b"BCAST", b"REDIRECT"}
+LATE_HOPS = 3
+AFFECT_DELIVERY = ((b"CLIENT", b"TRACKING"), (b"CLIENT", b"KILL"), (b"CLIENT", b"REPLY"), (b"RESET",), (b"HELLO",), (b"QUIT",), (b"ACL",),
                     (b"SUBSCRIBE",), (b"UNSUBSCRIBE",), (b"PSUBSCRIBE",), (b"PUNSUBSCRIBE",), (b"SSUBSCRIBE",), (b"SUNSUBSCRIBE",))
 FAILURES = (AssertionError, OSError, Closed, ProtocolError)
 
@@ -141,18 +144,19 @@ class Runner:
             unsent += data[at:]
         connection.send(unsent)
 
-    def collect(self, sender, waiter):
-        """Returns what each connection has received because of the sender's pipeline."""
+    def collect(self, sender, waiter, hops):
+        """Returns what each connection has received because of the sender's pipeline, in up to `hops` messages between shards."""
         received = {sender: sender.receive()}
         if waiter:
             self.control("CLIENT", "UNBLOCK", waiter.id)
-        still_open = [connection for connection in self.connections if not connection.is_closed]
-        for connection in still_open:
-            connection.send(encode(*MARKER))
-        for connection in still_open:
-            replies = connection.receive()
-            # A connection that another one closes loses its unsent output.
-            received[connection] = received.get(connection, []) + ([CLOSED] if connection.is_closed else replies)
+        for _ in range(hops):
+            still_open = [connection for connection in self.connections if not connection.is_closed]
+            for connection in still_open:
+                connection.send(encode(*MARKER))
+            for connection in still_open:
+                replies = connection.receive()
+                # A connection that another one closes loses its unsent output.
+                received[connection] = received.get(connection, []) + ([CLOSED] if connection.is_closed else replies)
         return [received[connection] for connection in self.connections]
 
     def reconnect(self):
@@ -165,18 +169,20 @@ class Runner:
     def run(self, pipelines):
         """Returns a line for each reply and message, and one for the final data."""
         self.begin(CONNECTIONS)
-        lines, waiter, has_broadcast = [], None, False
+        lines, waiter, are_late = [], None, False
         for position, pipeline in enumerate(pipelines):
             sender = self.connections[pipeline.connection]
+            if pipeline.is_waiting:
+                self.control("CLIENT", "UNPAUSE")  # a paused connection would look blocked
             self.send(pipeline)
             if pipeline.is_waiting:
                 waiter = sender
                 wait_until(lambda: "b" in self.client_fields(waiter)["flags"] or not waiter.client.is_silent(0.001), self.timeout)
                 continue
-            has_broadcast |= any(b"BCAST" in command.args for command in pipeline.commands)
-            for number, replies in enumerate(self.collect(sender, waiter)):
-                texts = reduce_replies([r for r in replies if not (has_broadcast and is_invalidation(r))], number == pipeline.connection)
-                if has_broadcast and not any(pipeline.has(*words) for words in AFFECT_BROADCAST):
+            are_late |= any(LATE_MODES & set(command.args) for command in pipeline.commands)
+            for number, replies in enumerate(self.collect(sender, waiter, LATE_HOPS if are_late else 1)):
+                texts = reduce_replies([r for r in replies if not (are_late and is_invalidation(r))], number == pipeline.connection)
+                if are_late and not any(pipeline.has(*words) for words in AFFECT_DELIVERY):
                     texts.append(f"invalidated {invalidated_keys(replies)}")
                 lines += [f"pipeline {position}, connection {number}: {text}" for text in texts]
             waiter = None
@@ -331,7 +337,10 @@ def difference(ours, theirs):
 
 def compare(basalt, redis, pipelines, tries=1):
     """Returns what is wrong with Basalt's result in one of the tries, or None."""
-    right = redis.run(pipelines)
+    try:
+        right = redis.run(pipelines)
+    except FAILURES as error:
+        raise RuntimeError(f"this episode does not run on Redis:\n{describe(pipelines)}") from error
     for _ in range(tries):
         lines, problem = basalt.attempt(basalt.run, pipelines)
         if problem := problem or difference(lines, right):

@@ -1,0 +1,51 @@
+"""Random pipelines that mix data commands with connection state and administration, compared with Redis: see README.md.
+
+The seeds are fixed, so that Redis's results can be recorded. pipeline_long_run.py draws new ones.
+"""
+
+import pytest
+
+from pipeline_generator import episode
+from pipeline_runner import REDIS_ARGS, BasaltRunner, Configuration, RedisRunner, difference, explain
+
+EPISODES = 20  # for each configuration
+CONCURRENT_SEEDS = 3
+# Each shard count runs with and without each option.
+CONFIGURATIONS = [
+    Configuration(1, "epoll", replica=True, tls=True),
+    pytest.param(Configuration(1, "io_uring", aof=True, slow_shard=True), marks=pytest.mark.smoke),
+    Configuration(4, "io_uring"),
+    pytest.param(Configuration(4, "epoll", aof=True, replica=True, tls=True, slow_shard=True), marks=pytest.mark.smoke),
+    pytest.param(Configuration(16, "io_uring", replica=True, slow_shard=True), marks=pytest.mark.smoke),
+    Configuration(16, "epoll", aof=True, tls=True),
+]
+
+
+def summaries(runner, episodes):
+    return ["\n".join(runner.run(pipelines)) for pipelines in episodes]
+
+
+@pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=str)
+def test_random_pipelines_match_redis(reference, configuration):
+    seeds = [f"{configuration} {number}" for number in range(EPISODES)]
+    episodes = list(map(episode, seeds))
+    expected = reference(str(configuration), episodes, lambda redis: summaries(RedisRunner(redis), episodes), REDIS_ARGS)
+    with BasaltRunner(configuration) as basalt:
+        for seed, pipelines, right in zip(seeds, episodes, expected):
+            lines, problem = basalt.attempt(basalt.run, pipelines)
+            if not problem and "\n".join(lines) == right:
+                continue
+            assert reference.program, f"seed '{seed}': {problem or 'differs from the recording; install Redis 8.8 to see where'}"
+            with reference.new_server(REDIS_ARGS) as server:
+                redis = RedisRunner(server)
+                pytest.fail(explain(basalt, redis, seed, pipelines, problem or difference(lines, right.split("\n"))), pytrace=False)
+        basalt.check()
+
+
+@pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=str)
+def test_concurrent_administration_leaves_all_shards_in_agreement(configuration, seed):
+    with BasaltRunner(configuration) as basalt:
+        for number in range(seed, seed + CONCURRENT_SEEDS):
+            _, problem = basalt.attempt(basalt.run_concurrently, number)
+            assert not problem, f"seed {number}: {problem}"
+        basalt.check()
