@@ -39,7 +39,7 @@ static void inherit(struct exec *x, const struct exec *outer) {
 
 ATTR_HOT_INLINE bool call_pauses_expiry(const struct shard *shard, const struct call *call) {
     if (call->keys.engines != NULL) /* a read has no reservation for its effects */
-        return !request_may_write(call->request);
+        return !request_may_write(call->request) || shard->pause->until_ms != 0;
     if (call->keys.lent != NULL && call->keys.lent->only_key == NULL) /* the owners have handled expiry */
         return false;
     return !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;

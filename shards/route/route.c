@@ -295,7 +295,7 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
 }
 
 /* True if later commands must wait for this one's reply. A command on all shards may finish incrementally. Stream reads
- * block only with BLOCK. */
+ * block only with BLOCK, wherever it is: a group or consumer may be named STREAMS. */
 static bool route_is_barrier(const struct request *r) {
     if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL)
         return true;
@@ -303,7 +303,7 @@ static bool route_is_barrier(const struct request *r) {
         return false;
     if (r->command->keys[0].find != KEYFIND_STREAMS)
         return true;
-    for (int i = 1; i < r->argc && !bytes_is_word(r->argv[i], "streams"); i++)
+    for (int i = 1; i < r->argc; i++)
         if (bytes_is_word(r->argv[i], "block"))
             return true;
     return false;
@@ -464,11 +464,8 @@ static bool route_postpones(struct shard *shard, struct conn *conn, const struct
     if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, parsed))
         return true;
     if (UNLIKELY(client_pause_is_on(shard->pause)) &&
-        (client_pause_holds(shard, conn) ||
-         client_pause_applies(shard, conn, route_may_write(shard, conn, parsed)))) {
-        client_pause_wait(conn);
+        client_pause_postpone(shard, conn, route_may_write(shard, conn, parsed)))
         return true;
-    }
     if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, parsed->command)) {
         conn->barrier = conn->order.next;
         return true;

@@ -55,9 +55,10 @@ bool route_postpones_retry(struct shard *shard, const struct request *r) {
     if ((r->flags & REQUEST_FROM_PRIMARY) || INJECTED(RETRY_IN_PAUSE) ||
         (conn->close_asap && atomic_load(&shard->server->is_stopping)))
         return false;
-    bool is_paused = client_pause_applies(shard, conn, true) ||
-                     atomic_load(&shard->server->aof->repl_pause_count) != 0 ||
-                     migration_is_paused(shard, batch, r->command, r->argc, r->argv);
+    /* A transaction with MIGRATE has paused its keys itself, until it has run. */
+    bool is_paused =
+        client_pause_applies(shard, conn, true) || atomic_load(&shard->server->aof->repl_pause_count) != 0 ||
+        (conn->migrate_job == NULL && migration_is_paused(shard, batch, r->command, r->argc, r->argv));
     return is_paused &&
            (batch ? exec_may_write(shard, batch) : scripting_may_write(shard, r->command, r->argv));
 }

@@ -139,7 +139,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     struct multi_batch *batch = r->multi;
     struct plan_needs *needs = &p->needs;
     uint64_t subject = 0;
-    bool has_missing_script = false;
+    bool has_missing_script = false, has_migrate = false;
     for (unsigned i = 0; i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
         add_scope(shard, needs, item);
@@ -149,7 +149,10 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         /* A rollback does not unload the script of an EVAL, so a retry could find the missing one. */
         needs->all_shards |= has_missing_script && command_has(item->command, TRAIT_SCRIPT_SOURCE);
         has_missing_script |= script.is_missing;
+        has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
+    needs->all_shards |=
+        has_migrate && subject != 0; /* MIGRATE would take a rollback for a concurrent write */
     add_exec_keys(shard, needs, r);
     if (needs->split == PLAN_ONE_PHASE && !is_allowed_in_advance(shard, r))
         needs->split = PLAN_ONE_SHARD;
@@ -224,10 +227,10 @@ void route_retry_due(struct shard *shard) {
         struct planned p;
         find_needs(shard, r, &p);
         p.needs.split = PLAN_ONE_SHARD;
-        p.needs.all_shards |= retry->needs_all_shards;
         shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
         route_note_ordered(shard, r->to.conn);
-        start(shard, &p, plan_choose(&p.needs).method);
+        /* Even with one shard: a handler that has asked for a global transaction would otherwise ask again. */
+        start(shard, &p, retry->needs_all_shards ? PLAN_GLOBAL : plan_choose(&p.needs).method);
         command_keys_deinit(&p.keys);
         txn_retry_free(retry);
     }

@@ -21,6 +21,7 @@
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/batch_run.h"
 #include "shards/txn/multi.h"
@@ -67,7 +68,7 @@ static bool must_wait(const struct conn *conn, const struct command *command) {
 /* conn_host.on_command (I1) */
 static bool serve_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
-    if (!reply_has_capacity(conn))
+    if (!reply_has_capacity(conn) || busy_is_caller(shard->server, conn)) /* a reply resumes it */
         return false;
     if (!parsed->command && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
@@ -204,6 +205,7 @@ static void run_iteration(struct shard *shard) {
     conn_move_while_busy(shard);
     if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
         script_wait_poll(shard);
+    client_pause_resume_held(shard);
     io_dispatch(shard->io);
     serve_aof(shard);
     outbox_wake(shard);

@@ -79,7 +79,8 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
 
 static bool event_loop_is_busy(const struct shard *shard) {
     return !link_is_empty(&shard->resume) || sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
-           !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->retries) ||
+           !link_is_empty(&shard->global_txns->ready) ||
+           (!link_is_empty(&shard->retries) && shard->pause->hold_count == 0) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
 
@@ -181,6 +182,7 @@ static void event_loop_resume_conns(struct shard *shard) {
         conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
     if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
         script_wait_poll(shard);
+    client_pause_resume_held(shard);
     conn_resume_due(shard);
     publish_txn_after_resume(shard);
 }

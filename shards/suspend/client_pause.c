@@ -2,11 +2,13 @@
  *
  *   I1  A connection has SUSPEND_PAUSE only while is_blocked, that is, while it has a postponed command.
  *   I2  Ending a pause moves them all to shard->resume, which the shard's own thread processes. Under a new pause
- *       they return to the list. */
+ *       they return to the list.
+ *   I3  A client cannot observe a hold. Unlike a paused one, it does not count as blocked, and its commands run even
+ *       if it has disconnected. */
 #include "shards/suspend/client_pause.h"
 
 #include "net/conn.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
 
@@ -17,9 +19,12 @@ bool client_pause_applies(const struct shard *shard, const struct conn *conn, bo
     return pause->is_for_all || may_write;
 }
 
-void client_pause_wait(struct conn *conn) {
-    conn->is_postponed = true;
-    conn_suspend(conn, SUSPEND_PAUSE); /* I1 */
+bool client_pause_postpone(struct shard *shard, struct conn *conn, bool may_write) {
+    conn->is_postponed = client_pause_applies(shard, conn, may_write); /* I3 */
+    if (!conn->is_postponed && !client_pause_holds(shard, conn))
+        return false;
+    conn_suspend(conn, conn->is_postponed ? SUSPEND_PAUSE : SUSPEND_HOLD); /* I1 */
+    return true;
 }
 
 void client_pause_recheck_retries(struct shard *shard) {
@@ -52,11 +57,22 @@ void client_pause_hold(struct shard *shard) {
 void client_pause_release(struct shard *shard) {
     must(shard->pause->hold_count > 0);
     if (--shard->pause->hold_count == 0)
-        client_pause_resume_all(shard);
+        client_pause_recheck_retries(shard); /* wakes the shard, also for client_pause_resume_held */
+}
+
+static bool is_holding(const struct shard *shard) {
+    return shard->pause->hold_count != 0 && !busy_is_any(shard->server);
 }
 
 bool client_pause_holds(const struct shard *shard, const struct conn *conn) {
-    return shard->pause->hold_count != 0 && !conn->is_exempt_from_pause && !busy_is_any(shard->server);
+    return is_holding(shard) && !conn->is_exempt_from_pause;
+}
+
+/* Connections leave the list one by one: one may start a busy script, whose nested loop must find the others. */
+void client_pause_resume_held(struct shard *shard) {
+    while (conn_suspend_has_any(shard, SUSPEND_HOLD) && !is_holding(shard) &&
+           !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+        conn_resume(conn_suspend_take(shard, SUSPEND_HOLD));
 }
 
 void client_pause_check(struct shard *shard) {

@@ -27,8 +27,8 @@ static inline bool client_pause_is_on(const struct client_pause *pause) {
 /* Must this connection's next command wait for the end of CLIENT PAUSE? */
 bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write);
 
-/* Postpones the connection's next command until the pause ends. */
-void client_pause_wait(struct conn *conn);
+/* Returns true after suspending the connection, if its next command must wait for the end of a pause or a hold. */
+bool client_pause_postpone(struct shard *shard, struct conn *conn, bool may_write);
 
 /* Starts a pause until `until_ms` (Unix time). If one is active, the new mode and the later end time apply, and
  * postponed commands are checked again. */
@@ -44,6 +44,10 @@ void client_pause_release(struct shard *shard);
 
 /* Must this connection's next command wait for that? Not while a script is busy: it must be possible to kill it. */
 bool client_pause_holds(const struct shard *shard, const struct conn *conn);
+
+/* Resumes the connections that need not wait for a hold any more. Called once per iteration of the event loop and of
+ * the busy loop, on the shard's own thread. */
+void client_pause_resume_held(struct shard *shard);
 
 /* Has the postponed retries checked again. Call it when any pause of writes ends or may have ended. */
 void client_pause_recheck_retries(struct shard *shard);

@@ -21,7 +21,6 @@
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
-#include "shards/suspend/conn_suspend.h"
 #include "shards/txn/execute.h"
 
 enum { LOCK_WAIT_HASHES = 64 };
@@ -60,8 +59,7 @@ void lock_wait_refuse_all(struct shard *shard) {
         lock_wait_refuse(shard, &p->request, buf_bytes(&error));
         p->is_refused = true;
     }
-    conn_suspend_end(shard, SUSPEND_PAUSE); /* see client_pause_holds */
-    publish_txn_resume_conns(shard);
+    publish_txn_resume_conns(shard); /* wakes the shard, also for client_pause_resume_held */
     buf_deinit(&error);
 }
 

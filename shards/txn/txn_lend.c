@@ -184,7 +184,8 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
     if (is_expired && !lend->is_write)
         return;
     key->entry = keyspace_take(ks, key->key, key->hash); /* I2 */
-    if (!is_expired || engine->is_replica)               /* the primary's commands must see it */
+    /* The primary's commands must see it. During a pause it is left to the handler, since a script may only read. */
+    if (!is_expired || engine->is_replica || shard->pause->until_ms != 0)
         return;
     struct exec x = {.engine = engine, .db = key->db};
     struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};

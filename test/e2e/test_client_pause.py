@@ -5,6 +5,7 @@ import time
 import pytest
 
 from support.resp import Error, info_dict
+from support.wait import wait_until
 
 KEYS = [f"key:{i}" for i in range(24)]
 
@@ -130,6 +131,17 @@ def test_keys_are_not_deleted_during_a_pause(server):
     while control("DBSIZE") > 0:
         assert time.monotonic() < deadline
         time.sleep(0.01)
+
+
+@pytest.mark.parametrize("names, count", [("KEYS", len(KEYS)), ("ARGV", 0)], ids=["lent", "global"])
+def test_a_script_that_only_reads_deletes_no_expired_key_during_a_pause(new_server, names, count):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=4).client()
+    client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", *(f"SET {key} v PX 1" for key in KEYS), "CLIENT PAUSE 60000 WRITE")
+    script = f"#!lua flags=no-writes\nreturn redis.call('EXISTS', unpack({names}))"
+    wait_until(lambda: client("EVAL", script, count, *KEYS) == 0)
+    assert client("DBSIZE") == len(KEYS)
+    client("CLIENT", "UNPAUSE")
 
 
 def test_paused_clients_can_be_killed_or_disconnect(server):

@@ -129,6 +129,12 @@ def test_a_change_is_saved_and_in_effect_when_it_is_answered(new_server):
     assert node("GET", KEY) == b"1"
 
 
+def test_setslot_on_one_shard_gives_away_an_empty_slot_that_is_not_migrating(new_server):
+    a, b = create_cluster(new_server, 2, shards=1)
+    assert a("CLUSTER", "SETSLOT", 5062, "NODE", "x") == "ERR Unknown node x"
+    assert a("CLUSTER", "SETSLOT", 5062, "NODE", b.id) == "OK"
+
+
 def test_setslot_moves_a_slot_once_it_is_empty(new_server):
     a, b = nodes = create_cluster(new_server, 2)
     assert a("SET", KEY, 1) == a("CLUSTER", "SETSLOT", 5061, "MIGRATING", b.id) == b("CLUSTER", "SETSLOT", 5061, "IMPORTING", a.id) == "OK"

@@ -1,6 +1,7 @@
 """Commands without keys, and push messages, have a place in the serial order. Expected values are Redis 8.8.0's."""
 
 import re
+import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from support.counts import counting
 from support.placement import client_on, keys_of
 from support.resp import Push, encode, info_dict, split_line
+from support.stall import ARGS, stalled
 from support.wait import wait_for_info, wait_until
 
 ROUNDS = 20
@@ -159,6 +161,41 @@ def test_no_write_follows_the_transaction_that_pauses(server):
         for writer in writers:
             for _ in range(500):
                 writer.reply()
+
+
+def settle_held(*clients):
+    """Like support.stall.settle, with a command that is refused before it could be held."""
+    for client in clients * 3:
+        client("UNKNOWN")
+
+
+def test_a_client_that_waits_for_an_administrative_transaction_is_not_blocked_and_may_leave(new_server):
+    server = new_server(shards=4, args=ARGS)
+    admin, first, writer, second = (client_on(server, shard) for shard in (0, 0, 2, 2))
+    admin.pipeline("MULTI", "SLOWLOG LEN", "INFO clients")
+    with stalled(server, 1):
+        admin.send("EXEC")
+        settle_held(first, second)
+        writer.send("SET", B, 1)
+        writer.sock.shutdown(socket.SHUT_WR)
+        settle_held(second)
+    assert (info_dict(admin.reply()[1])["blocked_clients"], writer.reply(), admin("GET", B)) == ("0", "OK", b"1")
+
+
+def test_a_client_that_waits_for_an_administrative_transaction_can_kill_a_script(new_server):
+    server = new_server(shards=4, args={**ARGS, "busy-reply-threshold": 50})
+    admin, first, runner, killer, second = (client_on(server, shard) for shard in (0, 0, 2, 2, 2))
+    admin.pipeline("MULTI", "SLOWLOG LEN")
+    with stalled(server, 1):
+        runner.send("EVAL", "while true do end", 2, A, C)
+        settle_held(second)
+        admin.send("EXEC")
+        settle_held(first, second)
+        runner.send("PING")
+        killer.send("SCRIPT", "KILL")
+        settle_held(second)
+    assert (killer.reply(timeout=10), len(admin.reply())) == ("OK", 1)
+    assert "Script killed" in runner.reply() and runner.reply() == "PONG"
 
 
 @pytest.mark.parametrize("line", ["PING", "SELECT 0", "CLIENT SETINFO lib-name x"])

@@ -130,3 +130,12 @@ def test_reaching_min_idle_time_unblocks_a_claiming_reader(server, client):
         )
         assert ids(reader.reply()) == {b"s": [b"1-0"]}
         assert client("XPENDING", "s", "g", "-", "+", "9")[0][1] == b"d"
+
+
+@pytest.mark.parametrize("group, consumer", [("streams", "c"), ("g", "STREAMS")])
+def test_a_pipeline_waits_for_a_reader_whose_names_look_like_options(client, group, consumer):
+    """As in Redis 8.8.0."""
+    for key in KEYS:
+        client("XGROUP", "CREATE", key, group, "$", "MKSTREAM")
+        read = ("XREADGROUP", "GROUP", group, consumer, "BLOCK", 1, "STREAMS", key, ">")
+        assert client.pipeline(read, "PING", read, ("XADD", key, "1-1", "f", "v")) == [None, "PONG", None, b"1-1"]
