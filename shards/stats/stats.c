@@ -279,7 +279,8 @@ void stats_reset(struct shard *shard) {
     stats->reads_before = shard->host.reads;
     stats->writes_before = shard->host.writes;
     stats->protocol_errors_before = shard->host.protocol_errors;
-    uint64_t dirty = shard->engine.stats.dirty;
-    shard->engine.stats = (struct engine_stats){.dirty = dirty};
+    struct engine_stats *engine =
+        &shard->engine.stats; /* `commands` is a sequence number, not shown by INFO */
+    *engine = (struct engine_stats){.dirty = engine->dirty, .commands = engine->commands};
     shard->counters = (struct shard_counters){0};
 }

@@ -88,6 +88,8 @@ class Generator(Expander):
         if not self.chance(self.multi_share):
             return self.plain_step()
         queued = [args for _ in range(self.pick((1, 1, 2, 4, 7))) for args in self.plain_step(is_queued=True)]
+        if {"tracking", "redirect", "broadcast"} & set(self.names):  # which settings apply to earlier commands is a documented difference
+            queued.sort(key=lambda args: args[0] != b"HELLO" and b"TRACKING" not in args)
         return [[b"MULTI"], *queued, [b"DISCARD" if self.chance(0.05) else b"EXEC"]]
 
     def marked_steps(self, mark):

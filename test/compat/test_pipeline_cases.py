@@ -35,6 +35,8 @@ CASES = {
     "an attempt that is rolled back tracks and invalidates nothing": " | ".join(
         f"HELLO 3; CLIENT TRACKING ON; EVAL \"redis.call('SET', KEYS[1], {len(keys)}) redis.call('GET', KEYS[1]) redis.call('MGET', 'd', 'e', 'f')\" "
         f"{len(keys)} {' '.join(keys)}; PING; SET {keys[0]} 3" for keys in ("a", "bca")),
+    "CONFIG RESETSTAT does not hide a flush from tracking":
+        "HELLO 3; CLIENT TRACKING ON; MULTI; CONFIG RESETSTAT; FLUSHALL ASYNC; CONFIG RESETSTAT; FLUSHALL ASYNC; EXEC",
     "a subscriber's write is refused as a write first": "CONFIG SET min-replicas-to-write 9; SUBSCRIBE ch1; SET a 1; GET a",
 }
 
