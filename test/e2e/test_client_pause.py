@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from support.replication import DEBUG
 from support.resp import Error, info_dict
 from support.wait import wait_until
 
@@ -136,7 +137,7 @@ def test_keys_are_not_deleted_during_a_pause(server):
 @pytest.mark.parametrize("names, count", [("KEYS", len(KEYS)), ("ARGV", 0)], ids=["lent", "global"])
 def test_a_script_that_only_reads_deletes_no_expired_key_during_a_pause(new_server, names, count):
     """As in Redis 8.8.0."""
-    client = new_server(shards=4).client()
+    client = new_server(shards=4, args=DEBUG).client()
     client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", *(f"SET {key} v PX 1" for key in KEYS), "CLIENT PAUSE 60000 WRITE")
     script = f"#!lua flags=no-writes\nreturn redis.call('EXISTS', unpack({names}))"
     wait_until(lambda: client("EVAL", script, count, *KEYS) == 0)

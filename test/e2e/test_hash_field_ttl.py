@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from support.replication import DEBUG
 from support.resp import Error
 from support.wait import wait_until
 
@@ -164,7 +165,7 @@ def test_field_ttls_survive_a_restart(new_server, shards, entries):
 
 
 def test_cross_shard_reads_skip_expired_fields(new_server):
-    server = new_server(shards=4)
+    server = new_server(shards=4, args=DEBUG)
     client = server.client()
     client("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     for i in range(8):

@@ -8,6 +8,7 @@ import pytest
 
 from support.counts import counting
 from support.placement import client_on, keys_of
+from support.replication import DEBUG
 from support.resp import Push, encode, info_dict, split_line
 from support.stall import ARGS, stalled
 from support.wait import wait_for_info, wait_until
@@ -18,7 +19,7 @@ A, B, C, D = (keys_of(shard, 4)[0] for shard in (1, 2, 3, 0))
 
 @pytest.fixture(params=[1, 4])
 def server(request, new_server):
-    return new_server(shards=request.param, args={"busy-reply-threshold": 60000, "repl-diskless-sync-delay": 0})
+    return new_server(shards=request.param, args={**DEBUG, "busy-reply-threshold": 60000})
 
 
 def stream(client, *lines):
@@ -60,13 +61,14 @@ def test_info_and_digest_see_earlier_commands_and_no_later_ones(server):
     client.pipeline(f"MSET {A} 1 {B} 1 {C} 1")
     digest = client("DEBUG", "DIGEST")
     client("DEL", B, C)
+    assert client("DEBUG", "DIGEST") != digest
     replies = client.pipeline(f"COPY {A} {B}", "INFO keyspace", f"COPY {A} {C}", "DEBUG DIGEST", "FLUSHALL")
     assert (re.findall(rb"keys=\d+", replies[1]), replies[3]) == ([b"keys=2"], digest)
 
 
 def test_keys_does_not_see_a_later_command(server):
     client = server.client()
-    client("DEBUG", "POPULATE", 50000)
+    assert client("DEBUG", "POPULATE", 50000) == "OK"
     assert client.pipeline("KEYS later*", "MSET " + " ".join(f"later{i} 1" for i in range(20)))[0] == []
 
 

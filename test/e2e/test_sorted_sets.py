@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from support.replication import DEBUG
 from support.resp import info_dict
 from support.wait import wait_for_info
 
@@ -104,7 +105,7 @@ def test_zscan_returns_all_stable_members(server, client, seed):
 
 def test_restarts_keep_sorted_sets(new_server, seed):
     rng = random.Random(seed)
-    server = new_server(shards=3, args={"appendonly": "yes"})
+    server = new_server(shards=3, args={**DEBUG, "appendonly": "yes"})
     with server.client() as client:
         for n in range(3000):
             key = f"z{n % 7}"
