@@ -53,7 +53,7 @@ def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs,
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
-@pytest.mark.parametrize("load", ["admin-saves"])
+@pytest.mark.parametrize("load", ADMIN_LOADS)
 def test_administrative_commands_have_a_place_in_the_order(history_program, new_server, load, long, seed):
     """The replica makes the replication offset advance. Redis 8.8.0 passes each workload."""
     primary = new_server(shards=4, args={**ADMIN_ARGS, "repl-diskless-sync": "no"})

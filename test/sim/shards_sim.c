@@ -8,8 +8,6 @@
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/seeds.h"
 
-#include <stdlib.h>
-
 enum {
     SHARDS_STEPS_MAX = 6000000,
     SHARDS_SETTLE_STEPS = 200000,
@@ -165,7 +163,7 @@ static bool shards_one(uint64_t seed) {
         .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,
     };
     must(harness_open(&h, seed, &options));
-    bool is_admin = getenv("SIM_ADMIN") && add_admin_workload(&h);
+    bool is_admin = add_admin_workload(&h);
     bool may_add_noise = !is_admin && add_workloads(&h);
     if (seed % SHARDS_REPLICA_ONE_IN == 0)
         add_replica(&h, !is_admin);
