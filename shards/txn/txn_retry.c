@@ -116,9 +116,10 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
         blocking_resume_retries(shard);
     }
     struct link *node;
-    while (shard->pause->hold_count == 0 && UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
+    while (UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
         struct txn_retry *retry = CONTAINER_OF(node, struct txn_retry, link);
-        if (shard->server->hooks->postpones_retry(shard, &retry->deferred->request))
+        if (shard->pause->hold_count != 0 ||
+            shard->server->hooks->postpones_retry(shard, &retry->deferred->request))
             link_push_back(&shard->postponed_retries, node);
         else if (admit(shard, &retry->deferred->request))
             return retry;
