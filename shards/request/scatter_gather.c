@@ -213,7 +213,7 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
         scatter_gather_collect_inline(shard, g);
         return;
     }
-    if (ops->is_barrier) {
+    if (ops->is_barrier && !INJECTED(NO_GATHER_BARRIER)) {
         static const struct barrier_ops barrier = {.on_exclusive = scatter_gather_on_exclusive,
                                                    .on_done = scatter_gather_on_passed};
         must(!ops->needs_thread && !ops->is_first_only);

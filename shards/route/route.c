@@ -355,7 +355,7 @@ static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *c
 /* Must the command wait until all older ones of its connection have been answered? */
 static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command) {
-    return route_is_ordered(conn, command) ||
+    return (route_is_ordered(conn, command) && !INJECTED(KEYLESS_OVERTAKES)) ||
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
             scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
            route_may_overtake_events(shard, conn, parsed, command) ||

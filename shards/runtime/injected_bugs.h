@@ -42,6 +42,10 @@ enum injected {
     INJECTED_MOVE_IN_GLOBAL,       /* 29: a connection moves during a global transaction */
     INJECTED_MOVE_IN_FLIGHT,       /* 30: a connection moves before it has all its replies */
     INJECTED_MOVE_LISTED_LATE,     /* 31: a moved connection is listed only when its socket is started */
+    INJECTED_KEYLESS_OVERTAKES,    /* 32: a command without keys overtakes those before it */
+    INJECTED_NO_HOLD,              /* 33: an EXEC changes what is admitted with commands in flight */
+    INJECTED_NO_GATHER_BARRIER,    /* 34: INFO and DEBUG DIGEST do not wait for lent keys */
+    INJECTED_RETRY_AFTER_KILL,     /* 35: a retry starts after its client has been killed */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

@@ -121,7 +121,7 @@ void txn_global_begin(struct shard *shard, const struct request *request) {
     for (unsigned i = 0; i < txn->part_count; i++)
         shard_set_add(&txn->participants, i);
     static const struct scatter_gather_ops hold = {.collect = txn_global_hold, .finish = txn_global_on_held};
-    txn->holds_clients = request->multi != NULL && (request->multi->flags & CMD_ADMIN);
+    txn->holds_clients = request->multi != NULL && (request->multi->flags & CMD_ADMIN) && !INJECTED(NO_HOLD);
     if (txn->holds_clients)
         scatter_gather_start_silent(shard, &hold, txn);
     else

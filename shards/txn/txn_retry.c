@@ -12,6 +12,7 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/deferred.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
 #include "shards/suspend/client_pause.h"
@@ -73,10 +74,14 @@ void txn_retry(struct shard *shard, const struct request *request) {
 
 /* ---- on the coordinator ---- */
 
-/* Applies the permissions that the connection has now. EXEC is not refused, but each of its commands. */
+/* Applies the permissions that the connection has now, which are none after CLIENT KILL. EXEC is not refused, but each
+ * of its commands. */
 static bool admit_user(struct shard *shard, struct request *r) {
     struct buf error = {0};
-    bool is_allowed = acl_enforce_recheck(shard, r, &error);
+    bool is_killed = r->to.conn->close_reason == CONN_CLOSED_BY_KILL && !INJECTED(RETRY_AFTER_KILL);
+    if (is_killed)
+        buf_put_bytes(&error, reply_err_text(REPLY_ERR_UNBLOCKED));
+    bool is_allowed = !is_killed && acl_enforce_recheck(shard, r, &error);
     r->user = is_allowed ? r->to.conn->acl_user_id : CONN_USER_NONE;
     if (!is_allowed && r->multi == NULL)
         lock_wait_refuse(shard, r, buf_bytes(&error));

@@ -59,8 +59,10 @@ static void node_configure(struct config *config, const struct node_options *opt
     config->auto_aof_rewrite_percentage = 0;
     config->enable_debug_command = PROTECTED_ACTION_YES;
     config->repl_backlog_size = INT32_MAX;
+    struct buf error = {0};
+    must(config_put(config, CONFIG_save, BYTES_LIT(""), &error)); /* saving needs real threads and files */
     if (options->is_replica) {
-        struct buf address = {0}, error = {0};
+        struct buf address = {0};
         buf_printf(&address, "127.0.0.1 %d", NODE_PORT);
         must(config_put(config, CONFIG_replicaof, buf_bytes(&address), &error));
         buf_deinit(&address);
