@@ -15,7 +15,7 @@ NAMES = KEYS | {*VARIABLES[b"<channel>"][0], b"__redis__:invalidate", b""}  # a 
 MESSAGES = (b"message", b"pmessage", b"smessage")
 UNSUBSCRIBED = (b"unsubscribe", b"punsubscribe", b"sunsubscribe")
 VARYING_FIELDS = (b"id", b"modules", b"redirect", b"tracking-redir-broken", b"age-seconds", b"client-info", b"entry-id",
-                  b"timestamp-created", b"timestamp-last-updated")
+                  b"count", b"timestamp-created", b"timestamp-last-updated")
 CLIENT_FIELDS = re.compile(rb" ((?:name|db|sub|psub|ssub|user|resp|lib-name)=\S*)")
 # The runner itself sends CLIENT LIST and EVAL_RO, and a replica REPLCONF.
 INFO_FIELDS = re.compile(r"db\d+|cmdstat_(?!client\|list|eval_ro|replconf).*|errorstat_.*|(blocked|tracking|pubsub)_clients"
