@@ -54,6 +54,8 @@ bool write_check_is_stale(const struct shard *shard) {
            !atomic_load(&shard->server->is_link_up);
 }
 
+#define NO_REPLICAS "NOREPLICAS Not enough good replicas to write."
+
 bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf *error) {
     if ((flags & CMD_WRITE) && UNLIKELY(atomic_load(&shard->server->is_replica))) {
         if (shard->engine.config->replica_read_only)
@@ -62,8 +64,14 @@ bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf 
     }
     if (!(flags & CMD_WRITE) || write_check_has_replicas(shard))
         return true;
-    BUF_PUT_LIT(error, "NOREPLICAS Not enough good replicas to write.");
+    BUF_PUT_LIT(error, NO_REPLICAS);
     return false;
+}
+
+const char *write_check_find_late_refusal(const struct shard *shard) {
+    if (write_check_is_read_only(shard))
+        return reply_err_text(REPLY_ERR_READONLY).ptr;
+    return atomic_load(&shard->server->is_replica) || write_check_has_replicas(shard) ? NULL : NO_REPLICAS;
 }
 
 bool write_check(struct shard *shard, uint32_t flags, struct buf *error) {

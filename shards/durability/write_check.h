@@ -27,5 +27,9 @@ bool write_check_has_replicas(const struct shard *shard);
  * something new, which might come too late for the replication stream. */
 bool write_check_is_read_only(const struct shard *shard);
 
+/* The error line for a write that was admitted earlier and starts only now, if the role or min-replicas-to-write has
+ * come to forbid it; else NULL. The text is static. */
+const char *write_check_find_late_refusal(const struct shard *shard);
+
 /* True on a replica that must refuse reads too: its link is down and replica-serve-stale-data is no. */
 bool write_check_is_stale(const struct shard *shard);

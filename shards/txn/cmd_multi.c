@@ -162,21 +162,23 @@ static void exec_run_at(struct exec *x, struct multi_batch *batch) {
         engine_set_clock(x->engine, own_us);
 }
 
-/* A retry, or a transaction that has drained first, may begin after the server has become a replica. Scripts check
- * that themselves; other writes do not. */
-static bool exec_is_demoted(const struct exec *x, const struct multi_batch *batch) {
-    return (batch->retry_subject != 0 || (batch->flags & CMD_ADMIN)) && (batch->flags & CMD_WRITE) &&
-           !x->is_from_primary && write_check_is_read_only(x->host);
+/* A retry, or a transaction that has drained first, may begin after writes have been forbidden. Scripts check that
+ * themselves; other writes do not. Returns the error line, or NULL. */
+static const char *exec_find_refusal(const struct exec *x, const struct multi_batch *batch) {
+    bool is_late = batch->retry_subject != 0 || (batch->flags & CMD_ADMIN);
+    return is_late && (batch->flags & CMD_WRITE) && !x->is_from_primary
+               ? write_check_find_late_refusal(x->host)
+               : NULL;
 }
 
 /* EXEC. Frees the batch, unless it is a part or is retried. */
 void cmd_exec(struct exec *x) {
     struct multi_batch *batch = ((struct shard *)x->host)->current->multi;
+    const char *refusal = exec_find_refusal(x, batch);
     if (!exec_is_clean(x, batch))
         resp_null_array(x->out);
-    else if (exec_is_demoted(x, batch))
-        resp_errorf(x->out, "EXECABORT Transaction discarded because of: %s",
-                    reply_err_text(REPLY_ERR_READONLY).ptr);
+    else if (refusal)
+        resp_errorf(x->out, "EXECABORT Transaction discarded because of: %s", refusal);
     else if (batch->retry_subject != 0 && x->engines == NULL)
         exec_attempt(x, batch);
     else if (batch->clock_us != 0)

@@ -93,9 +93,10 @@ static bool admit_user(struct shard *shard, struct request *r) {
 static bool admit(struct shard *shard, struct request *r) {
     if (!admit_user(shard, r))
         return false;
-    if ((r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY) &&
-        write_check_is_read_only(shard)) {
-        lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_READONLY));
+    bool is_write = (r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY);
+    const char *refusal = is_write ? write_check_find_late_refusal(shard) : NULL;
+    if (refusal) {
+        lock_wait_refuse(shard, r, bytes_cstr(refusal));
         return false;
     }
     if (!(r->flags & REQUEST_ONE_KEY))
