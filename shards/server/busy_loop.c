@@ -206,6 +206,7 @@ static void run_iteration(struct shard *shard) {
     if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
         script_wait_poll(shard);
     client_pause_resume_held(shard);
+    conn_resume_due(shard);
     io_dispatch(shard->io);
     serve_aof(shard);
     outbox_wake(shard);

@@ -79,8 +79,7 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
 
 static bool event_loop_is_busy(const struct shard *shard) {
     return !link_is_empty(&shard->resume) || sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
-           !link_is_empty(&shard->global_txns->ready) ||
-           (!link_is_empty(&shard->retries) && shard->pause->hold_count == 0) ||
+           !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->retries) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
 

@@ -68,11 +68,9 @@ bool client_pause_holds(const struct shard *shard, const struct conn *conn) {
     return is_holding(shard) && !conn->is_exempt_from_pause;
 }
 
-/* Connections leave the list one by one: one may start a busy script, whose nested loop must find the others. */
 void client_pause_resume_held(struct shard *shard) {
-    while (conn_suspend_has_any(shard, SUSPEND_HOLD) && !is_holding(shard) &&
-           !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
-        conn_resume(conn_suspend_take(shard, SUSPEND_HOLD));
+    if (conn_suspend_has_any(shard, SUSPEND_HOLD) && !is_holding(shard))
+        conn_suspend_end_now(shard, SUSPEND_HOLD);
 }
 
 void client_pause_check(struct shard *shard) {

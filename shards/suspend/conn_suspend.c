@@ -32,15 +32,19 @@ void conn_resume_soon(struct conn *conn) {
         link_push_back(&shard->resume, &conn->paused_link);
 }
 
-/* A connection that returns to the list waits for the next call. */
+static unsigned count_list(const struct link *head) {
+    unsigned count = 0;
+    for (const struct link *node = head->next; node != head; node = node->next)
+        count++;
+    return count;
+}
+
+/* A connection that returns to the list waits for the next call. Connections leave it one by one: one may start a busy
+ * script, whose nested loop must find the others. */
 static void resume_list(struct shard *shard, struct link *list) {
     shard_assert_own_thread(shard);
-    if (LIKELY(link_is_empty(list)))
-        return;
-    struct link due;
-    link_init_head(&due);
-    link_move_all(&due, list);
-    for (struct link *node; (node = link_pop_front(&due)) != NULL;)
+    struct link *node;
+    for (unsigned left = count_list(list); left > 0 && (node = link_pop_front(list)) != NULL; left--)
         if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
             conn_resume(CONTAINER_OF(node, struct conn, paused_link));
 }
@@ -54,9 +58,5 @@ void conn_resume_due(struct shard *shard) {
 }
 
 unsigned conn_suspend_count(const struct shard *shard, enum suspend_reason reason) {
-    const struct link *head = &shard->suspend->waiting[reason];
-    unsigned count = 0;
-    for (const struct link *node = head->next; node != head; node = node->next)
-        count++;
-    return count;
+    return count_list(&shard->suspend->waiting[reason]);
 }

@@ -7,6 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support import stall
+from support.placement import client_on, keys_of
 from support.resp import Closed, Error, Status, encode
 from support.wait import wait_until
 
@@ -432,3 +434,16 @@ def test_a_stream_of_scripts_does_not_starve_script_kill(new_server):
             assert killer("SCRIPT", "KILL").code == "NOTBUSY"
         finally:
             is_done.set()
+
+
+def test_a_pipeline_that_was_waiting_for_a_reply_can_kill_a_script_on_its_shard(new_server):
+    """Redis 8.8 keeps serving every connection but the script's own."""
+    server = new_server(shards=2, args=THRESHOLD | stall.ARGS)
+    watchdog, script, other = (client_on(server, 0) for _ in range(3))
+    with stall.stalled(server, 1):
+        watchdog.send_raw(encode("GET", keys_of(1, 2)[0]) + encode("SCRIPT", "KILL"))
+        stall.settle(other)
+        script.send("EVAL", FOREVER, 0)
+        await_busy(other, "GET", keys_of(0, 2)[0])
+    assert (watchdog.reply(), watchdog.reply()) == (None, "OK")
+    assert "killed" in script.reply()

@@ -6,6 +6,7 @@ import threading
 
 import pytest
 
+from support import stall
 from support.placement import client_on, keys_of, shard_of
 from support.resp import Client, Closed, Error, encode, info_dict
 from support.wait import wait_until
@@ -163,10 +164,15 @@ def test_move_clients_no(start):
 @every_backend
 def test_a_client_that_arrives_at_a_busy_script_can_kill_it(start, backend):
     server = start(backend, **{"busy-reply-threshold": 1, "visiting": "no", "enable-debug-command": "yes"})
-    caller, client = client_on(server, 0), client_on(server, 0)
+    caller, client, admin = (client_on(server, 0) for _ in range(3))
     (home,), (busy,) = keys_of(0, SHARDS), keys_of(2, SHARDS)
-    caller.send_raw(encode("EVAL", "while true do end", 1, busy) + encode("DEBUG", "MOVE-CLIENT", client("CLIENT", "ID"), 2))
+    client_id = client("CLIENT", "ID")
+    with stall.stalled(server, 2):  # the connection follows the script into the inbox
+        caller.send("EVAL", "while true do end", 1, busy)
+        stall.settle(admin)
+        assert admin("DEBUG", "MOVE-CLIENT", client_id, 2) == "OK"
+        stall.settle(admin)
     wait_until(lambda: isinstance(client("GET", home), Error))  # shard 0 would still serve it
     assert client("SCRIPT", "KILL") == "OK"
-    assert "killed" in caller.reply() and caller.reply() == "OK"
+    assert "killed" in caller.reply()
     assert shard_of(client) == 2
