@@ -137,15 +137,9 @@ if(NOT BASALT_SANITIZE MATCHES thread)
     endforeach()
 endif()
 
-# Seeds that have found a rare fault. This one: an EXEC that had waited wrote despite min-replicas-to-write.
-if(NOT BASALT_SANITIZE MATCHES thread)
-    add_test(NAME sim/seed_100422 COMMAND sim_shards_sim 1 100422)
-    set_tests_properties(sim/seed_100422 PROPERTIES LABELS sim TIMEOUT 600)
-endif()
-
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(NOT BASALT_SANITIZE)
-    foreach(bug RANGE 1 35)
+    foreach(bug RANGE 1 36)
         set(program shards_sim)
         if(bug GREATER 5 AND bug LESS 10)
             set(program crash_sim)

@@ -141,11 +141,12 @@ static uint64_t shards_focus(uint64_t seed) {
         enum injected bug;
         unsigned period, first;
     } rows[] = {
-        {INJECTED_RETRY_IN_PAUSE, 40, 22},    {INJECTED_NO_POP_PROBE, 40, 32},
-        {INJECTED_MOVE_IN_GATHER, 20, 3},     {INJECTED_MOVE_IN_GLOBAL, 20, 3},
-        {INJECTED_MOVE_IN_FLIGHT, 20, 3},     {INJECTED_MOVE_LISTED_LATE, 20, 3},
-        {INJECTED_KEYLESS_OVERTAKES, 28, 7},  {INJECTED_NO_HOLD, 28, 14},
-        {INJECTED_NO_GATHER_BARRIER, 28, 21}, {INJECTED_RETRY_AFTER_KILL, 28, 14},
+        {INJECTED_RETRY_IN_PAUSE, 28, 14},   {INJECTED_LATE_WRITE, 28, 14},
+        {INJECTED_NO_POP_PROBE, 40, 32},     {INJECTED_MOVE_IN_GATHER, 20, 3},
+        {INJECTED_MOVE_IN_GLOBAL, 20, 3},    {INJECTED_MOVE_IN_FLIGHT, 20, 3},
+        {INJECTED_MOVE_LISTED_LATE, 20, 3},  {INJECTED_KEYLESS_OVERTAKES, 28, 7},
+        {INJECTED_NO_HOLD, 28, 14},          {INJECTED_NO_GATHER_BARRIER, 28, 21},
+        {INJECTED_RETRY_AFTER_KILL, 28, 14},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (rows[i].bug == injected_bugs_current())
