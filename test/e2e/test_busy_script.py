@@ -372,8 +372,10 @@ ANNOUNCED = "for i = 1, 1e7 do end redis.log(redis.LOG_WARNING, 'is running') "
 
 
 def start_forever(new_server, is_function=False, keys=("key",)):
+    """Returns the script's client and twelve others, the first of them on shard 2."""
     server = new_server(shards=4, args=LATE)
-    runner, *others = [server.client() for _ in range(13)]
+    runner, *others = [server.client() for _ in range(12)]
+    others.insert(0, client_on(server, 2))
     runner("FUNCTION", "LOAD", LIBRARY.replace("while", ANNOUNCED + "while"))
     runner.send(*(("FCALL", "forever") if is_function else ("EVAL", ANNOUNCED + FOREVER)), len(keys), *keys)
     await_log(server, "is running")
@@ -381,12 +383,10 @@ def start_forever(new_server, is_function=False, keys=("key",)):
 
 
 @pytest.mark.parametrize("family", ["SCRIPT", "FUNCTION"])
-def test_an_early_kill_waits_for_the_threshold_on_every_shard(new_server, family):
-    runner, others = start_forever(new_server, family == "FUNCTION")
-    for client in others[:4]:
-        client.send(family, "KILL")
+def test_an_early_kill_waits_for_the_threshold_on_another_shard(new_server, family):
+    runner, (killer, *_) = start_forever(new_server, family == "FUNCTION", keys_of(1, 4)[:1])
+    assert killer(family, "KILL") == "OK"
     assert "Script killed by user" in runner.reply()
-    assert "OK" in [client.reply() for client in others[:4]]
 
 
 def test_an_early_function_stats_shows_the_function(new_server):

@@ -40,10 +40,18 @@ def test_an_administrative_command_follows_the_transaction_before_it(server):
         assert client.pipeline("CONFIG GET maxmemory", "ACL USERS") == [[b"maxmemory", b"0"], [b"default"]]
 
 
-def test_a_later_command_is_admitted_after_the_transaction_that_changes_the_rules(server):
+@pytest.mark.parametrize("change, undo, code", [
+    ("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0", "NOREPLICAS"),
+    ("CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0", "OOM"),
+    ("ACL SETUSER default -@write", "ACL SETUSER default +@all", "NOPERM"),
+    ("REPLICAOF 127.0.0.1 1", "REPLICAOF NO ONE", "READONLY"),
+], ids=["min-replicas", "maxmemory", "ACL", "REPLICAOF"])
+def test_a_later_command_is_admitted_under_the_changed_rules(server, change, undo, code):
     client = server.client()
-    replies = client.pipeline("MULTI", "CONFIG SET min-replicas-to-write 1", "EXEC", f"SET {A} 1")
-    assert replies[-1].code == "NOREPLICAS"
+    writes = [f"SET {A} 1", f"SET {D} 1", f"MSET {B} 1 {C} 1"]
+    for form in (lambda line: [line], lambda line: ["MULTI", line, "EXEC"]):
+        assert [reply.split()[0] for reply in client.pipeline(*form(change), *writes)[-3:]] == [code] * 3
+        assert client.pipeline(*form(undo), *writes)[-3:] == ["OK"] * 3
 
 
 def test_replicaof_follows_a_script_that_writes(server):
@@ -52,8 +60,11 @@ def test_replicaof_follows_a_script_that_writes(server):
 
 
 def test_a_revoked_permission_does_not_reach_back_into_the_pipeline(server):
-    replies = server.client().pipeline("MULTI", f"SET {A} 1", f"RENAME {A} {B}", "EXEC", "ACL SETUSER default -set")
-    assert replies[-2:] == [["OK", "OK"], "OK"]
+    server.client().do("ACL SETUSER self on nopass ~* +@all")
+    for client in [server.client() for _ in range(4)] * ROUNDS:
+        client.pipeline("AUTH self x", "ACL SETUSER self +set")
+        replies = client.pipeline("MULTI", f"SET {A} 1", f"RENAME {A} {B}", "EXEC", "ACL SETUSER self -set")
+        assert replies[-2:] == [["OK", "OK"], "OK"]
 
 
 def test_info_and_digest_see_earlier_commands_and_no_later_ones(server):
