@@ -223,7 +223,7 @@ struct conn {
     struct buf sending;            /* passed to io; reusable after the next io_poll */
     uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply, or of its request */
     uint32_t in_flight;            /* references held by commands and messages */
-    uint64_t delay_until_position; /* output waits for the replies before this slot; 0: it is not waiting */
+    uint64_t delay_until_position; /* output waits for the replies before this one; 0: it is not waiting */
     int64_t delay_deadline_ns;     /* but no longer than this */
     bool is_socket_gone;
     bool is_detached; /* between conn_detach and conn_attach */

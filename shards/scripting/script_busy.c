@@ -283,7 +283,7 @@ static uint64_t busy_word_for_request(struct shard *shard, const struct request 
     return word;
 }
 
-/* Epoch markers are appended during a busy script (aof_epoch_handle_while_busy) unless earlier work is incomplete.
+/* Epoch markers are appended during a busy script (aof_epoch.c) unless earlier work is incomplete.
  * In that case the AOF soon counts as full, and writes are rejected instead of waiting. */
 static bool busy_would_stall(const struct shard *shard, const struct request *r) {
     return command_may_write(r->command) && aof_is_full(shard);
