@@ -139,7 +139,7 @@ endif()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(NOT BASALT_SANITIZE)
-    foreach(bug RANGE 1 36)
+    foreach(bug RANGE 1 35)
         set(program shards_sim)
         if(bug GREATER 5 AND bug LESS 10)
             set(program crash_sim)

@@ -9,7 +9,6 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/eviction.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 /* Applies to writes and also to PING, so that health checks notice the failure. */
@@ -72,8 +71,7 @@ bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf 
 const char *write_check_find_late_refusal(const struct shard *shard) {
     if (write_check_is_read_only(shard))
         return reply_err_text(REPLY_ERR_READONLY).ptr;
-    bool is_exempt = atomic_load(&shard->server->is_replica) || INJECTED(LATE_WRITE);
-    return is_exempt || write_check_has_replicas(shard) ? NULL : NO_REPLICAS;
+    return atomic_load(&shard->server->is_replica) || write_check_has_replicas(shard) ? NULL : NO_REPLICAS;
 }
 
 bool write_check(struct shard *shard, uint32_t flags, struct buf *error) {

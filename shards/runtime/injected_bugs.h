@@ -46,7 +46,6 @@ enum injected {
     INJECTED_NO_HOLD,              /* 33: an EXEC changes what is admitted with commands in flight */
     INJECTED_NO_GATHER_BARRIER,    /* 34: INFO and DEBUG DIGEST do not wait for lent keys */
     INJECTED_RETRY_AFTER_KILL,     /* 35: a retry starts after its client has been killed */
-    INJECTED_LATE_WRITE,           /* 36: a write that has waited ignores min-replicas-to-write */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

@@ -44,6 +44,7 @@ struct admin_options {
     unsigned clients;   /* raised to clients_min, lowered to ADMIN_CLIENTS_MAX */
     unsigned pipelines; /* per client */
     bool has_files;     /* the server can save snapshots, and this process can read them */
+    bool keeps_role;    /* do not demote the server, after which its replicas may need a full sync */
     FILE *why;          /* receives the description of the first anomaly */
 };
 

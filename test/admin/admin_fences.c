@@ -111,7 +111,10 @@ static void add_observation(struct admin_client *client, const struct fence *fen
 }
 
 static void raise_fence(struct admin_client *client, struct fenced *fenced) {
-    const struct fence *fence = fenced->fence = &fences[admin_pick(client, ADMIN_COUNT(fences))];
+    const struct fence *fence;
+    do
+        fence = fenced->fence = &fences[admin_pick(client, ADMIN_COUNT(fences))];
+    while (client->round->options.keeps_role && strstr(fence->raise, "REPLICAOF"));
     fenced->is_in_multi = admin_pick(client, 3) == 0;
     fenced->observations = 0;
     fenced->raised_count++;

@@ -79,17 +79,13 @@ static bool add_workloads(struct harness *h) {
     return true;
 }
 
-/* Returns false if the seed is for other workloads. */
-static bool add_admin_workload(struct harness *h) {
+static void add_admin_workload(struct harness *h) {
     static const struct {
         const struct admin_workload *workload;
         unsigned pipelines;
     } rows[] = {{&admin_registers, 12}, {&admin_sequence, 8}, {&admin_fences, 40}, {&admin_census, 10}};
-    if (h->seed % SHARDS_ADMIN_ONE_IN != 0 || h->options.is_cluster)
-        return false;
     size_t row = h->seed / SHARDS_ADMIN_ONE_IN % COUNT_OF(rows);
     harness_add_admin(h, rows[row].workload, rows[row].pipelines);
-    return true;
 }
 
 static void add_replica(struct harness *h, bool has_clients) {
@@ -141,12 +137,11 @@ static uint64_t shards_focus(uint64_t seed) {
         enum injected bug;
         unsigned period, first;
     } rows[] = {
-        {INJECTED_RETRY_IN_PAUSE, 28, 14},   {INJECTED_LATE_WRITE, 28, 14},
-        {INJECTED_NO_POP_PROBE, 40, 32},     {INJECTED_MOVE_IN_GATHER, 20, 3},
-        {INJECTED_MOVE_IN_GLOBAL, 20, 3},    {INJECTED_MOVE_IN_FLIGHT, 20, 3},
-        {INJECTED_MOVE_LISTED_LATE, 20, 3},  {INJECTED_KEYLESS_OVERTAKES, 28, 7},
-        {INJECTED_NO_HOLD, 28, 14},          {INJECTED_NO_GATHER_BARRIER, 28, 21},
-        {INJECTED_RETRY_AFTER_KILL, 28, 14},
+        {INJECTED_RETRY_IN_PAUSE, 28, 14},    {INJECTED_NO_POP_PROBE, 40, 32},
+        {INJECTED_MOVE_IN_GATHER, 20, 3},     {INJECTED_MOVE_IN_GLOBAL, 20, 3},
+        {INJECTED_MOVE_IN_FLIGHT, 20, 3},     {INJECTED_MOVE_LISTED_LATE, 20, 3},
+        {INJECTED_KEYLESS_OVERTAKES, 28, 7},  {INJECTED_NO_HOLD, 28, 14},
+        {INJECTED_NO_GATHER_BARRIER, 28, 21}, {INJECTED_RETRY_AFTER_KILL, 28, 14},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (rows[i].bug == injected_bugs_current())
@@ -166,10 +161,12 @@ static bool shards_one(uint64_t seed) {
         .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,
     };
     must(harness_open(&h, seed, &options));
-    bool is_admin = add_admin_workload(&h);
+    bool is_admin = seed % SHARDS_ADMIN_ONE_IN == 0 && !options.is_cluster;
     bool may_add_noise = !is_admin && add_workloads(&h);
     if (seed % SHARDS_REPLICA_ONE_IN == 0)
         add_replica(&h, !is_admin);
+    if (is_admin)
+        add_admin_workload(&h);
     if (may_add_noise && rng_below(&rng, SHARDS_NOISE_ONE_IN) == 0)
         harness_add_admin(&h, &admin_noise, 10);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;

@@ -51,6 +51,7 @@ static const struct workload workload_admin = {
 
 void harness_add_admin(struct harness *h, const struct admin_workload *workload, unsigned pipelines) {
     struct admin_options options = {.seed = h->seed, .pipelines = pipelines, .why = stdout};
+    options.keeps_role = h->replica.is_up; /* it cannot load a full sync */
     options.clients = workload->clients_min + (unsigned)rng_below(&h->rng, 3);
     struct admin_shared *shared = harness_add_clients(h, &workload_admin, options.clients, 1);
     if (shared)
