@@ -88,8 +88,9 @@ bool listeners_bind(struct server *server) {
     const struct config *config = server->config;
     bool ok = listeners_open_port(server, config->port, false) &&
               listeners_open_port(server, config->tls_port, true);
-    if (config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
-        ok = listeners_open_one(server, config->unixsocket, 0, false, NULL) && ok;
+    /* Opening replaces the socket file, which may belong to the server that has the port. */
+    if (ok && config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
+        ok = listeners_open_one(server, config->unixsocket, 0, false, NULL);
     return ok && (!config_main_port(config) || server->listeners->count != 0);
 }
 
@@ -124,10 +125,10 @@ void listeners_close(struct server *server) {
     for (unsigned i = 0; i < server->listeners->count; i++) {
         if (i < server->listeners->polled_count)
             io_listener_stop(server->shards[0]->io, &server->listeners->items[i].io);
+        if (server->listeners->items[i].is_unix)
+            unlink(server->config->unixsocket);
         listener_close(&server->listeners->items[i]);
     }
-    if (server->config->unixsocket && server->config->unixsocket[0])
-        unlink(server->config->unixsocket);
     server->listeners->count = server->listeners->polled_count = 0;
 }
 

@@ -113,9 +113,6 @@ static int main_serve(struct server *server) {
     server->supervisor = supervisor;
     if (supervisor == SUPERVISED_UPSTART)
         process_stop_for_upstart();
-    server->pid_path = process_pid_path(config, is_background);
-    if (server->pid_path)
-        process_write_pid(server->pid_path, &server->logger);
     banner_log_start(server);
     if (!config_main_port(config) && !(config->unixsocket && config->unixsocket[0])) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
@@ -123,7 +120,12 @@ static int main_serve(struct server *server) {
     }
     signals_block();
     /* Listening comes first: a launcher may connect as soon as it has started the process. */
-    int code = listeners_bind(server) ? main_run_shards(server) : 1;
+    bool is_bound = listeners_bind(server);
+    /* If the port is taken, the file may be that of the server which has it. */
+    server->pid_path = is_bound ? process_pid_path(config, is_background) : NULL;
+    if (server->pid_path)
+        process_write_pid(server->pid_path, &server->logger);
+    int code = is_bound ? main_run_shards(server) : 1;
     if (server->listeners->count != 0) /* shard 0 has not run */
         listeners_close(server);
     if (server->pid_path)

@@ -63,6 +63,20 @@ def test_pid_file_is_created_and_removed(new_server):
     assert not path.exists()
 
 
+@pytest.mark.parametrize("bind", (["127.0.0.1"], ["127.0.0.2", "127.0.0.1"]))
+def test_a_second_start_on_the_same_port_leaves_the_socket_and_pid_files(new_server, bind):
+    """Redis 8.8 (server.c, initListeners) also exits before it touches the socket file."""
+    files = {"unixsocket": "its.sock", "pidfile": "its.pid"}
+    server = new_server(shards=1, args=files)
+    command = [program_under_test(), "--port", str(server.port), "--bind", *bind, "--dir", str(server.data_dir)]
+    for name, value in files.items():
+        command += [f"--{name}", value]
+    inode = (server.data_dir / "its.sock").stat().st_ino
+    assert subprocess.run(command, capture_output=True, timeout=20).returncode == 1
+    assert (server.data_dir / "its.sock").stat().st_ino == inode
+    assert int((server.data_dir / "its.pid").read_text()) == server.process.pid
+
+
 @contextlib.contextmanager
 def daemonized(data_dir):
     """Runs a daemonized server and provides its process and a connection."""
