@@ -6,6 +6,7 @@
 #include "core/base/time_units.h"
 #include "net/conn_describe.h"
 #include "shards/memory/client_eviction.h"
+#include "shards/request/fanout_clock.h"
 #include "shards/runtime/server.h"
 
 bool output_limit_is_over(const struct config_output_limit *limit, size_t bytes, int64_t now_ms,
@@ -74,15 +75,25 @@ size_t output_limit_of_current(const struct resp_client *client) {
     return output_limit_hard_bytes(shard, shard->current->to.conn);
 }
 
-size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply,
-                                size_t begin) {
-    size_t bytes = reply->len == begin ? 0 : buf_span_size(buf_span_from(reply, begin));
-    if (LIKELY(bytes < BLOB_SHARE_MIN_BYTES))
+size_t output_limit_counted_bytes(struct buf_span reply, bool is_part) {
+    size_t bytes = buf_span_size(reply);
+    if (UNLIKELY(bytes >= BLOB_SHARE_MIN_BYTES) && is_part)
+        bytes -= fanout_clock_trailer_bytes(reply.text);
+    return bytes < BLOB_SHARE_MIN_BYTES ? 0 : bytes;
+}
+
+size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,
+                                bool is_part) {
+    size_t bytes = reply->len == begin ? 0 : output_limit_counted_bytes(buf_span_from(reply, begin), is_part);
+    if (LIKELY(bytes == 0))
         return 0;
     size_t total = bytes + atomic_fetch_add_explicit(&conn->undelivered_bytes, bytes, memory_order_relaxed);
     if (conn->host == &shard->host) /* not conn_output_bytes: during a visit the stream is another thread's */
         total += conn->waiting.bytes + buf_size(&conn->out) + conn->order.stored_bytes;
-    if (total > OUTPUT_LIMIT_EXEMPT_BYTES && total >= output_limit_hard_bytes(shard, conn))
-        buf_replace_with_gap(reply, begin, 0);
+    if (total <= OUTPUT_LIMIT_EXEMPT_BYTES || total < output_limit_hard_bytes(shard, conn))
+        return bytes;
+    if (is_part) /* the gap must count as much as the reply did */
+        buf_truncate(reply, reply->len - fanout_clock_trailer_bytes(buf_span_from(reply, begin).text));
+    buf_replace_with_gap(reply, begin, 0);
     return bytes;
 }

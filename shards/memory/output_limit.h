@@ -23,13 +23,17 @@ size_t output_limit_check_bytes(const struct config *config, bool requires_auth)
 /* conn_host.on_output_check: closes the connection and logs it if it is over its limit. On the connection's thread. */
 void output_limit_check(struct conn *conn);
 
-/* Counts the complete reply at offset `begin` in conn->undelivered_bytes if it has at least BLOB_SHARE_MIN_BYTES, and
+/* The size of a reply, or 0 if that is below BLOB_SHARE_MIN_BYTES. With `is_part` (REQUEST_IS_PART) it excludes the
+ * trailer, which the client never gets (fanout_clock.h). */
+size_t output_limit_counted_bytes(struct buf_span reply, bool is_part);
+
+/* Adds output_limit_counted_bytes of the complete reply at offset `begin` to conn->undelivered_bytes, and
  * replaces it by a gap (buf_ref.h) if that exceeds the hard limit or maxmemory-clients. Pass the result to
  * conn_note_delivered on delivery. `shard` has run the request and need not be the connection's.
  *
  * Invariant: the counter is the total of these results for undelivered replies. It publishes no other data. */
-size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply,
-                                size_t begin);
+size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,
+                                bool is_part);
 
 /* resp_client.limit_bytes of shard->reply_client. */
 size_t output_limit_of_current(const struct resp_client *client);

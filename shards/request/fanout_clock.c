@@ -22,6 +22,11 @@ struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock) 
     return bytes_of(reply.ptr, reply.len - CLOCK_TRAILER_BYTES - expiring_bytes);
 }
 
+size_t fanout_clock_trailer_bytes(struct bytes reply) {
+    struct fanout_clock clock;
+    return reply.len < CLOCK_TRAILER_BYTES ? 0 : reply.len - fanout_clock_split(reply, &clock).len;
+}
+
 static struct exec_expiring_key clock_entry(const struct fanout_clock *clock, uint32_t i) {
     struct exec_expiring_key expiring;
     memcpy(&expiring, clock->expiring + i * sizeof expiring, sizeof expiring);

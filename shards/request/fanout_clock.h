@@ -15,6 +15,9 @@
 /* Owner: appends the trailer to a part's reply. Takes what the part has collected. */
 void fanout_clock_append(struct exec_part *part, int64_t now_ms, struct buf *reply);
 
+/* The size of the trailer that ends a part's reply; 0 if a gap has replaced both (buf_ref.h). */
+size_t fanout_clock_trailer_bytes(struct bytes reply);
+
 /* A decoded trailer, which borrows from the reply. fanout_clock_split fills it and returns the RESP text. */
 struct fanout_clock {
     int64_t now_ms;

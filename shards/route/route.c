@@ -62,7 +62,7 @@ void route_reply(struct shard *shard, struct conn *conn, struct buf_span reply, 
 
 /* Like route_reply, for the reply in shard->scratch, which must not keep blobs alive afterwards. */
 static void route_reply_scratch(struct shard *shard, struct conn *conn, uint64_t lsn) {
-    conn_note_delivered(conn, output_limit_count_reply(shard, conn, &shard->scratch, 0));
+    conn_note_delivered(conn, output_limit_count_reply(shard, conn, &shard->scratch, 0, false));
     route_reply(shard, conn, buf_span_all(&shard->scratch), lsn);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
 }

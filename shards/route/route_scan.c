@@ -24,7 +24,7 @@ static void scan_arrive(struct shard *shard, struct message *message) {
         deferred_free(p); /* a copy waits for lent keys */
         return;
     }
-    p->undelivered_bytes = output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0);
+    p->undelivered_bytes = output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0, true);
     deferred_reply(shard, p);
 }
 

@@ -58,7 +58,8 @@ static bool batch_can_group(const struct shard *shard, const struct batch *batch
 /* Limits the reply at offset `begin` if it is large, and spares it further copies unless it has to be merged. */
 ATTR_NOINLINE static void batch_note_large_reply(const struct shard *shard, struct batch *batch,
                                                  const struct batch_item *item, size_t begin) {
-    size_t bytes = output_limit_count_reply(shard, item->to.conn, &batch->replies, begin);
+    size_t bytes =
+        output_limit_count_reply(shard, item->to.conn, &batch->replies, begin, item->flags & REQUEST_IS_PART);
     batch->has_large_replies = true;
     if (bytes != 0 && bytes == batch->replies.len - begin && item->to.fanout == NULL &&
         !(item->flags & REQUEST_FROM_PRIMARY))
@@ -75,8 +76,7 @@ ATTR_NOINLINE static void batch_deliver_large(struct shard *shard, const struct 
             continue;
         struct buf_span reply = buf_span_in(&batch->replies, bytes_of(text, result->reply_bytes));
         text += result->reply_bytes;
-        size_t bytes = buf_span_size(reply);
-        conn_note_delivered(item->to.conn, bytes < BLOB_SHARE_MIN_BYTES ? 0 : bytes);
+        conn_note_delivered(item->to.conn, output_limit_counted_bytes(reply, item->flags & REQUEST_IS_PART));
         reply_deliver(shard, &item->to, reply, batch->to, result->lsn);
     }
 }

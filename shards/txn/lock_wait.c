@@ -117,7 +117,8 @@ static void lock_wait_run(struct shard *shard, struct deferred *p) {
         deferred_free(p);
         return;
     }
-    p->undelivered_bytes = output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0);
+    p->undelivered_bytes =
+        output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0, p->request.flags & REQUEST_IS_PART);
     deferred_reply(shard, p);
 }
 

@@ -350,7 +350,7 @@ static void txn_run(struct shard *shard, struct txn_lend *txn) {
     if (newly_blocked)
         txn_attach_parts(txn, newly_blocked, true);
     publish_txn_end(shard, txn->request.publish);
-    txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0);
+    txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0, false);
     /* Invalidations leave the owners when the keys return, and must reach the client before any later reply. */
     bool wants_done = result == CALL_DONE && (aof_holds_replies(shard) || conn->can_receive_pushes);
     txn->pending = txn->lend_count; /* with wants_done: owners yet to report their LSN */

@@ -62,6 +62,19 @@ def test_a_single_reply_over_the_hard_limit_is_not_sent(server):
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 0 0") == "OK"
 
 
+def test_keys_with_a_ttl_do_not_make_a_reply_count_more(new_server):
+    """As in Redis 8.8 (networking.c, checkClientOutputBufferLimits), only what the client would receive counts."""
+    client = new_server(shards=2, args={"client-output-buffer-limit": "normal 200kb 0 0"}).client()
+    keys = list("abcdefgh")
+    for key in keys:
+        assert client("SET", key, "1", "EX", 10000) == "OK"
+    for _ in range(3):
+        assert client("EXISTS", *keys * 4000) == 32000
+        assert client("MGET", *keys * 3000) == [b"1"] * 24000
+    with pytest.raises(Closed):
+        client("MGET", *keys * 9000)
+
+
 def test_soft_output_limit_closes_after_its_duration(server):
     control = server.client()
     fill(control, "big", 1_000_000)
