@@ -90,8 +90,8 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
         return true;
     struct acl_call call = acl_enforce_call(shard, request);
     enum acl_verdict verdict = user ? acl_check(user, &call, &at) : ACL_DENIED_COMMAND;
-    if (verdict == ACL_ALLOWED) {
-        return !command_has(request->command, TRAIT_KEY_PATTERNS) ||
+    if (verdict == ACL_ALLOWED) { /* as in Redis, patterns are checked when the command runs */
+        return !command_has(request->command, TRAIT_KEY_PATTERNS) || request->context == ACL_CONTEXT_QUEUED ||
                acl_enforce_check_patterns(user, &call, error);
     }
     struct acl_denial denial = {

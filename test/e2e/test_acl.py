@@ -224,3 +224,12 @@ def test_invalid_user_definitions_fail_startup(new_server, args, text, why):
 def test_acl_load_requires_an_aclfile(admin):
     for word in ("LOAD", "SAVE"):
         assert "not configured to use an ACL file" in admin("ACL", word)
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_forbidden_sort_pattern_fails_inside_exec_without_aborting_it(new_server, shards):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=shards).client()
+    client.pipeline("ACL SETUSER u on nopass +@all ~l", "AUTH u any")
+    assert client.pipeline("MULTI", "RPUSH l 1", "SORT l BY w_*", "EXEC")[2:] \
+        == ["QUEUED", [1, "ERR BY option of SORT denied due to insufficient ACL permissions."]]
