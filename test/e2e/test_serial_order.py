@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support import stall
 from support.counts import counting
 from support.placement import client_on, keys_of
 from support.replication import DEBUG
@@ -217,3 +218,16 @@ def test_a_command_that_needs_no_order_costs_no_message_and_does_not_split_a_bat
     with counting(client) as counted:
         client.pipeline(*[f"SET {A} 1", line] * 10)
     assert (counted.messages, counted.global_stops) == (2, 0)
+
+
+def test_a_retried_transaction_obeys_a_limit_that_was_set_meanwhile(new_server):
+    server = new_server(shards=4, args=stall.ARGS)
+    client, admin, other = (client_on(server, 0) for _ in range(3))
+    client.pipeline("MULTI", f"SET {A} 1", ("EVAL", "return redis.call('GET', ARGV[1])", 0, B))
+    with stall.stalled(server, 1):  # the first attempt waits there
+        client.send("EXEC")
+        stall.settle(other)
+        admin.send("CONFIG", "SET", "min-replicas-to-write", 1)
+        stall.settle(other)
+    assert client.reply().startswith("EXECABORT Transaction discarded because of: NOREPLICAS")
+    assert (admin.reply(), admin("GET", A)) == ("OK", None)

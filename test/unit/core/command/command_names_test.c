@@ -50,7 +50,7 @@ Test(command_names, subcommands_follow_their_container) {
     struct command_names *names = command_names_new();
     cr_assert_str_eq(rename_to(names, "object", "thing"), "");
     cr_assert_eq(find(names, "thing", "Encoding")->id, COMMAND_OBJECT_ENCODING);
-    cr_assert_eq(find(names, "thing", "nosuch")->id, COMMAND_OBJECT);
+    cr_assert_null(find(names, "thing", "nosuch"));
     cr_assert_null(find(names, "object", "encoding"));
     command_names_free(names);
 }
