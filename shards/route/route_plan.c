@@ -187,10 +187,11 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
 /* Sends the request in this iteration's multicast. Its reply position is open. This may free its multi_batch. */
 static void start(struct shard *shard, struct planned *p, enum plan_method method) {
     struct request *r = p->request;
+    must(method != PLAN_ONE_SHARD);
     if ((method == PLAN_PUBLISHING || method == PLAN_LEND) && !shard_set_is_empty(&p->needs.subscribers))
         r->publish = publish_txn_new(&p->needs.subscribers);
     switch (method) {
-    case PLAN_ONE_SHARD: must(!"it needs no multicast"); break;
+    case PLAN_ONE_SHARD: break;
     case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
     case PLAN_FAN_OUT: fanout_split(shard, r, &p->keys); break;
     case PLAN_ONE_PHASE:

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { CYCLES_MAX = 5, CYCLE_STEPS_MAX = 40000 };
+enum { CYCLES_MAX = 5, CYCLE_STEPS_MAX = 40000, FAILED_FSYNC_EVERY = 8 };
 
 static void add_workloads(struct harness *h) {
     unsigned count = 0;
@@ -80,6 +80,33 @@ static bool restart(struct harness *h) {
     return is_up;
 }
 
+/* An fsync fails, the process ends, the next one continues the same files, and the power fails. Random faults rarely
+ * come in this order. */
+static void run_failed_fsync(struct harness *h) {
+    struct io_sim_faults *faults = io_sim_faults(h->sim, 0);
+    uint64_t breaks_at = rng_below(&h->rng, CYCLE_STEPS_MAX / 8);
+    h->is_disk_broken = true;
+    for (uint64_t i = 0; !h->has_failed && !h->sched.has_exited && !harness_is_done(h); i++) {
+        if (i == breaks_at)
+            faults->fail_fsyncs = 1;
+        else if (i > breaks_at && faults->fail_fsyncs == 0) /* before the server can repair anything */
+            break;
+        harness_step(h);
+    }
+    *io_sim_faults(h->sim, 0) = (struct io_sim_faults){0};
+    if (h->has_failed)
+        return;
+    struct node_options options = h->options;
+    harness_crash(h, false);
+    if (!harness_restart(h, &options))
+        return;
+    run_until_crash(h);
+    if (h->has_failed)
+        return;
+    harness_crash(h, true);
+    restart(h);
+}
+
 static bool run_seed(uint64_t seed) {
     static const unsigned step_ns[] = {1000, 20000, 500000};
     struct rng rng;
@@ -95,6 +122,8 @@ static bool run_seed(uint64_t seed) {
     must(harness_open(&h, seed, &options));
     h.step_ns_max = step_ns[rng_below(&rng, COUNT_OF(step_ns))];
     add_workloads(&h);
+    if (seed % FAILED_FSYNC_EVERY == 0)
+        run_failed_fsync(&h);
     unsigned cycles = 2 + (unsigned)rng_below(&rng, CYCLES_MAX - 1);
     for (unsigned generation = 1; generation < cycles && !h.has_failed; generation++) {
         run_until_crash(&h);
