@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "net/conn_describe.h"
+#include "shards/memory/output_limit.h"
 #include "shards/runtime/server.h"
 
 enum {
@@ -58,7 +59,8 @@ static void client_eviction_set(struct conn *conn, size_t bytes) {
 bool client_eviction_update_usage(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     size_t bytes = conn_memory(conn);
-    if (conn->close_asap)
+    if (conn->close_asap ||
+        output_limit_is_exceeded(shard, conn)) /* another shard would evict for it meanwhile */
         return false;
     bool is_new = bytes != conn->eviction_bytes;
     if (is_new)

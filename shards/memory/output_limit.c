@@ -82,6 +82,11 @@ size_t output_limit_counted_bytes(struct buf_span reply, bool is_part) {
     return bytes < BLOB_SHARE_MIN_BYTES ? 0 : bytes;
 }
 
+bool output_limit_is_exceeded(const struct shard *shard, const struct conn *conn) {
+    size_t bytes = conn_output_bytes(conn);
+    return bytes > OUTPUT_LIMIT_EXEMPT_BYTES && bytes >= output_limit_hard_bytes(shard, conn);
+}
+
 size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,
                                 bool is_part) {
     size_t bytes = reply->len == begin ? 0 : output_limit_counted_bytes(buf_span_from(reply, begin), is_part);

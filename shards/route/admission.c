@@ -136,12 +136,6 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     return command;
 }
 
-bool admission_check_role(struct shard *shard, const struct conn *conn, const struct command *command,
-                          struct buf *error) {
-    uint32_t redirected = conn->is_readonly ? CMD_WRITE : CMD_WRITE | CMD_READONLY;
-    return !(multi_flags(conn, command) & redirected) || !server_put_redirect(shard->server, error);
-}
-
 /* Command flags of a request and, for EXEC, of its queued commands. Those of a script depend on its own flags. */
 struct admission_flags {
     uint32_t of_any;
@@ -152,14 +146,25 @@ static struct admission_flags admission_find_flags(struct shard *shard, const st
                                                    const struct conn_request *request) {
     uint32_t own = scripting_command_flags(shard, request->command, request->argv);
     struct admission_flags flags = {own, own};
-    const struct multi_batch *queue =
-        conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
+    const struct multi_batch *queue = multi_executed(conn, request->command);
     for (unsigned i = 0; queue != NULL && i < queue->count; i++) {
         uint32_t queued = scripting_command_flags(shard, queue->items[i].command, queue->items[i].argv);
         flags.of_any |= queued;
         flags.of_all &= queued;
     }
     return flags;
+}
+
+/* Only a client that may read from a replica is served differently for a script that declares writes. */
+uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
+                                  const struct conn_request *request) {
+    return conn->is_readonly ? admission_find_flags(shard, conn, request).of_any
+                             : multi_flags(conn, request->command);
+}
+
+bool admission_check_role(struct shard *shard, const struct conn *conn, uint32_t flags, struct buf *error) {
+    uint32_t redirected = conn->is_readonly ? CMD_WRITE : CMD_WRITE | CMD_READONLY;
+    return !(flags & redirected) || !server_put_redirect(shard->server, error);
 }
 
 /* Applies write_check. Scripts are looked up only while some writes are refused. */
@@ -170,7 +175,7 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
         return write_check(shard, flags, error);
     if (write_check(shard, CMD_WRITE | CMD_DENYOOM, error))
         return true;
-    buf_truncate(error, 0);
+    buf_deinit(error);
     return write_check(shard, admission_find_flags(shard, conn, request).of_any, error);
 }
 

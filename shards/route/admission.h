@@ -23,7 +23,10 @@ bool admission_check_server(struct shard *shard, struct conn *conn, const struct
  * and RESET. */
 bool admission_check_subscriber(const struct conn *conn, const struct command *command, struct buf *error);
 
+/* The command flags that decide whether a request is redirected: those of everything that it will run. */
+uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
+                                  const struct conn_request *request);
+
 /* For a client with CLIENT CAPA redirect: a standalone replica refuses its writes, and its reads unless it has sent
  * READONLY, with REDIRECT and the primary's address. */
-bool admission_check_role(struct shard *shard, const struct conn *conn, const struct command *command,
-                          struct buf *error);
+bool admission_check_role(struct shard *shard, const struct conn *conn, uint32_t flags, struct buf *error);

@@ -402,12 +402,12 @@ static inline struct request route_request_of(const struct conn *conn, const str
 }
 
 /* Returns false after replying with a redirection. That of EXEC discards the transaction, but is no EXECABORT. */
-static bool route_admit_here(struct shard *shard, struct conn *conn, struct request *r) {
+static bool route_admit_here(struct shard *shard, struct conn *conn, struct request *r, uint32_t flags) {
     const struct multi_batch *queued = multi_executed(conn, r->command);
     struct buf error;
     buf_init(&error);
-    if (shard->slots || conn->is_shard_port ? slot_check_admit(shard, conn, r, queued, &error)
-                                            : admission_check_role(shard, conn, r->command, &error))
+    if (shard->slots || conn->is_shard_port ? slot_check_admit(shard, conn, r, queued, flags, &error)
+                                            : admission_check_role(shard, conn, flags, &error))
         return true;
     if (queued != NULL)
         (void)multi_discard(conn);
@@ -422,7 +422,7 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
     buf_init(&error);
     if (admission_check_client(shard, conn, parsed, &error)) {
         if (UNLIKELY(shard->slots || conn->is_shard_port || conn->follows_redirects) &&
-            !route_admit_here(shard, conn, r))
+            !route_admit_here(shard, conn, r, admission_redirect_flags(shard, conn, parsed)))
             return false;
         if (admission_check_server(shard, conn, parsed, &error))
             return true;

@@ -200,7 +200,13 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
         return false;
     }
     if (shard->scripting->is_full && !(run->flags & SCRIPT_ALLOW_OOM)) {
-        resp_err(out, REPLY_ERR_OOM);
+        /* Outside MULTI, Redis refuses it like any write, before it gets here. */
+        if (run->x->is_nested)
+            resp_errorf(
+                out,
+                "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
+        else
+            resp_err(out, REPLY_ERR_OOM);
         return false;
     }
     struct buf error = {0};

@@ -105,11 +105,11 @@ static bool admit_on_port(const struct shard *shard, const struct conn *conn, co
 }
 
 bool slot_check_admit(const struct shard *shard, const struct conn *conn, struct request *r,
-                      const struct multi_batch *queued, struct buf *error) {
+                      const struct multi_batch *queued, uint32_t flags, struct buf *error) {
     if (conn->is_shard_port)
         return admit_on_port(shard, conn, r, error);
     unsigned mode = mode_of(shard, conn);
-    struct check check = check_of(r->command, queued ? queued->flags : 0, mode);
+    struct check check = check_of(r->command, flags, mode);
     check.query.is_tls = conn->is_tls;
     check_add_keys(&check, r, queued);
     if (!check.has_key)

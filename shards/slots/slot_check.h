@@ -9,9 +9,9 @@
 #include "shards/slots/slots.h"
 
 /* On the coordinator, in cluster mode or on a shard port. Sets r->slot_check, or appends the error and returns false.
- * `queued` is the transaction if the request is EXEC, else NULL. */
+ * `queued` is the transaction if the request is EXEC, else NULL. `flags` are those of all that it will run. */
 bool slot_check_admit(const struct shard *shard, const struct conn *conn, struct request *r,
-                      const struct multi_batch *queued, struct buf *error);
+                      const struct multi_batch *queued, uint32_t flags, struct buf *error);
 
 /* False if the request can run without slot_check_allows and slot_stats_record. */
 static inline bool slot_check_is_needed(const struct shard *shard, const struct request *r) {

@@ -250,8 +250,8 @@ def test_lastsave_is_initially_the_start_time(server):
 def test_there_are_no_modules(client, server):
     """The replies are those of Redis 8.8.0 and Valkey 9.1.0 for a missing file."""
     assert client("MODULE", "LIST") == []
-    for line in "MODULE LOAD /no/such.so", "MODULE LOADEX /no/such.so ARGS a":
-        assert client.do(line) == "ERR Error loading the extension. Please check the server logs."
+    for reply in client.do("MODULE LOAD /no/such.so"), client.do("MODULE LOADEX /no/such.so ARGS a"):
+        assert reply == "ERR Error loading the extension. Please check the server logs."
     assert "does not support modules" in server.log()
     assert client("MODULE", "UNLOAD", "search") == "ERR Error unloading module: no such module with that name"
     assert "LIST" in client("MODULE", "HELP")

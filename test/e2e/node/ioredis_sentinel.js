@@ -6,7 +6,8 @@ const net = require("net");
 const Redis = require("ioredis");
 
 require("./program")("ioredis_sentinel", async (port) => {
-  const redis = new Redis({ sentinels: [{ host: "127.0.0.1", port }], name: "m", failoverDetector: true, maxRetriesPerRequest: null });
+  // No failoverDetector: if +switch-master arrives while ioredis is reconnecting, it rejects the waiting commands.
+  const redis = new Redis({ sentinels: [{ host: "127.0.0.1", port }], name: "m",  maxRetriesPerRequest: null });
   redis.on("error", () => {}); // connections are refused until the failover ends
   await redis.set("counter", 1);
   assert.equal(await redis.wait(1, 0), 1);
