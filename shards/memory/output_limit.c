@@ -83,8 +83,9 @@ size_t output_limit_counted_bytes(struct buf_span reply, bool is_part) {
 }
 
 bool output_limit_is_exceeded(const struct shard *shard, const struct conn *conn) {
+    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
     size_t bytes = conn_output_bytes(conn);
-    return bytes > OUTPUT_LIMIT_EXEMPT_BYTES && bytes >= output_limit_hard_bytes(shard, conn);
+    return hard_bytes != 0 && bytes > OUTPUT_LIMIT_EXEMPT_BYTES && bytes >= hard_bytes;
 }
 
 size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,

@@ -38,5 +38,5 @@ size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, st
 /* resp_client.limit_bytes of shard->reply_client. */
 size_t output_limit_of_current(const struct resp_client *client);
 
-/* True if the connection has more output than its hard limit, so that the next flush closes it. */
+/* True if the connection has more output than the hard client-output-buffer-limit, so that the next flush closes it. */
 bool output_limit_is_exceeded(const struct shard *shard, const struct conn *conn);

@@ -199,14 +199,9 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
         resp_error(out, BYTES_LIT("ERR Can not execute a script with write flag using *_ro command."));
         return false;
     }
+    shard->scripting->is_full &= !run->x->is_nested; /* as in Redis, admission has decided for all of EXEC */
     if (shard->scripting->is_full && !(run->flags & SCRIPT_ALLOW_OOM)) {
-        /* Outside MULTI, Redis refuses it like any write, before it gets here. */
-        if (run->x->is_nested)
-            resp_errorf(
-                out,
-                "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
-        else
-            resp_err(out, REPLY_ERR_OOM);
+        resp_err(out, REPLY_ERR_OOM);
         return false;
     }
     struct buf error = {0};

@@ -26,8 +26,9 @@ SHRINK_SECONDS_MAX = 60
 CONCURRENT_CONNECTIONS = 6
 CONCURRENT_ROUNDS = 12
 SLOW_SCRIPT = "for i = 1, 100000 do end"
+# Redis updates its out-of-memory state only while there is a limit.
 DEFAULTS = """CLIENT UNPAUSE; REPLICAOF NO ONE
-CONFIG SET maxmemory 0 maxmemory-policy noeviction min-replicas-to-write 0 notify-keyspace-events "" requirepass ""
+CONFIG SET maxmemory 100gb; CONFIG SET maxmemory 0 maxmemory-policy noeviction min-replicas-to-write 0 notify-keyspace-events "" requirepass ""
 CONFIG SET slowlog-max-len 9 maxmemory-samples 9 lfu-log-factor 9 hash-max-listpack-entries 9
 ACL DELUSER u v w; ACL LOG RESET; FLUSHALL; SCRIPT FLUSH; FUNCTION FLUSH""".replace("\n", "; ").split("; ")
 # Every shard has a copy of what these read.

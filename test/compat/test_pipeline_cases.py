@@ -21,7 +21,7 @@ CASES = {
     "a script with flags is refused like a write, also when it is queued":
         'CONFIG SET maxmemory 1; EVAL "#!lua\\nreturn 1" 0; MULTI; EVAL "#!lua\\nreturn 1" 0; EXEC; '
         'EVAL "#!lua flags=allow-oom\\nreturn 1" 0; EVAL "#!lua flags=no-writes\\nreturn 1" 0; EVAL "return 1" 0',
-    "a script with flags is refused as a script if memory has filled up inside MULTI":
+    "a script with flags runs if memory has filled up only inside MULTI":
         'MULTI; CONFIG SET maxmemory 1; EVAL "#!lua\\nreturn 1" 0; EXEC',
     "a replica does not queue a function that may write":
         "FUNCTION LOAD \"#!lua name=lib\\nredis.register_function('f', function() end)\"; REPLICAOF 127.0.0.1 1; MULTI; FCALL f 0; EXEC",
