@@ -56,6 +56,7 @@ void cmd_quit(struct exec *x) {
 
 void cmd_reset(struct exec *x) {
     struct conn *conn = x->conn;
+    conn->has_logged_out |= conn->is_authenticated;
     conn->db = 0;
     conn->proto = x->out->proto = 2;
     if (conn->reply_mode != CONN_REPLY_SKIP) /* that applies to RESET itself */

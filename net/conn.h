@@ -281,6 +281,7 @@ struct conn {
     uint32_t acl_user_id;        /* user ID for ACL checks; 0: unrestricted */
     bool can_receive_pushes;     /* it is subscribed or tracks keys */
     bool is_authenticated;
+    bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
     bool is_provisional;
     bool is_internal;      /* another cluster node; no ACL applies */
     char peer_node_id[41]; /* from its CLUSTER SYNCSLOTS CONF NODE-ID */

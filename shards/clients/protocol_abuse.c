@@ -5,6 +5,7 @@
 #include "net/conn_describe.h"
 #include "net/listener.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/stats.h"
 
 enum { PROTOCOL_ABUSE_ATTACK_PAUSE_MS = 60000, PROTOCOL_ABUSE_ACCEPT_PAUSE_MS = 10000 };
 
@@ -15,6 +16,7 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
     conn_describe_for_log(conn, shard->engine.config, &line);
     switch (what) {
     case CONN_ERROR_PROTOCOL:
+        stats_record_rejected(shard, NULL, BYTES_LIT("ERR Protocol error"));
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Protocol error (%s) from client: %.*s", detail,
                    (int)line.len, line.ptr);
         break;

@@ -45,7 +45,8 @@ void output_limit_check(struct conn *conn) {
     if (bytes <= OUTPUT_LIMIT_EXEMPT_BYTES || conn->is_internal ||
         (conn->client_class == CONFIG_CLASS_REPLICA && conn->reply_mode == CONN_REPLY_OFF))
         bytes = 0;
-    bool is_over_unauth_limit = !conn->is_authenticated && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
+    bool is_over_unauth_limit =
+        !conn->is_authenticated && !conn->has_logged_out && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
     if (!is_over_unauth_limit &&
         !output_limit_is_over(&config->client_output_buffer_limit.of[conn->client_class], bytes,
                               conn->host->now_ms, &conn->soft_limit_since_ms))

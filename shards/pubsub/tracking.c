@@ -248,17 +248,19 @@ static uint8_t tracking_flag_of(uint8_t mode, bool has_caching_flag) {
 uint8_t tracking_flag(struct conn *conn, const struct command *command) {
     uint8_t mode = conn->tracking;
     bool has_caching_flag = (mode & CONN_TRACKING_CACHING) != 0;
-    if (has_caching_flag && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI)
-        conn->tracking &= (uint8_t)~CONN_TRACKING_CACHING; /* CLIENT CACHING is for one command */
-    bool may_read =
-        tracking_is_read(command) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
+    bool is_exec = command->id == COMMAND_EXEC;
+    if (has_caching_flag && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI && !is_exec)
+        tracking_end_caching(conn);
+    bool may_read = tracking_is_read(command) || is_exec || command->group == GROUP_SCRIPTING;
     return may_read ? tracking_flag_of(mode, has_caching_flag) : 0;
 }
 
-uint8_t tracking_flag_in_exec(struct conn *conn) {
-    uint8_t mode = conn->tracking;
+uint8_t tracking_flag_in_exec(const struct conn *conn) {
+    return tracking_flag_of(conn->tracking, (conn->tracking & CONN_TRACKING_CACHING) != 0);
+}
+
+void tracking_end_caching(struct conn *conn) {
     conn->tracking &= (uint8_t)~CONN_TRACKING_CACHING;
-    return tracking_flag_of(mode, (mode & CONN_TRACKING_CACHING) != 0);
 }
 
 uint64_t tracking_reader(const struct request *r) {

@@ -48,11 +48,15 @@ static inline bool tracking_is_read(const struct command *command) {
            command->group != GROUP_SCRIPTING;
 }
 
-/* Returns REQUEST_TRACK if the keys read by this command must be tracked, else 0. Consumes CLIENT CACHING. */
+/* Returns REQUEST_TRACK if the keys read by this command must be tracked, else 0. Consumes CLIENT CACHING,
+ * unless the command is EXEC. */
 uint8_t tracking_flag(struct conn *conn, const struct command *command);
 
 /* The same for the rest of a transaction, after CLIENT TRACKING or CLIENT CACHING has run in it. */
-uint8_t tracking_flag_in_exec(struct conn *conn);
+uint8_t tracking_flag_in_exec(const struct conn *conn);
+
+/* CLIENT CACHING lasts for one command, or to the end of a transaction. */
+void tracking_end_caching(struct conn *conn);
 
 /* Records that `reader` has read a key of this shard. */
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash);

@@ -36,6 +36,7 @@ void multi_batch_add(struct multi_batch *batch, const struct command *command, i
     batch->items[batch->count++] = (struct multi_batch_item){.command = command, .argc = argc, .argv = copy};
     batch->bytes += mem_usable(copy);
     batch->flags |= command->flags;
+    batch->uses_conn |= command->scope == SCOPE_CONN;
     batch->is_ordered |= command_is_ordered(command);
     batch->publishes |= command->scope == SCOPE_SUBSCRIBERS;
     batch->subscribes |= command->scope == SCOPE_CONN && command->group == GROUP_PUBSUB;

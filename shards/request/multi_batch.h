@@ -31,6 +31,7 @@ struct multi_batch {
     size_t bytes;           /* memory of the arguments */
     uint32_t flags;         /* enum command_flag of all commands together */
 
+    bool uses_conn;  /* one has SCOPE_CONN, so later commands of the connection wait for EXEC */
     bool is_ordered; /* command_is_ordered for any of them */
 
     /* Set at EXEC. */

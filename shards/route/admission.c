@@ -12,6 +12,7 @@
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
+#include "shards/suspend/client_pause.h"
 #include "shards/txn/multi.h"
 
 enum { ADMISSION_QUOTE_MAX = 128 };
@@ -171,12 +172,15 @@ bool admission_check_role(struct shard *shard, const struct conn *conn, uint32_t
 static bool admission_write(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
     uint32_t flags = multi_flags(conn, request->command);
+    /* Nothing can be evicted during a pause. As in Redis, a write is judged when that has ended. */
+    uint32_t checked =
+        UNLIKELY(client_pause_applies(shard, conn, true)) ? ~(uint32_t)CMD_DENYOOM : UINT32_MAX;
     if (LIKELY(!(flags & CMD_MAY_WRITE)))
-        return write_check(shard, flags, error);
-    if (write_check(shard, CMD_WRITE | CMD_DENYOOM, error))
+        return write_check(shard, flags & checked, error);
+    if (write_check(shard, (CMD_WRITE | CMD_DENYOOM) & checked, error))
         return true;
     buf_deinit(error);
-    return write_check(shard, admission_find_flags(shard, conn, request).of_any, error);
+    return write_check(shard, admission_find_flags(shard, conn, request).of_any & checked, error);
 }
 
 /* Applies replica-serve-stale-data. */

@@ -3,6 +3,7 @@
 
 #include "shards/durability/aof_state.h"
 #include "shards/migration/migration.h"
+#include "shards/pubsub/tracking.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -11,6 +12,8 @@
 #include "shards/txn/multi.h"
 
 static void route_exec(struct shard *shard, struct conn *conn, struct request *r) {
+    if (!conn->is_queueing || multi_is_aborted(conn) || !multi_queued(conn)->uses_conn)
+        tracking_end_caching(conn); /* otherwise cmd_exec does */
     if (!conn->is_queueing) {
         route_fail(shard, conn, r->command, "ERR EXEC without MULTI");
         return;

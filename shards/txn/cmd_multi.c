@@ -185,6 +185,8 @@ void cmd_exec(struct exec *x) {
         exec_run_at(x, batch);
     else
         must(exec_run_items(x, batch)); /* guaranteed by route_plan.c */
+    if (batch->uses_conn)
+        tracking_end_caching(x->conn);
     if (x->part == NULL && !x->needs_retry)
         multi_batch_free(batch);
 }

@@ -144,6 +144,7 @@ def is_valid(pipelines):
         is_queuing = is_muted = False
         for args in (command.args for command in pipeline.commands):
             is_alone = NEVER_QUEUED & set(args) or (b"AUTH" in args and args[-2:] != (b"default", b"p"))
+            is_alone = is_alone or (len(args) == 1 and args[0].endswith(b"UNSUBSCRIBE"))  # in no fixed order, split between two replies
             if is_queuing and (is_alone or (is_muted and args[0].endswith(b"SUBSCRIBE"))):
                 return False
             is_muted |= args == (b"CLIENT", b"REPLY", b"OFF")

@@ -23,6 +23,12 @@ CASES = {
         'EVAL "#!lua flags=allow-oom\\nreturn 1" 0; EVAL "#!lua flags=no-writes\\nreturn 1" 0; EVAL "return 1" 0',
     "a script with flags runs if memory has filled up only inside MULTI":
         'MULTI; CONFIG SET maxmemory 1; EVAL "#!lua\\nreturn 1" 0; EXEC',
+    "CLIENT CACHING lasts to the end of a transaction":
+        "HELLO 3; MULTI; CLIENT TRACKING ON OPTIN; CLIENT CACHING YES; CLIENT CACHING NO; CLIENT TRACKINGINFO; GET a; EXEC; GET b; MSET a 1 b 1; "
+        "CLIENT CACHING YES; MULTI; CLIENT TRACKINGINFO; EXEC; CLIENT TRACKINGINFO",
+    "a protocol error is counted": "CONFIG SET requirepass p; RESET; MSET a 1 b 2 c 3 d 4 e 5 f 6 | AUTH p; INFO errorstats stats",
+    "memory is not checked during a pause": "CONFIG SET maxmemory 1; CLIENT PAUSE 60000 WRITE; SSUBSCRIBE news",
+    "RESET does not lose a large reply": "SETRANGE a 20000 x; CONFIG SET requirepass p; GET a; RESET",
     "a replica does not queue a function that may write":
         "FUNCTION LOAD \"#!lua name=lib\\nredis.register_function('f', function() end)\"; REPLICAOF 127.0.0.1 1; MULTI; FCALL f 0; EXEC",
     "a script is cached when EVAL runs, not when it is routed":
