@@ -126,6 +126,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         else if (!is_last_denied)
             end = nested_run(x, &call, x->out->buf);
         item->reply_bytes = x->out->buf->len - before;
+        if (batch->uses_conn) /* otherwise a SELECT pipelined after EXEC may have run already */
+            x->conn->db = db;
         if (x->conn && !is_last_denied)
             exec_note_tracking(x->conn, call.command, &request);
         if (x->conn && x->conn->acl_user_id != user_before) /* AUTH or ACL SETUSER: applies to the rest */
@@ -136,8 +138,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     shard->current = outer;
     if (UNLIKELY(x->out->errors != 0))
         exec_set_failures(x, is_last_denied); /* as in Redis, only the last command's error counts */
-    if (x->conn && db != x->db) /* otherwise a SELECT pipelined after EXEC may have run already */
-        x->conn->db = db;
+
     return end == NESTED_DONE;
 }
 

@@ -29,6 +29,7 @@ CASES = {
     "a protocol error is counted": "CONFIG SET requirepass p; RESET; MSET a 1 b 2 c 3 d 4 e 5 f 6 | AUTH p; INFO errorstats stats",
     "memory is not checked during a pause": "CONFIG SET maxmemory 1; CLIENT PAUSE 60000 WRITE; SSUBSCRIBE news",
     "RESET does not lose a large reply": "SETRANGE a 20000 x; CONFIG SET requirepass p; GET a; RESET",
+    "CLIENT INFO shows a SELECT of its transaction": "MULTI; SELECT 1; CLIENT INFO; EXEC",
     "a replica does not queue a function that may write":
         "FUNCTION LOAD \"#!lua name=lib\\nredis.register_function('f', function() end)\"; REPLICAOF 127.0.0.1 1; MULTI; FCALL f 0; EXEC",
     "a script is cached when EVAL runs, not when it is routed":
