@@ -71,7 +71,7 @@ def test_histories_are_consistent_beside_administrative_commands(history_program
 
 
 def test_administrative_workloads_accept_redis(history_program, new_server, seed):
-    """Without admin-fences: Redis 7.0 serves a blocked client that has lost its permission, which 8.8 does not."""
+    """Without admin-fences, which needs Redis 8.8."""
     server = new_server(program=REDIS, args=ADMIN_ARGS)
     for load in ADMIN_LOADS:
         if load != "admin-fences":
