@@ -182,14 +182,13 @@ bool reply_order_push(struct reply_order *ro, struct buf_span message, bool befo
         entry->is_pushed = entry->is_filled = true;
     }
     dcheck(entry->is_pushed != before_last);
-    ro->pushed_end = ro->next;
     reply_entry_store(entry, message);
     ro->stored_bytes += buf_span_size(message);
     return false;
 }
 
 bool reply_order_push_after(struct reply_order *ro, uint64_t position, struct buf_span message) {
-    if (position < ro->head || position >= ro->next || position + 1 < ro->pushed_end)
+    if (position < ro->head || position >= ro->next || position + 1 < ro->fence)
         return false;
     struct reply_entry *entry = reply_order_entry(ro, position);
     if (entry->is_pushed)
@@ -213,7 +212,7 @@ bool reply_order_mark_blocked(struct reply_order *ro, uint64_t position, struct 
     if (pushed != NULL) {
         ro->stored_bytes -= reply_entry_move(pushed, &text);
         ro->next--;
-        ro->pushed_end = ro->next;
+        ro->fence = ro->fence < ro->next ? ro->fence : ro->next;
     }
     bool grew = text.len != 0 && reply_order_push(ro, buf_span_all(&text), true, out);
     buf_deinit(&text);

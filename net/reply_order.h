@@ -8,7 +8,7 @@
  *
  * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command. One that
  * the connection's own command has caused directly follows that command's reply, as in Redis, unless it would overtake
- * another client's.
+ * another client's Pub/Sub message.
  *
  * Owned by the connection. The ring grows in powers of two and is bounded by the limit on commands in flight. All
  * data is RESP-encoded. */
@@ -45,8 +45,8 @@ struct reply_order {
     uint32_t cap;    /* power of two, or 0 */
     bool is_holding; /* a command is writing its reply: pushes go to `held` */
     size_t stored_bytes;
-    uint64_t pushed_end; /* no entry from this position on holds another client's push */
-    struct buf *held;    /* NULL: none */
+    uint64_t fence;   /* `next` at the last reply_order_fence */
+    struct buf *held; /* NULL: none */
 };
 
 void reply_order_init(struct reply_order *ro);
@@ -117,8 +117,13 @@ void reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply
 bool reply_order_push(struct reply_order *ro, struct buf_span message, bool before_last, struct buf *out);
 
 /* Copies a push message that the command in `position` has caused, to follow its reply. Returns false, and does
- * nothing, if that reply has left or another push is waiting behind it. */
+ * nothing, if that reply has left or a fence is behind it. */
 bool reply_order_push_after(struct reply_order *ro, uint64_t position, struct buf_span message) ATTR_MUST_USE;
+
+/* The pushes so far must not be overtaken by reply_order_push_after. */
+static inline void reply_order_fence(struct reply_order *ro) {
+    ro->fence = ro->next;
+}
 
 /* The last routed command, in `position`, has blocked: moves later pushes ahead of its reply. The position
  * need not be open yet. Returns true if `out` grew. */

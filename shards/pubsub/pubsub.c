@@ -260,7 +260,8 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
         if (UNLIKELY(shard->pubsub->skips_ports) && conn->is_shard_port)
             continue;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
-        shard_push(shard, conn, buf_span_all(text));
+        if (!shard_push(shard, conn, buf_span_all(text)))
+            reply_order_fence(&conn->order); /* all subscribers see one order */
     }
     buf_clear(text, PUBSUB_KEEP_BYTES);
 }

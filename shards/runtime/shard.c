@@ -101,12 +101,13 @@ struct push_cause shard_get_cause(const struct shard *shard) {
     return (struct push_cause){r->to.conn->id, r->to.position}; /* the ID is constant */
 }
 
-void shard_push(const struct shard *shard, struct conn *conn, struct buf_span message) {
+bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span message) {
     struct push_cause cause = shard_get_cause(shard);
     if (cause.conn_id == conn->id)
         conn_push_after(conn, cause.position, message);
     else
         conn_push_span(conn, message);
+    return cause.conn_id == conn->id;
 }
 
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg) {

@@ -158,8 +158,9 @@ static inline struct aof_reservation *shard_aof_reservation(const struct shard *
 /* The command that the shard is working for, if any. */
 struct push_cause shard_get_cause(const struct shard *shard);
 
-/* Queues a copy of a push message for one of the shard's connections; see conn_push_after. */
-void shard_push(const struct shard *shard, struct conn *conn, struct buf_span message);
+/* Queues a copy of a push message for one of the shard's connections; see conn_push_after. Returns true if the
+ * connection has caused it. */
+bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span message);
 
 /* engine_ops.find_arg_blob */
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg);

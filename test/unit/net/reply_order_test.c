@@ -192,14 +192,17 @@ Test(reply_order, a_push_follows_the_reply_of_the_command_that_caused_it) {
     scene_end(&s, "0aEbc2");
 }
 
-Test(reply_order, an_own_push_does_not_overtake_that_of_another_client) {
+Test(reply_order, an_own_push_overtakes_others_only_up_to_a_fence) {
     struct scene s;
     scene_begin(&s, 2);
+    reply_order_push(&s.ro, text("i"), false, &s.out);
+    cr_assert(reply_order_push_after(&s.ro, 0, text("a")));
     reply_order_push(&s.ro, text("p"), false, &s.out);
-    cr_assert_not(reply_order_push_after(&s.ro, 0, text("a")));
+    reply_order_fence(&s.ro);
+    cr_assert_not(reply_order_push_after(&s.ro, 0, text("b")));
     reply_order_fill(&s.ro, 0, text("0"), 0, &s.out);
     reply_order_fill(&s.ro, 1, text("1"), 0, &s.out);
-    scene_end(&s, "01p");
+    scene_end(&s, "0a1ip");
 }
 
 Test(reply_order, all_pushes_overtake_a_command_that_blocks) {
