@@ -240,7 +240,8 @@ struct channels_result {
 
 /* One shard reports a topic: its home or, for a shard port, the port's shard if it has subscribers there. */
 static bool is_reported(const struct shard *shard, const struct request *r, const struct topic *topic) {
-    return port_request_covers(r, shard->index) && (port_request_is(r) ? topic->count : topic->shards) != 0;
+    return port_request_covers(r, shard->index) &&
+           (port_request_is(r) ? topic->count != 0 : topic->shards > 0);
 }
 
 static void channels_collect(struct shard *shard, const void *input, void *result) {

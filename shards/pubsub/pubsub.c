@@ -1,7 +1,7 @@
 /* pubsub.c: the subscriptions of one shard's connections, and delivery to them.
  *
  *   I1  The subscriber index counts a topic for this shard exactly while it has local subscribers or pins.
- *   I2  A topic's home is notified, in order, when a shard gains its first subscriber and loses its last.
+ *   I2  A topic's home is notified when a shard gains its first subscriber and loses its last.
  *   I3  client_class is CONFIG_CLASS_PUBSUB exactly while the connection has a subscription.
  *   I4  is_announced is set only if the topic has been in the index continuously since all shards acknowledged it.
  *
@@ -55,10 +55,9 @@ void pubsub_deinit(struct pubsub *pubsub) {
 
 /* ---- topics of the whole server ---- */
 
-/* On the topic's home. */
+/* On the topic's home. Updates commute, because those of a global transaction overtake those in transit. */
 static void pubsub_count_shard(struct pubsub *pubsub, enum conn_topic_kind kind, struct topic *topic,
                                bool is_added) {
-    must(is_added || topic->shards != 0);
     if (is_added)
         pubsub->home_topics[kind] += topic->shards++ == 0;
     else
@@ -97,7 +96,10 @@ static void pubsub_set_registered(struct shard *shard, enum conn_topic_kind kind
                                .is_added = is_added,
                                .name_len = topic->name_len};
     memcpy(c->name, topic->name, topic->name_len);
-    shard_send(shard, home, &c->message); /* I2 */
+    if (shard->pubsub->is_global) /* its later commands read the home's count */
+        pubsub_on_topic_update(server->shards[home], &c->message);
+    else
+        shard_send(shard, home, &c->message); /* I2 */
 }
 
 /* ---- subscriptions ---- */

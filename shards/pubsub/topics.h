@@ -27,7 +27,7 @@ struct topic {
     uint32_t cap;
     uint32_t pins;     /* SUBSCRIBE commands in progress */
     bool is_announced; /* every shard sends its messages here */
-    uint32_t shards;   /* shards with subscribers; kept on the home shard only */
+    int32_t shards;    /* with subscribers; on the home only; negative while an update is in transit */
     uint32_t name_len;
     char name[];
 };

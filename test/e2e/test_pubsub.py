@@ -82,6 +82,21 @@ def test_patterns_and_channels(server, resp):
     assert all(isinstance(message, Push) == (resp == 3) for message in received)
 
 
+def test_a_transaction_sees_its_own_subscriptions(server):
+    """As in Redis 8.8, PUBSUB and INFO count what the earlier commands of the same EXEC subscribed to or left."""
+    client = server.client(3)
+    wait_until(lambda: client("PUBSUB", "NUMPAT") == 0 and client("PUBSUB", "CHANNELS") == [])
+    for name in (f"topic{i}" for i in range(16)):  # the names have different home shards
+        queries = [("PUBSUB", "NUMPAT"), ("PUBSUB", "CHANNELS"), ("INFO", "stats")]
+        commands = [("SUBSCRIBE", name), ("PSUBSCRIBE", name), *queries, ("UNSUBSCRIBE", name), ("PUNSUBSCRIBE", name), *queries]
+        assert client("MULTI") == "OK"
+        assert [client(*command) for command in commands] == ["QUEUED"] * len(commands)
+        replies = client("EXEC")
+        for (patterns, channels, stats), count in ((replies[2:5], 1), (replies[7:10], 0)):
+            assert (patterns, channels) == (count, [name.encode()] * count)
+            assert [info_dict(stats)[gauge] for gauge in ("pubsub_channels", "pubsub_patterns")] == [str(count)] * 2
+
+
 def test_client_list_and_info_show_subscriptions(server):
     client, observer = server.client(3), server.client()
     client.send("SUBSCRIBE", "a", "b")
