@@ -5,6 +5,7 @@ error in every state of a connection. Then the other connections send one, to co
 """
 
 import contextlib
+import ctypes
 import itertools
 import time
 import traceback
@@ -61,6 +62,11 @@ CONFIGURATIONS = [Configuration(shards, backend, *switches) for switches in iter
                   for backend in ("io_uring", "epoll") for shards in (1, 4, 16)]
 
 
+def clear_openssl_errors():
+    """Python 3.13 leaves a socket error in OpenSSL's queue and raises it again on the thread's other connections."""
+    ctypes.CDLL("libcrypto.so.3").ERR_clear_error()
+
+
 class Connection:
     """A connection of an episode, in the state of a new one."""
 
@@ -77,6 +83,7 @@ class Connection:
                 self.client.send_raw(data)
         except OSError:  # after another attempt, OpenSSL would also refuse to read the last replies
             self.can_send = False
+            clear_openssl_errors()
 
     def receive(self):
         """Returns the replies up to the marker's."""
@@ -87,6 +94,7 @@ class Connection:
         except TimeoutError:
             raise AssertionError(f"no reply after {replies[-3:]}") from None
         except (Closed, OSError):
+            clear_openssl_errors()
             self.is_closed = True
             replies.append(CLOSED)
         return replies
