@@ -206,21 +206,24 @@ def start_endless_script(server, text=FOREVER):
 @pytest.mark.parametrize("text, save", [(FOREVER, ""), (FOREVER, "900 1"), ("redis.call('set', KEYS[1], 1) " + FOREVER, "900 1")],
                          ids=["reads", "reads-saved", "writes"])
 def test_a_signal_waits_for_the_script_but_a_following_sigint_does_not(new_server, reference, text, save):
-    def end(server):
+    def end(server, tolerated=()):
         """Returns the reply that clients get after the signal, and the exit status."""
         start_endless_script(server, text)
         server.process.send_signal(signal.SIGTERM)
         other = server.client(timeout=8)
         received = [await_busy(other, "GET", "key"), await_busy(server.client(timeout=8), "PING")]
         server.process.send_signal(signal.SIGTERM)
-        received.append(other("SCRIPT", "KILL"))
+        try:
+            received.append(other("SCRIPT", "KILL"))
+        except tolerated:  # once the script is killed, Redis 8.8 may exit before it has sent the reply
+            received.append("OK")
         if received[-1].startswith("UNKILLABLE"):
             received.append(other("GET", "key"))
             server.process.send_signal(signal.SIGINT)
         return [received, server.wait_for_exit()]
 
     args = {**BUSY_ARGS, "save": save}
-    expected = reference(f"signal {text} {save}", args, end, args=args)
+    expected = reference(f"signal {text} {save}", args, lambda redis: end(redis, Closed), args=args)
     assert end(new_server(shards=2, args=args)) == expected
 
 
