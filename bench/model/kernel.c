@@ -219,6 +219,13 @@ static int64_t kernel_fresh_ns(const struct io *io) {
     return START_NS + machine.running->now / NS;
 }
 
+static int64_t kernel_fresh_wall_ms(const struct io *io) {
+    if (!machine.running)
+        return io->wall_ms;
+    machine_spend(machine.running, SPENT_WORK, COST_CLOCK);
+    return WALL_START_MS + machine.running->now / (1000 * US);
+}
+
 /* ---- listeners and streams ---- */
 
 enum err __wrap_listener_open_tcp(struct listener *listener, const char *address, int port, int backlog,
@@ -312,6 +319,7 @@ static const struct io_ops kernel_ops = {
     .dispatch = kernel_dispatch,
     .wake = kernel_wake,
     .fresh_ns = kernel_fresh_ns,
+    .fresh_wall_ms = kernel_fresh_wall_ms,
     .listener_start = kernel_listener_start,
     .stream_start = kernel_stream_start,
     .stream_pause = kernel_stream_pause,

@@ -25,8 +25,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#define WALL_READ_EVERY_NS ((int64_t)50 * NS_PER_MS)
-
 /* ---- opening ---- */
 
 void io__set_why(const struct io_options *options, const char *format, ...) {
@@ -44,7 +42,7 @@ void io__init(struct io *io, const struct io_ops *ops) {
     io->tls = NULL;
     io->iteration = 1;
     io->syscalls = 0;
-    io->now_ns = io->wall_ms = io->wall_read_ns = io->wall_read_ms = 0;
+    io->now_ns = io->wall_ms = 0;
 }
 
 static enum err open_backend(const struct io_options *options, struct io **io_out) {
@@ -105,16 +103,14 @@ bool io__process_cpus(cpu_set_t *cpus) {
     return sched_getaffinity(getpid(), sizeof *cpus, cpus) == 0; /* the main thread is never pinned */
 }
 
+int64_t io__real_wall_ms(const struct io *io) {
+    (void)io;
+    return read_clock_ns(CLOCK_REALTIME) / NS_PER_MS;
+}
+
 void io__update_clock(struct io *io) {
-    int64_t now = io__monotonic_ns();
-    io->now_ns = now;
-    if (io->wall_read_ns == 0 || now - io->wall_read_ns > WALL_READ_EVERY_NS) {
-        int64_t wall_ns = read_clock_ns(CLOCK_REALTIME);
-        io->wall_read_ms = wall_ns / NS_PER_MS;
-        /* Counted from the last whole millisecond, so that wall_ms changes when the real clock's does. */
-        io->wall_read_ns = now - wall_ns % NS_PER_MS;
-    }
-    io->wall_ms = io->wall_read_ms + (now - io->wall_read_ns) / NS_PER_MS;
+    io->now_ns = io__monotonic_ns();
+    io->wall_ms = io__real_wall_ms(io);
 }
 
 int64_t io_now_ns(const struct io *io) {
@@ -127,6 +123,10 @@ int64_t io_wall_ms(const struct io *io) {
 
 int64_t io_fresh_ns(const struct io *io) {
     return io->ops->fresh_ns(io);
+}
+
+int64_t io_fresh_wall_ms(const struct io *io) {
+    return io->ops->fresh_wall_ms(io);
 }
 
 uint64_t io_syscalls(const struct io *io) {

@@ -18,6 +18,7 @@ struct io_ops {
     void (*trim)(struct io *io); /* may be NULL */
     void (*wake)(struct io *io);
     int64_t (*fresh_ns)(const struct io *io);
+    int64_t (*fresh_wall_ms)(const struct io *io);
     enum err (*listener_start)(struct io *io, struct io_listener *listener);
     void (*listener_stop)(struct io *io, struct io_listener *listener);
     enum err (*stream_start)(struct io *io, struct io_stream *stream);
@@ -37,8 +38,6 @@ struct io {
     uint64_t syscalls;
     int64_t now_ns;                   /* monotonic clock of the last poll */
     int64_t wall_ms;                  /* wall clock of the last poll */
-    int64_t wall_read_ns;             /* monotonic time of the last wall clock reading */
-    int64_t wall_read_ms;             /* value of that reading */
     _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
 };
 
@@ -79,6 +78,9 @@ enum err io_sim__open(const struct io_options *options, struct io **io_out);
 
 /* Initializes the common fields. */
 void io__init(struct io *io, const struct io_ops *ops);
+
+/* The fresh_wall_ms of the backends that use the kernel. */
+int64_t io__real_wall_ms(const struct io *io);
 
 /* Refreshes the cached clocks. */
 void io__update_clock(struct io *io);

@@ -398,6 +398,7 @@ static const struct io_ops epoll_ops = {
     .trim = epoll_trim,
     .wake = epoll_wake,
     .fresh_ns = epoll_fresh_ns,
+    .fresh_wall_ms = io__real_wall_ms,
     .listener_start = epoll_listener_start,
     .listener_stop = epoll_listener_stop,
     .stream_start = epoll_stream_start,

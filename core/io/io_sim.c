@@ -294,10 +294,14 @@ static void poll_files(struct sim_io *s) {
     }
 }
 
+static int64_t sim_fresh_wall_ms(const struct io *io) {
+    const struct io_sim *sim = sim_io_of(io)->sim;
+    return sim->options.wall_start_ms + sim->wall_jump_ms + (sim->now_ns - START_NS) / NS_PER_MS;
+}
+
 static void update_clock(struct sim_io *s) {
     s->base.now_ns = s->sim->now_ns;
-    s->base.wall_ms =
-        s->sim->options.wall_start_ms + s->sim->wall_jump_ms + (s->sim->now_ns - START_NS) / NS_PER_MS;
+    s->base.wall_ms = sim_fresh_wall_ms(&s->base);
 }
 
 static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
@@ -454,6 +458,7 @@ static const struct io_ops sim_ops = {
     .dispatch = sim_dispatch,
     .wake = sim_wake,
     .fresh_ns = sim_fresh_ns,
+    .fresh_wall_ms = sim_fresh_wall_ms,
     .listener_start = sim_listener_start,
     .listener_stop = sim_listener_stop,
     .stream_start = sim_stream_start,

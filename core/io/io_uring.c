@@ -194,6 +194,7 @@ static const struct io_ops uring_ops = {
     .trim = uring_trim,
     .wake = uring_wake,
     .fresh_ns = uring_fresh_ns,
+    .fresh_wall_ms = io__real_wall_ms,
     .listener_start = uring_listener_start,
     .listener_stop = uring_listener_stop,
     .stream_start = uring_stream_start,

@@ -57,6 +57,14 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
     shard->running = outer_running;
 }
 
+/* A message can be newer than the last poll, by however long this thread was busy or without a CPU. Its command must
+ * not run at a time before the client sent it: a lock would expire early, or an expired key be returned. */
+static void shard_catch_up_clock(struct shard *shard) {
+    int64_t wall_ms = io_fresh_wall_ms(shard->io);
+    if (wall_ms != shard->engine.now_ms)
+        shard_set_clock(shard, wall_ms * US_PER_MS);
+}
+
 bool shard_run_inbox(struct shard *shard) {
     shard_assert_baton(shard);
     bool has_run = false;
@@ -65,6 +73,7 @@ bool shard_run_inbox(struct shard *shard) {
         if (!oldest)
             return has_run;
         has_run = true;
+        shard_catch_up_clock(shard);
         shard_run_messages(shard, oldest);
     } while (UNLIKELY(shard->sequencer.requeued != NULL));
     return true;

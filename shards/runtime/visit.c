@@ -35,7 +35,6 @@ void visit_finish(struct shard *shard, struct shard *target) {
 static void visit_act(struct shard *shard, struct shard *target) {
     shard->counters.visits++;
     struct heap *outer = mem_use_heap(target->engine.heap);
-    shard_set_clock(target, shard->engine.now_us);
     shard_run_inbox(target);
     heap_collect(target->engine.heap);
     visit_finish(shard, target);

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from support.placement import client_on, keys_of
 from support.resp import info_dict
 from support.server import tool
 from support.wait import wait_until
@@ -45,21 +46,39 @@ def persistence_info(client):
     return info_dict(client("INFO", "persistence"))
 
 
-def wait_for_clock(client, about):
-    wait_until(lambda: abs(int(client("TIME")[0]) - about) < DAY / 2)
+@pytest.mark.parametrize("shards", [1, 4])
+def test_the_next_command_sees_a_clock_step(new_server, set_clock, shards):
+    """As in Redis 8.8, which reads the clock for each command."""
+    client = new_server(shards=shards).client()
+    for day in range(1, 21):
+        assert client("SET", day, 0, "EX", 3600) == "OK"
+        set_clock(day * DAY)
+        assert client("GET", day) is None
+
+
+def test_a_command_that_waited_for_a_busy_shard_runs_at_the_current_time(new_server, set_clock):
+    """The step stands for any time that passes between a shard's poll and its inbox, such as a wait for a CPU."""
+    server = new_server(shards=2)
+    reader, sleeper = client_on(server, 0), client_on(server, 1)
+    (key,) = keys_of(1, 2)
+    for day in (1, 2, 3):
+        assert reader("SET", key, 0, "EX", 3600) == "OK"
+        sleeper.send("EVAL", "for i = 1, 3e7 do end", 1, key)
+        time.sleep(0.02)  # makes it likely that the script is running; the result is the same if it is not
+        set_clock(day * DAY)
+        assert reader("GET", key) is None
+        assert sleeper.read() is None
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 def test_aof_is_unaffected_by_clock_steps(new_server, set_clock, policy):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": policy})
     client = server.client()
-    now = int(time.time())
     assert client("MSET", "forever", 0, "n", 0) == "OK"
     assert client("SET", "hour", 0, "EX", 3600) == client("SET", "month", 0, "EX", 30 * DAY) == "OK"
     ends = client("EXPIRETIME", "month")
     for number, days in enumerate((1, -1, 2, 0), 1):
         set_clock(days * DAY)
-        wait_for_clock(client, now + days * DAY)
         assert client("INCR", "n") == number
         assert client("WAITAOF", 1, 0, 0) == [1, 0]
         assert client("MGET", "forever", "hour", "month") == [b"0", None, b"0"]
@@ -78,7 +97,6 @@ def test_save_points_trigger_after_a_backward_clock_step(new_server, set_clock):
     server = new_server(shards=2, args={"save": "1 1"})
     client = server.client()
     set_clock(-DAY)
-    wait_for_clock(client, time.time() - DAY)
     assert client("SET", "a", 1) == "OK"
     wait_until(lambda: persistence_info(client)["rdb_changes_since_last_save"] == "0")
     server.kill()

@@ -3,6 +3,7 @@
 #include "shards/blocking/wait_queue.h"
 
 #include "core/base/mem.h"
+#include "core/io/io_backend.h"
 #include "shards/blocking/blocking.h"
 #include "shards/request/key_list.h"
 #include "shards/route/route.h"
@@ -33,6 +34,7 @@ struct model {
     struct config *config;
     struct server *server;
     struct rng rng;
+    struct io clock; /* the shards' I/O, which only tells now_ms */
     int64_t now_ms;
     uint64_t step;
     int items[KEYS][ITEMS_MAX];
@@ -40,9 +42,14 @@ struct model {
     struct model_client clients[CLIENTS];
 };
 
+static int64_t read_clock(const struct io *io) {
+    return CONTAINER_OF(io, struct model, clock)->now_ms;
+}
+
 static void begin(struct model *t, int shards, uint64_t seed) {
     char why[256] = "";
-    *t = (struct model){.now_ms = START_MS};
+    static const struct io_ops clock_ops = {.fresh_wall_ms = read_clock};
+    *t = (struct model){.now_ms = START_MS, .clock.ops = &clock_ops};
     rng_init(&t->rng, seed);
     t->config = mem_zalloc(sizeof *t->config);
     config_init_defaults(t->config);
@@ -52,6 +59,7 @@ static void begin(struct model *t, int shards, uint64_t seed) {
     t->server->logger = (struct logger){.fd = -1};
     for (int i = 0; i < shards; i++) {
         server_set_up_shard(t->server->shards[i]);
+        t->server->shards[i]->io = &t->clock;
         engine_set_clock(&t->server->shards[i]->engine, t->now_ms * 1000);
         blocking_set_clock(t->server->shards[i], t->now_ms);
     }
@@ -68,6 +76,8 @@ static void end(struct model *t) {
         buf_deinit(&t->clients[i].conn.out);
         reply_order_deinit(&t->clients[i].conn.order);
     }
+    for (unsigned i = 0; i < t->server->shard_count; i++)
+        t->server->shards[i]->io = NULL;
     server_free(t->server);
     config_deinit(t->config);
     mem_free(t->config);
