@@ -142,8 +142,10 @@ static void leave_primary(struct gossip_node *node) {
 }
 
 void gossip_node_make_primary(struct gossip *g, struct gossip_node *node) {
-    if (node->primary)
+    if (node->primary) {
         node->flags |= NODE_WANTS_REPLICAS;
+        node->promoted_ms = g->now_ms;
+    }
     leave_primary(node);
     gossip_node_set_flags(g, node, NODE_PRIMARY | NODE_REPLICA, NODE_PRIMARY);
 }

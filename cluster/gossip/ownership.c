@@ -134,10 +134,20 @@ static void on_replica(struct gossip *g, struct gossip_node *sender, const struc
     gossip_node_make_replica(g, sender, primary);
 }
 
+/* A packet can be overtaken on the other link or by an UPDATE, and would then undo a promotion. One from during the
+ * election has the winning epoch already, but still the replaced primary's claim. A node that has since given up its
+ * slots by hand may say the same, so it is believed after the node timeout. */
+static bool is_overtaken(const struct gossip *g, const struct gossip_node *sender,
+                         const struct bus_packet *packet) {
+    if (packet->current_epoch < sender->seen_epoch || packet->current_epoch < sender->config_epoch)
+        return true;
+    return packet->primary[0] && sender->slot_count != 0 && packet->claim.epoch < sender->config_epoch &&
+           sender->promoted_ms != 0 && g->now_ms - sender->promoted_ms <= g->settings.timeout_ms;
+}
+
 void gossip_ownership_on_heartbeat(struct gossip *g, struct gossip_node *sender,
                                    const struct bus_packet *packet) {
-    /* A packet can be overtaken on the other link or by an UPDATE, and would then undo a promotion. */
-    if (packet->current_epoch < sender->seen_epoch || packet->current_epoch < sender->config_epoch)
+    if (is_overtaken(g, sender, packet))
         return;
     sender->seen_epoch = packet->current_epoch;
     if (packet->primary[0])

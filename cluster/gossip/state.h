@@ -52,6 +52,7 @@ struct gossip_node {
     struct link replicas, sibling;
     struct slot_set *slots; /* NULL until it has owned one */
     uint64_t config_epoch;
+    int64_t promoted_ms; /* when we learned that it is no longer a replica */
     uint64_t seen_epoch; /* the highest current epoch that it has sent */
     int64_t offset;
 

@@ -19,7 +19,8 @@ from support.wait import wait_until
 
 PEERS = [REDIS, *NEWER_PEERS]
 BASALT_AND_REDIS_8 = [None, *(path for path in NEWER_PEERS if Path(path).name == "redis-server")]
-VOTE, MANUAL_START = 6, 8  # packet types
+PING, VOTE, MANUAL_START = 0, 6, 8  # packet types
+REPLICA_FLAG = 2
 KEY = "bar"  # in slot 5061, which the first of up to three primaries owns
 
 
@@ -311,6 +312,24 @@ def test_a_malformed_packet_closes_only_its_link(new_server):
         good.sendall(packet(kind=77) + packet())
         assert good.makefile("rb").read(2256)[40:80] == node.id.encode()
     assert list(node.nodes()) == [node.id]
+
+
+def test_a_heartbeat_from_during_an_election_does_not_undo_it(new_server):
+    """The late heartbeat has the winning epoch, an older claim and a replica's role. Redis 8.8 unassigns the slots."""
+    old, new = create_cluster(new_server, 1, 1)
+    old_epoch = old.nodes()[old.id].epoch
+    assert new("CLUSTER", "FAILOVER") == "OK"
+    wait_until(lambda: old.follows(new))
+    late = struct.pack(">4sIHHHHQQ8x40s2048s40s80xHH4x", b"RCmb", 2256, 1, new.server.port, PING, 0, new.nodes()[new.id].epoch,
+                       old_epoch, new.id.encode(), b"\xff" * 2048, b"a" * 40, new.bus_port, REPLICA_FLAG)
+    os.kill(new.server.process.pid, signal.SIGSTOP)  # its next heartbeat would repair the damage
+    try:
+        with socket.create_connection(("127.0.0.1", old.bus_port), timeout=30) as link:
+            link.sendall(late)
+            assert link.makefile("rb").read(2256)[40:80] == old.id.encode()
+        assert old.nodes()[new.id].slots == ["0-16383"]
+    finally:
+        os.kill(new.server.process.pid, signal.SIGCONT)
 
 
 def test_a_locked_or_damaged_file_stops_the_start(new_server):

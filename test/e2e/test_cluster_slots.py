@@ -135,7 +135,8 @@ def test_a_failover_ends_the_subscriptions_to_shard_channels(new_server, program
     assert replica("CLUSTER", "FAILOVER") == "OK"
     assert [client.read() for client in subscribers] == [[b"sunsubscribe", b"b", 0]] * 2
     wait_until(lambda: primary.follows(replica))
-    wait_for_agreement(nodes)
+    if program:  # Redis believes a heartbeat that was overtaken; see test_cluster_bus.py
+        wait_for_agreement(nodes)
     assert [node("SPUBLISH", "b", "m") for node in nodes] == [0, 0]
 
 
