@@ -189,9 +189,12 @@ void conn_push_span(struct conn *conn, struct buf_span message) {
 
 void conn_push_after(struct conn *conn, uint64_t position, struct buf_span message) {
     bool is_blocked = conn->blocked_client != NULL && position + 1 == conn->order.next;
-    if (conn->close_asap || (is_blocked && !conn->is_served) ||
-        !reply_order_push_after(&conn->order, position, message))
-        conn_push_span(conn, message);
+    if (!conn->close_asap && (!is_blocked || conn->is_served) &&
+        reply_order_push_after(&conn->order, position, message))
+        return;
+    conn_push_span(conn, message);
+    if (!conn->order.is_holding) /* the pushes of later commands must stay behind this one */
+        reply_order_fence(&conn->order);
 }
 
 void conn_push_held(struct conn *conn) {

@@ -8,7 +8,7 @@
  *
  * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command. One that
  * the connection's own command has caused directly follows that command's reply, as in Redis, unless it would overtake
- * another client's Pub/Sub message.
+ * another client's Pub/Sub message, or an own push that had to wait.
  *
  * Owned by the connection. The ring grows in powers of two and is bounded by the limit on commands in flight. All
  * data is RESP-encoded. */

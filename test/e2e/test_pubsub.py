@@ -4,6 +4,8 @@ import threading
 
 import pytest
 
+from support import stall
+from support.placement import client_on, keys_of
 from support.resp import Error, Push, encode, info_dict
 from support.wait import wait_until
 
@@ -133,6 +135,24 @@ def test_a_publisher_receives_its_own_message_after_the_reply(server):
     client.send("PUBLISH", "a", "x")
     assert client.read() == 1
     assert client.read() == Push([b"message", b"a", b"x"])
+
+
+def test_own_notifications_keep_their_order_around_another_message(new_server):
+    """The first one must wait behind the other client's message, so the second cannot directly follow its reply."""
+    server = new_server(shards=2, args={**stall.ARGS, "notify-keyspace-events": "E$"})
+    client, publisher = client_on(server, 0, resp=3), client_on(server, 0)
+    for channel in ("news", "__keyevent@0__:set"):
+        client.send("SUBSCRIBE", channel)
+        client.read()
+    first, second = keys_of(1, 2, 2)
+    with stall.stalled(server, 1):
+        client.send("SET", first, "v")
+        stall.settle(publisher)
+        assert publisher("PUBLISH", "news", "other") == 1
+        client.send("SET", second, "v")
+        stall.settle(publisher)
+    received = [client.read() for _ in range(5)]
+    assert [item[2].decode() for item in received if isinstance(item, Push)] == ["other", first, second]
 
 
 def test_a_blocked_client_receives_messages(server):
