@@ -150,7 +150,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->tracked_keys = shard->tracking->table.keys.count;
     a->tracked_items = shard->tracking->table.items;
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
-        a->topics[kind] = shard->pubsub->home_topics[kind];
+        a->topics[kind] = pubsub_count_home_topics(shard->pubsub, (enum conn_topic_kind)kind);
     a->waiting_clients = conn_suspend_count(shard, SUSPEND_PAUSE) + shard->blocking->count;
     a->timed_clients = shard->blocking->timed_count;
     a->blocking_keys = wait_queue_key_count(shard->wait_queue);

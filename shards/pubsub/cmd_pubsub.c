@@ -238,26 +238,35 @@ struct channels_result {
     size_t count;
 };
 
-/* One shard reports a topic: its home or, for a shard port, the port's shard if it has subscribers there. */
-static bool is_reported(const struct shard *shard, const struct request *r, const struct topic *topic) {
-    return port_request_covers(r, shard->index) &&
-           (port_request_is(r) ? topic->count != 0 : topic->shards > 0);
+/* Counts the topics that match `pattern` (NULL: all), and writes their names to `out` unless it is NULL. One shard
+ * reports a topic: its home or, for a shard port, the port's shard if it has subscribers there. */
+static size_t report_topics(struct shard *shard, const struct request *r, enum conn_topic_kind kind,
+                            const struct bytes *pattern, struct resp_out *out) {
+    if (!port_request_covers(r, shard->index))
+        return 0;
+    struct pubsub *pubsub = shard->pubsub;
+    const struct link *all = port_request_is(r) ? &pubsub->of[kind].all : &pubsub->home[kind].all;
+    size_t count = 0;
+    pthread_mutex_lock(&pubsub->home_mutex);
+    for (const struct link *node = all->next; node != all; node = node->next) {
+        const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
+        if ((port_request_is(r) && topic->count == 0) ||
+            (pattern != NULL && !glob_match(*pattern, topic_name(topic), GLOB_CASE)))
+            continue;
+        if (out != NULL)
+            resp_bulk(out, topic_name(topic));
+        count++;
+    }
+    pthread_mutex_unlock(&pubsub->home_mutex);
+    return count;
 }
 
 static void channels_collect(struct shard *shard, const void *input, void *result) {
     const struct request *r = input;
     struct channels_result *a = result;
-    const struct topics *topics = &shard->pubsub->of[query_kind(r)];
     struct resp_out out;
     resp_out_init(&out, &a->names, r->proto);
-    for (const struct link *node = topics->all.next; node != &topics->all; node = node->next) {
-        const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
-        if (!is_reported(shard, r, topic) ||
-            (r->argc == 3 && !glob_match(r->argv[2], topic_name(topic), GLOB_CASE)))
-            continue;
-        resp_bulk(&out, topic_name(topic));
-        a->count++;
-    }
+    a->count = report_topics(shard, r, query_kind(r), r->argc == 3 ? &r->argv[2] : NULL, &out);
 }
 
 static void channels_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
@@ -341,9 +350,7 @@ void cmd_pubsub_shardnumsub(struct exec *x) {
 }
 
 static void numpat_collect(struct shard *shard, const void *input, void *result) {
-    const struct link *all = &shard->pubsub->of[CONN_PATTERNS].all;
-    for (const struct link *node = all->next; node != all; node = node->next)
-        *(uint32_t *)result += is_reported(shard, input, CONTAINER_OF(node, const struct topic, link));
+    *(uint32_t *)result = (uint32_t)report_topics(shard, input, CONN_PATTERNS, NULL, NULL);
 }
 
 static void numpat_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {

@@ -1,7 +1,8 @@
 /* pubsub.c: the subscriptions of one shard's connections, and delivery to them.
  *
  *   I1  The subscriber index counts a topic for this shard exactly while it has local subscribers or pins.
- *   I2  A topic's home is notified when a shard gains its first subscriber and loses its last.
+ *   I2  A topic's home counts the same shards as the index. No message is involved, so a global transaction, which
+ *       does not process the inboxes, reads current counts.
  *   I3  client_class is CONFIG_CLASS_PUBSUB exactly while the connection has a subscription.
  *   I4  is_announced is set only if the topic has been in the index continuously since all shards acknowledged it.
  *
@@ -26,28 +27,22 @@
 
 enum { PUBSUB_KEEP_BYTES = 64 * 1024 };
 
-/* Notifies a topic's home that a shard has gained its first subscriber or lost its last. */
-struct topic_update {
-    struct message message;
-    uint64_t hash;
-    enum conn_topic_kind kind;
-    bool is_added;
-    uint32_t name_len;
-    char name[];
-};
-
 void pubsub_init(struct pubsub *pubsub) {
-    *pubsub = (struct pubsub){.mutex = PTHREAD_MUTEX_INITIALIZER};
+    *pubsub = (struct pubsub){.mutex = PTHREAD_MUTEX_INITIALIZER, .home_mutex = PTHREAD_MUTEX_INITIALIZER};
     link_init_head(&pubsub->announcing);
     link_init_head(&pubsub->unannounced);
     link_init_head(&pubsub->waiting_changes);
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
+    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++) {
         topics_init(&pubsub->of[kind], (enum conn_topic_kind)kind);
+        topics_init(&pubsub->home[kind], (enum conn_topic_kind)kind);
+    }
 }
 
 void pubsub_deinit(struct pubsub *pubsub) {
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
+    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++) {
         topics_deinit(&pubsub->of[kind]);
+        topics_deinit(&pubsub->home[kind]);
+    }
     buf_deinit(&pubsub->text);
     buf_deinit(&pubsub->notify_text);
     mem_free(pubsub->collected);
@@ -55,24 +50,22 @@ void pubsub_deinit(struct pubsub *pubsub) {
 
 /* ---- topics of the whole server ---- */
 
-/* On the topic's home. Updates commute, because those of a global transaction overtake those in transit. */
-static void pubsub_count_shard(struct pubsub *pubsub, enum conn_topic_kind kind, struct topic *topic,
+/* Any thread. */
+static void pubsub_count_shard(struct pubsub *home, enum conn_topic_kind kind, const struct topic *local,
                                bool is_added) {
-    if (is_added)
-        pubsub->home_topics[kind] += topic->shards++ == 0;
-    else
-        pubsub->home_topics[kind] -= --topic->shards == 0;
+    pthread_mutex_lock(&home->home_mutex);
+    struct topic *topic = topics_get(&home->home[kind], topic_name(local), local->node.hash);
+    must(is_added || topic->shards != 0);
+    topic->shards += is_added ? 1 : UINT32_MAX;
+    topics_release(&home->home[kind], topic);
+    pthread_mutex_unlock(&home->home_mutex);
 }
 
-static void pubsub_on_topic_update(struct shard *shard, struct message *message) {
-    struct topic_update *c = CONTAINER_OF(message, struct topic_update, message);
-    struct topics *topics = &shard->pubsub->of[c->kind];
-    pthread_mutex_lock(&shard->pubsub->mutex);
-    struct topic *topic = topics_get(topics, bytes_of(c->name, c->name_len), c->hash);
-    pubsub_count_shard(shard->pubsub, c->kind, topic, c->is_added);
-    topics_release(topics, topic);
-    pthread_mutex_unlock(&shard->pubsub->mutex);
-    mem_free(c);
+uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum conn_topic_kind kind) {
+    pthread_mutex_lock(&pubsub->home_mutex);
+    uint32_t count = (uint32_t)pubsub->home[kind].names.count;
+    pthread_mutex_unlock(&pubsub->home_mutex);
+    return count;
 }
 
 /* Registers or unregisters this shard for the topic, in the index and on the topic's home. */
@@ -85,21 +78,7 @@ static void pubsub_set_registered(struct shard *shard, enum conn_topic_kind kind
     else
         subscriber_index_remove(server->subscribers, kind, topic_name(topic), shard->index);
     unsigned home = (unsigned)(hash >> 32) % server->shard_count;
-    if (home == shard->index) {
-        pubsub_count_shard(shard->pubsub, kind, topic, is_added);
-        return;
-    }
-    struct topic_update *c = mem_alloc(sizeof *c + topic->name_len);
-    *c = (struct topic_update){.message.run = pubsub_on_topic_update,
-                               .hash = hash,
-                               .kind = kind,
-                               .is_added = is_added,
-                               .name_len = topic->name_len};
-    memcpy(c->name, topic->name, topic->name_len);
-    if (shard->pubsub->is_global) /* its later commands read the home's count */
-        pubsub_on_topic_update(server->shards[home], &c->message);
-    else
-        shard_send(shard, home, &c->message); /* I2 */
+    pubsub_count_shard(server->shards[home]->pubsub, kind, topic, is_added); /* I2 */
 }
 
 /* ---- subscriptions ---- */

@@ -30,8 +30,10 @@ struct pubsub {
     /* Held to change the channels or patterns, and by other threads to count their subscribers. */
     pthread_mutex_t mutex;
     struct topics of[CONN_TOPIC_KINDS];
-    uint32_t home_topics[CONN_TOPIC_KINDS]; /* subscribed topics whose home is this shard */
-    uint32_t clients;                       /* local connections with subscriptions */
+    /* The subscribed topics whose home is this shard. Any thread may use them while it holds home_mutex. */
+    pthread_mutex_t home_mutex;
+    struct topics home[CONN_TOPIC_KINDS];
+    uint32_t clients; /* local connections with subscriptions */
     bool skips_ports; /* while delivering an event about another shard's key: not to shard ports */
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
     struct link announcing;
@@ -53,6 +55,9 @@ struct pubsub {
 
 void pubsub_init(struct pubsub *pubsub);
 void pubsub_deinit(struct pubsub *pubsub);
+
+/* The number of subscribed topics whose home is this shard. */
+uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum conn_topic_kind kind);
 
 /* Registers this shard for a topic before a client subscribes. Returns true if all shards already route the topic
  * here. Otherwise complete a scatter-gather first, or the subscriber could receive an old message and miss newer

@@ -1,11 +1,11 @@
 /* topics.h: the many-to-many relation between one shard's connections and topics (channels, patterns, shard
  * channels).
  *
- * A topic exists while it has subscribers or pins or, on its home shard (pubsub.h), while any shard has subscribers.
+ * A topic exists while it has subscribers or pins or, in its home's table (pubsub.h), while any shard has some.
  * Operations take constant time, apart from one scan of the topic's subscribers or the connection's topics,
  * whichever is shorter.
  *
- * The caller holds the shard's baton. Names are copied. */
+ * The caller holds the shard's baton, or the mutex of a home's table. Names are copied. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -27,7 +27,7 @@ struct topic {
     uint32_t cap;
     uint32_t pins;     /* SUBSCRIBE commands in progress */
     bool is_announced; /* every shard sends its messages here */
-    int32_t shards;    /* with subscribers; on the home only; negative while an update is in transit */
+    uint32_t shards;   /* shards with subscribers; in the home's table only */
     uint32_t name_len;
     char name[];
 };

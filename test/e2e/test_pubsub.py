@@ -1,5 +1,6 @@
 """Pub/Sub across shards: delivery, message order and visibility of earlier writes."""
 
+import contextlib
 import threading
 
 import pytest
@@ -97,6 +98,23 @@ def test_a_transaction_sees_its_own_subscriptions(server):
         for (patterns, channels, stats), count in ((replies[2:5], 1), (replies[7:10], 0)):
             assert (patterns, channels) == (count, [name.encode()] * count)
             assert [info_dict(stats)[gauge] for gauge in ("pubsub_channels", "pubsub_patterns")] == [str(count)] * 2
+
+
+def test_a_transaction_sees_its_subscriptions_while_another_is_unconfirmed(new_server):
+    """The other client, on the same shard, subscribes after shard 1 has granted the transaction's barrier."""
+    server = new_server(shards=3, args=stall.ARGS)
+    client, other = client_on(server, 0, resp=3), client_on(server, 0)
+    idle = [client_on(server, shard) for shard in (0, 1)]
+    names = [b"topic%d" % i for i in range(40)]  # some have their home on shard 1
+    client.pipeline("MULTI", *(("SUBSCRIBE", name) for name in names), "PUBSUB CHANNELS")
+    with contextlib.ExitStack() as stack:
+        with stall.stalled(server, 2):
+            client.send("EXEC")
+            stall.settle(*idle)
+            stack.enter_context(stall.stalled(server, 1))
+            other.send("SUBSCRIBE", *names)
+            stall.settle(idle[0])
+        assert sorted(client.reply()[-1]) == sorted(names)
 
 
 def test_client_list_and_info_show_subscriptions(server):
