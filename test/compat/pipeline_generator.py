@@ -138,6 +138,10 @@ def concurrent_rounds(seed, connections, rounds):
 
 def is_valid(pipelines):
     """False for what has no single right result, or a documented difference. Removing commands can lead to that too."""
+    commands = {command.args for pipeline in pipelines for command in pipeline.commands}
+    if ((b"CONFIG", b"SET", b"maxmemory", b"1") in commands and any(args[:2] == (b"CLIENT", b"PAUSE") for args in commands)
+            and any(args[0].endswith(b"SUBSCRIBE") for args in commands)):
+        return False  # SUBSCRIBE gets OOM only once the pause has ended, and does not wait for that
     for pipeline, following in zip(pipelines, [*pipelines[1:], None]):
         if pipeline.is_waiting and (not following or following.is_waiting or following.connection == pipeline.connection):
             return False
