@@ -1,7 +1,7 @@
 /* cmd_acl.c: the ACL subcommands that read and change users.
  *
- * Reads use the table of the connection's shard. Changes run on shard 0 and are a barrier for their connection
- * (shards/route/route.c), so a pipelined ACL SETUSER followed by AUTH works. */
+ * Both run on shard 0 and use the latest table, which the shards may not have installed yet. They are a barrier for
+ * their connection (shards/route/route.c), so a pipelined ACL SETUSER followed by AUTH works. */
 #include "core/acl/acl_check.h"
 #include "core/acl/acl_describe.h"
 #include "core/base/mem.h"
@@ -16,7 +16,7 @@
 #include <sys/random.h>
 
 static const struct acl_users *acl_table(const struct exec *x) {
-    return ((const struct shard *)x->host)->host.users;
+    return ((const struct shard *)x->host)->server->acl->users;
 }
 
 /* With too many arguments, replies with the unknown subcommand error and returns false. */

@@ -53,10 +53,11 @@ def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs,
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
+@pytest.mark.parametrize("shard_count", [1, 4])
 @pytest.mark.parametrize("load", ADMIN_LOADS)
-def test_administrative_commands_have_a_place_in_the_order(history_program, new_server, load, long, seed):
+def test_administrative_commands_have_a_place_in_the_order(history_program, new_server, load, shard_count, long, seed):
     """The replica makes the replication offset advance. Redis 8.8.0 passes each workload."""
-    primary = new_server(shards=4, args={**ADMIN_ARGS, "repl-diskless-sync": "no"})
+    primary = new_server(shards=shard_count, args={**ADMIN_ARGS, "repl-diskless-sync": "no"})
     replica = new_server(shards=2, args={"replicaof": ["127.0.0.1", primary.port]})
     wait_for_info(replica.client(), "replication", "master_link_status", "up")
     result = run_load(history_program, primary, load, 0.8 * long, seed)
