@@ -249,6 +249,7 @@ struct conn {
     uint64_t barrier; /* accept no command until order.head reaches this position */
     /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
     uint64_t events_until;
+    uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
     struct blocked_client *blocked_client; /* the blocked command, or NULL */
     bool is_served;                        /* it has run; pushes may no longer overtake its reply */
     struct multi *multi;                   /* queued commands and watched keys, or NULL */

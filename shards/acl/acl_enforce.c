@@ -105,6 +105,14 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
     return false;
 }
 
+bool acl_enforce_would_deny(const struct shard *shard, const struct conn *conn,
+                            const struct acl_request *request) {
+    int at;
+    struct acl_call call = acl_enforce_call(shard, request);
+    return conn->acl_user_id != 0 && !command_is_container(request->command) &&
+           (!conn->user || acl_check(conn->user, &call, &at) != ACL_ALLOWED);
+}
+
 bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *request,
                        struct buf *error) {
     if (conn->acl_user_id == 0)

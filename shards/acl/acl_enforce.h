@@ -40,6 +40,10 @@ struct acl_shared {
     atomic_uint_fast64_t log_order;
 };
 
+/* True if acl_enforce_check would record a denial. Changes nothing. */
+bool acl_enforce_would_deny(const struct shard *shard, const struct conn *conn,
+                            const struct acl_request *request);
+
 /* Returns true if the connection may run the command; always if conn->acl_user_id is 0. Otherwise appends the error
  * line, without CR LF, to `error` and records the denial in ACL LOG. On the connection's own thread. */
 bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *request,

@@ -7,6 +7,7 @@
  * holds for the following simple commands of the window: those commands change none of the conditions, and a
  * concurrent change by another shard can be ordered after them, since they have all been received. */
 #include "shards/route/route.h"
+#include "shards/acl/acl_enforce.h"
 
 #include "cluster/replication/repl_log.h"
 #include "net/conn_user.h"
@@ -387,6 +388,9 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         conn->barrier = conn->order.next;
     if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
         conn->events_until = conn->order.next;
+    if (UNLIKELY(conn->acl_user_id != 0) &&
+        (r->command->group == GROUP_SCRIPTING || r->command->scope == SCOPE_MULTI))
+        conn->denials_until = conn->order.next;
 }
 
 static inline struct request route_request_of(const struct conn *conn, const struct conn_request *parsed) {
@@ -413,6 +417,18 @@ static bool route_admit_here(struct shard *shard, struct conn *conn, struct requ
         (void)multi_discard(conn);
     route_reply_rejected(shard, conn, r->command, &error);
     return false;
+}
+
+/* A denied command waits for the earlier scripts of its pipeline, so that ACL LOG has their denials first. */
+static bool route_postpones_denial(const struct shard *shard, struct conn *conn,
+                                   const struct conn_request *parsed) {
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, parsed->command, parsed->argc, parsed->argv,
+                                  multi_db(conn)};
+    if (!parsed->command || !command_arity_ok(parsed->command, parsed->argc) ||
+        !acl_enforce_would_deny(shard, conn, &request))
+        return false;
+    conn->barrier = conn->order.next;
+    return true;
 }
 
 /* Returns false after rejecting the command. */
@@ -486,6 +502,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
+    if (UNLIKELY(conn->order.head < conn->denials_until) && route_postpones_denial(shard, conn, parsed))
+        return false;
     struct buf error;
     buf_init(&error);
     const struct command *command = parsed->command;

@@ -107,6 +107,18 @@ def test_concurrent_acl_changes_are_not_lost(new_server, shards):
     assert users_of(clients[1])[1:] == [f"user u{n} off sanitize-payload {keys} resetchannels -@all" for n in range(len(clients))]
 
 
+@pytest.mark.parametrize("in_multi", [False, True])
+def test_acl_log_has_the_order_of_the_pipeline(acl_clients, in_multi):
+    """As in Redis 8.8, although the script runs on its key's shard after the next command has been read."""
+    admin, workers = acl_clients
+    assert admin("ACL", "SETUSER", "worker", "-get") == "OK"
+    script = ("EVAL", "return redis.call('GET', KEYS[1])", 1, "k")
+    for worker in workers:
+        assert admin("ACL", "LOG", "RESET") == "OK"
+        worker.pipeline(*(["MULTI", script, "EXEC"] if in_multi else [script]), "GET k")
+        assert [fields(entry)["context"] for entry in admin("ACL", "LOG")] == [b"toplevel", b"lua"]
+
+
 def test_acl_log_merges_all_shards(acl_clients):
     admin, workers = acl_clients
     before = stats(admin)
