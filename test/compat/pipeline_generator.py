@@ -142,8 +142,11 @@ def is_valid(pipelines):
     if ((b"CONFIG", b"SET", b"maxmemory", b"1") in commands and any(args[:2] == (b"CLIENT", b"PAUSE") for args in commands)
             and any(args[0].endswith(b"SUBSCRIBE") for args in commands)):
         return False  # SUBSCRIBE gets OOM only once the pause has ended, and does not wait for that
+    listeners = {pipeline.connection for pipeline in pipelines for command in pipeline.commands
+                 if command.args[0].endswith(b"SUBSCRIBE") and any(arg.startswith(b"__key") for arg in command.args)}
     for pipeline, following in zip(pipelines, [*pipelines[1:], None]):
-        if pipeline.is_waiting and (not following or following.is_waiting or following.connection == pipeline.connection):
+        # The event of a served pop is another client's message, so it follows the outstanding replies of the one that pushed.
+        if pipeline.is_waiting and (not following or following.is_waiting or following.connection in (pipeline.connection, *listeners)):
             return False
         is_queuing = is_muted = False
         for args in (command.args for command in pipeline.commands):
