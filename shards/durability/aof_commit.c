@@ -86,9 +86,9 @@ void aof_end_group(struct shard *shard) {
 }
 
 void aof_fail_held_replies(struct shard *shard) {
-    bool is_failing = atomic_load_explicit(&shard->server->aof->fault, memory_order_relaxed) != ERR_OK ||
-                      disk_stall_is_active(shard->server->aof_stall);
-    if (!is_failing || aof_is_always(shard))
-        return;
-    pending_replies_fail_all(shard);
+    /* An AOF that is being disabled releases its replies despite an error, but not while a write hangs. */
+    bool has_error = aof_holds_replies(shard) &&
+                     atomic_load_explicit(&shard->server->aof->fault, memory_order_relaxed) != ERR_OK;
+    if ((has_error || disk_stall_is_active(shard->server->aof_stall)) && !aof_is_always(shard))
+        pending_replies_fail_all(shard);
 }

@@ -204,13 +204,18 @@ def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
     assert client.reply() == "OK"
 
 
-def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server):
-    server = failpoint_server()
+@pytest.mark.parametrize("retry", ["enospc", "delay=200"])
+def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server, retry):
+    """A slow retry of the write lets the client's shard tick while another is still closing its segment."""
+    server = failpoint_server(hz=500)
     client, other = server.client(), server.client()
     client("DEBUG", "FAILPOINT", "aof_write", "enospc")
     client.send("MSET", "left", 0, "right", 0, "one0", "x")
     wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
     assert client.is_silent()
+    other("DEBUG", "FAILPOINT", "aof_write", retry)
+    writes = dict(other("DEBUG", "FAILPOINT"))[b"aof_write"]
+    wait_until(lambda: dict(other("DEBUG", "FAILPOINT"))[b"aof_write"] > writes or not client.is_silent(0.001))
     assert other("CONFIG", "SET", "appendonly", "no") == "OK"
     assert client.reply() == "OK"
     wait_until(lambda: other("SET", "a", 1) == "OK")
