@@ -193,9 +193,12 @@ void acl_enforce_on_secured(struct conn *conn) {
 
 /* ---- installing a user table ---- */
 
-/* True if the user is allowed all of the connection's subscriptions. */
-static bool acl_enforce_allows_subscriptions(const struct conn *conn) {
+/* False if the connection's user, formerly `before`, has lost a channel and is not allowed all its subscriptions. As in
+ * Redis, those made before AUTH last until then. */
+static bool acl_enforce_allows_subscriptions(const struct conn *conn, const struct acl_user *before) {
     static const enum conn_topic_kind kinds[] = {CONN_CHANNELS, CONN_PATTERNS, CONN_SHARD_CHANNELS};
+    if (before == conn->user || acl_keeps_channels(before, conn->user))
+        return true;
     for (size_t k = 0; k < COUNT_OF(kinds) && conn->acl_user_id; k++) {
         for (uint32_t i = 0; i < conn->subscribed[kinds[k]]; i++) {
             const struct topic *topic = conn->subscriptions->of[kinds[k]][i].topic;
@@ -221,7 +224,8 @@ void acl_enforce_install(struct shard *shard, const struct acl_users *users, uin
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
-        if (conn_user_rebind(conn, users) && acl_enforce_allows_subscriptions(conn)) {
+        const struct acl_user *before = conn->user;
+        if (conn_user_rebind(conn, users) && acl_enforce_allows_subscriptions(conn, before)) {
             acl_enforce_recheck_blocked(shard, conn);
             continue;
         }
