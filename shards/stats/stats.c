@@ -14,7 +14,7 @@
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/latency.h"
 
-enum { STATS_JOURNAL_MAX = 4 * 1024 * 1024 }; /* half a million commands; later ones cannot be rolled back */
+enum { STATS_JOURNAL_MAX = 6 * 1024 * 1024 }; /* half a million commands; later ones cannot be rolled back */
 
 void stats_init(struct shard *shard) {
     shard->stats->commands = mem_zalloc(COMMAND_COUNT * sizeof *shard->stats->commands);
@@ -74,10 +74,11 @@ ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command
     return 0;
 }
 
-ATTR_COLD static void stats_journal_append(struct stats *stats, const struct command *command, unsigned error,
-                                           bool is_rejected, uint64_t ticks) {
-    struct stats_journal_entry entry = {command ? command->id : COMMAND_COUNT, (uint8_t)error, is_rejected,
-                                        ticks < UINT32_MAX ? (uint32_t)ticks : UINT32_MAX};
+/* Completes the entry with the command, which may be NULL, and its duration. */
+ATTR_COLD static void stats_journal_append(struct stats *stats, const struct command *command, uint64_t ticks,
+                                           struct stats_journal_entry entry) {
+    entry.command = command ? command->id : COMMAND_COUNT;
+    entry.ticks = ticks < UINT32_MAX ? (uint32_t)ticks : UINT32_MAX;
     if (stats->journal->len < STATS_JOURNAL_MAX)
         buf_put(stats->journal, &entry, sizeof entry);
 }
@@ -98,7 +99,7 @@ void stats_rollback(struct shard *shard, struct bytes journal) {
         }
         command->calls--;
         stats->calls--;
-        command->failed -= entry.error != 0;
+        command->failed -= entry.failed;
         command->ticks -= entry.ticks;
         if (command->times)
             histogram_remove(command->times, entry.ticks);
@@ -167,8 +168,11 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
             command->times = histogram_new(STATS_PRECISION);
         histogram_add(command->times, ticks, 1);
     }
-    if (UNLIKELY(shard->stats->journal != NULL))
-        stats_journal_append(shard->stats, r->command, error, false, ticks);
+    if (UNLIKELY(shard->stats->journal != NULL)) {
+        uint32_t failed = error != 0 ? 1 : stats_is_first_part(r) ? (uint32_t)reply->errors : 0;
+        stats_journal_append(shard->stats, r->command, ticks,
+                             (struct stats_journal_entry){.error = (uint8_t)error, .failed = failed});
+    }
 }
 
 ATTR_LINK_INLINE void stats_record_call(struct shard *shard, const struct request *r,
@@ -193,14 +197,19 @@ void stats_record_rejected(struct shard *shard, const struct command *command, s
     if (command)
         shard->stats->commands[command->id].rejected++;
     if (UNLIKELY(shard->stats->journal != NULL))
-        stats_journal_append(shard->stats, command, 1 + index, true, 0);
+        stats_journal_append(
+            shard->stats, command, 0,
+            (struct stats_journal_entry){.error = (uint8_t)(1 + index), .is_rejected = true});
 }
 
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error) {
-    stats_record_error(shard, error);
+    unsigned index = stats_record_error(shard, error);
     shard->stats->commands[command->id].calls++;
     shard->stats->commands[command->id].failed++;
     shard->stats->calls++;
+    if (UNLIKELY(shard->stats->journal != NULL))
+        stats_journal_append(shard->stats, command, 0,
+                             (struct stats_journal_entry){.error = (uint8_t)(1 + index), .failed = 1});
 }
 
 void stats_record_deferred(struct shard *shard, const struct request *r, const struct resp_out *reply,

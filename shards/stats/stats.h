@@ -66,7 +66,8 @@ struct stats_journal_entry {
     uint16_t command;
     uint8_t error; /* 1 + index in stats.errors; 0: none */
     bool is_rejected;
-    uint32_t ticks; /* saturates; longer durations are not fully rolled back */
+    uint32_t failed; /* added to the command's failed calls; a script can return several errors */
+    uint32_t ticks;  /* saturates; longer durations are not fully rolled back */
 };
 
 /* A shard's counters. Only this module updates them. */

@@ -90,6 +90,14 @@ def test_undeclared_keys_are_accessible(server):
         assert client("STRLEN", "seen") == 38 * run
 
 
+def test_a_retried_transaction_counts_a_returned_error_once(new_server):
+    """The second script needs another shard's key, so the first runs twice. Redis 8.8 counts one failed call."""
+    client = new_server(shards=4).client()
+    client.pipeline("MULTI", ("EVAL", "return redis.error_reply('STOP')", 1, "a"),
+                    ("EVAL", "for i = 1, 9 do redis.call('SET', i, i) end", 1, "a"), "EXEC")
+    assert re.search(rb"cmdstat_eval:calls=2,.*,failed_calls=1\b", client("INFO", "commandstats"))
+
+
 def test_a_retried_script_is_counted_once(server):
     client = server.client()
     client("MSET", *[word for i in range(16) for word in (f"k{i}", i)])
