@@ -49,6 +49,9 @@ static void explain_refusal(const struct io_options *options, int error) {
     }
 }
 
+/* Linux 6.15 added these. Without the flag, a wait for the network is accounted as a wait for the disk. */
+enum { FEATURE_NO_IOWAIT = 1 << 17, ENTER_NO_IOWAIT = 1 << 7 };
+
 /* Creates the ring, with fewer entries if memory is short. Returns 0 or -errno. */
 static int setup(unsigned entries, struct io_uring *ring) {
     const unsigned flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN |
@@ -75,6 +78,8 @@ enum err io_uring_ring__init(struct uring *u, const struct io_options *options) 
     u->scanned = u->reaped = *ring->cq.khead;
     if (io_uring_register_ring_fd(ring) == 1)
         u->enter_flags = IORING_ENTER_REGISTERED_RING;
+    if (ring->features & FEATURE_NO_IOWAIT)
+        u->enter_flags |= ENTER_NO_IOWAIT;
     unsigned workers[2] = {WORKERS_MAX, WORKERS_MAX};
     (void)io_uring_register_iowq_max_workers(ring, workers);
     cpu_set_t cpus;
@@ -93,7 +98,7 @@ enum err io_uring_ring__init(struct uring *u, const struct io_options *options) 
 }
 
 void io_uring_ring__deinit(struct uring *u) {
-    if (u->enter_flags)
+    if (u->enter_flags & IORING_ENTER_REGISTERED_RING)
         (void)io_uring_unregister_ring_fd(u->ring);
     io_uring_queue_exit(u->ring);
     mem_free(u->ring);

@@ -38,7 +38,7 @@ struct uring_listener;
 struct uring {
     struct io base;
     struct io_uring *ring;
-    unsigned enter_flags; /* IORING_ENTER_REGISTERED_RING where the ring fd is registered */
+    unsigned enter_flags; /* for every io_uring_enter; they depend on the kernel */
     int wake_fd;
 
     /* Completions. Those up to `scanned` were looked through for short sends; those up to `reaped` may be

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -205,3 +206,14 @@ def test_clients_wait_in_the_backlog_when_descriptors_run_out(new_server, backen
         served = wait_until(lambda: [c for c in waiting if not c.is_silent(0.001)])
         waiting = [c for c in waiting if c not in served]
     assert server.log_since_start().count("Accepting client connection") == 1
+
+
+@pytest.mark.skipif(tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 15), reason="needs Linux 6.15")
+def test_idle_shards_do_not_count_as_waiting_for_a_disk(new_server):
+    """Redis 8.8 has no blocked task. The count is that of the whole machine, so only one for each shard is ruled out."""
+    def count_blocked():
+        time.sleep(0.005)
+        return int(re.search(r"procs_blocked (\d+)", Path("/proc/stat").read_text())[1])
+
+    assert new_server(shards=16, backend="io_uring").client()("PING") == "PONG"
+    wait_until(lambda: max(count_blocked() for _ in range(20)) < 12)
