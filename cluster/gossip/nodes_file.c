@@ -257,6 +257,7 @@ static bool load_lines(struct loader *l, struct bytes text,
                        const char *(*load)(struct loader *, struct bytes), struct buf *error_out) {
     for (size_t number = 1; text.len != 0; number++) {
         struct bytes line = take_field(&text, '\n');
+        line.len -= line.len != 0 && line.ptr[line.len - 1] == '\r';
         const char *error = line.len != 0 ? load(l, line) : NULL;
         if (error) {
             buf_printf(error_out, "line %zu: %s", number, error);
@@ -272,10 +273,14 @@ bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
         return true;
     if (!load_lines(&l, text, load_node, error_out))
         return false;
-    if (!l.has_myself || !l.has_epochs || text.ptr[text.len - 1] != '\n') {
+    if (!l.has_myself || text.ptr[text.len - 1] != '\n') {
         buf_printf(error_out, "%s", l.has_myself ? "the end is missing" : "no node has the flag myself");
         return false;
     }
     g->is_restarting = g->node_count > 1;
-    return load_lines(&l, text, load_relations, error_out);
+    if (!load_lines(&l, text, load_relations, error_out))
+        return false;
+    if (!l.has_epochs) /* the output of CLUSTER NODES: this node may have voted in any epoch that it shows */
+        g->last_vote_epoch = g->current_epoch;
+    return true;
 }

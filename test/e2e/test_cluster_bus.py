@@ -347,6 +347,18 @@ def test_a_locked_or_damaged_file_stops_the_start(new_server):
         assert path.read_text() == text
 
 
+@pytest.mark.parametrize("line_end", [b"\n", b"\r\n"])
+def test_the_output_of_cluster_nodes_restores_the_file(new_server, line_end):
+    """As in Redis 8.8, although it has no `vars` line."""
+    node, other = create_cluster(new_server, 2)
+    text, before = node("CLUSTER", "NODES"), {key: (n.epoch, n.slots) for key, n in node.nodes().items()}
+    node.server.kill()
+    (node.server.data_dir / "nodes.conf").write_bytes(bytes(text).replace(b"\n", line_end))
+    node.start()
+    assert {key: (n.epoch, n.slots) for key, n in node.nodes().items()} == before
+    wait_for_agreement([node, other])
+
+
 # ---- mixed clusters ----
 
 @pytest.mark.parametrize("peer", PEERS)
