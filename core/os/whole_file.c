@@ -1,5 +1,5 @@
 /* whole_file.c: replaces a file by writing a temporary file, fsync and rename. The new file's permissions are no
- * wider than the old one's. */
+ * wider than the old one's. A bind-mounted file cannot be renamed over, and is overwritten instead. */
 #include "core/os/whole_file.h"
 
 #include <errno.h>
@@ -46,7 +46,7 @@ static bool sync_parent(char *path) {
     return error == 0 || error == EINVAL;
 }
 
-bool whole_file_replace(const char *path, struct bytes text) {
+static bool replace_by_rename(const char *path, struct bytes text) {
     char temp_path[PATH_MAX];
     struct stat old;
     mode_t mode = stat(path, &old) == 0 ? old.st_mode & 0777 : 0644;
@@ -67,4 +67,27 @@ bool whole_file_replace(const char *path, struct bytes text) {
         errno = why;
     }
     return is_done && sync_parent(temp_path);
+}
+
+/* Space is reserved first, so that a full disk leaves the old text. */
+static bool replace_in_place(const char *path, struct bytes text) {
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    bool is_done =
+        text.len == 0 || fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)text.len) == 0 || errno == EOPNOTSUPP;
+    is_done = is_done && write_all(fd, text) && ftruncate(fd, (off_t)text.len) == 0 && fsync(fd) == 0;
+    int why = errno;
+    close(fd);
+    errno = why;
+    return is_done;
+}
+
+static bool is_mount_point(const char *path) {
+    struct statx st;
+    return statx(AT_FDCWD, path, 0, 0, &st) == 0 && (st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
+}
+
+bool whole_file_replace(const char *path, struct bytes text) {
+    return is_mount_point(path) ? replace_in_place(path, text) : replace_by_rename(path, text);
 }

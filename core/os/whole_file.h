@@ -7,5 +7,5 @@
 bool whole_file_read(const char *path, struct buf *text) ATTR_MUST_USE;
 
 /* Replaces the file atomically and durably. False: errno says why, and the file has the old text or, if only the fsync
- * of its directory failed, the new one. */
+ * of its directory failed, the new one. A file that is a mount point is overwritten in place, which is not atomic. */
 bool whole_file_replace(const char *path, struct bytes text) ATTR_MUST_USE;
