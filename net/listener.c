@@ -27,7 +27,7 @@ static enum err listener_fail(int fd, const char *what, const char *where, int p
     snprintf(why, why_size, "%s %s:%d: %s", what, where, port, strerror(e));
     if (fd >= 0)
         close(fd);
-    return e == EADDRNOTAVAIL || e == EAFNOSUPPORT ? ERR_NOTFOUND : err_from_errno(e);
+    return e == EAFNOSUPPORT ? ERR_NO_ADDRESS : err_from_errno(e);
 }
 
 static void listener_set(int fd, int level, int name, int value) {

@@ -17,7 +17,7 @@ struct listener {
 };
 
 /* Listens on an IP address, "*", "::*" or "localhost"; other names are not resolved. On failure writes the reason to
- * `why`. ERR_NOTFOUND means that the address is unavailable; as in Redis, the caller skips it if it has a leading
+ * `why`. ERR_NO_ADDRESS means that the address is unavailable; as in Redis, the caller skips it if it has a leading
  * '-'. */
 enum err listener_open_tcp(struct listener *listener, const char *address, int port, int backlog, char *why,
                            size_t why_size) ATTR_MUST_USE;

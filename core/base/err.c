@@ -3,34 +3,33 @@
 
 #include <errno.h>
 
-static const char *const err_texts[ERR_COUNT] = {
-#define ERR_ROW(name, text) [ERR_##name] = (text),
+static const struct {
+    int errno_value;
+    const char *text, *remedy;
+} err_rows[ERR_COUNT] = {
+#define ERR_ROW(name, errno_value, text, remedy) [ERR_##name] = {(errno_value), (text), (remedy)},
 #include "core/base/err.def"
 #undef ERR_ROW
 };
 
 const char *err_text(enum err e) {
     must((unsigned)e < ERR_COUNT);
-    return err_texts[e];
+    return err_rows[e].text;
+}
+
+const char *err_remedy(enum err e) {
+    must((unsigned)e < ERR_COUNT);
+    return err_rows[e].remedy;
 }
 
 enum err err_from_errno(int errno_value) {
     switch (errno_value) {
-    case 0: return ERR_OK;
-    case ENOMEM: return ERR_NOMEM;
-    case ENOSPC:
-    case EDQUOT: return ERR_NOSPACE;
-    case ENOENT: return ERR_NOTFOUND;
-    case EEXIST: return ERR_EXISTS;
-    case EAGAIN:
     case EINTR: return ERR_AGAIN;
-    case EPIPE:
-    case ECONNRESET: return ERR_CLOSED;
-    case EACCES:
-    case EPERM: return ERR_PERM;
-    case EINVAL: return ERR_INVALID;
-    case ENOSYS:
-    case EOPNOTSUPP: return ERR_UNSUPPORTED;
-    default: return ERR_IO;
+    case EPIPE: return ERR_CLOSED;
+    case ENOSYS: return ERR_UNSUPPORTED;
     }
+    for (unsigned e = 0; e < ERR_COUNT; e++)
+        if (err_rows[e].errno_value == errno_value)
+            return (enum err)e;
+    return ERR_IO;
 }

@@ -6,7 +6,7 @@
 #include "core/base/attr.h"
 
 enum err {
-#define ERR_ROW(name, text) ERR_##name,
+#define ERR_ROW(name, errno_value, text, remedy) ERR_##name,
 #include "core/base/err.def"
 #undef ERR_ROW
     ERR_COUNT
@@ -14,6 +14,9 @@ enum err {
 
 /* A short text for a log line; never NULL. */
 const char *err_text(enum err e);
+
+/* What an operator can do about a file error, to append to its text; empty if there is no general advice. */
+const char *err_remedy(enum err e);
 
 /* Maps an errno value to the closest error code; 0 maps to ERR_OK. */
 enum err err_from_errno(int errno_value);

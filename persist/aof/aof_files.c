@@ -67,7 +67,7 @@ enum err aof_files_lock(const struct manifest_location *location, int *lock_out,
     if (e == ERR_OK)
         e = io_fs_sync_dir(location->fs, ".");
     if (e != ERR_OK && e != ERR_EXISTS) {
-        snprintf(why, why_size, "cannot create the directory: %s", err_text(e));
+        snprintf(why, why_size, "cannot create the directory: %s%s", err_text(e), err_remedy(e));
         return e;
     }
     return aof_files_lock_existing(location, lock_out, why, why_size);
@@ -86,8 +86,10 @@ enum err aof_files_lock_existing(const struct manifest_location *location, int *
     if (*lock_out >= 0)
         close(*lock_out);
     *lock_out = -1;
-    snprintf(why, why_size, "%s",
-             e == ERR_AGAIN ? "another server is using these files" : "the directory cannot be locked");
+    if (e == ERR_AGAIN)
+        snprintf(why, why_size, "another server is using these files");
+    else
+        snprintf(why, why_size, "the directory cannot be locked: %s%s", err_text(e), err_remedy(e));
     return e;
 }
 

@@ -33,7 +33,7 @@ static bool listeners_open_one(struct server *server, const char *address, int p
              : listener_open_unix(listener, server->config, why, sizeof why);
     if (e == ERR_OK && port)
         e = listener_mark(listener, (uint32_t)server->config->socket_mark_id, why, sizeof why);
-    if (e == ERR_NOTFOUND && address[0] == '-')
+    if (e == ERR_NO_ADDRESS && address[0] == '-')
         return true;
     if (e != ERR_OK) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s: %s",

@@ -80,7 +80,7 @@ void aof_clear_errors(struct server *server) {
 static void handle_error(struct aof *aof, const char *what, enum err fault, bool is_lost) {
     struct server *server = aof->shard->server;
     atomic_store(&aof->shard->aof_status->fault, (int)fault);
-    if (aof->sync == AOF_SYNC_ALWAYS && (is_lost || fault != ERR_NOSPACE)) {
+    if (aof->sync == AOF_SYNC_ALWAYS && (is_lost || (fault != ERR_NOSPACE && fault != ERR_QUOTA))) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Shard %u: %s of the append-only file failed (%s). Exiting, because appendfsync always "
                    "cannot be honored. All acknowledged writes are on disk.",

@@ -170,7 +170,7 @@ static bool open_listeners(struct gossip_host *host) {
             e = listener_mark(&host->listeners[host->listener_count], (uint32_t)config->socket_mark_id, why,
                               sizeof why);
         host->listener_count += e == ERR_OK;
-        if (e != ERR_OK && (e != ERR_NOTFOUND || address[0] != '-')) {
+        if (e != ERR_OK && (e != ERR_NO_ADDRESS || address[0] != '-')) {
             logger_log(&host->server->logger, LOGLEVEL_WARNING, "Cannot listen on the cluster bus port: %s",
                        why);
             return false;

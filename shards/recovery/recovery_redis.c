@@ -52,8 +52,7 @@ static enum err redis_file_head(struct io_fs *fs, const char *path, uint64_t *si
 
 static void redis_fail_to_open(struct recovery *r, const char *path, enum err e) {
     char why[RECOVERY_WHY_MAX];
-    snprintf(why, sizeof why, "%s cannot be opened: %s", path,
-             e == ERR_NOTFOUND ? "No such file or directory" : err_text(e));
+    snprintf(why, sizeof why, "%s cannot be opened: %s", path, err_text(e));
     recovery__fail(r, r->location.dir, why);
 }
 
