@@ -11,8 +11,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 
-/* Applies to writes and also to PING, so that health checks notice the failure. */
-bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error) {
+static bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error) {
     const struct config *config = shard->engine.config;
     bool is_failing = atomic_load_explicit(&shard->server->save->is_failing, memory_order_relaxed) ||
                       disk_stall_is_active(shard->server->rdb_stall);
@@ -36,6 +35,10 @@ bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error) {
         return true;
     buf_printf(error, "MISCONF Errors writing to the AOF file: %s", err_text(fault));
     return false;
+}
+
+bool write_check_disk(struct shard *shard, uint32_t flags, struct buf *error) {
+    return write_check_rdb(shard, (flags & CMD_WRITE) != 0, error) && write_check_aof(shard, flags, error);
 }
 
 ATTR_LINK_INLINE bool write_check_has_replicas(const struct shard *shard) {
@@ -80,6 +83,5 @@ bool write_check(struct shard *shard, uint32_t flags, struct buf *error) {
         buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
         return false;
     }
-    return write_check_rdb(shard, (flags & CMD_WRITE) != 0, error) && write_check_aof(shard, flags, error) &&
-           write_check_replicas(shard, flags, error);
+    return write_check_disk(shard, flags, error) && write_check_replicas(shard, flags, error);
 }

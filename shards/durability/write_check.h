@@ -13,8 +13,9 @@ struct shard;
 /* Checks maxmemory, evicting keys if needed, then RDB and AOF errors. Runs again when a blocked command is retried. */
 bool write_check(struct shard *shard, uint32_t flags, struct buf *error);
 
-/* Applies stop-writes-on-bgsave-error, if the command `is_concerned` by it. */
-bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error);
+/* Applies stop-writes-on-bgsave-error and write_check_aof. PING is checked like a write, as in Redis, so that
+ * sentinels and probes notice the failure. */
+bool write_check_disk(struct shard *shard, uint32_t flags, struct buf *error);
 
 /* Refuses a write while the AOF is failing or stalled. */
 bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error);

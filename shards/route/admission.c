@@ -195,7 +195,7 @@ static bool admission_stale(struct shard *shard, const struct conn *conn, const 
 
 bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    if (UNLIKELY(request->command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
+    if (UNLIKELY(request->command->id == COMMAND_PING) && !write_check_disk(shard, CMD_WRITE, error))
         return false;
     return admission_write(shard, conn, request, error) &&
            admission_check_subscriber(conn, request->command, error) &&

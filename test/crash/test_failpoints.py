@@ -457,3 +457,15 @@ def test_release_builds_have_no_failpoints(new_server):
     if Path(server.program).parent.name != "release":
         pytest.skip("not a release build")
     assert server.client()("DEBUG", "FAILPOINT").code == "ERR"
+
+
+@pytest.mark.parametrize("shard_count", [1, 4, 16])
+def test_ping_fails_while_the_aof_cannot_be_written(failpoint_server, shard_count):
+    """As in Redis 8.8, which is what makes sentinels replace a primary with a full disk."""
+    server = failpoint_server(shards=shard_count, appendfsync="everysec")
+    writer, *probes = [server.client() for _ in range(5)]
+    writer("DEBUG", "FAILPOINT", "aof_write", "enospc")
+    assert writer("SET", "a", 1).code == "MISCONF"
+    assert {probe("PING") for probe in probes} == {"MISCONF Errors writing to the AOF file: No space left on device"}
+    writer("DEBUG", "FAILPOINT", "aof_write", "off")
+    wait_until(lambda: probes[0]("PING") == "PONG")
