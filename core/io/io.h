@@ -273,6 +273,8 @@ void io_file_block_end(struct io *io);
 
 struct io_fs;
 
+enum { IO_FS_TEMPORARY_ID_CHARS = 12 }; /* hexadecimal */
+
 /* Returns the real file system, a static object that any thread may use. See also io_sim_fs. */
 struct io_fs *io_fs_real(void);
 
@@ -290,6 +292,12 @@ enum err io_fs_fsync(struct io_fs *fs, int fd) ATTR_MUST_USE;
 void io_fs_write_back(struct io_fs *fs, const char *path);
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
+/* Gives the file `to` the mode of `from` and, if this process is root, its owner. Does nothing if `from` is missing. */
+enum err io_fs_copy_access(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
+/* Creates `temporary`, named PATH.ID.tmp, for a new version of `path`, and locks it until it is closed: several
+ * processes may share the directory. First deletes the files of that form which a crash has left. */
+enum err io_fs_open_temporary(struct io_fs *fs, const char *path, const char *temporary,
+                              int *fd_out) ATTR_MUST_USE;
 enum err io_fs_unlink(struct io_fs *fs, const char *path) ATTR_MUST_USE;
 enum err io_fs_mkdir(struct io_fs *fs, const char *path) ATTR_MUST_USE; /* ERR_EXISTS if it exists */
 enum err io_fs_sync_dir(struct io_fs *fs, const char *path) ATTR_MUST_USE;

@@ -8,7 +8,10 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -212,6 +215,65 @@ enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) {
     return fs->ops->rename(fs, from, to);
 }
+
+/* Only root calls chown: the system call filters of service units kill a process for it. */
+enum err io_fs_copy_access(struct io_fs *fs, const char *from, const char *to) {
+    struct stat old, new;
+    if (fs != io_fs_real() || stat(from, &old) != 0)
+        return ERR_OK;
+    if (stat(to, &new) != 0)
+        return last_error();
+    bool has_other_owner = old.st_uid != new.st_uid || old.st_gid != new.st_gid;
+    bool is_done =
+        ((old.st_mode ^ new.st_mode) & ACCESSPERMS) == 0 || chmod(to, old.st_mode & ACCESSPERMS) == 0;
+    is_done = is_done && (!has_other_owner || geteuid() != 0 || chown(to, old.st_uid, old.st_gid) == 0);
+    return is_done || errno == EPERM || errno == EINVAL ? ERR_OK
+                                                        : last_error(); /* not every mount has owners */
+}
+
+/* ---- temporary files ---- */
+
+struct temporary_search {
+    const char *path;
+    size_t name_at; /* in `path` */
+};
+
+/* An empty file may be about to be locked. */
+static void delete_if_abandoned(void *ctx, const char *name) {
+    const struct temporary_search *search = ctx;
+    const char *stem = search->path + search->name_at;
+    size_t stem_len = strlen(stem);
+    if (strncmp(name, stem, stem_len) != 0 || name[stem_len] != '.')
+        return;
+    const char *id = name + stem_len + 1;
+    if (strspn(id, "0123456789abcdef") != IO_FS_TEMPORARY_ID_CHARS ||
+        strcmp(id + IO_FS_TEMPORARY_ID_CHARS, ".tmp") != 0)
+        return;
+    char path[PATH_MAX];
+    struct stat st;
+    snprintf(path, sizeof path, "%.*s%s", (int)search->name_at, search->path, name);
+    int fd = open(path, O_WRONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    if (fstat(fd, &st) == 0 && st.st_size != 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
+        (void)unlink(path);
+    close(fd);
+}
+
+enum err io_fs_open_temporary(struct io_fs *fs, const char *path, const char *temporary, int *fd_out) {
+    const char *slash = strrchr(path, '/');
+    struct temporary_search search = {path, slash ? (size_t)(slash + 1 - path) : 0};
+    char dir[PATH_MAX];
+    snprintf(dir, sizeof dir, "%.*s.", (int)search.name_at, path);
+    if (fs == io_fs_real())
+        (void)!io_fs_list(fs, dir, delete_if_abandoned, &search);
+    enum err e = io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, fd_out);
+    if (e == ERR_OK && fs == io_fs_real())
+        (void)flock(*fd_out, LOCK_EX | LOCK_NB); /* where there are no locks, nothing is deleted either */
+    return e;
+}
+
+/* ---- directories ---- */
 
 enum err io_fs_unlink(struct io_fs *fs, const char *path) {
     return fs->ops->unlink(fs, path);

@@ -364,6 +364,8 @@ enum err manifest_write(const struct manifest_location *location, const struct m
     manifest_print(m, location->name, &text);
     enum err e = manifest_write_file(location->fs, temporary, buf_bytes(&text));
     if (e == ERR_OK)
+        e = io_fs_copy_access(location->fs, path, temporary);
+    if (e == ERR_OK)
         e = io_fs_rename(location->fs, temporary, path);
     if (e == ERR_OK)
         e = io_fs_sync_dir(location->fs, location->dir);

@@ -38,6 +38,8 @@ static enum err copy_prefix(const char *from, const char *to, uint64_t bytes) {
     enum err e = io_fs_open(fs, from, O_RDONLY, 0, &in);
     if (e == ERR_OK)
         e = io_fs_open(fs, to, O_WRONLY | O_CREAT | O_TRUNC, 0644, &out);
+    if (e == ERR_OK)
+        e = io_fs_copy_access(fs, from, to);
     for (uint64_t at = 0; e == ERR_OK && at < bytes;) {
         size_t got = 0;
         uint64_t left = bytes - at;
@@ -228,13 +230,18 @@ static bool end_at(struct fix *fix, uint64_t epoch) {
 
 static bool cut_segments(struct fix *fix, uint64_t until_ms) {
     uint64_t epoch = 0;
-    bool ok = true, is_later = false, is_damaged = false;
+    bool ok = true, is_later = false, is_damaged = false, has_time = false;
     for (fix->at = 0; ok && !is_later && fix->at < fix->manifest.count; fix->at++) {
         ok = fix_open(fix, &is_damaged) && !is_damaged;
+        has_time |= ok && find_later(fix, 0) < fix->scans[0].marker_count;
         size_t later = ok ? find_later(fix, until_ms) : 0;
         is_later = ok && later < fix->scans[0].marker_count;
         epoch = is_later && later > 0 ? fix->scans[0].markers[later - 1].epoch : 0;
         fix_close(fix);
+    }
+    if (ok && !has_time) {
+        puts("The AOF has no timestamps, so it cannot be cut by time. They need aof-timestamp-enabled yes.");
+        return false;
     }
     if (!ok || !is_later) {
         puts(ok ? "The AOF has no later timestamp; nothing to truncate."

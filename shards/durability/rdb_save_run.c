@@ -17,7 +17,6 @@
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
-#include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -29,24 +28,22 @@ static int64_t wall_s(const struct shard *shard) {
 
 static void run_open(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
-    run->fault = io_fs_open(run->fs, run->temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, &run->snapshot.fd);
+    run->fault = io_fs_open_temporary(run->fs, run->path, run->temporary, &run->snapshot.fd);
 }
 
 static void run_close(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->fs, run->snapshot.fd);
-    enum err closed = io_fs_close(run->fs, run->snapshot.fd);
-    if (run->fault == ERR_OK)
-        run->fault = closed;
     if (run->fault == ERR_OK)
         run->fault = io_fs_rename(run->fs, run->temporary, run->path);
+    (void)io_fs_close(run->fs, run->snapshot.fd); /* ends the lock; fsync has reported any error */
     if (run->fault == ERR_OK) {
         run->fault = io_fs_sync_dir(run->fs, run->dir);
         return;
     }
     enum err removed = io_fs_unlink(run->fs, run->temporary);
-    (void)removed; /* the next save overwrites it */
+    (void)removed; /* the next save deletes or overwrites it */
 }
 
 /* ---- completion ---- */
@@ -156,12 +153,14 @@ static void run_opened(struct shard *shard, struct background_io *bg_io) {
 }
 
 /* The working directory may change while the file is written. */
-static void run_set_paths(struct rdb_save_run *run, const struct config *config) {
+static void run_set_paths(struct rdb_save_run *run, const struct server *server) {
+    const struct config *config = server->config;
     run->dir[0] = '\0';
     if (run->fs != io_fs_real() || getcwd(run->dir, sizeof run->dir) == NULL)
         snprintf(run->dir, sizeof run->dir, ".");
     snprintf(run->path, sizeof run->path, "%s/%s", run->dir, config->dbfilename);
-    snprintf(run->temporary, sizeof run->temporary, "%s/%s.tmp", run->dir, config->dbfilename);
+    snprintf(run->temporary, sizeof run->temporary, "%s/%s.%.*s.tmp", run->dir, config->dbfilename,
+             IO_FS_TEMPORARY_ID_CHARS, server->run_id); /* containers can have the same process ID */
 }
 
 void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *request) {
@@ -174,7 +173,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     link_move_all(&run->flushall_waiters, &server->save->flushall_waiters);
     run->begun_s = wall_s(shard);
     run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
-    run_set_paths(run, server->config);
+    run_set_paths(run, server);
     if (request->kind == RDB_SAVE_FINAL)
         atomic_fetch_add(&server->aof->full_count, 1);
     run->bg_io.work = run_open;
