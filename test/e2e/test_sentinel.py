@@ -12,6 +12,7 @@ import pytest
 import redis.sentinel
 
 from support import network
+from support.failpoints import failpoint_program
 from support.resp import info_dict
 from support.sentinel import PEER, Deployment, fields
 from support.server import ROOT, ServerDied, can_listen_on, free_port, program_under_test
@@ -52,6 +53,17 @@ def test_failover_promotes_by_priority(site):
     site.wait_for_discovery()
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
     site.wait_for_primary(best)
+
+
+def test_a_primary_that_cannot_write_its_aof_is_replaced(site):
+    """As with Redis 8.8 on a full disk."""
+    old = site.add_data("appendonly yes", "shards 4", "enable-debug-command yes", program=failpoint_program())
+    replica = site.add_data()
+    site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    assert old("DEBUG", "FAILPOINT", "aof_write", "enospc") == "OK" and old("SET", "a", 1).code == "MISCONF"
+    site.detect_quickly()
+    site.wait_for_primary(replica)
 
 
 @pytest.mark.slow
