@@ -32,7 +32,7 @@ static bool write_all(int fd, struct bytes text) {
             return false;
         text = bytes_of(text.ptr + written, text.len - (size_t)written);
     }
-    return fsync(fd) == 0;
+    return true;
 }
 
 /* Makes a rename durable. Modifies `path`. EINVAL means that the file system cannot sync directories. */
@@ -58,7 +58,7 @@ static bool replace_by_rename(const char *path, struct bytes text) {
     int fd = open(temp_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
     if (fd < 0)
         return false;
-    bool is_done = write_all(fd, text);
+    bool is_done = write_all(fd, text) && fsync(fd) == 0;
     is_done = close(fd) == 0 && is_done;
     is_done = is_done && rename(temp_path, path) == 0;
     if (!is_done) {
@@ -69,15 +69,24 @@ static bool replace_by_rename(const char *path, struct bytes text) {
     return is_done && sync_parent(temp_path);
 }
 
-/* Space is reserved first, so that a full disk leaves the old text. */
+/* Space is reserved first, so that a full disk leaves the old text. Empty lines cover the rest of a longer old text, so
+ * that the file is valid before it is truncated. */
 static bool replace_in_place(const char *path, struct bytes text) {
+    struct stat old;
     int fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd < 0)
         return false;
-    bool is_done =
-        text.len == 0 || fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)text.len) == 0 || errno == EOPNOTSUPP;
-    is_done = is_done && write_all(fd, text) && ftruncate(fd, (off_t)text.len) == 0 && fsync(fd) == 0;
+    bool is_done = fstat(fd, &old) == 0;
+    struct buf padded = {0};
+    buf_put_bytes(&padded, text);
+    while (is_done && (off_t)padded.len < old.st_size)
+        buf_put_char(&padded, '\n');
+    is_done = is_done && (text.len == 0 || fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)text.len) == 0 ||
+                          errno == EOPNOTSUPP);
+    is_done =
+        is_done && write_all(fd, buf_bytes(&padded)) && ftruncate(fd, (off_t)text.len) == 0 && fsync(fd) == 0;
     int why = errno;
+    buf_deinit(&padded);
     close(fd);
     errno = why;
     return is_done;

@@ -53,8 +53,6 @@ static void export_begin(struct export *x) {
     struct rdb_file_info info = {.redis_version = config->redis_version,
                                  .created_s = io_wall_ms(x->server->shards[0]->io) / MS_PER_S};
     enum err e = rdb_write_begin(&x->file, io_fs_real(), x->temporary, config, &info, x->server->functions);
-    if (e == ERR_OK)
-        e = io_fs_copy_access(io_fs_real(), x->path, x->temporary);
     if (e != ERR_OK)
         export_fail(x, e);
 }
