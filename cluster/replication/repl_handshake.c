@@ -107,8 +107,10 @@ static enum repl_event fail(struct repl_handshake *h, const char *what, struct b
     return REPL_EVENT_ERROR;
 }
 
+/* A primary whose disk is failing may hold the only copy of the data. */
 static enum repl_event on_ping(struct repl_handshake *h, struct bytes line, struct buf *out) {
-    if (line.ptr[0] != '+' && !take_prefix(&line, "-NOAUTH") && !take_prefix(&line, "-NOPERM"))
+    if (line.ptr[0] != '+' && !take_prefix(&line, "-NOAUTH") && !take_prefix(&line, "-NOPERM") &&
+        !take_prefix(&line, "-MISCONF"))
         return fail(h, "the primary refused PING", line);
     buf_put_bytes(out, buf_bytes(&h->options));
     h->state = h->has_auth ? REPL_HANDSHAKE_AUTH : REPL_HANDSHAKE_OPTIONS;

@@ -263,7 +263,7 @@ def test_an_unsynced_manifest_is_not_relied_on(failpoint_server):
     client("DEBUG", "FAILPOINT", "base_write", "delay=150")  # makes the snapshot finish during the manifest retry
     client("BGREWRITEAOF")
     with pytest.raises(Closed):
-        wait_until(lambda: client("PING") != "PONG")
+        wait_until(lambda: client("ECHO", "up") != b"up")
     assert server.wait_for_exit() == 1
     assert "the manifest of the append-only file failed" in server.log()
     server.start()
@@ -460,12 +460,14 @@ def test_release_builds_have_no_failpoints(new_server):
 
 
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
-def test_ping_fails_while_the_aof_cannot_be_written(failpoint_server, shard_count):
+def test_ping_fails_while_the_aof_cannot_be_written(failpoint_server, new_server, shard_count):
     """As in Redis 8.8, which is what makes sentinels replace a primary with a full disk."""
     server = failpoint_server(shards=shard_count, appendfsync="everysec")
     writer, *probes = [server.client() for _ in range(5)]
     writer("DEBUG", "FAILPOINT", "aof_write", "enospc")
     assert writer("SET", "a", 1).code == "MISCONF"
     assert {probe("PING") for probe in probes} == {"MISCONF Errors writing to the AOF file: No space left on device"}
+    rescuer = new_server(args={"replicaof": ["127.0.0.1", server.port]}).client()  # a replica can still copy the data
+    wait_until(lambda: rescuer("GET", "a") == b"1")
     writer("DEBUG", "FAILPOINT", "aof_write", "off")
     wait_until(lambda: probes[0]("PING") == "PONG")
