@@ -280,7 +280,11 @@ bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
     g->is_restarting = g->node_count > 1;
     if (!load_lines(&l, text, load_relations, error_out))
         return false;
-    if (!l.has_epochs) /* the output of CLUSTER NODES: this node may have voted in any epoch that it shows */
+    if (!l.has_epochs) { /* this node may have voted in any epoch that the file shows */
         g->last_vote_epoch = g->current_epoch;
+        gossip_log(g, LOGLEVEL_WARNING,
+                   "The cluster configuration has no vars line: it is the output of CLUSTER NODES, or was "
+                   "truncated.");
+    }
     return true;
 }
