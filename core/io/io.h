@@ -292,8 +292,10 @@ enum err io_fs_fsync(struct io_fs *fs, int fd) ATTR_MUST_USE;
 void io_fs_write_back(struct io_fs *fs, const char *path);
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
-/* Gives the file `to` the mode of `from` and, if this process is root, its owner. Does nothing if `from` is missing. */
-enum err io_fs_copy_access(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
+/* For offline tools: creates `temporary` for writing, with the mode of `path` and, if this process is root, its owner.
+ * The directory may belong to another user, so an existing name is deleted, never followed. */
+enum err io_fs_open_like(struct io_fs *fs, const char *path, const char *temporary,
+                         int *fd_out) ATTR_MUST_USE;
 /* Creates `temporary`, named PATH.ID.tmp, for a new version of `path`, and locks it until it is closed: several
  * processes may share the directory. First deletes the files of that form which a crash has left. */
 enum err io_fs_open_temporary(struct io_fs *fs, const char *path, const char *temporary,

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 static enum err last_error(void) {
@@ -216,29 +217,30 @@ enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) {
     return fs->ops->rename(fs, from, to);
 }
 
-/* Only root calls chown: the system call filters of service units kill a process for it. */
-enum err io_fs_copy_access(struct io_fs *fs, const char *from, const char *to) {
-    struct stat old, new;
-    if (fs != io_fs_real() || stat(from, &old) != 0)
-        return ERR_OK;
-    if (stat(to, &new) != 0)
-        return last_error();
-    bool has_other_owner = old.st_uid != new.st_uid || old.st_gid != new.st_gid;
-    bool is_done =
-        ((old.st_mode ^ new.st_mode) & ACCESSPERMS) == 0 || chmod(to, old.st_mode & ACCESSPERMS) == 0;
-    is_done = is_done && (!has_other_owner || geteuid() != 0 || chown(to, old.st_uid, old.st_gid) == 0);
-    return is_done || errno == EPERM || errno == EINVAL ? ERR_OK
-                                                        : last_error(); /* not every mount has owners */
+enum err io_fs_open_like(struct io_fs *fs, const char *path, const char *temporary, int *fd_out) {
+    struct stat old;
+    bool has_old = fs == io_fs_real() && stat(path, &old) == 0;
+    (void)!io_fs_unlink(fs, temporary);
+    enum err e = io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_EXCL, has_old ? 0600 : 0644, fd_out);
+    if (e != ERR_OK || !has_old)
+        return e;
+    /* Both fail on mounts that have one owner and mode for all files. */
+    if (geteuid() == 0)
+        (void)!fchown(*fd_out, old.st_uid, old.st_gid);
+    (void)fchmod(*fd_out, old.st_mode & ACCESSPERMS);
+    return ERR_OK;
 }
 
 /* ---- temporary files ---- */
+
+enum { TEMPORARY_NEW_S = 60 };
 
 struct temporary_search {
     const char *path;
     size_t name_at; /* in `path` */
 };
 
-/* An empty file may be about to be locked. */
+/* A new, empty file may be about to be locked. */
 static void delete_if_abandoned(void *ctx, const char *name) {
     const struct temporary_search *search = ctx;
     const char *stem = search->path + search->name_at;
@@ -255,7 +257,8 @@ static void delete_if_abandoned(void *ctx, const char *name) {
     int fd = open(path, O_WRONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0)
         return;
-    if (fstat(fd, &st) == 0 && st.st_size != 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
+    if (fstat(fd, &st) == 0 && (st.st_size != 0 || time(NULL) - st.st_mtime > TEMPORARY_NEW_S) &&
+        flock(fd, LOCK_EX | LOCK_NB) == 0)
         (void)unlink(path);
     close(fd);
 }

@@ -342,33 +342,33 @@ enum err manifest_read(const struct manifest_location *location, struct manifest
     return e;
 }
 
-static enum err manifest_write_file(struct io_fs *fs, const char *path, struct bytes text) {
+static enum err manifest_replace(const struct manifest_location *location, const struct manifest *m,
+                                 bool is_offline) {
+    struct io_fs *fs = location->fs;
+    char path[MANIFEST_PATH_MAX], temporary[MANIFEST_PATH_MAX];
     int fd;
-    enum err e = io_fs_open(fs, path, O_WRONLY | O_CREAT | O_TRUNC, 0644, &fd);
+    manifest_path(location, ".manifest", path);
+    manifest_path(location, ".manifest.tmp", temporary);
+    enum err e = is_offline ? io_fs_open_like(fs, path, temporary, &fd)
+                            : io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, &fd);
     if (e != ERR_OK)
         return e;
-    e = io_fs_write(fs, fd, text, 0);
+    struct buf text = {0};
+    manifest_print(m, location->name, &text);
+    e = io_fs_write(fs, fd, buf_bytes(&text), 0);
+    buf_deinit(&text);
     if (e == ERR_OK)
         e = io_fs_fsync(fs, fd);
     io_fs_close(fs, fd);
-    return e;
+    if (e == ERR_OK)
+        e = io_fs_rename(fs, temporary, path);
+    return e == ERR_OK ? io_fs_sync_dir(fs, location->dir) : e;
 }
 
 enum err manifest_write(const struct manifest_location *location, const struct manifest *m) {
-    char path[MANIFEST_PATH_MAX];
-    char temporary[MANIFEST_PATH_MAX];
-    struct buf text;
-    buf_init(&text);
-    manifest_path(location, ".manifest", path);
-    manifest_path(location, ".manifest.tmp", temporary);
-    manifest_print(m, location->name, &text);
-    enum err e = manifest_write_file(location->fs, temporary, buf_bytes(&text));
-    if (e == ERR_OK)
-        e = io_fs_copy_access(location->fs, path, temporary);
-    if (e == ERR_OK)
-        e = io_fs_rename(location->fs, temporary, path);
-    if (e == ERR_OK)
-        e = io_fs_sync_dir(location->fs, location->dir);
-    buf_deinit(&text);
-    return e;
+    return manifest_replace(location, m, false);
+}
+
+enum err manifest_write_offline(const struct manifest_location *location, const struct manifest *m) {
+    return manifest_replace(location, m, true);
 }

@@ -76,6 +76,10 @@ enum err manifest_read(const struct manifest_location *location, struct manifest
 /* Replaces the manifest atomically. On ERR_OK the new one is durable; after an error either one may be on disk. */
 enum err manifest_write(const struct manifest_location *location, const struct manifest *m) ATTR_MUST_USE;
 
+/* The same for a tool run by root: keeps the owner and mode. A server's system call filter may forbid that. */
+enum err manifest_write_offline(const struct manifest_location *location,
+                                const struct manifest *m) ATTR_MUST_USE;
+
 /* Writes the path of the base of generation `number`; `path_out` has MANIFEST_PATH_MAX bytes. */
 void manifest_base_path(const struct manifest_location *location, uint64_t number, char *path_out);
 

@@ -37,9 +37,7 @@ static enum err copy_prefix(const char *from, const char *to, uint64_t bytes) {
     int in = -1, out = -1;
     enum err e = io_fs_open(fs, from, O_RDONLY, 0, &in);
     if (e == ERR_OK)
-        e = io_fs_open(fs, to, O_WRONLY | O_CREAT | O_TRUNC, 0644, &out);
-    if (e == ERR_OK)
-        e = io_fs_copy_access(fs, from, to);
+        e = io_fs_open_like(fs, from, to, &out);
     for (uint64_t at = 0; e == ERR_OK && at < bytes;) {
         size_t got = 0;
         uint64_t left = bytes - at;
@@ -185,7 +183,7 @@ static bool fix_write(struct fix *fix, const char *suffix) {
     shorter.count = fix->at + 1;
     enum err e = io_fs_sync_dir(io_fs_real(), fix->location->dir);
     if (e == ERR_OK)
-        e = manifest_write(fix->location, &shorter); /* I2 */
+        e = manifest_write_offline(fix->location, &shorter); /* I2 */
     if (e != ERR_OK)
         printf("The manifest could not be replaced: %s\n", err_text(e));
     return e == ERR_OK;

@@ -52,6 +52,9 @@ def test_a_save_deletes_only_abandoned_temporary_files(new_server, tmp_path):
         "dump.rdb.0123456789ab.tmp", "dump.rdb.0123456789ac.tmp", "dump.rdb.old.tmp", "other.rdb.0123456789ab.tmp"))
     for path in (abandoned, locked, *others):
         path.write_text("data")
+    empty = tmp_path / "dump.rdb.0123456789ad.tmp"
+    empty.touch()
+    os.utime(empty, (0, 0))
     with open(locked) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         assert new_server(args={"dir": tmp_path}).client()("SAVE") == "OK"
@@ -83,7 +86,11 @@ def test_a_repair_by_root_keeps_owner_and_mode(new_server, shard_count):
         path.write_bytes(path.read_bytes().replace(b"second", b"SECOND"))
         os.chown(path, NOBODY, NOBODY)
         path.chmod(0o660)
+    outside = server.data_dir / "outside"
+    outside.write_text("unchanged")
+    (directory / "appendonly.aof.manifest.tmp").symlink_to(outside)
     assert "truncated" in tool("--fix-aof", directory)
+    assert (outside.read_text(), outside.stat().st_uid) == ("unchanged", 0)
     assert {(s.st_uid, s.st_gid, s.st_mode & 0o777) for s in map(os.stat, directory.iterdir())} == {(NOBODY, NOBODY, 0o660)}
 
 
