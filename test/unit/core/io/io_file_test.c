@@ -152,7 +152,7 @@ Test(io_file, a_short_write_is_continued_and_its_fault_reported_with_the_bytes_w
         static char block[4096];
         struct file_op f = file_op_of(IO_FILE_WRITE_FSYNC, fd, 0, bytes_of(block, sizeof block));
         run(io, &f);
-        cr_assert_eq(f.result, ERR_IO);
+        cr_assert_eq(f.result, ERR_TOO_LARGE);
         cr_assert_eq(f.written, 1000);
         cr_assert_not(f.op.fsync_failed);
         close(fd);
