@@ -13,7 +13,6 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 static enum err last_error(void) {
@@ -233,14 +232,11 @@ enum err io_fs_open_like(struct io_fs *fs, const char *path, const char *tempora
 
 /* ---- temporary files ---- */
 
-enum { TEMPORARY_NEW_S = 60 };
-
 struct temporary_search {
     const char *path;
     size_t name_at; /* in `path` */
 };
 
-/* A new, empty file may be about to be locked. */
 static void delete_if_abandoned(void *ctx, const char *name) {
     const struct temporary_search *search = ctx;
     const char *stem = search->path + search->name_at;
@@ -252,13 +248,11 @@ static void delete_if_abandoned(void *ctx, const char *name) {
         strcmp(id + IO_FS_TEMPORARY_ID_CHARS, ".tmp") != 0)
         return;
     char path[PATH_MAX];
-    struct stat st;
     snprintf(path, sizeof path, "%.*s%s", (int)search->name_at, search->path, name);
     int fd = open(path, O_WRONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0)
         return;
-    if (fstat(fd, &st) == 0 && (st.st_size != 0 || time(NULL) - st.st_mtime > TEMPORARY_NEW_S) &&
-        flock(fd, LOCK_EX | LOCK_NB) == 0)
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
         (void)unlink(path);
     close(fd);
 }
@@ -270,10 +264,16 @@ enum err io_fs_open_temporary(struct io_fs *fs, const char *path, const char *te
     snprintf(dir, sizeof dir, "%.*s.", (int)search.name_at, path);
     if (fs == io_fs_real())
         (void)!io_fs_list(fs, dir, delete_if_abandoned, &search);
-    enum err e = io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, fd_out);
-    if (e == ERR_OK && fs == io_fs_real())
-        (void)flock(*fd_out, LOCK_EX | LOCK_NB); /* where there are no locks, nothing is deleted either */
-    return e;
+    for (;;) {
+        struct stat st;
+        enum err e = io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, fd_out);
+        if (e != ERR_OK || fs != io_fs_real())
+            return e;
+        (void)flock(*fd_out, LOCK_EX); /* where there are no locks, nothing is deleted either */
+        if (fstat(*fd_out, &st) != 0 || st.st_nlink != 0)
+            return ERR_OK;
+        close(*fd_out); /* another process has deleted it before it was locked */
+    }
 }
 
 /* ---- directories ---- */

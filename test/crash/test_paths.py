@@ -54,7 +54,6 @@ def test_a_save_deletes_only_abandoned_temporary_files(new_server, tmp_path):
         path.write_text("data")
     empty = tmp_path / "dump.rdb.0123456789ad.tmp"
     empty.touch()
-    os.utime(empty, (0, 0))
     with open(locked) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         assert new_server(args={"dir": tmp_path}).client()("SAVE") == "OK"
