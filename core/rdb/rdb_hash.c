@@ -119,7 +119,7 @@ static int64_t read_time(struct rdb_reader *r, int64_t earliest_ms) {
     uint64_t left = rdb_reader_length(r);
     if (left == 0)
         return HASH_NO_EXPIRE;
-    if (earliest_ms < 0 || earliest_ms > EXPIRE_MS_MAX || left > (uint64_t)EXPIRE_MS_MAX ||
+    if (earliest_ms < 0 || earliest_ms > EXPIRE_MS_MAX || left - 1 > (uint64_t)EXPIRE_MS_MAX ||
         (int64_t)left - 1 > EXPIRE_MS_MAX - earliest_ms) {
         rdb_reader_fail(r);
         return HASH_NO_EXPIRE;
