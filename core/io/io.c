@@ -4,8 +4,7 @@
  *   I1  stream->backend is the io that the stream was started on, until on_closed.
  *   I2  IO_STREAM_BUSY is set exactly while `rest` is allocated; unsent_bytes counts its bytes not yet sent.
  *
- * The wall clock is read every 50 ms and extrapolated from the monotonic clock in between, which saves one clock
- * call per iteration. */
+ * Each poll reads both clocks, so a step of the wall clock applies to the next command. */
 #include "core/io/io_backend.h"
 
 #include "core/base/mem.h"
