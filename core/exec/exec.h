@@ -239,9 +239,11 @@ struct exec {
     struct undo *undo;
     int64_t block_deadline_ms; /* with is_block_retry, the original deadline; otherwise 0 */
     uint64_t first_key_hash;   /* precomputed hash of argv[1], or 0 */
-    bool is_block_retry;       /* a blocked command is being retried */
-    bool is_from_primary;      /* the command comes from the replication stream */
-    bool is_no_touch;          /* CLIENT NO-TOUCH: accesses do not update LRU/LFU data */
+    /* When the command began, in the caller's unit of time. A handler moves it back to include work done ahead. */
+    uint64_t begun_ticks;
+    bool is_block_retry;  /* a blocked command is being retried */
+    bool is_from_primary; /* the command comes from the replication stream */
+    bool is_no_touch;     /* CLIENT NO-TOUCH: accesses do not update LRU/LFU data */
     /* Reads hide expired keys instead of deleting them, because requests are queued on key locks or writes are
      * paused. */
     bool is_lazy_expiry_paused;
@@ -251,8 +253,6 @@ struct exec {
 
     /* Outputs, set by the handler. */
     bool is_deferred; /* no reply yet: the client is blocked, or an upper layer replies later */
-    /* Deferred to a scatter-gather over all shards; the call is counted in the statistics when that completes. */
-    bool is_gathering;
     /* The handler changed nothing and must be restarted with access to more shards. */
     bool needs_retry;
     bool is_own_effect;        /* replayed from Basalt's AOF, not from one written by Redis */

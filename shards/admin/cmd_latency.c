@@ -186,10 +186,8 @@ static void latency_histogram_collect(struct shard *shard, const void *input, vo
     struct histogram_result *a = result;
     a->commands = mem_zalloc(COMMAND_COUNT * sizeof *a->commands);
     for (unsigned c = 0; c < COMMAND_COUNT; c++) {
-        if (!shard->stats->commands[c].times)
-            continue;
-        a->commands[c].calls = shard->stats->commands[c].calls;
-        a->commands[c].times = histogram_clone(shard->stats->commands[c].times);
+        if (shard->stats->commands[c].times)
+            a->commands[c].times = histogram_clone(shard->stats->commands[c].times);
     }
 }
 
@@ -207,14 +205,13 @@ static void latency_histogram_free(struct scatter_gather *gather) {
 static bool latency_histogram_put(const struct scatter_gather *gather, double ticks_per_us, unsigned c,
                                   struct resp_out *out) {
     struct histogram *sum = histogram_new(STATS_PRECISION);
-    uint64_t calls = 0;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
         const struct command_stats *stats =
             &((struct histogram_result *)scatter_gather_result(gather, s))->commands[c];
-        calls += stats->calls;
         if (stats->times)
             histogram_merge(sum, stats->times);
     }
+    uint64_t calls = histogram_count(sum);
     if (calls == 0) {
         mem_free(sum);
         return false;

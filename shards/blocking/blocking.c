@@ -96,7 +96,7 @@ static void write_end(struct shard *shard, const struct blocked_client *w, enum 
         resp_null_array(&out);
     else
         resp_null(&out);
-    stats_record_deferred(shard, &w->request, &out, 0);
+    stats_record_deferred(shard, &w->request, text, 0);
 }
 
 /* Unblocks an unserved client with `reply`. */

@@ -89,8 +89,9 @@ ATTR_HOT_INLINE enum call_result call_result_of(const struct exec *x) {
     return x->is_waiting ? CALL_BLOCKED : CALL_DEFERRED;
 }
 
-ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r, const struct exec *x) {
-    fanout_clock_append(x->part, shard->engine.now_ms, x->out->buf);
+ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r, const struct exec *x,
+                                   uint64_t ticks) {
+    fanout_clock_append(x->part, shard->engine.now_ms, ticks, x->out->buf);
     if (r->to.part != 0 && r->command->scope != SCOPE_MULTI) /* the client gets one error */
         shard->engine.stats.errors -= x->out->errors;
 }
@@ -119,23 +120,23 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     }
     const struct request *previous = shard->current;
     shard->current = r;
-    uint64_t begun = call->outer != NULL ? cycles_now() : shard->ticks;
+    x.begun_ticks = call->outer != NULL ? cycles_now() : shard->ticks;
     exec_run(&x);
     uint64_t ended = cycles_now();
     if (call->outer == NULL)
         shard->ticks = ended;
     enum call_result result = call_result_of(&x);
-    /* A call that ends later is counted then: by the next run, the timeout or the scatter-gather. */
-    if (LIKELY(result == CALL_DONE) || (result == CALL_DEFERRED && !x.is_gathering)) {
+    uint64_t ticks = ended - x.begun_ticks;
+    /* A call that ends later is counted then: by the next run, the timeout or deferred_reply. */
+    if (LIKELY(result == CALL_DONE)) {
         bool is_in_script = call->outer != NULL && call->outer->command->group == GROUP_SCRIPTING;
-        stats_record_call(shard, r, &out,
-                          (struct stats_call){ended - begun, reply_at, result == CALL_DONE, is_in_script});
+        stats_record_call(shard, r, &out, (struct stats_call){ticks, reply_at, is_in_script});
     }
     if (UNLIKELY(r->flags & (REQUEST_TRACK | REQUEST_IS_PART))) {
         if ((r->flags & REQUEST_TRACK) && result != CALL_RETRY)
             track(shard, r, &x);
         if ((r->flags & REQUEST_IS_PART) && result == CALL_DONE)
-            call_end_part(shard, r, &x);
+            call_end_part(shard, r, &x, ticks);
     }
     shard->current = previous;
     if (call->db != NULL)

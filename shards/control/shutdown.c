@@ -23,7 +23,6 @@
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/slots/slots.h"
-#include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 
 #include <inttypes.h>
@@ -116,7 +115,6 @@ static void stop_reply_error(struct shard *shard, struct stop *stop, struct byte
     struct resp_out out;
     resp_out_init(&out, &stop->caller->reply, stop->caller->request.proto);
     resp_error(&out, error);
-    stats_record_failure(shard, stop->caller->request.command, error);
     deferred_reply(shard, stop->caller);
     stop->caller = NULL;
 }
@@ -134,6 +132,8 @@ static void stop_refuse(struct shard *shard, struct stop *stop) {
 
 static void stop_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
+    if (stop->caller != NULL)
+        deferred_resume(stop->caller);
     server->shutdown->wants_failover = (stop->options & CONFIG_SHUTDOWN_FAILOVER) != 0;
     if (!shutdown_may_begin(server, stop->options)) {
         stop_refuse(shard, stop);
@@ -148,6 +148,8 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
 
 static void drain_join(struct shutdown *shutdown, const struct stop *stop) {
     struct stop **last = &shutdown->draining;
+    if (stop->caller != NULL)
+        deferred_pause(stop->caller);
     while (*last != NULL)
         last = &(*last)->next;
     *last = mem_alloc(sizeof *stop);

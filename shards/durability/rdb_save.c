@@ -10,7 +10,6 @@
 #include "shards/durability/rdb_save_run.h"
 #include "shards/durability/snapshot.h"
 #include "shards/request/deferred.h"
-#include "shards/request/fanout_clock.h"
 #include "shards/runtime/server.h"
 
 enum { RDB_SAVE_RETRY_S = 5 }; /* delay before a save point retries a failed save */
@@ -178,11 +177,8 @@ void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waite
     while ((node = link_pop_front(flushall_waiters)) != NULL) {
         struct deferred *deferred = CONTAINER_OF(node, struct deferred, link);
         struct resp_out out;
-        struct exec_part part = {0};
         resp_out_init(&out, &deferred->reply, deferred->request.proto);
         resp_ok(&out);
-        if (deferred->request.flags & REQUEST_IS_PART)
-            fanout_clock_append(&part, shard->engine.now_ms, &deferred->reply);
         if (aof_holds_replies(shard)) {
             deferred->lsn = aof_read_all_lsn(shard); /* the flush may not be committed to the AOF yet */
             aof_request_commit_notice(shard, deferred->request.to.coordinator);

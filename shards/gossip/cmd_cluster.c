@@ -7,10 +7,8 @@
 #include "shards/migration/migration.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
-#include "shards/runtime/cycles.h"
 #include "shards/slots/shard_ports.h"
 #include "shards/slots/slots.h"
-#include "shards/stats/stats.h"
 
 /* A command whose reply is written but not yet sent. */
 struct gossip_call {
@@ -87,12 +85,8 @@ void cmd_cluster_query(struct exec *x) {
     request.extra_info = buf_bytes(&extra_info);
     gossip_command(gossip_host__lock(host), &request);
     buf_deinit(&extra_info);
-    if (!is_applied(host) && !x->is_nested) {
-        struct deferred *deferred = deferred_begin(x);
-        buf_put(&deferred->reply, x->out->buf->ptr + start, x->out->buf->len - start);
-        resp_undo(x->out, start);
-        hold_reply(host, deferred);
-    }
+    if (!is_applied(host) && !x->is_nested)
+        hold_reply(host, deferred_hold_reply(x, start));
     gossip_host__unlock(host);
 }
 
@@ -138,7 +132,6 @@ static void on_keys_checked(struct shard *shard, struct scatter_gather *gather,
     const struct request *r = &deferred->request;
     struct resp_out out;
     struct gossip_request request = {.id = r->command->id, .argc = r->argc, .argv = r->argv, .out = &out};
-    uint64_t begun = cycles_now();
     resp_out_init(&out, &deferred->reply, r->proto);
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
         request.has_keys |= *(const bool *)scatter_gather_result(gather, i);
@@ -148,7 +141,6 @@ static void on_keys_checked(struct shard *shard, struct scatter_gather *gather,
     if (is_held)
         hold_reply(host, deferred);
     gossip_host__unlock(host);
-    stats_record_deferred(shard, r, &out, cycles_now() - begun);
     if (!is_held)
         deferred_reply(shard, deferred);
 }
@@ -197,7 +189,6 @@ void cmd_cluster_change(struct exec *x) {
         x->needs_retry = true;
     } else if (host) {
         scatter_gather_start_silent(x->host, &ops, deferred_begin(x));
-        x->is_gathering = true;
     }
 }
 

@@ -219,7 +219,7 @@ static void put_histograms(struct buf *text, const struct metrics_report *report
     static const char name[] = "basalt_command_duration_seconds";
     static const double bounds_s[] = {2.5e-7, 5e-7, 1e-6,   2.5e-6, 5e-6, 1e-5,   2.5e-5, 5e-5, 1e-4, 2.5e-4,
                                       5e-4,   1e-3, 2.5e-3, 5e-3,   1e-2, 2.5e-2, 0.1,    0.5,  2.5};
-    put_header(text, name, HISTOGRAM, "Time spent running a command, or one shard's part of it.");
+    put_header(text, name, HISTOGRAM, "Time spent running a command, on all shards together.");
     for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
         const struct command_stats *s = &report->commands[c];
         if (!s->times)

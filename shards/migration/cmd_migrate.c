@@ -123,12 +123,12 @@ void cmd_migrate__run(struct shard *shard) {
 }
 
 /* NULL if the keys have not been sent. */
-static const struct key_transfer *find_transfer(const struct exec *x) {
+static const struct migrate_job *find_job(const struct exec *x) {
     const struct shard *shard = x->host;
     const struct migrate_job *job = exec_is_replay(x) ? NULL : shard->current->to.conn->migrate_job; /* I1 */
     while (job != NULL && x->is_nested && job->queued_argv != x->argv)
         job = job->next;
-    return job == NULL ? NULL : &job->transfer;
+    return job;
 }
 
 /* Returns false if it kept a key that differs from what the target has received. */
@@ -150,14 +150,16 @@ static bool delete_accepted(struct exec *x, const struct key_transfer *transfer)
 void cmd_migrate(struct exec *x) {
     struct key_transfer_options options;
     struct bytes error = key_transfer_parse(x->argc, x->argv, &options);
-    const struct key_transfer *transfer = find_transfer(x);
-    if (error.ptr == NULL && transfer == NULL)
+    const struct migrate_job *job = find_job(x);
+    if (error.ptr == NULL && job == NULL)
         error = BYTES_LIT("ERR MIGRATE cannot run in a script, or in a transaction with WATCH, SELECT, other "
                           "writes or over 1024 commands; send it on its own");
     if (error.ptr != NULL) {
         resp_error(x->out, error);
         return;
     }
+    const struct key_transfer *transfer = &job->transfer;
+    x->begun_ticks -= job->transfer_ticks;
     bool is_complete = options.is_copy || delete_accepted(x, transfer);
     if (transfer->error.len != 0)
         resp_error(x->out, buf_bytes(&transfer->error));

@@ -93,10 +93,7 @@ void cmd_cluster_migration(struct exec *x) {
     run_migration(x, tasks);
     if (x->is_nested || !(tasks->importer || tasks->exporter) || !slot_task_has_ended(tasks->current))
         return;
-    struct deferred *deferred = deferred_begin(x);
-    buf_put(&deferred->reply, x->out->buf->ptr + mark, x->out->buf->len - mark);
-    resp_undo(x->out, mark);
-    link_push_back(&tasks->replies, &deferred->link);
+    link_push_back(&tasks->replies, &deferred_hold_reply(x, mark)->link);
 }
 
 /* CLUSTER MIGRATESLOTS, GETSLOTMIGRATIONS and CANCELSLOTMIGRATIONS */

@@ -30,6 +30,7 @@ enum migrate_step {
 struct migrate_job {
     struct message message;
     struct key_transfer transfer; /* I1 */
+    uint64_t transfer_ticks;      /* I1; its duration, without the wait for older jobs */
 
     /* Constant. */
     int argc;
@@ -54,6 +55,7 @@ struct migrate_job {
     unsigned pending_dumps;
     struct migrate_socket *socket;
     int64_t progress_ms;
+    uint64_t begun_ticks;
 };
 
 /* Shard 0. */

@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/migration/migrate_internal.h"
+#include "shards/runtime/cycles.h"
 
 enum { IDLE_SOCKETS_MAX = 64, IDLE_MS_MAX = 10000 }; /* as in Redis */
 
@@ -156,6 +157,7 @@ static void send_output(struct shard *shard, struct migrate_job *job, struct buf
 }
 
 static enum migrate_step return_job(struct shard *shard, struct migrate_job *job) {
+    job->transfer_ticks = cycles_now() - job->begun_ticks;
     if (job->next == NULL) {
         job->first->message.run = cmd_migrate__on_sent;
         shard_send(shard, job->home, &job->first->message);
@@ -235,6 +237,7 @@ static void run_job(struct shard *shard, struct migrate_job *job) {
         if ((job->previous != NULL && job->previous->step != MIGRATE_DELETING) ||
             shares_key_with_older(shard->migration->queue, job))
             return;
+        job->begun_ticks = cycles_now();
         skip_moved_keys(job);
         key_pause_set(shard, &job->pause, true);
         job->step = MIGRATE_PAUSING;

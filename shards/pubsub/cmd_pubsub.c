@@ -13,10 +13,8 @@
 #include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/request/undo_log.h"
-#include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_check.h"
-#include "shards/stats/stats.h"
 
 /* ---- subscribing ---- */
 
@@ -67,7 +65,7 @@ static void unpin_all(struct shard *shard, const struct request *r) {
 
 static void subscribe_announced(struct shard *shard, struct deferred *deferred) {
     const struct request *r = &deferred->request;
-    uint64_t begun = cycles_now();
+    deferred_resume(deferred);
     struct resp_out out;
     struct buf error;
     resp_out_init(&out, &deferred->reply, r->proto);
@@ -79,7 +77,6 @@ static void subscribe_announced(struct shard *shard, struct deferred *deferred) 
         resp_error(&out, buf_bytes(&error));
     buf_deinit(&error);
     unpin_all(shard, r);
-    stats_record_deferred(shard, r, &out, cycles_now() - begun);
     deferred_reply(shard, deferred);
 }
 
@@ -122,8 +119,9 @@ static void subscribe(struct exec *x) {
         unpin_all(shard, shard->current);
         return;
     }
-    x->is_gathering = true;
-    link_push_back(&shard->pubsub->unannounced, &deferred_begin(x)->link);
+    struct deferred *deferred = deferred_begin(x);
+    deferred_pause(deferred);
+    link_push_back(&shard->pubsub->unannounced, &deferred->link);
     announce(shard);
 }
 

@@ -17,7 +17,6 @@
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery.h"
 #include "shards/request/deferred.h"
-#include "shards/request/fanout_clock.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 
@@ -151,9 +150,6 @@ static void reload_reply(struct shard *shard, bool is_done) {
         resp_errorf(&out, "ERR Timed out waiting for other commands, or the server is shutting down");
     else
         resp_errorf(&out, "ERR Error trying to load the data, check server logs");
-    struct exec_part part = {0};
-    if (deferred->request.flags & REQUEST_IS_PART)
-        fanout_clock_append(&part, shard->engine.now_ms, &deferred->reply);
     server->reload->deferred = NULL;
     atomic_store(&server->is_loading, false);
     deferred_reply(shard, deferred);

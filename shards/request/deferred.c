@@ -2,8 +2,11 @@
 #include "shards/request/deferred.h"
 
 #include "core/base/mem.h"
+#include "shards/request/fanout_clock.h"
 #include "shards/request/reply.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/shard.h"
+#include "shards/stats/stats.h"
 
 struct deferred *deferred_new(struct shard *shard, const struct request *request) {
     struct deferred *p = mem_zalloc(sizeof *p);
@@ -14,7 +17,19 @@ struct deferred *deferred_new(struct shard *shard, const struct request *request
     return p;
 }
 
+void deferred_pause(struct deferred *p) {
+    if (p->resumed_at != 0)
+        p->ticks += cycles_now() - p->resumed_at;
+    p->resumed_at = 0;
+}
+
+void deferred_resume(struct deferred *p) {
+    if (p->resumed_at == 0)
+        p->resumed_at = cycles_now();
+}
+
 void deferred_free(struct deferred *p) {
+    buf_deinit(&p->part.expiring);
     buf_deinit(&p->reply);
     blob_list_deinit(&p->blobs);
     mem_free(p->argv);
@@ -28,8 +43,18 @@ static void deferred_deliver(struct shard *shard, struct message *message) {
     deferred_free(p);
 }
 
+/* What call_run does for a command that replies at once. */
+static void deferred_end_call(struct shard *shard, struct deferred *p) {
+    deferred_pause(p);
+    stats_record_deferred(shard, &p->request, &p->reply, p->ticks);
+    if (p->request.flags & REQUEST_IS_PART)
+        fanout_clock_append(&p->part, shard->engine.now_ms, p->ticks, &p->reply);
+}
+
 void deferred_reply(struct shard *shard, struct deferred *p) {
     dcheck(p->owner == shard->index);
+    if (p->is_call)
+        deferred_end_call(shard, p);
     p->message.run = deferred_deliver;
     p->message.run_while_busy = shard_run_while_busy;
     shard_send(shard, p->request.to.coordinator, &p->message);
@@ -39,5 +64,16 @@ struct deferred *deferred_begin(struct exec *x) {
     struct shard *shard = x->host;
     must(shard->current != NULL && !x->is_deferred);
     x->is_deferred = true;
-    return deferred_new(shard, shard->current);
+    struct deferred *p = deferred_new(shard, shard->current);
+    p->is_call = true;
+    p->resumed_at = x->begun_ticks;
+    return p;
+}
+
+struct deferred *deferred_hold_reply(struct exec *x, size_t mark) {
+    struct deferred *p = deferred_begin(x);
+    buf_put(&p->reply, x->out->buf->ptr + mark, x->out->buf->len - mark);
+    resp_undo(x->out, mark);
+    x->out->errors = 0; /* deferred_reply counts it */
+    return p;
 }

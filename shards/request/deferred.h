@@ -1,7 +1,10 @@
 /* deferred.h: a request whose reply comes later, because its key is lent or its handler is asynchronous.
  *
  * The executing shard creates it with a copy of the arguments, and sends it with the reply to the coordinator, which
- * frees it. The caller holds the shard's baton. */
+ * frees it. The caller holds the shard's baton.
+ *
+ * A command whose handler defers its reply is counted in the statistics by deferred_reply. Its execution time runs from
+ * the start of the handler until then, except while its clock is paused (ADR 148). */
 #pragma once
 
 #include "core/base/buf.h"
@@ -27,6 +30,12 @@ struct deferred {
     struct effect_reservation reservation; /* while it waits for key locks */
     bool is_refused;                       /* already rejected; stays queued until it gets its locks */
     struct link link; /* in the list of whoever holds it, such as shard->waiting_for_keys */
+
+    /* Of a command whose handler has run (deferred_begin). */
+    bool is_call;
+    uint64_t ticks;        /* execution time before `resumed_at` */
+    uint64_t resumed_at;   /* in ticks; 0: the clock is paused */
+    struct exec_part part; /* with REQUEST_IS_PART: for the trailer, which deferred_reply appends */
 };
 
 /* Gives a copy of the request. */
@@ -35,6 +44,14 @@ struct deferred *deferred_new(struct shard *shard, const struct request *request
 /* Marks `x` as deferred and gives a copy of the running request. Write the reply to its `reply` buffer, then call
  * deferred_reply. */
 struct deferred *deferred_begin(struct exec *x);
+
+/* The same for a reply that the handler has already written at offset `mark`, which moves to the copy. */
+struct deferred *deferred_hold_reply(struct exec *x, size_t mark);
+
+/* Stop and restart the clock, so that time spent waiting for other clients is not execution time. Each does nothing
+ * if repeated. */
+void deferred_pause(struct deferred *deferred);
+void deferred_resume(struct deferred *deferred);
 
 /* Frees a deferred request without sending its reply. */
 void deferred_free(struct deferred *deferred);

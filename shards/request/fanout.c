@@ -8,25 +8,29 @@
 #include "core/base/mem.h"
 #include "shards/request/fanout_merge.h"
 #include "shards/request/reply.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
-#include "shards/stats/commandlog.h"
+#include "shards/stats/stats.h"
 
-/* One allocation: the fan-out, `part_max` parts, and a part index for each of `key_count` keys. */
+/* One allocation: the fan-out, `part_max` parts, the arguments to log, and a part index for each of `key_count` keys. */
 struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
                           int key_count) {
-    struct fanout *f =
-        mem_alloc(sizeof *f + part_max * sizeof *f->parts + (size_t)key_count * sizeof *f->key_part);
+    struct commandlog_args args = commandlog_args_of(shard->engine.config, request);
+    size_t args_bytes = (commandlog_args_bytes(&args) + 1) & ~(size_t)1; /* aligns key_part */
+    struct fanout *f = mem_alloc(sizeof *f + part_max * sizeof *f->parts + args_bytes +
+                                 (size_t)key_count * sizeof *f->key_part);
     *f = (struct fanout){
         .conn = request->to.conn,
         .position = request->to.position,
         .command = request->command,
         .proto = request->proto,
         .txn_id = shard_next_txn_id(shard),
-        .argc = request->argc,
+        .args = args,
         .key_count = key_count,
     };
     f->parts = (struct fanout_part *)(f + 1);
-    f->key_part = (uint16_t *)(f->parts + part_max);
+    commandlog_args_move(&f->args, f->parts + part_max);
+    f->key_part = (void *)((char *)(f->parts + part_max) + args_bytes);
     return f;
 }
 
@@ -113,17 +117,32 @@ void fanout_multicast(struct shard *shard, const struct request *request, const 
         fanout_send(shard, f, part, request);
 }
 
-/* The parts have taken the arguments, so the entry has only the name. */
-static void fanout_log_large_reply(struct shard *shard, const struct fanout *f, size_t bytes) {
-    const struct command *c = f->command;
-    struct bytes names[] = {
-        bytes_cstr(command_get(c->parent ? (enum command_id)c->parent : (enum command_id)c->id)->name),
-        bytes_cstr(c->name)};
-    struct request r = {.command = c,
-                        .argv = names,
-                        .argc = c->parent ? 2 : 1,
+uint64_t fanout_part_ticks(const struct fanout *f) {
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < f->part_count; i++) {
+        uint64_t ticks = fanout_clock_ticks(f->parts[i].text);
+        if (ticks != FANOUT_CLOCK_NOT_RUN)
+            sum += ticks;
+        else if (i == 0) /* it counts the call */
+            return ticks;
+    }
+    return sum;
+}
+
+/* Merges the replies, and records the command as a whole. */
+static void fanout_finish(struct shard *shard, struct fanout *f, struct resp_out *out) {
+    struct request r = {.command = f->command,
                         .to = {.conn = f->conn, .coordinator = (uint16_t)shard->index}};
-    commandlog_record(shard, COMMANDLOG_LARGE_REPLY, &r, bytes, f->argc - r.argc);
+    uint64_t part_ticks = fanout_part_ticks(f);
+    uint64_t begun = cycles_now();
+    if (UNLIKELY(f->merge != NULL))
+        f->merge(f, out);
+    else
+        fanout_merge(f, out, &shard->engine.rng);
+    if (LIKELY(part_ticks != FANOUT_CLOCK_NOT_RUN))
+        stats_record_merged(shard, &r, (struct stats_merged){part_ticks, cycles_now() - begun, &f->args});
+    if (UNLIKELY(buf_size(out->buf) >= shard->large_output_bytes))
+        commandlog_record(shard, COMMANDLOG_LARGE_REPLY, &r, buf_size(out->buf), &f->args);
 }
 
 void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct buf_span reply,
@@ -146,12 +165,7 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     struct resp_out out;
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, f->proto);
-    if (UNLIKELY(f->merge != NULL))
-        f->merge(f, &out);
-    else
-        fanout_merge(f, &out, &shard->engine.rng);
-    if (UNLIKELY(buf_size(&shard->scratch) >= shard->large_output_bytes))
-        fanout_log_large_reply(shard, f, buf_size(&shard->scratch));
+    fanout_finish(shard, f, &out);
     reply_deliver_merged(shard, f->conn, f->position, buf_span_all(&shard->scratch), sources, f->part_count);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     fanout_free(f);

@@ -11,6 +11,7 @@
 #include "core/base/shard_set.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/runtime/request.h"
+#include "shards/stats/commandlog.h"
 
 struct resp_out;
 struct shard;
@@ -34,7 +35,7 @@ struct fanout {
     uint8_t proto;
     unsigned part_count;
     unsigned pending;
-    int argc;
+    struct commandlog_args args; /* a copy, since the parts take the arguments */
     int key_count;
     struct fanout_part *parts;
     uint16_t *key_part; /* MERGE_KEYS: which part holds the n-th key */
@@ -58,6 +59,10 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
                           int key_count);
 unsigned fanout_add_part(struct fanout *fanout, unsigned owner);
 void fanout_send(struct shard *shard, struct fanout *fanout, unsigned part, const struct request *request);
+
+/* The sum of the parts' execution times, or FANOUT_CLOCK_NOT_RUN if the command counts as rejected. Call when all have
+ * replied, before merging. */
+uint64_t fanout_part_ticks(const struct fanout *fanout);
 
 /* Records the reply of one part. The last one sends the merged reply and frees the fan-out. Coordinator only. */
 void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct buf_span reply,

@@ -1,14 +1,22 @@
-/* fanout_clock.c: the trailer of a part's reply. Without keys that have a TTL, it is 12 bytes. */
+/* fanout_clock.c: the trailer of a part's reply. Without keys that have a TTL, it is 20 bytes. */
 #include "shards/request/fanout_clock.h"
 
-enum { CLOCK_TRAILER_BYTES = sizeof(int64_t) + sizeof(uint32_t) };
+enum { CLOCK_TRAILER_BYTES = sizeof(uint32_t) + sizeof(int64_t) + sizeof(uint64_t) };
 
-void fanout_clock_append(struct exec_part *part, int64_t now_ms, struct buf *reply) {
+void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks, struct buf *reply) {
     uint32_t count = (uint32_t)(part->expiring.len / sizeof(struct exec_expiring_key));
     buf_put_bytes(reply, buf_bytes(&part->expiring));
     buf_put(reply, (const char *)&count, sizeof count);
     buf_put(reply, (const char *)&now_ms, sizeof now_ms);
+    buf_put(reply, (const char *)&ticks, sizeof ticks);
     buf_deinit(&part->expiring);
+}
+
+uint64_t fanout_clock_ticks(struct bytes reply) {
+    uint64_t ticks = 0;
+    if (reply.len >= CLOCK_TRAILER_BYTES)
+        memcpy(&ticks, reply.ptr + reply.len - sizeof ticks, sizeof ticks);
+    return ticks;
 }
 
 struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock) {

@@ -2,7 +2,7 @@
  *
  * The command scans the keyspace while other commands change it. Lent keys are absent from the table, so a slice
  * that ran then would miss keys that exist throughout. While any key is locked, the slice therefore waits as a
- * barrier. */
+ * barrier. The command's execution time is the sum of its slices. */
 #include "shards/request/incremental.h"
 
 #include "core/base/attr.h"
@@ -10,7 +10,6 @@
 #include "core/io/io.h"
 #include "core/resp/resp_write.h"
 #include "shards/request/deferred.h"
-#include "shards/request/fanout_clock.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
 #include "shards/runtime/task.h"
@@ -26,11 +25,15 @@ struct incremental {
 static bool incremental_run(struct shard *shard, struct incremental *p, int64_t deadline_ns) {
     struct resp_out out;
     resp_out_init(&out, &p->deferred->reply, p->deferred->request.proto);
-    while (!p->rest->step(&shard->engine, p->rest, &out))
-        if (io_fresh_ns(shard->io) >= deadline_ns)
+    deferred_resume(p->deferred);
+    while (!p->rest->step(&shard->engine, p->rest, &out)) {
+        if (io_fresh_ns(shard->io) >= deadline_ns) {
+            deferred_pause(p->deferred);
             return true;
-    if (p->deferred->request.flags & REQUEST_IS_PART)
-        fanout_clock_append(&p->rest->part, shard->engine.now_ms, &p->deferred->reply);
+        }
+    }
+    p->deferred->part = p->rest->part;
+    p->rest->part = (struct exec_part){0};
     deferred_reply(shard, p->deferred);
     p->rest->free(p->rest);
     mem_free(p);
@@ -61,5 +64,6 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     p->task.step = incremental_step;
     p->rest = rest;
     p->deferred = deferred_begin(x);
+    deferred_pause(p->deferred);
     task_add(shard, &p->task);
 }

@@ -14,10 +14,8 @@
 #include "shards/request/deferred.h"
 #include "shards/request/drain.h"
 #include "shards/runtime/barrier.h"
-#include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
-#include "shards/stats/stats.h"
 
 struct scatter_gather_part {
     struct message message;
@@ -33,7 +31,6 @@ struct scatter_gather {
     struct deferred *deferred; /* NULL: no command waits, or scatter_gather_again took it */
     void *input;
     struct drain drain;
-    uint64_t begun; /* in ticks */
     bool is_inline; /* nested in another command: completes synchronously */
     unsigned origin;
     unsigned count;
@@ -87,10 +84,8 @@ static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g)
     struct resp_out out;
     resp_out_init(&out, &g->deferred->reply, g->deferred->request.proto);
     g->ops->finish(shard, g, &out);
-    if (g->deferred && !g->is_inline) {
-        stats_record_deferred(shard, &g->deferred->request, &out, cycles_now() - g->begun);
+    if (g->deferred && !g->is_inline)
         deferred_reply(shard, g->deferred);
-    }
     scatter_gather_free(shard, g);
 }
 
@@ -191,15 +186,13 @@ static void scatter_gather_collect_inline(struct shard *shard, struct scatter_ga
 }
 
 static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
-                                const struct scatter_gather_ops *ops, void *input, uint64_t begun,
-                                bool is_inline) {
+                                const struct scatter_gather_ops *ops, void *input, bool is_inline) {
     unsigned count = ops->is_first_only ? 1 : shard->server->shard_count;
     scatter_gather_enter_gate(shard->server);
     struct scatter_gather *g = mem_zalloc(sizeof *g + count * sizeof g->parts[0]);
     g->ops = ops;
     g->deferred = deferred;
     g->input = input;
-    g->begun = begun;
     g->is_inline = is_inline;
     g->origin = shard->index;
     g->count = g->pending = count;
@@ -227,11 +220,9 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
 
 static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops *ops,
                                  struct deferred *deferred, void *input) {
-    scatter_gather_send(x->host, deferred, ops, input, cycles_now(), x->is_nested); /* I2 */
-    if (!x->is_nested) {
-        x->is_gathering = true;
+    scatter_gather_send(x->host, deferred, ops, input, x->is_nested); /* I2 */
+    if (!x->is_nested)
         return;
-    }
     x->is_deferred = false;
     struct bytes reply = buf_bytes(&deferred->reply);
     if (reply.len != 0 && reply.ptr[0] == '-') /* so that it is counted */
@@ -251,14 +242,14 @@ void scatter_gather_start_with_request(struct exec *x, const struct scatter_gath
 }
 
 void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *ops, void *input) {
-    scatter_gather_send(shard, NULL, ops, input, cycles_now(), false);
+    scatter_gather_send(shard, NULL, ops, input, false);
 }
 
 void scatter_gather_again(struct shard *shard, struct scatter_gather *g, const struct scatter_gather_ops *ops,
                           void *input) {
     struct deferred *deferred = g->deferred;
     g->deferred = NULL;
-    scatter_gather_send(shard, deferred, ops, input, g->begun, g->is_inline);
+    scatter_gather_send(shard, deferred, ops, input, g->is_inline);
 }
 
 unsigned scatter_gather_count(const struct scatter_gather *g) {

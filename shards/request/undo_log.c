@@ -186,6 +186,7 @@ void undo_end(struct undo *undo) {
     struct shard *shard = undo->x->host;
     shard->undo = NULL;
     shard->stats->journal = NULL;
+    commandlog_add_held(shard);
     buf_deinit(&undo->stats_journal);
     buf_deinit(&undo->messages);
     for (struct hashtable_node *n = hashtable_first(&undo->keys), *next; n; n = next) {

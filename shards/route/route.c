@@ -471,7 +471,7 @@ static void route_count(struct shard *shard, struct conn *conn, struct request *
     if (LIKELY(conn->taken_bytes < shard->large_request_bytes && !conn->large_args))
         return;
     r->to = (struct reply_to){.conn = conn, .coordinator = (uint16_t)shard->index};
-    commandlog_record(shard, COMMANDLOG_LARGE_REQUEST, r, stats_command_bytes(r->argc, r->argv), 0);
+    commandlog_record(shard, COMMANDLOG_LARGE_REQUEST, r, stats_command_bytes(r->argc, r->argv), NULL);
 }
 
 /* True if the admitted command must stay in the input for now. The connection is resumed when that may have changed. */

@@ -33,7 +33,8 @@ struct commandlog_entry {
 void commandlog_init(struct commandlog *log) {
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++) {
         link_init_head(&log->of[kind].entries);
-        log->of[kind].count = 0;
+        link_init_head(&log->held[kind].entries);
+        log->of[kind].count = log->held[kind].count = 0;
     }
 }
 
@@ -78,6 +79,11 @@ static uint64_t commandlog_threshold(const struct config *config, enum commandlo
     return (uint64_t)thresholds[kind];
 }
 
+bool commandlog_applies(const struct config *config, enum commandlog_kind kind, const struct command *command,
+                        uint64_t value) {
+    return value >= commandlog_threshold(config, kind) && !(command->flags & CMD_SKIP_SLOWLOG);
+}
+
 void commandlog_configure(struct shard *shard) {
     const struct config *config = shard->engine.config;
     uint64_t reply_bytes = commandlog_threshold(config, COMMANDLOG_LARGE_REPLY);
@@ -89,7 +95,40 @@ void commandlog_configure(struct shard *shard) {
                            commandlog_max_len(config, (enum commandlog_kind)kind));
 }
 
-/* ---- recording ---- */
+/* ---- arguments ---- */
+
+struct commandlog_args commandlog_args_of(const struct config *config, const struct request *r) {
+    if (r->command->flags & CMD_SKIP_SLOWLOG)
+        return (struct commandlog_args){0};
+    int count = r->argc > config->slowlog_entry_max_argc ? config->slowlog_entry_max_argc - 1 : r->argc;
+    return (struct commandlog_args){r->argv, count, r->argc - count,
+                                    redact_from(r->command, r->argc, r->argv),
+                                    (size_t)config->slowlog_entry_max_string_len};
+}
+
+static size_t commandlog_shown_bytes(const struct commandlog_args *args, int i) {
+    return args->argv[i].len < args->bytes_max ? args->argv[i].len : args->bytes_max;
+}
+
+size_t commandlog_args_bytes(const struct commandlog_args *args) {
+    size_t bytes = (size_t)args->count * sizeof *args->argv;
+    for (int i = 0; i < args->count; i++)
+        bytes += commandlog_shown_bytes(args, i);
+    return bytes;
+}
+
+void commandlog_args_move(struct commandlog_args *args, void *memory) {
+    struct bytes *argv = memory;
+    char *at = (char *)(argv + args->count);
+    for (int i = 0; i < args->count; i++) {
+        size_t bytes = commandlog_shown_bytes(args, i);
+        argv[i] = bytes_of(at, args->argv[i].len);
+        if (bytes != 0)
+            memcpy(at, args->argv[i].ptr, bytes);
+        at += bytes;
+    }
+    args->argv = argv;
+}
 
 static void commandlog_put_arg(struct resp_out *out, struct bytes arg, size_t bytes_max) {
     if (arg.len <= bytes_max) {
@@ -104,25 +143,31 @@ static void commandlog_put_arg(struct resp_out *out, struct bytes arg, size_t by
     buf_deinit(&text);
 }
 
-static void commandlog_copy_args(struct commandlog_entry *entry, const struct request *r, int missing_count,
-                                 const struct config *config) {
+static void commandlog_copy_args(struct commandlog_entry *entry, struct commandlog_args args) {
     struct resp_out out;
     resp_out_init(&out, &entry->args, 2);
-    int secret_from = redact_from(r->command, r->argc, r->argv);
-    entry->argc = r->argc > config->slowlog_entry_max_argc ? config->slowlog_entry_max_argc - 1 : r->argc;
-    for (int i = 0; i < entry->argc; i++) {
-        if (i >= secret_from)
+    entry->argc = args.count;
+    for (int i = 0; i < args.count; i++) {
+        if (i >= args.secret_from)
             resp_bulk_cstr(&out, REDACT_TEXT);
         else
-            commandlog_put_arg(&out, r->argv[i], (size_t)config->slowlog_entry_max_string_len);
+            commandlog_put_arg(&out, args.argv[i], args.bytes_max);
     }
-    missing_count += r->argc - entry->argc;
-    if (missing_count != 0) {
+    if (args.missing_count != 0) {
         char text[64];
-        snprintf(text, sizeof text, "... (%d more arguments)", missing_count);
+        snprintf(text, sizeof text, "... (%d more arguments)", args.missing_count);
         resp_bulk_cstr(&out, text);
         entry->argc++;
     }
+}
+
+/* ---- recording ---- */
+
+static void commandlog_push(const struct shard *shard, struct commandlog_list *list,
+                            struct commandlog_entry *entry) {
+    link_push_front(&list->entries, &entry->link);
+    list->count++;
+    commandlog_trim_to(list, commandlog_max_len(shard->engine.config, entry->kind));
 }
 
 /* On the coordinator: adds the client's address and name and stores the entry. */
@@ -136,42 +181,61 @@ static void commandlog_store(struct shard *shard, struct commandlog_entry *entry
             memcpy(entry->name, conn->name, bytes);
         }
     }
-    struct commandlog_list *list = &shard->commandlog->of[entry->kind];
-    link_push_front(&list->entries, &entry->link);
-    list->count++;
-    commandlog_trim_to(list, commandlog_max_len(shard->engine.config, entry->kind));
+    commandlog_push(shard, &shard->commandlog->of[entry->kind], entry);
 }
 
 static void commandlog_on_entry(struct shard *shard, struct message *message) {
     commandlog_store(shard, CONTAINER_OF(message, struct commandlog_entry, message));
 }
 
+static void commandlog_add(struct shard *shard, struct commandlog_entry *entry) {
+    entry->id = atomic_fetch_add_explicit(&shard->server->stats->next_commandlog_ids[entry->kind], 1,
+                                          memory_order_relaxed);
+    if (entry->to.coordinator == shard->index) {
+        commandlog_store(shard, entry);
+    } else {
+        entry->message.run = commandlog_on_entry; /* I1 */
+        entry->message.run_while_busy = shard_run_while_busy;
+        shard_send(shard, entry->to.coordinator, &entry->message);
+    }
+}
+
 void commandlog_record(struct shard *shard, enum commandlog_kind kind, const struct request *r,
-                       uint64_t value, int missing_count) {
+                       uint64_t value, const struct commandlog_args *args) {
     const struct config *config = shard->engine.config;
-    if (value < commandlog_threshold(config, kind) || commandlog_max_len(config, kind) == 0 ||
-        (r->command->flags & CMD_SKIP_SLOWLOG))
+    if (!commandlog_applies(config, kind, r->command, value) || commandlog_max_len(config, kind) == 0)
         return;
     struct commandlog_entry *entry = mem_zalloc(sizeof *entry);
-    entry->id =
-        atomic_fetch_add_explicit(&shard->server->stats->next_commandlog_ids[kind], 1, memory_order_relaxed);
     entry->unix_s = shard->engine.now_ms / MS_PER_S;
     entry->value = value;
     entry->kind = kind;
     entry->to = r->to;
-    commandlog_copy_args(entry, r, missing_count, config);
-    if (r->to.coordinator == shard->index) {
-        commandlog_store(shard, entry);
-    } else {
-        entry->message.run = commandlog_on_entry; /* I1 */
-        shard_send(shard, r->to.coordinator, &entry->message);
+    commandlog_copy_args(entry, args != NULL ? *args : commandlog_args_of(config, r));
+    if (shard->stats->journal != NULL)
+        commandlog_push(shard, &shard->commandlog->held[kind], entry);
+    else
+        commandlog_add(shard, entry);
+}
+
+void commandlog_add_held(struct shard *shard) {
+    for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++) {
+        for (struct commandlog_list *held = &shard->commandlog->held[kind]; held->count != 0; held->count--) {
+            struct link *oldest = held->entries.prev;
+            link_remove(oldest);
+            commandlog_add(shard, CONTAINER_OF(oldest, struct commandlog_entry, link));
+        }
     }
+}
+
+void commandlog_drop_held(struct shard *shard) {
+    for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++)
+        commandlog_reset(&shard->commandlog->held[kind]);
 }
 
 ATTR_COLD static void commandlog_record_reply(struct shard *shard, const struct request *r,
                                               const struct buf *reply, size_t begin) {
     if (begin < reply->len && !(r->flags & REQUEST_IS_PART))
-        commandlog_record(shard, COMMANDLOG_LARGE_REPLY, r, buf_span_size(buf_span_from(reply, begin)), 0);
+        commandlog_record(shard, COMMANDLOG_LARGE_REPLY, r, buf_span_size(buf_span_from(reply, begin)), NULL);
 }
 
 ATTR_LINK_INLINE void commandlog_measure_reply(struct shard *shard, const struct request *r,

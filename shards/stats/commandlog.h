@@ -21,7 +21,27 @@ struct commandlog_list {
 
 struct commandlog {
     struct commandlog_list of[COMMANDLOG_KINDS];
+    struct commandlog_list
+        held[COMMANDLOG_KINDS]; /* of commands that may yet be rolled back (stats.journal) */
 };
+
+/* The part of a command's arguments that an entry shows. */
+struct commandlog_args {
+    const struct bytes
+        *argv; /* `count` of them; each has its whole `len`, but only `bytes_max` bytes may be read */
+    int count;
+    int missing_count;
+    int secret_from;
+    size_t bytes_max;
+};
+
+/* Borrows the request's arguments. Has none if the command is never logged. */
+struct commandlog_args commandlog_args_of(const struct config *config, const struct request *request);
+
+/* Makes `args` independent of the request by copying to `memory`, which is aligned like a pointer and has
+ * commandlog_args_bytes bytes. */
+size_t commandlog_args_bytes(const struct commandlog_args *args);
+void commandlog_args_move(struct commandlog_args *args, void *memory);
 
 void commandlog_init(struct commandlog *log);
 void commandlog_deinit(struct commandlog *log);
@@ -32,10 +52,17 @@ void commandlog_configure(struct shard *shard);
 
 uint64_t commandlog_max_len(const struct config *config, enum commandlog_kind kind);
 
-/* Adds an entry if `value`, in microseconds or bytes, reaches the threshold of the log. Call before the reply is sent.
- * Arguments may be missing at the end of request->argv; `missing_count` says how many. */
+/* True if the command may be logged, and `value`, in microseconds or bytes, reaches the threshold of the log. */
+bool commandlog_applies(const struct config *config, enum commandlog_kind kind, const struct command *command,
+                        uint64_t value);
+
+/* Adds an entry if commandlog_applies. Call before the reply is sent. `args` is NULL for those of the request. */
 void commandlog_record(struct shard *shard, enum commandlog_kind kind, const struct request *request,
-                       uint64_t value, int missing_count);
+                       uint64_t value, const struct commandlog_args *args);
+
+/* Add or discard the held entries. Call one of them before the reply is sent. */
+void commandlog_add_held(struct shard *shard);
+void commandlog_drop_held(struct shard *shard);
 
 /* Measures the reply at offset `begin`. Ignores that of a part of a command, which is measured once it is merged. */
 void commandlog_measure_reply(struct shard *shard, const struct request *request, const struct buf *reply,

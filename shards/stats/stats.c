@@ -4,7 +4,7 @@
  * (errors, slow commands) cost one comparison each.
  *
  * A fanned-out command (MGET over three shards) counts as one call, on part 0. Its duration is the sum over all
- * parts. */
+ * parts, which only the coordinator knows: see stats_record_merged. */
 #include "shards/stats/stats.h"
 
 #include "core/base/mem.h"
@@ -83,8 +83,13 @@ ATTR_COLD static void stats_journal_append(struct stats *stats, const struct com
         buf_put(stats->journal, &entry, sizeof entry);
 }
 
+static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
+    return (uint64_t)((double)ticks / shard->server->ticks_per_us);
+}
+
 void stats_rollback(struct shard *shard, struct bytes journal) {
     struct stats *stats = shard->stats;
+    commandlog_drop_held(shard);
     for (size_t at = 0; at < journal.len; at += sizeof(struct stats_journal_entry)) {
         struct stats_journal_entry entry;
         memcpy(&entry, journal.ptr + at, sizeof entry);
@@ -103,6 +108,10 @@ void stats_rollback(struct shard *shard, struct bytes journal) {
         command->ticks -= entry.ticks;
         if (command->times)
             histogram_remove(command->times, entry.ticks);
+        if (entry.is_slow) {
+            shard->counters.slow_commands--;
+            shard->counters.slow_sum_us -= stats_us(shard, entry.ticks);
+        }
     }
 }
 
@@ -110,20 +119,18 @@ static bool stats_is_first_part(const struct request *r) {
     return LIKELY(!(r->flags & REQUEST_IS_PART)) || r->to.part == 0;
 }
 
-static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
-    return (uint64_t)((double)ticks / shard->server->ticks_per_us);
-}
-
-void stats_record_slow(struct shard *shard, const struct request *r, uint64_t us) {
+/* Passes a command to the slow log and the latency monitor. `args` is NULL for those of the request. */
+ATTR_COLD static void stats_record_slow(struct shard *shard, const struct request *r,
+                                        const struct commandlog_args *args, uint64_t ticks) {
+    uint64_t us = stats_us(shard, ticks);
     bool is_fast = (r->command->flags & CMD_FAST) != 0;
     latency_record(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / US_PER_MS);
-    int64_t threshold_us = shard->engine.config->slowlog_log_slower_than;
-    if (threshold_us >= 0 && us >= (uint64_t)threshold_us && !(r->command->flags & CMD_SKIP_SLOWLOG)) {
+    if (commandlog_applies(shard->engine.config, COMMANDLOG_SLOW, r->command, us)) {
         shard->counters.slow_commands++;
         shard->counters.slow_sum_us += us;
         shard->counters.slow_max_us = us > shard->counters.slow_max_us ? us : shard->counters.slow_max_us;
     }
-    commandlog_record(shard, COMMANDLOG_SLOW, r, us, 0);
+    commandlog_record(shard, COMMANDLOG_SLOW, r, us, args);
 }
 
 /* The size of a line such as "$12\r\n". */
@@ -143,19 +150,31 @@ uint64_t stats_command_bytes(int argc, const struct bytes *argv) {
 
 /* Passes a command to the slow log and to HOTKEYS, if they want it. HOTKEYS ignores it if `reply` is NULL. */
 ATTR_COLD static void stats_inspect(struct shard *shard, const struct request *r, const struct buf *reply,
-                                    size_t reply_at, uint64_t ticks, bool is_answered) {
-    if (ticks >= shard->stats->slow_ticks && is_answered)
-        stats_record_slow(shard, r, stats_us(shard, ticks));
+                                    size_t reply_at, uint64_t ticks) {
+    if (ticks >= shard->stats->slow_ticks && !(r->flags & REQUEST_IS_PART))
+        stats_record_slow(shard, r, NULL, ticks);
     if (reply && hotkeys_is_tracking(shard->stats->hotkeys))
         hotkeys_record(shard, r, ticks,
                        reply_at < reply->len ? buf_span_size(buf_span_from(reply, reply_at)) : 0);
+}
+
+ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct command_stats *command,
+                                            uint64_t ticks) {
+    if (UNLIKELY(!stats->is_timing))
+        return;
+    if (UNLIKELY(!command->times))
+        command->times = histogram_new(STATS_PRECISION);
+    histogram_add(command->times, ticks, 1);
 }
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
                                  uint64_t ticks) {
     struct command_stats *command = &shard->stats->commands[r->command->id];
     unsigned error = 0;
-    if (stats_is_first_part(r)) {
+    bool is_part = UNLIKELY(r->flags & REQUEST_IS_PART);
+    if (!is_part)
+        stats_add_to_histogram(shard->stats, command, ticks);
+    if (!is_part || r->to.part == 0) {
         command->calls++;
         shard->stats->calls++;
         if (UNLIKELY(reply->errors != 0))
@@ -163,15 +182,14 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
     }
     command->ticks += ticks;
     shard->counters.command_ticks += ticks;
-    if (LIKELY(shard->stats->is_timing)) {
-        if (UNLIKELY(!command->times))
-            command->times = histogram_new(STATS_PRECISION);
-        histogram_add(command->times, ticks, 1);
-    }
     if (UNLIKELY(shard->stats->journal != NULL)) {
         uint32_t failed = error != 0 ? 1 : stats_is_first_part(r) ? (uint32_t)reply->errors : 0;
-        stats_journal_append(shard->stats, r->command, ticks,
-                             (struct stats_journal_entry){.error = (uint8_t)error, .failed = failed});
+        bool is_slow =
+            ticks >= shard->stats->slow_ticks &&
+            commandlog_applies(shard->engine.config, COMMANDLOG_SLOW, r->command, stats_us(shard, ticks));
+        stats_journal_append(
+            shard->stats, r->command, ticks,
+            (struct stats_journal_entry){.error = (uint8_t)error, .is_slow = is_slow, .failed = failed});
     }
 }
 
@@ -179,10 +197,19 @@ ATTR_LINK_INLINE void stats_record_call(struct shard *shard, const struct reques
                                         const struct resp_out *reply, struct stats_call call) {
     stats_count(shard, r, reply, call.ticks);
     if (UNLIKELY(call.ticks >= shard->stats->inspect_ticks))
-        stats_inspect(shard, r, call.is_in_script ? NULL : reply->buf, call.reply_at, call.ticks,
-                      call.is_answered);
+        stats_inspect(shard, r, call.is_in_script ? NULL : reply->buf, call.reply_at, call.ticks);
     if (!call.is_in_script)
         commandlog_measure_reply(shard, r, reply->buf, call.reply_at);
+}
+
+void stats_record_merged(struct shard *shard, const struct request *r, struct stats_merged merged) {
+    struct command_stats *command = &shard->stats->commands[r->command->id];
+    uint64_t ticks = merged.part_ticks + merged.merge_ticks;
+    command->ticks += merged.merge_ticks;
+    shard->counters.command_ticks += merged.merge_ticks;
+    stats_add_to_histogram(shard->stats, command, ticks);
+    if (UNLIKELY(ticks >= shard->stats->slow_ticks))
+        stats_record_slow(shard, r, merged.args, ticks);
 }
 
 /* Returns the index of the error code in stats.errors. */
@@ -212,10 +239,13 @@ void stats_record_failure(struct shard *shard, const struct command *command, st
                              (struct stats_journal_entry){.error = (uint8_t)(1 + index), .failed = 1});
 }
 
-void stats_record_deferred(struct shard *shard, const struct request *r, const struct resp_out *reply,
-                           uint64_t ticks) {
-    shard->engine.stats.errors += reply->errors;
-    stats_record_call(shard, r, reply, (struct stats_call){ticks, reply->begin, .is_answered = true});
+void stats_record_deferred(struct shard *shard, const struct request *r, struct buf *reply, uint64_t ticks) {
+    struct resp_out out = {.buf = reply};
+    if (reply->len != 0 && reply->ptr[0] == RESP_FAILURE && stats_is_first_part(r)) {
+        (void)stats_record_error(shard, bytes_of(reply->ptr + 1, reply->len - 1));
+        out.errors = 1;
+    }
+    stats_record_call(shard, r, &out, (struct stats_call){.ticks = ticks});
 }
 
 void stats_sample_client(struct shard *shard, struct conn *conn) {

@@ -14,7 +14,8 @@
 struct conn;
 struct shard;
 
-/* Statistics of one command on one shard. A fanned-out command counts as a call where its first part runs. */
+/* Statistics of one command on one shard. A fanned-out command counts as a call where its first part runs, and
+ * enters `times` where its replies are merged. */
 struct command_stats {
     uint64_t calls;
     uint64_t ticks;          /* of shards/runtime/cycles; converted when shown */
@@ -65,7 +66,8 @@ struct stats_client_scan {
 struct stats_journal_entry {
     uint16_t command;
     uint8_t error; /* 1 + index in stats.errors; 0: none */
-    bool is_rejected;
+    bool is_rejected : 1;
+    bool is_slow : 1;
     uint32_t failed; /* added to the command's failed calls; a script can return several errors */
     uint32_t ticks;  /* saturates; longer durations are not fully rolled back */
 };
@@ -109,34 +111,41 @@ void stats_configure(struct shard *shard);
 
 struct stats_call {
     uint64_t ticks;
-    size_t reply_at;  /* offset of its reply in the buffer */
-    bool is_answered; /* false: the reply is deferred, and its sender does the slow command check */
+    size_t reply_at; /* offset of its reply in the buffer */
     bool
         is_in_script; /* its reply is not the client's, and HOTKEYS charges the script's declared keys instead */
 };
 
-/* Records an executed command: its counters, and its entries in SLOWLOG, COMMANDLOG and HOTKEYS. */
+/* Records an executed command: its counters, and its entries in SLOWLOG, COMMANDLOG and HOTKEYS. For a part of a
+ * command (REQUEST_IS_PART), stats_record_merged must follow. */
 void stats_record_call(struct shard *shard, const struct request *request, const struct resp_out *reply,
                        struct stats_call call);
+
+struct stats_merged {
+    uint64_t part_ticks; /* the sum over all parts */
+    uint64_t merge_ticks;
+    const struct commandlog_args *args; /* NULL: those of the request */
+};
+
+/* Passes a command that ran in parts to the histogram, the slow log and the latency monitor, once. */
+void stats_record_merged(struct shard *shard, const struct request *request, struct stats_merged merged);
 
 /* The size of a command in RESP. */
 uint64_t stats_command_bytes(int argc, const struct bytes *argv);
 
-/* Passes a command that took `us` microseconds to the slow log and the latency monitor. */
-void stats_record_slow(struct shard *shard, const struct request *request, uint64_t us);
-
 /* Records a command rejected before execution. `command` is NULL if its name is unknown. */
 void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error);
 
-/* Undoes the calls, errors and durations in `journal`. Slow log entries stay, because the time was really spent. */
+/* Undoes the calls, errors and durations in `journal`, and drops their log entries. Latency events stay, because the
+ * shard was really delayed. */
 void stats_rollback(struct shard *shard, struct bytes journal);
 
 /* Records a call that failed outside a command handler, for example in the router. */
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error);
 
-/* Records a command that was answered after its handler returned, `ticks` after it began, including the error count and
- * slow command check. */
-void stats_record_deferred(struct shard *shard, const struct request *request, const struct resp_out *reply,
+/* Records a command that was answered after its handler returned, including the error count. `reply` holds only its
+ * reply. */
+void stats_record_deferred(struct shard *shard, const struct request *request, struct buf *reply,
                            uint64_t ticks);
 
 /* Samples one client's buffer sizes; called from the client scan in shards/server/cron.c. */

@@ -18,6 +18,7 @@
 #include "shards/request/key_list.h"
 #include "shards/request/port_request.h"
 #include "shards/request/undo_log.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/himport.h"
@@ -86,7 +87,10 @@ static void nested_run_all(struct shard *shard, const struct call *whole) {
     }
     struct resp_out out;
     resp_out_init(&out, whole->reply, r.proto);
+    uint64_t part_ticks = fanout_part_ticks(&f);
+    uint64_t begun = cycles_now();
     fanout_merge(&f, &out, &shard->engine.rng);
+    stats_record_merged(shard, whole->request, (struct stats_merged){part_ticks, cycles_now() - begun, NULL});
     if (whole->outer->command->group != GROUP_SCRIPTING)
         commandlog_measure_reply(shard, whole->request, whole->reply, out.begin);
     for (unsigned i = 0; i < count; i++)

@@ -130,7 +130,7 @@ def test_the_call_is_counted_once(stage, way):
 @ways()
 def test_the_slow_log_has_the_call(stage, way):
     stage.run(way)
-    assert count_of(way.command, stage.logged("SLOWLOG", "GET", -1)) >= 1  # one entry for each shard's part
+    assert count_of(way.command, stage.logged("SLOWLOG", "GET", -1)) == 1
 
 
 @ways()

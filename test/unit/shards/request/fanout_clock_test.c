@@ -21,13 +21,14 @@ Test(fanout_clock, a_part_without_ttls_has_an_empty_trailer) {
     BUF_PUT_LIT(&reply, "*1\r\n$1\r\nv\r\n");
     note(&part, ENTRY_NO_EXPIRE);
     exec_part_record_key(&part, NULL, NOW_MS);
-    fanout_clock_append(&part, NOW_MS, &reply);
+    fanout_clock_append(&part, NOW_MS, 7, &reply);
     struct fanout_clock clock;
     struct bytes text = fanout_clock_split(buf_bytes(&reply), &clock);
     cr_assert(bytes_equal(text, BYTES_LIT("*1\r\n$1\r\nv\r\n")));
     cr_assert_eq(clock.now_ms, NOW_MS);
     cr_assert_eq(clock.expiring_count, 0);
     cr_assert_eq(fanout_clock_expired_count(&clock, INT64_MAX), 0);
+    cr_assert_eq(fanout_clock_ticks(buf_bytes(&reply)), 7);
     buf_deinit(&reply);
 }
 
@@ -41,7 +42,7 @@ Test(fanout_clock, expiration_depends_on_key_index_and_the_given_clock) {
     note(&part, NOW_MS + 3);                   /* 2 */
     note(&part, ENTRY_NO_EXPIRE);              /* 3 */
     note(&part, NOW_MS + 2);                   /* 4 */
-    fanout_clock_append(&part, NOW_MS, &reply);
+    fanout_clock_append(&part, NOW_MS, 7, &reply);
     struct fanout_clock clock;
     fanout_clock_split(buf_bytes(&reply), &clock);
     static const struct {
@@ -68,7 +69,7 @@ Test(fanout_clock, a_distant_expiry_is_recorded) {
     struct exec_part part = {0};
     struct buf reply = {0};
     note(&part, INT64_C(1000) * NOW_MS);
-    fanout_clock_append(&part, NOW_MS, &reply);
+    fanout_clock_append(&part, NOW_MS, 7, &reply);
     struct fanout_clock clock;
     fanout_clock_split(buf_bytes(&reply), &clock);
     cr_assert(fanout_clock_is_expired(&clock, 0, INT64_C(1000) * NOW_MS));
