@@ -32,7 +32,7 @@ static const struct {
 /* ---- commands ---- */
 
 static bool allows_command(const struct acl_selector *selector, const struct call *call) {
-    const struct command *c = acl_command_of(call->command);
+    const struct command *c = command_visible(call->command);
     if (acl_commands_has(&selector->commands, c->id) || (c->flags & CMD_NO_AUTH))
         return true;
     for (size_t i = 0; i < selector->first_args.count && call->argc > 1; i++) {

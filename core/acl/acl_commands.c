@@ -40,12 +40,6 @@ void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel) {
     }
 }
 
-const struct command *acl_command_of(const struct command *row) {
-    return UNLIKELY(row->flags & CMD_INTERNAL) && row->parent != COMMAND_NONE
-               ? command_get((enum command_id)row->parent)
-               : row;
-}
-
 const struct command *acl_command_find(struct bytes name) {
     const struct command *c = command_find_name(name);
     return c && !(c->flags & CMD_INTERNAL) ? c : NULL;

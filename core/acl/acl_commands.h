@@ -33,8 +33,5 @@ struct acl_catalog {
 
 void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel);
 
-/* Returns the command whose bit applies to `row`: its parent for a CMD_INTERNAL row, otherwise the row itself. */
-const struct command *acl_command_of(const struct command *row);
-
 /* Looks up a full name ("get", "config|get"), case-insensitively. Returns NULL if it is unknown or internal. */
 const struct command *acl_command_find(struct bytes name);

@@ -137,6 +137,10 @@ bool command_is_container(const struct command *command) {
     return sub != NULL && !(sub->flags & CMD_INTERNAL);
 }
 
+const struct command *command_visible(const struct command *row) {
+    return UNLIKELY(row->flags & CMD_INTERNAL) && row->parent != COMMAND_NONE ? &table[row->parent] : row;
+}
+
 ATTR_NOINLINE static const struct command *find_sub(const struct command *container, struct bytes name) {
     struct command_words words = command_words(name);
     const struct command *sub = NULL;

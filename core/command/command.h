@@ -220,6 +220,9 @@ const struct command *command_sub_next(const struct command *container, const st
 /* True if the command has subcommands. Internal ones, such as those of DEBUG, do not count. */
 bool command_is_container(const struct command *command);
 
+/* The command that ACLs and statistics show for `row`: its parent for a CMD_INTERNAL row, otherwise the row itself. */
+const struct command *command_visible(const struct command *row);
+
 /* Looks up argv[0], case-insensitively. For a container with arguments, looks up the subcommand named by argv[1].
  * Returns NULL if either is unknown. */
 const struct command *command_find(int argc, const struct bytes *argv);

@@ -31,7 +31,7 @@ static void acl_enforce_put_reason(const struct command *command, const struct a
         [ACL_DENIED_DATABASE] = "database", [ACL_DENIED_KEY] = "a key", [ACL_DENIED_CHANNEL] = "a channel"};
     if (denial->reason == ACL_DENIED_COMMAND)
         buf_printf(error, "User %.*s has no permissions to run the '%s' command", (int)denial->user.len,
-                   denial->user.ptr, acl_command_of(command)->fullname);
+                   denial->user.ptr, command_visible(command)->fullname);
     else
         buf_printf(error, "No permissions to access %s", objects[denial->reason]);
 }
@@ -97,7 +97,7 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
     struct acl_denial denial = {
         .reason = verdict,
         .context = request->context,
-        .object = at ? request->argv[at] : bytes_cstr(acl_command_of(request->command)->fullname),
+        .object = at ? request->argv[at] : bytes_cstr(command_visible(request->command)->fullname),
         .user = user ? acl_user_name(user) : BYTES_LIT(""),
     };
     acl_log_record(shard, conn, &denial);

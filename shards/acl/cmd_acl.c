@@ -172,7 +172,7 @@ void cmd_acl_dryrun(struct exec *x) {
         resp_errorf(x->out, "ERR Command '%.*s' not found", (int)argv[0].len, argv[0].ptr);
         return;
     }
-    command = acl_command_of(command);
+    command = command_visible(command);
     if (!command_arity_ok(command, argc)) {
         resp_errorf(x->out, "ERR wrong number of arguments for '%s' command", command->fullname);
         return;

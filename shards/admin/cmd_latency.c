@@ -185,9 +185,13 @@ static void latency_histogram_collect(struct shard *shard, const void *input, vo
     (void)input;
     struct histogram_result *a = result;
     a->commands = mem_zalloc(COMMAND_COUNT * sizeof *a->commands);
-    for (unsigned c = 0; c < COMMAND_COUNT; c++) {
-        if (shard->stats->commands[c].times)
-            a->commands[c].times = histogram_clone(shard->stats->commands[c].times);
+    for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
+        if (!shard->stats->commands[c].times)
+            continue;
+        struct command_stats *to = &a->commands[command_visible(command_get((enum command_id)c))->id];
+        if (!to->times)
+            to->times = histogram_new(STATS_PRECISION);
+        histogram_merge(to->times, shard->stats->commands[c].times);
     }
 }
 

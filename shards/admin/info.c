@@ -313,8 +313,8 @@ static void info_add_errors(struct info_shard *sum, const struct info_shard *a) 
 }
 
 static void info_add_commands(struct info_shard *sum, const struct info_shard *a) {
-    for (unsigned c = 0; c < COMMAND_COUNT; c++) {
-        struct command_stats *to = &sum->commands[c];
+    for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
+        struct command_stats *to = &sum->commands[command_visible(command_get((enum command_id)c))->id];
         const struct command_stats *from = &a->commands[c];
         to->calls += from->calls;
         to->ticks += from->ticks;

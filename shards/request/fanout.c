@@ -12,7 +12,7 @@
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
-/* One allocation: the fan-out, `part_max` parts, the arguments to log, and a part index for each of `key_count` keys. */
+/* One allocation: the fan-out, `part_max` parts, the arguments to log, and a part index for each key. */
 struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
                           int key_count) {
     struct commandlog_args args = commandlog_args_of(shard->engine.config, request);

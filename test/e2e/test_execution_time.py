@@ -1,9 +1,8 @@
 """A command that runs in slices, in parts or on other threads is recorded once, with its whole execution time.
 
-Redis 8.8.0 runs each of these in one piece, so the slow log, the latency monitor, commandstats and the histograms agree."""
+Redis 8.8.0 runs each of these in one piece, so the slow log, the latency monitor, commandstats and the histograms agree.
+Like Valkey 9.1, Basalt also names the client in the entries of a script's commands."""
 
-import socket
-import threading
 import time
 
 import pytest
@@ -17,7 +16,7 @@ KEYS = " ".join(f"k{i}" for i in range(12))
 
 @pytest.fixture(scope="module", params=[1, 4, 16])
 def node(request):
-    with Server(shards=request.param, args={"slowlog-log-slower-than": 0, "slowlog-max-len": 1000}) as server:
+    with Server(shards=request.param, args={"slowlog-log-slower-than": 0, "enable-debug-command": "yes"}) as server:
         yield server
 
 
@@ -120,7 +119,7 @@ def test_a_transaction_on_several_shards_is_one_sample(node, admin):
     client.pipeline("MULTI", *[f"SET {key} v" for key in KEYS.split()], "EXEC")
     assert list(pairs(pairs(admin("LATENCY", "HISTOGRAM", "exec")[1])[b"histogram_usec"]).values()) == [1]
     assert stats_of(admin, "exec")["usec"] >= stats_of(admin, "set")["usec"]
-    assert [e[3][0] for e in admin("SLOWLOG", "GET", -1) if e[5] == b"poller"] == [b"SET"] * 12
+    assert [e[3][0] for e in admin("SLOWLOG", "GET", -1) if e[5] == b"poller"] == [b"SET"] * 12 + [b"MULTI"]
 
 
 def test_arguments_of_a_split_command_are_truncated(node, admin):
@@ -131,22 +130,18 @@ def test_arguments_of_a_split_command_are_truncated(node, admin):
                     b"... (14 more arguments)"]
 
 
-def test_migrate_includes_the_transfer(node, admin):
-    def answer_late():
-        connection = listener.accept()[0]
-        with connection:
-            connection.recv(1)
-            time.sleep(0.05)
-            connection.sendall(b"+OK\r\n+OK\r\n")
-            done.wait()
-
-    done = threading.Event()
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        threading.Thread(target=answer_late, daemon=True).start()
-        try:
-            assert observe(node, admin, "migrate", f"MIGRATE 127.0.0.1 {listener.getsockname()[1]} a 0 30000") >= 49000
-        finally:
-            done.set()
+def test_migrate_includes_the_transfer(node, admin, new_server):
+    target = new_server()
+    other = target.client()
+    other("CLIENT", "PAUSE", 60000, "WRITE")
+    client, address = new_client(node, admin)
+    line = f"MIGRATE 127.0.0.1 {target.port} a 0 60000"
+    client.send(*line.split())
+    wait_for_info(other, "clients", "blocked_clients", "1")
+    time.sleep(0.05)
+    other("CLIENT", "UNPAUSE")
+    assert client.reply() == "OK"
+    assert check_once(admin, "migrate", line, address) >= 49000
 
 
 def test_time_spent_blocked_is_not_counted(node, admin):
