@@ -24,7 +24,11 @@ enum { LISTENER_GROUP_BYTES = 64 << 10 }; /* for a group's entry, with the names
 static enum err listener_fail(int fd, const char *what, const char *where, int port, char *why,
                               size_t why_size) {
     int e = errno;
-    snprintf(why, why_size, "%s %s:%d: %s", what, where, port, strerror(e));
+    if (port == 0)
+        snprintf(why, why_size, "%s %s: %s", what, where, err_explain_errno(e));
+    else /* the remedy for EACCES is about files */
+        snprintf(why, why_size, "%s %s:%d: %s", what, where, port,
+                 e == EACCES ? "Permission denied; choose a port above 1023" : err_explain_errno(e));
     if (fd >= 0)
         close(fd);
     return e == EAFNOSUPPORT ? ERR_NO_ADDRESS : err_from_errno(e);
@@ -64,7 +68,18 @@ bool listener_is_address(const char *address) {
     return listener_address(address, 0, &where, &len);
 }
 
-/* The kernel tears down an io_uring asynchronously, so a dead server's port stays bound for a few milliseconds.
+/* Deletes the socket file unless a process accepts connections on it. */
+static void listener_remove_if_stale(const struct sockaddr_un *where) {
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return;
+    bool is_live = connect(fd, (const struct sockaddr *)where, sizeof *where) == 0 || errno == EAGAIN;
+    close(fd);
+    if (!is_live)
+        unlink(where->sun_path);
+}
+
+/* The kernel tears down an io_uring asynchronously, so a dead server's address stays bound for a few milliseconds.
  * Retry, so that an immediate restart succeeds. */
 static int listener_bind(int fd, const struct sockaddr *where, socklen_t len) {
     const struct timespec pause = {.tv_nsec = LISTENER_RETRY_NS};
@@ -72,6 +87,8 @@ static int listener_bind(int fd, const struct sockaddr *where, socklen_t len) {
         if (errno != EADDRINUSE || tries == LISTENER_TRIES_MAX)
             return -1;
         nanosleep(&pause, NULL);
+        if (where->sa_family == AF_UNIX)
+            listener_remove_if_stale((const struct sockaddr_un *)(const void *)where);
     }
     return 0;
 }
@@ -128,15 +145,15 @@ enum err listener_open_unix(struct listener *listener, const struct config *conf
     }
     struct sockaddr_un where = {.sun_family = AF_UNIX};
     if (strlen(path) >= sizeof where.sun_path) {
-        snprintf(why, why_size, "unixsocket path '%s' is too long", path);
+        snprintf(why, why_size, "unixsocket path '%s' is too long: the limit is %zu bytes", path,
+                 sizeof where.sun_path - 1);
         return ERR_INVALID;
     }
     memcpy(where.sun_path, path, strlen(path) + 1);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
         return listener_fail(fd, "socket for", path, 0, why, why_size);
-    unlink(path);
-    if (bind(fd, (struct sockaddr *)&where, sizeof where) != 0)
+    if (listener_bind(fd, (struct sockaddr *)&where, sizeof where) != 0)
         return listener_fail(fd, "bind", path, 0, why, why_size);
     if (config->unixsocketgroup && chown(path, (uid_t)-1, group) != 0)
         return listener_fail(fd, "chown", path, 0, why, why_size);

@@ -28,8 +28,8 @@ bool listener_is_address(const char *address);
 /* Sets SO_MARK, which accepted sockets inherit, unless `mark` is 0. On failure closes the listener and writes `why`. */
 enum err listener_mark(struct listener *listener, uint32_t mark, char *why, size_t why_size) ATTR_MUST_USE;
 
-/* Listens on `unixsocket`, replacing an existing file, and applies unixsocketperm and unixsocketgroup. On failure
- * writes the reason to `why`. */
+/* Listens on `unixsocket`, replacing an existing file unless a process listens on it, and applies unixsocketperm and
+ * unixsocketgroup. On failure writes the reason to `why`. */
 enum err listener_open_unix(struct listener *listener, const struct config *config, char *why,
                             size_t why_size) ATTR_MUST_USE;
 

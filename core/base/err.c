@@ -2,12 +2,15 @@
 #include "core/base/err.h"
 
 #include <errno.h>
+#include <stdbool.h>
+#include <string.h>
 
 static const struct {
     int errno_value;
-    const char *text, *remedy;
+    const char *text, *remedy, *both;
 } err_rows[ERR_COUNT] = {
-#define ERR_ROW(name, errno_value, text, remedy) [ERR_##name] = {(errno_value), (text), (remedy)},
+#define ERR_ROW(name, errno_value, text, remedy)                                                             \
+    [ERR_##name] = {(errno_value), (text), (remedy), text remedy},
 #include "core/base/err.def"
 #undef ERR_ROW
 };
@@ -20,6 +23,17 @@ const char *err_text(enum err e) {
 const char *err_remedy(enum err e) {
     must((unsigned)e < ERR_COUNT);
     return err_rows[e].remedy;
+}
+
+const char *err_explain(enum err e) {
+    must((unsigned)e < ERR_COUNT);
+    return err_rows[e].both;
+}
+
+const char *err_explain_errno(int errno_value) {
+    enum err e = err_from_errno(errno_value);
+    bool has_remedy = err_rows[e].errno_value == errno_value && err_rows[e].remedy[0] != '\0';
+    return has_remedy ? err_rows[e].both : strerror(errno_value);
 }
 
 enum err err_from_errno(int errno_value) {

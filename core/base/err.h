@@ -18,5 +18,11 @@ const char *err_text(enum err e);
 /* What an operator can do about a file error, to append to its text; empty if there is no general advice. */
 const char *err_remedy(enum err e);
 
+/* The text followed by the remedy, for the end of a message that has named the path. Never NULL. */
+const char *err_explain(enum err e);
+
+/* The same for an errno value; strerror's text if there is no remedy for it. */
+const char *err_explain_errno(int errno_value);
+
 /* Maps an errno value to the closest error code; 0 maps to ERR_OK. */
 enum err err_from_errno(int errno_value);

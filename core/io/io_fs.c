@@ -2,7 +2,9 @@
  *
  * The vtable lets start-up and recovery run unchanged on the simulated disk. The real implementation continues short
  * transfers and retries them on EINTR. */
+#include "core/base/mem.h"
 #include "core/io/failpoint.h"
+#include "core/io/io_fs_at.h"
 #include "core/io/io_fs_ops.h"
 
 #include <dirent.h>
@@ -20,12 +22,11 @@ static enum err last_error(void) {
 }
 
 static enum err real_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) {
-    (void)fs;
     enum err injected = (flags & O_ACCMODE) == O_RDONLY ? ERR_OK : failpoint_path(FAILPOINT_OPEN, path);
     *fd_out = -1;
     if (injected != ERR_OK)
         return injected;
-    *fd_out = open(path, flags | O_CLOEXEC, mode);
+    *fd_out = openat(fs->dir_fd, path, flags | O_CLOEXEC, mode);
     return *fd_out < 0 ? last_error() : ERR_OK;
 }
 
@@ -102,32 +103,28 @@ static enum err real_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
 }
 
 static enum err real_rename(struct io_fs *fs, const char *from, const char *to) {
-    (void)fs;
     enum err injected = failpoint_path(FAILPOINT_RENAME, from);
     if (injected != ERR_OK)
         return injected;
-    return rename(from, to) < 0 ? last_error() : ERR_OK;
+    return renameat(fs->dir_fd, from, fs->dir_fd, to) < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_unlink(struct io_fs *fs, const char *path) {
-    (void)fs;
     enum err injected = failpoint_path(FAILPOINT_UNLINK, path);
     if (injected != ERR_OK)
         return injected;
-    return unlink(path) < 0 ? last_error() : ERR_OK;
+    return unlinkat(fs->dir_fd, path, 0) < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_mkdir(struct io_fs *fs, const char *path) {
-    (void)fs;
-    return mkdir(path, 0755) < 0 ? last_error() : ERR_OK;
+    return mkdirat(fs->dir_fd, path, 0755) < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_sync_dir(struct io_fs *fs, const char *path) {
-    (void)fs;
     enum err injected = failpoint_path(FAILPOINT_FSYNC_DIR, path);
     if (injected != ERR_OK)
         return injected;
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = openat(fs->dir_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return last_error();
     enum err e = fsync(fd) < 0 ? last_error() : ERR_OK;
@@ -137,10 +134,14 @@ static enum err real_sync_dir(struct io_fs *fs, const char *path) {
 
 static enum err real_list(struct io_fs *fs, const char *path, void (*each)(void *ctx, const char *name),
                           void *ctx) {
-    (void)fs;
-    DIR *dir = opendir(path);
-    if (!dir)
+    int fd = openat(fs->dir_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
         return last_error();
+    DIR *dir = fdopendir(fd);
+    if (!dir) {
+        close(fd);
+        return ERR_NOMEM;
+    }
     enum err e = ERR_OK;
     for (;;) {
         errno = 0;
@@ -172,8 +173,22 @@ struct io_fs *io_fs_real(void) {
         .list = real_list,
     };
     /* Stateless: nobody writes through the pointer. */
-    static const struct io_fs real = {&ops};
+    static const struct io_fs real = {&ops, AT_FDCWD};
     return (struct io_fs *)&real;
+}
+
+struct io_fs *io_fs_at_new(int dir_fd) {
+    struct io_fs *fs = mem_alloc(sizeof *fs);
+    *fs = (struct io_fs){io_fs_real()->ops, dir_fd};
+    return fs;
+}
+
+void io_fs_at_free(struct io_fs *fs) {
+    mem_free(fs);
+}
+
+bool io_fs_is_real(const struct io_fs *fs) {
+    return fs->ops == io_fs_real()->ops;
 }
 
 enum err io_fs_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) {
@@ -201,7 +216,7 @@ enum err io_fs_fsync(struct io_fs *fs, int fd) {
 }
 
 void io_fs_write_back(struct io_fs *fs, const char *path) {
-    int fd = fs == io_fs_real() ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    int fd = io_fs_is_real(fs) ? openat(fs->dir_fd, path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd < 0)
         return;
     (void)fdatasync(fd);

@@ -21,4 +21,5 @@ struct io_fs_ops {
 
 struct io_fs {
     const struct io_fs_ops *ops;
+    int dir_fd; /* the real file system: where relative paths start */
 };

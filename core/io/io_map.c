@@ -1,6 +1,8 @@
 /* io_map.c: the kernel reports a failed store to a mapping as SIGBUS; a jump out of the handler makes it an error. */
 #include "core/io/io_map.h"
 
+#include "core/io/io_fs_at.h"
+
 #include <endian.h>
 #include <setjmp.h>
 #include <signal.h>
@@ -10,8 +12,9 @@ static _Thread_local sigjmp_buf *volatile io_map_fault_target;
 
 void io_map_open(struct io_map *map, struct io_fs *fs, int fd, size_t bytes) {
     *map = (struct io_map){.fs = fs, .fd = fd, .bytes = bytes};
-    if (fs != io_fs_real())
+    if (!io_fs_is_real(fs))
         return;
+    map->fs = io_fs_real(); /* `fs` may be freed first (io_fs_at.h) */
     void *base = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (base == MAP_FAILED)
         return;

@@ -4,7 +4,9 @@
  * that follows it. Moving the environment elsewhere makes both areas available for the title. */
 #include "core/os/process.h"
 
+#include "core/base/err.h"
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/log/logger.h"
 
 #include <endian.h>
@@ -118,14 +120,31 @@ const char *process_pid_path(const struct config *config, bool is_background) {
     return is_background ? "/var/run/basalt.pid" : NULL;
 }
 
-void process_write_pid(const char *path, const struct logger *logger) {
-    FILE *file = fopen(path, "we");
-    if (!file) {
-        logger_log(logger, LOGLEVEL_WARNING, "Failed to write PID file: %s", strerror(errno));
+/* Our own ID counts too: a server in another container may have the same one. */
+bool process_pid_file_is_taken(const struct process_pid_file *pid_file) {
+    char text[16];
+    int64_t pid;
+    int fd = open(pid_file->path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t len = read(fd, text, sizeof text);
+    close(fd);
+    return len > 1 && num_parse_int(bytes_of(text, (size_t)len - 1), &pid) && pid > 0 && pid <= INT32_MAX &&
+           (kill((pid_t)pid, 0) == 0 || errno == EPERM);
+}
+
+void process_pid_file_claim(struct process_pid_file *pid_file, const struct logger *logger) {
+    if (pid_file->is_claimed)
         return;
-    }
-    fprintf(file, "%d\n", (int)getpid());
-    fclose(file);
+    pid_file->is_claimed = true;
+    int fd = open(pid_file->path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+    if (fd < 0 || dprintf(fd, "%d\n", (int)getpid()) < 0)
+        logger_log(logger, LOGLEVEL_WARNING, "Failed to write PID file: %s: %s", pid_file->path,
+                   err_explain_errno(errno));
+    if (fd < 0)
+        return;
+    close(fd);
+    runtime_file_adopt(&pid_file->file, pid_file->path);
 }
 
 /* ---- title ---- */

@@ -1,10 +1,11 @@
 /* process.h: daemonizing, the file descriptor limit, the PID file, the process title and supervisor notification.
  *
  * Main thread only, and process_daemonize only before other threads exist. Exceptions: any thread may call
- * process_notify, and shard 0 calls process_title_show once the shards run. */
+ * process_notify, and shard 0 calls process_title_show and process_pid_file_claim once the shards run. */
 #pragma once
 
 #include "core/config/config.h"
+#include "core/os/runtime_file.h"
 
 struct logger;
 
@@ -35,8 +36,17 @@ void process_stop_for_upstart(void);
 /* Returns the path of the PID file, or NULL if none is to be written. */
 const char *process_pid_path(const struct config *config, bool is_background);
 
-/* Writes the file; a failure goes to the log. */
-void process_write_pid(const char *path, const struct logger *logger);
+struct process_pid_file {
+    const char *path; /* borrowed */
+    bool is_claimed;
+    struct runtime_file file; /* to remove at exit */
+};
+
+/* True if the file holds the ID of a live process. A start that may still fail must then leave it alone. */
+bool process_pid_file_is_taken(const struct process_pid_file *pid_file);
+
+/* Writes the file, unless this was tried before. A failure goes to the log. */
+void process_pid_file_claim(struct process_pid_file *pid_file, const struct logger *logger);
 
 /* Reserves the memory of argv and the environment for the title. Do not use argv afterwards. The environment moves
  * to a copy that is never freed. */

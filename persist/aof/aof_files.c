@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/random.h>
@@ -62,10 +63,12 @@ static void files_on_name(void *ctx, const char *name) {
 }
 
 enum err aof_files_lock(const struct manifest_location *location, int *lock_out, char *why, size_t why_size) {
+    char parent[MANIFEST_PATH_MAX];
     *lock_out = -1;
+    snprintf(parent, sizeof parent, "%s", location->dir);
     enum err e = io_fs_mkdir(location->fs, location->dir);
     if (e == ERR_OK)
-        e = io_fs_sync_dir(location->fs, ".");
+        e = io_fs_sync_dir(location->fs, dirname(parent));
     if (e != ERR_OK && e != ERR_EXISTS) {
         snprintf(why, why_size, "cannot create the directory: %s%s", err_text(e), err_remedy(e));
         return e;

@@ -44,6 +44,8 @@ static bool listeners_open_one(struct server *server, const char *address, int p
         return false;
     }
     listener->is_tls = is_tls;
+    if (listener->is_unix)
+        runtime_file_adopt(&all->unix_file, server->config->unixsocket);
     if (shard && !listeners_poll(server, listener, accept_on_shard_port))
         return false;
     if (shard)
@@ -88,7 +90,6 @@ bool listeners_bind(struct server *server) {
     const struct config *config = server->config;
     bool ok = listeners_open_port(server, config->port, false) &&
               listeners_open_port(server, config->tls_port, true);
-    /* Opening replaces the socket file, which may belong to the server that has the port. */
     if (ok && config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
         ok = listeners_open_one(server, config->unixsocket, 0, false, NULL);
     return ok && (!config_main_port(config) || server->listeners->count != 0);
@@ -126,7 +127,7 @@ void listeners_close(struct server *server) {
         if (i < server->listeners->polled_count)
             io_listener_stop(server->shards[0]->io, &server->listeners->items[i].io);
         if (server->listeners->items[i].is_unix)
-            unlink(server->config->unixsocket);
+            runtime_file_remove(&server->listeners->unix_file);
         listener_close(&server->listeners->items[i]);
     }
     server->listeners->count = server->listeners->polled_count = 0;

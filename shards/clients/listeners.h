@@ -2,6 +2,7 @@
  * or on the main thread while no shard runs. */
 #pragma once
 
+#include "core/os/runtime_file.h"
 #include "net/listener.h"
 
 #include <stdbool.h>
@@ -15,6 +16,7 @@ struct listeners {
     unsigned polled_count;        /* the first items, which shard 0 accepts on */
     struct shard_listener *ports; /* room for every shard and address; NULL without shard-ports */
     unsigned port_count;
+    struct runtime_file unix_file;
 };
 
 /* Opens the sockets other than shard ports; clients that connect wait in the kernel's queue. Needs no shard. Returns

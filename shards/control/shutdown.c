@@ -3,7 +3,7 @@
  * A snapshot is saved with SAVE, or if save points are configured and NOSAVE is absent, but never during loading.
  * The AOF is always flushed and fsynced as the shards close it. Without NOW, writes first pause until replicas
  * catch up. Until the initial AOF is complete a restart would lose the data, so only FORCE shuts down then. If a full
- * sync is the reason for that AOF, the shutdown waits for it instead of failing.
+ * sync or a displaced AOF (dir_watch.h) is the reason for it, the shutdown waits instead of failing.
  *
  * A shard cannot stop cleanly inside a script, so every shard must first respond between two commands. If a script
  * is busy, the behavior follows Redis: SHUTDOWN is refused, and a signal waits for the script to end, while clients
@@ -12,9 +12,11 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "shards/clients/listeners.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/aof_toggle.h"
+#include "shards/durability/dir_watch.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/replication/replication.h"
 #include "shards/request/deferred.h"
@@ -35,10 +37,9 @@ _Noreturn static void shutdown_exit_now(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_WARNING, "Aborting a script that has written: exiting immediately");
     if (server->aof->lock >= 0)
         (void)syncfs(server->aof->lock);
-    if (server->config->unixsocket && server->config->unixsocket[0])
-        unlink(server->config->unixsocket);
-    if (server->pid_path)
-        unlink(server->pid_path);
+    runtime_file_remove(&server->listeners->unix_file);
+    if (server->pid_file)
+        runtime_file_remove(&server->pid_file->file);
     _exit(0);
 }
 
@@ -71,6 +72,9 @@ static bool shutdown_may_begin(struct server *server, unsigned options) {
         return true;
     logger_log(&server->logger, LOGLEVEL_WARNING,
                is_forced ? "Writing initial AOF. Exit anyway." : "Writing initial AOF, can't exit.");
+    if (!is_forced && !server->rewrite->is_last_ok)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Correct the error of the last AOF rewrite, or give up the data with SHUTDOWN FORCE.");
     return is_forced;
 }
 
@@ -250,12 +254,22 @@ static void stop_finish(struct shard *shard, struct scatter_gather *gather, stru
         drain_begin(shard, stop);
 }
 
-static void stop_request(struct shard *shard, unsigned options, int number, struct deferred *caller) {
+static void stop_gather(struct shard *shard, void *stop) {
     static const struct scatter_gather_ops how = {.finish = stop_finish, .free_input = mem_free};
+    scatter_gather_start_silent(shard, &how, stop);
+}
+
+static void stop_request(struct shard *shard, unsigned options, int number, struct deferred *caller) {
+    struct aof_rewrite *rewrite = shard->server->rewrite;
     struct stop *stop = mem_zalloc(sizeof *stop);
     *stop = (struct stop){.options = options, .number = number, .caller = caller};
     link_push_back(&shard->server->shutdown->stops, &stop->link);
-    scatter_gather_start_silent(shard, &how, stop);
+    if (rewrite->is_displaced) /* try again at once: the operator may have removed the cause */
+        rewrite->is_replacing = rewrite->is_last_ok = true;
+    if (options & CONFIG_SHUTDOWN_FORCE)
+        stop_gather(shard, stop);
+    else
+        dir_watch_check(shard, stop_gather, stop);
 }
 
 void shutdown_by_command(struct shard *shard, unsigned options, struct deferred *caller) {

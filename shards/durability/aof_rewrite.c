@@ -18,15 +18,23 @@
  *             second, every waiting request has a reservation and is thus clearly before or after the snapshot
  *             point.
  *
+ * A rewrite is also initial if the AOF is displaced, that is, not what its path names any more. `prepare` opens the
+ * directory once, and all later steps use that descriptor.
+ *
  * The base is renamed after the manifest that lists it is written; recovery completes an interrupted rename.
  *   I1  A new segment is not written until a durable manifest lists it, unless it has a temporary name.
  *   I2  A generation is marked closed only when all its segments are durable. Once such a manifest may be on disk,
- *       the old segments are never appended to again. */
+ *       the old segments are never appended to again.
+ *   I3  A directory is locked while the server changes files in it. After a move, the old one is unlocked only when
+ *       all shards have rotated. */
 #include "shards/durability/aof_rewrite.h"
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/io/io_fs_at.h"
 #include "core/io/io_sim.h"
+#include "core/os/workdir.h"
+#include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/manifest.h"
 #include "shards/durability/aof.h"
@@ -39,7 +47,10 @@
 #include "shards/runtime/server.h"
 
 #include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
+#include <unistd.h>
 
 enum {
     AOF_REWRITE_WHY_MAX = 512,
@@ -63,8 +74,12 @@ struct aof_rewrite_run {
     struct server *server;
     struct snapshot snapshot;
     struct background_io bg_io;
+    char dir[PATH_MAX];           /* the directive */
+    char path[MANIFEST_PATH_MAX]; /* of the AOF directory */
+    int dir_fd;                   /* that directory; -1: not open, or a simulated disk */
+    bool has_new_lock;            /* dir_fd locks it, and is to replace server->aof->lock */
+    struct io_fs *dir_fs;         /* starts at dir_fd */
     struct manifest_location location;
-    char dir[64]; /* storage for location.dir */
     struct manifest manifest;
     uint64_t number;    /* of the new generation */
     uint64_t epoch;     /* of its first marker */
@@ -72,14 +87,16 @@ struct aof_rewrite_run {
     struct aof_rewrite_part *parts;
     bool is_initial;     /* there is no complete AOF to fall back on */
     bool is_aof_enabled; /* false with appendonly no: the new segments stay empty */
-    unsigned fences;     /* completed fences */
-    unsigned waiting;    /* shards that have not responded */
+    bool is_displaced;   /* it replaces a displaced AOF */
+    bool has_set_aside;  /* it has moved files to `aside` */
+    char aside[32];
+    unsigned fences;  /* completed fences */
+    unsigned waiting; /* shards that have not responded */
     bool is_rotated;
     bool is_manifest_replaced;  /* writing the closing manifest failed, but it is in place */
     bool is_manifest_uncertain; /* either manifest may be on disk, so recovery may miss later frames */
     bool is_snapshot_done;
     int64_t begun_s;
-    int lock; /* server->aof->lock */
     enum err fault;
     char base_path[MANIFEST_PATH_MAX]; /* temporary name */
     char why[AOF_REWRITE_WHY_MAX];
@@ -95,9 +112,38 @@ void aof_rewrite_init(struct aof_rewrite *rewrite) {
 
 /* ---- completion ---- */
 
+static void run_log_failure(const struct aof_rewrite_run *run) {
+    logger_log(
+        &run->server->logger, LOGLEVEL_WARNING, "The append-only file could not be rewritten: %s%s (in %s)",
+        run->why[0] ? run->why : err_text(run->fault), run->why[0] ? "" : err_remedy(run->fault), run->path);
+}
+
+/* Writes are refused while the only AOF is one that no restart would find. */
+static void run_settle_displaced(const struct aof_rewrite_run *run) {
+    struct server *server = run->server;
+    if (run->has_set_aside)
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "The AOF files that were in %s have been moved to its subdirectory %s. Delete that if you do "
+            "not need them; to load them, move them back while the server is stopped.",
+            run->path, run->aside);
+    if (run->fault == ERR_OK)
+        server->rewrite->is_displaced = false;
+    if (run->fault == ERR_OK || run->fault == ERR_CANCELED)
+        return;
+    if (!atomic_exchange(&server->aof->is_lost, true))
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "The data is only in memory: writes are refused until the AOF has been written to %s or, "
+                   "after CONFIG SET dir, elsewhere",
+                   run->path);
+    atomic_store(&server->aof->fault, run->fault == ERR_AGAIN ? ERR_BUSY : (int)run->fault); /* locked */
+}
+
 static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
     struct server *server = shard->server;
     struct aof_rewrite *rewrite = server->rewrite;
+    if (rewrite->is_displaced && !run->is_displaced) /* overtaken by aof_rewrite_note_displaced */
+        run->fault = ERR_CANCELED;
     rewrite->run = NULL;
     rewrite->last_duration_s = wall_s(shard) - run->begun_s;
     if (run->is_initial && run->is_aof_enabled)
@@ -113,14 +159,18 @@ static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Background AOF rewrite finished successfully");
     } else if (run->fault != ERR_CANCELED) {
         rewrite->failures++;
-        logger_log(&server->logger, LOGLEVEL_WARNING, "The append-only file could not be rewritten: %s",
-                   run->why[0] ? run->why : err_text(run->fault));
+        run_log_failure(run);
     }
+    if (run->is_displaced)
+        run_settle_displaced(run);
     if (run->fault != ERR_CANCELED)
         rewrite->is_last_ok = run->fault == ERR_OK;
     rewrite->is_standalone = run->fault == ERR_OK && !run->is_aof_enabled;
     snapshot_frame_deinit(&run->snapshot.frame);
     manifest_deinit(&run->manifest);
+    io_fs_at_free(run->dir_fs);
+    if (run->dir_fd >= 0)
+        close(run->dir_fd);
     mem_free(run->parts);
     mem_free(run);
     rdb_save_start_pending(shard);
@@ -135,8 +185,13 @@ static void run_remove_unlisted_segments(struct aof_rewrite_run *run) {
         aof_files_remove_segments(&run->location, &run->manifest.generations[0]);
 }
 
-static void run_finish(struct background_io *bg_io) {
-    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
+/* Call when the manifest may list other segments than before. */
+static void run_update_fingerprint(const struct aof_rewrite_run *run) {
+    if (run->dir_fd >= 0)
+        run->server->aof->fingerprint = aof_dir_fingerprint(&run->location);
+}
+
+static void run_publish(struct aof_rewrite_run *run) {
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->location.fs, run->snapshot.fd);
     enum err closed = io_fs_close(run->location.fs, run->snapshot.fd);
@@ -144,6 +199,8 @@ static void run_finish(struct background_io *bg_io) {
         run->fault = closed;
     if (run->fault == ERR_OK)
         run->fault = io_fs_sync_dir(run->location.fs, run->location.dir);
+    if (run->fault == ERR_OK && run->is_displaced)
+        run->fault = aof_dir_set_aside(&run->location, run->number, run->aside, &run->has_set_aside);
     if (run->fault != ERR_OK) {
         closed = io_fs_unlink(run->location.fs, run->base_path);
         run_remove_unlisted_segments(run);
@@ -158,6 +215,15 @@ static void run_finish(struct background_io *bg_io) {
         run->fault = aof_files_publish_segments(&run->location, &run->manifest.generations[0]);
     if (run->fault == ERR_OK)
         aof_files_remove_old(&run->location, run->number);
+}
+
+static void run_finish(struct background_io *bg_io) {
+    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
+    run_publish(run);
+    if (run->is_initial)
+        run_update_fingerprint(run);
+    if (run->has_new_lock) /* I3: run_complete closes the old one */
+        run->dir_fd = atomic_exchange(&run->server->aof->lock, run->dir_fd);
 }
 
 static void run_finished(struct shard *shard, struct background_io *bg_io) {
@@ -224,6 +290,7 @@ static void run_close(struct background_io *bg_io) {
         old->segments[i].end_frames = run->parts[i].rotation.end_frames;
     }
     run->fault = manifest_write(&run->location, &run->manifest);
+    run_update_fingerprint(run);
     if (run->fault == ERR_OK)
         return;
     enum err read = manifest_read(&run->location, &found, run->why, sizeof run->why);
@@ -329,16 +396,44 @@ static void run_drop_base(struct aof_rewrite_run *run) {
     (void)e; /* the next rewrite that succeeds tries again */
 }
 
-/* Creates the manifest for an initial rewrite. */
-static enum err run_begin_manifest(struct aof_rewrite_run *run) {
-    if (run->lock < 0) {
-        enum err e = aof_files_lock(&run->location, &run->lock, run->why, sizeof run->why);
-        if (e != ERR_OK)
-            return e;
+static struct io_fs *server_fs(const struct server *server) {
+    return server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
+}
+
+/* The two names never change, so any thread may read them. */
+struct manifest_location aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out) {
+    size_t len = 0;
+    if (server->sim == NULL) {
+        workdir_resolve(dir, path_out);
+        len = strlen(path_out);
     }
-    run->number = aof_files_highest(&run->location) + 1;
-    run->manifest = (struct manifest){.base = {.number = run->number}};
-    return ERR_OK;
+    snprintf(path_out + len, MANIFEST_PATH_MAX - len, "%s%s", len ? "/" : "", server->config->appenddirname);
+    return (struct manifest_location){server_fs(server), path_out, server->config->appendfilename};
+}
+
+/* Sets run->location. An initial rewrite creates and locks the directory if it is not the locked one (I3). Any other
+ * stops with ERR_STALE and sets is_displaced if the AOF is not there. */
+static enum err run_open_dir(struct aof_rewrite_run *run) {
+    const struct server *server = run->server;
+    int lock = server->aof->lock;
+    struct manifest_location *location = &run->location;
+    *location = aof_rewrite_resolve(server, run->dir, run->path);
+    if (lock >= 0 && !run->is_initial &&
+        aof_dir_is_displaced(location, lock, server->aof->fingerprint, run->why, sizeof run->why)) {
+        run->is_displaced = true;
+        return ERR_STALE;
+    }
+    enum err e = lock < 0 ? ERR_OK : aof_dir_open(location, lock, &run->dir_fd, run->why, sizeof run->why);
+    if (run->dir_fd < 0 && run->is_initial) {
+        e = aof_files_lock(location, &run->dir_fd, run->why, sizeof run->why);
+        run->has_new_lock = run->dir_fd >= 0;
+    }
+    if (run->dir_fd >= 0) {
+        location->fs = run->dir_fs = io_fs_at_new(run->dir_fd);
+        location->dir = ".";
+        run->why[0] = '\0';
+    }
+    return e;
 }
 
 /* Write replies are pending from the snapshot point until the old segments are synced, so most of the writeback is
@@ -354,9 +449,10 @@ static void run_write_back(const struct aof_rewrite_run *run) {
 
 static void run_prepare(struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
-    if (run->is_initial)
-        run->fault = run_begin_manifest(run);
-    else
+    run->fault = run_open_dir(run);
+    if (run->fault == ERR_OK && run->is_initial)
+        run->manifest.base.number = aof_files_highest(&run->location) + 1;
+    else if (run->fault == ERR_OK)
         run->fault = manifest_read(&run->location, &run->manifest, run->why, sizeof run->why);
     if (run->fault != ERR_OK)
         return;
@@ -399,9 +495,9 @@ static void run_begin_snapshot(struct shard *shard, struct aof_rewrite_run *run)
 /* ---- fence ---- */
 
 static void run_on_fence(struct shard *shard, void *ctx) {
-    const struct aof_rewrite_run *run = ctx;
+    (void)ctx;
     if (shard->aof == NULL)
-        aof_open_detached(shard, run->location.fs);
+        aof_open_detached(shard, server_fs(shard->server));
 }
 
 static void run_on_fenced(struct shard *shard, void *ctx);
@@ -418,8 +514,11 @@ static void run_on_fenced(struct shard *shard, void *ctx) {
 
 static void run_prepared(struct shard *shard, struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
-    shard->server->aof->lock = run->lock;
-    if (run->fault != ERR_OK) {
+    if (run->is_displaced && !run->is_initial) { /* an initial rewrite follows */
+        aof_rewrite_note_displaced(shard->server, run->why);
+        run->is_displaced = false;
+        run_complete(shard, run);
+    } else if (run->fault != ERR_OK) {
         run_close_segments(run);
         run_complete(shard, run);
     } else if (run->is_initial && run->is_aof_enabled) {
@@ -429,15 +528,13 @@ static void run_prepared(struct shard *shard, struct background_io *bg_io) {
     }
 }
 
-/* The working directory may have changed since the AOF was opened, so paths go through the lock descriptor. */
-static void run_set_location(struct aof_rewrite_run *run) {
-    const struct server *server = run->server;
-    run->location = (struct manifest_location){server->sim ? io_sim_fs(server->sim, 0) : io_fs_real(),
-                                               server->config->appenddirname, server->config->appendfilename};
-    if (server->aof->lock < 0)
-        return;
-    snprintf(run->dir, sizeof run->dir, "/proc/self/fd/%d", server->aof->lock);
-    run->location.dir = run->dir;
+void aof_rewrite_note_displaced(struct server *server, const char *why) {
+    struct aof_rewrite *rewrite = server->rewrite;
+    if (!rewrite->is_displaced)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "A restart would not find the append-only file (%s): writing a new one from memory", why);
+    rewrite->is_displaced = rewrite->is_unlisted = rewrite->is_replacing = rewrite->is_last_ok = true;
+    aof_rewrite_cancel(server);
 }
 
 bool aof_rewrite_has_aof(const struct shard *shard) {
@@ -461,8 +558,10 @@ void aof_rewrite_start(struct shard *shard) {
     run->server = server;
     run->is_aof_enabled = server->config->appendonly;
     run->is_initial = !aof_rewrite_has_aof(shard);
-    run->lock = server->aof->lock;
-    run_set_location(run);
+    run->is_displaced = server->rewrite->is_displaced;
+    run->dir_fd = -1;
+    snprintf(run->dir, sizeof run->dir, "%s", server->config->dir);
+    snprintf(run->aside, sizeof run->aside, "replaced-%" PRId64, shard->engine.now_ms);
     run->parts = mem_zalloc(server->shard_count * sizeof *run->parts);
     for (unsigned i = 0; i < server->shard_count; i++) {
         run->parts[i].run = run;
@@ -506,8 +605,8 @@ bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds) {
 
 bool aof_rewrite_request(struct shard *shard) {
     struct aof_rewrite *rewrite = shard->server->rewrite;
-    if (rewrite->is_starting ||
-        (rewrite->run != NULL && atomic_load(&rewrite->run->snapshot.fault) != ERR_CANCELED))
+    if (rewrite->is_starting || (rewrite->run != NULL && !rewrite->is_displaced &&
+                                 atomic_load(&rewrite->run->snapshot.fault) != ERR_CANCELED))
         return false;
     rewrite->is_starting = true;
     aof_rewrite_tick(shard);

@@ -6,6 +6,8 @@
  * Only one rewrite or RDB save runs at a time. Owner: shard 0. */
 #pragma once
 
+#include "persist/aof/manifest.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -21,8 +23,9 @@ struct aof_rewrite {
     bool is_last_ok;
     bool is_suspended; /* see aof_toggle_suspend */
     bool is_replacing; /* from then until the new AOF is complete */
-    /* The AOF was enabled at run time and has no base yet, so no manifest lists its segments. */
+    /* No manifest lists the segments: the AOF was enabled at run time and has no base yet, or it is displaced. */
     bool is_unlisted;
+    bool is_displaced; /* from aof_rewrite_note_displaced until a new AOF is complete or appendonly is no */
     /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */
     bool is_standalone;
     int64_t last_duration_s; /* -1 before the first one */
@@ -40,8 +43,16 @@ void aof_rewrite_init(struct aof_rewrite *rewrite);
 void aof_rewrite_start(struct shard *shard);
 
 /* BGREWRITEAOF: starts a rewrite as soon as a canceled one has ended and a disabled AOF has closed. Returns false if
- * one is already in progress. */
+ * one is already in progress, unless that replaces a displaced AOF. */
 bool aof_rewrite_request(struct shard *shard);
+
+/* Where the AOF belongs if the `dir` directive is `dir` (workdir.h). The result borrows `path_out`, which has
+ * MANIFEST_PATH_MAX bytes. Blocks; any thread. */
+struct manifest_location aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out);
+
+/* Logs that a restart would not find the open AOF, and has an initial rewrite replace it at the next tick. Files that
+ * it finds are kept in a subdirectory. If it fails, writes are refused until a retry succeeds. */
+void aof_rewrite_note_displaced(struct server *server, const char *why);
 
 /* True if an AOF is open and holds the whole data set. */
 bool aof_rewrite_has_aof(const struct shard *shard);

@@ -27,9 +27,11 @@ struct aof_shared {
     uint64_t always_epoch;
     /* The first epoch of the current segments; 0 if they were opened by recovery. */
     uint64_t first_epoch;
-    int lock;                     /* descriptor that locks the AOF directory; -1: none */
-    atomic_uint full_count;       /* sources of backpressure; writes wait while it is not 0 */
-    atomic_uint repl_pause_count; /* those of them for which PUBLISH and PFCOUNT wait too */
-    atomic_uint closing_count;    /* shards that have yet to close an AOF being disabled */
-    int64_t next_marker_ns;       /* earliest time of the next marker under appendfsync always */
+    /* Recovery sets these two; afterwards only background I/O changes them. */
+    atomic_int lock;                  /* descriptor that locks the AOF directory; -1: none */
+    atomic_uint_fast64_t fingerprint; /* of the segments in use (aof_dir.h) */
+    atomic_uint full_count;           /* sources of backpressure; writes wait while it is not 0 */
+    atomic_uint repl_pause_count;     /* those of them for which PUBLISH and PFCOUNT wait too */
+    atomic_uint closing_count;        /* shards that have yet to close an AOF being disabled */
+    int64_t next_marker_ns;           /* earliest time of the next marker under appendfsync always */
 };

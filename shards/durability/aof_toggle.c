@@ -60,6 +60,8 @@ void aof_toggle_apply(struct shard *shard) {
     bool is_wanted = server->config->appendonly && !server->rewrite->is_suspended;
     if (!server->rewrite->is_suspended)
         server->rewrite->is_replacing = aof_toggle_is_replacing(server);
+    if (!server->config->appendonly)
+        server->rewrite->is_displaced = false;
     if (!is_wanted)
         aof_rewrite_cancel_unless_standalone(server);
     if (server->rewrite->run != NULL || atomic_load(&server->aof->closing_count) != 0 ||

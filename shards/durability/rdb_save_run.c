@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim.h"
+#include "core/os/workdir.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
@@ -18,7 +19,6 @@
 #include "shards/runtime/server.h"
 
 #include <stdio.h>
-#include <unistd.h>
 
 static int64_t wall_s(const struct shard *shard) {
     return shard->engine.now_ms / MS_PER_S;
@@ -28,6 +28,14 @@ static int64_t wall_s(const struct shard *shard) {
 
 static void run_open(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
+    char dir[RDB_SAVE_PATH_MAX];
+    if (run->fs == io_fs_real()) {
+        workdir_resolve(run->dir, dir);
+        memcpy(run->dir, dir, sizeof dir);
+    }
+    snprintf(run->path, sizeof run->path, "%s/%s", run->dir, run->name);
+    snprintf(run->temporary, sizeof run->temporary, "%s/%s.%.*s.tmp", run->dir, run->name,
+             IO_FS_TEMPORARY_ID_CHARS, run->snapshot.server->run_id); /* containers can share a process ID */
     run->fault = io_fs_open_temporary(run->fs, run->path, run->temporary, &run->snapshot.fd);
 }
 
@@ -106,7 +114,6 @@ static void run_on_end(struct shard *shard, struct snapshot *snapshot) {
 }
 
 static void run_begin(struct shard *shard, struct rdb_save_run *run) {
-    run->snapshot.server = shard->server;
     run->snapshot.has_checksum = shard->server->config->rdbchecksum;
     run->snapshot.on_end = run_on_end;
     run->snapshot.is_final = run->request.kind == RDB_SAVE_FINAL;
@@ -152,17 +159,6 @@ static void run_opened(struct shard *shard, struct background_io *bg_io) {
     }
 }
 
-/* The working directory may change while the file is written. */
-static void run_set_paths(struct rdb_save_run *run, const struct server *server) {
-    const struct config *config = server->config;
-    run->dir[0] = '\0';
-    if (run->fs != io_fs_real() || getcwd(run->dir, sizeof run->dir) == NULL)
-        snprintf(run->dir, sizeof run->dir, ".");
-    snprintf(run->path, sizeof run->path, "%s/%s", run->dir, config->dbfilename);
-    snprintf(run->temporary, sizeof run->temporary, "%s/%s.%.*s.tmp", run->dir, config->dbfilename,
-             IO_FS_TEMPORARY_ID_CHARS, server->run_id); /* containers can have the same process ID */
-}
-
 void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *request) {
     struct server *server = shard->server;
     struct rdb_save_run *run = mem_zalloc(sizeof *run);
@@ -173,7 +169,9 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     link_move_all(&run->flushall_waiters, &server->save->flushall_waiters);
     run->begun_s = wall_s(shard);
     run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
-    run_set_paths(run, server);
+    run->snapshot.server = server;
+    snprintf(run->dir, sizeof run->dir, "%s", server->sim ? "." : server->config->dir);
+    snprintf(run->name, sizeof run->name, "%s", server->config->dbfilename);
     if (request->kind == RDB_SAVE_FINAL)
         atomic_fetch_add(&server->aof->full_count, 1);
     run->bg_io.work = run_open;

@@ -23,7 +23,8 @@ struct rdb_save_run {
     struct link flushall_waiters; /* FLUSHALLs waiting for this save */
     unsigned fences;              /* in flight */
     enum err fault;
-    char dir[RDB_SAVE_PATH_MAX];
+    char dir[RDB_SAVE_PATH_MAX]; /* the directive, until background I/O has resolved it */
+    char name[RDB_SAVE_PATH_MAX / 2];
     char path[RDB_SAVE_PATH_MAX * 2];
     char temporary[RDB_SAVE_PATH_MAX * 2];
 };

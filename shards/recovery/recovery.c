@@ -24,6 +24,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim.h"
+#include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/aof_load.h"
 #include "persist/aof/aof_repl_state.h"
@@ -167,9 +168,11 @@ static void recovery_prepare_generations(struct recovery *r) {
 static void recovery_prepare_aof(struct recovery *r) {
     char why[RECOVERY_WHY_MAX] = "";
     enum err e = ERR_OK;
-    if (r->server->aof->lock < 0)
-        e = (r->is_read_only ? aof_files_lock_existing : aof_files_lock)(&r->location, &r->server->aof->lock,
-                                                                         why, sizeof why);
+    int lock = r->server->aof->lock;
+    if (lock < 0)
+        e = (r->is_read_only ? aof_files_lock_existing : aof_files_lock)(&r->location, &lock, why,
+                                                                         sizeof why);
+    r->server->aof->lock = lock;
     if (e == ERR_OK)
         e = manifest_read(&r->location, &r->manifest, why, sizeof why);
     if (e == ERR_OK) {
@@ -379,6 +382,8 @@ static void recovery_finish(struct recovery *r) {
     server->aof->epoch = r->epoch + 1;
     server->aof->first_epoch = 0;
     server->aof->always_epoch = r->sync == AOF_SYNC_ALWAYS ? 0 : UINT64_MAX;
+    if (r->is_startup && server->aof->lock >= 0)
+        server->aof->fingerprint = aof_dir_fingerprint(&r->location);
     recovery_record_sizes(r);
     recovery_close_generation(r);
     recovery_drop_engines(r, r->engines, r->engine_count);

@@ -32,7 +32,7 @@ struct server {
     exec_handler *const *handlers;
     const struct hooks *hooks;
     const struct command_names *names; /* borrowed; NULL: nothing was renamed */
-    const char *pid_path;              /* PID file; NULL: none */
+    struct process_pid_file *pid_file; /* borrowed; NULL: none */
     enum supervised_mode supervisor;   /* as detected at startup; never SUPERVISED_AUTO */
     enum io_backend backend;
     struct io_sim *sim; /* the simulated environment, with IO_SIM */
@@ -57,6 +57,7 @@ struct server {
     struct disk_stall *rdb_stall;
     struct rdb_save *save;
     struct aof_rewrite *rewrite;
+    struct dir_watch *dir_watch;
     struct loading *loading;
     struct reload *reload;
     struct acl_shared *acl;

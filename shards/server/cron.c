@@ -17,6 +17,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/aof_toggle.h"
+#include "shards/durability/dir_watch.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
@@ -165,4 +166,5 @@ void cron_run(struct shard *shard) {
     shutdown_tick(shard);
     rdb_save_tick(shard);
     aof_rewrite_tick(shard);
+    dir_watch_tick(shard);
 }

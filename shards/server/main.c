@@ -121,15 +121,16 @@ static int main_serve(struct server *server) {
     signals_block();
     /* Listening comes first: a launcher may connect as soon as it has started the process. */
     bool is_bound = listeners_bind(server);
-    /* If the port is taken, the file may be that of the server which has it. */
-    server->pid_path = is_bound ? process_pid_path(config, is_background) : NULL;
-    if (server->pid_path)
-        process_write_pid(server->pid_path, &server->logger);
+    struct process_pid_file pid_file = {.path = process_pid_path(config, is_background)};
+    server->pid_file = is_bound && pid_file.path ? &pid_file : NULL;
+    if (server->pid_file &&
+        !process_pid_file_is_taken(&pid_file)) /* else it waits until the data is loaded */
+        process_pid_file_claim(&pid_file, &server->logger);
     int code = is_bound ? main_run_shards(server) : 1;
     if (server->listeners->count != 0) /* shard 0 has not run */
         listeners_close(server);
-    if (server->pid_path)
-        unlink(server->pid_path);
+    runtime_file_remove(&pid_file.file);
+    server->pid_file = NULL;
     if (code == 0) /* on failure, keep the reason as the last line */
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt is now ready to exit, bye bye...");
     return code;

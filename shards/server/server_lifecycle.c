@@ -25,6 +25,7 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/dir_watch.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gossip/gossip_host.h"
@@ -92,6 +93,7 @@ struct server_block {
     struct disk_stall rdb_stall;
     struct rdb_save save;
     struct aof_rewrite rewrite;
+    struct dir_watch dir_watch;
     struct loading loading;
     struct reload reload;
     struct acl_shared acl;
@@ -121,6 +123,7 @@ static struct server *server_alloc(void) {
     server->rdb_stall = &block->rdb_stall;
     server->save = &block->save;
     server->rewrite = &block->rewrite;
+    server->dir_watch = &block->dir_watch;
     server->loading = &block->loading;
     server->reload = &block->reload;
     server->acl = &block->acl;
@@ -284,6 +287,7 @@ void server_end_shard(struct shard *shard) {
         if (server->gossip)
             gossip_host_stop(shard, server->shutdown->wants_failover);
         migration_stop_tasks(shard);
+        dir_watch_end(shard);
         rdb_save_end(shard);
         aof_rewrite_end(shard);
         replication_stop(shard);
@@ -336,6 +340,8 @@ static void server_begin_shard(struct shard *shard) {
     if (ok && is_loaded && !is_stopped) {
         if (server->gossip)
             gossip_host_join(shard);
+        if (server->pid_file)
+            process_pid_file_claim(server->pid_file, &server->logger);
         listeners_report_ready(server);
     }
     if (ok && (is_loaded || is_stopped))

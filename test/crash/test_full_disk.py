@@ -3,11 +3,11 @@
 Mounting requires root; the tests are skipped otherwise.
 """
 
-import subprocess
 import time
 
 import pytest
 
+from support.mounts import mounted
 from support.resp import info_dict
 from support.wait import wait_until
 
@@ -17,11 +17,8 @@ VALUE = "v" * 20000
 
 @pytest.fixture
 def data_dir(tmp_path):
-    done = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "tmpfs", str(tmp_path)], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        pytest.skip(f"mount: {done.stderr.strip()}")
-    yield tmp_path
-    subprocess.run(["umount", "-l", str(tmp_path)], check=True)
+    with mounted("-t", "tmpfs", "-o", "size=8m", "tmpfs", tmp_path):
+        yield tmp_path
 
 
 def persistence_info(client):

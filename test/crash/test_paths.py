@@ -1,30 +1,18 @@
 """Directories and files as operators share, mount and repair them. The results are those of Redis 8.8."""
 
-import contextlib
 import fcntl
 import os
-import subprocess
 
 import pytest
 
 from support.failpoints import failpoint_program
+from support.mounts import mounted
 from support.resp import info_dict
 from support.server import tool
 from support.wait import wait_until
 
 SHARD_COUNTS = [1, 4, 16]
 NOBODY = 65534
-
-
-@contextlib.contextmanager
-def bind_mount(source, target, *options):
-    done = subprocess.run(["mount", "--bind", *options, source, target], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        pytest.skip(f"mount: {done.stderr.strip()}")
-    try:
-        yield
-    finally:
-        subprocess.run(["umount", "-l", target], check=True)
 
 
 def wait_for_save(client):
@@ -68,7 +56,7 @@ def test_a_failed_save_logs_the_path_the_systems_words_and_a_remedy(new_server, 
     assert client("SAVE") == "ERR"
     assert f"{path} could not be saved: Is a directory; move that directory away" in server.log()
     path.rmdir()
-    with bind_mount(tmp_path, tmp_path, "-o", "ro"):
+    with mounted("--bind", "-o", "ro", tmp_path, tmp_path):
         assert client("SAVE") == "ERR"
     assert f"{path} could not be saved: Read-only file system; mount it writable" in server.log()
 
@@ -104,7 +92,7 @@ def test_a_bind_mounted_configuration_is_rewritten(new_server, tmp_path):
     source, target = tmp_path / "outside.conf", tmp_path / "inside.conf"
     source.write_text("# mine\n" + "hz 20\n" * 200)
     target.touch()
-    with bind_mount(source, target):
+    with mounted("--bind", source, target):
         client = new_server(config_file=target).client()
         assert client("CONFIG", "SET", "hz", 30) == client("CONFIG", "REWRITE") == "OK"
     lines = source.read_text().splitlines()

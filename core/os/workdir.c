@@ -1,0 +1,29 @@
+/* workdir.c: directories are compared by device and inode, which the working directory keeps from being reused. */
+#include "core/os/workdir.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+void workdir_resolve(const char *dir, char *path_out) {
+    struct stat named;
+    bool is_named = stat(dir, &named) == 0 && S_ISDIR(named.st_mode);
+    if (is_named || getcwd(path_out, PATH_MAX) == NULL)
+        snprintf(path_out, PATH_MAX, "%s", dir);
+}
+
+int workdir_open_if_other(const char *dir) {
+    struct stat named, current;
+    if (stat(dir, &named) != 0 ||
+        (stat(".", &current) == 0 && named.st_dev == current.st_dev && named.st_ino == current.st_ino))
+        return -1;
+    return open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+enum err workdir_check_writable(const char *path) {
+    return access(path, R_OK | W_OK | X_OK) == 0 ? ERR_OK : err_from_errno(errno); /* fsync needs R_OK */
+}

@@ -1,0 +1,157 @@
+/* aof_dir.c: compares files by device and inode. The server keeps its directory and segments open, so their inode
+ * numbers cannot be reused. */
+#include "persist/aof/aof_dir.h"
+
+#include "core/base/crc64.h"
+#include "persist/aof/aof_files.h"
+#include "persist/aof/segment.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+static enum err dir_explain(enum err e, const char *path, char *why, size_t why_size) {
+    if (e != ERR_OK)
+        snprintf(why, why_size, "%s: %s", path, err_text(e));
+    return e;
+}
+
+enum err aof_dir_open(const struct manifest_location *location, int lock, int *fd_out, char *why,
+                      size_t why_size) {
+    struct stat named, locked;
+    enum err e = io_fs_open(location->fs, location->dir, O_RDONLY | O_DIRECTORY, 0, fd_out);
+    if (e != ERR_OK)
+        return dir_explain(e, location->dir, why, why_size);
+    if (fstat(*fd_out, &named) == 0 && fstat(lock, &locked) == 0 && named.st_dev == locked.st_dev &&
+        named.st_ino == locked.st_ino)
+        return ERR_OK;
+    io_fs_close(location->fs, *fd_out);
+    *fd_out = -1;
+    snprintf(why, why_size, "%s is another directory", location->dir);
+    return ERR_STALE;
+}
+
+/* ---- inspection ---- */
+
+static enum err dir_find(const struct manifest_location *location, const char *path) {
+    int fd;
+    enum err e = io_fs_open(location->fs, path, O_RDONLY | O_NONBLOCK, 0, &fd);
+    if (e == ERR_OK)
+        io_fs_close(location->fs, fd);
+    return e;
+}
+
+/* The rename of the base may have failed; recovery completes it. */
+static enum err dir_find_base(const struct manifest_location *location, uint64_t number, char *path_out) {
+    char temporary[MANIFEST_PATH_MAX];
+    aof_files_base_paths(location, number, path_out, temporary);
+    enum err e = dir_find(location, path_out);
+    return e == ERR_NOTFOUND ? dir_find(location, temporary) : e;
+}
+
+/* Verifies the header, which is gone if the file was emptied, and adds the file's identity to *hash. */
+static enum err dir_hash_segment(const struct manifest_location *location, const char *path, uint64_t id,
+                                 uint64_t *hash) {
+    char head[SEGMENT_HEADER_MAX];
+    size_t got = 0, line_bytes;
+    struct segment_header header;
+    struct stat status;
+    int fd;
+    enum err e = io_fs_open(location->fs, path, O_RDONLY | O_NONBLOCK, 0, &fd);
+    if (e != ERR_OK)
+        return e;
+    e = fstat(fd, &status) == 0 ? io_fs_read(location->fs, fd, head, sizeof head, 0, &got)
+                                : err_from_errno(errno);
+    io_fs_close(location->fs, fd);
+    if (e != ERR_OK)
+        return e;
+    uint64_t identity[] = {id, status.st_dev, status.st_ino};
+    *hash = crc64_feed(*hash, identity, sizeof identity);
+    return segment_parse_header(bytes_of(head, got), &header, &line_bytes) && header.id == id ? ERR_OK
+                                                                                              : ERR_CORRUPT;
+}
+
+static enum err dir_inspect(const struct manifest_location *location, uint64_t *fingerprint_out, char *why,
+                            size_t why_size) {
+    char path[MANIFEST_PATH_MAX] = "";
+    struct manifest manifest;
+    *fingerprint_out = 0;
+    enum err e = manifest_read(location, &manifest, why, why_size);
+    if (e == ERR_OK && manifest.base.number != 0)
+        e = dir_explain(dir_find_base(location, manifest.base.number, path), path, why, why_size);
+    for (size_t i = 0; i < manifest.count && e == ERR_OK; i++) {
+        const struct manifest_generation *g = &manifest.generations[i];
+        *fingerprint_out = 0;
+        for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
+            manifest_segment_path(location, g, k, path);
+            e = dir_explain(dir_hash_segment(location, path, g->segments[k].id, fingerprint_out), path, why,
+                            why_size);
+        }
+    }
+    manifest_deinit(&manifest);
+    return e;
+}
+
+uint64_t aof_dir_fingerprint(const struct manifest_location *location) {
+    char why[1];
+    uint64_t fingerprint;
+    return dir_inspect(location, &fingerprint, why, sizeof why) == ERR_OK ? fingerprint : 0;
+}
+
+bool aof_dir_is_displaced(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
+                          size_t why_size) {
+    uint64_t found = 0;
+    int fd;
+    enum err e = aof_dir_open(location, lock, &fd, why, why_size);
+    if (e == ERR_OK) {
+        io_fs_close(location->fs, fd);
+        e = dir_inspect(location, &found, why, why_size);
+    }
+    if (e == ERR_OK && fingerprint != 0 && found != fingerprint) {
+        snprintf(why, why_size, "files in %s have been replaced", location->dir);
+        return true;
+    }
+    return e == ERR_NOTFOUND || e == ERR_NOT_DIRECTORY || e == ERR_IS_DIRECTORY || e == ERR_STALE ||
+           e == ERR_CORRUPT;
+}
+
+/* ---- making room ---- */
+
+struct dir_move {
+    const struct manifest_location *location;
+    char spared[32]; /* what follows the AOF name in the files that stay */
+    char aside[MANIFEST_PATH_MAX / 2];
+    bool has_moved;
+    enum err fault;
+};
+
+static void dir_on_name(void *ctx, const char *name) {
+    struct dir_move *move = ctx;
+    const struct manifest_location *location = move->location;
+    char from[MANIFEST_PATH_MAX], to[MANIFEST_PATH_MAX];
+    size_t prefix = strlen(location->name);
+    if (move->fault != ERR_OK || strncmp(name, location->name, prefix) != 0 || name[prefix] != '.' ||
+        strncmp(name + prefix, move->spared, strlen(move->spared)) == 0)
+        return;
+    if (!move->has_moved)
+        move->fault = io_fs_mkdir(location->fs, move->aside);
+    snprintf(from, sizeof from, "%s/%s", location->dir, name);
+    snprintf(to, sizeof to, "%s/%s", move->aside, name);
+    if (move->fault == ERR_OK)
+        move->fault = io_fs_rename(location->fs, from, to);
+    move->has_moved |= move->fault == ERR_OK;
+}
+
+enum err aof_dir_set_aside(const struct manifest_location *location, uint64_t number, const char *aside,
+                           bool *has_moved_out) {
+    struct dir_move move = {.location = location};
+    snprintf(move.spared, sizeof move.spared, ".%" PRIu64 ".", number);
+    snprintf(move.aside, sizeof move.aside, "%s/%s", location->dir, aside);
+    enum err e = io_fs_list(location->fs, location->dir, dir_on_name, &move);
+    *has_moved_out = move.has_moved;
+    if (e == ERR_OK)
+        e = move.fault;
+    return e == ERR_OK && move.has_moved ? io_fs_sync_dir(location->fs, move.aside) : e;
+}

@@ -1,0 +1,25 @@
+/* aof_dir.h: tells whether a path still names the AOF that a server is writing, and makes room for a new one.
+ *
+ * For the real file system only. All calls block. `why` receives one line. Thread: one at a time. */
+#pragma once
+
+#include "persist/aof/manifest.h"
+
+/* Opens location->dir if it is the directory that `lock` refers to. Returns ERR_STALE if it is another one; *fd_out is
+ * then -1, as after any error. */
+enum err aof_dir_open(const struct manifest_location *location, int lock, int *fd_out, char *why,
+                      size_t why_size) ATTR_MUST_USE;
+
+/* Identifies the files that hold the newest generation. Returns 0 if they cannot be read. */
+uint64_t aof_dir_fingerprint(const struct manifest_location *location);
+
+/* True if a start from this location is certain not to find what the server appends: the directory is not that of
+ * `lock`, a listed file is missing or emptied, or the newest segments are not those of `fingerprint` (0: unknown).
+ * An error that proves nothing, such as too many open files, gives false. */
+bool aof_dir_is_displaced(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
+                          size_t why_size);
+
+/* Moves all files of this AOF name, except those of generation `number`, to the subdirectory `aside`. That is created
+ * only if there are any, which *has_moved_out tells. */
+enum err aof_dir_set_aside(const struct manifest_location *location, uint64_t number, const char *aside,
+                           bool *has_moved_out) ATTR_MUST_USE;

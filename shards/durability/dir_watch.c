@@ -1,0 +1,113 @@
+/* dir_watch.c: polls, because inotify reports neither mounts nor changes made by other hosts.
+ *
+ * A periodic check must find the AOF displaced twice in a row. That lets a command such as rm -r finish before files
+ * are created again.
+ *   I1  A result is used only if the AOF was loadable before and after the check. Background operations complete in
+ *       order, so no initial rewrite can have both begun and ended in between.
+ *   I2  Only shard 0 changes the working directory, and only to what `dir` is at that moment. */
+#include "shards/durability/dir_watch.h"
+
+#include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "core/os/workdir.h"
+#include "persist/aof/aof_dir.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/aof_state.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/server.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum { CHECK_PERIOD_NS = NS_PER_S, CHECK_AGAIN_NS = 250 * NS_PER_MS };
+
+struct dir_check {
+    struct background_io bg_io;
+    const struct server *server;
+    void (*done)(struct shard *shard, void *ctx); /* NULL: a periodic check */
+    void *ctx;
+    char dir[PATH_MAX];
+    bool has_aof;
+    /* Results. */
+    int new_dir; /* descriptor of the directory to enter, or -1 */
+    bool is_displaced;
+    char why[512];
+};
+
+static bool has_aof(const struct server *server) {
+    return server->config->appendonly && aof_rewrite_is_aof_loadable(server) &&
+           atomic_load(&server->aof->closing_count) == 0 && !atomic_load(&server->is_loading);
+}
+
+static void check_work(struct background_io *bg_io) {
+    struct dir_check *check = CONTAINER_OF(bg_io, struct dir_check, bg_io);
+    const struct server *server = check->server;
+    char path[MANIFEST_PATH_MAX];
+    check->new_dir = workdir_open_if_other(check->dir);
+    if (!check->has_aof)
+        return;
+    struct manifest_location location = aof_rewrite_resolve(server, check->dir, path);
+    check->is_displaced = aof_dir_is_displaced(&location, server->aof->lock, server->aof->fingerprint,
+                                               check->why, sizeof check->why);
+}
+
+static void check_done(struct shard *shard, struct background_io *bg_io) {
+    struct dir_check *check = CONTAINER_OF(bg_io, struct dir_check, bg_io);
+    struct server *server = shard->server;
+    struct dir_watch *watch = server->dir_watch;
+    if (check->new_dir >= 0) {
+        if (strcmp(check->dir, server->config->dir) == 0 && fchdir(check->new_dir) == 0) /* I2 */
+            logger_log(&server->logger, LOGLEVEL_WARNING,
+                       "The working directory %s has been replaced: using the new one", check->dir);
+        close(check->new_dir);
+    }
+    bool is_displaced = check->is_displaced && has_aof(server); /* I1 */
+    bool is_confirmed = is_displaced && (watch->is_suspect || check->done != NULL);
+    if (is_confirmed && !atomic_load(&server->is_stopping))
+        aof_rewrite_note_displaced(server, check->why);
+    watch->is_suspect = is_displaced && !is_confirmed;
+    watch->next_ns = io_now_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
+    watch->pending--;
+    if (check->done != NULL)
+        check->done(shard, check->ctx);
+    mem_free(check);
+}
+
+/* A simulation has no worker, and nobody else touches its disk. */
+static bool can_check(const struct server *server) {
+    return server->background_worker != NULL && !atomic_load(&server->is_stopping);
+}
+
+static void check_start(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx) {
+    struct server *server = shard->server;
+    struct dir_check *check = mem_zalloc(sizeof *check);
+    check->bg_io = (struct background_io){.work = check_work, .done = check_done};
+    check->server = server;
+    check->done = done;
+    check->ctx = ctx;
+    check->has_aof = has_aof(server);
+    snprintf(check->dir, sizeof check->dir, "%s", server->config->dir);
+    server->dir_watch->pending++;
+    background_io_submit(shard, &check->bg_io);
+}
+
+void dir_watch_tick(struct shard *shard) {
+    const struct server *server = shard->server;
+    const struct dir_watch *watch = server->dir_watch;
+    bool uses_dir = server->config->appendonly || server->config->save.count > 0 || shard->engine.is_replica;
+    if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns && can_check(server))
+        check_start(shard, NULL, NULL);
+}
+
+void dir_watch_check(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx) {
+    if (can_check(shard->server) && has_aof(shard->server))
+        check_start(shard, done, ctx);
+    else
+        done(shard, ctx);
+}
+
+void dir_watch_end(struct shard *shard) {
+    while (shard->server->dir_watch->pending != 0)
+        shard_run_loop_once(shard, true);
+}

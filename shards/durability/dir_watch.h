@@ -1,0 +1,28 @@
+/* dir_watch.h: notices when `dir` or the AOF's files are no longer what their paths name (ADR 138).
+ *
+ * A check runs as background I/O, so a hung disk blocks no shard. It makes the process enter the directory that `dir`
+ * names now, and has a displaced AOF written again (aof_rewrite_note_displaced).
+ *
+ * Owner: shard 0. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct shard;
+
+/* All zeros is the initial state. */
+struct dir_watch {
+    unsigned pending; /* checks in progress */
+    int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
+    bool is_suspect;  /* the last check found the AOF displaced */
+};
+
+/* Starts the periodic check when it is due. Call at each tick. */
+void dir_watch_tick(struct shard *shard);
+
+/* Checks the AOF now, if there is one, and then calls `done` on shard 0, possibly before returning. */
+void dir_watch_check(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx);
+
+/* Waits for the checks in progress. Call when shard 0's thread exits. */
+void dir_watch_end(struct shard *shard);

@@ -1,0 +1,249 @@
+"""The data directory and the AOF's files change under a running server.
+
+Redis 8.8 keeps the data if it is told to rewrite or save. Basalt also notices by itself."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from support.failpoints import failpoint_program
+from support.mounts import mounted
+from support.resp import Error, info_dict
+from support.server import tool
+from support.wait import wait_for_info, wait_until
+
+SHARD_COUNTS = [1, 4, 16]
+KEYS = 1000
+STARTED = "Background append only file rewriting started"
+
+
+def fill(client, first=0):
+    assert client("MSET", *(word for i in range(first, first + KEYS) for word in (f"key:{i}", i))) == "OK"
+
+
+@pytest.fixture
+def start(new_server, tmp_path):
+    """Starts a server with an AOF and KEYS keys in tmp_path/data. Its log is elsewhere."""
+    def start(shards=4, program=None, name="data", **args):
+        (tmp_path / name).mkdir(exist_ok=True)
+        args = {"dir": tmp_path / name, "appendonly": "yes", "enable-protected-configs": "yes", "enable-debug-command": "yes"} | args
+        server = new_server(program=program, shards=shards, args=args)
+        client = server.client()
+        fill(client)
+        return server, client
+    return start
+
+
+def persistence(client):
+    return info_dict(client("INFO", "persistence"))
+
+
+def wait_for_rewrite(client, count=1):
+    wait_until(lambda: int((info := persistence(client))["aof_rewrites"]) >= count and info["aof_rewrite_in_progress"] == "0"
+               and info["aof_last_bgrewrite_status"] == "ok")
+
+
+def keys_after_kill(server, **args):
+    server.kill()
+    return server.start(args=args).client()("DBSIZE")
+
+
+def contents(directory):
+    return {path.name: path.read_bytes() for path in directory.iterdir()}
+
+
+def wait_for_misconf(client):
+    return wait_until(lambda: isinstance(reply := client("SET", "key:0", 0), Error) and reply.code == "MISCONF" and reply)
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_a_rewrite_recreates_a_deleted_aof_directory(start, tmp_path, shard_count):
+    server, client = start(shard_count)
+    shutil.rmtree(tmp_path / "data/appendonlydir")
+    assert client("BGREWRITEAOF") == STARTED
+    fill(client, KEYS)
+    wait_for_rewrite(client)
+    assert keys_after_kill(server) == 2 * KEYS
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_enabling_the_aof_again_recreates_its_directory(start, tmp_path, shard_count):
+    server, client = start(shard_count)
+    shutil.rmtree(tmp_path / "data/appendonlydir")
+    assert client("CONFIG", "SET", "appendonly", "no") == client("CONFIG", "SET", "appendonly", "yes") == "OK"
+    wait_for_rewrite(client)
+    assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == KEYS
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_a_rewrite_follows_config_set_dir(start, new_server, tmp_path, shard_count):
+    """The old directory keeps its data and becomes free for another server; the new one is locked."""
+    server, client = start(shard_count)
+    (new := tmp_path / "new").mkdir()
+    assert client("CONFIG", "SET", "dir", str(new)) == "OK" and client("BGREWRITEAOF") == STARTED
+    wait_for_rewrite(client)
+    fill(client, KEYS)
+    assert new_server(args={"dir": tmp_path / "data", "appendonly": "yes"}).client()("DBSIZE") == KEYS
+    assert "another server" in tool("--dir", new, "--appendonly", "yes", "--port", 0, "--unixsocket", "sock", "--shards", 1, code=1)
+    assert server.terminate() == 0
+    assert server.start(args={"dir": new}).client()("DBSIZE") == 2 * KEYS
+
+
+def replace_by_copy(path):
+    shutil.copy(path, path.with_name("copy")).replace(path)
+
+
+def recreate(directory):
+    shutil.rmtree(directory)
+    directory.mkdir()
+
+
+CHANGES = {
+    "directory renamed": lambda aof: aof.rename(aof.with_name("old")),
+    "working directory recreated": lambda aof: recreate(aof.parent),
+    "manifest deleted": lambda aof: (aof / "appendonly.aof.manifest").unlink(),
+    "segment deleted": lambda aof: max(aof.glob("*.seg")).unlink(),
+    "segment emptied": lambda aof: max(aof.glob("*.seg")).write_bytes(b""),
+    "segment replaced": lambda aof: replace_by_copy(max(aof.glob("*.seg"))),
+    "base deleted": lambda aof: max(aof.glob("*.base.rdb")).unlink(),
+}
+
+
+@pytest.mark.parametrize("appendfsync", ["everysec", "always"])
+def test_a_displaced_aof_is_written_again_without_a_command(start, tmp_path, appendfsync):
+    servers = {name: start(2, name=name, appendfsync=appendfsync) for name in CHANGES}
+    for name, (_, client) in servers.items():
+        assert client("BGREWRITEAOF") == STARTED
+        wait_for_rewrite(client)
+        CHANGES[name](tmp_path / name / "appendonlydir")
+        fill(client, KEYS)
+    for name, (server, client) in servers.items():
+        wait_for_rewrite(client, 2)
+        assert server.log().count("A restart would not find the append-only file") == 1, name
+        fill(client, 2 * KEYS)
+        assert keys_after_kill(server) == 3 * KEYS, name
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_a_shutdown_first_writes_a_displaced_aof(start, tmp_path, shard_count):
+    server, _ = start(shard_count)
+    shutil.rmtree(tmp_path / "data/appendonlydir")
+    assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == KEYS
+
+
+def test_a_directory_deleted_during_a_rewrite_is_recreated(start, tmp_path):
+    server, client = start(program=failpoint_program())
+    assert client("DEBUG", "FAILPOINT", "base_fsync", "hang") == "OK" and client("BGREWRITEAOF") == STARTED
+    wait_until(lambda: dict(client("DEBUG", "FAILPOINT"))[b"base_fsync"] > 0)
+    shutil.rmtree(tmp_path / "data/appendonlydir")
+    assert client("DEBUG", "FAILPOINT", "base_fsync", "off") == "OK"
+    assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == KEYS
+
+
+def test_an_aof_that_was_put_in_place_is_kept_aside(start, new_server, tmp_path):
+    """As when a backup is restored before the server is stopped. Redis 8.8 overwrites it at its next rewrite."""
+    other, client = start(name="other")
+    fill(client, KEYS)
+    assert other.terminate() == 0
+    server, _ = start()
+    aof = tmp_path / "data/appendonlydir"
+    backup = contents(tmp_path / "other/appendonlydir")
+    shutil.rmtree(aof)
+    (tmp_path / "other/appendonlydir").rename(aof)
+    assert server.terminate() == 0
+    assert contents(aof / re.search(r"subdirectory (replaced-\d+)", server.log())[1]) == backup
+    assert server.start().client()("DBSIZE") == KEYS
+
+
+def test_the_directory_of_another_server_is_not_touched(start, tmp_path):
+    other, other_client = start(name="other")
+    server, client = start()
+    fill(client, KEYS)
+    names = set(contents(tmp_path / "other/appendonlydir"))
+    assert client("CONFIG", "SET", "dir", str(tmp_path / "other")) == "OK" and client("BGREWRITEAOF") == STARTED
+    wait_for_misconf(client)
+    assert f"another server is using these files (in {tmp_path}/other/appendonlydir)" in server.log()
+    assert set(contents(tmp_path / "other/appendonlydir")) == names and other_client("SET", "key:0", 0) == "OK"
+    assert client("CONFIG", "SET", "dir", str(tmp_path / "data")) == "OK" and client("BGREWRITEAOF") == STARTED
+    wait_for_rewrite(client)
+    assert client("SET", "key:0", 0) == "OK"
+    assert (keys_after_kill(server), keys_after_kill(other)) == (2 * KEYS, KEYS)
+
+
+def test_without_a_directory_writes_and_shutdown_are_refused_until_it_exists(start, tmp_path):
+    server, client = start()
+    shutil.rmtree(tmp_path / "data")
+    server.process.send_signal(signal.SIGTERM)
+    wait_until(lambda: "errors trying to shut down" in server.log())
+    assert "No such file or directory" in wait_for_misconf(client)
+    assert persistence(client)["aof_last_write_status"] == "err" and client("DBSIZE") == KEYS
+    (tmp_path / "data").mkdir()
+    assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == KEYS
+
+
+def test_a_renamed_working_directory_stays_in_use(start, tmp_path):
+    server, client = start()
+    moved = (tmp_path / "data").rename(tmp_path / "moved")
+    assert client("SAVE") == "OK" and client("BGREWRITEAOF") == STARTED
+    wait_for_rewrite(client)
+    assert (moved / "dump.rdb").exists() and "would not find" not in server.log()
+    assert keys_after_kill(server, dir=moved) == KEYS
+
+
+def test_saves_and_relative_paths_use_a_recreated_working_directory(start, tmp_path):
+    server, client = start(appendonly="no", save=[3600, 1], logfile="log")
+    shutil.rmtree(tmp_path / "data")
+    assert "started" in client("BGSAVE")
+    wait_for_misconf(client)
+    (tmp_path / "data").mkdir()
+    assert client("SAVE") == client("SET", "key:0", 0) == "OK"
+    wait_until((tmp_path / "data/log").exists)
+    assert keys_after_kill(server) == KEYS
+
+
+def test_a_file_system_mounted_over_dir_gets_the_aof(start, tmp_path):
+    server, client = start()
+    with mounted("-t", "tmpfs", "none", tmp_path / "data"):
+        assert client("BGREWRITEAOF") == STARTED
+        wait_for_rewrite(client)
+        fill(client, KEYS)
+        assert keys_after_kill(server) == 2 * KEYS
+        server.kill()
+    assert server.start().client()("DBSIZE") == KEYS
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+@pytest.mark.parametrize("appendfsync", ["everysec", "always"])
+def test_config_set_dir_rescues_from_a_full_disk(start, tmp_path, shard_count, appendfsync):
+    data, new = tmp_path / "data", tmp_path / "new"
+    data.mkdir()
+    new.mkdir()
+    with mounted("-t", "tmpfs", "-o", "size=32m", "none", data):
+        server, client = start(shard_count, appendfsync=appendfsync, save=[3600, 1])
+        subprocess.run(["dd", "if=/dev/zero", f"of={data}/filler", "bs=1M"], capture_output=True, check=False)
+        server.client().send("SET", "large", "x" * (4 << 20))
+        wait_for_info(client, "persistence", "aof_last_write_status", "err")
+        assert "started" in client("BGSAVE")
+        wait_for_info(client, "persistence", "rdb_last_bgsave_status", "err")
+        assert client("CONFIG", "SET", "dir", str(new)) == client("SAVE") == "OK" and client("BGREWRITEAOF") == STARTED
+        wait_for_rewrite(client)
+        fill(client, KEYS)
+        assert keys_after_kill(server, dir=new) == 2 * KEYS + 1
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")
+def test_rewrites_need_no_proc(start, tmp_path):
+    """As in a chroot. A sanitizer's runtime reads /proc, so only the descriptors are hidden."""
+    server, client = start()
+    with mounted("-t", "tmpfs", "none", f"/proc/{server.process.pid}/fd"):
+        assert client("BGREWRITEAOF") == STARTED
+        wait_for_rewrite(client)
+    assert keys_after_kill(server) == KEYS
