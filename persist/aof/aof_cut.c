@@ -13,8 +13,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count) {
-    uint64_t epoch = UINT64_MAX;
+uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count, uint64_t epoch_max) {
+    uint64_t epoch = epoch_max;
     for (unsigned agreed = 0; agreed < count;) {
         agreed = 0;
         for (unsigned k = 0; k < count; k++) {
@@ -28,11 +28,22 @@ uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count) {
     return epoch;
 }
 
-bool aof_cut_is_complete(const struct segment_scan *scans, unsigned count) {
+static uint64_t cut_settled(const struct segment_scan *scans, unsigned count) {
+    uint64_t settled = 0;
     for (unsigned k = 0; k < count; k++)
-        if (!scans[k].is_complete)
-            return false;
-    return true;
+        settled = scans[k].settled > settled ? scans[k].settled : settled;
+    return settled;
+}
+
+enum aof_cut_cause aof_cut_cause(const struct segment_scan *scans, unsigned count) {
+    bool is_complete = true, is_garbled = false;
+    bool is_copy = cut_settled(scans, count) > aof_cut_epoch(scans, count, UINT64_MAX);
+    for (unsigned k = 0; k < count; k++) {
+        is_complete &= scans[k].is_complete;
+        is_copy |= scans[k].is_copy;
+        is_garbled |= scans[k].rest == SEGMENT_REST_GARBLED;
+    }
+    return is_complete ? AOF_CUT_CRASH : is_copy && !is_garbled ? AOF_CUT_COPY : AOF_CUT_POWER_LOSS;
 }
 
 /* ---- rule 3 ---- */
@@ -129,7 +140,8 @@ static enum err cut_read_tail(struct segment_reader *r, const struct segment_sca
         enum segment_read found = segment_reader_next(r, false, &fault);
         if (found != SEGMENT_READ_FRAME)
             return found == SEGMENT_READ_FAULT ? fault : ERR_CORRUPT;
-        if (!r->frame.is_always && !keeps_all)
+        if ((!r->frame.is_always && !keeps_all) ||
+            (r->frame.kind == SEGMENT_MARKER && r->frame.settled > epoch))
             return ERR_OK;
         if (r->frame.kind == SEGMENT_PART)
             cut_add_part(tail, r);
@@ -139,38 +151,62 @@ static enum err cut_read_tail(struct segment_reader *r, const struct segment_sca
     return ERR_OK;
 }
 
-/* An epoch recorded as durable on all shards must be present in every segment. */
-static bool cut_has_settled(const struct segment_scan *scans, unsigned count, uint64_t epoch,
-                            unsigned *segment_out, char *why, size_t why_size) {
-    uint64_t settled = 0;
-    for (unsigned k = 0; k < count; k++)
-        settled = scans[k].settled > settled ? scans[k].settled : settled;
-    if (settled <= epoch)
-        return true;
-    for (unsigned k = 0; k < count; k++) {
-        const struct segment_marker *marker = segment_scan_find_marker(&scans[k], settled);
-        if (marker && marker->epoch == settled)
-            continue;
-        *segment_out = k;
+/* Returns true and describes it if the cut lacks something of segment k that is known to have been durable. */
+static bool cut_find_loss(const struct segment_scan *scan, const struct aof_cut_tail *tail, uint64_t settled,
+                          char *why, size_t why_size) {
+    const struct segment_marker *last = segment_scan_find_marker(scan, UINT64_MAX);
+    if (scan->rest == SEGMENT_REST_OVERTAKEN)
         snprintf(why, why_size,
-                 "epoch marker %" PRIu64
-                 " is missing although it was durable in all segments: data is lost after "
-                 "frame %" PRIu64 " at offset %" PRIu64,
-                 settled, scans[k].seq, scans[k].end);
+                 "the frame at offset %" PRIu64 " (number %" PRIu64 ") is zeroed, but it had been fsynced",
+                 scan->end, scan->seq + 1);
+    else if (settled > (last ? last->epoch : 0))
+        snprintf(why, why_size,
+                 "%s at offset %" PRIu64 ", after frame %" PRIu64 ": epoch marker %" PRIu64
+                 " is missing although it was durable in all segments",
+                 scan->rest == SEGMENT_REST_GARBLED ? "is damaged" : "ends", scan->end, scan->seq, settled);
+    else if (tail->seq < scan->acknowledged)
+        snprintf(why, why_size,
+                 "frames up to number %" PRIu64
+                 " were acknowledged, but frames they depend on in other segments are missing: only %" PRIu64
+                 " frames can be kept",
+                 scan->acknowledged, tail->seq);
+    else
         return false;
-    }
     return true;
+}
+
+/* A loss is blamed on a damaged segment if there is one, and otherwise on a short one. */
+static enum err cut_check_loss(const struct segment_scan *scans, const struct aof_cut_tail *tails,
+                               unsigned count, unsigned *segment_out, char *why, size_t why_size) {
+    uint64_t settled = cut_settled(scans, count);
+    unsigned lost = count, damaged = count, shortest = count;
+    for (unsigned k = 0; k < count; k++) {
+        const struct segment_scan *s = &scans[k];
+        if (s->rest == SEGMENT_REST_GARBLED || (s->rest == SEGMENT_REST_OVERTAKEN && !s->is_copy))
+            damaged = k;
+        if (!cut_find_loss(s, &tails[k], settled, why, why_size))
+            continue;
+        lost = k;
+        if (tails[k].seq >= s->acknowledged &&
+            (shortest == count || s->marker_count < scans[shortest].marker_count))
+            shortest = k;
+    }
+    if (lost == count)
+        return ERR_OK;
+    *segment_out = damaged < count ? damaged : shortest < count ? shortest : lost;
+    if (!cut_find_loss(&scans[*segment_out], &tails[*segment_out], settled, why, why_size))
+        snprintf(why, why_size, "the frame at offset %" PRIu64 " is damaged, and durable writes are missing",
+                 scans[*segment_out].end);
+    return damaged < count ? ERR_CORRUPT : ERR_TRUNCATED;
 }
 
 enum err aof_cut(struct segment_reader *readers, const struct segment_scan *scans, unsigned count,
                  struct aof_cut_tail *tails, unsigned *segment_out, char *why, size_t why_size) {
     for (unsigned k = 0; k < count; k++)
         tails[k] = (struct aof_cut_tail){0};
-    uint64_t epoch = aof_cut_epoch(scans, count);
-    bool keeps_all = count == 1 || aof_cut_is_complete(scans, count);
+    uint64_t epoch = aof_cut_epoch(scans, count, UINT64_MAX);
+    bool keeps_all = count == 1 || aof_cut_cause(scans, count) != AOF_CUT_POWER_LOSS;
     *segment_out = 0;
-    if (!cut_has_settled(scans, count, epoch, segment_out, why, why_size))
-        return ERR_CORRUPT;
     for (unsigned k = 0; k < count; k++) {
         enum err e = cut_read_tail(&readers[k], &scans[k], epoch, keeps_all, &tails[k]);
         if (e != ERR_OK) {
@@ -181,18 +217,7 @@ enum err aof_cut(struct segment_reader *readers, const struct segment_scan *scan
         }
     }
     aof_cut_drop_torn(tails, count);
-    for (unsigned k = 0; k < count; k++) {
-        if (tails[k].seq >= scans[k].acknowledged)
-            continue;
-        *segment_out = k;
-        snprintf(why, why_size,
-                 "frames up to number %" PRIu64
-                 " were acknowledged, but frames they depend on in other segments are missing: only %" PRIu64
-                 " frames could be kept",
-                 scans[k].acknowledged, tails[k].seq);
-        return ERR_CORRUPT;
-    }
-    return ERR_OK;
+    return cut_check_loss(scans, tails, count, segment_out, why, why_size);
 }
 
 void aof_cut_tail_deinit(struct aof_cut_tail *tail) {

@@ -6,10 +6,12 @@
  *   1. only the valid frames of each segment;
  *   2. everything up to the last marker common to all segments, plus the unbroken run of frames after it that were
  *      written under appendfsync always, because those were acknowledged individually. A single segment is the
- *      serial order and is kept whole, as are all segments if all are complete (tail_table.h);
+ *      serial order and is kept whole, as are all segments if all are complete (tail_table.h) or if they are a copy.
+ *      But a marker which calls a missing one settled ends its segment: it was written after the copy had begun;
  *   3. of these, only the frames before the first transaction part whose other parts are not all kept.
  *
- * The cut never drops acknowledged writes. If it would have to, because a segment was damaged or replaced, it fails.
+ * After a crash the cut drops no durable write. In a copy of the live files it drops none that was acknowledged before
+ * the copy began (ADR 136).
  * Owner: one thread. */
 #pragma once
 
@@ -32,17 +34,25 @@ struct aof_cut_tail {
     size_t part_cap;
 };
 
-/* Rule 2, first half: returns the greatest epoch whose marker is in all segments, or 0. */
-uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count);
+/* Rule 2, first half: returns the greatest epoch up to `epoch_max` whose marker is in all segments, or 0. */
+uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count, uint64_t epoch_max);
 
-/* True if the segments hold everything that was written to them, as after a process crash. */
-bool aof_cut_is_complete(const struct segment_scan *scans, unsigned count);
+/* Why the segments of a generation end where they do. */
+enum aof_cut_cause {
+    AOF_CUT_CRASH, /* they hold everything that was written to them */
+    AOF_CUT_COPY, /* they were copied at different times, or something that no crash does has shortened one */
+    AOF_CUT_POWER_LOSS, /* anything else */
+};
+
+enum aof_cut_cause aof_cut_cause(const struct segment_scan *scans, unsigned count);
 
 /* Rule 3: shortens the tails until every remaining transaction is complete. Parts must be in file order. */
 void aof_cut_drop_torn(struct aof_cut_tail *tails, unsigned count);
 
-/* Applies all rules. `readers`, `scans` and `tails_out` have `count` elements, one per segment of a generation. On
- * ERR_CORRUPT, `why` describes the missing acknowledged writes and *segment_out is the affected segment. Call
+/* Applies all rules. `readers`, `scans` and `tails_out` have `count` elements, one per segment of a generation. Returns
+ *   ERR_TRUNCATED  if the cut is valid but lacks writes that were durable, because a segment is short;
+ *   ERR_CORRUPT    if such writes are missing because a segment is damaged; or a read error.
+ * Unless it returns ERR_OK, `why` describes the finding and *segment_out is the affected segment. Call
  * aof_cut_tail_deinit on each tail, also after a failure. */
 enum err aof_cut(struct segment_reader *readers, const struct segment_scan *scans, unsigned count,
                  struct aof_cut_tail *tails_out, unsigned *segment_out, char *why,

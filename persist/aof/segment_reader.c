@@ -48,7 +48,7 @@ static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t le
 
 enum err segment_reader_open(struct segment_reader *r, struct io_fs *fs, const char *path) {
     *r = (struct segment_reader){.fs = fs};
-    enum err e = io_fs_open(fs, path, O_RDWR, 0, &r->fd);
+    enum err e = io_fs_open(fs, path, O_RDONLY, 0, &r->fd);
     if (e != ERR_OK)
         return e;
     struct bytes head = BYTES_NONE;

@@ -40,7 +40,7 @@ enum segment_read {
     SEGMENT_READ_FAULT,   /* read error; see *fault_out */
 };
 
-/* Opens the file for reading and writing and reads its header. ERR_CORRUPT when there is no valid header. After a
+/* Opens the file read-only and reads its header. ERR_CORRUPT when there is no valid header. After a
  * failure nothing is open. */
 enum err segment_reader_open(struct segment_reader *r, struct io_fs *fs, const char *path) ATTR_MUST_USE;
 void segment_reader_close(struct segment_reader *r);

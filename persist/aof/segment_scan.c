@@ -5,7 +5,9 @@
  * searches for valid frames after the first bad offset and fails if the `known` field of any of them covers the
  * damaged frame.
  *
- * Trailing zeros are preallocated space (aof_writer.h), not damage.
+ * Trailing zeros are preallocated space (aof_writer.h), not damage. A program that copies the live file can read
+ * such zeros, fall behind the writer, and then read later frames. Those zeros begin exactly where a frame ends, unlike
+ * a lost disk block; aof_cut decides whether the file is a copy.
  *   I1  The frames in [first, end) are valid and numbered 1, 2, 3 ...
  *   I2  Markers ascend in epoch and offset. */
 #include "persist/aof/segment_scan.h"
@@ -55,15 +57,47 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
     return true;
 }
 
+/* Classifies the invalid frame at s->end by its own bytes. */
+static enum err scan_classify_frame(struct segment_reader *r, struct segment_scan *s, bool *is_zero_out) {
+    char line[SEGMENT_LINE_MAX];
+    struct segment_frame frame;
+    size_t got = 0, line_bytes = 0;
+    uint64_t left = s->size - s->end;
+    enum err e =
+        io_fs_read(r->fs, r->fd, line, left < sizeof line ? (size_t)left : sizeof line, s->end, &got);
+    *is_zero_out = got > 0 && line[0] == '\0';
+    enum segment_parse_result found = segment_parse_frame(bytes_of(line, got), &frame, &line_bytes);
+    bool is_short =
+        found == SEGMENT_MORE || (found == SEGMENT_LINE && frame.payload_bytes > left - line_bytes);
+    s->rest = is_short ? SEGMENT_REST_UNWRITTEN : SEGMENT_REST_GARBLED;
+    if (found != SEGMENT_LINE || frame.kind != SEGMENT_PART)
+        return e;
+    s->garbled_txn_id = frame.txn_id;
+    for (unsigned k = 0; k < r->header.shard_count && k < SHARDS_MAX; k++)
+        s->garbled_txn_id = shard_set_has(&frame.participants, k) ? s->garbled_txn_id : 0;
+    return e;
+}
+
 /* The frame at s->end is invalid. Returns ERR_OK for a torn tail, ERR_CORRUPT if it was known to be durable. */
-static enum err scan_classify_damage(struct segment_reader *r, const struct segment_scan *s, char *why,
+static enum err scan_classify_damage(struct segment_reader *r, struct segment_scan *s, char *why,
                                      size_t why_size) {
-    enum err fault;
-    bool gave_up;
+    bool gave_up, is_zero;
+    enum err fault = scan_classify_frame(r, s, &is_zero);
+    if (fault != ERR_OK)
+        return fault;
+    bool is_preallocated = is_zero && s->acknowledged > 0;
+    if (is_preallocated)
+        s->rest = SEGMENT_REST_UNWRITTEN;
     segment_reader_seek(r, s->end + 1);
     while (segment_reader_search(r, &gave_up, &fault)) {
+        is_preallocated |= is_zero && r->frame.is_always;
+        s->rest = is_preallocated ? SEGMENT_REST_UNWRITTEN : SEGMENT_REST_GARBLED;
         if (r->frame.known <= s->seq)
             continue;
+        if (is_preallocated) {
+            s->rest = SEGMENT_REST_OVERTAKEN;
+            return ERR_OK;
+        }
         snprintf(why, why_size,
                  "the frame at offset %" PRIu64 " (number %" PRIu64
                  ") is damaged, but the intact frame at offset %" PRIu64 " shows that it had been fsynced",
@@ -94,11 +128,15 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
         case SEGMENT_READ_END: return ERR_OK;
         case SEGMENT_READ_DAMAGED:
             fault = segment_reader_find_zeros(r, s->end, &s->size);
-            return fault != ERR_OK || s->size == s->end ? fault : scan_classify_damage(r, s, why, why_size);
-        case SEGMENT_READ_FAULT:
-            snprintf(why, why_size, "cannot be read at offset %" PRIu64 ": %s", r->next, err_text(fault));
-            return fault;
+            if (fault == ERR_OK && s->size > s->end)
+                fault = scan_classify_damage(r, s, why, why_size);
+            if (fault == ERR_OK || fault == ERR_CORRUPT)
+                return fault;
+            break;
+        case SEGMENT_READ_FAULT: break;
         }
+        snprintf(why, why_size, "cannot be read at offset %" PRIu64 ": %s", r->next, err_text(fault));
+        return fault;
     }
 }
 

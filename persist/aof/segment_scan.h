@@ -14,6 +14,13 @@ struct segment_marker {
     uint64_t time_ms; /* Unix time; 0: not recorded */
 };
 
+/* What follows the last valid frame. */
+enum segment_rest {
+    SEGMENT_REST_UNWRITTEN, /* nothing, zeros or the beginning of a frame: the file was read or cut off early */
+    SEGMENT_REST_OVERTAKEN, /* preallocated zeros, then later frames: a copy that the writer overtook, or lost data */
+    SEGMENT_REST_GARBLED, /* anything else, which no copy of an intact file holds */
+};
+
 struct segment_scan {
     uint64_t size;         /* file size without trailing zeros */
     uint64_t first;        /* offset of the first frame */
@@ -22,7 +29,11 @@ struct segment_scan {
     uint64_t acknowledged; /* highest `known` in a frame written under appendfsync always */
     uint64_t settled;      /* highest epoch known to be durable on all shards */
     uint64_t txn_count;    /* highest transaction number without its shard part (TXN_ID_SHARD_BITS) */
-    bool is_complete;      /* it ends where the tail table says; set by tail_table_check */
+    enum segment_rest rest;
+    uint64_t
+        garbled_txn_id; /* if the first invalid frame begins like a part of a transaction of all shards; else 0 */
+    bool is_complete; /* it ends where the tail table says; set by tail_table_check */
+    bool is_copy;     /* the server wrote to other files than these; set by tail_table_check */
     struct segment_marker *markers;
     size_t marker_count;
     size_t marker_cap;

@@ -5,20 +5,25 @@
  *       numbers be reused, and an old range could match the new frames by accident.
  *
  * After a loss of the page cache the table is older or newer than some segment, and I1 fails there. Entries need no
- * checksum: each field is stored atomically, and damage makes recovery fall back to the last common epoch marker. */
+ * checksum: each field is stored atomically, and damage makes recovery fall back to the last common epoch marker.
+ *
+ * I1 also fails in a copy of the live files. The bytes cannot tell the two apart, so each entry records which file the
+ * table was: a power loss preserves that, and a copy does not (ADR 136). */
 #include "persist/aof/tail_table.h"
 
 #include <endian.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/stat.h>
 
 /* Little-endian. */
 struct tail_record {
     uint64_t segment_id;
     uint64_t started;
     uint64_t finished;
-    uint64_t unused[5];
+    uint64_t identity; /* of the table's file; 0: unknown */
+    uint64_t unused[4];
 };
 
 _Static_assert(sizeof(struct tail_record) == 64, "an entry is one cache line");
@@ -36,6 +41,15 @@ static enum err open_table(const struct manifest_location *location, const struc
     return io_fs_open(location->fs, path, flags, 0644, fd_out);
 }
 
+/* The birth time, because inode numbers are reused at once; the inode number where there is none. */
+static uint64_t file_identity(const struct io_fs *fs, int fd) {
+    struct statx st;
+    if (fs != io_fs_real() || statx(fd, "", AT_EMPTY_PATH, STATX_BTIME | STATX_INO, &st) != 0)
+        return 0;
+    bool has_birth = (st.stx_mask & STATX_BTIME) && st.stx_btime.tv_sec > 0;
+    return has_birth ? (uint64_t)st.stx_btime.tv_sec << 30 | st.stx_btime.tv_nsec : st.stx_ino;
+}
+
 enum err tail_entry_open(const struct manifest_location *location, const struct manifest_generation *g,
                          unsigned shard, uint64_t seq, struct tail_entry *entry_out) {
     struct tail_record record = {
@@ -45,6 +59,7 @@ enum err tail_entry_open(const struct manifest_location *location, const struct 
     enum err e = open_table(location, g, O_RDWR | O_CREAT, &fd);
     if (e != ERR_OK)
         return e;
+    record.identity = htole64(file_identity(location->fs, fd));
     e = io_fs_write(location->fs, fd, bytes_of(&record, sizeof record), entry_out->offset);
     if (e == ERR_OK)
         e = io_fs_fsync(location->fs, fd); /* I2 */
@@ -77,27 +92,41 @@ enum err tail_table_check(const struct manifest_location *location, const struct
     enum err e = open_table(location, g, O_RDONLY, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
+    uint64_t identity = file_identity(location->fs, fd);
     for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
         struct tail_record record = {0};
         size_t got;
         e = io_fs_read(location->fs, fd, &record, sizeof record, k * sizeof record, &got);
-        scans[k].is_complete = got == sizeof record && le64toh(record.segment_id) == g->segments[k].id &&
-                               le64toh(record.finished) <= scans[k].seq &&
-                               scans[k].seq <= le64toh(record.started); /* I1 */
+        if (got != sizeof record || le64toh(record.segment_id) != g->segments[k].id)
+            continue;
+        scans[k].is_complete =
+            le64toh(record.finished) <= scans[k].seq && scans[k].seq <= le64toh(record.started); /* I1 */
+        scans[k].is_copy = record.identity != 0 && le64toh(record.identity) != identity;
     }
+    io_fs_close(location->fs, fd);
+    return e;
+}
+
+static enum err store_offline(const struct manifest_location *location, const struct manifest_generation *g,
+                              size_t offset, uint64_t value) {
+    int fd;
+    enum err e = open_table(location, g, O_RDWR | O_NOFOLLOW, &fd);
+    if (e != ERR_OK)
+        return e == ERR_NOTFOUND ? ERR_OK : e;
+    value = htole64(value);
+    e = io_fs_write(location->fs, fd, bytes_of(&value, sizeof value), offset);
+    if (e == ERR_OK)
+        e = io_fs_fsync(location->fs, fd);
     io_fs_close(location->fs, fd);
     return e;
 }
 
 enum err tail_table_allow_truncation(const struct manifest_location *location,
                                      const struct manifest_generation *g, unsigned shard, uint64_t seq) {
-    uint64_t finished = htole64(seq);
-    int fd;
-    enum err e = open_table(location, g, O_RDWR, &fd);
-    if (e != ERR_OK)
-        return e;
-    e = io_fs_write(location->fs, fd, bytes_of(&finished, sizeof finished),
-                    shard * sizeof(struct tail_record) + offsetof(struct tail_record, finished));
-    io_fs_close(location->fs, fd);
-    return e;
+    return store_offline(location, g,
+                         shard * sizeof(struct tail_record) + offsetof(struct tail_record, finished), seq);
+}
+
+enum err tail_table_mark_copy(const struct manifest_location *location, const struct manifest_generation *g) {
+    return store_offline(location, g, offsetof(struct tail_record, identity), UINT64_MAX);
 }

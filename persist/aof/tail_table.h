@@ -1,5 +1,6 @@
 /* tail_table.h: records where every segment of an AOF generation ends, so that recovery can tell a process crash (the
- * segments are complete) from a loss of the page cache (ADR 40; the layout is in docs/internals/FORMATS.md).
+ * segments are complete) from a loss of the page cache (ADR 40) and from a copy (ADR 136). The layout is in
+ * docs/internals/FORMATS.md.
  *
  * Frames are numbered within their segment. Each entry has one writer, its segment's; calls block. */
 #pragma once
@@ -32,8 +33,8 @@ void tail_entry_close(struct tail_entry *entry);
 enum err tail_entry_begin_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_USE;
 enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_USE;
 
-/* Sets is_complete in the scans of all segments of `g`. A missing table or entry means incomplete. Fails only if the
- * table exists and cannot be read. */
+/* Sets is_complete and is_copy in the scans of all segments of `g`. A missing table or entry sets neither. Fails only
+ * if the table exists and cannot be read. */
 enum err tail_table_check(const struct manifest_location *location, const struct manifest_generation *g,
                           struct segment_scan *scans) ATTR_MUST_USE;
 
@@ -42,3 +43,8 @@ enum err tail_table_check(const struct manifest_location *location, const struct
 enum err tail_table_allow_truncation(const struct manifest_location *location,
                                      const struct manifest_generation *g, unsigned shard,
                                      uint64_t seq) ATTR_MUST_USE;
+
+/* Call before truncating a copy: it then counts as one until the segments are opened, even if the truncation removes
+ * the frames that showed it. */
+enum err tail_table_mark_copy(const struct manifest_location *location,
+                              const struct manifest_generation *g) ATTR_MUST_USE;

@@ -8,6 +8,7 @@
 #include "core/base/time_units.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "persist/aof/aof_cut.h"
+#include "persist/aof/aof_dropped.h"
 #include "persist/aof/redis_aof.h"
 #include "persist/aof/redis_files.h"
 #include "persist/aof/tail_table.h"
@@ -178,9 +179,18 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
     struct aof_cut_tail *tails = mem_zalloc(count * sizeof *tails);
     char why[CHECK_WHY_MAX];
     unsigned bad;
-    bool ok = aof_cut(readers, scans, count, tails, &bad, why, sizeof why) == ERR_OK;
-    if (!ok)
+    enum err e = aof_cut(readers, scans, count, tails, &bad, why, sizeof why);
+    bool ok = e == ERR_OK || e == ERR_TRUNCATED;
+    if (e != ERR_OK)
         printf("Segment %u: %s\n", bad, why);
+    if (e == ERR_TRUNCATED)
+        puts("A segment is short, as in a copy of a running server's files. The AOF loads unless "
+             "aof-load-truncated is no.");
+    for (unsigned k = 0; ok && k < count; k++)
+        if (tails[k].end < scans[k].size)
+            printf(
+                "Segment %u: loading drops the last %" PRIu64 " bytes, with %" PRIu64 " complete commands\n",
+                k, scans[k].size - tails[k].end, aof_dropped_count(&readers[k], tails[k].end, scans[k].end));
     for (unsigned k = 0; k < count; k++)
         aof_cut_tail_deinit(&tails[k]);
     mem_free(tails);
@@ -313,6 +323,11 @@ static bool check_path(struct aof_verifier *v, const char *path) {
         return tool_check_redis_file(v, path).ok;
     reader.fd = -1;
     bool ok = check_segment(v, path, &reader, &scan);
+    if (ok && scan.rest == SEGMENT_REST_OVERTAKEN) {
+        printf("%s: zeros at offset %" PRIu64 "; check the directory to see whether it loads\n", path,
+               scan.end);
+        ok = false;
+    }
     if (reader.fd >= 0)
         segment_reader_close(&reader);
     segment_scan_deinit(&scan);

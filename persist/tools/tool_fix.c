@@ -13,6 +13,7 @@
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "persist/aof/aof_cut.h"
+#include "persist/aof/aof_dropped.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/redis_files.h"
 #include "persist/aof/tail_table.h"
@@ -23,7 +24,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { FIX_CHUNK_BYTES = 1 << 20, FIX_WHY_MAX = 1024 };
+enum { FIX_WHY_MAX = 1024 };
 
 /* Suffixes for the backups of the original files. */
 #define DAMAGED ".damaged"
@@ -32,40 +33,23 @@ enum { FIX_CHUNK_BYTES = 1 << 20, FIX_WHY_MAX = 1024 };
 /* ---- files ---- */
 
 static enum err copy_prefix(const char *from, const char *to, uint64_t bytes) {
-    struct io_fs *fs = io_fs_real();
-    char *chunk = mem_alloc(FIX_CHUNK_BYTES);
-    int in = -1, out = -1;
-    enum err e = io_fs_open(fs, from, O_RDONLY, 0, &in);
+    struct aof_dropped_copy copy = {.fs = io_fs_real(), .from_fd = -1, .to_fd = -1, .bytes = bytes};
+    enum err e = io_fs_open(copy.fs, from, O_RDONLY, 0, &copy.from_fd);
     if (e == ERR_OK)
-        e = io_fs_open_like(fs, from, to, &out);
-    for (uint64_t at = 0; e == ERR_OK && at < bytes;) {
-        size_t got = 0;
-        uint64_t left = bytes - at;
-        e = io_fs_read(fs, in, chunk, left < FIX_CHUNK_BYTES ? (size_t)left : FIX_CHUNK_BYTES, at, &got);
-        if (e == ERR_OK && got == 0)
-            e = ERR_TRUNCATED;
-        if (e == ERR_OK)
-            e = io_fs_write(fs, out, bytes_of(chunk, got), at);
-        at += got;
-    }
+        e = io_fs_open_like(copy.fs, from, to, &copy.to_fd);
     if (e == ERR_OK)
-        e = io_fs_fsync(fs, out);
-    if (in >= 0)
-        io_fs_close(fs, in);
-    if (out >= 0)
-        io_fs_close(fs, out);
-    mem_free(chunk);
+        e = aof_dropped_copy(&copy);
+    if (copy.from_fd >= 0)
+        io_fs_close(copy.fs, copy.from_fd);
+    if (copy.to_fd >= 0)
+        io_fs_close(copy.fs, copy.to_fd);
     return e;
 }
 
 /* Renames the file to an unused backup name. */
 static enum err rename_to_backup(const char *path, const char *suffix) {
     char backup[MANIFEST_PATH_MAX];
-    unsigned number = 0;
-    do
-        snprintf(backup, sizeof backup, number ? "%s%s.%u" : "%s%s", path, suffix, number);
-    while (++number && access(backup, F_OK) == 0);
-    enum err e = io_fs_rename(io_fs_real(), path, backup);
+    enum err e = aof_dropped_rename(io_fs_real(), path, path, suffix, backup);
     if (e == ERR_OK)
         printf("%s: kept as %s\n", path, backup);
     return e;
@@ -80,8 +64,10 @@ static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
         e = rename_to_backup(path, suffix);
     if (e == ERR_OK)
         e = io_fs_rename(io_fs_real(), fixed, path);
+    else
+        (void)!io_fs_unlink(io_fs_real(), fixed);
     if (e != ERR_OK)
-        printf("%s: could not be fixed: %s\n", path, err_text(e));
+        printf("%s: could not be fixed: %s%s\n", path, err_text(e), err_remedy(e));
     else
         printf("%s: truncated at offset %" PRIu64 "\n", path, bytes);
     return e == ERR_OK;
@@ -145,23 +131,62 @@ static bool fix_open(struct fix *fix, bool *is_damaged_out) {
             continue;
         }
         struct segment_scan *scan = &fix->scans[k];
-        if (segment_scan(&fix->readers[k], scan, why, sizeof why) != ERR_OK) {
+        e = segment_scan(&fix->readers[k], scan, why, sizeof why);
+        if (e != ERR_OK) {
             printf("%s: %s\n", path, why);
+            scan->rest = SEGMENT_REST_GARBLED;
             *is_damaged_out = true;
         }
-        *is_damaged_out |= m->is_closed && (scan->end != m->end_bytes || scan->seq != m->end_frames);
+        *is_damaged_out |= m->is_closed && (scan->size != m->end_bytes || scan->end != m->end_bytes ||
+                                            scan->seq != m->end_frames);
     }
     return is_open;
 }
 
-/* Computes the cut. With `is_forced` it may drop acknowledged writes. */
-static bool fix_cut(struct fix *fix, bool is_forced) {
+/* True if every segment that has an invalid frame has it in the same transaction of all shards, such as a FLUSHALL
+ * that was deleted by hand. The frames before that transaction are then a prefix of the serial order. */
+static bool fix_ends_at_one_transaction(const struct fix *fix) {
+    uint64_t txn_id = 0;
+    for (unsigned k = 0; k < fix_generation(fix)->shard_count; k++) {
+        const struct segment_scan *scan = &fix->scans[k];
+        if (scan->end == scan->size)
+            continue;
+        if (scan->garbled_txn_id == 0 || (txn_id != 0 && txn_id != scan->garbled_txn_id))
+            return false;
+        txn_id = scan->garbled_txn_id;
+    }
+    return txn_id != 0;
+}
+
+/* Computes the cut as at startup, but also of damaged segments. Sets *is_damaged if a start could refuse the files. */
+static bool fix_cut(struct fix *fix, bool *is_damaged) {
     unsigned count = fix_generation(fix)->shard_count, bad;
     char why[FIX_WHY_MAX];
-    for (unsigned k = 0; is_forced && k < count; k++)
-        fix->scans[k].acknowledged = fix->scans[k].settled = 0;
-    return (is_forced || tail_table_check(fix->location, fix_generation(fix), fix->scans) == ERR_OK) &&
-           aof_cut(fix->readers, fix->scans, count, fix->tails, &bad, why, sizeof why) == ERR_OK;
+    bool keeps_all = fix_ends_at_one_transaction(fix);
+    if (tail_table_check(fix->location, fix_generation(fix), fix->scans) != ERR_OK)
+        return false;
+    for (unsigned k = 0; k < count; k++) {
+        struct segment_scan *scan = &fix->scans[k];
+        *is_damaged |= scan->end < scan->size;
+        scan->is_copy |= keeps_all;
+        scan->rest = keeps_all ? SEGMENT_REST_UNWRITTEN : scan->rest;
+    }
+    enum err e = aof_cut(fix->readers, fix->scans, count, fix->tails, &bad, why, sizeof why);
+    *is_damaged |= e != ERR_OK;
+    if (e == ERR_OK || e == ERR_TRUNCATED || e == ERR_CORRUPT)
+        return true;
+    printf("Segment %u: %s\n", bad, why);
+    return false;
+}
+
+/* Makes the next start keep what this cut has kept after the last common marker. */
+static bool fix_keep_tails(const struct fix *fix) {
+    const struct manifest_generation *g = fix_generation(fix);
+    bool keeps_all = aof_cut_cause(fix->scans, g->shard_count) != AOF_CUT_POWER_LOSS;
+    enum err e = keeps_all ? tail_table_mark_copy(fix->location, g) : ERR_OK;
+    if (e != ERR_OK)
+        printf("The tail table could not be written: %s%s\n", err_text(e), err_remedy(e));
+    return e == ERR_OK;
 }
 
 static bool fix_write(struct fix *fix, const char *suffix) {
@@ -194,13 +219,10 @@ static bool fix_segments(struct fix *fix) {
     bool ok = true, is_damaged = false;
     for (fix->at = 0; ok && !is_damaged && fix->at < fix->manifest.count; fix->at++) {
         ok = fix_open(fix, &is_damaged);
-        if (ok && !is_damaged && !fix_generation(fix)->segments[0].is_closed) {
-            is_damaged = !fix_cut(fix, false);
-            for (unsigned k = 0; is_damaged && k < fix_generation(fix)->shard_count; k++)
-                aof_cut_tail_deinit(&fix->tails[k]);
-        }
+        if (ok && (is_damaged || !fix_generation(fix)->segments[0].is_closed))
+            ok = fix_cut(fix, &is_damaged);
         if (ok && is_damaged)
-            ok = fix_cut(fix, true) && fix_write(fix, DAMAGED);
+            ok = fix_keep_tails(fix) && fix_write(fix, DAMAGED);
         fix_close(fix);
     }
     return ok;
@@ -218,11 +240,11 @@ static size_t find_later(const struct fix *fix, uint64_t until_ms) {
 /* Truncates the AOF at this generation's last common marker that is at most `epoch`. */
 static bool end_at(struct fix *fix, uint64_t epoch) {
     unsigned count = fix_generation(fix)->shard_count;
-    uint64_t common = aof_cut_epoch(fix->scans, count);
+    uint64_t common = aof_cut_epoch(fix->scans, count, epoch);
     if (common == 0)
         return false;
     for (unsigned k = 0; k < count; k++)
-        fix->tails[k].end = segment_scan_find_marker(&fix->scans[k], epoch < common ? epoch : common)->end;
+        fix->tails[k].end = segment_scan_find_marker(&fix->scans[k], common)->end;
     return fix_write(fix, WHOLE);
 }
 
@@ -238,7 +260,8 @@ static bool cut_segments(struct fix *fix, uint64_t until_ms) {
         fix_close(fix);
     }
     if (ok && !has_time) {
-        puts("The AOF has no timestamps, so it cannot be cut by time. They need aof-timestamp-enabled yes.");
+        puts("The AOF has no timestamps, so it cannot be cut by time. They need aof-timestamp-enabled yes.\n"
+             "To undo a FLUSHALL, delete its line in a segment and run --fix-aof.");
         return false;
     }
     if (!ok || !is_later) {

@@ -25,20 +25,15 @@ struct engine_writer {
     void *ctx;
 };
 
-enum err rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, const char *path,
-                         const struct config *config, const struct rdb_file_info *info,
-                         struct function_store *functions) {
+void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
+                     const struct rdb_file_info *info, struct function_store *functions) {
     struct rdb_writer w;
-    *file = (struct rdb_write_file){.fs = fs, .fd = -1, .is_compressing = config->rdbcompression};
-    enum err e = io_fs_open(fs, path, O_RDWR | O_CREAT | O_TRUNC, 0644, &file->fd);
-    if (e != ERR_OK)
-        return e;
+    *file = (struct rdb_write_file){.fs = fs, .fd = fd, .is_compressing = config->rdbcompression};
     rdb_writer_init(&w, &file->head, false);
     rdb_file_put_info(&w, info);
     function_store_save(functions, &w);
     atomic_init(&file->end, RDB_FILE_MAGIC_BYTES + file->head.len);
     atomic_init(&file->version, RDB_VERSION_COMMON);
-    return ERR_OK;
 }
 
 /* ---- blocks ---- */

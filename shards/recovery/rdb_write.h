@@ -28,10 +28,9 @@ struct rdb_write_file {
 
 struct function_store;
 
-/* Creates or truncates the file and serializes the function libraries. After a failure nothing is open. */
-enum err rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, const char *path,
-                         const struct config *config, const struct rdb_file_info *info,
-                         struct function_store *functions) ATTR_MUST_USE;
+/* Takes `fd`, an empty file that is open for writing, and serializes the function libraries. */
+void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
+                     const struct rdb_file_info *info, struct function_store *functions);
 
 /* Writes all keys of the engine. Calls `on_chunk` after each write; an error from it aborts and is returned. */
 enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),

@@ -9,6 +9,7 @@
  *   cut       Thread 0 decides how much of each to keep (persist/aof/aof_cut.h).
  *   reshard   All move the keys loaded so far to engines for the generation's placement (4 steps).
  *   replay    All execute the effects.
+ *   keep      All copy what the cut drops to other files (persist/aof/aof_dropped.h).
  *   truncate  All truncate and fsync the files. This is last, so that a failed replay leaves them unchanged.
  *
  * Finally the keys are moved to the server's shards, a new generation is added if the placement has changed, and
@@ -450,6 +451,7 @@ static void recovery_step_global(struct recovery *r) {
     case STEP_RDB_LOAD:
     case STEP_REDIS_WRITE:
     case STEP_SCAN:
+    case STEP_KEEP_DROPPED:
     case STEP_TRUNCATE:
     case STEP_RESHARD_TAKE:
     case STEP_RESHARD_PUT:
@@ -460,23 +462,20 @@ static void recovery_step_global(struct recovery *r) {
     }
 }
 
-/* The part of the step that runs per segment. */
-static void recovery_step_segment(struct recovery *r, unsigned k) {
-    if (r->step == STEP_SCAN)
-        recovery__scan(r, k);
-    else if (r->step == STEP_TRUNCATE)
-        recovery__truncate(r, k);
-    else if (r->step == STEP_REPLAY)
-        recovery_replay(r, k);
-}
+/* The part of each step that runs per segment. */
+static void (*const SEGMENT_STEPS[STEP_DONE])(struct recovery *r, unsigned k) = {
+    [STEP_SCAN] = recovery__scan,
+    [STEP_REPLAY] = recovery_replay,
+    [STEP_KEEP_DROPPED] = recovery__keep_dropped,
+    [STEP_TRUNCATE] = recovery__truncate,
+};
 
 static void recovery_run_step(struct recovery *r, struct shard *shard) {
     unsigned thread = shard->index;
     if (thread == 0)
         recovery_step_global(r);
-    bool is_per_segment = r->step == STEP_SCAN || r->step == STEP_TRUNCATE || r->step == STEP_REPLAY;
-    for (unsigned k = thread; is_per_segment && k < r->generation->shard_count; k += r->threads)
-        recovery_step_segment(r, k);
+    for (unsigned k = thread; SEGMENT_STEPS[r->step] && k < r->generation->shard_count; k += r->threads)
+        SEGMENT_STEPS[r->step](r, k);
     if (r->step == STEP_RDB_LOAD)
         recovery__rdb_load(r, thread);
     if (r->step == STEP_REDIS_WRITE)
@@ -540,7 +539,8 @@ static enum recovery_step recovery_next(struct recovery *r) {
     case STEP_RESHARD_TAKE: return STEP_RESHARD_PUT;
     case STEP_RESHARD_PUT: return STEP_RESHARD_END;
     case STEP_RESHARD_END: return recovery_after_reshard(r);
-    case STEP_REPLAY: return STEP_TRUNCATE;
+    case STEP_REPLAY: return STEP_KEEP_DROPPED;
+    case STEP_KEEP_DROPPED: return STEP_TRUNCATE;
     case STEP_TRUNCATE:
         if (++r->generations_done < r->manifest.count)
             return STEP_NEXT_GENERATION;

@@ -1,7 +1,10 @@
 /* recovery_check.c: validates a generation's segments, computes the cut and truncates them.
  *   I1  No file is modified until all files of its generation have been validated.
- *   I2  After truncation everything kept is durable, including pages that a failed fsync left marked clean. */
+ *   I2  After truncation everything kept is durable, including pages that a failed fsync left marked clean.
+ *   I3  No segment is truncated until the dropped bytes of all are durable in other files. Only bytes that no segment
+ *       shows to have been durable may be dropped without that, so that a full disk does not prevent a restart. */
 #include "core/base/mem.h"
+#include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
@@ -10,9 +13,29 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 
-enum { RECOVERY_CHUNK_BYTES = 256 << 10 };
+void recovery__name_repair(const struct recovery *r, const char *path) {
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-";
+    char absolute[PATH_MAX];
+    if (realpath(path, absolute))
+        path = absolute;
+    const char *quote = path[strspn(path, plain)] ? "'" : "";
+    logger_log(&r->server->logger, LOGLEVEL_WARNING,
+               "Restore a backup, or drop all writes from that point on, keeping the original files, with: "
+               "basalt-server --fix-aof %s%s%s",
+               quote, path, quote);
+}
+
+/* Fails because of something in segment k that --fix-aof removes. */
+static void recovery_fail_repairable(struct recovery *r, unsigned k, const char *why) {
+    char path[MANIFEST_PATH_MAX];
+    recovery__path(r, k, path);
+    if (recovery__fail(r, path, why))
+        recovery__name_repair(r, r->location.dir);
+}
 
 /* ---- scan ---- */
 
@@ -44,7 +67,9 @@ void recovery__scan(struct recovery *r, unsigned k) {
     recovery__path(r, k, path);
     enum err e = segment_reader_open(&s->reader, r->location.fs, path);
     if (e != ERR_OK) {
-        recovery__fail(r, path, e == ERR_CORRUPT ? "invalid segment header" : err_text(e));
+        recovery__fail(r, path,
+                       e == ERR_CORRUPT ? "invalid segment header; restore the AOF directory from a backup"
+                                        : err_text(e));
         return;
     }
     s->is_open = true;
@@ -56,14 +81,16 @@ void recovery__scan(struct recovery *r, unsigned k) {
         recovery__fail(r, path, "does not match the manifest: the file was replaced or swapped");
         return;
     }
-    if (segment_scan(&s->reader, &s->scan, why, sizeof why) != ERR_OK)
+    e = segment_scan(&s->reader, &s->scan, why, sizeof why);
+    if (e == ERR_CORRUPT)
+        recovery_fail_repairable(r, k, why);
+    else if (e != ERR_OK)
         recovery__fail(r, path, why);
 }
 
 /* ---- cut ---- */
 
 static bool recovery_check_closed(struct recovery *r) {
-    char path[MANIFEST_PATH_MAX];
     for (unsigned k = 0; k < r->generation->shard_count; k++) {
         const struct manifest_segment *m = &r->generation->segments[k];
         struct recovery_segment *s = &r->segments[k];
@@ -71,11 +98,28 @@ static bool recovery_check_closed(struct recovery *r) {
         s->tail.seq = s->scan.seq;
         if (s->scan.end == m->end_bytes && s->scan.seq == m->end_frames && s->scan.size == m->end_bytes)
             continue;
-        recovery__path(r, k, path);
-        recovery__fail(r, path, "size or frame count does not match the manifest");
+        recovery_fail_repairable(r, k, "size or frame count does not match the manifest");
         return false;
     }
     return true;
+}
+
+/* Acts on the result of aof_cut. Returns false if the load must stop. */
+static bool recovery_accept_cut(struct recovery *r, enum err e, unsigned k, const char *why) {
+    char path[MANIFEST_PATH_MAX], longer[RECOVERY_WHY_MAX + 64];
+    recovery__path(r, k, path);
+    r->is_short = e == ERR_TRUNCATED && r->config->aof_load_truncated;
+    snprintf(longer, sizeof longer, "%s%s", why, e == ERR_TRUNCATED ? ", and aof-load-truncated is no" : "");
+    if (r->is_short)
+        logger_log(&r->server->logger, LOGLEVEL_WARNING,
+                   "%s: %s. That is normal in a copy of a running server's files; otherwise data was lost. "
+                   "Loading up to the last consistent cut, because aof-load-truncated is yes",
+                   path, why);
+    else if (e == ERR_TRUNCATED || e == ERR_CORRUPT)
+        recovery_fail_repairable(r, k, longer);
+    else if (e != ERR_OK)
+        recovery__fail(r, path, why);
+    return e == ERR_OK || r->is_short;
 }
 
 static bool recovery_cut_open(struct recovery *r) {
@@ -84,7 +128,7 @@ static bool recovery_cut_open(struct recovery *r) {
     struct segment_scan *scans = mem_alloc(count * sizeof *scans);
     struct aof_cut_tail *tails = mem_alloc(count * sizeof *tails);
     char path[MANIFEST_PATH_MAX];
-    char why[RECOVERY_WHY_MAX];
+    char why[RECOVERY_WHY_MAX] = "";
     unsigned bad;
     for (unsigned k = 0; k < count; k++) {
         readers[k] = r->segments[k].reader;
@@ -92,8 +136,8 @@ static bool recovery_cut_open(struct recovery *r) {
     }
     enum err table_fault = tail_table_check(&r->location, r->generation, scans);
     enum err e = aof_cut(readers, scans, count, tails, &bad, why, sizeof why);
-    r->are_tails_complete = aof_cut_is_complete(scans, count);
-    r->settled = aof_cut_epoch(scans, count);
+    r->cause = aof_cut_cause(scans, count);
+    r->settled = aof_cut_epoch(scans, count, UINT64_MAX);
     for (unsigned k = 0; k < count; k++) {
         r->segments[k].reader = readers[k]; /* its window may have moved */
         r->segments[k].tail = tails[k];
@@ -106,40 +150,19 @@ static bool recovery_cut_open(struct recovery *r) {
         recovery__fail(r, path, err_text(table_fault));
         return false;
     }
-    if (e == ERR_OK)
-        return true;
-    recovery__path(r, bad, path);
-    recovery__fail(r, path, why);
-    return false;
-}
-
-static void recovery_log_truncation(const struct recovery *r, unsigned k) {
-    const struct recovery_segment *s = &r->segments[k];
-    if (s->tail.end == s->scan.size)
-        return;
-    char path[MANIFEST_PATH_MAX];
-    recovery__path(r, k, path);
-    logger_log(&r->server->logger, LOGLEVEL_WARNING,
-               "%s: truncated from %" PRIu64 " to %" PRIu64 " bytes (frame %" PRIu64 "): %s", path,
-               s->scan.size, s->tail.end, s->tail.seq,
-               r->are_tails_complete
-                   ? "a process crash interrupted this write or transaction; it was not acknowledged"
-               : s->scan.end < s->scan.size ? "torn tail, as after a power loss"
-                                            : "later frames were not durable on all shards");
+    return recovery_accept_cut(r, e, bad, why);
 }
 
 /* A torn tail is an error with aof-load-truncated no. */
 static bool recovery_allows_tails(struct recovery *r) {
-    char path[MANIFEST_PATH_MAX];
     char why[RECOVERY_WHY_MAX];
-    for (unsigned k = 0; k < r->segment_count && !r->server->config->aof_load_truncated; k++) {
+    for (unsigned k = 0; k < r->segment_count && !r->config->aof_load_truncated; k++) {
         const struct segment_scan *scan = &r->segments[k].scan;
         if (scan->end == scan->size)
             continue;
         snprintf(why, sizeof why, "torn tail after offset %" PRIu64 ", and aof-load-truncated is no",
                  scan->end);
-        recovery__path(r, k, path);
-        recovery__fail(r, path, why);
+        recovery_fail_repairable(r, k, why);
         return false;
     }
     return true;
@@ -161,53 +184,91 @@ void recovery__cut(struct recovery *r) {
     }
 }
 
-/* Rewrites the data not known to be durable. After a failed fsync the kernel marks the pages clean: they stay
- * readable until a power loss, and no later fsync covers them unless they are written again. */
-static enum err recovery_write_again(struct recovery *r, const struct recovery_segment *s) {
-    const struct segment_marker *settled = segment_scan_find_marker(&s->scan, s->scan.settled);
-    uint64_t at = settled ? settled->end : s->scan.first;
-    char *chunk = mem_alloc(RECOVERY_CHUNK_BYTES);
-    enum err e = ERR_OK;
-    while (e == ERR_OK && at < s->tail.end) {
-        size_t got = 0;
-        uint64_t left = s->tail.end - at;
-        e = recovery__yield(r, s->index);
-        if (e != ERR_OK)
-            break;
-        e = io_fs_read(r->location.fs, s->reader.fd, chunk,
-                       left < RECOVERY_CHUNK_BYTES ? left : RECOVERY_CHUNK_BYTES, at, &got);
-        if (e == ERR_OK && got == 0)
-            e = ERR_IO;
-        if (e == ERR_OK)
-            e = io_fs_write(r->location.fs, s->reader.fd, bytes_of(chunk, got), at);
-        at += got;
+/* ---- truncate ---- */
+
+/* Returns false if the load has failed. */
+static bool recovery_save_dropped(struct recovery *r, unsigned k, const char *path, char *where,
+                                  size_t where_size) {
+    const struct recovery_segment *s = &r->segments[k];
+    char kept[MANIFEST_PATH_MAX], why[RECOVERY_WHY_MAX];
+    enum err e = aof_dropped_keep(&s->reader, path, s->tail.end, s->scan.size, kept);
+    if (e == ERR_OK)
+        e = io_fs_sync_dir(r->location.fs, r->location.dir);
+    snprintf(where, where_size, e == ERR_OK ? "they are kept in %s" : "they could not be kept: %s",
+             e == ERR_OK ? kept : err_text(e));
+    if (e == ERR_OK || (!r->is_short && e != ERR_CANCELED)) /* I3 */
+        return true;
+    snprintf(why, sizeof why,
+             "the %" PRIu64 " bytes after the last consistent cut cannot be kept aside: %s%s",
+             s->scan.size - s->tail.end, err_text(e), err_remedy(e));
+    recovery__fail(r, path, why);
+    return false;
+}
+
+void recovery__keep_dropped(struct recovery *r, unsigned k) {
+    static const char *const reasons[] = {
+        [AOF_CUT_CRASH] = "the last write or transaction is incomplete, as after a process crash",
+        [AOF_CUT_COPY] = "the segments end at different times, as in a copy of a running server's files",
+        [AOF_CUT_POWER_LOSS] =
+            "torn tail or frames that were not durable on all shards, as after a power loss",
+    };
+    struct recovery_segment *s = &r->segments[k];
+    char path[MANIFEST_PATH_MAX], where[MANIFEST_PATH_MAX + 32] = "the file is left unchanged";
+    if (r->generation->segments[k].is_closed)
+        return;
+    enum err e = k == 0 && r->cause == AOF_CUT_COPY && !r->is_read_only
+                     ? tail_table_mark_copy(&r->location, r->generation)
+                     : ERR_OK;
+    if (e != ERR_OK) {
+        tail_table_path(&r->location, r->generation, path);
+        recovery__fail(r, path, err_text(e));
+        return;
     }
-    mem_free(chunk);
-    return e;
+    recovery__path(r, k, path);
+    if (s->tail.end == s->scan.size ||
+        (!r->is_read_only && !recovery_save_dropped(r, k, path, where, sizeof where)))
+        return;
+    logger_log(&r->server->logger, LOGLEVEL_WARNING,
+               "%s: truncated at offset %" PRIu64 " (frame %" PRIu64 "): %s. Dropped %" PRIu64
+               " bytes with %" PRIu64 " complete commands; %s",
+               path, s->tail.end, s->tail.seq, reasons[r->cause], s->scan.size - s->tail.end,
+               aof_dropped_count(&s->reader, s->tail.end, s->scan.end), where);
+}
+
+/* Rewrites the data not known to be durable, and fsyncs the file (I2). After a failed fsync the kernel marks the pages
+ * clean: they stay readable until a power loss, and no later fsync covers them unless they are written again. */
+static enum err recovery_write_again(struct recovery *r, struct recovery_segment *s, int fd) {
+    const struct segment_marker *settled =
+        segment_scan_find_marker(&s->scan, s->scan.settled < r->settled ? s->scan.settled : r->settled);
+    uint64_t at = settled ? settled->end : s->scan.first;
+    return aof_dropped_copy(&(struct aof_dropped_copy){
+        .fs = r->location.fs,
+        .from_fd = fd,
+        .to_fd = fd,
+        .from_offset = at,
+        .to_offset = at,
+        .bytes = INJECTED(TRUST_CACHE) ? 0 : s->tail.end - at,
+        .on_chunk = recovery_on_chunk,
+        .ctx = s,
+    });
 }
 
 void recovery__truncate(struct recovery *r, unsigned k) {
     struct recovery_segment *s = &r->segments[k];
     char path[MANIFEST_PATH_MAX];
-    if (r->generation->segments[k].is_closed)
+    int fd = -1;
+    if (r->generation->segments[k].is_closed || r->is_read_only)
         return;
-    recovery_log_truncation(r, k);
-    if (r->is_read_only) {
-        s->reader.limit = s->tail.end;
-        return;
-    }
-    enum err e = ERR_OK;
-    if (r->are_tails_complete && s->tail.seq < s->scan.seq)
+    recovery__path(r, k, path);
+    enum err e = io_fs_open(r->location.fs, path, O_RDWR, 0, &fd);
+    if (e == ERR_OK && r->cause == AOF_CUT_CRASH && s->tail.seq < s->scan.seq)
         e = tail_table_allow_truncation(&r->location, r->generation, k, s->tail.seq);
     if (e == ERR_OK && s->tail.end < s->reader.size)
-        e = io_fs_truncate(r->location.fs, s->reader.fd, s->tail.end);
-    if (e == ERR_OK && !INJECTED(TRUST_CACHE))
-        e = recovery_write_again(r, s);
+        e = io_fs_truncate(r->location.fs, fd, s->tail.end);
     if (e == ERR_OK)
-        e = io_fs_fsync(r->location.fs,
-                        s->reader.fd); /* I2: a killed process may have left unsynced writes */
-    s->reader.size = s->reader.limit = s->tail.end;
-    recovery__path(r, k, path);
+        e = recovery_write_again(r, s, fd);
+    if (fd >= 0)
+        io_fs_close(r->location.fs, fd);
     if (e != ERR_OK)
         recovery__fail(r, path, err_text(e));
 }

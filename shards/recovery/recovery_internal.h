@@ -39,6 +39,7 @@ enum recovery_step {
     STEP_REDIS_COMMIT,
     STEP_SCAN,
     STEP_CUT,
+    STEP_KEEP_DROPPED,
     STEP_TRUNCATE,
     STEP_RESHARD_BEGIN,
     STEP_RESHARD_TAKE,
@@ -86,9 +87,10 @@ struct recovery {
     struct reshard *reshard;
 
     /* Totals over all generations. */
-    uint64_t epoch;          /* highest epoch in the last generation; new markers continue above it */
-    bool are_tails_complete; /* the open generation lost nothing from the page cache */
-    uint64_t settled;        /* the last epoch common to all its segments */
+    uint64_t epoch;           /* highest epoch in the last generation; new markers continue above it */
+    enum aof_cut_cause cause; /* of the open generation's ends */
+    bool is_short;            /* its cut lacks durable writes */
+    uint64_t settled;         /* the last epoch common to all its segments */
     uint64_t txn_count;
     uint64_t effects;
     uint64_t bytes;
@@ -137,6 +139,9 @@ void recovery__redis_commit(struct recovery *r);
 
 /* ---- recovery_check.c: validating the current generation ---- */
 
+/* Logs the --fix-aof command for a file or directory. */
+void recovery__name_repair(const struct recovery *r, const char *path);
+
 /* Adds all segment sizes to loading.total_bytes, before INFO can be served. */
 void recovery__sum_sizes(struct recovery *r);
 
@@ -145,6 +150,9 @@ void recovery__scan(struct recovery *r, unsigned k);
 
 /* Decides how much of each segment is kept. */
 void recovery__cut(struct recovery *r);
+
+/* Logs what the cut drops from segment k, and copies it to a file of its own. */
+void recovery__keep_dropped(struct recovery *r, unsigned k);
 
 /* Truncates segment k to the cut and makes the rest durable. */
 void recovery__truncate(struct recovery *r, unsigned k);

@@ -127,6 +127,7 @@ static bool redis_check_result(struct recovery *r, const char *path, bool is_las
                                enum redis_aof_result found, const struct redis_aof *aof, char *why,
                                size_t why_size) {
     const struct logger *logger = &r->server->logger;
+    bool is_repairable = is_last && (found == REDIS_AOF_TORN || (found == REDIS_AOF_BAD && !why[0]));
     switch (found) {
     case REDIS_AOF_COMMAND:
     case REDIS_AOF_END: return true;
@@ -134,9 +135,8 @@ static bool redis_check_result(struct recovery *r, const char *path, bool is_las
     case REDIS_AOF_BAD:
         if (!why[0])
             snprintf(why, why_size,
-                     "Bad file format reading the append only file: invalid RESP after offset %" PRIu64
-                     ". Restore a backup, or drop the rest of the file with basalt-server --fix-aof",
-                     aof->valid);
+                     "Bad file format reading the append only file: invalid RESP after offset %" PRIu64 "%s",
+                     aof->valid, is_last ? "" : ". Restore a backup");
         break;
     case REDIS_AOF_TORN:
         if (is_last && r->server->config->aof_load_truncated) {
@@ -152,7 +152,8 @@ static bool redis_check_result(struct recovery *r, const char *path, bool is_las
                  aof->valid, is_last ? ", and aof-load-truncated is no" : ", and it is not the last file");
         break;
     }
-    recovery__fail(r, path, why);
+    if (recovery__fail(r, path, why) && is_repairable)
+        recovery__name_repair(r, path);
     return false;
 }
 
@@ -214,11 +215,12 @@ void recovery__redis_begin(struct recovery *r) {
     enum err e = io_fs_list(r->location.fs, r->location.dir, redis_on_name, &search);
     redis->number = search.highest + 1;
     aof_files_base_paths(&r->location, redis->number, redis->base, redis->temporary);
+    int fd = -1;
     if (e == ERR_OK)
-        e = rdb_write_begin(&redis->file, r->location.fs, redis->temporary, config, &info,
-                            r->server->functions);
-    if (e == ERR_OK)
-        redis->is_writing = true;
+        e = io_fs_open(r->location.fs, redis->temporary, O_RDWR | O_CREAT | O_TRUNC, 0644, &fd);
+    redis->is_writing = e == ERR_OK;
+    if (redis->is_writing)
+        rdb_write_begin(&redis->file, r->location.fs, fd, config, &info, r->server->functions);
     else
         recovery__fail(r, redis->base, err_text(e));
 }

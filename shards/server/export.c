@@ -52,21 +52,26 @@ static void export_begin(struct export *x) {
     const struct config *config = x->server->config;
     struct rdb_file_info info = {.redis_version = config->redis_version,
                                  .created_s = io_wall_ms(x->server->shards[0]->io) / MS_PER_S};
-    enum err e = rdb_write_begin(&x->file, io_fs_real(), x->temporary, config, &info, x->server->functions);
-    if (e != ERR_OK)
+    int fd;
+    enum err e = io_fs_open_like(io_fs_real(), x->path, x->temporary, &fd);
+    if (e == ERR_OK)
+        rdb_write_begin(&x->file, io_fs_real(), fd, config, &info, x->server->functions);
+    else
         export_fail(x, e);
 }
 
 static void export_end(struct export *x) {
-    if (atomic_load(&x->fault) == ERR_OK) {
-        enum err e = rdb_write_end(&x->file);
-        if (e == ERR_OK)
-            e = io_fs_rename(io_fs_real(), x->temporary, x->path);
-        if (e != ERR_OK)
-            export_fail(x, e);
-    } else {
+    enum err e = (enum err)atomic_load(&x->fault);
+    if (e == ERR_OK)
+        e = rdb_write_end(&x->file);
+    else
         rdb_write_abort(&x->file);
-    }
+    if (e == ERR_OK)
+        e = io_fs_rename(io_fs_real(), x->temporary, x->path);
+    if (e == ERR_OK)
+        return;
+    export_fail(x, e);
+    (void)!io_fs_unlink(io_fs_real(), x->temporary);
 }
 
 static void *export_main(void *context) {
@@ -112,7 +117,8 @@ static int export_report(struct export *x, bool is_loaded) {
     const struct logger *logger = &x->server->logger;
     enum err e = (enum err)atomic_load(&x->fault);
     if (e != ERR_OK)
-        logger_log(logger, LOGLEVEL_WARNING, "%s could not be written: %s", x->path, err_text(e));
+        logger_log(logger, LOGLEVEL_WARNING, "%s could not be written: %s%s", x->path, err_text(e),
+                   err_remedy(e));
     else if (is_loaded)
         logger_log(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " keys exported to %s, RDB version %u",
                    atomic_load(&x->file.keys), x->path, (unsigned)atomic_load(&x->file.version));
@@ -120,7 +126,7 @@ static int export_report(struct export *x, bool is_loaded) {
 }
 
 int export_run(struct server *server, const char *path) {
-    struct export x = {.server = server, .path = path};
+    struct export x = {.server = server, .path = path, .file.fd = -1};
     struct export_thread threads[SHARDS_MAX];
     if (!recovery_is_needed(server)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",

@@ -1,6 +1,6 @@
 """Corrupt AOF files: the server either truncates a torn tail or refuses to start and explains why.
 
-It only ever serves a prefix of the writes, and never overwrites a file that it could not read.
+After damage that a power cut can do, it serves a prefix of the writes. It never overwrites a file that it could not read.
 """
 
 import random
@@ -50,8 +50,12 @@ def try_start(new_server, data_dir, shards=3):
 
 
 def copy_of(server, tmp_path, name):
+    """A copy that passes for the original files: its tail table names no file."""
     data_dir = tmp_path / name
     shutil.copytree(server.data_dir, data_dir, ignore=shutil.ignore_patterns("sock", "server.log"))
+    for path in data_dir.glob("appendonlydir/*.tails"):
+        table = path.read_bytes()
+        path.write_bytes(b"".join(table[at:at + 24].ljust(64, b"\0") for at in range(0, len(table), 64)))
     return data_dir
 
 
@@ -61,7 +65,8 @@ def check_outcome(new_server, data_dir, sent, what):
         assert len(rest.strip().splitlines()) >= 2, f"{what}: startup failed without an error message"
         return "refused"
     length = prefix_length(Model(), sent, found)
-    assert length is not None, f"{what}: the data is not a prefix of the writes"
+    is_short = "otherwise data was lost" in rest.log()  # beyond what a power cut does; see test_live_copy.py
+    assert length is not None or is_short, f"{what}: the data is not a prefix of the writes"
     assert rest.client()("SET", "later", "x") == "OK"
     rest.kill()
     rest.start(shards=2)

@@ -232,18 +232,19 @@ Test(aof_cut, the_last_common_epoch_may_be_older_than_every_last_one) {
     cr_assert(kept[0] == 1 && kept[1] == 1);
 }
 
-Test(aof_cut, rejects_a_missing_durable_marker) {
+Test(aof_cut, reports_a_missing_durable_marker) {
     static const struct segment_frame a[] = {{.kind = SEGMENT_MARKER, .seq = 1, .epoch = 1},
                                              {.kind = SEGMENT_MARKER, .seq = 2, .epoch = 2, .settled = 1}};
     uint64_t kept[2];
     unsigned bad;
     char why[512] = "";
-    cr_assert_eq(cut_two(a, COUNT_OF(a), NULL, 0, kept, &bad, why, sizeof why), ERR_CORRUPT);
+    cr_assert_eq(cut_two(a, COUNT_OF(a), NULL, 0, kept, &bad, why, sizeof why), ERR_TRUNCATED);
     cr_assert_eq(bad, 1);
+    cr_assert(kept[0] == 1 && kept[1] == 0);
     cr_assert(strstr(why, "marker 1 is missing") != NULL, "%s", why);
 }
 
-Test(aof_cut, refuses_to_drop_acknowledged_frames) {
+Test(aof_cut, reports_dropped_acknowledged_frames) {
     static const struct shard_set both = {{3}};
     const struct segment_frame a[] = {
         {.kind = SEGMENT_PART, .is_always = true, .seq = 1, .txn_id = 256, .participants = both},
@@ -252,7 +253,7 @@ Test(aof_cut, refuses_to_drop_acknowledged_frames) {
     uint64_t kept[2];
     unsigned bad;
     char why[512] = "";
-    cr_assert_eq(cut_two(a, COUNT_OF(a), NULL, 0, kept, &bad, why, sizeof why), ERR_CORRUPT);
+    cr_assert_eq(cut_two(a, COUNT_OF(a), NULL, 0, kept, &bad, why, sizeof why), ERR_TRUNCATED);
     cr_assert_eq(bad, 0);
     cr_assert(strstr(why, "acknowledged") != NULL, "%s", why);
 }

@@ -177,7 +177,9 @@ Test(recovery, missing_exchanged_and_stale_files_are_refused) {
     cr_assert_refused(&fixture, 2, "exchanged segments");
     put_file(&fixture, SEGMENT_0, buf_bytes(&zero));
     put_file(&fixture, SEGMENT_1, bytes_of(one.ptr, one.len / 2));
+    fixture.refuses_tails = true;
     cr_assert_refused(&fixture, 2, "half a segment, of which all had been on the disk");
+    fixture.refuses_tails = false;
     put_file(&fixture, SEGMENT_1, BYTES_NONE);
     cr_assert_refused(&fixture, 2, "an empty file");
     put_file(&fixture, SEGMENT_1, buf_bytes(&one));

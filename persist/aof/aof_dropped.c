@@ -1,0 +1,88 @@
+/* aof_dropped.c: copies and counts the end of a segment.
+ *   I1  A file gets its final name only when it is complete and durable. */
+#include "persist/aof/aof_dropped.h"
+
+#include "core/base/mem.h"
+#include "persist/aof/aof_command.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+
+enum { DROPPED_CHUNK_BYTES = 256 << 10 };
+
+#define DROPPED_SUFFIX ".dropped"
+
+enum err aof_dropped_copy(const struct aof_dropped_copy *c) {
+    char *chunk = mem_alloc(DROPPED_CHUNK_BYTES);
+    enum err e = ERR_OK;
+    for (uint64_t done = 0; e == ERR_OK && done < c->bytes;) {
+        size_t got = 0;
+        uint64_t left = c->bytes - done;
+        size_t want = left < DROPPED_CHUNK_BYTES ? (size_t)left : DROPPED_CHUNK_BYTES;
+        e = c->on_chunk ? c->on_chunk(c->ctx) : ERR_OK;
+        if (e == ERR_OK)
+            e = io_fs_read(c->fs, c->from_fd, chunk, want, c->from_offset + done, &got);
+        if (e == ERR_OK && got == 0)
+            e = ERR_TRUNCATED;
+        if (e == ERR_OK)
+            e = io_fs_write(c->fs, c->to_fd, bytes_of(chunk, got), c->to_offset + done);
+        done += got;
+    }
+    mem_free(chunk);
+    return e == ERR_OK ? io_fs_fsync(c->fs, c->to_fd) : e;
+}
+
+enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path, const char *suffix,
+                            char *kept_out) {
+    for (unsigned number = 0;; number++) {
+        int fd;
+        snprintf(kept_out, MANIFEST_PATH_MAX, number ? "%s%s.%u" : "%s%s", path, suffix, number);
+        enum err e = io_fs_open(fs, kept_out, O_RDONLY | O_NONBLOCK, 0, &fd);
+        if (e == ERR_NOTFOUND)
+            return io_fs_rename(fs, from, kept_out);
+        if (e == ERR_OK)
+            io_fs_close(fs, fd);
+        else if (e != ERR_ACCESS) /* a file of another user */
+            return e;
+    }
+}
+
+enum err aof_dropped_keep(const struct segment_reader *r, const char *path, uint64_t from, uint64_t end,
+                          char *kept_out) {
+    char temporary[MANIFEST_PATH_MAX];
+    struct aof_dropped_copy copy = {.fs = r->fs,
+                                    .from_fd = r->fd,
+                                    .from_offset = from,
+                                    .bytes = end - from,
+                                    .on_chunk = r->on_chunk,
+                                    .ctx = r->ctx};
+    kept_out[0] = '\0';
+    snprintf(temporary, sizeof temporary, "%s" DROPPED_SUFFIX ".tmp", path);
+    (void)!io_fs_unlink(r->fs, temporary);
+    enum err e = io_fs_open(r->fs, temporary, O_WRONLY | O_CREAT | O_EXCL, 0644, &copy.to_fd);
+    if (e != ERR_OK)
+        return e;
+    e = aof_dropped_copy(&copy);
+    io_fs_close(r->fs, copy.to_fd);
+    if (e == ERR_OK)
+        e = aof_dropped_rename(r->fs, temporary, path, DROPPED_SUFFIX, kept_out); /* I1 */
+    if (e != ERR_OK)
+        (void)!io_fs_unlink(r->fs, temporary);
+    return e;
+}
+
+uint64_t aof_dropped_count(struct segment_reader *r, uint64_t from, uint64_t end) {
+    struct resp_parser parser;
+    uint64_t commands = 0;
+    enum err fault;
+    size_t used;
+    resp_parser_init(&parser);
+    segment_reader_seek(r, from);
+    while (r->next < end && segment_reader_next(r, false, &fault) == SEGMENT_READ_FRAME)
+        for (struct bytes rest = r->payload;
+             rest.len > 0 && aof_command_parse(&parser, rest, &used) == RESP_COMMAND;
+             rest = bytes_of(rest.ptr + used, rest.len - used))
+            commands += !bytes_is_word(parser.argv[0], "select");
+    resp_parser_deinit(&parser);
+    return commands;
+}

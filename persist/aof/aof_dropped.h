@@ -1,0 +1,35 @@
+/* aof_dropped.h: keeps what recovery and the repair tools cut off the AOF, in files that nothing loads, overwrites or
+ * deletes.
+ *
+ * Calls block. Thread: one per file. */
+#pragma once
+
+#include "persist/aof/manifest.h"
+#include "persist/aof/segment_reader.h"
+
+/* A copy between two open files, which may be the same. */
+struct aof_dropped_copy {
+    struct io_fs *fs;
+    int from_fd, to_fd;
+    uint64_t from_offset, to_offset;
+    uint64_t bytes;
+    enum err (*on_chunk)(void *ctx); /* optional; called before each read; an error ends the copy */
+    void *ctx;
+};
+
+/* Copies and fsyncs. ERR_TRUNCATED if the source is too short. */
+enum err aof_dropped_copy(const struct aof_dropped_copy *copy) ATTR_MUST_USE;
+
+/* Renames `from` to the first unused name of PATH+SUFFIX, PATH+SUFFIX.1 and so on, and writes that to `kept_out`
+ * (MANIFEST_PATH_MAX bytes). The caller holds the directory's lock. */
+enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path, const char *suffix,
+                            char *kept_out) ATTR_MUST_USE;
+
+/* Copies the bytes [from, end) of the segment at `path` to a new file PATH.dropped or PATH.dropped.N, whose path it
+ * writes to `kept_out`. The caller syncs the directory. A failure leaves no file; a crash leaves at most
+ * PATH.dropped.tmp, which the next call replaces. */
+enum err aof_dropped_keep(const struct segment_reader *r, const char *path, uint64_t from, uint64_t end,
+                          char *kept_out) ATTR_MUST_USE;
+
+/* Returns the number of commands, without SELECT, in the scanned frames of [from, end). Moves the reader. */
+uint64_t aof_dropped_count(struct segment_reader *r, uint64_t from, uint64_t end);
