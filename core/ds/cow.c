@@ -21,13 +21,18 @@ struct cow_record {
     void *contents; /* owned; NULL for a new block */
 };
 
+struct cow_account {
+    atomic_size_t bytes;
+};
+
 struct cow {
     atomic_bool is_locked;
     atomic_uint refs;
     bool is_finished;
     bool is_abandoned;
     struct journal *journal; /* I4 */
-    size_t bytes;
+    struct cow_charge charge;
+    size_t bytes; /* added to the account so far */
     struct cow_record *newest;
     struct hashtable records;
 };
@@ -50,6 +55,19 @@ void cow_unlock(struct cow *cow) {
 static void release(struct cow *cow) {
     if (atomic_fetch_sub_explicit(&cow->refs, 1, memory_order_acq_rel) == 1)
         mem_free(cow);
+}
+
+struct cow_account *cow_account_new(void) {
+    return mem_zalloc(sizeof(struct cow_account));
+}
+
+size_t cow_account_bytes(const struct cow_account *account) {
+    return atomic_load_explicit(&account->bytes, memory_order_relaxed);
+}
+
+static void add_to_account(struct cow *cow, size_t bytes) {
+    cow->bytes += bytes;
+    atomic_fetch_add_explicit(&cow->charge.account->bytes, bytes, memory_order_relaxed);
 }
 
 /* ---- the writer ---- */
@@ -84,7 +102,7 @@ static void record_and_unlock(struct cow *cow, const void *block, void *contents
     *record = (struct cow_record){.node.hash = hash_of(block), .older = cow->newest, .contents = contents};
     hashtable_add(&cow->records, &record->node);
     cow->newest = record;
-    cow->bytes += sizeof *record + (contents ? mem_usable(contents) : 0);
+    add_to_account(cow, sizeof *record + (contents ? mem_usable(contents) : 0));
     cow_unlock(cow);
 }
 
@@ -172,6 +190,7 @@ bool cow_abandon(struct cow **slot) {
         return false;
     *slot = NULL;
     cow->is_abandoned = true;
+    add_to_account(cow, cow->charge.structure_bytes);
     cow_unlock(cow);
     release(cow);
     return true;
@@ -179,10 +198,12 @@ bool cow_abandon(struct cow **slot) {
 
 /* ---- the reader ---- */
 
-struct cow *cow_begin(struct cow **slot) {
+struct cow *cow_begin(struct cow **slot, struct cow_charge charge) {
     must(*slot == NULL);
     struct cow *cow = mem_zalloc(sizeof *cow);
     atomic_init(&cow->refs, 2); /* I3 */
+    cow->charge = charge;
+    add_to_account(cow, sizeof *cow + charge.reader_bytes);
     *slot = cow;
     return cow;
 }
@@ -196,19 +217,12 @@ const void *cow_read(const struct cow *cow, const void *block) {
     return contents;
 }
 
-size_t cow_kept_bytes(struct cow *cow, size_t structure_bytes) {
-    cow_lock(cow);
-    size_t bytes = cow->bytes + (cow->is_abandoned ? structure_bytes : 0);
-    cow_unlock(cow);
-    return bytes;
-}
-
-bool cow_finish(struct cow *cow, size_t *bytes_out) {
+bool cow_finish(struct cow *cow) {
     cow_lock(cow);
     cow->is_finished = true; /* I2 */
     cow_unlock(cow);
     hashtable_deinit(&cow->records);
-    *bytes_out = cow->bytes;
+    atomic_fetch_sub_explicit(&cow->charge.account->bytes, cow->bytes, memory_order_relaxed);
     return cow->is_abandoned;
 }
 

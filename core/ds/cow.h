@@ -16,6 +16,21 @@
 
 struct cow;
 
+/* The memory kept for the readers of several structures: copies, and abandoned structures. Writers
+ * add to it under their structure's lock and only before cow_finish, so it need not outlive that call. */
+struct cow_account;
+
+/* Gives an empty account; release it with mem_free. */
+struct cow_account *cow_account_new(void);
+size_t cow_account_bytes(const struct cow_account *account);
+
+/* What a frozen structure costs its account. */
+struct cow_charge {
+    struct cow_account *account; /* borrowed until cow_finish */
+    size_t reader_bytes;         /* at once, for the reader's own state */
+    size_t structure_bytes;      /* if it is abandoned */
+};
+
 /* ---- the writer; a slot is reset to NULL once the reader has finished ---- */
 
 /* Slow paths of the inline functions. */
@@ -72,7 +87,7 @@ bool cow_abandon(struct cow **slot) ATTR_MUST_USE;
 /* ---- the reader ---- */
 
 /* Freezes a structure that is not frozen, on the writer's thread. End with cow_finish and cow_free_step. */
-struct cow *cow_begin(struct cow **slot);
+struct cow *cow_begin(struct cow **slot, struct cow_charge charge);
 
 /* Bracket calls of cow_read. The writer may be waiting meanwhile. */
 void cow_lock(struct cow *cow);
@@ -81,12 +96,8 @@ void cow_unlock(struct cow *cow);
 /* The contents that `block` had, valid until cow_unlock. Returns `block` if either argument is NULL. */
 const void *cow_read(const struct cow *cow, const void *block);
 
-/* The memory kept for the reader so far: the copies, plus `structure_bytes` if it was abandoned. */
-size_t cow_kept_bytes(struct cow *cow, size_t structure_bytes);
-
-/* Ends reading. Returns true if the structure was abandoned, so that the caller must free it. *bytes_out is the
- * memory of the copies. */
-bool cow_finish(struct cow *cow, size_t *bytes_out);
+/* Ends reading and refunds the account. Returns true if the structure was abandoned: the caller must free it. */
+bool cow_finish(struct cow *cow) ATTR_MUST_USE;
 
 /* Frees up to `effort_max` copies. Returns true when done; `cow` is invalid then. */
 bool cow_free_step(struct cow *cow, size_t effort_max);

@@ -78,6 +78,14 @@ void engine_snapshot_abort(struct engine_snapshot *snapshot) {
     close_snapshot(snapshot);
 }
 
+size_t engine_snapshot_retained_bytes(const struct engine_snapshot *snapshot) {
+    size_t bytes = 0;
+    for (unsigned i = snapshot->at; i < snapshot->source_count; i++)
+        if (snapshot->sources[i].is_dropped)
+            bytes += keyspace_bytes(snapshot->sources[i].ks) + keyspace_table_bytes(snapshot->sources[i].ks);
+    return bytes;
+}
+
 bool engine_snapshot_retain(struct engine_snapshot *snapshot, struct keyspace *ks) {
     for (unsigned i = snapshot->at; i < snapshot->source_count; i++)
         if (snapshot->sources[i].ks == ks)

@@ -50,5 +50,8 @@ void engine_snapshot_cancel(struct engine_snapshot *snapshot);
 /* Frees an unfinished snapshot. Only for engine teardown. */
 void engine_snapshot_abort(struct engine_snapshot *snapshot);
 
+/* The memory of the dropped databases that the snapshot keeps. */
+size_t engine_snapshot_retained_bytes(const struct engine_snapshot *snapshot);
+
 /* For engine_drop_db: takes ownership of `ks` and returns true if the snapshot has yet to finish scanning it. */
 bool engine_snapshot_retain(struct engine_snapshot *snapshot, struct keyspace *ks);

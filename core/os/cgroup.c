@@ -6,6 +6,8 @@
  * A container may mount only a subtree, so the directory is MOUNT_POINT plus the part of PATH below SUBTREE. */
 #include "core/os/cgroup.h"
 
+#include "core/os/kernel_file.h"
+
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -15,40 +17,50 @@
 struct mount {
     const char *subtree;
     const char *point;
+    const struct controller *controller;
     bool is_v2;
 };
 
-static FILE *open_in(const char *directory, const char *name) {
-    char path[PATH_MAX];
-    return snprintf(path, sizeof path, "%s/%s", directory, name) < PATH_MAX ? fopen(path, "re") : NULL;
+/* A resource whose tightest limit is wanted. */
+struct controller {
+    const char *name;
+    uint64_t (*read_limit)(const char *directory, bool is_v2); /* of one cgroup; UINT64_MAX: none */
+};
+
+static uint64_t least(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
 }
 
-/* Returns the number in a column (0 or 1) of a file; 0 when it is missing or the file says "max". */
-static long long read_number(const char *directory, const char *name, int column) {
-    long long numbers[2];
-    FILE *file = open_in(directory, name);
-    if (!file)
-        return 0;
-    int count = fscanf(file, "%lld %lld", &numbers[0], &numbers[1]);
-    fclose(file);
-    return count > column ? numbers[column] : 0;
+static uint64_t read_cpus(const char *directory, bool is_v2) {
+    uint64_t quota_us = kernel_file_column(directory, is_v2 ? "cpu.max" : "cpu.cfs_quota_us", 0);
+    uint64_t period_us = is_v2 ? kernel_file_column(directory, "cpu.max", 1)
+                               : kernel_file_column(directory, "cpu.cfs_period_us", 0);
+    return quota_us == 0 || period_us == 0 ? UINT64_MAX : (quota_us - 1) / period_us + 1;
 }
 
-/* Returns the smaller of `cpus` and the quota set in one directory. */
-static unsigned apply_quota(unsigned cpus, const char *directory, bool is_v2) {
-    long long quota_us = read_number(directory, is_v2 ? "cpu.max" : "cpu.cfs_quota_us", 0);
-    long long period_us =
-        is_v2 ? read_number(directory, "cpu.max", 1) : read_number(directory, "cpu.cfs_period_us", 0);
-    if (quota_us <= 0 || period_us <= 0)
-        return cpus;
-    long long granted = (quota_us - 1) / period_us + 1;
-    return granted < cpus ? (unsigned)granted : cpus;
+static uint64_t read_free_bytes(const char *directory, bool is_v2) {
+    static const struct memory_names {
+        const char *limits[2], *usage, *cache[2];
+    } v1 = {{"memory.limit_in_bytes"}, "memory.usage_in_bytes", {"total_inactive_file", "total_active_file"}},
+      v2 = {{"memory.max", "memory.high"}, "memory.current", {"inactive_file", "active_file"}};
+    const struct memory_names *names = is_v2 ? &v2 : &v1;
+    uint64_t limit = UINT64_MAX, cache = 0;
+    for (int i = 0; i < 2 && names->limits[i]; i++) {
+        uint64_t bytes = kernel_file_column(directory, names->limits[i], 0);
+        limit = bytes ? least(limit, bytes) : limit;
+    }
+    if (limit > INT64_MAX / 2) /* v1 shows the lack of a limit as almost INT64_MAX */
+        return UINT64_MAX;
+    for (int i = 0; i < 2; i++)
+        cache += kernel_file_field(directory, "memory.stat", names->cache[i]);
+    uint64_t usage = kernel_file_column(directory, names->usage, 0);
+    return limit - least(limit, usage - least(usage, cache));
 }
 
 /* Overwrites the comma-separated list. */
-static bool has_cpu_controller(char *list) {
+static bool has_controller(char *list, const struct controller *controller) {
     while (list)
-        if (strcmp(strsep(&list, ",\n"), "cpu") == 0)
+        if (strcmp(strsep(&list, ",\n"), controller->name) == 0)
             return true;
     return false;
 }
@@ -68,11 +80,12 @@ static char *unescape(char *text) {
     return text;
 }
 
-/* False unless the line describes a hierarchy that can hold CPU quotas. The result points into the line. */
-static bool parse_mount(char *line, struct mount *mount_out) {
+/* False unless the line describes a hierarchy that can have the controller. The result points into the line. */
+static bool parse_mount(char *line, const struct controller *controller, struct mount *mount_out) {
     char *fields[5];
-    *mount_out = (struct mount){.is_v2 = strstr(line, " - cgroup2 ") != NULL};
-    if (!mount_out->is_v2 && !(strstr(line, " - cgroup ") && has_cpu_controller(strrchr(line, ' ') + 1)))
+    *mount_out = (struct mount){.controller = controller, .is_v2 = strstr(line, " - cgroup2 ") != NULL};
+    if (!mount_out->is_v2 &&
+        !(strstr(line, " - cgroup ") && has_controller(strrchr(line, ' ') + 1, controller)))
         return false;
     for (int i = 0; i < 5; i++)
         if ((fields[i] = strsep(&line, " ")) == NULL)
@@ -85,14 +98,14 @@ static bool parse_mount(char *line, struct mount *mount_out) {
 /* Returns the process's cgroup relative to the mount point, stored in `line`; NULL when the mount does not show it. */
 static const char *find_own_path(const char *root, const struct mount *mount, char line[PATH_MAX]) {
     const char *path = NULL;
-    FILE *file = open_in(root, "proc/self/cgroup");
+    FILE *file = kernel_file_open(root, "proc/self/cgroup");
     if (!file)
         return NULL;
     while (!path && fgets(line, PATH_MAX, file)) {
         char *rest = line;
         (void)strsep(&rest, ":");
         char *controllers = strsep(&rest, ":");
-        if (rest && (mount->is_v2 ? controllers[0] == '\0' : has_cpu_controller(controllers)))
+        if (rest && (mount->is_v2 ? controllers[0] == '\0' : has_controller(controllers, mount->controller)))
             path = strsep(&rest, "\n");
     }
     fclose(file);
@@ -102,28 +115,38 @@ static const char *find_own_path(const char *root, const struct mount *mount, ch
     return is_below ? path + len : NULL;
 }
 
-static unsigned apply_hierarchy(unsigned cpus, const char *root, const struct mount *mount) {
+static uint64_t hierarchy_limit(const char *root, const struct mount *mount) {
     char line[PATH_MAX], directory[PATH_MAX];
+    uint64_t limit = UINT64_MAX;
     const char *path = find_own_path(root, mount, line);
     if (!path || snprintf(directory, sizeof directory, "%s%s%s/", root, mount->point, path) >= PATH_MAX)
-        return cpus;
+        return limit;
     char *relative = directory + strlen(root) + strlen(mount->point);
     for (char *slash; (slash = strrchr(relative, '/')) != NULL;) {
         *slash = '\0';
-        cpus = apply_quota(cpus, directory, mount->is_v2);
+        limit = least(limit, mount->controller->read_limit(directory, mount->is_v2));
     }
-    return cpus;
+    return limit;
+}
+
+static uint64_t tightest_limit(const char *root, const struct controller *controller) {
+    char line[3 * PATH_MAX];
+    uint64_t limit = UINT64_MAX;
+    FILE *file = kernel_file_open(root, "proc/self/mountinfo");
+    if (!file)
+        return limit;
+    for (struct mount mount; fgets(line, sizeof line, file);)
+        if (parse_mount(line, controller, &mount))
+            limit = least(limit, hierarchy_limit(root, &mount));
+    fclose(file);
+    return limit;
 }
 
 unsigned cgroup_cpu_quota(const char *root) {
-    char line[3 * PATH_MAX];
-    unsigned cpus = UINT_MAX;
-    FILE *file = open_in(root, "proc/self/mountinfo");
-    if (!file)
-        return 0;
-    for (struct mount mount; fgets(line, sizeof line, file);)
-        if (parse_mount(line, &mount))
-            cpus = apply_hierarchy(cpus, root, &mount);
-    fclose(file);
-    return cpus == UINT_MAX ? 0 : cpus;
+    uint64_t cpus = tightest_limit(root, &(struct controller){"cpu", read_cpus});
+    return cpus >= UINT_MAX ? 0 : (unsigned)cpus;
+}
+
+uint64_t cgroup_free_bytes(const char *root) {
+    return tightest_limit(root, &(struct controller){"memory", read_free_bytes});
 }

@@ -12,11 +12,25 @@ static enum rdb_type str_type_of(const struct entry *e, enum rdb_target target) 
     return RDB_STRING;
 }
 
+/* Compression needs the pages of a frozen string in one piece. */
+static void save_frozen_whole(const struct rdb_saver *saver, struct rdb_writer *w, size_t len) {
+    struct buf text = {0};
+    buf_reserve(&text, len);
+    while (text.len < len)
+        buf_put_bytes(&text, str_frozen_page(saver->entry, saver->cow, text.len));
+    rdb_writer_string(w, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
 static bool str_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = str_view(saver->entry, scratch);
     if (text.len <= bytes_max && saver->cow == NULL) {
         rdb_writer_string(w, text);
+        return true;
+    }
+    if (text.len <= bytes_max && !saver->is_begun && w->is_compressing) {
+        save_frozen_whole(saver, w, text.len);
         return true;
     }
     if (!saver->is_begun)

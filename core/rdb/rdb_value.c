@@ -79,9 +79,10 @@ void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_ta
     saver->type = ops_by_value[entry_type(e)]->type_of(e, target);
 }
 
-bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_target target) {
+bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_target target,
+                struct cow_account *account) {
     const struct rdb_type_ops *ops = ops_by_value[entry_type(e)];
-    if (!frozen_entry_begin(&frozen->value, e))
+    if (!frozen_entry_begin(&frozen->value, e, account))
         return false;
     struct rdb_writer w;
     frozen->type = ops->type_of(e, target);

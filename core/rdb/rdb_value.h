@@ -85,7 +85,8 @@ const char *rdb_layout_of(unsigned type);
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target);
 
 /* Freezes the entry as frozen_entry_begin does. Afterwards the caller frees both `value` and `tail`. */
-bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_target target) ATTR_MUST_USE;
+bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_target target,
+                struct cow_account *account) ATTR_MUST_USE;
 
 /* Like rdb_saver_begin. Every saver of the same frozen value writes the same bytes. */
 void rdb_saver_begin_frozen(struct rdb_saver *saver, const struct rdb_frozen *frozen);

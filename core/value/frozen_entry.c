@@ -7,30 +7,29 @@ static void *copy_block(const void *block, size_t bytes) {
     return memcpy(mem_alloc(bytes), block, bytes);
 }
 
-bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e) {
+bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e, struct cow_account *account) {
     struct cow **slot = entry__cow(e);
     if (slot == NULL || cow_is_frozen(slot))
         return false;
-    *frozen = (struct frozen_entry){.entry = copy_block(e, entry_size(e)), .cow = cow_begin(slot)};
+    size_t object_bytes = entry_payload(e) == ENTRY_OBJECT ? mem_usable(entry_object(e)) : 0;
+    struct cow_charge charge = {account, entry_size(e) + object_bytes, entry_external_bytes(e)};
+    *frozen = (struct frozen_entry){.entry = copy_block(e, entry_size(e)), .cow = cow_begin(slot, charge)};
     if (entry_payload(e) == ENTRY_OBJECT) {
         frozen->object = entry_object(e);
-        entry_set_object(frozen->entry, entry_object_encoding(e),
-                         copy_block(frozen->object, mem_usable(frozen->object)));
+        entry_set_object(frozen->entry, entry_object_encoding(e), copy_block(frozen->object, object_bytes));
     }
     return true;
 }
 
-size_t frozen_entry_finish(struct frozen_entry *frozen) {
+void frozen_entry_finish(struct frozen_entry *frozen) {
     if (frozen->object != NULL) {
         mem_free(entry_object(frozen->entry));
         entry_set_object(frozen->entry, entry_object_encoding(frozen->entry), frozen->object);
     }
-    size_t bytes;
-    if (cow_finish(frozen->cow, &bytes))
-        return bytes + entry_external_bytes(frozen->entry);
+    if (cow_finish(frozen->cow))
+        return;
     mem_free(frozen->entry);
     frozen->entry = NULL;
-    return bytes;
 }
 
 bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max) {

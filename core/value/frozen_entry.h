@@ -15,11 +15,13 @@ struct frozen_entry {
     void *object; /* the original; NULL for a string */
 };
 
-/* Returns false, doing nothing, if the value is inline, a single listpack or intset, or frozen already. */
-bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e) ATTR_MUST_USE;
+/* Returns false, doing nothing, if the value is inline, a single listpack or intset, or frozen already. The
+ * memory that is kept only for the reader counts in `account` until frozen_entry_finish. */
+bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e,
+                        struct cow_account *account) ATTR_MUST_USE;
 
-/* Ends reading. Returns the memory that was kept only for it, in bytes. */
-size_t frozen_entry_finish(struct frozen_entry *frozen);
+/* Ends reading. */
+void frozen_entry_finish(struct frozen_entry *frozen);
 
 /* After frozen_entry_finish: frees about `effort_max` allocations. Returns true when done. */
 bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max);

@@ -34,9 +34,8 @@ enum {
         8 << 20, /* below this backlog, entries that a client waits for are saved uncompressed */
     FREEZE_OBJECT_BYTES = 64 << 10, /* smaller values take at most about 100 microseconds to serialize */
     FREEZE_STRING_BYTES = 256 << 10,
-    /* A string that changes is usually replaced. Copying it keeps the old value within the limit on buffered bytes. */
-    FREEZE_CHANGING_STRING_BYTES = 2 << 20,
-    FREE_EFFORT = 512, /* allocations per step */
+    FREEZE_CHANGING_BYTES = 4 << 10, /* freezing itself takes about 600 bytes */
+    FREE_EFFORT = 512,               /* allocations per step */
     IN_FLIGHT_MAX = 4,
     SYNC_EVERY_BYTES = 32 << 20,
     SPARE_MAX = 4,
@@ -57,7 +56,6 @@ struct snapshot_block {
 struct snapshot_frozen {
     struct link link;
     struct rdb_frozen rdb;
-    size_t bytes; /* of the value when it was frozen */
     int db;
 };
 
@@ -80,7 +78,8 @@ static void fill_reset(struct snapshot_buffer *fill) {
 }
 
 void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_writer_options *options) {
-    *w = (struct snapshot_writer){.options = *options, .version = RDB_VERSION_COMMON};
+    *w = (struct snapshot_writer){
+        .options = *options, .kept = cow_account_new(), .version = RDB_VERSION_COMMON};
     fill_reset(&w->scan.fill);
     fill_reset(&w->early);
     link_init_head(&w->frozen);
@@ -104,6 +103,7 @@ void snapshot_writer_deinit(struct snapshot_writer *w) {
     snapshot_writer_drop(w);
     while (snapshot_writer_has_frozen(w))
         snapshot_writer_step(w);
+    mem_free(w->kept);
     free_blocks(&w->spare);
     buf_deinit(&w->scan.fill.buf);
     buf_deinit(&w->early.buf);
@@ -287,7 +287,7 @@ static bool stream_step(struct snapshot_stream *stream, struct snapshot_writer *
 static void retire_first_frozen(struct snapshot_writer *w) {
     struct snapshot_frozen *frozen = CONTAINER_OF(link_pop_front(&w->frozen), struct snapshot_frozen, link);
     buf_deinit(&frozen->rdb.tail);
-    w->cow_bytes += frozen_entry_finish(&frozen->rdb.value);
+    frozen_entry_finish(&frozen->rdb.value);
     link_push_back(&w->garbage, &frozen->link);
 }
 
@@ -315,23 +315,14 @@ void snapshot_writer_step(struct snapshot_writer *w) {
 
 static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e, bool is_changing) {
     struct rdb_frozen rdb;
-    size_t string_bytes_min = is_changing ? FREEZE_CHANGING_STRING_BYTES : FREEZE_STRING_BYTES;
-    size_t bytes_min = entry_type(e) == VALUE_STRING ? string_bytes_min : FREEZE_OBJECT_BYTES;
-    if (LIKELY(entry_external_bytes(e) < bytes_min) || !rdb_freeze(&rdb, e, w->options.target))
+    size_t bytes_min = entry_type(e) == VALUE_STRING ? FREEZE_STRING_BYTES : FREEZE_OBJECT_BYTES;
+    if (LIKELY(entry_external_bytes(e) < (is_changing ? FREEZE_CHANGING_BYTES : bytes_min)) ||
+        !rdb_freeze(&rdb, e, w->options.target, w->kept))
         return false;
     struct snapshot_frozen *frozen = mem_alloc(sizeof *frozen);
-    *frozen = (struct snapshot_frozen){.rdb = rdb, .bytes = entry_external_bytes(e), .db = db};
+    *frozen = (struct snapshot_frozen){.rdb = rdb, .db = db};
     link_push_back(&w->frozen, &frozen->link);
     return true;
-}
-
-size_t snapshot_writer_frozen_bytes(const struct snapshot_writer *w) {
-    size_t bytes = 0;
-    for (const struct link *node = w->frozen.next; node != &w->frozen; node = node->next) {
-        const struct snapshot_frozen *frozen = CONTAINER_OF(node, const struct snapshot_frozen, link);
-        bytes += cow_kept_bytes(frozen->rdb.value.cow, frozen->bytes);
-    }
-    return bytes;
 }
 
 /* ---- entries ---- */

@@ -4,7 +4,8 @@
  * reserves its file range when it is complete. Block checksums combine into the file checksum in any order.
  *
  * A small entry is serialized at once. A large one is frozen (core/value/frozen_entry.h) and serialized in steps. In
- * both cases the caller may change or free the entry immediately.
+ * both cases the caller may change or free the entry immediately. For an entry that is about to change, a few KiB count
+ * as large: frozen, it takes only the memory of the blocks that change.
  *
  * No call blocks on I/O: complete blocks stay in memory until snapshot_writer_submit writes them. Thread: the holder
  * of the shard's baton; snapshot_writer_submit only on the shard's own thread. */
@@ -64,7 +65,7 @@ struct snapshot_writer {
     struct snapshot_stream scan;
     struct link frozen;           /* entries to be serialized, starting with that of `scan` */
     struct link garbage;          /* frozen entries to be freed */
-    size_t cow_bytes;             /* total memory that copy-on-write has needed */
+    struct cow_account *kept;     /* memory that only the frozen entries keep */
     struct snapshot_buffer early; /* entries saved because they are about to change */
     struct link ready;            /* complete blocks not yet submitted */
     struct link spare;            /* empty blocks for reuse */
@@ -128,9 +129,6 @@ static inline bool snapshot_writer_is_idle(const struct snapshot_writer *w) {
 static inline bool snapshot_writer_must_continue(const struct snapshot_writer *w) {
     return w->scan.record.entry != NULL && w->scan.record.stage == RECORD_WRITING && w->scan_chunks == 0;
 }
-
-/* Memory that only the frozen entries keep. Takes time proportional to their number. */
-size_t snapshot_writer_frozen_bytes(const struct snapshot_writer *w);
 
 /* Serialized bytes in memory. */
 static inline size_t snapshot_writer_memory(const struct snapshot_writer *w) {

@@ -7,6 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/os/os_memory.h"
 #include "core/script/script_vm.h"
 #include "core/value/entry_length.h"
 #include "shards/blocking/blocking.h"
@@ -328,17 +329,6 @@ static void info_add_commands(struct info_shard *sum, const struct info_shard *a
     }
 }
 
-static uint64_t info_rss_bytes(void) {
-    unsigned long pages = 0;
-    FILE *file = fopen("/proc/self/statm", "re");
-    if (!file)
-        return 0;
-    if (fscanf(file, "%*u %lu", &pages) != 1)
-        pages = 0;
-    fclose(file);
-    return (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
-}
-
 static int64_t info_us(struct timeval t) {
     return (int64_t)t.tv_sec * US_PER_S + t.tv_usec;
 }
@@ -352,7 +342,7 @@ static void info_read_process(struct info *info) {
     info->cpu_sys_us = info_us(self.ru_stime);
     info->cpu_user_children_us = info_us(children.ru_utime);
     info->cpu_sys_children_us = info_us(children.ru_stime);
-    info->rss_bytes = info_rss_bytes();
+    info->rss_bytes = os_memory_resident_bytes();
     info->system_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 

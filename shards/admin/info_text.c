@@ -11,6 +11,7 @@
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/durability/snapshot_budget.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/recovery/loading.h"
 #include "shards/runtime/server.h"

@@ -2,12 +2,15 @@
  *   I1  The snapshot point is a barrier (barrier.h): it waits until all earlier requests have run and no key is
  *       lent, and later requests wait for it. The keyspace then reflects exactly the arrival order, with every entry
  *       in its table.
- *   I2  A part's task is runnable, or delayed, or `is_asleep` with a write in flight whose completion wakes it.
+ *   I2  A part's task is runnable or delayed. If it `is_asleep`, a write is in flight whose completion ends the delay.
  *   I3  An aborted part finishes its scan without output, so that the tables are ready for the next snapshot.
  *
  * Pacing. An idle shard runs slices back to back. If it has run commands since the last slice, the scan pauses for
  * BUSY_PAUSE_SLICES slice lengths, and the shard may sleep. Saving entries that are about to change is not paced:
- * that work is proportional to the writes. Nor is the scan while frozen values queue up, because they hold memory. */
+ * that work is proportional to the writes. Nor is the scan while writes wait for it, or while frozen values queue up
+ * and hold much memory.
+ *
+ * The budget is checked as entries are saved, and at least every POLL_NS: copy-on-write grows without a call. */
 #include "shards/durability/snapshot.h"
 
 #include "core/base/mem.h"
@@ -23,9 +26,7 @@ enum {
     CLOCK_CHECK_ENTRIES = 16,         /* entries between clock reads */
     CLOCK_CHECK_BYTES = 2048,         /* of a value count as one more entry */
     SCAN_BACKLOG_BYTES_MAX = 2 << 20, /* the scan waits for the disk at this backlog */
-    SCAN_BYTES = 8 << 20,             /* more than one shard's scan buffers by itself */
-    EXCESS_STEP_BYTES = 1 << 20,      /* keeps updates of the shared total rare */
-    DELAY_POLL_NS = 10 * NS_PER_MS,   /* how often a delayed scan checks for cancellation */
+    POLL_NS = 10 * NS_PER_MS,         /* how often a waiting scan checks its memory, and for cancellation */
 };
 
 /* ---- beginning and end ---- */
@@ -53,6 +54,7 @@ static void snapshot_end(struct shard *shard, struct snapshot *s) {
     frame->end = atomic_load(&s->end);
     mem_free(s->parts);
     s->parts = NULL;
+    snapshot_budget_end(shard);
     s->on_end(shard, s);
 }
 
@@ -64,47 +66,40 @@ static void part_on_done(struct shard *shard, struct message *message) {
 
 /* ---- entries about to change ---- */
 
-/* The shards share one limit, because all changed keys may be on one of them. */
-static void part_check_pipe_limit(struct snapshot_part *part, size_t bytes) {
-    struct snapshot *s = part->snapshot;
-    size_t excess = bytes > SCAN_BYTES ? (bytes - SCAN_BYTES) / EXCESS_STEP_BYTES * EXCESS_STEP_BYTES : 0;
-    size_t change = excess - part->excess_bytes; /* wraps around for a decrease */
-    if (LIKELY(change == 0))
-        return;
-    part->excess_bytes = excess;
-    size_t total = atomic_fetch_add_explicit(&s->excess_bytes, change, memory_order_relaxed) + change;
-    if (total > s->excess_bytes_max)
-        snapshot_fail(s, ERR_LIMIT);
+static size_t part_held_bytes(const struct snapshot_part *part) {
+    return snapshot_writer_memory(&part->writer) + cow_account_bytes(part->writer.kept) +
+           part->retained_bytes;
 }
 
-/* Pauses all writes, like a full AOF, while entries change faster than the disk accepts them. */
-static void part_check_memory(struct snapshot_part *part) {
-    size_t bytes = snapshot_writer_memory(&part->writer);
-    if (bytes > part->peak_bytes)
-        part->peak_bytes = bytes;
-    if (part->snapshot->send_block != NULL) { /* writes never wait for the reader of a pipe */
-        part_check_pipe_limit(part, bytes + part->frozen_bytes);
-        return;
-    }
-    bool is_throttling = bytes > part->shard->server->write_buffer_bytes / (part->is_throttling ? 2 : 1);
+/* Pauses or resumes all writes, like a full AOF. */
+static void part_throttle(struct snapshot_part *part, bool is_throttling) {
+    struct server *server = part->shard->server;
     if (LIKELY(is_throttling == part->is_throttling))
         return;
     part->is_throttling = is_throttling;
-    atomic_uint *full = &part->shard->server->aof->full_count;
-    if (is_throttling)
-        atomic_fetch_add_explicit(full, 1, memory_order_relaxed);
-    else
-        atomic_fetch_sub_explicit(full, 1, memory_order_relaxed);
+    if (!is_throttling) {
+        atomic_fetch_sub_explicit(&server->aof->full_count, 1, memory_order_relaxed);
+        return;
+    }
+    atomic_fetch_add_explicit(&server->aof->full_count, 1, memory_order_relaxed);
+    if (!atomic_exchange(&part->snapshot->has_throttled, true))
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "Writes wait for the snapshot: keys change faster than it is written, and it may not hold more "
+            "than %lld MiB. Add memory, use a faster disk or set snapshot-buffer-limit.",
+            (long long)atomic_load(&server->snapshot_budget->held_bytes) >> 20);
 }
 
-void snapshot_tick(struct shard *shard) {
-    if (shard->engine.snapshot == NULL)
-        return;
-    struct snapshot_part *part = CONTAINER_OF(shard->engine.snapshot, struct snapshot_part, scan);
+static void part_check_memory(struct snapshot_part *part) {
+    part->retained_bytes = engine_snapshot_retained_bytes(&part->scan);
+    size_t bytes = part_held_bytes(part);
+    if (bytes > part->peak_bytes)
+        part->peak_bytes = bytes;
+    bool is_over = !snapshot_budget_update(part->shard, &part->share, bytes);
     if (part->snapshot->send_block == NULL)
-        return;
-    part->frozen_bytes = snapshot_writer_frozen_bytes(&part->writer);
-    part_check_memory(part);
+        part_throttle(part, is_over && !has_failed(part->snapshot));
+    else if (is_over) /* writes never wait for the reader of a pipe */
+        snapshot_fail(part->snapshot, ERR_LIMIT);
 }
 
 static bool part_wants(const struct snapshot_part *part, const struct entry *e) {
@@ -116,7 +111,8 @@ static void part_save(void *ctx, int db, struct entry *e) {
     if (!part_wants(part, e))
         return;
     snapshot_writer_save(&part->writer, db, e);
-    part_check_memory(part);
+    if (snapshot_budget_is_stale(&part->share, part_held_bytes(part)))
+        part_check_memory(part);
 }
 
 /* ---- the scan ---- */
@@ -126,6 +122,7 @@ static void part_wake(struct snapshot_part *part) {
     if (!part->is_asleep)
         return;
     part->is_asleep = false;
+    link_remove(&part->task.link);
     task_add(part->shard, &part->task);
 }
 
@@ -162,25 +159,20 @@ static void part_scan(struct snapshot_part *part) {
             part->is_scan_done = engine_snapshot_step(&part->scan);
         part->entries_since_clock = CLOCK_CHECK_ENTRIES;
     } while (!part->is_scan_done && !part_must_yield(part));
-    if (part->is_scan_done) {
+    if (part->is_scan_done)
         snapshot_writer_finish(w);
-        part->frozen_bytes = 0;
-    }
 }
 
 static void part_abort(struct snapshot_part *part) {
     if (!part->is_scan_done)
         engine_snapshot_cancel(&part->scan);
     snapshot_writer_drop(&part->writer);
-    part_check_memory(part);
 }
 
 /* Returns true if more work is ready. */
 static bool part_run_slice(struct snapshot_part *part) {
     struct snapshot *s = part->snapshot;
     struct snapshot_writer *w = &part->writer;
-    if (s->send_block != NULL)
-        part_check_memory(part);
     if (has_failed(s))
         part_abort(part);
     if (!part->is_scan_done && may_scan(w))
@@ -199,9 +191,9 @@ static bool part_run_slice(struct snapshot_part *part) {
 
 static void part_end(struct snapshot_part *part) {
     struct shard *shard = part->shard;
-    part_check_memory(part);
-    atomic_fetch_add_explicit(&part->snapshot->peak_bytes, part->peak_bytes + part->writer.cow_bytes,
-                              memory_order_relaxed);
+    part_throttle(part, false);
+    snapshot_budget_end_share(shard, &part->share);
+    atomic_fetch_add_explicit(&part->snapshot->peak_bytes, part->peak_bytes, memory_order_relaxed);
     part->message.run = part_on_done;
     shard_send(shard, 0, &part->message);
 }
@@ -220,17 +212,24 @@ static void part_delay(struct snapshot_part *part, uint64_t keys) {
     part->delayed_ns = part->slice_end_ns + us * NS_PER_US;
 }
 
+static bool part_is_urgent(const struct snapshot_part *part) {
+    return part->is_throttling ||
+           (snapshot_writer_is_behind(&part->writer) && part_held_bytes(part) > SNAPSHOT_BUDGET_SCAN_BYTES);
+}
+
 /* Returns the start time of the next slice. The scan pauses if the shard has run commands since the last one. */
 static int64_t part_next_ns(const struct snapshot_part *part, int64_t now_ns) {
     if (part_is_delayed(part, now_ns))
-        return now_ns + DELAY_POLL_NS;
-    if (part->shard->engine.stats.commands == part->commands || snapshot_writer_is_behind(&part->writer))
+        return now_ns + POLL_NS;
+    if (part->shard->engine.stats.commands == part->commands || part_is_urgent(part))
         return now_ns;
     return part->slice_end_ns + (int64_t)TASK_SLICE_NS * BUSY_PAUSE_SLICES;
 }
 
 static bool part_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
     struct snapshot_part *part = CONTAINER_OF(task, struct snapshot_part, task);
+    part->is_asleep = false;
+    part_check_memory(part);
     int64_t now_ns = deadline_ns - TASK_SLICE_NS, next_ns = part_next_ns(part, now_ns);
     if (next_ns > now_ns) {
         task_add_delayed(shard, task, next_ns);
@@ -242,6 +241,8 @@ static bool part_step(struct shard *shard, struct task *task, int64_t deadline_n
     part->slice_end_ns = io_fresh_ns(shard->io);
     part->commands = shard->engine.stats.commands;
     part_delay(part, part->reported_keys - keys);
+    if (part->is_asleep)
+        task_add_delayed(shard, task, part->slice_end_ns + POLL_NS);
     if (is_more || part->is_asleep)
         return is_more;
     if (part_is_delayed(part, part->slice_end_ns))
@@ -303,6 +304,7 @@ static void part_begin(struct shard *shard, void *ctx) {
         .has_checksum = s->has_checksum,
     };
     snapshot_writer_init(&part->writer, &options);
+    snapshot_budget_begin_share(shard, &part->share);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
     if (shard->index == 0)
         part_put_functions(part);
@@ -338,5 +340,6 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
     atomic_store(&s->end, s->frame.end);
     for (unsigned i = 0; i < server->shard_count; i++)
         s->parts[i].snapshot = s;
+    snapshot_budget_begin(shard);
     barrier_broadcast(shard, &ops, s);
 }

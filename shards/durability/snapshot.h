@@ -8,8 +8,8 @@
  * A large value is frozen instead and saved in slices, while commands keep changing it (ADR 75). The parts that they
  * change are kept until then.
  *
- * Memory: one or two blocks per shard, plus entries that change faster than the disk accepts them. Above
- * server.write_buffer_bytes on any shard, all writes wait.
+ * Memory: a few blocks per shard, plus what changes faster than the disk accepts it. While that exceeds the budget
+ * (snapshot_budget.h), all writes wait.
  *
  * One snapshot runs at a time, for rdb_save.h or aof_rewrite.h. It begins and ends on shard 0. */
 #pragma once
@@ -17,6 +17,7 @@
 #include "core/exec/engine_snapshot.h"
 #include "persist/rdb/snapshot_frame.h"
 #include "persist/rdb/snapshot_writer.h"
+#include "shards/durability/snapshot_budget.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/task.h"
 
@@ -33,6 +34,7 @@ struct snapshot_part {
     struct shard *shard;
     struct engine_snapshot scan;
     struct snapshot_writer writer;
+    struct snapshot_budget_share share;
     struct task task;
     int64_t deadline_ns;          /* of the slice */
     int64_t slice_end_ns;         /* when the last slice ended */
@@ -40,12 +42,11 @@ struct snapshot_part {
     uint64_t commands;            /* the shard's command count after the last slice */
     uint64_t reported_keys;       /* already added to snapshot->keys_done */
     uint64_t dirty;               /* engine_stats.dirty at the snapshot point */
-    size_t peak_bytes;            /* peak memory of the writer */
-    size_t frozen_bytes;          /* of a pipe: kept by copy-on-write at the last tick */
-    size_t excess_bytes;          /* of a pipe: memory beyond what the scan needs, rounded down */
+    size_t peak_bytes;            /* of the memory held */
+    size_t retained_bytes;        /* of flushed databases, at the last check of the budget */
     unsigned entries_since_clock; /* entries since the clock was last read */
     bool is_scan_done;            /* all entries have been serialized */
-    bool is_asleep;               /* the task waits for a write to complete */
+    bool is_asleep;               /* the task is delayed until a write completes or the next poll */
     bool is_throttling;           /* counted in server->aof->full_count */
 };
 
@@ -66,10 +67,8 @@ struct snapshot {
      * snapshot_frame_write, on success, and snapshot_frame_deinit. */
     void (*on_end)(struct shard *shard, struct snapshot *snapshot);
 
-    /* Set by snapshot_pipe_begin; NULL and 0 for a file. */
+    /* Set by snapshot_pipe_begin; NULL for a file. */
     void (*send_block)(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op);
-    size_t excess_bytes_max;
-    atomic_size_t excess_bytes; /* the sum of the parts' excess_bytes */
 
     struct snapshot_part *parts; /* one per shard */
     unsigned left;               /* shards that have not finished; owned by shard 0 */
@@ -78,6 +77,7 @@ struct snapshot {
     atomic_uint_fast64_t end; /* file offset of the next block */
     atomic_int fault;         /* enum err: the first error */
     atomic_uint_fast64_t keys, keys_done;
+    atomic_bool has_throttled;       /* and has logged it */
     atomic_uint_fast64_t peak_bytes; /* sum of the shards' peak memory; valid in on_end */
 };
 
@@ -86,6 +86,3 @@ void snapshot_begin(struct shard *shard, struct snapshot *snapshot);
 
 /* Aborts the snapshot with error `why`; on_end still runs. Any thread. */
 void snapshot_fail(struct snapshot *snapshot, enum err why);
-
-/* Applies a pipe's limit to copy-on-write, which grows while the scan waits. Once a tick, on every shard. */
-void snapshot_tick(struct shard *shard);

@@ -52,11 +52,9 @@ static void send_block(struct shard *shard, struct snapshot *snapshot, struct io
     shard_send(shard, 0, &block->message);
 }
 
-void snapshot_pipe_begin(struct shard *shard, struct snapshot_pipe *pipe, unsigned version,
-                         size_t bytes_max) {
+void snapshot_pipe_begin(struct shard *shard, struct snapshot_pipe *pipe, unsigned version) {
     link_init_head(&pipe->blocks);
     pipe->snapshot.send_block = send_block;
-    pipe->snapshot.excess_bytes_max = bytes_max ? bytes_max : SIZE_MAX;
     snapshot_begin(shard, &pipe->snapshot);
     pipe->snapshot.frame.version = version;
 }

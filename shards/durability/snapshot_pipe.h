@@ -1,7 +1,7 @@
 /* snapshot_pipe.h: a snapshot that shard 0 reads as a byte stream, without a file.
  *
  * The scan advances as fast as the stream is read. Writes never wait for the reader: if the entries that they change
- * pile up beyond a limit, the snapshot fails. Thread: the holder of shard 0's baton. */
+ * pile up beyond the budget, the snapshot fails with ERR_LIMIT. Thread: the holder of shard 0's baton. */
 #pragma once
 
 #include "shards/durability/snapshot.h"
@@ -15,9 +15,8 @@ struct snapshot_pipe {
     uint64_t position;
 };
 
-/* Like snapshot_begin. The header names RDB `version`. If unread entries take more than `bytes_max` in total (0: no
- * limit), beyond a few blocks per shard, the snapshot fails with ERR_LIMIT. */
-void snapshot_pipe_begin(struct shard *shard, struct snapshot_pipe *pipe, unsigned version, size_t bytes_max);
+/* Like snapshot_begin. The header names RDB `version`. */
+void snapshot_pipe_begin(struct shard *shard, struct snapshot_pipe *pipe, unsigned version);
 
 /* Appends the next piece of the RDB file; a record may span pieces. Returns false if none is ready; shard 0's event
  * loop runs again when one may be. After a failure it appends nothing, but must be called until on_end has run. */

@@ -157,8 +157,8 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
     else if (sync->result == ERR_CANCELED)
         reason = "the snapshot was canceled";
     else if (sync->is_streaming)
-        reason = "keys change faster than the snapshot is read (client-output-buffer-limit); the next "
-                 "attempt uses a file";
+        reason = "keys change faster than the snapshot is read, and memory for them has run out "
+                 "(snapshot-buffer-limit); the next attempt uses a file";
     else
         snprintf(text, sizeof text, "the snapshot could not be written to the primary's directory: %s",
                  err_text(sync->result));
@@ -281,9 +281,7 @@ static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
     sync->is_streaming = true;
     server_make_id(sync->mark);
     sync->round = repl_round__new(shard, on_merged);
-    snapshot_pipe_begin(
-        shard, &sync->pipe, repl_peer_rdb_version(sync->level),
-        shard->server->config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes);
+    snapshot_pipe_begin(shard, &sync->pipe, repl_peer_rdb_version(sync->level));
 }
 
 static void on_opened(struct shard *shard, struct background_io *io) {

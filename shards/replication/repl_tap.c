@@ -76,8 +76,9 @@ const char *repl_tap_find_fault(const struct shard *shard, const struct repl_tap
     if (!primary->is_active || primary->is_following || primary->first_round != tap->first_round ||
         primary->tap_offset < primary->backlog.start)
         return "the replication stream has ended";
-    if (fault == ERR_LIMIT ||
-        (limit_bytes(shard) != 0 && unread_bytes > 0 && (size_t)unread_bytes > limit_bytes(shard)))
+    if (fault == ERR_LIMIT)
+        return "keys change faster than the snapshot is read (snapshot-buffer-limit)";
+    if (limit_bytes(shard) != 0 && unread_bytes > 0 && (size_t)unread_bytes > limit_bytes(shard))
         return "unsent writes exceed client-output-buffer-limit for replicas";
     return fault == ERR_OK ? NULL : "the snapshot was canceled";
 }
@@ -87,7 +88,7 @@ bool repl_tap_read_snapshot(struct shard *shard, struct repl_tap *tap, struct bu
         tap->is_started = true;
         tap->round = repl_round__new(shard, on_merged);
         shard->server->save->sync_snapshot = &tap->pipe.snapshot;
-        snapshot_pipe_begin(shard, &tap->pipe, RDB_VERSION_COMMON, limit_bytes(shard));
+        snapshot_pipe_begin(shard, &tap->pipe, RDB_VERSION_COMMON);
     }
     if (tap->is_started && snapshot_pipe_read(shard, &tap->pipe, out))
         repl_wake(shard);

@@ -23,7 +23,7 @@ struct server {
     struct shard **shards;
     unsigned shard_count;
     struct placement placement;
-    size_t write_buffer_bytes; /* per shard: pending AOF or snapshot data at which writes wait */
+    size_t write_buffer_bytes; /* per shard: pending AOF data at which writes wait */
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
     char repl_id[RUN_ID_CHARS + 1]; /* replication ID; shard 0 only */
@@ -56,6 +56,7 @@ struct server {
     struct disk_stall *aof_stall;
     struct disk_stall *rdb_stall;
     struct rdb_save *save;
+    struct snapshot_budget *snapshot_budget;
     struct aof_rewrite *rewrite;
     struct dir_watch *dir_watch;
     struct loading *loading;

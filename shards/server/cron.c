@@ -20,7 +20,6 @@
 #include "shards/durability/dir_watch.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
-#include "shards/durability/snapshot.h"
 #include "shards/memory/active_expire.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
@@ -156,7 +155,6 @@ void cron_run(struct shard *shard) {
     atomic_store_explicit(&shard->published_dirty, shard->engine.stats.dirty, memory_order_relaxed);
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);
     aof_toggle_tick(shard);
-    snapshot_tick(shard);
     aof_epoch_check_lag(shard);
     if (shard->index != 0 || is_loading)
         return;

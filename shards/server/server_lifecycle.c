@@ -28,6 +28,7 @@
 #include "shards/durability/dir_watch.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/durability/snapshot_budget.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
@@ -65,7 +66,6 @@
 #include <time.h>
 #include <unistd.h>
 
-/* The minimum stays above twice the backlog that a snapshot's own scan may build up (snapshot.c). */
 enum { WRITE_BUFFER_PROCESS_BYTES = 64 << 20, WRITE_BUFFER_BYTES_MIN = 6 << 20 };
 
 static enum io_backend server_backend(const struct config *config) {
@@ -92,6 +92,7 @@ struct server_block {
     struct disk_stall aof_stall;
     struct disk_stall rdb_stall;
     struct rdb_save save;
+    struct snapshot_budget snapshot_budget;
     struct aof_rewrite rewrite;
     struct dir_watch dir_watch;
     struct loading loading;
@@ -122,6 +123,7 @@ static struct server *server_alloc(void) {
     server->aof_stall = &block->aof_stall;
     server->rdb_stall = &block->rdb_stall;
     server->save = &block->save;
+    server->snapshot_budget = &block->snapshot_budget;
     server->rewrite = &block->rewrite;
     server->dir_watch = &block->dir_watch;
     server->loading = &block->loading;

@@ -3,6 +3,7 @@
 import contextlib
 import random
 import subprocess
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -54,11 +55,11 @@ def test_large_values_are_streamed_while_keys_change_and_the_replica_pauses(prim
     assert copy.start().client()("DEBUG", "DIGEST") == digest
 
 
-@pytest.mark.parametrize("command", ["SET", "RPUSH"], ids=["serialized", "frozen"])
+@pytest.mark.parametrize("command", ["SET", "RPUSH"])
 def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(primary, command):
     client = primary.client()
     client.pipeline(*[(command, f"key:{i}", "x" * 100_000) for i in range(600)],
-                    ("CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0"))
+                    ("CONFIG", "SET", "snapshot-buffer-limit", "1mb"))
     stuck = RawReplica(primary, options=EOF, wait=False)
     wait_until(lambda: b"send_bulk" in client("INFO", "replication"))
     assert client.pipeline(*[("SET", f"key:{i}", 1) for i in range(600)]) == ["OK"] * 600
@@ -68,9 +69,34 @@ def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(pri
     assert [RawReplica(primary, options=EOF).is_streamed for _ in range(2)] == [False, True]
 
 
+@pytest.mark.parametrize("shards", [1, 4, 16])
+def test_a_diskless_sync_finishes_under_small_writes_to_large_values(new_server, shards, seed):
+    """As in Redis 8.8.0, the replica's output limit covers the writes, and not the values that they change."""
+    server = new_server(shards=shards, args=ARGS | {"client-output-buffer-limit": "replica 4mb 0 0"})
+    client, rng, keys = server.client(), random.Random(seed), [f"{{{i % 2}}}{i}" for i in range(600)]
+    client.pipeline(*[("SETRANGE", key, 100_000, "x") for key in keys])
+    digest = client("DEBUG", "DIGEST")
+    raw = RawReplica(server, options=EOF, wait=False)
+    wait_until(lambda: b"send_bulk" in client("INFO", "replication"))
+
+    def write(some):
+        client.pipeline(*[rng.choice([("SETRANGE", key, rng.randrange(100_000), "y"), ("APPEND", key, "z"), ("EXPIRE", key, 999)])
+                          for key in some])
+    write(keys)
+    with ThreadPoolExecutor() as pool:
+        reading = pool.submit(raw.read_reply)
+        while not wait([reading], timeout=0.01).done:
+            write(rng.sample(keys, 20))
+        reading.result()
+    assert raw.is_streamed and raw.rdb is not None, server.log()
+    (server.data_dir / "dump.rdb").write_bytes(raw.rdb)
+    server.kill()
+    assert server.start().client()("DEBUG", "DIGEST") == digest
+
+
 @pytest.mark.parametrize("tags, limit, fits", [("a", "48mb", True), ("abcd", "24mb", False)])
 def test_the_shards_share_one_limit_for_changed_keys(new_server, tags, limit, fits):
-    server = new_server(shards=8, args=ARGS | {"client-output-buffer-limit": f"replica {limit} 0 0"})
+    server = new_server(shards=8, args=ARGS | {"snapshot-buffer-limit": limit})
     client, keys = server.client(), [f"{{{tag}}}{i}" for tag in tags for i in range(600 if fits else 450)]
     client.pipeline(*[("SETRANGE", key, 60_000, "x") for key in keys])
     raw = RawReplica(server, options=EOF, wait=False)

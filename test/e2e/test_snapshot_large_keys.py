@@ -75,10 +75,10 @@ def test_writes_to_large_values_during_a_snapshot(new_server, shards, kind, seed
 
 
 def test_a_write_does_not_save_a_large_value_first(new_server):
-    """The replica reads nothing, and its limit is too small to buffer the value."""
+    """The replica reads nothing, and the limit is too small to buffer the value."""
     server = new_server(shards=1, args=DEBUG | {"rdbcompression": "no", "shutdown-timeout": 0})
     client = server.client()
-    client("CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0")
+    client("CONFIG", "SET", "snapshot-buffer-limit", "1mb")
     client("EVAL", "for i = 1, 1000 do redis.call('HSET', KEYS[1], i, string.rep('x', 50000)) end", 1, "hash")
     replica = RawReplica(server, options=("capa", "eof"), wait=False)
     wait_until(lambda: b"send_bulk" in client("INFO", "replication"))

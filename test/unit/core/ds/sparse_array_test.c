@@ -187,7 +187,8 @@ Test(sparse_array, a_frozen_tree_of_three_levels_stays_as_it_was) {
     for (uint64_t n = 0; n < COUNT; n++)
         sparse_array_put(&a, 3 * n, text_of(n, text));
     struct sparse_array frozen = a;
-    struct cow *cow = cow_begin(&a.pool.cow);
+    struct cow_account *account = cow_account_new();
+    struct cow *cow = cow_begin(&a.pool.cow, (struct cow_charge){.account = account});
     for (int i = 0; i < COUNT; i++) {
         uint64_t index = rng_below(&rng, 4 * COUNT);
         if (i % 100 == 0)
@@ -200,7 +201,8 @@ Test(sparse_array, a_frozen_tree_of_three_levels_stays_as_it_was) {
     for (uint64_t n = 0; n < COUNT; n++)
         must(sparse_array_iter_next(&it) && it.index == 3 * n && holds(it.cell, n));
     cr_assert(!sparse_array_iter_next(&it));
-    size_t kept_bytes;
-    cr_assert(!cow_finish(cow, &kept_bytes) && cow_free_step(cow, SIZE_MAX) && !cow_is_frozen(&a.pool.cow));
+    cr_assert_gt(cow_account_bytes(account), COUNT);
+    cr_assert(!cow_finish(cow) && cow_free_step(cow, SIZE_MAX) && !cow_is_frozen(&a.pool.cow));
+    mem_free(account);
     cr_assert(sparse_array_clear_step(&a, SIZE_MAX));
 }

@@ -172,9 +172,10 @@ static void run_attempts(struct run *r, const struct kind *kind, unsigned mask) 
 
 static void run_round(struct run *r, const struct kind *kind, unsigned mask) {
     struct rdb_frozen frozen;
+    struct cow_account *account = cow_account_new();
     run_attempts(r, kind, mask);
     defragment(r);
-    cr_assert(rdb_freeze(&frozen, find(r), RDB_TARGET_BASALT), "%s", kind->fill[0]);
+    cr_assert(rdb_freeze(&frozen, find(r), RDB_TARGET_BASALT, account), "%s", kind->fill[0]);
     struct buf wanted = save(r, &frozen, kind, 0);
     defragment(r);
     run_attempts(r, kind, mask);
@@ -186,9 +187,11 @@ static void run_round(struct run *r, const struct kind *kind, unsigned mask) {
     change(r, kind, mask, r->size / 4);
     command(r, pick(r, 2) ? "DEL k" : "PEXPIRE k 1000000000");
     expect_unchanged(r, &frozen, kind, 0, buf_bytes(&wanted));
-    (void)frozen_entry_finish(&frozen.value);
+    frozen_entry_finish(&frozen.value);
     while (!frozen_entry_free_step(&frozen.value, 100))
         change(r, kind, mask, 1);
+    cr_assert_eq(cow_account_bytes(account), 0);
+    mem_free(account);
     buf_deinit(&frozen.tail);
     buf_deinit(&wanted);
 }

@@ -1,7 +1,8 @@
-/* CPU quotas read from a directory that imitates /proc and the cgroup mounts, as cgroups(7) describes them. */
+/* Limits read from a directory that imitates /proc and the cgroup mounts, as cgroups(7) describes them. */
 #include "core/os/cgroup.h"
 
 #include "core/base/attr.h"
+#include "core/os/os_memory.h"
 
 #include <criterion/criterion.h>
 #include <ftw.h>
@@ -77,6 +78,59 @@ Test(cgroup, the_smallest_quota_between_the_process_and_the_mount_point_applies)
         for (size_t i = 0; i < COUNT_OF(l->files) && l->files[i][0]; i++)
             put_file(root, l->files[i][0], l->files[i][1]);
         cr_expect_eq(cgroup_cpu_quota(root), l->cpus, "%s", l->name);
+        cr_assert_eq(nftw(root, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
+    }
+}
+
+#define V1_MEMORY "32 1 0:7 / /v1 rw - cgroup cgroup rw,memory\n"
+#define MEMINFO   "MemFree:  1 kB\nMemAvailable:   10 kB\nCommitLimit:  9 kB\nCommitted_AS:  7 kB\n"
+
+static const struct memory_layout {
+    const char *name;
+    uint64_t bytes;
+    const char *mountinfo;
+    const char *files[4][2]; /* path, content */
+} memory_layouts[] = {
+    {"host", 10240, V2, {{"cg/a/memory.max", "max"}, {"cg/a/memory.current", "99999"}}},
+    {"host is tighter", 10240, V2, {{"cg/a/memory.max", "99999"}}},
+    {"no overcommit", 2048, V2, {{"proc/sys/vm/overcommit_memory", "2"}}},
+    {"page cache",
+     430,
+     V2,
+     {{"cg/a/memory.max", "1000"},
+      {"cg/a/memory.current", "600"},
+      {"cg/a/memory.stat", "file 500\ninactive_file 10\nactive_file 20\n"}}},
+    {"memory.high",
+     200,
+     V2,
+     {{"cg/a/memory.max", "1000"}, {"cg/a/memory.high", "800"}, {"cg/a/memory.current", "600"}}},
+    {"fuller parent",
+     50,
+     V2,
+     {{"cg/a/memory.max", "1000"}, {"cg/memory.max", "5000"}, {"cg/memory.current", "4950"}}},
+    {"over the limit", 0, V2, {{"cg/a/memory.high", "1000"}, {"cg/a/memory.current", "1001"}}},
+    {"v1",
+     407,
+     V1_MEMORY,
+     {{"v1/a/memory.limit_in_bytes", "1000"},
+      {"v1/a/memory.usage_in_bytes", "600"},
+      {"v1/a/memory.stat", "inactive_file 1\ntotal_inactive_file 7\n"},
+      {"v1/memory.limit_in_bytes", "9223372036854771712"}}},
+};
+
+Test(cgroup, free_memory_is_the_least_that_the_host_and_the_cgroups_leave) {
+    for (const struct memory_layout *l = memory_layouts; l < memory_layouts + COUNT_OF(memory_layouts); l++) {
+        char root[] = "/tmp/basalt-cgroup-XXXXXX";
+        uint64_t bytes;
+        cr_assert_not_null(mkdtemp(root));
+        cr_expect_not(os_memory_free_bytes(root, &bytes));
+        put_file(root, "proc/meminfo", MEMINFO);
+        put_file(root, "proc/self/mountinfo", l->mountinfo);
+        put_file(root, "proc/self/cgroup", "4:memory:/a\n0::/a\n");
+        for (size_t i = 0; i < COUNT_OF(l->files) && l->files[i][0]; i++)
+            put_file(root, l->files[i][0], l->files[i][1]);
+        cr_expect(os_memory_free_bytes(root, &bytes));
+        cr_expect_eq(bytes, l->bytes, "%s", l->name);
         cr_assert_eq(nftw(root, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
     }
 }

@@ -221,7 +221,7 @@ Test(snapshot_pipe, yields_one_valid_file_under_any_schedule) {
         struct snapshot_pipe pipe = {
             .snapshot = {.server = fixture.server, .has_checksum = true, .on_end = ignore_end}};
         struct buf file = {0};
-        snapshot_pipe_begin(shards[0], &pipe, RDB_VERSION_COMMON, 0);
+        snapshot_pipe_begin(shards[0], &pipe, RDB_VERSION_COMMON);
         for (int step = 0; step < STEPS_MAX && !pipe.is_complete; step++) {
             event_loop_run_once(shards[rng_below(&rng, SHARDS)], false);
             io_sim_advance(fixture.sim, 100000);

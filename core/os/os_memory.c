@@ -1,0 +1,43 @@
+/* os_memory.c: reads statm and meminfo. Formats: proc(5). */
+#include "core/os/os_memory.h"
+
+#include "core/os/cgroup.h"
+#include "core/os/kernel_file.h"
+
+#include <sys/resource.h>
+#include <unistd.h>
+
+enum { STATM_SIZE = 0, STATM_RESIDENT = 1, STATM_DATA = 5, OVERCOMMIT_NEVER = 2, KIB = 1024 };
+
+static uint64_t statm_bytes(const char *root, unsigned column) {
+    return kernel_file_column(root, "proc/self/statm", column) * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+static uint64_t meminfo_bytes(const char *root, const char *field) {
+    return kernel_file_field(root, "proc/meminfo", field) * KIB;
+}
+
+/* The smaller of `bytes` and what `used` leaves of `limit`. */
+static uint64_t apply_limit(uint64_t bytes, uint64_t limit, uint64_t used) {
+    uint64_t left = limit > used ? limit - used : 0;
+    return left < bytes ? left : bytes;
+}
+
+uint64_t os_memory_resident_bytes(void) {
+    return statm_bytes("", STATM_RESIDENT);
+}
+
+bool os_memory_free_bytes(const char *root, uint64_t *bytes_out) {
+    struct rlimit limit;
+    uint64_t bytes = *bytes_out = meminfo_bytes(root, "MemAvailable:");
+    if (bytes == 0)
+        return false;
+    if (kernel_file_column(root, "proc/sys/vm/overcommit_memory", 0) == OVERCOMMIT_NEVER)
+        bytes = apply_limit(bytes, meminfo_bytes(root, "CommitLimit:"), meminfo_bytes(root, "Committed_AS:"));
+    if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
+        bytes = apply_limit(bytes, limit.rlim_cur, statm_bytes(root, STATM_SIZE));
+    if (getrlimit(RLIMIT_DATA, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
+        bytes = apply_limit(bytes, limit.rlim_cur, statm_bytes(root, STATM_DATA));
+    *bytes_out = apply_limit(bytes, cgroup_free_bytes(root), 0);
+    return true;
+}

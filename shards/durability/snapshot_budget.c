@@ -1,0 +1,104 @@
+/* snapshot_budget.c: compares the growth of accounted memory with the room that the system has.
+ *
+ * Free memory alone is no measure: the allocator keeps freed blocks for a while, so writes would go on waiting after
+ * the buffer had drained. The resident size plus the free memory does not depend on this process, and neither does
+ * the room, which is that sum less the resident size at the start. Half of it stays in reserve for fragmentation, the
+ * page cache, replicas' buffers and other processes. */
+#include "shards/durability/snapshot_budget.h"
+
+#include "core/base/time_units.h"
+#include "core/os/os_memory.h"
+#include "shards/memory/eviction.h"
+#include "shards/runtime/server.h"
+
+enum {
+    STEP_BYTES = 1 << 20,
+    SAMPLE_PERIOD_NS = 250 * NS_PER_MS,
+    UNKNOWN_ROOM_BYTES = 512 << 20, /* without /proc, and in the simulator */
+    ABOVE_MAXMEMORY_BYTES_MIN = 256 << 20,
+};
+
+static int64_t load(const atomic_int_fast64_t *value) {
+    return atomic_load_explicit(value, memory_order_relaxed);
+}
+
+static void store(atomic_int_fast64_t *value, int64_t number) {
+    atomic_store_explicit(value, number, memory_order_relaxed);
+}
+
+void snapshot_budget_begin(struct shard *shard) {
+    struct snapshot_budget *budget = shard->server->snapshot_budget;
+    budget->resident_bytes = shard->server->sim ? 0 : (int64_t)os_memory_resident_bytes();
+    budget->used_bytes = (int64_t)atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
+    store(&budget->room_bytes, UNKNOWN_ROOM_BYTES);
+    store(&budget->next_sample_ns, 0);
+}
+
+void snapshot_budget_begin_share(struct shard *shard, struct snapshot_budget_share *share) {
+    *share = (struct snapshot_budget_share){.used_bytes = (int64_t)eviction_used_bytes(shard)};
+}
+
+static int64_t round_to_step(int64_t bytes) {
+    return bytes / STEP_BYTES * STEP_BYTES;
+}
+
+/* Replaces one share of a sum, and returns the sum. */
+static int64_t publish(atomic_int_fast64_t *sum, int64_t *share, int64_t bytes) {
+    int64_t change = round_to_step(bytes) - *share;
+    *share += change;
+    return change == 0 ? load(sum) : atomic_fetch_add_explicit(sum, change, memory_order_relaxed) + change;
+}
+
+void snapshot_budget_end_share(struct shard *shard, struct snapshot_budget_share *share) {
+    struct snapshot_budget *budget = shard->server->snapshot_budget;
+    (void)publish(&budget->held_bytes, &share->held_bytes, 0);
+    (void)publish(&budget->grown_bytes, &share->grown_bytes, 0);
+}
+
+bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t held_bytes) {
+    return round_to_step((int64_t)held_bytes) != share->held_bytes;
+}
+
+/* A sample that fails, for lack of file descriptors, leaves the previous one. */
+static void sample_if_due(struct shard *shard, struct snapshot_budget *budget) {
+    int64_t now_ns = io_now_ns(shard->io);
+    int_fast64_t due_ns = load(&budget->next_sample_ns);
+    uint64_t free_bytes;
+    if (now_ns < due_ns || shard->server->sim ||
+        !atomic_compare_exchange_strong(&budget->next_sample_ns, &due_ns, now_ns + SAMPLE_PERIOD_NS) ||
+        !os_memory_free_bytes("", &free_bytes))
+        return;
+    int64_t resident_bytes = (int64_t)os_memory_resident_bytes();
+    bool is_known = resident_bytes != 0 && budget->resident_bytes != 0;
+    store(&budget->room_bytes,
+          (int64_t)free_bytes + (is_known ? resident_bytes - budget->resident_bytes : 0));
+}
+
+static bool is_within_maxmemory(const struct snapshot_budget *budget, int64_t grown_bytes,
+                                int64_t maxmemory) {
+    int64_t margin = maxmemory / 2 > ABOVE_MAXMEMORY_BYTES_MIN ? maxmemory / 2 : ABOVE_MAXMEMORY_BYTES_MIN;
+    int64_t unused = maxmemory > budget->used_bytes ? maxmemory - budget->used_bytes : 0;
+    return maxmemory == 0 || grown_bytes - margin <= unused;
+}
+
+bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes) {
+    struct snapshot_budget *budget = shard->server->snapshot_budget;
+    const struct config *config = shard->engine.config;
+    int64_t held = publish(&budget->held_bytes, &share->held_bytes, (int64_t)held_bytes);
+    int64_t grown = publish(&budget->grown_bytes, &share->grown_bytes,
+                            (int64_t)(held_bytes + eviction_used_bytes(shard)) - share->used_bytes);
+    for (int_fast64_t peak = load(&budget->peak_bytes); peak < held;)
+        if (atomic_compare_exchange_weak(&budget->peak_bytes, &peak, held))
+            break;
+    if (held_bytes <= SNAPSHOT_BUDGET_SCAN_BYTES)
+        return true;
+    if (config->snapshot_buffer_limit != 0)
+        return held <= (int64_t)config->snapshot_buffer_limit;
+    sample_if_due(shard, budget);
+    return grown <= load(&budget->room_bytes) / 2 &&
+           is_within_maxmemory(budget, grown, (int64_t)config->maxmemory);
+}
+
+void snapshot_budget_end(struct shard *shard) {
+    store(&shard->server->snapshot_budget->peak_bytes, 0);
+}

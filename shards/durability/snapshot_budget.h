@@ -1,0 +1,52 @@
+/* snapshot_budget.h: how much memory a snapshot may hold for keys that change before they are written (ADR 147).
+ *
+ * With snapshot-buffer-limit, that is a fixed amount. Otherwise the server, with its data and the snapshot together,
+ * may grow by half of the memory that was free at the start, less what other processes have taken since. With
+ * maxmemory, it may also not pass that limit by more than half of it or 256 MiB, whichever is more. A deleted value
+ * that the snapshot keeps is therefore no growth.
+ *
+ * The memory held is not part of used_memory: evicting a key that the snapshot needs would free nothing. */
+#pragma once
+
+#include "core/base/attr.h"
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct shard;
+
+/* Per server, for its one running snapshot. Invariant: held_bytes and grown_bytes are the sums of the shards' shares,
+ * and 0 without a snapshot. The fields are independent hints that publish no other data. */
+struct snapshot_budget {
+    _Alignas(CACHE_LINE_BYTES) atomic_int_fast64_t held_bytes;
+    atomic_int_fast64_t peak_bytes;  /* of held_bytes */
+    atomic_int_fast64_t grown_bytes; /* of accounted and held memory since the start; may be negative */
+    atomic_int_fast64_t room_bytes;  /* how far the system lets the process grow from its size at the start */
+    atomic_int_fast64_t next_sample_ns; /* of room_bytes; the shard that advances it takes the sample */
+    int64_t resident_bytes, used_bytes; /* at the start; constant while the snapshot runs */
+};
+
+/* A shard's share of the sums, in steps of a mebibyte, so that they rarely change. Thread: the holder of its baton. */
+struct snapshot_budget_share {
+    int64_t held_bytes, grown_bytes;
+    int64_t used_bytes; /* of the shard, at the start */
+};
+
+/* Bracket the snapshot, on shard 0. */
+void snapshot_budget_begin(struct shard *shard);
+void snapshot_budget_end(struct shard *shard);
+
+/* Bracket a shard's part of the snapshot. */
+void snapshot_budget_begin_share(struct shard *shard, struct snapshot_budget_share *share);
+void snapshot_budget_end_share(struct shard *shard, struct snapshot_budget_share *share);
+
+/* True if `held_bytes` differs enough from the share to call for snapshot_budget_update. */
+bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t held_bytes);
+
+/* Publishes what the shard holds. Returns false if the budget is exceeded and the shard holds more than a scan needs by
+ * itself. Reads the system's free memory a few times a second at most, and only once a shard holds that much. */
+bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes);
+
+/* More than one shard's scan holds while no key changes. */
+enum { SNAPSHOT_BUDGET_SCAN_BYTES = 6 << 20 };
