@@ -1,12 +1,15 @@
-/* slow_disk.c: an in-memory FUSE file with a fixed write latency. Usage: basalt-slow-disk FILE MICROSECONDS
+/* slow_disk.c: an in-memory FUSE file with a fixed write latency.
+ *
+ * Usage: basalt-slow-disk FILE MICROSECONDS [MEGABYTES_PER_SECOND]
  *
  * It models a network volume: each write costs one round trip regardless of size, writes may overlap, and there is
- * no cache to flush. bench/lib/disk.py creates a file system on it, so journal writes are delayed too. FILE stays
- * mounted until the process is terminated. */
+ * no cache to flush. bench/lib/disk.py creates a file system on it, so journal writes are delayed too. With a
+ * bandwidth, the writes first queue for it. FILE stays mounted until the process is terminated. */
 #define FUSE_USE_VERSION 31
 
 #include <errno.h>
 #include <fuse.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +23,25 @@ static const long SECOND_NS = 1000000000;
 struct disk {
     char *bytes;
     long write_ns;
+    long megabytes_per_s; /* 0: unlimited */
+    pthread_mutex_t mutex;
+    long busy_until_ns; /* when the queued bytes will have passed; guarded by `mutex` */
 };
+
+/* Returns when a write that starts now is complete. */
+static struct timespec disk_schedule(struct disk *disk, size_t len) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    long ns = now.tv_sec * SECOND_NS + now.tv_nsec;
+    if (disk->megabytes_per_s > 0) {
+        pthread_mutex_lock(&disk->mutex);
+        ns = (ns > disk->busy_until_ns ? ns : disk->busy_until_ns) + (long)len * 1000 / disk->megabytes_per_s;
+        disk->busy_until_ns = ns;
+        pthread_mutex_unlock(&disk->mutex);
+    }
+    ns += disk->write_ns;
+    return (struct timespec){ns / SECOND_NS, ns % SECOND_NS};
+}
 
 static int disk_getattr(const char *path, struct stat *stat_out, struct fuse_file_info *file) {
     (void)path, (void)file;
@@ -39,16 +60,12 @@ static int disk_read(const char *path, char *to, size_t len, off_t offset, struc
 
 static int disk_write(const char *path, const char *from, size_t len, off_t offset,
                       struct fuse_file_info *file) {
-    const struct disk *disk = fuse_get_context()->private_data;
+    struct disk *disk = fuse_get_context()->private_data;
     (void)path, (void)file;
     if ((size_t)offset + len > DISK_BYTES)
         return -ENOSPC;
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
+    struct timespec until = disk_schedule(disk, len);
     memcpy(disk->bytes + offset, from, len);
-    until.tv_nsec += disk->write_ns;
-    until.tv_sec += until.tv_nsec / SECOND_NS;
-    until.tv_nsec %= SECOND_NS;
     clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
     return (int)len;
 }
@@ -56,15 +73,17 @@ static int disk_write(const char *path, const char *from, size_t len, off_t offs
 int main(int argc, char **argv) {
     static const struct fuse_operations operations = {
         .getattr = disk_getattr, .read = disk_read, .write = disk_write};
-    long us = argc == 3 ? strtol(argv[2], NULL, 10) : 0;
+    long us = argc == 3 || argc == 4 ? strtol(argv[2], NULL, 10) : 0;
     if (us <= 0 || us > SECOND_NS / 1000) {
-        fprintf(stderr, "usage: %s FILE MICROSECONDS, at most a second\n", argv[0]);
+        fprintf(stderr, "usage: %s FILE MICROSECONDS (at most a second) [MEGABYTES_PER_SECOND]\n", argv[0]);
         return 2;
     }
     struct disk disk = {
         .bytes =
             mmap(NULL, DISK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0),
         .write_ns = us * 1000,
+        .megabytes_per_s = argc == 4 ? strtol(argv[3], NULL, 10) : 0,
+        .mutex = PTHREAD_MUTEX_INITIALIZER,
     };
     if (disk.bytes == MAP_FAILED) {
         perror("memory for the disk");
