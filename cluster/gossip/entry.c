@@ -103,6 +103,7 @@ void gossip_tick(struct gossip *g) {
     gossip_expire_bans(g);
     gossip_health_tick(g);
     gossip_failover_migrate(g);
+    gossip_failover_make_way(g);
     if (!g->is_up)
         gossip_health_evaluate(g);
     if (g->manual.replica && g->manual.has_offset)
@@ -146,6 +147,17 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     g->myself->offset = g->role.is_replica && g->replicated_ms == 0 ? 0 : progress->offset;
     if (g->role.is_paused)
         g->manual.has_offset = true;
+}
+
+void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness) {
+    int64_t offset = gossip_announced_offset(g);
+    g->fitness = fitness;
+    if (gossip_announced_offset(g) == offset || !g->myself->primary)
+        return;
+    gossip_heartbeat_send(g->myself->primary->outbound, BUS_PONG);
+    GOSSIP_EACH_REPLICA(node, g->myself->primary) {
+        gossip_heartbeat_send(node->outbound, BUS_PONG);
+    }
 }
 
 void gossip_publish(struct gossip *g, const struct gossip_message *message) {

@@ -19,6 +19,7 @@ enum {
     RANK_DELAY_MS = 1000,
     ELECTION_MS_MIN = 2000,
     ORPHAN_MS = 5000,
+    RESIGN_DOUBLINGS_MAX = 6, /* of the pause between two attempts */
 };
 
 /* ---- the voter ---- */
@@ -67,11 +68,12 @@ static void promote(struct gossip *g, uint64_t epoch) {
     gossip_heartbeat_broadcast(g);
 }
 
-/* Delays the election for each sibling that has turned out to have more data. */
+/* Delays the election for each sibling that has turned out to have more data, or for all if this node is unfit. */
 static void update_rank(struct gossip *g) {
     unsigned rank = 0;
     GOSSIP_EACH_REPLICA(node, g->myself->primary) {
-        rank += !(node->flags & NODE_NO_FAILOVER) && node->offset > g->myself->offset;
+        rank += !(node->flags & NODE_NO_FAILOVER) && node != g->myself &&
+                (node->offset > g->myself->offset || !gossip_is_fit(g));
     }
     for (; g->election.rank < rank; g->election.rank++)
         g->election.start_ms += RANK_DELAY_MS;
@@ -99,21 +101,43 @@ static void request_votes(struct gossip *g) {
     gossip_link_broadcast(g, &packet);
 }
 
+/* True if another replica of `primary` can be elected and has announced at least this offset. */
+static bool has_successor(const struct gossip_node *primary, int64_t offset_min) {
+    GOSSIP_EACH_REPLICA(node, primary) {
+        if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) && node->offset >= offset_min)
+            return true;
+    }
+    return false;
+}
+
+/* Why this replica must not replace its failed primary, or NULL. */
+static const char *find_obstacle(const struct gossip *g) {
+    int64_t age_max_ms = g->settings.data_age_max_ms;
+    if (!gossip_is_fit(g) && has_successor(g->myself->primary, 1))
+        return "this node cannot serve, and another replica can";
+    if (age_max_ms == 0)
+        return NULL;
+    if (g->fitness.has_stopped)
+        return "this node has stopped applying its writes";
+    if (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms)
+        return "the data is incomplete or older than cluster-replica-validity-factor allows";
+    return NULL;
+}
+
 static bool is_candidate(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
-    int64_t age_max_ms = g->settings.data_age_max_ms;
     if (!primary || primary->slot_count == 0 || g->is_restarting)
         return false;
     if (g->manual.is_ready)
         return true;
     if (!(primary->flags & NODE_FAIL) || (g->myself->flags & NODE_NO_FAILOVER))
         return false;
-    if (age_max_ms == 0 || (g->replicated_ms != 0 && g->now_ms - g->replicated_ms <= age_max_ms))
+    const char *obstacle = find_obstacle(g);
+    if (!obstacle)
         return true;
     if (!g->election.is_refusal_logged)
         gossip_log(g, LOGLEVEL_WARNING,
-                   "Not replacing the failed primary: the data is incomplete or older than "
-                   "cluster-replica-validity-factor allows. CLUSTER FAILOVER FORCE overrides this.");
+                   "Not replacing the failed primary: %s. CLUSTER FAILOVER FORCE overrides this.", obstacle);
     g->election.is_refusal_logged = true;
     return false;
 }
@@ -155,21 +179,6 @@ void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
     }
 }
 
-/* The other nodes believe a FAIL message from any node, so the replicas need not wait for the node timeout. */
-bool gossip_resign(struct gossip *g) {
-    bool has_candidate = false;
-    GOSSIP_EACH_REPLICA(node, g->myself) {
-        has_candidate |= !(node->flags & (NODE_FAILING | NODE_NO_FAILOVER));
-    }
-    if (!has_candidate || g->myself->slot_count == 0)
-        return false;
-    struct bus_packet packet;
-    gossip_packet_init(g, BUS_FAIL, &packet);
-    memcpy(packet.subject, g->myself->id, BUS_ID_CHARS);
-    gossip_link_broadcast(g, &packet);
-    return true;
-}
-
 void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender,
                                const struct bus_packet *packet) {
     struct gossip_node *me = g->myself;
@@ -201,6 +210,64 @@ void gossip_failover_run(struct gossip *g) {
     }
     if (is_candidate(g))
         run_election(g);
+}
+
+/* ---- resigning ---- */
+
+/* The other nodes believe a FAIL message from any node, so the replicas need not wait for the node timeout. */
+bool gossip_resign(struct gossip *g) {
+    if (g->myself->slot_count == 0 || !has_successor(g->myself, INT64_MIN))
+        return false;
+    struct bus_packet packet;
+    gossip_packet_init(g, BUS_FAIL, &packet);
+    memcpy(packet.subject, g->myself->id, BUS_ID_CHARS);
+    gossip_link_broadcast(g, &packet);
+    return true;
+}
+
+/* FAIL takes the cluster down until the election, so this node must not announce it in vain. The successor needs the
+ * data of a moment well before the fault, because a stuck shard may hold back the end of the stream. */
+static bool is_election_likely(const struct gossip *g) {
+    unsigned voters = 0;
+    GOSSIP_EACH_NODE(node, g) {
+        voters += node->slot_count != 0 && !(node->flags & (NODE_MYSELF | NODE_FAILING));
+    }
+    int64_t offset_min = gossip_clamp(g->resignation.offsets[0], 1, INT64_MAX);
+    return voters >= gossip_quorum(g) &&
+           has_successor(g->myself, offset_min < g->myself->offset ? offset_min : g->myself->offset);
+}
+
+/* This node still answers heartbeats, which clears FAIL after two node timeouts. An attempt therefore repeats the
+ * message for as long as an election may take to start. */
+void gossip_failover_make_way(struct gossip *g) {
+    struct gossip_resignation *r = &g->resignation;
+    int64_t timeout_ms = g->settings.timeout_ms;
+    if (!g->fitness.is_failing || r->failing_ms == 0)
+        r->failing_ms = g->fitness.is_failing ? g->now_ms : 0;
+    if (gossip_is_fit(g) || g->myself->slot_count == 0) {
+        if (g->now_ms - r->sampled_ms >= timeout_ms)
+            *r = (struct gossip_resignation){.sampled_ms = g->now_ms,
+                                             .offsets = {r->offsets[1], g->myself->offset}};
+        return;
+    }
+    GOSSIP_EACH_REPLICA(node, g->myself) { /* in a large cluster their last offsets can be old */
+        if (node->ping_ms == 0 && g->now_ms - node->input_ms > timeout_ms / 2)
+            gossip_heartbeat_ping(g, node);
+    }
+    int64_t failing_ms = r->failing_ms ? g->now_ms - r->failing_ms : 0;
+    if ((failing_ms <= timeout_ms && g->fitness.stuck_ms <= timeout_ms) || g->manual.replica ||
+        !is_election_likely(g))
+        return;
+    int64_t pause_ms = gossip_clamp(2 * timeout_ms, ELECTION_MS_MIN, INT64_MAX)
+                       << (1 + gossip_clamp(r->attempt_count, 0, RESIGN_DOUBLINGS_MAX));
+    if (r->attempt_count == 0 || g->now_ms - r->attempt_ms > pause_ms) {
+        gossip_log(g, LOGLEVEL_WARNING,
+                   "Unable to serve for longer than cluster-node-timeout: asking the replicas to fail over");
+        r->attempt_ms = g->now_ms;
+        r->attempt_count++;
+    }
+    if (g->now_ms - r->attempt_ms <= ELECTION_MS_MIN)
+        (void)gossip_resign(g);
 }
 
 /* ---- replica migration ---- */

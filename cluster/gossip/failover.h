@@ -20,3 +20,6 @@ void gossip_failover_run(struct gossip *g);
 
 /* Moves this replica to a primary that has no working one, if it is the designated spare. O(nodes). */
 void gossip_failover_migrate(struct gossip *g);
+
+/* Once per tick: an unfit primary resigns if a replica is likely to be elected. */
+void gossip_failover_make_way(struct gossip *g);

@@ -101,6 +101,17 @@ struct gossip_progress {
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);
 
+/* Whether this node is able to serve (ADR 141). All zeros: it is. */
+struct gossip_fitness {
+    bool is_failing;  /* it refuses writes */
+    int64_t stuck_ms; /* for how long one operation has kept it from serving */
+    bool has_stopped; /* as a replica, it does not apply its primary's writes */
+};
+
+/* A primary that stays unfit for the node timeout resigns, and an unfit replica lets its siblings go first. The host
+ * reports this before each tick, from a thread that no shard can delay. */
+void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness);
+
 /* Ends an atomic import: takes the slots under a new epoch and tells all nodes. False on a replica. */
 bool gossip_claim_slots(struct gossip *g, const struct slot_set *slots);
 

@@ -95,7 +95,7 @@ void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_p
         .is_cluster_down = !g->is_up,
         .address = gossip_wire_address(g, me->address),
         .current_epoch = g->current_epoch,
-        .offset = me->offset,
+        .offset = gossip_announced_offset(g),
         .claim = {primary->config_epoch, *gossip_node_slots(primary)},
     };
     memcpy(packet_out->sender, me->id, BUS_ID_CHARS);

@@ -84,6 +84,15 @@ struct gossip_manual_failover {
     bool is_ready;               /* on the replica: it may request votes */
 };
 
+/* An unfit primary's attempts to be replaced. */
+struct gossip_resignation {
+    int64_t failing_ms; /* since when it refuses writes */
+    int64_t attempt_ms; /* when the latest began */
+    unsigned attempt_count;
+    int64_t sampled_ms,
+        offsets[2]; /* its own while it was fit, a node timeout apart; the older comes first */
+};
+
 /* The cluster-* directives. */
 struct gossip_settings {
     int64_t timeout_ms, ping_interval_ms;
@@ -131,6 +140,8 @@ struct gossip {
     struct gossip_role role;
     struct gossip_election election;
     struct gossip_manual_failover manual;
+    struct gossip_fitness fitness;
+    struct gossip_resignation resignation;
 
     struct slot_set disowned; /* the owner no longer claims them */
     struct slot_set lost;     /* see gossip_take_lost_slots */
@@ -159,6 +170,15 @@ static inline const struct gossip_node *gossip_primary_of(const struct gossip_no
 
 static inline bool gossip_is_replica(const struct gossip_node *node) {
     return (node->flags & NODE_REPLICA) != 0;
+}
+
+static inline bool gossip_is_fit(const struct gossip *g) {
+    return !g->fitness.is_failing && g->fitness.stuck_ms == 0 && !g->fitness.has_stopped;
+}
+
+/* An unfit replica announces no data, so that all siblings rank before it and its primary does not rely on it. */
+static inline int64_t gossip_announced_offset(const struct gossip *g) {
+    return gossip_is_replica(g->myself) && !gossip_is_fit(g) ? 0 : g->myself->offset;
 }
 
 static inline unsigned gossip_quorum(const struct gossip *g) {

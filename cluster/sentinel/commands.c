@@ -49,7 +49,7 @@ static void run_failover(struct sentinel_group *group, const struct sentinel_req
 }
 
 static void run_ckquorum(struct sentinel_group *group, const struct sentinel_request *r) {
-    int usable = 1;
+    int usable = !group->sentinel->save_failed_at; /* a peer that cannot vote fails PING, and so is down */
     for (size_t i = 0; i < group->peers.count; i++)
         usable += !group->peers.items[i]->sdown_at;
     bool has_quorum = usable >= group->quorum;

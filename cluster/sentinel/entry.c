@@ -71,6 +71,10 @@ bool sentinel_load(struct sentinel *s, const struct config_lines *lines, struct 
     return true;
 }
 
+void sentinel_request_save(struct sentinel *s) {
+    s->is_dirty = true;
+}
+
 static void tick_group(struct sentinel_group *group) {
     struct sentinel_node *node;
     if (!group->sentinel->tilt_at) {

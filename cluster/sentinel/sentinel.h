@@ -77,6 +77,9 @@ bool sentinel_load(struct sentinel *s, const struct config_lines *lines, struct 
 /* Appends the persistent state in the form that sentinel_load reads. */
 void sentinel_export(const struct sentinel *s, struct config_lines *lines_out);
 
+/* Makes a tick save the state although it has not changed, to find out whether that is possible. */
+void sentinel_request_save(struct sentinel *s);
+
 /* Runs all timers. Returns the milliseconds until the next call, which vary so that sentinels do not act in step. */
 int sentinel_tick(struct sentinel *s);
 

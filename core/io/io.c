@@ -312,11 +312,15 @@ void io_file_submit(struct io *io, struct io_file_op *op) {
         io->ops->file_submit(io, op);
 }
 
+int64_t io_file_blocked_ns(const struct io *io) {
+    int64_t since_ns = atomic_load_explicit(&io->blocked_since_ns, memory_order_relaxed);
+    return io->pool && since_ns ? io__monotonic_ns() - since_ns : 0;
+}
+
 int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue) {
     if (!io->pool)
         return 0;
-    int64_t since_ns = atomic_load_explicit(&io->blocked_since_ns, memory_order_relaxed);
-    int64_t blocked_ns = queue == IO_QUEUE_AOF && since_ns ? io__monotonic_ns() - since_ns : 0;
+    int64_t blocked_ns = queue == IO_QUEUE_AOF ? io_file_blocked_ns(io) : 0;
     int64_t worker_ns = io_pool_busy_ns(io->pool, queue);
     return blocked_ns > worker_ns ? blocked_ns : worker_ns;
 }

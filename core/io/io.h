@@ -269,6 +269,9 @@ int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
 void io_file_block_begin(struct io *io);
 void io_file_block_end(struct io *io);
 
+/* How long that synchronous I/O has been running; 0 if there is none, and in a simulation. Any thread. */
+int64_t io_file_blocked_ns(const struct io *io);
+
 /* ---- synchronous files: start-up, manifest, recovery (real or simulated disk) ---- */
 
 struct io_fs;

@@ -100,3 +100,26 @@ static bool is_mount_point(const char *path) {
 bool whole_file_replace(const char *path, struct bytes text) {
     return is_mount_point(path) ? replace_in_place(path, text) : replace_by_rename(path, text);
 }
+
+/* Creates the missing directories above `path`, durably. */
+static bool make_parents(const char *path) {
+    char prefix[PATH_MAX];
+    for (const char *end = path; (end = strchr(end + 1, '/')) != NULL;) {
+        snprintf(prefix, sizeof prefix, "%.*s", (int)(end - path), path);
+        if (access(prefix, F_OK) != 0 && (mkdir(prefix, 0750) != 0 || !sync_parent(prefix)))
+            return false;
+    }
+    return true;
+}
+
+bool whole_file_save_state(const char *path, struct bytes text) {
+    if (whole_file_replace(path, text))
+        return true;
+    int why = errno;
+    if (why == ENOENT)
+        return make_parents(path) && whole_file_replace(path, text);
+    if ((why == ENOSPC || why == EDQUOT) && replace_in_place(path, text))
+        return true;
+    errno = why;
+    return false;
+}

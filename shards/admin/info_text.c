@@ -13,6 +13,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_budget.h"
 #include "shards/gossip/gossip_host.h"
+#include "shards/health/health.h"
 #include "shards/recovery/loading.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"

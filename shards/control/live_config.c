@@ -13,6 +13,7 @@
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof_toggle.h"
 #include "shards/gossip/gossip_host.h"
+#include "shards/health/health.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
@@ -51,6 +52,8 @@ void live_config_install(struct shard *shard, const struct config *config) {
     eviction_configure(shard);
     tracking_enforce_limit(shard);
     commandlog_configure(shard);
+    if (shard->index == 0)
+        health_configure(shard->server, config);
     if (shard->index == 0 && shard->server->gossip)
         gossip_host_configure(shard->server, config);
 }

@@ -18,6 +18,7 @@
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/dir_watch.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/health/health.h"
 #include "shards/replication/replication.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
@@ -150,8 +151,9 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     }
 }
 
-static void drain_join(struct shutdown *shutdown, const struct stop *stop) {
-    struct stop **last = &shutdown->draining;
+static void drain_join(struct server *server, const struct stop *stop) {
+    struct stop **last = &server->shutdown->draining;
+    health_set(server, HEALTH_SHUTTING_DOWN, true);
     if (stop->caller != NULL)
         deferred_pause(stop->caller);
     while (*last != NULL)
@@ -174,16 +176,16 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
                    "This node owns slots, so SAFE forbids the shutdown. Fail over first.");
         stop_refuse(shard, stop);
     } else if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
-        drain_join(shutdown, stop);
+        drain_join(shard->server, stop);
     } else if (may_wait && shutdown->draining == NULL && replication_begin_drain(shard)) {
         stop->has_paused_writes = true;
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
-        drain_join(shutdown, stop);
+        drain_join(shard->server, stop);
         shutdown->drain_deadline_ns =
             io_fresh_ns(shard->io) + (int64_t)server->config->shutdown_timeout * NS_PER_S;
     } else if (must_wait_for_aof(server, stop)) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for the AOF rewrite before shutting down.");
-        drain_join(shutdown, stop);
+        drain_join(shard->server, stop);
     } else {
         stop_begin(shard, stop);
     }
@@ -194,6 +196,7 @@ static void drain_end(struct server *server) {
     bool has_paused_writes = server->shutdown->draining->has_paused_writes;
     for (struct stop *stop; (stop = server->shutdown->draining) != NULL; mem_free(stop))
         server->shutdown->draining = stop->next;
+    health_set(server, HEALTH_SHUTTING_DOWN, false);
     if (has_paused_writes && !atomic_load(&server->is_stopping))
         replication_end_drain(server);
 }

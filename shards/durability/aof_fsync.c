@@ -224,6 +224,9 @@ void aof_flush(struct shard *shard) {
     flush_writer(aof);
     if (UNLIKELY(aof->rotation != NULL))
         aof__check_rotation(aof);
+    bool is_held_up = aof->sync != AOF_SYNC_ALWAYS && aof_writer_buffered(&aof->writer) != 0;
+    if (UNLIKELY(is_held_up != atomic_load_explicit(&shard->aof_status->is_held_up, memory_order_relaxed)))
+        atomic_store(&shard->aof_status->is_held_up, is_held_up);
     bool is_full = aof->is_marker_overdue || aof_writer_buffered(&aof->writer) + aof->queued_bytes >
                                                  aof->shard->server->write_buffer_bytes;
     if (is_full == aof->is_full)
@@ -261,6 +264,7 @@ void aof__free(struct aof *aof) {
     shard->aof = NULL;
     shard->engine.effects_on = false;
     atomic_store(&shard->aof_status->durable_epoch, 0);
+    atomic_store(&shard->aof_status->is_held_up, false);
     aof__reset_errors(shard);
 }
 

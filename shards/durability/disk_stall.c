@@ -7,13 +7,16 @@
 #include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "shards/durability/aof_rewrite.h"
+#include "shards/durability/aof_state.h"
 #include "shards/runtime/server.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <time.h>
 
 enum { SLOW_MS = 2000 }; /* the age at which Redis logs a slow AOF fsync */
 enum { SAMPLE_NS = 100 * NS_PER_MS };
+enum { JITTER_MS = 10 }; /* between two computations of the same start time */
 
 static int64_t longer(int64_t a, int64_t b) {
     return a > b ? a : b;
@@ -26,6 +29,33 @@ static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) 
         if (server->shards[i]->is_open)
             ns = longer(ns, io_file_busy_ns(server->shards[i]->io, queue));
     return ns;
+}
+
+/* The age of the oldest operation that writes wait for. Under everysec and no, an fsync or a rewrite is one only while
+ * it holds up frames. The caller holds start_mutex. */
+static int64_t awaited_ns(const struct server *server, int64_t aof_ns, int64_t rewrite_ns) {
+    int64_t ns = atomic_load(&server->aof->is_always) ? aof_ns : 0;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        const struct shard *shard = server->shards[i];
+        if (shard->is_open)
+            ns = longer(ns, atomic_load(&shard->aof_status->is_held_up) ? longer(aof_ns, rewrite_ns)
+                                                                        : io_file_blocked_ns(shard->io));
+    }
+    return ns;
+}
+
+int64_t disk_stall_now_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
+}
+
+/* A start time stays true if this thread then blocks on a log file on the same disk. An operation that is younger
+ * than half a period is left out, because it has probably ended before the next sample. */
+static void publish_awaited(struct disk_stall *stall, int64_t age_ns) {
+    int64_t since_ms = age_ns < SAMPLE_NS / 2 ? 0 : disk_stall_now_ms() - age_ns / NS_PER_MS;
+    if (llabs(since_ms - stall->awaited_since_ms) > JITTER_MS)
+        stall->awaited_since_ms = since_ms;
 }
 
 static void update(struct server *server, struct disk_stall *stall, const char *name, int64_t pending_ns) {
@@ -86,8 +116,10 @@ void disk_stall_monitor(struct server *server) {
         int64_t aof_ns = oldest_ns(server, IO_QUEUE_AOF);
         int64_t snapshot_ns =
             longer(oldest_ns(server, IO_QUEUE_SNAPSHOT), io_worker_busy_ns(server->background_worker));
+        int64_t rewrite_ns = aof->owns_snapshot_io ? snapshot_ns : 0;
+        publish_awaited(aof, awaited_ns(server, aof_ns, rewrite_ns));
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */
-        update(server, aof, "AOF", longer(aof_ns, aof->owns_snapshot_io ? snapshot_ns : 0));
+        update(server, aof, "AOF", longer(aof_ns, rewrite_ns));
         update(server, rdb, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
         pthread_mutex_lock(&server->start_mutex);
     }

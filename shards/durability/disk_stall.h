@@ -17,7 +17,8 @@ struct server;
 struct disk_stall {
     /* Written by the main thread. */
     atomic_bool is_stalled;
-    _Atomic int64_t pending_ms; /* age of the oldest running operation at the last sample; 0: none */
+    _Atomic int64_t pending_ms;       /* age of the oldest running operation at the last sample; 0: none */
+    _Atomic int64_t awaited_since_ms; /* AOF only: start of the oldest that writes wait for; 0: none */
     /* Written by shard 0. */
     _Atomic int64_t timeout_ms;
     atomic_bool owns_snapshot_io; /* snapshot workers currently work for this kind */
@@ -28,6 +29,9 @@ void disk_stall_tick(struct server *server);
 
 /* Samples all file I/O until every shard has closed. On the main thread, because a disk can block any shard. */
 void disk_stall_monitor(struct server *server);
+
+/* The monotonic clock of awaited_since_ms. Any thread. */
+int64_t disk_stall_now_ms(void);
 
 /* Any thread. */
 static inline bool disk_stall_is_active(const struct disk_stall *stall) {

@@ -11,12 +11,15 @@
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 
+bool write_check_needs_snapshots(const struct config *config) {
+    return config->stop_writes_on_bgsave_error && config->save.count != 0;
+}
+
 static bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error) {
     const struct config *config = shard->engine.config;
     bool is_failing = atomic_load_explicit(&shard->server->save->is_failing, memory_order_relaxed) ||
                       disk_stall_is_active(shard->server->rdb_stall);
-    if (LIKELY(!is_failing) || !config->stop_writes_on_bgsave_error || config->save.count == 0 ||
-        !is_concerned)
+    if (LIKELY(!is_failing) || !write_check_needs_snapshots(config) || !is_concerned)
         return true;
     BUF_PUT_LIT(error,
                 "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to "
@@ -52,9 +55,14 @@ bool write_check_is_read_only(const struct shard *shard) {
     return shard->engine.is_replica && shard->engine.config->replica_read_only;
 }
 
+bool write_check_stops_replica(const struct shard *shard) {
+    return atomic_load(&shard->server->aof->fault) != ERR_OK &&
+           !shard->engine.config->replica_ignore_disk_write_errors;
+}
+
 bool write_check_is_stale(const struct shard *shard) {
     return !shard->engine.config->replica_serve_stale_data && atomic_load(&shard->server->is_replica) &&
-           !atomic_load(&shard->server->is_link_up);
+           (!atomic_load(&shard->server->is_link_up) || write_check_stops_replica(shard));
 }
 
 #define NO_REPLICAS "NOREPLICAS Not enough good replicas to write."

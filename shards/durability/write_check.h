@@ -8,14 +8,17 @@
 #include <stdint.h>
 
 struct buf;
+struct config;
 struct shard;
 
 /* Checks maxmemory, evicting keys if needed, then RDB and AOF errors. Runs again when a blocked command is retried. */
 bool write_check(struct shard *shard, uint32_t flags, struct buf *error);
 
-/* Applies stop-writes-on-bgsave-error and write_check_aof. PING is checked like a write, as in Redis, so that
- * sentinels and probes notice the failure. */
+/* Applies stop-writes-on-bgsave-error and write_check_aof. */
 bool write_check_disk(struct shard *shard, uint32_t flags, struct buf *error);
+
+/* True if a failed snapshot refuses writes. Any thread. */
+bool write_check_needs_snapshots(const struct config *config);
 
 /* Refuses a write while the AOF is failing or stalled. */
 bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error);
@@ -32,5 +35,8 @@ bool write_check_is_read_only(const struct shard *shard);
  * come to forbid it; else NULL. The text is static. */
 const char *write_check_find_late_refusal(const struct shard *shard);
 
-/* True on a replica that must refuse reads too: its link is down and replica-serve-stale-data is no. */
+/* True while an AOF error keeps a replica from applying its primary's writes. */
+bool write_check_stops_replica(const struct shard *shard);
+
+/* True on a replica that must refuse reads too: it gets no writes, and replica-serve-stale-data is no. */
 bool write_check_is_stale(const struct shard *shard);

@@ -4,6 +4,7 @@
  *   to replica   view, then role: writes that a manual failover has held are redirected when they resume
  *   finally      the keys of lost slots are deleted, and waiting CLUSTER commands are answered */
 #include "shards/gossip/gossip_internal.h"
+#include "shards/health/health.h"
 #include "shards/migration/migration.h"
 #include "shards/replication/replication.h"
 #include "shards/slots/slots.h"
@@ -58,7 +59,9 @@ static void check_stall(struct shard *shard, struct gossip_host *host) {
     const struct cluster_view *view = slots_view(shard);
     int64_t since_ms = atomic_load(&host->saving_ms);
     int64_t stall_ms = since_ms ? gossip_host__now_ms(host) - since_ms : 0;
-    if (stall_ms <= STALL_MS_MIN || stall_ms <= shard->engine.config->cluster_node_timeout || !view->is_ok)
+    bool is_stuck = stall_ms > STALL_MS_MIN && stall_ms > shard->engine.config->cluster_node_timeout;
+    health_set(shard->server, HEALTH_CONFIG_STUCK, is_stuck);
+    if (!is_stuck || !view->is_ok)
         return;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Saving %s is taking longer than cluster-node-timeout; this node is down until it completes",

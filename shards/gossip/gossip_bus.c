@@ -1,5 +1,5 @@
 /* gossip_bus.c: the bus thread. It has its own event loop and never waits for a shard, so a node answers heartbeats
- * during a long command.
+ * during a long command, and can resign while a shard is stuck.
  *
  * Output is written to the sockets' buffers under the mutex, but sent only after nodes.conf is durable: a buffer is
  * sent by outbound_flush or in io_dispatch, and the save precedes both. */
@@ -7,6 +7,7 @@
 #include "core/base/time_units.h"
 #include "core/os/whole_file.h"
 #include "shards/gossip/gossip_internal.h"
+#include "shards/health/health.h"
 
 #include <errno.h>
 #include <unistd.h>
@@ -116,7 +117,7 @@ static void notify_shard(struct gossip_host *host) {
 /* A node that cannot save can neither vote nor learn that it was replaced. Like Redis, it makes way for a replica. */
 static void write_file(struct gossip_host *host, struct bytes text) {
     atomic_store(&host->saving_ms, gossip_host__now_ms(host));
-    if (!whole_file_replace(host->path.ptr, text)) {
+    if (!whole_file_save_state(host->path.ptr, text)) {
         logger_log(&host->server->logger, LOGLEVEL_WARNING, "Cannot save %s: %s. Exiting.", host->path.ptr,
                    strerror(errno));
         _exit(1);
@@ -133,6 +134,7 @@ static void save(struct gossip_host *host) {
     gossip_take_lost_slots(g, &update.lost);
     gossip_export(g, &text);
     gossip_host__unlock(host);
+    health_set_replaced(host->server, update.role.is_replica);
     write_file(host, buf_bytes(&text));
     buf_deinit(&text);
     gossip_host__lock(host);
@@ -159,6 +161,15 @@ static void wait_for_transaction(struct gossip_host *host) {
     }
 }
 
+static void tick(struct gossip_host *host) {
+    struct health health = health_check(host->server);
+    gossip_report_fitness(host->gossip,
+                          (struct gossip_fitness){.is_failing = health.effects & HEALTH_FAILS,
+                                                  .stuck_ms = health.stuck_ms,
+                                                  .has_stopped = health.effects & HEALTH_STOPS_STREAM});
+    gossip_tick(host->gossip);
+}
+
 static void run_loop(struct gossip_host *host) {
     int64_t ticked_ms = 0, period_ms = 0;
     for (bool is_last = false; !is_last;) {
@@ -175,7 +186,7 @@ static void run_loop(struct gossip_host *host) {
         if (now_ms >= ticked_ms + period_ms) {
             ticked_ms = now_ms;
             if (host->state == GOSSIP_BUS_JOINED)
-                gossip_tick(g);
+                tick(host);
             notify_shard(host);
         }
         gossip_pubsub__forward(host);

@@ -41,6 +41,7 @@ struct peer {
 
 /* All but is_stopping and wake_fd belong to `thread` while it runs. Times are monotonic. */
 struct metrics_http {
+    const struct server *server;
     struct MHD_Daemon *daemon;
     struct metrics_source *source;
     pthread_t thread;
@@ -55,6 +56,7 @@ struct metrics_http {
 };
 
 /* The arrays status_html, status_css, status_js and chart_min_js; see cmake/embed.cmake. */
+#include "shards/health/health.h"
 #include "status_page.inc"
 
 static const char plain_text[] = "text/plain; charset=utf-8";
@@ -88,12 +90,15 @@ static enum MHD_Result respond(struct MHD_Connection *connection, unsigned statu
     return result;
 }
 
+static const char *why_silent(const struct server *server) {
+    struct health health = health_check(server);
+    return health.effects & HEALTH_HANGS ? health.text : "a shard is not responding";
+}
+
 /* Answers and resumes a suspended request. A NULL report: there is none in time. */
 static void respond_with_report(struct metrics_http *http, struct peer *peer,
                                 const struct metrics_report *report, struct bytes metrics) {
-    const char *problem = !report               ? "a shard is not responding"
-                          : peer->wants_metrics ? NULL
-                                                : report->not_ready;
+    const char *problem = !report ? why_silent(http->server) : peer->wants_metrics ? NULL : report->not_ready;
     struct buf text = {0};
     buf_printf(&text, "%s\n", problem ? problem : "ready");
     if (peer->wants_metrics && !problem)
@@ -294,6 +299,7 @@ struct metrics_http *metrics_http_start(struct server *server) {
         return NULL;
     }
     struct metrics_http *http = mem_zalloc(sizeof *http);
+    http->server = server;
     link_init_head(&http->peers);
     link_init_head(&http->queued);
     link_init_head(&http->asked);

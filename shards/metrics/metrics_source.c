@@ -7,8 +7,8 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/admin/info.h"
-#include "shards/control/shutdown.h"
 #include "shards/gossip/gossip_host.h"
+#include "shards/health/health.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
@@ -37,23 +37,6 @@ void metrics_report_free(struct metrics_report *report) {
 }
 
 /* ---- on shard 0 ---- */
-
-/* A synchronized replica stays ready when its primary fails, if it may serve stale data: otherwise one failure would
- * take all replicas out of service. */
-static const char *why_not_ready(const struct shard *shard) {
-    const struct server *server = shard->server;
-    if (atomic_load(&server->is_stopping) || server->shutdown->draining)
-        return "shutting down";
-    if (atomic_load(&server->is_loading))
-        return "loading";
-    if (!atomic_load(&server->is_replica))
-        return NULL;
-    if (replication_info(server).is_syncing || !replication_progress(shard).is_complete)
-        return "syncing";
-    return atomic_load(&server->is_link_up) || server->config->replica_serve_stale_data
-               ? NULL
-               : "the link to the primary is down";
-}
 
 static void put_slot_owners(const struct cluster_view *view, struct buf *lines) {
     unsigned *slots = mem_zalloc(view->node_count * sizeof *slots);
@@ -94,7 +77,7 @@ static void finish_report(struct shard *shard, struct scatter_gather *gather,
                           ATTR_UNUSED struct resp_out *out) {
     struct metrics_source *source = CONTAINER_OF(scatter_gather_input(gather), struct metrics_source, query);
     struct metrics_report *report = mem_zalloc(sizeof *report);
-    report->not_ready = why_not_ready(shard);
+    report->not_ready = health_check(shard->server).text;
     if (source->query.wants_commands) {
         struct info info;
         info_collect(shard, gather, &info);

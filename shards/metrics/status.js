@@ -187,9 +187,9 @@ function showState(textContent, isBad, isStale) {
 }
 
 function showServer(now) {
-  const [info] = now.all('redis_instance_info'), isReady = now.sum('basalt_ready');
+  const [info] = now.all('redis_instance_info'), [{status}] = now.all('basalt_health_info');
   const role = {master: 'primary', slave: 'replica'}[info.role] ?? info.redis_mode;
-  showState(isReady ? 'ready' : now.sum('redis_loading_dump_file') ? 'loading' : 'not ready', !isReady, false);
+  showState(status === 'ok' ? 'ready' : status.replaceAll('-', ' '), status !== 'ok', false);
   document.getElementById('server').textContent = [
     info.basalt_version, `${role} on port ${info.tcp_port}`, `${now.sum('basalt_shards')} shards`, `${count(now.sum('redis_db_keys'))} keys`,
     `${count(now.sum('redis_connected_clients'))} clients`, `up ${time(now.sum('redis_uptime_in_seconds'))}`,

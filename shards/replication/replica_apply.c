@@ -4,7 +4,7 @@
  * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
 #include "core/command/command_names.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/aof_state.h"
+#include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/reply.h"
@@ -87,8 +87,7 @@ bool replica_apply__can_route(struct shard *shard) {
     return replica->state == REPLICA_LINK_UP && !replica->stream.is_starved && !replica->stream.is_corrupt &&
            !replica->is_halted && !replica->is_obsolete && reply_has_capacity(replica->conn) &&
            !repl_sync__needs_fixed_offset(server->primary) && !aof_is_full(shard) &&
-           shard->pause->until_ms == 0 &&
-           (atomic_load(&server->aof->fault) == ERR_OK || server->config->replica_ignore_disk_write_errors);
+           shard->pause->until_ms == 0 && !write_check_stops_replica(shard);
 }
 
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block

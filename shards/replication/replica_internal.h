@@ -47,7 +47,7 @@ struct replica {
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
     int64_t down_since_ms; /* 0: it has never been up */
-    int64_t fsynced_offset, fsyncing_offset;
+    int64_t acked_offset, fsynced_offset, fsyncing_offset;
     int64_t loaded_offset;     /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
     uint64_t fsyncing_epoch;   /* the AOF marker that covers fsyncing_offset; 0: none */
     struct replica_load *load; /* the full sync in progress, or NULL */

@@ -7,6 +7,7 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
+#include "shards/health/health.h"
 #include "shards/replication/replica_internal.h"
 
 #include <ctype.h>
@@ -187,7 +188,7 @@ static void begin_stream(struct shard *shard, const char *how) {
     replica->state = REPLICA_LINK_UP;
     replica->error[0] = '\0';
     replica->stream.is_ack_due = true;
-    replica->fsynced_offset = -1;
+    replica->fsynced_offset = replica->acked_offset = -1;
     replica->fsyncing_epoch = 0;
     replica_apply__begin(shard);
     atomic_store(&server->is_link_up, true);
@@ -260,11 +261,18 @@ static bool track_fsync(struct server *server, bool may_request) {
     return replica->fsynced_offset != before;
 }
 
+/* A replica that has stopped applying is silent, so that its primary shows the lag and does not count it as good. */
+static bool is_stuck(const struct server *server) {
+    return server->replica->acked_offset == server->primary->backlog.end &&
+           (health_check(server).effects & HEALTH_STOPS_STREAM);
+}
+
 static void acknowledge(struct shard *shard, int64_t now_ms) {
     struct replica *replica = shard->server->replica;
     struct buf out = {0};
     bool is_due = replica->stream.is_ack_due || now_ms - replica->last_ack_ms >= ACK_MS;
-    if (outbound_has_queued(replica->socket))
+    if (outbound_has_queued(replica->socket) ||
+        (is_due && replica->state == REPLICA_LINK_UP && is_stuck(shard->server)))
         return;
     if (replica->state == REPLICA_LINK_UP && (track_fsync(shard->server, is_due) || is_due))
         repl_handshake_put_ack(&out, shard->server->primary->backlog.end, replica->fsynced_offset);
@@ -276,6 +284,7 @@ static void acknowledge(struct shard *shard, int64_t now_ms) {
         return;
     replica->stream.is_ack_due = false;
     replica->last_ack_ms = now_ms;
+    replica->acked_offset = shard->server->primary->backlog.end;
     send_data(replica, &out);
 }
 

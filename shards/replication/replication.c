@@ -4,11 +4,20 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof_rewrite.h"
+#include "shards/health/health.h"
 #include "shards/replication/replica_internal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+
+static void report_health(struct server *server) {
+    bool is_replica = atomic_load(&server->is_replica);
+    health_set(server, HEALTH_DIVERGED, is_replica && server->replica->has_diverged);
+    health_set(server, HEALTH_SYNCING,
+               is_replica && (server->replica->load != NULL || !server->primary->is_active));
+    health_set(server, HEALTH_LINK_DOWN, is_replica && !atomic_load(&server->is_link_up));
+}
 
 static void init_replica(struct shard *shard) {
     struct server *server = shard->server;
@@ -22,6 +31,7 @@ static void init_replica(struct shard *shard) {
     replica->port = (int)strtol(server->config->replicaof.items[1], NULL, 10);
     server->primary->is_following = true;
     server_set_primary(server, replica->host, replica->port);
+    report_health(server);
 }
 
 void replication_init(struct shard *shard) {
@@ -61,6 +71,7 @@ void replication_run(struct shard *shard) {
         replication_load(shard); /* only returns the part */
     if (shard->index == 0) {
         replica_role__run(shard);
+        report_health(shard->server);
         repl_sync__stream(shard);
         repl_wait__publish(shard);
         if (shard->server->primary->is_active)
@@ -152,7 +163,9 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     const struct config *config = server->config;
     if (!atomic_load(&server->is_replica))
         return;
-    bool is_up = atomic_load(&server->is_link_up);
+    struct health health = health_check(server);
+    bool is_connected = atomic_load(&server->is_link_up);
+    bool is_up = is_connected && !(health.effects & HEALTH_STOPS_STREAM);
     int64_t now_ms = repl_now_ms(server->shards[0]), idle_s = (now_ms - replica->last_input_ms) / MS_PER_S;
     int64_t offset = server->primary->backlog.end;
     buf_printf(text, "master_host:%s\r\nmaster_port:%d\r\n", replica->host, replica->port);
@@ -160,20 +173,21 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     buf_printf(text, "master_last_io_seconds_ago:%" PRId64 "\r\n", is_up ? idle_s : -1);
     buf_printf(text, "master_sync_in_progress:%d\r\n", replica->state == REPLICA_LINK_SYNC);
     buf_printf(text, "slave_read_repl_offset:%" PRId64 "\r\n",
-               offset + (is_up ? (int64_t)repl_stream_unapplied_bytes(&replica->stream) : 0));
+               offset + (is_connected ? (int64_t)repl_stream_unapplied_bytes(&replica->stream) : 0));
     buf_printf(text, "slave_repl_offset:%" PRId64 "\r\n", offset);
     buf_printf(text, "replica_full_sync_buffer_size:%zu\r\nreplica_full_sync_buffer_peak:%zu\r\n",
                replica_link__buffered_bytes(replica), replica->buffered_peak_bytes);
     if (replica->state == REPLICA_LINK_SYNC)
         describe_sync(&replica->handshake, idle_s, text);
     if (!is_up) {
+        int64_t down_ms = is_connected ? replica->last_ack_ms : replica->down_since_ms;
         buf_printf(text, "master_link_down_since_seconds:%" PRId64 "\r\n",
-                   replica->down_since_ms ? (now_ms - replica->down_since_ms) / MS_PER_S : -1);
+                   down_ms ? (now_ms - down_ms) / MS_PER_S : -1);
         buf_printf(text, "master_link_stopped:%d\r\nmaster_link_error:%s\r\n", replica->is_stopped,
-                   replica->error);
+                   is_connected ? health.text : replica->error);
     }
-    /* Priority 0 keeps sentinels from promoting a replica whose data has diverged. */
-    buf_printf(text, "slave_priority:%d\r\n", replica->has_diverged ? 0 : config->replica_priority);
+    /* Priority 0 keeps sentinels from promoting this replica. */
+    buf_printf(text, "slave_priority:%d\r\n", health.effects ? 0 : config->replica_priority);
     buf_printf(text, "slave_read_only:%d\r\nreplica_announced:%d\r\n", config->replica_read_only,
                config->replica_announced);
 }

@@ -9,6 +9,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/write_check.h"
+#include "shards/health/health.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
@@ -195,7 +196,7 @@ static bool admission_stale(struct shard *shard, const struct conn *conn, const 
 
 bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    if (UNLIKELY(request->command->id == COMMAND_PING) && !write_check_disk(shard, CMD_WRITE, error))
+    if (UNLIKELY(request->command->id == COMMAND_PING) && !health_admit_ping(shard, error))
         return false;
     return admission_write(shard, conn, request, error) &&
            admission_check_subscriber(conn, request->command, error) &&

@@ -55,6 +55,7 @@ struct server {
     struct aof_shared *aof;
     struct disk_stall *aof_stall;
     struct disk_stall *rdb_stall;
+    struct health_shared *health;
     struct rdb_save *save;
     struct snapshot_budget *snapshot_budget;
     struct aof_rewrite *rewrite;

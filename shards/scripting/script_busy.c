@@ -15,6 +15,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
+#include "shards/health/health.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/key_list.h"
 #include "shards/runtime/cycles.h"
@@ -127,6 +128,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     uint64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
     int64_t elapsed_ms = (now_ns - busy->seen_ns) / NS_PER_MS;
+    health_note_script(shard, elapsed_ms);
     if (word == 0) {
         if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
             script_wait_note_slow(shard);
@@ -158,6 +160,8 @@ bool script_busy_may_write(struct shard *shard) {
 
 void script_busy_end(struct shard *shard) {
     struct script_busy *busy = busy_of(shard);
+    if (UNLIKELY(busy->seen_ns != 0))
+        health_end_script(shard);
     busy->seen_ns = 0;
     busy->next_yield_ns = 0;
     if (atomic_exchange_explicit(&shard->busy->word, 0, memory_order_acq_rel) == 0)
@@ -292,8 +296,9 @@ static bool busy_would_stall(const struct shard *shard, const struct request *r)
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error) {
     if (request->command->flags & CMD_ALLOW_BUSY)
         return false;
-    uint64_t word = busy_would_stall(shard, request) ? busy_any_word(shard->server)
-                                                     : busy_word_for_request(shard, request);
+    uint64_t word = busy_would_stall(shard, request) || health_is_replaced(shard->server)
+                        ? busy_any_word(shard->server)
+                        : busy_word_for_request(shard, request);
     if (word != 0)
         busy_put_word_error(word, error);
     return word != 0;

@@ -5,6 +5,7 @@
  * it forever. */
 #include "shards/scripting/script_wait.h"
 
+#include "shards/health/health.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
@@ -76,7 +77,22 @@ static int64_t find_awaited_ms(const struct shard *shard, const struct shard_set
     return latest_ms;
 }
 
+/* Overlapping delays on several shards are load: one of them has to end, not all. */
+static bool postpone_ping(struct shard *shard, struct conn *conn) {
+    struct script_wait *wait = &shard->scripting->wait;
+    int64_t since_ms = health_delay_since_ms(shard->server);
+    if (LIKELY(since_ms == 0) || wait->is_delay_over || conn->is_queueing)
+        return false;
+    if (wait->delay_ms == 0)
+        wait->delay_ms = since_ms;
+    conn->last_ms = shard->host.now_ms;
+    conn_suspend(conn, SUSPEND_SCRIPT);
+    return true;
+}
+
 bool script_wait_postpone(struct shard *shard, struct conn *conn, const struct request *r, bool is_busy) {
+    if (UNLIKELY(r->command->id == COMMAND_PING))
+        return postpone_ping(shard, conn);
     bool allows_busy = r->command->flags & CMD_ALLOW_BUSY;
     bool is_about_scripts = allows_busy && r->command->group == GROUP_SCRIPTING;
     if (LIKELY(!is_about_scripts &&
@@ -106,10 +122,13 @@ void script_wait_poll(struct shard *shard) {
     wait->polled_ms = shard->host.now_ms;
     int64_t outer_ms = wait->horizon_ms;
     struct conn *conn;
+    wait->is_delay_over = wait->delay_ms != 0 && wait->delay_ms != health_delay_since_ms(shard->server);
+    wait->delay_ms = 0;
     for (unsigned left = conn_suspend_count(shard, SUSPEND_SCRIPT);
          left > 0 && (conn = conn_suspend_take(shard, SUSPEND_SCRIPT)) != NULL; left--) {
         wait->horizon_ms = conn->last_ms;
         conn_resume(conn);
     }
     wait->horizon_ms = outer_ms;
+    wait->is_delay_over = false;
 }

@@ -2,7 +2,7 @@
  *
  * SCRIPT KILL, FUNCTION KILL and FUNCTION STATS wait for any script, so that they see it once it is busy. A command for
  * several shards waits for a *slow* script on one of them, because it cannot get -BUSY after its first part has run.
- * Neither waits for a script that started after it arrived.
+ * Neither waits for a script that started after it arrived. PING waits for the oldest delay (health.h) to end.
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -23,6 +23,8 @@ struct script_wait {
         running;        /* the running script's start time and flags; 0: none. Read by any thread. */
     int64_t polled_ms;  /* when the waiting commands were last offered again */
     int64_t horizon_ms; /* while a command is offered again: it ignores later scripts; else 0 */
+    int64_t delay_ms;   /* start of the delay that this shard's PINGs wait for; 0: none */
+    bool is_delay_over; /* while commands are offered again: that delay has ended */
 };
 
 /* Bracket each run of a script. They write a shared cache line only if it was slow. */

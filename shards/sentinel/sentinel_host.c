@@ -10,16 +10,19 @@
 #include "core/os/whole_file.h"
 #include "net/outbound.h"
 #include "shards/acl/acl_update.h"
+#include "shards/health/health.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/runtime/background_io.h"
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 #include "shards/sentinel/script_process.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { SIMULATED_CRASH_STATUS = 99 };
+enum { SIMULATED_CRASH_STATUS = 99, PROBE_PERIOD_MS = 1000 };
 
 _Static_assert(SENTINEL_IP_SIZE >= INET6_ADDRSTRLEN, "room for outbound_local_ip");
 
@@ -29,6 +32,12 @@ struct sentinel_host {
     struct outbound_set links;
     struct resolver resolver;
     struct buf file; /* the configuration file as last written, in case it is deleted */
+
+    /* Finds a read-only file system before a vote has to be saved. */
+    struct background_io probe;
+    int64_t probed_ms;
+    bool is_probing;
+    bool is_read_only; /* the worker's while is_probing */
 };
 
 /* Unlike the event loop's clock, CLOCK_BOOTTIME advances while the machine is suspended. */
@@ -93,11 +102,12 @@ static bool env_save(void *ctx) {
     bool is_read = whole_file_read(path, &old), is_saved = false;
     if (is_read || errno == ENOENT) {
         render_file(host, buf_bytes(is_read ? &old : &host->file));
-        is_saved = whole_file_replace(path, buf_bytes(&host->file));
+        is_saved = whole_file_save_state(path, buf_bytes(&host->file));
     }
     if (!is_saved)
         logger_log(&host->server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. This sentinel does not vote until it can.", path, strerror(errno));
+    health_set(host->server, HEALTH_CONFIG_ERROR, !is_saved);
     buf_deinit(&old);
     return is_saved;
 }
@@ -202,14 +212,41 @@ void sentinel_host_stop(struct shard *shard) {
     struct sentinel_host *host = shard->server->sentinel;
     shard->server->sentinel = NULL;
     sentinel_free(host->sentinel);
-    while (!link_is_empty(&host->links.all) || host->resolver.pending)
+    while (!link_is_empty(&host->links.all) || host->resolver.pending || host->is_probing)
         shard->server->hooks->run_loop_once(shard, true);
     resolver_deinit(&host->resolver);
     buf_deinit(&host->file);
     mem_free(host);
 }
 
+/* access(2) would miss an ext4 that has stopped writing after an error. */
+static void probe_work(struct background_io *op) {
+    struct sentinel_host *host = CONTAINER_OF(op, struct sentinel_host, probe);
+    int fd = open(host->server->config->config_file, O_WRONLY | O_NONBLOCK | O_CLOEXEC);
+    host->is_read_only = fd < 0 && (errno == EROFS || errno == EIO);
+    if (fd >= 0)
+        close(fd);
+}
+
+static void probe_done(struct shard *shard, struct background_io *op) {
+    struct sentinel_host *host = CONTAINER_OF(op, struct sentinel_host, probe);
+    host->is_probing = false;
+    if (host->is_read_only && shard->server->sentinel != NULL)
+        sentinel_request_save(host->sentinel);
+}
+
+static void probe_if_due(struct sentinel_host *host) {
+    int64_t now_ms = env_now_ms(host);
+    if (host->is_probing || now_ms - host->probed_ms < PROBE_PERIOD_MS)
+        return;
+    host->is_probing = true;
+    host->probed_ms = now_ms;
+    host->probe = (struct background_io){.work = probe_work, .done = probe_done};
+    background_io_submit(host->server->shards[0], &host->probe);
+}
+
 int64_t sentinel_host_tick(struct sentinel_host *host) {
+    probe_if_due(host);
     int64_t delay_ms = sentinel_tick(host->sentinel);
     outbound_flush(&host->links);
     return delay_ms * NS_PER_MS;

@@ -30,6 +30,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_budget.h"
 #include "shards/gossip/gossip_host.h"
+#include "shards/health/health.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/metrics/metrics_http.h"
@@ -91,6 +92,7 @@ struct server_block {
     struct aof_shared aof;
     struct disk_stall aof_stall;
     struct disk_stall rdb_stall;
+    struct health_shared health;
     struct rdb_save save;
     struct snapshot_budget snapshot_budget;
     struct aof_rewrite rewrite;
@@ -122,6 +124,7 @@ static struct server *server_alloc(void) {
     server->aof = &block->aof;
     server->aof_stall = &block->aof_stall;
     server->rdb_stall = &block->rdb_stall;
+    server->health = &block->health;
     server->save = &block->save;
     server->snapshot_budget = &block->snapshot_budget;
     server->rewrite = &block->rewrite;

@@ -238,11 +238,16 @@ def test_one_vote_per_epoch_even_across_a_crash(site):
 
 def test_no_vote_while_the_file_cannot_be_written(site):
     sentinel = site.add_sentinel()
+    assert sentinel("SENTINEL", "SET", "m", "quorum", 1) == "OK"
     sentinel.file.parent.rename(sentinel.data_dir / "away")
+    sentinel.file.parent.touch()  # a missing directory would be created
     assert vote(sentinel, 1, A) == [b"*", 0]
     assert sentinel("SENTINEL", "FLUSHCONFIG").startswith("ERR Failed to save")
-    sentinel.file.parent.mkdir()
+    assert (sentinel("PING").code, sentinel("SENTINEL", "CKQUORUM", "m").code) == ("MISCONF", "NOQUORUM")
+    assert sentinel.info()["health_status"] == "config-error"
+    sentinel.file.parent.unlink()
     assert vote(sentinel, 1, B) == [B, 1]
+    assert sentinel("PING") == "PONG" and sentinel("SENTINEL", "CKQUORUM", "m").startswith("OK 1 usable")
     assert f"port {sentinel.port}\n" in sentinel.file.read_text()
 
 

@@ -1,0 +1,128 @@
+/* health.c: collects the reasons from atomics, so that the answer does not depend on a shard that may be stuck. */
+#include "shards/health/health.h"
+
+#include "cluster/replication/repl_log.h"
+#include "core/base/buf.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/disk_stall.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/durability/write_check.h"
+#include "shards/runtime/server.h"
+
+static const struct health rows[HEALTH_REASON_COUNT] = {
+    [HEALTH_OK] = {.status = "ok"},
+#define HEALTH(id, name, bits, words) [HEALTH_##id] = {.status = name, .text = words, .effects = bits},
+#include "shards/health/health.def"
+#undef HEALTH
+};
+
+static unsigned bit(enum health_reason reason, bool is_set) {
+    return (unsigned)is_set << reason;
+}
+
+/* 0 is no time. */
+static int64_t earlier(int64_t a_ms, int64_t b_ms) {
+    return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
+}
+
+static int64_t script_since_ms(const struct server *server) {
+    int64_t since_ms = 0;
+    for (unsigned i = 0; atomic_load(&server->health->script_count) != 0 && i < server->shard_count; i++)
+        since_ms = earlier(since_ms, atomic_load(&server->health->script_since_ms[i]));
+    return since_ms;
+}
+
+static int64_t age_ms(int64_t since_ms) {
+    return since_ms ? disk_stall_now_ms() - since_ms : 0;
+}
+
+static int64_t disk_since_ms(const struct server *server) {
+    int64_t since_ms = atomic_load(&server->aof_stall->awaited_since_ms);
+    return age_ms(since_ms) >= HEALTH_DELAY_MS ? since_ms : 0;
+}
+
+int64_t health_delay_since_ms(const struct server *server) {
+    return earlier(script_since_ms(server), disk_since_ms(server));
+}
+
+struct health health_check(const struct server *server) {
+    bool has_aof_error = atomic_load(&server->aof->fault) != ERR_OK;
+    unsigned ignored = atomic_load(&server->health->ignored);
+    int64_t disk_ms = age_ms(disk_since_ms(server)), script_ms = age_ms(script_since_ms(server));
+    unsigned reasons = atomic_load(&server->health->reported) |
+                       bit(HEALTH_SHUTTING_DOWN, atomic_load(&server->is_stopping)) |
+                       bit(HEALTH_LOADING, atomic_load(&server->is_loading)) |
+                       bit(HEALTH_REPLICA_AOF_ERROR, has_aof_error && atomic_load(&server->is_replica)) |
+                       bit(HEALTH_AOF_ERROR, disk_stall_is_active(server->aof_stall)) |
+                       bit(HEALTH_SNAPSHOT_ERROR, atomic_load(&server->save->is_failing) ||
+                                                      disk_stall_is_active(server->rdb_stall)) |
+                       bit(HEALTH_DISK_STUCK, disk_ms >= HEALTH_STUCK_MS) |
+                       bit(HEALTH_SCRIPT_STUCK, script_ms >= HEALTH_STUCK_MS);
+    /* An error refuses writes until the AOF is closed, which is later than `appendonly no`. */
+    reasons = (reasons & ~ignored) | bit(HEALTH_AOF_ERROR, has_aof_error);
+    struct health health = rows[reasons ? __builtin_ctz(reasons) : HEALTH_OK];
+    for (; reasons != 0; reasons &= reasons - 1)
+        health.effects |= rows[__builtin_ctz(reasons)].effects;
+    if (health.effects & HEALTH_HANGS)
+        health.stuck_ms = disk_ms > script_ms ? disk_ms : script_ms;
+    return health;
+}
+
+void health_configure(struct server *server, const struct config *config) {
+    atomic_store(&server->health->ignored,
+                 bit(HEALTH_REPLICA_AOF_ERROR, config->replica_ignore_disk_write_errors) |
+                     bit(HEALTH_AOF_ERROR, !config->appendonly) |
+                     bit(HEALTH_SNAPSHOT_ERROR, !write_check_needs_snapshots(config)) |
+                     bit(HEALTH_LINK_DOWN, config->replica_serve_stale_data));
+}
+
+void health_set(struct server *server, enum health_reason reason, bool is_present) {
+    atomic_uint *reported = &server->health->reported;
+    unsigned mask = bit(reason, true);
+    if (LIKELY((atomic_load(reported) & mask) == bit(reason, is_present)))
+        return;
+    if (is_present)
+        atomic_fetch_or(reported, mask);
+    else
+        atomic_fetch_and(reported, ~mask);
+}
+
+void health_note_script(struct shard *shard, int64_t elapsed_ms) {
+    struct health_shared *shared = shard->server->health;
+    if (elapsed_ms < HEALTH_DELAY_MS || atomic_load(&shared->script_since_ms[shard->index]) != 0)
+        return;
+    atomic_store(&shared->script_since_ms[shard->index], disk_stall_now_ms() - elapsed_ms);
+    atomic_fetch_add(&shared->script_count, 1);
+    shared->is_pausing_writes[shard->index] = shard->repl_log->is_on;
+    if (shard->repl_log->is_on)
+        atomic_fetch_add(&shard->server->aof->full_count, 1);
+}
+
+void health_end_script(struct shard *shard) {
+    struct health_shared *shared = shard->server->health;
+    if (LIKELY(atomic_load(&shared->script_since_ms[shard->index]) == 0))
+        return;
+    atomic_store(&shared->script_since_ms[shard->index], 0);
+    atomic_fetch_sub(&shared->script_count, 1);
+    if (shared->is_pausing_writes[shard->index])
+        atomic_fetch_sub(&shard->server->aof->full_count, 1);
+}
+
+void health_set_replaced(struct server *server, bool is_replaced) {
+    atomic_store(&server->health->is_replaced, is_replaced);
+}
+
+bool health_is_replaced(const struct server *server) {
+    return atomic_load(&server->health->is_replaced) && !atomic_load(&server->is_replica);
+}
+
+/* The texts of disk errors are those that writes get. */
+bool health_admit_ping(struct shard *shard, struct buf *error) {
+    struct health health = health_check(shard->server);
+    if (LIKELY(!(health.effects & HEALTH_FAILS)))
+        return true;
+    if (shard->server->sentinel == NULL)
+        return write_check_disk(shard, CMD_WRITE, error);
+    buf_printf(error, "MISCONF %s", health.text);
+    return false;
+}

@@ -1,0 +1,82 @@
+/* health.h: the one definition of "able to serve" (ADR 140). Every signal that a failover or a probe acts on derives
+ * from health_check.
+ *
+ * A *delay* is one script, or one file operation that writes wait for, that has run for HEALTH_DELAY_MS. PING waits
+ * for it, as it would in Redis. After HEALTH_STUCK_MS it is a reason. Load and long commands are neither.
+ *
+ * Invariant: each field publishes no other data and is written only when a reason or a delay begins or ends, so any
+ * thread may read it often. Functions run on any thread and never wait, unless stated otherwise. */
+#pragma once
+
+#include "core/base/shard_set.h"
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct buf;
+struct config;
+struct server;
+struct shard;
+
+enum { HEALTH_DELAY_MS = 100, HEALTH_STUCK_MS = 1000 };
+
+enum health_effect {
+    HEALTH_FAILS = 1,        /* PING gets MISCONF */
+    HEALTH_HANGS = 2,        /* one delay has lasted for stuck_ms */
+    HEALTH_STOPS_STREAM = 4, /* a replica does not apply its primary's writes */
+};
+
+enum health_reason {
+    HEALTH_OK,
+#define HEALTH(id, status, effects, text) HEALTH_##id,
+#include "shards/health/health.def"
+#undef HEALTH
+    HEALTH_REASON_COUNT,
+};
+
+struct health {
+    const char *status, *text; /* of the first reason; static. "ok" and NULL if there is none */
+    unsigned effects;          /* of all reasons. With any, another node is preferred as the primary */
+    int64_t stuck_ms;          /* with HEALTH_HANGS: the age of the oldest delay; else 0 */
+};
+
+/* server->health. All zeros is the initial state. */
+struct health_shared {
+    atomic_uint reported;     /* a bit for each reason given to health_set */
+    atomic_uint ignored;      /* a bit for each reason that the configuration rules out */
+    atomic_bool is_replaced;  /* see health_set_replaced */
+    atomic_uint script_count; /* of nonzero script_since_ms */
+    _Atomic int64_t
+        script_since_ms[SHARDS_MAX];    /* monotonic start of a shard's delay; its baton holder writes */
+    bool is_pausing_writes[SHARDS_MAX]; /* that delay does; only for that baton holder */
+};
+
+struct health health_check(const struct server *server);
+
+/* ---- inputs ---- */
+
+/* Copies the directives that decide which reasons apply. */
+void health_configure(struct server *server, const struct config *config);
+
+/* Begins or ends a reason that only its owner can see, such as DIVERGED. */
+void health_set(struct server *server, enum health_reason reason, bool is_present);
+
+/* Call while a script runs, and when one that has made this call ends. The caller holds the shard's baton. A delay
+ * holds back the replication stream, so writes on all shards then wait: a failover would lose them. */
+void health_note_script(struct shard *shard, int64_t elapsed_ms);
+void health_end_script(struct shard *shard);
+
+/* The cluster has given this node the role of a replica, or not. The shards learn that only after a stuck script. */
+void health_set_replaced(struct server *server, bool is_replaced);
+
+/* ---- commands ---- */
+
+/* True if the shards still act as a primary although the cluster has replaced it, so that all keys may be stale. */
+bool health_is_replaced(const struct server *server);
+
+/* Returns false, and appends the error line without CR LF, if PING must fail. The caller holds the shard's baton. */
+bool health_admit_ping(struct shard *shard, struct buf *error);
+
+/* The monotonic start of the oldest delay, which identifies it; 0 if there is none. */
+int64_t health_delay_since_ms(const struct server *server);

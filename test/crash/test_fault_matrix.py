@@ -1,0 +1,87 @@
+"""A full, read-only, hung or deleted disk, or a stuck script, on a primary, a replica or two voters, under Sentinel and in a
+cluster (support/fault_matrix.py; needs root).
+
+As with Redis 8.8, a primary that cannot serve is replaced, a replica that has stopped is passed over, and voters with full or
+deleted disks still elect. docs/guides/HIGH_AVAILABILITY.md lists the differences. The cells mostly wait, so several run at once.
+"""
+
+import dataclasses
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from support.fault_matrix import CELLS, Cell, NoVolume, ask, info, site_of
+from support.server import NEWER_PEERS, REDIS
+from support.wait import wait_until
+
+STOCK = (NEWER_PEERS or [REDIS])[0]
+KEY_CELLS = [Cell("sentinel", "primary", "full"), Cell("cluster", "primary", "script"), Cell("sentinel", "replica", "full")]
+ALL_CELLS = CELLS + [dataclasses.replace(cell, shards=shards) for cell in KEY_CELLS for shards in (1, 16)]
+ALL_CELLS += [dataclasses.replace(cell, others=STOCK) for cell in KEY_CELLS[1:] * bool(NEWER_PEERS)]
+CONCURRENCY = 5
+FAILOVER_SECONDS_MAX = 90
+
+
+def check_primary(site):
+    if site.cell.fault in ("full", "read-only"):
+        wait_until(lambda: info(site.primary)["health_status"] == "aof-error")
+        assert ask(site.primary.port, "PING").code == "MISCONF"
+
+
+def check_replica(site):
+    victim = site.victims[0]
+    if site.cell.fault == "deleted":
+        return
+    wait_until(lambda: int(re.search(rf"port={victim.port},.*lag=(\d+)", ask(site.primary.port, "INFO", "replication").decode())[1]) >= 2)
+    if site.cell.fault in ("full", "read-only"):
+        found = info(victim)
+        assert [found[name] for name in ("health_status", "master_link_status", "slave_priority")] == ["replica-aof-error", "down", "0"]
+
+
+def check_voters(site):
+    if (site.cell.mode, site.cell.fault) == ("sentinel", "read-only"):
+        wait_until(lambda: all(info(victim)["health_status"] == "config-error" for victim in site.victims))
+        site.detect_quickly(site.voters[-1])
+        wait_until(lambda: all(voter("SENTINEL", "CKQUORUM", "m").startswith("NOQUORUM 1 usable") for voter in site.voters))
+
+
+def run(cell):
+    with site_of(cell) as site:
+        site.inject()
+        {"primary": check_primary, "replica": check_replica, "voters": check_voters}[cell.victim](site)
+        site.finish()
+        if (cell.victim, cell.fault) == ("voters", "read-only"):  # a vote must be durable
+            wait_until(lambda: cell.mode == "sentinel" or not any(victim.is_alive() for victim in site.victims))
+            return
+        if (cell.victim, cell.fault) == ("voters", "hung"):  # as in Redis, a voter waits for its disk
+            wait_until(lambda: any(info(victim, timeout=1).get("health_status") != "ok" for victim in site.victims))
+            for volume in site.volumes:
+                volume.thaw()
+        if (cell.victim, cell.fault) == ("primary", "deleted"):
+            count = len(site.acknowledged())
+            wait_until(lambda: len(site.acknowledged()) > count + 100 and site.is_writable())
+        else:
+            wait_until(site.has_failed_over, FAILOVER_SECONDS_MAX)
+        if cell.victim == "replica" and cell.fault != "deleted":
+            assert site.victims[0].port not in {port for writer in site.writers for _, port, _ in writer.acks}
+        assert not site.lost() & site.replicated
+        assert not any(server.error_reports() for server in site.servers)
+
+
+@pytest.fixture(scope="module")
+def runs(request):
+    """Starts the cells of all selected tests."""
+    cells = [item.callspec.params["cell"] for item in request.session.items if item.module is request.module]
+    threads = ThreadPoolExecutor(CONCURRENCY)
+    yield {cell: threads.submit(run, cell) for cell in cells}
+    threads.shutdown(cancel_futures=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cell", ALL_CELLS, ids=str)
+def test_cell(runs, cell):
+    try:
+        runs[cell].result()
+    except NoVolume as error:
+        pytest.skip(f"cannot mount a volume: {error}")

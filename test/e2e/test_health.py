@@ -1,0 +1,198 @@
+"""Every health signal follows the ability to serve (ADR 140, ADR 141). test/crash/test_fault_matrix.py has the failovers on real disks."""
+
+import re
+import subprocess
+
+import pytest
+
+from support.cluster import create_cluster
+from support.failpoints import failpoint_program
+from support.metrics import get, scrape, start_with_metrics
+from support.placement import client_on, keys_of
+from support.resp import info_dict
+from support.sentinel import Deployment, Node
+from support.wait import wait_for_info, wait_until
+
+FAILPOINTS = {"appendonly": "yes", "enable-debug-command": "yes"}
+LOOP = "while true do end"
+KEY = "bar"  # in slot 5061, which the first of three primaries owns
+
+
+def fail_aof(call, action="enospc"):
+    assert call("DEBUG", "FAILPOINT", "aof_write", action) == "OK"
+
+
+def follow(new_server, primary, **options):
+    replica = new_server(**options)
+    assert replica.client()("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_for_info(replica.client(), "replication", "master_link_status", "up")
+    return replica
+
+
+def test_probes_name_the_reason(new_server):
+    server = start_with_metrics(new_server, FAILPOINTS, program=failpoint_program(), shards=4)
+    client = server.client()
+    assert info_dict(client("INFO"))["health_status"] == "ok"
+    fail_aof(client)
+    assert client("SET", "a", 1).code == "MISCONF"
+    assert info_dict(client("INFO"))["health_status"] == "aof-error"
+    wait_until(lambda: get(server, "/readyz") == (503, "the AOF cannot be written\n"))
+    assert scrape(server)['basalt_health_info{status="aof-error"}'] == 1
+    fail_aof(client, "off")
+    wait_until(lambda: get(server, "/readyz")[0] == 200)
+
+
+@pytest.mark.parametrize("shard_count", [4, 16])
+def test_ping_and_replicated_writes_wait_for_a_script_on_another_shard(new_server, shard_count):
+    """As in Redis 8.8, so that sentinels count from the script's start and a failover loses no later write."""
+    server = new_server(shards=shard_count, args={"busy-reply-threshold": 600000, "visiting": "no", "move-clients": "no"})
+    follow(new_server, server)
+    runner, probe, writer, reader = [client_on(server, shard) for shard in (1, 2, 2, 2)]
+    (key,) = keys_of(2, shard_count)
+    runner.send("EVAL", LOOP, 1, *keys_of(1, shard_count))
+    for client, command in ((probe, ["PING"]), (writer, ["INCR", key])):
+        wait_until(lambda: client.send(*command) or client.is_silent(0.5) or not client.reply())
+    assert reader("EXISTS", key) in (0, 1)
+    server.kill()
+
+
+def start_slow_write(new_server, action):
+    """Returns the server and a client of each of its shards, once a write under `always` is stuck."""
+    args = {"appendfsync": "always", "busy-reply-threshold": 600000, "visiting": "no", "move-clients": "no", "disk-stall-timeout": 0}
+    server = new_server(program=failpoint_program(), shards=4, args=FAILPOINTS | args)
+    admin, writer, *_ = clients = [client_on(server, shard) for shard in range(4)]
+    assert writer("SET", *keys_of(1, 4), 0) == "OK" and writer("WAITAOF", 1, 0, 0) == [1, 0]
+    assert admin("DEBUG", "FAILPOINT", "aof_fsync", action) == "OK"
+    writer.send("SET", *keys_of(1, 4), 1)
+    wait_until(lambda: info_dict(admin("INFO", "server"))["health_status"] == "disk-stuck" or not writer.is_silent(0.01))
+    return server, clients
+
+
+def test_ping_waits_for_the_disk_under_always(new_server):
+    """As in Redis 8.8, whose only thread waits for the fsync."""
+    _, (admin, writer, probe, _) = start_slow_write(new_server, "hang")
+    probe.send("PING")
+    assert probe.is_silent(0.3)
+    assert admin("DEBUG", "FAILPOINT", "aof_fsync", "off") == writer.reply() == "OK" and probe.reply() == "PONG"
+
+
+def test_ping_does_not_wait_for_a_script_that_starts_meanwhile(new_server):
+    """Redis 8.8 also answers between two slow operations. Those that overlap on several shards are only load."""
+    server, (_, _, probe, runner) = start_slow_write(new_server, "delay=2000")
+    probe.send("PING")
+    probe.is_silent(0.3)
+    runner.send("EVAL_RO", LOOP, 1, *keys_of(3, 4))
+    assert probe.reply() == "PONG"
+    server.kill()
+
+
+def test_a_stopped_replica_is_out_of_service_until_its_disk_recovers(new_server):
+    """Redis 8.8 exits instead."""
+    primary = new_server(args={"min-replicas-max-lag": 1})
+    replica = follow(new_server, primary, program=failpoint_program(), shards=4, args=FAILPOINTS | {"replica-serve-stale-data": "no"}).client()
+    client = primary.client()
+    wait_for_info(replica, "persistence", "aof_rewrite_in_progress", 0)
+    fail_aof(replica)
+    wait_until(lambda: client("INCR", "a") and info_dict(replica("INFO"))["master_link_status"] == "down")
+    assert info_dict(replica("INFO"))["slave_priority"] == "0" and replica("GET", "a").code == "MASTERDOWN"
+    count = client("INCR", "a")
+    assert client("CONFIG", "SET", "min-replicas-to-write", 1) == "OK"
+    wait_until(lambda: int(re.search(rb"lag=(\d+)", client("INFO"))[1]) >= 2 and str(client("SET", "b", 1)).startswith("NOREPLICAS"))
+    fail_aof(replica, "off")
+    wait_until(lambda: replica("GET", "a") == b"%d" % count and client("SET", "b", 1) == "OK")
+    wait_for_info(replica, "replication", "slave_priority", 100)
+    assert info_dict(client("INFO"))["sync_full"] == "1"
+
+
+# ---- cluster ----
+
+def cluster_with(new_server, replicas, **options):
+    nodes = create_cluster(new_server, [failpoint_program(), None, None], [failpoint_program()] * replicas, **options)
+    assert nodes[0]("SET", KEY, 1) == "OK" and nodes[0]("WAIT", min(replicas, 1), 0) == min(replicas, 1)
+    return nodes
+
+
+def set_timeout(nodes, ms):
+    for node in nodes:
+        assert node("CONFIG", "SET", "cluster-node-timeout", ms) == "OK"
+
+
+def wait_for_heartbeats(node, count):
+    """Lets time pass on the bus; each peer answers a heartbeat every 100 ms."""
+    before = int(node.info("cluster_stats_messages_pong_received"))
+    wait_until(lambda: int(node.info("cluster_stats_messages_pong_received")) >= before + count)
+
+
+@pytest.mark.parametrize("replicas", [0, 1])
+def test_a_primary_without_a_fit_replica_keeps_serving_reads(new_server, replicas):
+    """As in Redis 8.8. Announcing its failure would take the whole cluster down."""
+    primary, other, _, *rest = cluster_with(new_server, replicas, args={"appendonly": "yes"})
+    for replica in rest:
+        fail_aof(replica)
+        wait_until(lambda: primary("INCR", KEY) and info_dict(replica("INFO"))["health_status"] == "replica-aof-error")
+    fail_aof(primary)
+    assert primary("INCR", KEY).code == "MISCONF"
+    wait_for_heartbeats(other, 10)
+    set_timeout([primary], 500)
+    wait_for_heartbeats(other, 30)
+    assert "asking the replicas" not in primary.server.log() and other.info("cluster_state") == "ok"
+    wait_until(lambda: isinstance(primary("GET", KEY), bytes))
+
+
+def test_a_long_command_causes_no_failover(new_server):
+    primary, other, _, _ = cluster_with(new_server, 1)
+    set_timeout([primary], 500)
+    assert primary("DEBUG", "SLEEP", 1.5) == "OK"
+    assert "asking the replicas" not in primary.server.log() and other.info("cluster_state") == "ok"
+
+
+def test_a_stopped_replica_is_elected_only_when_it_applies_again(new_server):
+    """Redis 8.8 exits instead."""
+    primary, *others, replica = cluster_with(new_server, 1, args={"appendonly": "yes"})
+    fail_aof(replica)
+    wait_until(lambda: primary("INCR", KEY) and info_dict(replica("INFO"))["health_status"] == "replica-aof-error")
+    count = primary("INCR", KEY)
+    wait_until(lambda: int((found := info_dict(replica("INFO")))["slave_read_repl_offset"]) == int(info_dict(primary("INFO"))["master_repl_offset"])
+               and found["slave_repl_offset"] != found["slave_read_repl_offset"])
+    primary.server.kill()
+    set_timeout(others, 1000)
+    wait_until(lambda: "has stopped applying" in replica.server.log())
+    fail_aof(replica, "off")
+    wait_until(lambda: replica("GET", KEY) == b"%d" % count, seconds=90)
+
+
+@pytest.mark.parametrize("slot_owner", ["{b}", "{bar}"])  # on shards 0 and 1
+def test_a_replaced_primary_serves_no_stale_keys_beside_its_stuck_script(new_server, slot_owner):
+    primary, _, _, replica = cluster_with(new_server, 1, args={"busy-reply-threshold": 100})
+    reader = primary.server.client()
+    set_timeout([primary], 1000)
+    primary.client.send("EVAL", LOOP, 1, slot_owner)
+    wait_until(replica.is_primary, seconds=90)
+    wait_until(lambda: all(str(reader("GET", key)).startswith(("BUSY", "MOVED")) for key in ("b", "bar")))
+    primary.server.kill()
+
+
+# ---- sentinels ----
+
+@pytest.fixture
+def site():
+    deployment = Deployment()
+    yield deployment
+    deployment.stop()
+
+
+def test_a_sentinel_on_a_mounted_file_fails_over(site):
+    """As Redis 8.8 does with `docker run -v ./sentinel.conf:/etc/sentinel.conf`."""
+    if subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("mounting needs root")
+    old, replica = site.add_data(), site.add_data()
+    node = Node([f"sentinel monitor m 127.0.0.1 {old.port} 1", "sentinel failover-timeout m 3000"], flags=["--sentinel"])
+    node.command = lambda: ["unshare", "-m", "sh", "-c", 'mount --bind "$2" "$2" && exec "$@"', "sh", *Node.command(node)]
+    site.sentinels.append(node)
+    inode = node.file.stat().st_ino
+    node.start()
+    site.wait_for_discovery()
+    old.kill()
+    site.detect_quickly()
+    site.wait_for_primary(replica)
+    assert node.file.stat().st_ino == inode and f"monitor m 127.0.0.1 {replica.port} 1" in node.file.read_text()
