@@ -62,10 +62,17 @@ static bool listener_address(const char *text, int port, struct sockaddr_storage
     return false;
 }
 
-bool listener_is_address(const char *address) {
+const char *listener_check_address(const char *address) {
     struct sockaddr_storage where;
     socklen_t len;
-    return listener_address(address, 0, &where, &len);
+    if (!listener_address(address, 0, &where, &len))
+        return "is not an IP address";
+    int fd = socket(where.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    bool is_missing = (fd < 0 || bind(fd, (struct sockaddr *)&where, len) != 0) &&
+                      (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT);
+    if (fd >= 0)
+        close(fd);
+    return is_missing && address[0] != '-' ? "is not an address of this host" : NULL;
 }
 
 /* Deletes the socket file unless a process accepts connections on it. */

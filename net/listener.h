@@ -22,8 +22,9 @@ struct listener {
 enum err listener_open_tcp(struct listener *listener, const char *address, int port, int backlog, char *why,
                            size_t why_size) ATTR_MUST_USE;
 
-/* True if listener_open_tcp understands the address, whether or not this host has it. */
-bool listener_is_address(const char *address);
+/* Returns NULL if listener_open_tcp could use the address or would skip it; else the reason, to follow the address in a
+ * message. Takes no port. */
+const char *listener_check_address(const char *address);
 
 /* Sets SO_MARK, which accepted sockets inherit, unless `mark` is 0. On failure closes the listener and writes `why`. */
 enum err listener_mark(struct listener *listener, uint32_t mark, char *why, size_t why_size) ATTR_MUST_USE;

@@ -15,6 +15,7 @@
 #include "core/base/page_heap.h"
 
 #include <string.h>
+#include <sys/resource.h>
 
 enum {
     SLAB_PAGES_MIN = 3,
@@ -37,6 +38,13 @@ struct heap {
     _Alignas(CACHE_LINE_BYTES) struct heap_class classes[SIZE_CLASS_COUNT];
     _Alignas(CACHE_LINE_BYTES) _Atomic(void *) remote_frees;
 };
+
+uint64_t heap_address_limit_bytes(void) {
+    struct rlimit all, writable;
+    if (getrlimit(RLIMIT_AS, &all) != 0 || getrlimit(RLIMIT_DATA, &writable) != 0)
+        return UINT64_MAX;
+    return all.rlim_cur < writable.rlim_cur ? all.rlim_cur : writable.rlim_cur;
+}
 
 struct heap *heap_new(void) {
     struct heap *heap = mem_zalloc_aligned(sizeof *heap, CACHE_LINE_BYTES);

@@ -20,6 +20,10 @@ struct heap_stats {
     size_t reclaimable; /* active pages that moving blocks could free */
 };
 
+/* The lower of the process's limits on address space and on writable mappings (ulimit -v and -d), or UINT64_MAX. Both
+ * count memory that is only reserved. Any thread. */
+uint64_t heap_address_limit_bytes(void);
+
 /* Creates an empty heap. */
 struct heap *heap_new(void);
 

@@ -1,4 +1,5 @@
-/* mem.c: implements mem.h with the current heap (heap.h) or, without one, mimalloc. No other file includes mimalloc.
+/* mem.c: implements mem.h with the current heap (heap.h) or, without one, malloc, which mimalloc's library replaces.
+ * No other file includes mimalloc.
  *
  * Sanitizer builds replace mimalloc by the libc allocator. TSan builds keep the heaps, and so check who uses them. ASan
  * builds bypass them, so that every block has red zones, a quarantine and a leak report; there, defragmentation moves
@@ -10,6 +11,8 @@
 #include "core/base/heap.h"
 #include "core/base/page_heap.h"
 
+#include <dlfcn.h>
+#include <inttypes.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -111,18 +114,66 @@ static bool mem_should_abort(void) {
 #endif
 
 ATTR_NORETURN ATTR_COLD static void mem_exhausted(size_t bytes) {
-    fprintf(stderr, "basalt: out of memory allocating %zu bytes; lower maxmemory or add memory\n", bytes);
+    uint64_t limit = heap_address_limit_bytes();
+    if (limit == UINT64_MAX)
+        fprintf(stderr, "basalt: out of memory allocating %zu bytes; lower maxmemory or add memory\n", bytes);
+    else
+        fprintf(stderr,
+                "basalt: out of memory allocating %zu bytes; the address space is limited to %" PRIu64
+                " MiB: raise ulimit -v and -d (LimitAS, LimitDATA), or lower shards or maxmemory\n",
+                bytes, limit >> 20);
     abort();
+}
+
+/* Callers rely on a copy having the mem_usable of its original, which glibc's malloc does not guarantee. If it stands
+ * in for mimalloc (core/os/address_space.c), each block therefore records its size in its last word. */
+
+static bool mem_is_replaced; /* constant once main runs */
+
+#if !MEM_LIBC
+__attribute__((constructor(101))) static void mem_find_allocator(void) {
+    Dl_info in_use, own;
+    mem_is_replaced = dladdr(dlsym(RTLD_DEFAULT, "malloc"), &in_use) &&
+                      dladdr(dlsym(RTLD_DEFAULT, "mi_malloc"), &own) && in_use.dli_fbase != own.dli_fbase;
+}
+#endif
+
+/* What to request from malloc. */
+static size_t mem_padded(size_t bytes) {
+    if (UNLIKELY(mem_is_replaced) && bytes <= PTRDIFF_MAX)
+        return mem_good_size(bytes) + sizeof bytes;
+    return bytes ? bytes : 1;
+}
+
+static void *mem_record_size(void *block, size_t bytes) {
+    if (UNLIKELY(mem_is_replaced) && block) {
+        bytes = mem_good_size(bytes);
+        memcpy((char *)block + malloc_usable_size(block) - sizeof bytes, &bytes, sizeof bytes);
+    }
+    return block;
+}
+
+/* This and the next are not inlined, so that the paths for heaps save no registers for them. */
+ATTR_NOINLINE static void *mem_malloc(size_t bytes) {
+    return mem_record_size(malloc(mem_padded(bytes)), bytes);
+}
+
+ATTR_NOINLINE static size_t mem_malloc_usable(const void *block) {
+    /* glibc's parameter is not const, but the block is only read. */
+    union {
+        const void *in;
+        void *out;
+    } pun = {.in = block};
+    size_t bytes = malloc_usable_size(pun.out);
+    if (UNLIKELY(mem_is_replaced) && block)
+        memcpy(&bytes, (const char *)block + bytes - sizeof bytes, sizeof bytes);
+    return bytes;
 }
 
 static void *mem_raw_alloc(size_t bytes) {
     if (mem_has_heap())
         return heap_alloc(mem_heap, mem_good_size(bytes));
-#if MEM_LIBC
-    return malloc(bytes ? bytes : 1);
-#else
-    return mi_malloc(bytes);
-#endif
+    return mem_malloc(bytes);
 }
 
 static void *mem_heap_realloc(void *block, size_t bytes) {
@@ -146,11 +197,7 @@ static void *mem_raw_realloc(void *block, size_t bytes) {
         return mem_raw_alloc(bytes);
     if (mem_is_in_heap(block))
         return mem_heap_realloc(block, bytes);
-#if MEM_LIBC
-    return realloc(block, bytes ? bytes : 1);
-#else
-    return mi_realloc(block, bytes);
-#endif
+    return mem_record_size(realloc(block, mem_padded(bytes)), bytes);
 }
 
 void *mem_alloc(size_t bytes) {
@@ -172,11 +219,7 @@ void *mem_alloc_tight(size_t bytes) {
 void *mem_zalloc(size_t bytes) {
     if (mem_has_heap())
         return memset(mem_alloc(bytes), 0, bytes);
-#if MEM_LIBC
-    void *block = mem_should_abort() ? NULL : calloc(1, bytes ? bytes : 1);
-#else
-    void *block = mem_should_abort() ? NULL : mi_zalloc(bytes);
-#endif
+    void *block = mem_should_abort() ? NULL : mem_record_size(calloc(1, mem_padded(bytes)), bytes);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return block;
@@ -190,13 +233,11 @@ void *mem_realloc(void *block, size_t bytes) {
 }
 
 void *mem_try_alloc_aligned(size_t bytes, size_t alignment) {
-#if MEM_LIBC
-    void *block = NULL;
-    return posix_memalign(&block, alignment, bytes) == 0 ? block : NULL;
-#else
+#if !MEM_LIBC
     mi_collect(false); /* unmaps this thread's regions that other threads have freed */
-    return mi_malloc_aligned(bytes, alignment);
 #endif
+    void *block = NULL;
+    return posix_memalign(&block, alignment, mem_padded(bytes)) == 0 ? mem_record_size(block, bytes) : NULL;
 }
 
 void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
@@ -222,26 +263,13 @@ void mem_free(void *block) {
         heap_free(mem_heap, block);
         return;
     }
-#if MEM_LIBC
     free(block);
-#else
-    mi_free(block);
-#endif
 }
 
 size_t mem_usable(const void *block) {
     if (mem_is_in_heap(block))
         return page_heap_span_of(block)->block_bytes;
-#if MEM_LIBC
-    /* glibc's parameter is not const, but the block is only read. */
-    union {
-        const void *in;
-        void *out;
-    } pun = {.in = block};
-    return malloc_usable_size(pun.out);
-#else
-    return mi_usable_size(block);
-#endif
+    return mem_malloc_usable(block);
 }
 
 bool mem_is_foreign(const void *block) {
@@ -283,17 +311,17 @@ void *mem_defrag(struct mem_defrag *defrag, void *block) {
 void mem_purge(void) {
     if (mem_has_heap())
         heap_purge(mem_heap);
-#if MEM_LIBC
     malloc_trim(0);
-#else
+#if !MEM_LIBC
     mi_collect(true);
 #endif
 }
 
 void mem_allocator_name(char *text, size_t size) {
-#if MEM_LIBC
     snprintf(text, size, "libc");
-#else
+#if !MEM_LIBC
+    if (mem_is_replaced)
+        return;
     /* Newer releases give the patch and minor numbers two digits: 209 is 2.0.9, 30600 is 3.6.0. */
     int v = mi_version();
     int patch_base = v < 1000 ? 10 : 100;
@@ -312,7 +340,12 @@ void mem_discard(void *from, size_t bytes) {
 }
 
 void mem_report(void (*put)(const char *text, void *ctx), void *ctx) {
-#if MEM_LIBC
+#if !MEM_LIBC
+    if (!mem_is_replaced) {
+        mi_stats_print_out(put, ctx);
+        return;
+    }
+#endif
     char *text = NULL;
     size_t len = 0;
     FILE *file = open_memstream(&text, &len);
@@ -322,7 +355,4 @@ void mem_report(void (*put)(const char *text, void *ctx), void *ctx) {
     fclose(file);
     put(text, ctx);
     free(text);
-#else
-    mi_stats_print_out(put, ctx);
-#endif
 }

@@ -2,7 +2,7 @@
  *
  *   basalt-server [file] [-] [--directive value...]...
  *
- * Options are converted to configuration lines (`--port 7000` becomes `port "7000"`) and appended to the contents of
+ * Options are converted to configuration lines (`--port 7000` becomes `port "7000"`) and applied after
  * the file and standard input. They therefore override the file and share its validation and error reports.
  *
  * An argument starting with `--` begins a directive only where no value is expected, so `--requirepass --secret`
@@ -98,10 +98,10 @@ void config_check_args(struct config *cfg, int argc, char *const argv[], FILE *s
     if (has_file)
         config__check_file(cfg, argv[1], checker);
     if (modes.wants_input && !config__read_stream(standard_input, &text))
-        checker->report(checker->context, CONFIG_FINDING_ERROR, "standard input",
+        checker->report(checker->context, CONFIG_FINDING_ERROR, CONFIG__STANDARD_INPUT,
                         bytes_cstr(strerror(errno)));
-    config__check_text(cfg, "standard input", buf_bytes(&text), checker);
-    config__check_text(cfg, "options", buf_bytes(&lines), checker);
+    config__check_text(cfg, CONFIG__STANDARD_INPUT, buf_bytes(&text), checker);
+    config__check_text(cfg, CONFIG__COMMAND_LINE, buf_bytes(&lines), checker);
     buf_deinit(&text);
     buf_deinit(&lines);
 }
@@ -125,18 +125,15 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
     if (has_file) {
         mem_free(cfg->config_file);
         cfg->config_file = absolute_path(argv[1]);
-        is_read = config__read_file(cfg->config_file, &text, error_out);
+        is_read = config_load_file(cfg, cfg->config_file, error_out);
     }
     if (is_read && modes.wants_input && !config__read_stream(standard_input, &text)) {
         buf_printf(error_out, "Fatal error, can't read the configuration from standard input: %s\n",
                    strerror(errno));
         is_read = false;
     }
-    if (lines.len) {
-        buf_put_char(&text, '\n');
-        buf_put_bytes(&text, buf_bytes(&lines));
-    }
-    bool is_done = is_read && config_load_text(cfg, buf_bytes(&text), error_out);
+    bool is_done = is_read && config__load_text(cfg, CONFIG__STANDARD_INPUT, buf_bytes(&text), error_out) &&
+                   config__load_text(cfg, CONFIG__COMMAND_LINE, buf_bytes(&lines), error_out);
     buf_deinit(&text);
     buf_deinit(&lines);
     return is_done ? CONFIG_ARGS_RUN : CONFIG_ARGS_ERROR;

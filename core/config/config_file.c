@@ -9,10 +9,11 @@
 
 #include "core/base/mem.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <glob.h>
 
-enum { INCLUDE_DEPTH_MAX = 16, READ_BYTES = 16384 };
+enum { INCLUDE_DEPTH_MAX = 16, READ_BYTES = 16384, NAME_BYTES_MAX = 64 };
 
 /* Parser state. */
 struct parser {
@@ -21,7 +22,7 @@ struct parser {
     int depth;
     bool is_too_deep; /* no further include is followed: a cycle with several would take exponential time */
     const struct config_checker *checker; /* NULL: stop at the first error */
-    const char *source;                   /* name of the text being read, for the checker */
+    const char *source; /* a path, CONFIG__COMMAND_LINE or CONFIG__STANDARD_INPUT; may be NULL */
 };
 
 static bool read_text(struct parser *parser, struct bytes text);
@@ -32,15 +33,14 @@ static bool reject(struct buf *why, const char *text) {
     return false;
 }
 
-/* Obsolete Redis directives, which are accepted and ignored. */
-static bool is_obsolete(struct bytes name) {
-    return bytes_is_word(name, "list-max-ziplist-entries") || bytes_is_word(name, "list-max-ziplist-value") ||
-           bytes_is_word(name, "lua-replicate-commands");
+static bool is_command_line(const struct parser *parser) {
+    return parser->depth == 0 && parser->source && strcmp(parser->source, CONFIG__COMMAND_LINE) == 0;
 }
 
 /* ---- directives outside config.def. On failure `why` has the reason, or is empty if it was already reported. */
 
-static bool add_rename(struct config *cfg, const struct config__tokens *tokens, struct buf *why) {
+static bool add_rename(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
+    struct config *cfg = parser->cfg;
     if (tokens->items[1].len == 0)
         return reject(why, "No such command in rename-command");
     cfg->renames = mem_realloc(cfg->renames, (cfg->rename_count + 1) * sizeof(*cfg->renames));
@@ -49,7 +49,8 @@ static bool add_rename(struct config *cfg, const struct config__tokens *tokens, 
     return true;
 }
 
-static bool add_sentinel_line(struct config *cfg, const struct config__tokens *tokens, struct buf *why) {
+static bool add_sentinel_line(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
+    struct config *cfg = parser->cfg;
     if (!cfg->is_sentinel)
         return reject(why, "sentinel directive while not in sentinel mode");
     if (tokens->count > 1) /* a bare --sentinel only selects the mode */
@@ -57,16 +58,24 @@ static bool add_sentinel_line(struct config *cfg, const struct config__tokens *t
     return true;
 }
 
-static void add_user(struct config *cfg, const struct config__tokens *tokens) {
+static bool add_user(struct parser *parser, const struct config__tokens *tokens,
+                     ATTR_UNUSED struct buf *why) {
+    struct config *cfg = parser->cfg;
     cfg->users = mem_realloc(cfg->users, (cfg->user_count + 1) * sizeof(*cfg->users));
     cfg->users[cfg->user_count++] = config__list_of(tokens->items + 1, tokens->count - 1);
+    return true;
 }
 
-static bool include(struct parser *parser, struct bytes path_text, struct buf *why) {
+static bool load_module(ATTR_UNUSED struct parser *parser, ATTR_UNUSED const struct config__tokens *tokens,
+                        struct buf *why) {
+    return reject(why, "this server cannot load modules");
+}
+
+static bool include(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
     parser->is_too_deep |= parser->depth == INCLUDE_DEPTH_MAX;
     if (parser->is_too_deep)
         return reject(why, "include directives are nested too deeply"); /* I1 */
-    char *path = config__dup(path_text);
+    char *path = config__dup(tokens->items[1]);
     bool is_read = true;
     if (strpbrk(path, "*?[")) {
         glob_t found;
@@ -82,24 +91,103 @@ static bool include(struct parser *parser, struct bytes path_text, struct buf *w
     return is_read;
 }
 
+static const struct statement {
+    const char *name;
+    size_t args_min, args_max;
+    /* NULL: an obsolete Redis directive, which is accepted and ignored. */
+    bool (*apply)(struct parser *parser, const struct config__tokens *tokens, struct buf *why);
+} statements[] = {
+    {"include", 1, 1, include},
+    {"rename-command", 2, 2, add_rename},
+    {"user", 1, SIZE_MAX, add_user},
+    {"loadmodule", 1, SIZE_MAX, load_module},
+    {"sentinel", 0, SIZE_MAX, add_sentinel_line},
+    {"list-max-ziplist-entries", 1, 1, NULL},
+    {"list-max-ziplist-value", 1, 1, NULL},
+    {"lua-replicate-commands", 1, 1, NULL},
+};
+
+static const struct statement *find_statement(struct bytes name) {
+    for (size_t i = 0; i < COUNT_OF(statements); i++)
+        if (bytes_is_word(name, statements[i].name))
+            return &statements[i];
+    return NULL;
+}
+
+/* ---- unknown directives */
+
+/* The number of insertions, deletions, replacements and swaps of neighbours that turn `typed` into `name`. */
+static size_t edit_distance(struct bytes typed, const char *name) {
+    uint8_t cost[NAME_BYTES_MAX + 1][NAME_BYTES_MAX + 1];
+    size_t len = strlen(name);
+    if (typed.len > NAME_BYTES_MAX || len > NAME_BYTES_MAX)
+        return SIZE_MAX;
+    for (size_t i = 0; i <= typed.len; i++) {
+        for (size_t k = 0; k <= len; k++) {
+            size_t best = i + k;
+            if (i > 0 && k > 0) {
+                char letter = (char)tolower((unsigned char)typed.ptr[i - 1]);
+                size_t gap = 1u + (cost[i - 1][k] < cost[i][k - 1] ? cost[i - 1][k] : cost[i][k - 1]);
+                best = (size_t)cost[i - 1][k - 1] + (letter != name[k - 1]);
+                best = gap < best ? gap : best;
+                bool is_swap = i > 1 && k > 1 && letter == name[k - 2] &&
+                               tolower((unsigned char)typed.ptr[i - 2]) == name[k - 1];
+                best = is_swap && cost[i - 2][k - 2] + 1u < best ? cost[i - 2][k - 2] + 1u : best;
+            }
+            cost[i][k] = (uint8_t)best;
+        }
+    }
+    return cost[typed.len][len];
+}
+
+/* Returns the closest name, or NULL if a third of the letters would have to change. */
+static const char *nearest_directive(struct bytes typed) {
+    const char *nearest = NULL;
+    size_t best = typed.len / 3 + 1;
+    for (size_t i = 0; i < 2 * CONFIG_COUNT + COUNT_OF(statements); i++) {
+        const char *name = i >= 2 * CONFIG_COUNT ? statements[i - 2 * CONFIG_COUNT].name
+                           : i >= CONFIG_COUNT   ? config__rows[i - CONFIG_COUNT].alias
+                                                 : config__rows[i].name;
+        size_t distance = name ? edit_distance(typed, name) : SIZE_MAX;
+        if (distance < best) {
+            best = distance;
+            nearest = name;
+        }
+    }
+    return nearest;
+}
+
+/* Messages omit what follows the '=' of "name=value", since it may be a password. */
+static struct bytes up_to_equals(struct bytes word) {
+    const char *equals = word.len ? memchr(word.ptr, '=', word.len) : NULL;
+    return equals ? bytes_of(word.ptr, (size_t)(equals - word.ptr)) : word;
+}
+
+/* Begins with Redis's words, which tools look for. */
+static bool reject_unknown(const struct parser *parser, struct bytes word, struct buf *why) {
+    const char *dashes = is_command_line(parser) ? "--" : "";
+    struct bytes name = up_to_equals(word);
+    bool is_known = config_find(name) != CONFIG_COUNT || find_statement(name);
+    const char *nearest = nearest_directive(name);
+    reject(why, "Bad directive or wrong number of arguments:");
+    if (!is_known)
+        buf_printf(why, " there is no directive '%.*s'.", (int)name.len, name.ptr);
+    if (!is_known && nearest)
+        buf_printf(why, " Did you mean '%s%s'?", dashes, nearest);
+    if (name.len != word.len && nearest)
+        buf_printf(why, " %s a space instead of '=': %s%s VALUE", is_known ? "use" : "Also use", dashes,
+                   nearest);
+    return false;
+}
+
 static bool apply_non_table_directive(struct parser *parser, const struct config__tokens *tokens,
                                       struct buf *why) {
-    struct bytes name = tokens->items[0];
-    if (bytes_is_word(name, "include") && tokens->count == 2)
-        return include(parser, tokens->items[1], why);
-    if (bytes_is_word(name, "rename-command") && tokens->count == 3)
-        return add_rename(parser->cfg, tokens, why);
-    if (bytes_is_word(name, "user") && tokens->count >= 2) {
-        add_user(parser->cfg, tokens);
-        return true;
-    }
-    if (bytes_is_word(name, "loadmodule") && tokens->count >= 2)
-        return reject(why, "this server cannot load modules");
-    if (bytes_is_word(name, "sentinel"))
-        return add_sentinel_line(parser->cfg, tokens, why);
-    if (is_obsolete(name) && tokens->count == 2)
-        return true;
-    return reject(why, "Bad directive or wrong number of arguments");
+    const struct statement *statement = find_statement(tokens->items[0]);
+    if (!statement)
+        return reject_unknown(parser, tokens->items[0], why);
+    if (tokens->count - 1 < statement->args_min || tokens->count - 1 > statement->args_max)
+        return reject(why, "wrong number of arguments");
+    return !statement->apply || statement->apply(parser, tokens, why);
 }
 
 /* ---- lines */
@@ -123,11 +211,15 @@ static bool apply_line(struct parser *parser, struct bytes line, struct buf *why
     return is_done;
 }
 
-static void report(struct buf *out, unsigned line_number, struct bytes line, struct bytes why) {
-    buf_printf(out,
-               "\n*** FATAL CONFIG FILE ERROR (Basalt) ***\n"
-               "Reading the configuration file, at line %u\n>>> '",
-               line_number);
+static void report(const struct parser *parser, unsigned line_number, struct bytes line, struct bytes why) {
+    struct buf *out = parser->error_out;
+    BUF_PUT_LIT(out, "\n*** FATAL CONFIG FILE ERROR (Basalt) ***\n");
+    if (is_command_line(parser))
+        BUF_PUT_LIT(out, "Reading the command line");
+    else
+        buf_printf(out, "Reading the configuration file, at line %u%s%s", line_number,
+                   parser->source ? " of " : "", parser->source ? parser->source : "");
+    BUF_PUT_LIT(out, "\n>>> '");
     buf_put_bytes(out, line);
     BUF_PUT_LIT(out, "'\n");
     buf_put_bytes(out, why);
@@ -143,7 +235,7 @@ static enum config_finding describe_directive(struct bytes name, struct buf *tex
     enum config_id id = config_find(name);
     if (id == CONFIG_COUNT) {
         reject(text, "Obsolete.");
-        return is_obsolete(name) ? CONFIG_FINDING_IGNORED : CONFIG_FINDING_KINDS;
+        return find_statement(name)->apply == NULL ? CONFIG_FINDING_IGNORED : CONFIG_FINDING_KINDS;
     }
     if (config__rows[id].flags & CONFIG_ACCEPTED) {
         reject(text, config__rows[id].help);
@@ -158,12 +250,16 @@ static void check_line(const struct parser *parser, unsigned number, struct byte
     struct config__tokens tokens;
     enum config_finding kind = CONFIG_FINDING_ERROR;
     if (config__tokens_split_quoted(line, &tokens) && tokens.count > 0) {
-        buf_printf(&text, "%.*s: ", (int)tokens.items[0].len, tokens.items[0].ptr);
+        struct bytes name = up_to_equals(tokens.items[0]);
+        buf_printf(&text, "%.*s: ", (int)name.len, name.ptr);
         if (why.len == 0)
             kind = describe_directive(tokens.items[0], &text);
     }
     buf_put_bytes(&text, why);
-    buf_printf(&place, "%s:%u%c", parser->source, number, '\0');
+    buf_printf(&place, "%s", parser->source);
+    if (!is_command_line(parser))
+        buf_printf(&place, ":%u", number);
+    buf_put_char(&place, '\0');
     if (kind != CONFIG_FINDING_KINDS && text.len)
         parser->checker->report(parser->checker->context, kind, place.ptr, buf_bytes(&text));
     config__tokens_deinit(&tokens);
@@ -189,7 +285,7 @@ static bool read_text(struct parser *parser, struct bytes text) {
             why.len = 0;
             is_done = true;
         } else if (!is_done && why.len) {
-            report(parser->error_out, number + 1, line, buf_bytes(&why));
+            report(parser, number + 1, line, buf_bytes(&why));
         }
     }
     buf_deinit(&why);
@@ -205,7 +301,7 @@ bool config__read_stream(FILE *stream, struct buf *text_out) {
     return !ferror(stream);
 }
 
-bool config__read_file(const char *path, struct buf *text_out, struct buf *error_out) {
+static bool read_whole(const char *path, struct buf *text_out, struct buf *error_out) {
     FILE *file = fopen(path, "re");
     bool is_read = file && config__read_stream(file, text_out);
     if (!is_read)
@@ -218,7 +314,7 @@ bool config__read_file(const char *path, struct buf *text_out, struct buf *error
 static bool read_file(struct parser *parser, const char *path) {
     struct buf text;
     buf_init(&text);
-    bool is_read = config__read_file(path, &text, parser->error_out);
+    bool is_read = read_whole(path, &text, parser->error_out);
     if (is_read) {
         struct parser inner = *parser;
         inner.depth++;
@@ -234,9 +330,12 @@ static bool read_file(struct parser *parser, const char *path) {
     return is_read;
 }
 
+bool config__load_text(struct config *cfg, const char *source, struct bytes text, struct buf *error_out) {
+    return read_text(&(struct parser){.cfg = cfg, .error_out = error_out, .source = source}, text);
+}
+
 bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_out) {
-    struct parser parser = {.cfg = cfg, .error_out = error_out};
-    return read_text(&parser, text);
+    return config__load_text(cfg, NULL, text, error_out);
 }
 
 bool config_load_file(struct config *cfg, const char *path, struct buf *error_out) {

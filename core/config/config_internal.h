@@ -40,8 +40,12 @@ char *config__dup(struct bytes text);
 /* Appends the rest of the stream. On failure returns false with errno set. */
 bool config__read_stream(FILE *stream, struct buf *text_out);
 
-/* Appends the file's contents. On failure returns false and appends a line to error_out. */
-bool config__read_file(const char *path, struct buf *text_out, struct buf *error_out);
+/* Names of the sources that are not files. */
+#define CONFIG__COMMAND_LINE   "command line"
+#define CONFIG__STANDARD_INPUT "standard input"
+
+/* config_load_text, with an error report that names the source. */
+bool config__load_text(struct config *cfg, const char *source, struct bytes text, struct buf *error_out);
 
 /* Load a file, or text that `source` names, for config_check_args. */
 void config__check_file(struct config *cfg, const char *path, const struct config_checker *checker);

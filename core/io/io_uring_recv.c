@@ -128,7 +128,13 @@ enum err io_uring_recv__init(struct uring *u, const struct io_options *options) 
         u->buf_bytes /= 2;
     size_t bytes = (size_t)u->buf_count * u->buf_bytes;
     void *memory = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    must(memory != MAP_FAILED);
+    if (memory == MAP_FAILED) {
+        io__set_why(options, "no memory for the receive buffers; raise ulimit -v or lower 'shards'");
+        (void)io_uring_unregister_buf_ring(u->ring, BUF_GROUP);
+        mem_free(u->bufs);
+        u->bufs = NULL;
+        return ERR_NOMEM;
+    }
     u->buf_memory = memory;
     u->buf_offset = mem_zalloc(u->buf_count * sizeof *u->buf_offset);
     for (unsigned i = 0; i < u->buf_count; i++)

@@ -10,8 +10,9 @@
 
 /* Advice for the operator when a thread cannot be created. */
 #define IO_WORKER_LIMIT_ADVICE                                                                               \
-    "the server needs 3 threads per shard plus 3; raise the limit (ulimit -u, TasksMax, pids.max) or lower " \
-    "'shards'"
+    "the server needs 3 threads per shard plus 3; raise the limit (ulimit -u, TasksMax, pids.max; for "      \
+    "their "                                                                                                 \
+    "stacks, ulimit -v) or lower 'shards'"
 
 struct io_worker;
 

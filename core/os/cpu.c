@@ -7,6 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/os/cgroup.h"
+#include "core/os/syscall_probe.h"
 
 #include <sched.h>
 #include <stdio.h>
@@ -46,6 +47,22 @@ static unsigned cpu_parse_list(const char *text, struct topology_cpu *cpus, unsi
         text = *end ? end + 1 : end;
     }
     return count;
+}
+
+/* Returns the first of the CPUs that is absent, offline or outside the cgroup's cpuset; -1 if none is, or if that is
+ * unknown. The affinity mask does not tell, since it can be widened; the kernel drops such CPUs from a new mask. */
+static int cpu_find_unusable(const struct topology_cpu *cpus, unsigned count) {
+    cpu_set_t before, allowed;
+    memset(&allowed, 0xff, sizeof allowed);
+    if (sched_getaffinity(0, sizeof before, &before) != 0 || !syscall_probe_affinity() ||
+        sched_setaffinity(0, sizeof allowed, &allowed) != 0)
+        return -1;
+    (void)sched_getaffinity(0, sizeof allowed, &allowed);
+    (void)sched_setaffinity(0, sizeof before, &before);
+    for (unsigned i = 0; i < count; i++)
+        if (!CPU_ISSET((size_t)cpus[i].id, &allowed))
+            return cpus[i].id;
+    return -1;
 }
 
 /* ---- choosing CPUs ---- */
@@ -115,6 +132,14 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
         snprintf(why, why_size, "cpu-list '%s' is not a list of CPUs such as 0-3,8", list);
         return false;
     }
+    int unusable = has_list ? cpu_find_unusable(cpus, count) : -1;
+    if (unusable >= 0) {
+        snprintf(why, why_size,
+                 "cpu-list '%s' names CPU %d, which is absent, offline or outside this process's cpuset; see "
+                 "lscpu -e",
+                 list, unusable);
+        return false;
+    }
     unsigned quota = has_list ? 0 : cgroup_cpu_quota("");
     plan->usable = count == 0 ? 1 : quota && quota < count ? quota : count;
     plan->shard_count = wanted ? wanted : plan->usable;
@@ -128,6 +153,15 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
         for (unsigned i = 0; i < plan->shard_count; i++)
             plan->cpus[i] = cpus[i % count];
     return true;
+}
+
+bool cpu_plan_is_overcommitted(const struct cpu_plan *plan, char *why, size_t why_size) {
+    snprintf(
+        why, why_size,
+        "There are more shards (%u) than usable CPUs (%u), so commands wait for shards that are not running. "
+        "Set shards to at most %u.",
+        plan->shard_count, plan->usable, plan->usable);
+    return plan->shard_count > plan->usable;
 }
 
 void cpu_plan_unpin(struct cpu_plan *plan) {

@@ -15,10 +15,13 @@ struct cpu_plan {
 
 /* Plans `wanted` shards (0: one per usable CPU). With a `list` ("0-3,8"; may be NULL), shards are pinned to its CPUs
  * round-robin; otherwise as cpu_choose says, unless there is a quota. Returns false, with the reason in `why`, if
- * the list is invalid. */
+ * the list is invalid or names a CPU that the process cannot use. Call before other threads exist (syscall_probe.h). */
 bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, unsigned shards_max, char *why,
                    size_t why_size);
 void cpu_plan_free(struct cpu_plan *plan);
+
+/* True if there are more shards than usable CPUs; `why` then says what to do. */
+bool cpu_plan_is_overcommitted(const struct cpu_plan *plan, char *why, size_t why_size);
 
 /* Leaves all shards of the plan to the scheduler. */
 void cpu_plan_unpin(struct cpu_plan *plan);

@@ -20,6 +20,7 @@ enum {
     RETAINED_ACTIVE_DIVISOR = 48,
     RECEIVE_PROCESS_BYTES = 64 << 20,
     RECEIVE_MAXMEMORY_DIVISOR = 64,
+    RECEIVE_ADDRESS_SPACE_DIVISOR = 32,
     RECEIVE_BYTES_MIN = 256 << 10,
     RECEIVE_IDLE_BYTES = 64 << 10, /* per period */
     BATCHES_PROCESS_BYTES = 32 << 20,
@@ -42,9 +43,9 @@ static size_t trim_scale(const struct shard *shard, size_t bytes, unsigned divis
 }
 
 size_t memory_trim_receive_bytes(const struct shard *shard) {
-    return server_budget_share(shard->server,
-                               trim_scale(shard, RECEIVE_PROCESS_BYTES, RECEIVE_MAXMEMORY_DIVISOR),
-                               RECEIVE_BYTES_MIN);
+    size_t bytes = trim_scale(shard, RECEIVE_PROCESS_BYTES, RECEIVE_MAXMEMORY_DIVISOR);
+    uint64_t bytes_max = heap_address_limit_bytes() / RECEIVE_ADDRESS_SPACE_DIVISOR;
+    return server_budget_share(shard->server, bytes < bytes_max ? bytes : bytes_max, RECEIVE_BYTES_MIN);
 }
 
 static void trim_buffers(struct shard *shard) {

@@ -1,9 +1,12 @@
 /* banner.c: the start-up log lines and the ASCII logo. */
 #include "shards/server/banner.h"
 
+#include "core/base/heap.h"
+#include "core/os/address_space.h"
 #include "shards/control/version.h"
 #include "shards/runtime/server.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -18,6 +21,15 @@ void banner_log_start(const struct server *server) {
     const struct config *config = server->config;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shards, port=%d, pid=%d",
                BASALT_VERSION, server->shard_count, config_main_port(config), (int)getpid());
+    char warning[256];
+    if (cpu_plan_is_overcommitted(&server->cpus, warning, sizeof warning))
+        logger_log(&server->logger, LOGLEVEL_WARNING, "WARNING %s", warning);
+    if (!address_space_fits_heaps(server->shard_count))
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "WARNING The address space is limited to %" PRIu64
+                   " MiB, so the shards share one allocator, which is "
+                   "slower and has no active defragmentation. Use maxmemory instead of ulimit -v or -d.",
+                   heap_address_limit_bytes() >> 20);
 }
 
 static void banner_draw(const struct server *server) {

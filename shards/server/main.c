@@ -1,6 +1,7 @@
 /* main.c: the entry point of basalt-server: reads the configuration and runs one server. */
 #include "core/base/mem.h"
 #include "core/io/failpoint.h"
+#include "core/os/address_space.h"
 #include "core/os/process.h"
 #include "core/os/syscall_probe.h"
 #include "net/tls_context.h"
@@ -223,6 +224,7 @@ int main(int argc, char **argv) {
     int code = 1;
     if (tool_run(argc, argv, &code))
         return code;
+    address_space_prepare(argv);
     failpoint_read_environment();
     buf_init(&error);
     config_init_defaults(&config);

@@ -13,6 +13,7 @@
 #include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
+#include "core/os/address_space.h"
 #include "core/os/cpu.h"
 #include "core/os/process.h"
 #include "net/tls_context.h"
@@ -212,7 +213,8 @@ struct shard_place {
 static void server_add_shard(void *ctx) {
     const struct shard_place *place = ctx;
     struct server *server = place->server;
-    struct heap *heap = CONTAINER_OF(server, struct server_block, server)->heaps[place->index] = heap_new();
+    struct heap *heap = address_space_fits_heaps(server->shard_count) ? heap_new() : NULL;
+    CONTAINER_OF(server, struct server_block, server)->heaps[place->index] = heap;
     struct heap *outer = mem_use_heap(heap);
     server->shards[place->index] = shard_new(server, place->index);
     shard_set_heap(server->shards[place->index], heap);
@@ -421,8 +423,8 @@ static unsigned server_create_threads(struct server *server) {
     server->background_worker = background_io_worker_new(server);
     int error = server->background_worker ? 0 : errno;
     while (error == 0 && count < server->shard_count) {
-        error =
-            pthread_create(&server->shards[count]->thread, NULL, server_shard_main, server->shards[count]);
+        error = address_space_create_shard_thread(&server->shards[count]->thread, server_shard_main,
+                                                  server->shards[count]);
         if (error == 0)
             server_name_thread(server->shards[count++]);
     }

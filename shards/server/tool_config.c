@@ -1,4 +1,5 @@
-/* tool_config.c: basalt-server --check-config. It makes the checks of a start without opening sockets or data files. */
+/* tool_config.c: basalt-server --check-config. It makes the checks of a start, but opens no port or data file. */
+#include "core/os/syscall_probe.h"
 #include "net/listener.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
@@ -13,6 +14,7 @@
 #include <errno.h>
 #include <libgen.h>
 #include <limits.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 struct findings {
@@ -52,17 +54,35 @@ static void check_writable(const char *directive, const char *path, struct buf *
         buf_printf(errors, "%s: cannot write to '%s': %s\n", directive, path, strerror(errno));
 }
 
+static void check_address(const char *directive, const char *address, struct buf *errors) {
+    const char *why = listener_check_address(address);
+    if (why)
+        buf_printf(errors, "%s: '%s' %s\n", directive, address, why);
+}
+
 static void check_addresses(const struct config *config, struct buf *errors) {
     const char *metrics = config->metrics_bind ? config->metrics_bind : "";
     for (size_t i = 0; config_main_port(config) && i < config->bind.count; i++)
-        if (!listener_is_address(config->bind.items[i]))
-            buf_printf(errors, "bind: '%s' is not an IP address\n", config->bind.items[i]);
+        check_address("bind", config->bind.items[i], errors);
+    if (config->unixsocket && strlen(config->unixsocket) >= sizeof((struct sockaddr_un){0}).sun_path)
+        buf_printf(errors, "unixsocket: the path '%s' is too long\n", config->unixsocket);
     gid_t group;
     if (config->unixsocket && config->unixsocketgroup &&
         !listener_find_group(config->unixsocketgroup, &group))
         buf_printf(errors, "unixsocketgroup: there is no group '%s'\n", config->unixsocketgroup);
-    if (config->metrics_port && !listener_is_address(metrics))
-        buf_printf(errors, "metrics-bind: '%s' is not an IP address\n", metrics);
+    if (config->metrics_port)
+        check_address("metrics-bind", metrics, errors);
+}
+
+static void check_backend(const struct config *config, struct buf *errors) {
+    char why[256] = "";
+    struct io *io;
+    if (config->io_backend != IO_BACKEND_URING || !syscall_probe_io_uring()) /* a start then uses epoll */
+        return;
+    if (io_open(&(struct io_options){.backend = IO_URING, .why = why, .why_size = sizeof why}, &io) == ERR_OK)
+        io_close(io);
+    else
+        buf_printf(errors, "io-backend: %s\n", why);
 }
 
 /* True if `bind` is certain to include metrics-bind. Otherwise metrics-port may repeat another port. */
@@ -112,6 +132,8 @@ static void check_layout(struct config *config, struct buf *errors) {
     unsigned shard_count = 1;
     if (cpu_plan_make(&plan, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why, sizeof why)) {
         shard_count = plan.shard_count;
+        if (cpu_plan_is_overcommitted(&plan, why, sizeof why))
+            printf("warning: %s\n", why);
         cpu_plan_free(&plan);
     } else {
         buf_printf(errors, "%s\n", why);
@@ -145,6 +167,7 @@ static void check_whole(struct config *config, const char *program, struct buf *
         BUF_PUT_LIT(errors, "Configured to not listen anywhere: set port, tls-port or unixsocket.\n");
     check_writable("logfile", config->logfile, errors);
     check_addresses(config, errors);
+    check_backend(config, errors);
     check_renames(config, errors);
     check_layout(config, errors);
     check_credentials(config, program, errors);

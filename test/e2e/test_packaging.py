@@ -24,7 +24,7 @@ def test_check_config_lists_everything_at_once(tmp_path):
                     "tls-port 6380\ntls-cert-file missing.crt\ntls-key-file missing.key\ntls-auth-clients no\n")
     lines = tool("--check-config", main, "--databases", 0, code=1).splitlines()
     expected = [f"{main}:1: error: port", f"{main}:2: ignored: io-threads", f"{main}:3: different: maxmemory", f"{included}:2: error: hz",
-                f"{main}:5: error: no-such-directive", f"{main}:6: error: requirepass", "missing.conf: error", "options:1: error: databases",
+                f"{main}:5: error: no-such-directive", f"{main}:6: error: requirepass", "missing.conf: error", "command line: error: databases",
                 "rename-command nosuch", "cpu-list", "user 'a'", "user 'b'", "missing.crt", "11 wrong, 1 ignored, 1 different"]
     assert len(lines) == len(expected) and all(part in line for part, line in zip(expected, lines)), lines
     assert "secret" not in "".join(lines)
@@ -34,6 +34,10 @@ def test_check_config_lists_everything_at_once(tmp_path):
     ("--logfile /missing/log", "logfile: cannot write"),
     ("--bind 127.0.0.1 999.1.1.1", "bind: '999.1.1.1'"),
     ("--metrics-port 9121 --metrics-bind nonsense", "metrics-bind: 'nonsense'"),
+    ("--bind 192.0.2.1", "bind: '192.0.2.1' is not an address of this host"),
+    ("--metrics-port 9121 --metrics-bind 192.0.2.1", "metrics-bind: '192.0.2.1'"),
+    ("--unixsocket " + "s" * 108, "too long"),
+    ("--bind 127.0.0.1 -192.0.2.1 --io-backend auto", None),
     ("--metrics-port 6379", "port and metrics-port both use port 6379"),
     ("--shard-ports yes --shards 4 --metrics-port 6383", "shard-ports and metrics-port both use port 6383"),
     ("--shard-ports yes --shards 4 --port 65532", "4 consecutive ports"),

@@ -75,7 +75,8 @@ Test(config_args, one_argument_may_hold_name_and_value) {
 
 Test(config_args, an_equals_sign_is_part_of_the_name) {
     cr_expect_eq(LOAD(NULL, "--port=7000"), CONFIG_ARGS_ERROR);
-    expect_reason("at line 2\n>>> 'port=7000'\nBad directive or wrong number of arguments\n");
+    expect_reason("the command line\n>>> 'port=7000'\nBad directive or wrong number of arguments: use a "
+                  "space instead of '=': --port VALUE\n");
 }
 
 Test(config_args, save_may_lack_its_value) {
@@ -104,7 +105,7 @@ Test(config_args, a_value_may_look_like_an_option) {
 
 Test(config_args, a_missing_value_is_reported) {
     cr_expect_eq(LOAD(NULL, "--port", "1", "--loglevel", "--save", ""), CONFIG_ARGS_ERROR);
-    expect_reason("at line 3\n>>> 'loglevel \"--save\" \"\"'\nwrong number of arguments\n");
+    expect_reason("the command line\n>>> 'loglevel \"--save\" \"\"'\nwrong number of arguments\n");
 }
 
 Test(config_args, values_are_quoted_safely) {

@@ -89,7 +89,7 @@ Test(config_file, save_lines_accumulate_after_the_first) {
 }
 
 Test(config_file, an_error_is_reported_with_its_line) {
-    static const char bad[] = "Bad directive or wrong number of arguments",
+    static const char bad[] = "Bad directive or wrong number of arguments: there is no directive 'nosuch'.",
                       wrong[] = "wrong number of arguments";
     expect_error("port 1\n\n  nosuch 1  \n", 3, "nosuch 1", bad);
     expect_error("port 1 2", 1, "port 1 2", wrong);
@@ -108,11 +108,11 @@ Test(config_file, an_error_is_reported_with_its_line) {
     expect_error("slaveof a/b 6379", 1, "slaveof a/b 6379", "Invalid master host");
     expect_error("rdma-port 1", 1, "rdma-port 1",
                  "'rdma-port' is not supported by this server; leave it at its default");
-    expect_error("rename-command a", 1, "rename-command a", bad);
+    expect_error("rename-command a", 1, "rename-command a", wrong);
     expect_error("loadmodule /x.so", 1, "loadmodule /x.so", "this server cannot load modules");
     expect_error("sentinel x", 1, "sentinel x", "sentinel directive while not in sentinel mode");
-    expect_error("include", 1, "include", bad);
-    expect_error("user", 1, "user", bad);
+    expect_error("include", 1, "include", wrong);
+    expect_error("user", 1, "user", wrong);
 }
 
 Test(config_file, includes_are_read_in_place_and_patterns_may_match_nothing) {
@@ -133,12 +133,13 @@ Test(config_file, an_error_in_an_include_is_reported_once_with_its_own_line) {
     snprintf(text, sizeof(text), "\n\ninclude %s/b1.inc\n", directory);
     write_file("b1.inc", "hz 20\nhz x");
     cr_expect(!config_load_text(&cfg, bytes_cstr(text), &error));
-    cr_expect(
-        bytes_equal(
-            buf_bytes(&error),
-            BYTES_LIT("\n*** FATAL CONFIG FILE ERROR (Basalt) ***\nReading the configuration file, at line "
-                      "2\n>>> 'hz x'\nargument couldn't be parsed into an integer\n")),
-        "%.*s", (int)error.len, error.ptr);
+    char expected[400];
+    snprintf(
+        expected, sizeof expected,
+        "\n*** FATAL CONFIG FILE ERROR (Basalt) ***\nReading the configuration file, at line 2 of %s/b1.inc\n"
+        ">>> 'hz x'\nargument couldn't be parsed into an integer\n",
+        directory);
+    cr_expect(bytes_equal(buf_bytes(&error), bytes_cstr(expected)), "%.*s", (int)error.len, error.ptr);
 }
 
 Test(config_file, a_file_that_includes_itself_is_refused) {

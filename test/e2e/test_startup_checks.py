@@ -1,0 +1,108 @@
+"""What the server says about a configuration or a host that does not suit it."""
+
+import os
+import subprocess
+
+import pytest
+
+from support.resp import Error, info_dict
+from support.server import program_under_test, tool
+from support.wait import wait_for_info
+
+CPU_COUNT = len(os.sched_getaffinity(0))
+
+
+def refusal(tmp_path, *words, text=None):
+    run = subprocess.run([program_under_test(), *map(str, words)], input=text, cwd=tmp_path, capture_output=True, text=True, timeout=30)
+    assert run.returncode == 1
+    return run.stderr + run.stdout
+
+
+@pytest.mark.parametrize("options, reason", [
+    ("--maxmemmory 1gb", "there is no directive 'maxmemmory'. Did you mean '--maxmemory'?"),
+    ("--PROT 1", "Did you mean '--port'?"),
+    ("-port 1", "Did you mean '--port'?"),
+    ("--slave-readonly no", "Did you mean '--slave-read-only'?"),
+    ("--inclde x", "Did you mean '--include'?"),
+    ("--zzz 1", "there is no directive 'zzz'.\n"),
+    ("--" + "z" * 100, "z'.\n"),
+    ("--port=7000", "arguments: use a space instead of '=': --port VALUE"),
+    ("--prot=7000", "Did you mean '--port'? Also use a space"),
+    ("--port 1 2", "'\nwrong number of arguments"),
+    ("--rename-command get", "'\nwrong number of arguments"),
+])
+def test_a_wrong_option_is_explained(tmp_path, options, reason):
+    """Redis 8.8.0 says "Bad directive or wrong number of arguments", at a line of a file that does not exist."""
+    output = refusal(tmp_path, *options.split())
+    assert "Reading the command line\n" in output and reason in output and "at line" not in output
+
+
+def test_a_wrong_line_is_reported_with_its_source(tmp_path):
+    path, text = tmp_path / "a.conf", "hz 20\nappendonly=yes\n"
+    path.write_text(text)
+    assert f"at line 2 of {path}\n" in refusal(tmp_path, path, "--hz", 30)
+    path.write_text("hz 10\n" * 3)
+    output = refusal(tmp_path, path, "-", text=text)
+    assert "at line 2 of standard input\n" in output and "use a space instead of '=': appendonly VALUE" in output
+    assert "secret" not in tool("--check-config", path, "--requirepass=secret", code=1)
+
+
+@pytest.mark.parametrize("shards", [1, 4, 16])
+def test_more_shards_than_cpus_give_a_warning(new_server, tmp_path, shards):
+    cpus = sorted(os.sched_getaffinity(0))[:2]
+    cpu_list = ",".join(map(str, cpus))
+    warning = f"more shards ({shards}) than usable CPUs ({len(cpus)})"
+    assert (warning in new_server(shards=shards, args={"cpu-list": cpu_list}).log_since_start()) == (shards > len(cpus))
+    output = tool("--check-config", "/dev/null", "--dir", tmp_path, "--shards", shards, "--cpu-list", cpu_list)
+    assert (warning in output) == (shards > len(cpus))
+    if shards > CPU_COUNT:
+        assert f"more shards ({shards})" in new_server(shards=shards).log_since_start()
+
+
+@pytest.mark.skipif(os.cpu_count() > 1000, reason="the CPUs exist")
+def test_absent_cpus_are_rejected(tmp_path):
+    cpu_list = f"{min(os.sched_getaffinity(0))},1020-1023"
+    assert "names CPU 1020" in tool("--check-config", "/dev/null", "--dir", tmp_path, "--cpu-list", cpu_list, code=1)
+    assert "names CPU 1020" in refusal(tmp_path, "--cpu-list", cpu_list)
+
+
+# ---- limited address space
+
+
+@pytest.fixture
+def limited(new_server):
+    if info_dict(new_server().client()("INFO", "memory"))["mem_allocator"] == "libc":
+        pytest.skip("sanitizers reserve terabytes")
+
+    def make(limit, **options):
+        server = new_server(start=False, **options)
+        server.command = lambda: ["sh", "-c", f'ulimit {limit}; exec "$0" "$@"', *type(server).command(server)]
+        return server
+    return make
+
+
+@pytest.mark.parametrize("shards, backend, limit", [
+    (1, "io_uring", "-v 262144"), (4, "io_uring", "-v 262144"), (16, "io_uring", "-v 262144"), (16, "epoll", "-d 262144"),
+    (4, "io_uring", "-v 1400000")])
+def test_a_limited_address_space_holds_data(limited, shards, backend, limit):
+    """Redis 8.8.0 starts under ulimit -v 262144 and holds 20 MB. The last limit leaves room for the shards' heaps."""
+    server = limited(limit, shards=shards, backend=backend, args={"appendonly": "yes"}).start()
+    client = server.client()
+    for i in range(10):
+        assert client.pipeline(*[("SET", f"{i}:{k}", b"%10d" % k * 1000) for k in range(200)]) == ["OK"] * 200
+    assert client("SAVE") == "OK" and "started" in client("BGREWRITEAOF")
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", "0")
+    info = info_dict(client("INFO"))
+    assert info["aof_last_bgrewrite_status"] == "ok" and int(info["used_memory"]) > 20e6
+    shares_allocator = "262144" in limit
+    assert ("limited to 256 MiB" in server.log_since_start()) == (info["allocator_allocated"] == "0") == shares_allocator
+    nested = "local function f(n) return n == 0 and 'x' or (('x'):gsub('.', function() return f(n - 1) end)) end return f(tonumber(ARGV[1]))"
+    assert client("EVAL", nested, 0, 190) == b"x" and isinstance(client("EVAL", nested, 0, 210), Error)  # Lua's limit fits the stack
+    assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == 2000
+
+
+def test_a_limit_that_is_too_low_is_named(limited, tmp_path):
+    run = subprocess.run(limited("-v 262144", shards=64, args={"port": 0, "unixsocket": tmp_path / "s"}).command(),
+                         capture_output=True, text=True, timeout=30)
+    assert run.returncode != 0 and "ulimit -v" in run.stdout + run.stderr
