@@ -4,6 +4,7 @@
 #include "cluster/migration/slot_export.h"
 
 #include "cluster/migration/slot_task.h"
+#include "cluster/replication/repl_names.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_file_writer.h"
 #include "core/rdb/rdb_skip.h"
@@ -113,8 +114,9 @@ void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete
 }
 
 /* In cluster mode all keys of a command have one slot. */
-static bool writes_to(const struct slot_set *slots, const struct conn_request *request) {
-    const struct command *command = command_find(request->argc, request->argv);
+static bool writes_to(const struct engine *engine, const struct slot_set *slots,
+                      const struct conn_request *request) {
+    const struct command *command = repl_names_find(engine, false, request->argc, request->argv);
     struct command_keys keys;
     command_keys_init(&keys);
     bool is_match = command != NULL && command->scope != SCOPE_SUBSCRIBERS &&
@@ -124,7 +126,8 @@ static bool writes_to(const struct slot_set *slots, const struct conn_request *r
     return is_match;
 }
 
-void slot_export_filter(struct repl_stream *stream, const struct slot_set *slots, struct buf *out) {
+void slot_export_filter(const struct engine *engine, struct repl_stream *stream, const struct slot_set *slots,
+                        struct buf *out) {
     struct conn_window window;
     while (!stream->is_starved) {
         repl_stream_parse(stream, &window);
@@ -132,7 +135,7 @@ void slot_export_filter(struct repl_stream *stream, const struct slot_set *slots
         for (int i = 0; i < window.count; i++) {
             const char *text = repl_stream_unread(stream).ptr;
             size_t bytes = repl_stream_drop(stream, &window.requests[i]);
-            if (writes_to(slots, &window.requests[i]))
+            if (writes_to(engine, slots, &window.requests[i]))
                 buf_put(out, text, bytes);
         }
     }

@@ -24,4 +24,5 @@ void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete
 
 /* Consumes the complete commands of `stream` and appends the writes to `slots`. MULTI and EXEC are left out, since the
  * destination serves nothing before the end of the stream. */
-void slot_export_filter(struct repl_stream *stream, const struct slot_set *slots, struct buf *out);
+void slot_export_filter(const struct engine *engine, struct repl_stream *stream, const struct slot_set *slots,
+                        struct buf *out);

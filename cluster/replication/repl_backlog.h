@@ -13,7 +13,9 @@ struct repl_backlog {
     int64_t write_end;                   /* end of the last transaction; excludes later PINGs and GETACKs */
     int64_t level_end[REPL_LEVEL_COUNT]; /* end of the last command that needs each level */
     int64_t excluded_end[REPL_LEVEL_COUNT]; /* end of the last relayed command that each level lacks */
-    int db;                                 /* last SELECTed, if has_db */
+    int64_t
+        reader_end[REPL_LEVEL_COUNT]; /* 1 + `end` when a replica of each level was last attached; 0: never */
+    int db;                           /* last SELECTed, if has_db */
     bool has_db;
 };
 
@@ -32,3 +34,11 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset);
 
 /* True if a replica of this level understands every command after `offset`. */
 bool repl_backlog_is_compatible(const struct repl_backlog *backlog, int64_t offset, enum repl_level level);
+
+/* A replica of this level is attached now. */
+static inline void repl_backlog_note_reader(struct repl_backlog *backlog, enum repl_level level) {
+    backlog->reader_end[level] = backlog->end + 1;
+}
+
+/* The lowest level among the replicas that are attached or could still resume; the lowest of all if there are none. */
+enum repl_level repl_backlog_oldest_reader(const struct repl_backlog *backlog);

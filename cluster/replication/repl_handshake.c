@@ -126,6 +126,7 @@ static enum repl_event on_auth(struct repl_handshake *h, struct bytes line, ATTR
 
 /* A primary may refuse any option. It would also refuse a PSYNC that is pipelined after them. */
 static enum repl_event on_option(struct repl_handshake *h, struct bytes line, struct buf *out) {
+    h->is_basalt |= bytes_is_word(line, "+OK basalt");
     if (take_prefix(&line, "-NOAUTH "))
         return fail(h, "the primary needs a password; set masterauth", line);
     if (--h->option_replies == 0) {

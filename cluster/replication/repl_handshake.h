@@ -50,6 +50,7 @@ struct repl_handshake {
     int64_t offset;
     int64_t total_bytes; /* of the RDB file; -1: unknown, it ends with `mark` */
     int64_t read_bytes;
+    bool is_basalt;       /* the primary has acknowledged `capa basalt` */
     struct bytes payload; /* a view of the input */
     char error[REPL_ERROR_SIZE];
 

@@ -58,6 +58,7 @@ struct repl_target {
 /* Initially all zero. */
 struct repl_log {
     bool is_on;
+    enum repl_level oldest_reader; /* where an effect has several forms, the one for this level is logged */
     struct repl_position position;
     uint32_t local_sequence;
     /* Orders the commands of one request that run on several shards at once. Normally 0. */

@@ -120,6 +120,8 @@ static void emit(struct merge *m, struct cursor *c) {
         m->first_command = c->command;
     } else {
         if (m->command_count == 1) {
+            /* Inside MULTI, SELECT would abort the transaction on a replica that has it disabled. */
+            put_select(m->backlog, m->first.db);
             repl_backlog_append(m->backlog, BYTES_LIT("*1\r\n$5\r\nMULTI\r\n"));
             put_command(m->backlog, &m->first, m->first_command);
         }

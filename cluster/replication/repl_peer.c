@@ -35,8 +35,10 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
         peer->has_psync2 = true;
     if (bytes_is_word(value, "rdb-channel-repl"))
         peer->level = REPL_LEVEL_REDIS_8;
-    if (bytes_is_word(value, "basalt"))
+    if (bytes_is_word(value, "basalt")) {
         peer->level = REPL_LEVEL_BASALT;
+        peer->is_identified = true;
+    }
     if (bytes_is_word(value, "eof"))
         peer->has_eof = true;
     return NULL;
@@ -49,6 +51,7 @@ static const char *set_version(struct repl_peer *peer, struct bytes value) {
         return "ERR REPLCONF version must have the form major.minor.patch";
     if (major >= VALKEY_FIELD_TTL_MAJOR && peer->level < REPL_LEVEL_VALKEY_9)
         peer->level = REPL_LEVEL_VALKEY_9;
+    peer->is_identified = true;
     return NULL;
 }
 
@@ -110,21 +113,25 @@ static const struct {
     unsigned rdb_version;
     const char *limitation;
 } levels[REPL_LEVEL_COUNT] = {
-    [REPL_LEVEL_REDIS_7] =
-        {RDB_VERSION_COMMON,
-         "this replica cannot receive hash field TTLs, Redis 8 stream features (IDMP, XNACK, DELREF, ACKED), "
-         "arrays or newer relayed commands; stop using them, or use a Redis 8.8 replica"},
+    [REPL_LEVEL_REDIS_7] = {RDB_VERSION_COMMON, "this replica cannot receive hash field TTLs, Redis 8 stream "
+                                                "features, arrays or newer relayed commands; "
+                                                "if it is Redis 7.4 or later, set repl-unidentified-version"},
+    [REPL_LEVEL_REDIS_7_4] =
+        {RDB_VERSION_FIELD_TTL,
+         "Redis 7.4 cannot receive IDMP, XNACK, DELREF, ACKED, arrays or newer relayed commands; if this "
+         "replica is newer, set repl-unidentified-version"},
     [REPL_LEVEL_VALKEY_9] =
         {RDB_VERSION_VALKEY,
          "this replica cannot receive Redis 8 stream features (IDMP, XNACK, DELREF, ACKED), arrays or "
          "relayed Redis 8 commands; stop using them, or use a Redis 8.8 replica"},
-    [REPL_LEVEL_REDIS_8_0] = {RDB_VERSION_FIELD_TTL,
-                              "Redis 8.0 cannot receive IDMP, XNACK, DELREF, ACKED, arrays or newer relayed "
-                              "commands; if this replica is newer, set repl-redis8-version"},
+    [REPL_LEVEL_REDIS_8_0] =
+        {RDB_VERSION_FIELD_TTL,
+         "Redis 8.0 cannot receive IDMP, XNACK, DELREF, ACKED, arrays or newer relayed "
+         "commands; if this replica is newer, set repl-redis8-version or repl-unidentified-version"},
     [REPL_LEVEL_REDIS_8_2] =
         {RDB_VERSION_FIELD_TTL,
          "Redis 8.2 cannot receive IDMP, XNACK, arrays or newer relayed commands; if this "
-         "replica is 8.8, set repl-redis8-version"},
+         "replica is 8.8, set repl-redis8-version or repl-unidentified-version"},
     [REPL_LEVEL_REDIS_8] = {RDB_VERSION_REDIS_8_8,
                             "this replica cannot receive a relayed command that Redis 8.8 lacks"},
     [REPL_LEVEL_BASALT] = {RDB_VERSION_REDIS_8_8, "this replica cannot receive the data; upgrade it"},

@@ -1,7 +1,8 @@
 /* repl_peer.h: what a replica announces with REPLCONF, and what it can therefore understand. Thread: any.
  *
  * Source: the handshakes of Redis 7.0.15, Redis 8.8.0 and Valkey 9.1.0. Only Valkey sends its version; Redis 8 is
- * recognized by `capa rdb-channel-repl` and Basalt by `capa basalt`. */
+ * recognized by `capa rdb-channel-repl` and Basalt by `capa basalt`. Servers send `capa psync2`; redis-cli and
+ * RedisShake do not. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -16,6 +17,7 @@ struct repl_peer {
     char host[REPL_PEER_HOST_MAX]; /* NUL-terminated */
     int port;                      /* on which it listens */
     enum repl_level level;
+    bool is_identified;   /* Valkey 8 or later, or Basalt */
     bool has_psync2;      /* expects the replication ID after +CONTINUE */
     bool is_rdb_only;     /* wants a snapshot and no stream */
     bool has_eof;         /* accepts an RDB file of unknown length */

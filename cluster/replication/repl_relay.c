@@ -7,8 +7,8 @@
 /* Sets of excluded levels. */
 enum {
     VALKEY = 1 << REPL_LEVEL_VALKEY_9,
-    NEEDS_FIELD_TTLS = VALKEY - 1,
-    NEEDS_8_0 = (1 << REPL_LEVEL_REDIS_8_0) - 1,
+    NEEDS_7_4 = (1 << REPL_LEVEL_REDIS_7_4) - 1,
+    NEEDS_HSETEX = VALKEY - 1,
     NEEDS_8_2 = (1 << REPL_LEVEL_REDIS_8_2) - 1,
     NEEDS_8_8 = (1 << REPL_LEVEL_REDIS_8) - 1,
     NEEDS_BASALT = (1 << REPL_LEVEL_BASALT) - 1,
@@ -34,6 +34,7 @@ static unsigned check_words(const struct bytes *args, int count) {
         {"diff1", NEEDS_8_2},
         {"andor", NEEDS_8_2},
         {"one", NEEDS_8_2},
+        {"bypolygon", NEEDS_BASALT & ~VALKEY},
     };
     unsigned excluded = 0;
     for (int i = 0; i < count; i++)
@@ -59,12 +60,12 @@ static unsigned check_aggregate(int argc, const struct bytes *argv) {
 }
 
 /* Only Redis 8.8 is known to accept options after FIELDS count field ... */
-static unsigned check_fields(int argc, const struct bytes *argv, int args_per_field) {
+static unsigned check_fields(int argc, const struct bytes *argv, int args_per_field, unsigned excluded) {
     int64_t count;
     for (int i = 2; i + 1 < argc; i++)
         if (bytes_is_word(argv[i], "fields") && num_parse_int(argv[i + 1], &count) && count >= 0 &&
             count < argc)
-            return i + 2 + count * args_per_field == argc ? NEEDS_FIELD_TTLS : NEEDS_8_8;
+            return i + 2 + count * args_per_field == argc ? excluded : NEEDS_8_8;
     return NEEDS_8_8;
 }
 
@@ -74,7 +75,7 @@ static unsigned check_payload(struct bytes dump) {
     if (version >= RDB_VERSION_VALKEY)
         return NEEDS_BASALT & ~VALKEY;
     if (version > RDB_VERSION_SHARED_WITH_VALKEY)
-        return version > RDB_VERSION_FIELD_TTL ? NEEDS_8_8 : NEEDS_8_0;
+        return version > RDB_VERSION_FIELD_TTL ? NEEDS_8_8 : NEEDS_7_4 | VALKEY;
     return version > RDB_VERSION_COMMON ? 1 << REPL_LEVEL_REDIS_7 : 0;
 }
 
@@ -90,10 +91,11 @@ unsigned repl_relay_excluded_levels(const struct command *command, int argc, con
     case COMMAND_RESTORE:
     case COMMAND_RESTORE_ASKING: return check_payload(argv[3]);
     case COMMAND_FUNCTION_RESTORE: return check_payload(argv[2]);
-    case COMMAND_HSETEX: return check_fields(argc, argv, 2);
+    case COMMAND_HSETEX: return check_fields(argc, argv, 2, NEEDS_HSETEX);
     case COMMAND_HPEXPIREAT:
-    case COMMAND_HPERSIST:
-    case COMMAND_HGETDEL: return check_fields(argc, argv, 1);
+    case COMMAND_HPERSIST: return check_fields(argc, argv, 1, NEEDS_7_4);
+    case COMMAND_HGETDEL: return check_fields(argc, argv, 1, NEEDS_HSETEX);
+    case COMMAND_GEOSEARCHSTORE: return check_words(argv + 3, argc - 3);
     case COMMAND_XDELEX:
     case COMMAND_XACKDEL: return NEEDS_8_2;
     case COMMAND_MSETEX: return NEEDS_8_8 & ~VALKEY;

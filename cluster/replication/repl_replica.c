@@ -18,7 +18,8 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
                                      .alive_ms = now_ms,
                                      .keepalive_ms = now_ms,
                                      .piece_ms = -1};
-    replica->is_tool = replica->peer.is_rdb_only || (!is_psync && peer->port == 0);
+    replica->is_tool =
+        peer->is_rdb_only || (!peer->has_psync2 && !peer->is_identified && peer->level == REPL_LEVEL_REDIS_7);
     if (replica->is_tool)
         replica->peer.level = REPL_LEVEL_BASALT;
 }
@@ -114,8 +115,12 @@ bool repl_replica_can_follow(const struct repl_replica *replica, const struct re
 
 const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
                                     int64_t now_ms, int64_t timeout_ms) {
-    if (!repl_replica_can_follow(replica, backlog))
-        return repl_peer_limitation(replica->peer.level); /* I2 */
+    if (!repl_replica_can_follow(replica, backlog)) /* I2 */
+        return backlog->level_end[REPL_LEVEL_BASALT] > replica->offset
+                   ? "it may not know a command that rename-command has changed here, so it gets a full "
+                     "sync; set "
+                     "repl-command-names to avoid this"
+                   : repl_peer_limitation(replica->peer.level);
     bool may_be_silent =
         replica->state < REPL_STATE_SENDING || (replica->state == REPL_STATE_ONLINE && !replica->is_psync);
     /* Replicas acknowledge once per second, so they get that long on top. */

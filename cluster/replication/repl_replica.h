@@ -26,9 +26,11 @@ struct repl_ack {
 struct repl_replica {
     struct repl_peer peer;
     enum repl_state state;
-    bool is_psync;        /* false: SYNC, whose clients never acknowledge */
-    bool is_tool;         /* such as redis-cli: announces no port and applies nothing */
-    bool is_awaiting_ack; /* the stream is held back until the owner has seen an ACK and clears this */
+    bool is_psync;         /* false: SYNC, whose clients never acknowledge */
+    bool is_tool;          /* such as redis-cli or RedisShake: not a server */
+    bool is_level_assumed; /* it may be newer than peer.level (repl_version.h) */
+    bool may_raise_level;  /* a full sync may check that */
+    bool is_awaiting_ack;  /* the stream is held back until the owner has seen an ACK and clears this */
     int64_t attached_ms;
     int64_t offset; /* of the next stream byte to send; from SAVING on */
     struct repl_ack ack;

@@ -2,138 +2,237 @@
  *
  * Handlers already emit old forms where the AOF can use them (SET, DEL, HDEL, PEXPIREAT). A stock replica skips a
  * command that it does not know and still acknowledges it, so every newer effect needs the repl_level column in its
- * command's row, or a rewrite here. */
+ * command's row, or a rewrite here. A rewrite that is larger than the effect is used only if a replica needs it. */
 #include "cluster/replication/repl_rewrite.h"
 
+#include "cluster/replication/repl_names.h"
+#include "cluster/replication/repl_relay.h"
+#include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/value/hash.h"
+#include "core/value/str.h"
 
-static void put_unchanged(struct repl_log *log, const struct effect *effect, enum repl_level level) {
-    repl_log_put(log, effect->db, level, effect->argc, effect->argv);
+/* The latest field expiry that Redis accepts. */
+#define FIELD_EXPIRE_MS_MAX "70368744177663"
+
+struct rewrite {
+    struct repl_log *log;
+    const struct engine *engine;
+    const struct effect *effect;
+};
+
+/* Gives a copy of argv[first..argc) that leaves room for `before` arguments. */
+static struct bytes *copy_args(int before, int first, int argc, const struct bytes *argv) {
+    struct bytes *copy = mem_alloc((size_t)(before + argc - first) * sizeof *copy);
+    memcpy(copy + before, argv + first, (size_t)(argc - first) * sizeof *copy);
+    return copy;
+}
+
+ATTR_NOINLINE static void put_renamed(const struct rewrite *r, enum repl_level level, int argc,
+                                      const struct bytes *argv) {
+    const struct command *command = command_find(argc, argv);
+    struct bytes *copy = copy_args(1, 1, argc, argv);
+    copy[0] = repl_names_choose(r->engine, command, argv[0]);
+    bool is_known = repl_names_is_known(r->engine, command, copy[0]) &&
+                    (r->effect->db == 0 ||
+                     repl_names_is_known(r->engine, command_get(COMMAND_SELECT), BYTES_LIT("SELECT")));
+    repl_log_put(r->log, r->effect->db, is_known ? level : REPL_LEVEL_BASALT, argc, copy);
+    mem_free(copy);
+}
+
+static void put(const struct rewrite *r, enum repl_level level, int argc, const struct bytes *argv) {
+    if (LIKELY(r->engine->names == NULL))
+        repl_log_put(r->log, r->effect->db, level, argc, argv);
+    else
+        put_renamed(r, level, argc, argv);
+}
+
+static void put_unchanged(const struct rewrite *r, enum repl_level level) {
+    put(r, level, r->effect->argc, r->effect->argv);
 }
 
 /* XADD|XTRIM key [MAXLEN|MINID = threshold [DELREF|ACKED]] ... */
-static void check_trim(struct repl_log *log, const struct effect *effect) {
-    const struct bytes *argv = effect->argv;
-    bool is_new = effect->argc > 5 && (bytes_is_word(argv[2], "maxlen") || bytes_is_word(argv[2], "minid")) &&
+static void check_trim(const struct rewrite *r) {
+    const struct bytes *argv = r->effect->argv;
+    bool is_new = r->effect->argc > 5 &&
+                  (bytes_is_word(argv[2], "maxlen") || bytes_is_word(argv[2], "minid")) &&
                   (bytes_is_word(argv[5], "delref") || bytes_is_word(argv[5], "acked"));
-    put_unchanged(log, effect, is_new ? REPL_LEVEL_REDIS_8_2 : REPL_LEVEL_REDIS_7);
+    put_unchanged(r, is_new ? REPL_LEVEL_REDIS_8_2 : REPL_LEVEL_REDIS_7);
 }
 
 /* Basalt always frees in the background. A Redis 8.8 replica that loses its link during a synchronous flush also
  * needs a full sync afterwards. */
-static void rewrite_flush(struct repl_log *log, const struct effect *effect) {
-    repl_log_put(log, effect->db, REPL_LEVEL_REDIS_7, 2,
-                 (struct bytes[]){effect->argv[0], BYTES_LIT("ASYNC")});
+static void rewrite_flush(const struct rewrite *r) {
+    put(r, REPL_LEVEL_REDIS_7, 2, (struct bytes[]){r->effect->argv[0], BYTES_LIT("ASYNC")});
 }
 
 /* ---- hash fields ---- */
 
-static void put_field(struct repl_log *log, const struct effect *effect, const struct hash_item *item) {
-    char time[NUM_INT_TEXT_MAX];
-    if (item->expire_ms == HASH_NO_EXPIRE) {
-        struct bytes argv[] = {BYTES_LIT("HSET"), effect->key, item->field, item->value};
-        repl_log_put(log, effect->db, REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
+/* HSETEX key PXAT ms FIELDS count field value ... Redis 7.4 has field TTLs, but not this command. */
+static void put_hsetex(const struct rewrite *r, int argc, const struct bytes *argv) {
+    if (r->log->oldest_reader >= command_get(COMMAND_HSETEX)->repl_level) {
+        put(r, command_get(COMMAND_HSETEX)->repl_level, argc, argv);
         return;
     }
-    struct bytes argv[] = {BYTES_LIT("HSETEX"), effect->key,
+    struct bytes *copy = copy_args(0, 0, argc, argv);
+    copy[4] = BYTES_LIT("HSET");
+    copy[5] = argv[1];
+    put(r, REPL_LEVEL_REDIS_7, argc - 4, copy + 4);
+    int count = 0;
+    copy[count++] = BYTES_LIT("HPEXPIREAT");
+    copy[count++] = argv[1];
+    for (int i = 3; i < argc; i += i < 6 ? 1 : 2)
+        copy[count++] = argv[i];
+    put(r, REPL_LEVEL_REDIS_7_4, count, copy);
+    mem_free(copy);
+}
+
+static void put_field(const struct rewrite *r, const struct hash_item *item) {
+    char time[NUM_INT_TEXT_MAX];
+    if (item->expire_ms == HASH_NO_EXPIRE) {
+        struct bytes argv[] = {BYTES_LIT("HSET"), r->effect->key, item->field, item->value};
+        put(r, REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
+        return;
+    }
+    struct bytes argv[] = {BYTES_LIT("HSETEX"), r->effect->key,
                            BYTES_LIT("PXAT"),   bytes_of(time, num_from_int(time, item->expire_ms)),
                            BYTES_LIT("FIELDS"), BYTES_LIT("1"),
                            item->field,         item->value};
-    repl_log_put(log, effect->db, REPL_LEVEL_VALKEY_9, COUNT_OF(argv), argv);
+    put_hsetex(r, COUNT_OF(argv), argv);
 }
 
-/* Sends the current state of the fields argv[first], argv[first + step], ... */
-static void put_fields(struct repl_log *log, const struct effect *effect, int first, int step) {
+/* HPERSIST key FIELDS count field ... A Redis replica that applies it after the old deadline loses the field, but it
+ * does accept a new deadline. */
+static void rewrite_hpersist(const struct rewrite *r) {
+    const struct effect *effect = r->effect;
+    struct bytes *argv = copy_args(3, 2, effect->argc, effect->argv);
+    argv[0] = BYTES_LIT("HPEXPIREAT");
+    argv[1] = effect->key;
+    argv[2] = BYTES_LIT(FIELD_EXPIRE_MS_MAX);
+    put(r, REPL_LEVEL_REDIS_7_4, effect->argc + 1, argv);
+    put_unchanged(r, REPL_LEVEL_REDIS_7_4);
+    mem_free(argv);
+}
+
+/* HSETEX key KEEPTTL|PXAT ms FIELDS count field value ... KEEPTTL becomes the current state of each field. */
+static void rewrite_hsetex(const struct rewrite *r) {
+    const struct effect *effect = r->effect;
     struct hash_item item;
-    for (int i = first; i < effect->argc; i += step)
+    if (!bytes_is_word(effect->argv[2], "keepttl")) {
+        put_hsetex(r, effect->argc, effect->argv);
+        return;
+    }
+    for (int i = 5; i < effect->argc; i += 2)
         if (hash_find(effect->entry, effect->argv[i], &item))
-            put_field(log, effect, &item);
-}
-
-/* HPERSIST key FIELDS count field ... A Redis 8.8 replica that applies it after the old deadline loses the field. */
-static void rewrite_hpersist(struct repl_log *log, const struct effect *effect) {
-    put_fields(log, effect, 4, 1);
-}
-
-/* HSETEX key KEEPTTL|PXAT ms FIELDS count field value ... */
-static void rewrite_hsetex(struct repl_log *log, const struct effect *effect) {
-    if (bytes_is_word(effect->argv[2], "keepttl"))
-        put_fields(log, effect, 5, 2);
-    else
-        put_unchanged(log, effect, command_get(COMMAND_HSETEX)->repl_level);
+            put_field(r, &item);
 }
 
 /* ---- whole values ---- */
 
 /* Redis and Valkey have no common DUMP format for field TTLs. */
-static void put_hash(struct repl_log *log, const struct effect *effect, struct bytes expire_ms) {
-    struct bytes key = effect->key;
-    struct hash_iter iter = hash_iter_begin(effect->entry);
+static void put_hash(const struct rewrite *r, struct bytes expire_ms) {
+    struct bytes key = r->effect->key;
+    struct hash_iter iter = hash_iter_begin(r->effect->entry);
     struct hash_item item;
-    repl_log_put(log, effect->db, REPL_LEVEL_REDIS_7, 2, (struct bytes[]){BYTES_LIT("DEL"), key});
+    put(r, REPL_LEVEL_REDIS_7, 2, (struct bytes[]){BYTES_LIT("DEL"), key});
     while (hash_iter_next(&iter, &item))
-        put_field(log, effect, &item);
-    if (entry_has_expire(effect->entry))
-        repl_log_put(log, effect->db, REPL_LEVEL_REDIS_7, 3,
-                     (struct bytes[]){BYTES_LIT("PEXPIREAT"), key, expire_ms});
+        put_field(r, &item);
+    if (entry_has_expire(r->effect->entry))
+        put(r, REPL_LEVEL_REDIS_7, 3, (struct bytes[]){BYTES_LIT("PEXPIREAT"), key, expire_ms});
 }
 
 /* Serializes the value again, because the payload of a RESTORE effect may have any RDB version. */
-static void put_value(struct repl_log *log, const struct effect *effect) {
-    const struct entry *e = effect->entry;
+static void put_value(const struct rewrite *r) {
+    const struct entry *e = r->effect->entry;
     char time[NUM_INT_TEXT_MAX];
     struct bytes expire_ms = bytes_of(time, num_from_int(time, entry_has_expire(e) ? entry_expire_ms(e) : 0));
     if (entry_type(e) == VALUE_HASH && hash_has_ttls(e)) {
-        put_hash(log, effect, expire_ms);
+        put_hash(r, expire_ms);
         return;
     }
     struct buf dump = {0};
     rdb_dump(e, RDB_TARGET_REPLICA, true, &dump);
     bool is_new = rdb_version_of((enum rdb_type)dump.ptr[0]) > RDB_VERSION_COMMON;
-    struct bytes argv[] = {BYTES_LIT("RESTORE"), effect->key,         expire_ms,
+    struct bytes argv[] = {BYTES_LIT("RESTORE"), r->effect->key,      expire_ms,
                            buf_bytes(&dump),     BYTES_LIT("ABSTTL"), BYTES_LIT("REPLACE")};
-    repl_log_put(log, effect->db, is_new ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
+    put(r, is_new ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
     buf_deinit(&dump);
 }
 
+/* Sends a command that replaces its key, or the result if a replica is below `level`. */
+static void put_command_or_result(const struct rewrite *r, enum repl_level level) {
+    const struct entry *e = r->effect->entry;
+    char scratch[NUM_INT_TEXT_MAX];
+    if (level <= r->log->oldest_reader)
+        put_unchanged(r, level);
+    else if (entry_type(e) == VALUE_STRING)
+        put(r, REPL_LEVEL_REDIS_7, 3,
+            (struct bytes[]){BYTES_LIT("SET"), r->effect->key, str_view(e, scratch)});
+    else
+        put_value(r);
+}
+
+/* For options that older versions lack. */
+static void check_store(const struct rewrite *r) {
+    const struct effect *effect = r->effect;
+    unsigned excluded =
+        repl_relay_excluded_levels(command_find(effect->argc, effect->argv), effect->argc, effect->argv);
+    unsigned level = 0;
+    while (excluded >> level != 0)
+        level++;
+    put_command_or_result(r, (enum repl_level)level);
+}
+
+/* In cluster mode older versions refuse BY and GET, even from their primary. */
+static void check_sort(const struct rewrite *r) {
+    bool is_new = false;
+    for (int i = 2; i < r->effect->argc && r->engine->config->cluster_enabled; i++)
+        is_new |= bytes_is_word(r->effect->argv[i], "by") || bytes_is_word(r->effect->argv[i], "get");
+    put_command_or_result(r, is_new ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_REDIS_7);
+}
+
 /* FUNCTION RESTORE payload policy. The body is the same in all RDB versions, but replicas check the footer's. */
-static void rewrite_function(struct repl_log *log, const struct effect *effect) {
+static void rewrite_function(const struct rewrite *r) {
+    const struct effect *effect = r->effect;
     struct bytes body;
     if (!rdb_dump_strip_footer(effect->argv[2], &body)) {
-        put_unchanged(log, effect, REPL_LEVEL_REDIS_7);
+        put_unchanged(r, REPL_LEVEL_REDIS_7);
         return;
     }
     struct buf dump = {0};
     buf_put_bytes(&dump, body);
     rdb_dump_put_footer(&dump, 0, RDB_VERSION_COMMON);
     struct bytes argv[] = {effect->argv[0], effect->argv[1], buf_bytes(&dump), effect->argv[3]};
-    repl_log_put(log, effect->db, REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
+    put(r, REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
     buf_deinit(&dump);
 }
 
-typedef void rewrite_fn(struct repl_log *log, const struct effect *effect);
+typedef void rewrite_fn(const struct rewrite *r);
 
 static rewrite_fn *const rewrites[COMMAND_COUNT] = {
-    [COMMAND_XADD] = check_trim,        [COMMAND_XTRIM] = check_trim,
-    [COMMAND_HSETEX] = rewrite_hsetex,  [COMMAND_HPERSIST] = rewrite_hpersist,
-    [COMMAND_RESTORE] = put_value,      [COMMAND_FLUSHDB] = rewrite_flush,
-    [COMMAND_FLUSHALL] = rewrite_flush, [COMMAND_FUNCTION_RESTORE] = rewrite_function,
+    [COMMAND_XADD] = check_trim,         [COMMAND_XTRIM] = check_trim,
+    [COMMAND_HSETEX] = rewrite_hsetex,   [COMMAND_HPERSIST] = rewrite_hpersist,
+    [COMMAND_RESTORE] = put_value,       [COMMAND_FLUSHDB] = rewrite_flush,
+    [COMMAND_FLUSHALL] = rewrite_flush,  [COMMAND_FUNCTION_RESTORE] = rewrite_function,
+    [COMMAND_BITOP] = check_store,       [COMMAND_ZUNIONSTORE] = check_store,
+    [COMMAND_ZINTERSTORE] = check_store, [COMMAND_GEOSEARCHSTORE] = check_store,
+    [COMMAND_SORT] = check_sort,
 };
 
 static bool is_as_in_redis_7(const struct command *command) {
     return command == NULL || (command->repl_level == REPL_LEVEL_REDIS_7 && rewrites[command->id] == NULL);
 }
 
-void repl_rewrite(struct repl_log *log, const struct effect *effect) {
+void repl_rewrite(struct repl_log *log, const struct engine *engine, const struct effect *effect) {
+    const struct rewrite r = {log, engine, effect};
     bool is_set_or_del = effect->argv[0].len == sizeof "SET" - 1; /* the most common effects need no lookup */
     dcheck(!is_set_or_del || is_as_in_redis_7(command_find(effect->argc, effect->argv)));
     const struct command *command = is_set_or_del ? NULL : command_find(effect->argc, effect->argv);
     if (is_as_in_redis_7(command))
-        put_unchanged(log, effect, REPL_LEVEL_REDIS_7);
+        put_unchanged(&r, REPL_LEVEL_REDIS_7);
     else if (rewrites[command->id] != NULL)
-        rewrites[command->id](log, effect);
+        rewrites[command->id](&r);
     else
-        put_unchanged(log, effect, command->repl_level);
+        put_unchanged(&r, command->repl_level);
 }

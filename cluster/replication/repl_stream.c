@@ -1,6 +1,7 @@
 /* repl_stream.c: parses the primary's commands and matches them with their replies. */
 #include "cluster/replication/repl_stream.h"
 
+#include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_relay.h"
 #include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
@@ -15,6 +16,7 @@ struct pending_command {
     size_t bytes;
     enum repl_command_kind kind;
     unsigned excluded_levels;
+    bool is_renamed;
 };
 
 /* The primary has accepted these commands, so the limits for clients do not apply. */
@@ -97,7 +99,9 @@ void repl_stream_parse(struct repl_stream *s, struct conn_window *window) {
 
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
-    struct pending_command command = {request->end - s->routed, kind, 0};
+    struct pending_command command = {request->end - s->routed, kind, 0, false};
+    if (UNLIKELY(s->engine != NULL))
+        command.is_renamed = !repl_names_can_relay(s->engine, request);
     if (request->command != NULL && command_arity_ok(request->command, request->argc))
         command.excluded_levels = repl_relay_excluded_levels(request->command, request->argc, request->argv);
     buf_put(&s->pending, &command, sizeof command);
@@ -161,9 +165,13 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         s->answered += command.bytes;
         s->is_ack_due |= command.kind == REPL_COMMAND_GETACK;
         s->excluded_levels |= command.excluded_levels;
+        s->has_renamed |= command.is_renamed;
         if (command.kind == REPL_COMMAND_QUEUED)
             continue;
         s->applied = s->answered;
+        if (s->has_renamed)
+            backlog->level_end[REPL_LEVEL_BASALT] = backlog->end + (int64_t)(s->applied - from);
+        s->has_renamed = false;
         for (unsigned level = 0; s->excluded_levels != 0; level++, s->excluded_levels >>= 1)
             if (s->excluded_levels & 1)
                 backlog->excluded_end[level] = backlog->end + (int64_t)(s->applied - from);

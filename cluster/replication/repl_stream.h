@@ -10,6 +10,8 @@
 #include "cluster/replication/repl_handshake.h"
 #include "net/conn.h"
 
+struct engine;
+
 enum repl_command_kind {
     REPL_COMMAND_PLAIN,
     REPL_COMMAND_QUEUED, /* MULTI, or a command after it */
@@ -26,12 +28,14 @@ struct repl_stream {
     /* Optional. Gets the description of a failed command; true confirms it all the same. */
     bool (*may_skip)(void *ctx, const char *failure);
     void *ctx;
+    const struct engine *engine; /* borrowed; needed only if it has renamed commands (repl_names.h) */
 
     /* Private. */
     struct buf input;
     size_t applied, answered, routed; /* positions in `input`, ascending */
     struct buf pending;               /* one record per command between `answered` and `routed` */
     unsigned excluded_levels;         /* of the commands between `applied` and `answered` (repl_relay.h) */
+    bool has_renamed;                 /* stock replicas may not know the name of one of them */
     struct resp_parser parser;
 };
 

@@ -100,3 +100,21 @@ const struct command *command_names_find_changed(const struct command_names *nam
             return sub;
     return command_is_container(top) ? NULL : top;
 }
+
+struct bytes command_names_current(const struct command_names *names, const struct command *command) {
+    if (command->parent != COMMAND_NONE)
+        command = command_get(command->parent);
+    for (size_t i = 0; i < names->added_count; i++)
+        if (names->added[i].command == command)
+            return bytes_of(names->added[i].name, names->added[i].len);
+    return names->is_hidden[command->id] ? BYTES_NONE : bytes_cstr(command->name);
+}
+
+const struct command *command_names_find_either(const struct command_names *names, bool prefers_renamed,
+                                                int argc, const struct bytes *argv) {
+    const struct command *original = command_find(argc, argv);
+    if (names == NULL || (original != NULL && !prefers_renamed))
+        return original;
+    const struct command *renamed = command_names_find_changed(names, argc, argv);
+    return renamed != NULL ? renamed : original;
+}

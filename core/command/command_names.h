@@ -22,6 +22,9 @@ void command_names_select_sentinel(struct command_names *names);
 bool command_names_rename(struct command_names *names, struct bytes from, struct bytes to,
                           const char **why_out);
 
+/* Borrows the name by which clients call `command` or its container; empty if it is disabled. */
+struct bytes command_names_current(const struct command_names *names, const struct command *command);
+
 /* Like command_find, with the renames applied. */
 const struct command *command_names_find_changed(const struct command_names *names, int argc,
                                                  const struct bytes *argv);
@@ -31,3 +34,8 @@ static inline const struct command *command_names_find(const struct command_name
                                                        const struct bytes *argv) {
     return LIKELY(!names) ? command_find(argc, argv) : command_names_find_changed(names, argc, argv);
 }
+
+/* For an AOF or a replication stream, which may have both kinds of names. `prefers_renamed` decides about a name that
+ * was taken from one command and given to another. `names` may be NULL. */
+const struct command *command_names_find_either(const struct command_names *names, bool prefers_renamed,
+                                                int argc, const struct bytes *argv);

@@ -44,7 +44,8 @@ static void effect_write(struct buf *b, struct bytes name, int argc, const struc
 static struct bytes effect_name(const struct exec *x, struct bytes name) {
     if (LIKELY(x->engine->names == NULL) || x->argc == 0 || name.ptr != x->argv[0].ptr)
         return name;
-    return bytes_of(x->command->fullname, strcspn(x->command->fullname, "|"));
+    struct bytes original = bytes_of(x->command->fullname, strcspn(x->command->fullname, "|"));
+    return bytes_equal_nocase(name, original) ? name : original;
 }
 
 static void effect_select(struct buf *b, int *selected, int db) {
@@ -130,6 +131,8 @@ void effect_put_verbatim(struct key_view *kv) {
 }
 
 static bool keys_share_shard(const struct exec *x, struct bytes dest) {
+    if (x->has_remote_source)
+        return false;
     if (x->lent == NULL && x->engines == NULL)
         return true;
     unsigned owner = placement_owner(&x->engine->placement, dest);
@@ -144,18 +147,22 @@ static bool keys_share_shard(const struct exec *x, struct bytes dest) {
 
 /* A segment is always replayed with the placement that wrote it, so the keys need not share a slot. Nothing expires
  * during replay, so a hidden source would reappear there. */
-bool effect_try_put_command(struct key_view *dest) {
+bool effect_try_put(struct key_view *dest, int argc, const struct bytes *argv) {
     struct exec *x = dest->x;
     const struct engine_ops *ops = &x->engine->ops;
-    if (x->has_hidden_key || (ops->may_replay_differ != NULL && ops->may_replay_differ(ops->ctx)))
+    if (x->has_hidden_key || (ops->may_replay_differ != NULL && ops->may_replay_differ(ops->ctx, x)))
         return false;
     if (!keys_share_shard(x, dest->key)) { /* replicas have all keys in one stream */
-        effect_put_for_replicas(x, (struct effect){x->db, x->argc, x->argv, dest->key, dest->entry});
+        effect_put_for_replicas(x, (struct effect){x->db, argc, argv, dest->key, dest->entry});
         x->is_replicated = true;
         return false;
     }
-    effect_put_slow(dest, x->db, x->argc, x->argv);
+    effect_put_slow(dest, x->db, argc, argv);
     return true;
+}
+
+bool effect_try_put_command(struct key_view *dest) {
+    return effect_try_put(dest, dest->x->argc, dest->x->argv);
 }
 
 void effect_put_del(struct key_view *kv) {

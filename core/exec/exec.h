@@ -125,8 +125,8 @@ struct engine_ops {
     void (*on_corrupt_payload)(void *ctx, const char *what);
     /* Borrows the blob whose data is this argument of the running command, or returns NULL. May be NULL. */
     struct blob *(*find_arg_blob)(void *ctx, struct bytes arg);
-    /* True if replay may find other values in keys than the running command did. May be NULL. */
-    bool (*may_replay_differ)(void *ctx);
+    /* True if replay may find other values in the command's keys than it did. May be NULL. */
+    bool (*may_replay_differ)(void *ctx, const struct exec *x);
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);
@@ -256,7 +256,8 @@ struct exec {
     /* The handler changed nothing and must be restarted with access to more shards. */
     bool needs_retry;
     bool is_own_effect;        /* replayed from Basalt's AOF, not from one written by Redis */
-    bool has_hidden_key;       /* a read treated an expired key as missing without deleting it */
+    bool has_hidden_key;       /* a read treated an expired key or field as missing without deleting it */
+    bool has_remote_source;    /* a pattern has named a key on another shard than the destination */
     bool is_replicated;        /* replicas got the command itself; its further effects are for the AOF only */
     bool is_waiting;           /* exec_block has blocked the client */
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
@@ -341,6 +342,9 @@ void effect_put_verbatim(struct key_view *kv);
  * if replay will find the same sources in the same AOF segment. Otherwise returns false; the caller must then
  * propagate the result. Replicas get x->argv instead of that result even if the keys are on several shards. */
 bool effect_try_put_command(struct key_view *dest) ATTR_MUST_USE;
+
+/* The same for another command with the keys of x->argv, such as LMOVE for BLMOVE. */
+bool effect_try_put(struct key_view *dest, int argc, const struct bytes *argv) ATTR_MUST_USE;
 
 /* Propagates DEL key. */
 void effect_put_del(struct key_view *kv);

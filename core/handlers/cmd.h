@@ -111,7 +111,7 @@ void cmd_effect_full_value(struct key_view *kv);
 
 /* Propagates a value computed from other keys (COPY, the STORE commands): as the command where possible (see
  * effect_try_put_command), otherwise in full. `is_reproducible`: given equal sources, this call has the same result
- * with any encoding limits, on any machine, and in Redis 7.0. */
+ * with any encoding limits, and in every Redis version that has the command and its options. */
 void cmd_effect_store(struct key_view *kv, bool is_reproducible);
 
 /* ---- called by handlers in upper layers ---- */

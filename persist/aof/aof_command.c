@@ -74,9 +74,9 @@ static bool changes_no_data(const struct aof_command *c, const struct command *c
     return (command->flags & CMD_READONLY) != 0;
 }
 
-enum aof_action aof_command_classify(const struct aof_command *c, const struct command **command_out,
-                                     char *why, size_t why_size) {
-    const struct command *command = command_find(c->argc, c->argv);
+enum aof_action aof_command_classify(const struct aof_command *c, const struct command_names *names,
+                                     const struct command **command_out, char *why, size_t why_size) {
+    const struct command *command = command_names_find_either(names, true, c->argc, c->argv);
     const char *reason = "this command is not supported in an AOF";
     char unknown[100];
     *command_out = command;

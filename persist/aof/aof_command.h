@@ -3,7 +3,7 @@
  * Shared by the segment loader, the importer of Redis and Valkey AOFs, and --check-aof. Thread: any. */
 #pragma once
 
-#include "core/command/command.h"
+#include "core/command/command_names.h"
 #include "core/resp/resp_parse.h"
 
 /* A command read from an AOF. */
@@ -23,9 +23,10 @@ enum aof_action {
 /* resp_parse for AOF data: no size limits, and only non-empty arrays are commands. `input` must not be empty. */
 enum resp_status aof_command_parse(struct resp_parser *parser, struct bytes input, size_t *used_out);
 
-/* Checks name and arity. *command_out is the table row for AOF_ACTION_RUN. AOF_ACTION_REFUSE fills `why`. */
-enum aof_action aof_command_classify(const struct aof_command *c, const struct command **command_out,
-                                     char *why, size_t why_size);
+/* Checks name and arity. *command_out is the table row for AOF_ACTION_RUN. AOF_ACTION_REFUSE fills `why`. `names` is
+ * for files of Redis, which logs a command under the name that the client used; otherwise NULL. */
+enum aof_action aof_command_classify(const struct aof_command *c, const struct command_names *names,
+                                     const struct command **command_out, char *why, size_t why_size);
 
 /* Sets *db to the argument of a SELECT. Returns false and fills `why` unless it is in [0, db_count). */
 bool aof_command_select(const struct aof_command *c, int db_count, int *db, char *why, size_t why_size);

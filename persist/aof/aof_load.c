@@ -99,7 +99,7 @@ static enum err aof_enqueue(struct aof_loader *l, uint64_t offset) {
     const struct bytes *argv = l->parser.argv;
     int argc = l->parser.argc;
     struct aof_effect effect = {.source = {argv, argc, offset}, .db = l->db};
-    switch (aof_command_classify(&effect.source, &effect.command, l->why, l->why_size)) {
+    switch (aof_command_classify(&effect.source, NULL, &effect.command, l->why, l->why_size)) {
     case AOF_ACTION_RUN: break;
     case AOF_ACTION_SELECT:
         return aof_command_select(&effect.source, l->engine->db_count, &l->db, l->why, l->why_size)

@@ -69,7 +69,7 @@ static bool dry_run(struct aof_verifier *v, const struct aof_command *c, const s
 bool aof_verify_command(struct aof_verifier *v, const struct aof_command *c) {
     const struct command *command;
     int db;
-    switch (aof_command_classify(c, &command, v->why, sizeof v->why)) {
+    switch (aof_command_classify(c, NULL, &command, v->why, sizeof v->why)) {
     case AOF_ACTION_RUN: /* the engine has no function store */
         return command->parent == COMMAND_FUNCTION || dry_run(v, c, command);
     case AOF_ACTION_SELECT: return aof_command_select(c, INT_MAX, &db, v->why, sizeof v->why);

@@ -16,7 +16,7 @@ struct replay {
 
 static bool replay_command(struct replay *r, const struct aof_command *c) {
     const struct command *command;
-    switch (aof_command_classify(c, &command, r->why, r->why_size)) {
+    switch (aof_command_classify(c, r->engine->names, &command, r->why, r->why_size)) {
     case AOF_ACTION_RUN: break;
     case AOF_ACTION_SELECT: return aof_command_select(c, r->engine->db_count, &r->db, r->why, r->why_size);
     case AOF_ACTION_IGNORE: return true;

@@ -171,14 +171,14 @@ static void debug_populate_one(struct shard *shard, const struct debug_populate 
         value->len = p->value_bytes;
     }
     struct entry *e = entry_new_str(buf_bytes(key), buf_bytes(value), ENTRY_NO_EXPIRE);
+    if (effect_is_wanted(&shard->engine))
+        server_note_unpropagated_write(shard->server, keyhash_slot(buf_bytes(key)));
     if (e)
         keyspace_put(ks, hash, e);
 }
 
 static void debug_populate_collect(struct shard *shard, const void *input, void *result) {
     const struct debug_populate *p = input;
-    if (effect_is_wanted(&shard->engine))
-        server_note_unpropagated_write(shard->server);
     struct buf key;
     struct buf value;
     (void)result;

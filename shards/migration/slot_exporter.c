@@ -207,7 +207,7 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     bool is_current = exporter->tap != NULL && repl_tap_read_stream(shard, &piece);
     repl_stream_feed(&exporter->stream, buf_bytes(&piece));
     buf_deinit(&piece);
-    slot_export_filter(&exporter->stream, &task->slots, &out);
+    slot_export_filter(&shard->engine, &exporter->stream, &task->slots, &out);
     exporter->sent_bytes += (int64_t)out.len;
     if (task->state == SLOT_TASK_SEND_STREAM && is_current && exporter->acked_bytes >= 0 &&
         exporter->sent_bytes - exporter->acked_bytes <=

@@ -7,6 +7,7 @@
  *   I2  after a failure they are trimmed once no command is in flight, but never after a claim.
  *   I3  while `is_presizing`, all shards read `expected_keys` and no command is consumed. */
 #include "cluster/migration/slot_import.h"
+#include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "net/outbound.h"
@@ -125,8 +126,8 @@ static struct repl_stream *routable_input(struct shard *shard, struct slot_impor
 
 /* Returns false if the rest of the window must wait. */
 static bool route_one(struct shard *shard, struct slot_importer *importer, struct conn_request *request) {
-    if (request->command == NULL) /* rename-command restricts clients only */
-        request->command = command_names_find(NULL, request->argc, request->argv);
+    if (UNLIKELY(shard->engine.names != NULL))
+        repl_names_resolve(&shard->engine, false, request);
     bool must_run = slot_import_must_run(&importer->import, request);
     if (!must_run) {
         note_count(shard, importer, request);

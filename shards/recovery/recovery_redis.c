@@ -184,6 +184,7 @@ static bool redis_replay_file(struct recovery *r, size_t i) {
 void recovery__redis_replay(struct recovery *r) {
     size_t i = 0;
     r->initial_engine_count = 0;
+    r->engines[0]->names = r->server->names;
     while (r->redis->has_commands && i < r->redis->files.count && redis_replay_file(r, i))
         i++;
 }

@@ -48,7 +48,10 @@ void cmd_replconf(struct exec *x) {
             return;
         }
     }
-    resp_ok(x->out);
+    if (x->argc == 3 && bytes_is_word(x->argv[1], "capa") && bytes_is_word(x->argv[2], "basalt"))
+        RESP_SIMPLE_LIT(x->out, "OK basalt"); /* other servers accept any capability */
+    else
+        resp_ok(x->out);
 }
 
 /* Takes the host from "host:port" or "[host]:port". */

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "cluster/replication/repl_log.h"
-#include "cluster/replication/repl_replica.h"
+#include "cluster/replication/repl_version.h"
 #include "core/base/time_units.h"
 #include "shards/replication/replication.h"
 #include "shards/runtime/background_io.h"
@@ -47,10 +47,9 @@ struct repl_session {
                    2]; /* PSYNC's arguments; a longer ID is truncated and still differs from ours */
     int64_t wanted_byte;
     bool is_failover;
-    bool is_level_assumed; /* some Redis 8, taken for 8.0 */
-    struct buf out;        /* not yet sent to `home` */
-    bool is_sending;       /* see struct repl_link */
-    bool is_dropped;       /* no longer listed; freed when its read completes */
+    struct buf out;  /* not yet sent to `home` */
+    bool is_sending; /* see struct repl_link */
+    bool is_dropped; /* no longer listed; freed when its read completes */
     int64_t soft_limit_since_ms;
 
     struct repl_sync *sync; /* the full sync that it takes part in, or NULL */
@@ -90,8 +89,7 @@ struct repl_primary {
     unsigned sync_count;                     /* including those that are being sent or closed */
     int64_t sync_after_ms[REPL_LEVEL_COUNT]; /* back-off after a failed full sync */
     bool prefers_file[REPL_LEVEL_COUNT];     /* a streamed sync has failed, so the next one uses a file */
-    bool has_followed_old_redis;             /* the last full sync came from Redis 7.4 to 8.6 */
-    int64_t redis_8_0_end; /* offset at which Redis 8.0 was found to be too old for the data, or INT64_MAX */
+    struct repl_versions versions;
 
     /* Shutting down. */
     struct repl_round *final_round; /* marks the final save; constant while the shards read it */
@@ -154,8 +152,8 @@ void repl_primary__attach(struct shard *shard, struct message *message);
 void repl_primary__drop(struct shard *shard, struct repl_session *session, const char *reason);
 void repl_primary__drop_all(struct shard *shard, const char *reason);
 
-/* Drops a session with is_level_assumed. The others follow, and all return as Redis 8.8. */
-void repl_primary__require_redis_8_8(struct shard *shard, struct repl_session *session);
+/* Drops a session whose level may be raised, because the data at `offset` needs more. It returns with the next. */
+void repl_primary__raise_level(struct shard *shard, struct repl_session *session, int64_t offset);
 
 /* Turns the logs on, under a new replication ID. */
 void repl_primary__activate(struct shard *shard);

@@ -4,7 +4,7 @@
  *   I2  at most one piece of output per replica is on its way to the socket. Only the next round may wait for it
  *       (repl_replica.h, "pacing").
  *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on.
- *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond redis_8_0_end. */
+ *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond versions.newer_from. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/memory/output_limit.h"
@@ -36,36 +36,21 @@ void repl_primary__deactivate(struct shard *shard, const char *reason) {
     repl_round__start(shard);
 }
 
-/* All versions of Redis 8 send the same handshake. Unless more is known, a replica is taken for 8.0 until the data
- * needs more. From then on it must show that it is 8.8 by loading that RDB version. Returns false if it has yet to. */
-static bool choose_redis_8_level(const struct server *server, struct repl_session *session) {
-    const struct repl_primary *primary = server->primary;
-    enum repl_level *level = &session->replica.peer.level;
-    switch (server->config->repl_redis8_version) {
-    case REPL_REDIS8_0: *level = REPL_LEVEL_REDIS_8_0; return true;
-    case REPL_REDIS8_2: *level = REPL_LEVEL_REDIS_8_2; return true;
-    case REPL_REDIS8_8: return true;
-    case REPL_REDIS8_AUTO: break;
-    }
-    if (!primary->has_followed_old_redis) {
-        if (server->config->cluster_enabled) /* only 8.8 is told about slot migrations */
-            return true;
-        if (primary->redis_8_0_end != INT64_MAX)
-            return session->wanted_byte > primary->redis_8_0_end + 1; /* I4 */
-        session->is_level_assumed = true;
-    }
-    *level = REPL_LEVEL_REDIS_8_0;
-    return true;
-}
-
-void repl_primary__require_redis_8_8(struct shard *shard, struct repl_session *session) {
+void repl_primary__raise_level(struct shard *shard, struct repl_session *session, int64_t offset) {
     struct repl_primary *primary = shard->server->primary;
-    if (primary->redis_8_0_end == INT64_MAX)
-        primary->redis_8_0_end = primary->backlog.end;
+    enum repl_level next = repl_version_note_too_old(&primary->versions, session->replica.peer.level, offset);
+    primary->prefers_file[next] = true; /* which starts without repl-diskless-sync-delay */
     repl_primary__drop(
         shard, session,
-        "the data now needs more than Redis 8.0, so a full sync will check that it is 8.8; set "
-        "repl-redis8-version to avoid this");
+        "the data needs a newer version than it was taken for, so a full sync will check that; set "
+        "repl-redis8-version or repl-unidentified-version to avoid this");
+}
+
+/* A tool must get nothing that Redis 8.8 would not send. */
+static void note_reader(struct repl_primary *primary, const struct repl_replica *replica) {
+    bool is_capped = replica->is_tool && replica->peer.level > REPL_LEVEL_REDIS_8;
+    if (!replica->peer.is_rdb_only)
+        repl_backlog_note_reader(&primary->backlog, is_capped ? REPL_LEVEL_REDIS_8 : replica->peer.level);
 }
 
 void repl_primary__attach(struct shard *shard, struct message *message) {
@@ -84,11 +69,12 @@ void repl_primary__attach(struct shard *shard, struct message *message) {
     if (link_is_empty(&primary->sessions))
         primary->last_ping_ms = primary->last_replica_ms;
     link_push_back(&primary->sessions, &session->link);
-    bool may_continue =
-        session->replica.peer.level != REPL_LEVEL_REDIS_8 || choose_redis_8_level(server, session);
     bool is_known = strcasecmp(session->wanted_id, server->repl_id) == 0 ||
                     (strcasecmp(session->wanted_id, primary->previous_id) == 0 &&
                      session->wanted_byte <= primary->previous_id_end);
+    bool may_continue = repl_version_choose(&primary->versions, server->config, &session->replica,
+                                            is_known ? session->wanted_byte : -1);
+    note_reader(primary, &session->replica);
     bool is_partial = is_known && may_continue &&
                       repl_replica_continue(&session->replica, &primary->backlog, server->repl_id,
                                             session->wanted_byte, &session->out);
@@ -129,14 +115,23 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
     return output_limit_is_over(&limit, (size_t)lag_bytes, now_ms, &session->soft_limit_since_ms);
 }
 
+/* Any other level is raised only for the data: after a command that it lacks, a full sync at the same level will do. */
+static bool needs_redis_8_8(const struct repl_primary *primary, const struct repl_replica *replica) {
+    if (!replica->is_level_assumed || replica->peer.level != REPL_LEVEL_REDIS_8_0)
+        return false;
+    return primary->versions.newer_from[REPL_LEVEL_REDIS_8_0] != 0 || /* I4 */
+           (!repl_replica_can_follow(replica, &primary->backlog) &&
+            repl_backlog_is_compatible(&primary->backlog, replica->offset, REPL_LEVEL_REDIS_8));
+}
+
 static void serve(struct shard *shard, struct repl_session *session, int64_t now_ms) {
     struct repl_primary *primary = shard->server->primary;
     int64_t timeout_ms = (int64_t)shard->engine.config->repl_timeout * MS_PER_S;
-    if (session->is_level_assumed && (primary->redis_8_0_end != INT64_MAX || /* I4 */
-                                      !repl_replica_can_follow(&session->replica, &primary->backlog))) {
-        repl_primary__require_redis_8_8(shard, session);
+    if (needs_redis_8_8(primary, &session->replica)) {
+        repl_primary__raise_level(shard, session, primary->backlog.end + 1);
         return;
     }
+    note_reader(primary, &session->replica);
     const char *fault = repl_replica_find_fault(&session->replica, &primary->backlog, now_ms, timeout_ms);
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
         shard->counters.output_limit_closes++;

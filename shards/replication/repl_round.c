@@ -2,7 +2,7 @@
  *
  *   I1  markers are broadcast in the order of their numbers, each at one point of the serial order.
  *   I2  rounds are merged in that order, although a later one may be complete first.
- *   I3  between the broadcast and its return a part belongs to its shard; `number` and `is_logging` are constant.
+ *   I3  between the broadcast and its return a part belongs to its shard; the fields before `pending` are constant.
  *   I4  the logs are turned on and off only at a marker, so all participants of a group log it, or none. */
 #include "cluster/replication/repl_merge.h"
 #include "cluster/replication/repl_rewrite.h"
@@ -31,6 +31,7 @@ struct repl_round {
     struct link link;
     uint64_t number;
     bool is_logging; /* after the marker */
+    enum repl_level oldest_reader;
     unsigned pending;
     void (*on_merged)(struct shard *shard); /* may be NULL */
     struct round_part parts[];
@@ -107,7 +108,7 @@ void repl_round__resume_writes(struct server *server) {
 static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
     shard->replication->written_round = shard->replication->sealed_round + 1;
-    repl_rewrite(shard->repl_log, effect);
+    repl_rewrite(shard->repl_log, &shard->engine, effect);
     if (slot_stats_is_on(shard) && effect->key.ptr != NULL) {
         uint64_t copies = (uint64_t)atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed);
         uint64_t bytes = copies * stats_command_bytes(effect->argc, effect->argv);
@@ -130,6 +131,7 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
         repl_round__resume_writes(shard->server);
     local->is_full = local->is_reported = false;
     local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
+    local->log.oldest_reader = round->oldest_reader;
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
     repl_log_seal(&local->log, return_segment, &round->parts[shard->index]);
 }
@@ -180,6 +182,9 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
     round->number = ++primary->started_round;
     primary->may_save_state = false;
     round->is_logging = primary->is_active && !primary->is_following;
+    if (primary->has_tap) /* its reader may be Redis 8.8 */
+        repl_backlog_note_reader(&primary->backlog, REPL_LEVEL_REDIS_8);
+    round->oldest_reader = repl_backlog_oldest_reader(&primary->backlog);
     round->pending = server->shard_count;
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)

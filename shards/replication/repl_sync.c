@@ -176,12 +176,14 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
 /* A stock replica that rejects the file's version asks again at once, so without a delay snapshots would never stop. */
 void repl_sync__note_closed(struct shard *shard, const struct repl_session *session) {
     const struct repl_replica *replica = &session->replica;
-    if (replica->peer.level != REPL_LEVEL_REDIS_8 || replica->state < REPL_STATE_SENDING ||
-        replica->ack.applied >= 0)
+    if (replica->peer.level == REPL_LEVEL_REDIS_7 || replica->peer.is_identified || replica->is_tool ||
+        replica->state < REPL_STATE_SENDING || replica->ack.applied >= 0)
         return;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "It had acknowledged nothing. If it is Redis 8.0 to 8.6, set repl-redis8-version.");
-    shard->server->primary->sync_after_ms[REPL_LEVEL_REDIS_8] = repl_now_ms(shard) + RETRY_MS;
+               "It had acknowledged nothing. If it cannot load RDB version %u, set repl-redis8-version or "
+               "repl-unidentified-version.",
+               repl_peer_rdb_version(replica->peer.level));
+    shard->server->primary->sync_after_ms[replica->peer.level] = repl_now_ms(shard) + RETRY_MS;
 }
 
 static void on_finished(struct shard *shard, struct background_io *io) {
@@ -192,8 +194,11 @@ static void on_finished(struct shard *shard, struct background_io *io) {
     REPL_EACH_SESSION(session, primary) {
         if (session->sync != sync)
             continue;
-        if (sync->result == ERR_UNSUPPORTED && session->is_level_assumed) {
-            repl_primary__require_redis_8_8(shard, session);
+        if (sync->result == ERR_OK)
+            repl_version_note_fits(&primary->versions, sync->level);
+        if (sync->result == ERR_UNSUPPORTED && session->replica.is_level_assumed &&
+            session->replica.may_raise_level) {
+            repl_primary__raise_level(shard, session, session->replica.offset);
         } else if (sync->result != ERR_OK) {
             refuse(shard, sync, session);
         } else if (sync->is_streaming) {

@@ -2,7 +2,7 @@
  *
  * The router spreads them over the shards, and gives them the order and atomicity of any pipeline. The client has its
  * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
-#include "core/command/command_names.h"
+#include "cluster/replication/repl_names.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
@@ -46,6 +46,7 @@ void replica_apply__begin(struct shard *shard) {
     replica->is_halted = false;
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
+    replica->stream.engine = shard->engine.names != NULL ? &shard->engine : NULL;
 }
 
 void replica_apply__end(struct shard *shard) {
@@ -115,8 +116,8 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     struct replica *replica = shard->server->replica;
     struct conn *conn = replica->conn;
     enum repl_command_kind kind = REPL_COMMAND_PLAIN;
-    if (request->command == NULL) /* rename-command restricts clients only */
-        request->command = command_names_find(NULL, request->argc, request->argv);
+    if (UNLIKELY(shard->engine.names != NULL))
+        repl_names_resolve(&shard->engine, !replica->handshake.is_basalt, request);
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
         kind = REPL_COMMAND_GETACK;
         answer(conn, BYTES_LIT("+OK\r\n"));

@@ -384,9 +384,8 @@ static void verify(struct shard *shard, struct replica_load *load) {
 static void adopt_history(struct server *server, const struct replica_load *load) {
     const struct repl_handshake *h = &server->replica->handshake;
     replica_role__adopt_history(server, h->id, h->offset, load->stream_db < 0 ? 0 : (int)load->stream_db);
-    unsigned version = rdb_load_result(load->loader)->version;
-    server->primary->has_followed_old_redis =
-        version >= RDB_VERSION_FIELD_TTL && version < repl_peer_rdb_version(REPL_LEVEL_REDIS_8);
+    if (!h->is_basalt)
+        repl_version_inherit(&server->primary->versions, rdb_load_result(load->loader)->version);
     server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;
     server->loading->rdb_keys_expired = 0;
 }

@@ -79,7 +79,7 @@ void replica_role__adopt_history(struct server *server, const char *id, int64_t 
     server->replica->has_diverged = false;
     primary->is_active = true;
     primary->previous_id_end = -1;
-    primary->redis_8_0_end = INT64_MAX;
+    primary->versions = (struct repl_versions){0};
     memcpy(server->repl_id, id, RUN_ID_CHARS);
 }
 

@@ -46,7 +46,7 @@ void replication_init(struct shard *shard) {
     link_init_head(&primary->sessions);
     link_init_head(&primary->rounds);
     primary->previous_id_end = -1;
-    primary->final_offset = primary->redis_8_0_end = INT64_MAX;
+    primary->final_offset = INT64_MAX;
     shard->server->primary = primary;
     init_replica(shard);
 }

@@ -101,6 +101,8 @@ struct server {
     /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,
      * so the handover of the key orders it before any command that reads the key. */
     atomic_bool has_unpropagated_writes;
+    _Atomic uint64_t
+        unpropagated_slots[KEYHASH_SLOT_COUNT / 64]; /* the same, with a bit for the slot of each key */
     atomic_int good_replicas;      /* for min-replicas-to-write; shard 0 writes it when it changes */
     atomic_int stop_signal;        /* signal of the pending shutdown; 0: none */
     atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
@@ -131,10 +133,12 @@ bool server_cancel_stop_signal(struct server *server);
 /* 64 random bits from the kernel, or from the seed in the simulator. Any thread. */
 uint64_t server_random(void);
 
-/* Sets has_unpropagated_writes, writing the shared cache line only once. Any thread. */
-static inline void server_note_unpropagated_write(struct server *server) {
+/* Records a write to a key of `slot` that is left out of the effects. Writes each shared bit only once. Any thread. */
+static inline void server_note_unpropagated_write(struct server *server, unsigned slot) {
     if (!atomic_load(&server->has_unpropagated_writes))
         atomic_store(&server->has_unpropagated_writes, true);
+    if (!(atomic_load(&server->unpropagated_slots[slot / 64]) >> slot % 64 & 1))
+        atomic_fetch_or(&server->unpropagated_slots[slot / 64], UINT64_C(1) << slot % 64);
 }
 
 /* One shard's equal part of a budget for the whole process, but at least `bytes_min`. */

@@ -56,6 +56,17 @@ static bool scripting_serves_slot(const struct script_run *run, const struct acl
     return slot_check_script_call(run->x, &shard->scripting->slots, &r, error);
 }
 
+static void note_unpropagated_write(struct server *server, const struct nested_call *call) {
+    struct command_keys keys;
+    command_keys_init(&keys);
+    bool has_keys = command_keys_find(call->command, call->argc, call->argv, &keys) && keys.count != 0;
+    for (int i = 0; has_keys && i < keys.count; i++)
+        server_note_unpropagated_write(server, keyhash_slot(call->argv[keys.index[i]]));
+    for (unsigned slot = 0; !has_keys && slot < KEYHASH_SLOT_COUNT; slot++) /* such as SWAPDB */
+        server_note_unpropagated_write(server, slot);
+    command_keys_deinit(&keys);
+}
+
 static bool scripting_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
@@ -80,7 +91,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
     if (UNLIKELY(run->repl != EFFECT_SINK_ALL) && effect_is_wanted(&shard->engine) &&
         (command->flags & CMD_WRITE))
-        server_note_unpropagated_write(shard->server);
+        note_unpropagated_write(shard->server, &call);
     run->x->omitted_sinks = run->repl ^ EFFECT_SINK_ALL;
     enum nested_result end = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;

@@ -2,6 +2,7 @@
 #include "shards/server/shard_lifecycle.h"
 
 #include "core/base/mem.h"
+#include "core/handlers/generic/sort_plan.h"
 #include "core/log/logger.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/rdb_save.h"
@@ -24,9 +25,20 @@ static void shard_on_db_replaced(void *ctx, int db) {
     migration_note_flush(ctx);
 }
 
-static bool shard_may_replay_differ(void *ctx) {
-    const struct shard *shard = ctx;
-    return atomic_load(&shard->server->has_unpropagated_writes);
+static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
+    const struct server *server = ((const struct shard *)ctx)->server;
+    if (LIKELY(!atomic_load(&server->has_unpropagated_writes)))
+        return false;
+    struct command_keys keys;
+    command_keys_init(&keys);
+    bool may_differ = sort_plan_has_patterns(x->command, x->argc, x->argv) ||
+                      !command_keys_find(x->command, x->argc, x->argv, &keys);
+    for (int i = 0; !may_differ && i < keys.count; i++) {
+        unsigned slot = keyhash_slot(x->argv[keys.index[i]]);
+        may_differ = atomic_load(&server->unpropagated_slots[slot / 64]) >> slot % 64 & 1;
+    }
+    command_keys_deinit(&keys);
+    return may_differ;
 }
 
 static bool shard_is_shard_only(void *ctx) {

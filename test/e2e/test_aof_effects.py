@@ -78,33 +78,33 @@ def test_commands_on_large_values_stay_small(new_server, context):
     assert_survives_kill(server, shards=3)
 
 
-def random_command(rng, tags, has_field_ttls):
+def random_command(rng, tags, has_newer_commands):
     """In a template, @x is a key that usually has type x, # an integer, % a float and a|b a choice."""
     templates = [
         "SADD @s # # # #", "ZADD @z % # % # % # % #", "ZADD @z 1 # 1 #", "RPUSH @l # # #", "SETBIT @b # 1", "PFADD @p # #",
         "HSET @h # # # #", "GEOADD @g % % # % % #", "PEXPIRE @s|@z|@l|@b|@p|@h 1|1|9999999",
         "SUNIONSTORE|SINTERSTORE|SDIFFSTORE @s @s @s", "ZDIFFSTORE @z 2 @z @z|@s",
-        "ZUNIONSTORE|ZINTERSTORE @z 3 @z @z @z|@s WEIGHTS % % % AGGREGATE SUM|SUM|MIN|MAX|COUNT",
+        "ZUNIONSTORE|ZINTERSTORE @z 3 @z @z @z|@s WEIGHTS % % % AGGREGATE SUM|SUM|MIN|MAX",
         "ZRANGESTORE @z @z 1 #", "ZRANGESTORE @z @z [2 [7 BYLEX", "ZRANGESTORE @z @z inf % BYSCORE REV LIMIT 1 #",
         "SORT @s|@l|@z ALPHA|DESC LIMIT 1 # STORE @l", "SORT @s|@l|@z BY nosort|{a}b*|{a}h*->1 ALPHA ASC|DESC STORE @l",
-        "BITOP AND|OR|XOR|DIFF|ONE @b @b @b", "PFMERGE @p @p @p", "GEOSEARCHSTORE @z @g FROMLONLAT % % BYRADIUS 99 km STOREDIST",
+        "BITOP AND|OR|XOR @b @b @b", "PFMERGE @p @p @p", "GEOSEARCHSTORE @z @g FROMLONLAT % % BYRADIUS 99 km STOREDIST",
         "RENAME|RENAMENX|COPY @s @s", "RENAME @h @h", "COPY @h @h DB 0|1 REPLACE", "COPY @z @z DB 0|1 REPLACE", "MOVE @s|@h 1",
-        "SCARD @s", "HGET @h #",
-    ] + ["HPEXPIRE @h 1|9999999 FIELDS 2 # #"] * has_field_ttls
+        "LMOVE @l @l LEFT|RIGHT LEFT", "SCARD @s", "HGET @h #",
+    ] + ["HPEXPIRE @h 1|9999999 FIELDS 2 # #", "BITOP DIFF|ONE @b @b @b", "ZUNIONSTORE @z 2 @z @s AGGREGATE COUNT"] * has_newer_commands
     expand = {"@": lambda word: f"{{{rng.choice(tags)}}}{word[1]}{rng.randrange(3)}",
               "#": lambda _: rng.randrange(10), "%": lambda _: repr(rng.random())}
     words = [rng.choice(word.split("|")) for word in rng.choice(templates).split()]
     return [expand.get(word[0], str)(word) for word in words]
 
 
-def run_random(server, rng, tags, has_field_ttls):
+def run_random(server, rng, tags, has_newer_commands):
     """Copies the destination of each command, so that later writes do not hide a difference."""
     client = server.client()
     run(client, "DEBUG SET-ACTIVE-EXPIRE 0")
     for batch in range(60):
         commands = []
         for i in range(20):
-            args = random_command(rng, tags, has_field_ttls)
+            args = random_command(rng, tags, has_newer_commands)
             keys = [arg for arg in args if str(arg).startswith("{")]
             dest = keys[-1 if args[0] in ("SORT", "COPY", "RENAME", "RENAMENX") else 0]
             commands += rng.choice(list(CONTEXTS.values()))(args) + [("COPY", dest, f"{dest}:{batch}:{i}")]
@@ -118,13 +118,13 @@ def run_random(server, rng, tags, has_field_ttls):
 @pytest.mark.parametrize("before, after", [(1, 4), (4, 3)])
 def test_random_commands_replay_with_other_shards_and_encodings(new_server, seed, before, after):
     server = new_server(shards=before, args=AOF)
-    run_random(server, random.Random(seed), "aaaaabe", has_field_ttls=True)
+    run_random(server, random.Random(seed), "aaaaabe", has_newer_commands=True)
     assert_survives_kill(server, shards=after, args={**AOF, **OTHER_LIMITS})
 
 
 def test_redis_7_computes_the_same_data_from_the_effects(new_server, seed):
     server = new_server(args={**AOF, "set-max-listpack-entries": 0})
-    run_random(server, random.Random(seed), "a", has_field_ttls=False)
+    run_random(server, random.Random(seed), "a", has_newer_commands=False)
     log, at, effects = aof(server), 0, []
     while found := re.compile(rb"\*\d+\r\n").search(log, at):
         args, at = parse(log, found.start())

@@ -126,7 +126,7 @@ def test_a_stuck_snapshot_ends_with_its_replica(primary, ending):
 
 
 def test_a_value_that_is_too_new_is_never_streamed(primary):
-    primary.client().do("HSETEX secret EX 5000 FIELDS 1 f v")
+    primary.client().pipeline("CONFIG SET repl-unidentified-version 7.0", "HSETEX secret EX 5000 FIELDS 1 f v")
     assert b"secret" not in RawReplica(primary, options=EOF, wait=False).file.read()
     assert "hash field TTLs" in RawReplica(primary, options=EOF).reply
 

@@ -151,7 +151,8 @@ def test_replica_reads_see_a_prefix_of_the_writes(new_server, count, seed, long)
     ("INCR a; INCR b; PUBLISH nobody m; PUBLISH c m; SPUBLISH s m", "INCR a; INCR b; PUBLISH nobody m; PUBLISH c m; SPUBLISH s m"),
     ("SADD a 1; RENAME a b; SUNIONSTORE c b; COPY c a DB 1", "SADD a 1; RENAME a b; SUNIONSTORE c b; COPY c a DB 1"),
     ("GET a; DEL a b; SELECT 3; SET a 1 IFNE 2 GET; SELECT 0", "SELECT 3; SET a 1; SELECT 0"),
-    ("HSETEX h PXAT 8000000000000 FIELDS 1 f v; HPERSIST h FIELDS 1 f", "HSETEX h PXAT 8000000000000 FIELDS 1 f v; HSET h f v"),
+    ("HSETEX h PXAT 8000000000000 FIELDS 1 f v; HPERSIST h FIELDS 1 f",
+     "HSETEX h PXAT 8000000000000 FIELDS 1 f v; MULTI; HPEXPIREAT h 70368744177663 FIELDS 1 f; HPERSIST h FIELDS 1 f; EXEC"),
     ("""EVAL "redis.call('INCR', 'a') redis.call('INCR', 'b')" 1 a""", "MULTI; INCR a; INCR b; EXEC"),
     ("""EVAL "redis.call('INCR', 'a') redis.set_repl(redis.REPL_AOF) redis.call('INCR', 'a')" 1 a""", "INCR a"),
 ])

@@ -34,9 +34,10 @@ def assert_equal_data(client, replica):
 class RawReplica:
     """Sends PSYNC and reads up to the start of the stream. It acknowledges only when told to."""
 
-    def __init__(self, server, replid="?", first_byte=-1, options=("capa", "psync2"), wait=True):
+    def __init__(self, server, replid="?", first_byte=-1, options=(), wait=True,
+                 announces=("listening-port", 7000, "capa", "psync2")):
         self.client = server.client()
-        assert self.client("REPLCONF", "listening-port", 7000, *options) == "OK"
+        assert self.client("REPLCONF", *announces, *options) == "OK"
         self.client.send("PSYNC", replid, first_byte)
         self.file = self.client.sock.makefile("rb")
         self.offset = first_byte - 1

@@ -1,8 +1,5 @@
 /* cmd_sort.c: the SORT and SORT_RO handlers. The router ensures that all keys, including those named by patterns,
- * are accessible.
- *
- * With key patterns, STORE is propagated as the resulting list. Replaying the command would depend on undeclared keys,
- * on expired hash fields and on the unspecified order of elements with equal weight. */
+ * are accessible. */
 #include "core/handlers/generic/sort_job.h"
 
 static void sort(struct exec *x) {

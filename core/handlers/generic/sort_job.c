@@ -95,8 +95,11 @@ bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scra
     }
     if (entry_type(kv.entry) != VALUE_HASH || !hash_find(kv.entry, lookup->field, &item))
         return false;
-    if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= exec_local_ms(x->engine) && !exec_is_replay(x))
+    if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= exec_local_ms(x->engine) &&
+        !exec_is_replay(x)) {
+        x->has_hidden_key = true;
         return false;
+    }
     if (item.value.ptr == item.value_scratch) { /* a formatted integer; must outlive `item` */
         memcpy(scratch, item.value_scratch, item.value.len);
         item.value.ptr = scratch;
@@ -113,9 +116,14 @@ void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct
 void sort_job_run_lookups(struct sort_job *job, struct exec *x) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text;
-    for (size_t i = 0; i < job->lookup_count; i++)
+    const struct placement *placement = &x->engine->placement;
+    unsigned owner = placement_owner(placement, x->argv[job->plan.store_at]);
+    for (size_t i = 0; i < job->lookup_count; i++) {
         if (sort_lookup_run(x, &job->lookups[i], scratch, &text))
             sort_job_set_value(job, &job->lookups[i], text);
+        if (job->plan.store_at && !x->has_remote_source)
+            x->has_remote_source = placement_owner(placement, job->lookups[i].key) != owner;
+    }
 }
 
 /* ---- collecting ---- */
@@ -301,6 +309,18 @@ static void put_reply(void *ctx, bool exists, struct bytes text) {
         resp_null(out);
 }
 
+/* True if the result depends on the order of different elements with equal weights, which is unspecified. */
+static bool has_ties(const struct sort_job *job) {
+    if (job->plan.is_unsorted || !job->plan.is_alpha)
+        return false;
+    for (size_t i = 1; i < job->item_count; i++) {
+        const struct sort_item *a = &job->items[i - 1], *b = &job->items[i];
+        if (compare_items(&job->plan, a, b) == 0 && !bytes_equal(a->text, b->text))
+            return true;
+    }
+    return false;
+}
+
 /* Implements STORE. Returns false after replying with an OOM error. */
 static bool store(struct sort_job *job, struct exec *x, size_t count) {
     struct key_view kv;
@@ -319,7 +339,7 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
         return false;
     }
     key_put(&kv, e);
-    cmd_effect_store(&kv, !sort_plan_has_patterns(x->command, x->argc, x->argv));
+    cmd_effect_store(&kv, !has_ties(job));
     *effect_dirty_counter(&kv) += count - 1;
     exec_event(&kv, EVENT_LIST, "sortstore");
     return true;

@@ -60,6 +60,12 @@ void cmd_list_move(struct exec *x, enum list_end from, enum list_end to) {
     if (!cmd_list_push(&destination, to, &value, 1))
         return;
     resp_bulk(x->out, value);
+    struct bytes move[5] = {BYTES_LIT("LMOVE"), x->argv[1], x->argv[2], end_keyword(from), end_keyword(to)};
+    if (effect_try_put(&destination, 5, move)) {
+        cmd_list_pop(&source, from, 1);
+        effect_signal_modified(&source);
+        return;
+    }
     struct bytes argv[3] = {to == LIST_HEAD ? BYTES_LIT("LPUSH") : BYTES_LIT("RPUSH"), x->argv[2], value};
     effect_put(&destination, 3, argv);
     cmd_list_pop(&source, from, 1);

@@ -260,7 +260,7 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
 }
 
 /* Takes `block` (`len` bytes) and stores it in the destination without a TTL. An empty result deletes the key. */
-static void store_block(struct exec *x, enum bitops_op op, struct blob *block, size_t len) {
+static void store_block(struct exec *x, struct blob *block, size_t len) {
     struct key_view kv;
     bool exists = key_open_write(x, x->argv[2], &kv);
     if (len == 0) {
@@ -278,8 +278,7 @@ static void store_block(struct exec *x, enum bitops_op op, struct blob *block, s
         e = entry_new_big(kv.key, block, len, ENTRY_NO_EXPIRE);
     }
     key_put(&kv, e);
-    bool is_in_redis_7 = op == BITOPS_AND || op == BITOPS_OR || op == BITOPS_XOR || op == BITOPS_NOT;
-    cmd_effect_store(&kv, is_in_redis_7);
+    cmd_effect_store(&kv, true);
     exec_event(&kv, EVENT_STRING, "set");
 }
 
@@ -298,7 +297,7 @@ void cmd_bitop(struct exec *x) {
         cmd_reply_no_memory(x);
     } else {
         bitops_combine(op, views, (size_t)x->argc - 3, block->data, len);
-        store_block(x, op, block, len);
+        store_block(x, block, len);
         resp_int(x->out, (int64_t)len);
     }
     mem_free(sources);

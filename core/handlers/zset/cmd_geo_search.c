@@ -305,6 +305,14 @@ static void reply_points(struct exec *x, const struct geo_query *q, const struct
     }
 }
 
+/* False if COUNT has chosen by the order of the search, which is unspecified: with ANY, or between equal distances. */
+static bool is_reproducible(const struct geo_query *q, const struct geo_list *list, size_t count) {
+    const struct geo_point *points = geo_points(list);
+    if (q->is_any)
+        return count < (uint64_t)q->count;
+    return count == list->count || points[count - 1].distance != points[count].distance;
+}
+
 static void store_points(struct exec *x, const struct geo_query *q, const struct geo_list *list,
                          size_t count) {
     const struct geo_point *points = geo_points(list);
@@ -323,9 +331,8 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
     }
     struct key_view target;
     key_open_write(x, x->argv[q->store_at], &target);
-    /* Not reproducible: distances depend on the math library, and COUNT on the order of the search. */
     cmd_zset_store(&target, &result, q->variant->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore",
-                   false);
+                   is_reproducible(q, list, count));
     *effect_dirty_counter(&target) += count > 0 ? count - 1 : 0;
 }
 

@@ -332,8 +332,7 @@ static void run(struct exec *x, const struct zalgebra_variant *variant) {
                 struct zset_limits limits = cmd_zset_limits(x);
                 zset_compact(&result.z, &limits);
                 key_open_write(x, x->argv[1], &target);
-                bool is_in_redis_7 = a.aggregate != ZAGGREGATE_COUNT;
-                cmd_zset_store(&target, &result.z, variant->store_event, is_in_redis_7);
+                cmd_zset_store(&target, &result.z, variant->store_event, true);
             }
         }
     }

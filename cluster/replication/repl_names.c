@@ -1,0 +1,44 @@
+/* repl_names.c: applies repl-command-names. */
+#include "cluster/replication/repl_names.h"
+
+static struct bytes original_name(const struct command *command) {
+    return bytes_of(command->fullname, strcspn(command->fullname, "|"));
+}
+
+struct bytes repl_names_choose(const struct engine *engine, const struct command *command,
+                               struct bytes original) {
+    if (engine->config->repl_command_names != REPL_NAMES_RENAMED)
+        return original;
+    struct bytes current = command_names_current(engine->names, command);
+    return current.len == 0 || bytes_equal_nocase(current, original) ? original : current;
+}
+
+bool repl_names_is_known(const struct engine *engine, const struct command *command, struct bytes name) {
+    enum repl_command_names setting = engine->config->repl_command_names;
+    return (setting == REPL_NAMES_RENAMED || bytes_equal_nocase(name, original_name(command))) &&
+           (setting == REPL_NAMES_ORIGINAL ||
+            bytes_equal_nocase(name, command_names_current(engine->names, command)));
+}
+
+bool repl_names_can_relay(const struct engine *engine, const struct conn_request *request) {
+    const struct command *command = request->command;
+    if (command == NULL || !command_arity_ok(command, request->argc))
+        return true;
+    bool is_needed = command->id == COMMAND_SELECT ? !bytes_is_word(request->argv[1], "0")
+                                                   : (command->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) != 0;
+    return !is_needed || repl_names_is_known(engine, command, request->argv[0]);
+}
+
+const struct command *repl_names_find(const struct engine *engine, bool is_from_stock, int argc,
+                                      const struct bytes *argv) {
+    bool prefers_renamed = is_from_stock || engine->config->repl_command_names == REPL_NAMES_RENAMED;
+    return command_names_find_either(engine->names, prefers_renamed, argc, argv);
+}
+
+void repl_names_resolve(const struct engine *engine, bool is_from_stock, struct conn_request *request) {
+    const struct command *command = repl_names_find(engine, is_from_stock, request->argc, request->argv);
+    if (command == request->command)
+        return;
+    request->command = command;
+    request->is_simple = request->has_hash = false;
+}

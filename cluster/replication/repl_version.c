@@ -1,0 +1,70 @@
+/* repl_version.c: applies repl-redis8-version and repl-unidentified-version.
+ *
+ *   I1  an unidentified replica that holds this server's data gets no file that it may have to reject. */
+#include "cluster/replication/repl_version.h"
+
+#include "core/rdb/rdb_format.h"
+
+static const enum repl_level configured[] = {
+    [REPL_VERSION_7_0] = REPL_LEVEL_REDIS_7,   [REPL_VERSION_7_4] = REPL_LEVEL_REDIS_7_4,
+    [REPL_VERSION_8_0] = REPL_LEVEL_REDIS_8_0, [REPL_VERSION_8_2] = REPL_LEVEL_REDIS_8_2,
+    [REPL_VERSION_8_8] = REPL_LEVEL_REDIS_8,
+};
+
+static enum repl_level next_level(enum repl_level level) {
+    return level == REPL_LEVEL_REDIS_7 ? REPL_LEVEL_REDIS_7_4 : REPL_LEVEL_REDIS_8;
+}
+
+static enum repl_level higher(enum repl_level a, enum repl_level b) {
+    return a > b ? a : b;
+}
+
+/* Raises an assumed level as far as the data needs. */
+static bool climb(const struct repl_versions *versions, struct repl_replica *replica, int64_t wanted_byte) {
+    enum repl_level *level = &replica->peer.level;
+    bool is_proven = true;
+    while (*level != REPL_LEVEL_REDIS_8 && versions->newer_from[*level] != 0) {
+        is_proven &= wanted_byte >= versions->newer_from[*level];
+        if (!is_proven && !replica->may_raise_level) /* I1 */
+            break;
+        *level = next_level(*level);
+    }
+    replica->is_level_assumed = *level != REPL_LEVEL_REDIS_8;
+    return is_proven;
+}
+
+bool repl_version_choose(const struct repl_versions *versions, const struct config *config,
+                         struct repl_replica *replica, int64_t wanted_byte) {
+    struct repl_peer *peer = &replica->peer;
+    if (peer->is_rdb_only || peer->is_identified)
+        return true;
+    bool is_redis_8 = peer->level == REPL_LEVEL_REDIS_8;
+    enum repl_level oldest = is_redis_8 ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_REDIS_7;
+    enum repl_version setting = is_redis_8 ? config->repl_redis8_version : config->repl_unidentified_version;
+    if (setting != REPL_VERSION_AUTO) {
+        peer->level = higher(oldest, configured[setting]);
+        return true;
+    }
+    bool has_old_primary = versions->inherited == REPL_LEVEL_REDIS_7_4;
+    /* Only 8.8 is told about slot migrations. */
+    if (replica->is_tool || (is_redis_8 && config->cluster_enabled && !has_old_primary))
+        return true;
+    peer->level = higher(oldest, versions->inherited);
+    if (is_redis_8 && has_old_primary)
+        return true;
+    replica->may_raise_level = is_redis_8 || wanted_byte < 0; /* I1 */
+    return climb(versions, replica, wanted_byte);
+}
+
+enum repl_level repl_version_note_too_old(struct repl_versions *versions, enum repl_level level,
+                                          int64_t offset) {
+    if (versions->newer_from[level] == 0)
+        versions->newer_from[level] = offset + 1;
+    return next_level(level);
+}
+
+void repl_version_inherit(struct repl_versions *versions, unsigned rdb_version) {
+    if (rdb_version >= RDB_VERSION_FIELD_TTL && rdb_version < RDB_VERSION_VALKEY)
+        versions->inherited = rdb_version < repl_peer_rdb_version(REPL_LEVEL_REDIS_8) ? REPL_LEVEL_REDIS_7_4
+                                                                                      : REPL_LEVEL_REDIS_8;
+}
