@@ -281,7 +281,7 @@ enum err io_fs_open_temporary(struct io_fs *fs, const char *path, const char *te
         (void)!io_fs_list(fs, dir, delete_if_abandoned, &search);
     for (;;) {
         struct stat st;
-        enum err e = io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, fd_out);
+        enum err e = io_fs_open(fs, temporary, O_RDWR | O_CREAT | O_TRUNC, 0644, fd_out);
         if (e != ERR_OK || fs != io_fs_real())
             return e;
         (void)flock(*fd_out, LOCK_EX); /* where there are no locks, nothing is deleted either */

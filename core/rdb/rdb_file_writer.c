@@ -29,17 +29,21 @@ static void put_number(struct rdb_writer *w, const char *name, int64_t value) {
     rdb_file_put_aux(w, name, bytes_of(text, num_from_int(text, value)));
 }
 
+void rdb_file_put_position(struct rdb_writer *w, const char *id, int64_t offset, int db) {
+    rdb_file_put_aux(w, "repl-id", bytes_cstr(id));
+    if (offset >= 0)
+        put_number(w, "repl-offset", offset);
+    put_number(w, "repl-stream-db", db);
+}
+
 void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info) {
     rdb_file_put_aux(w, "redis-ver", bytes_cstr(info->redis_version));
     put_number(w, "redis-bits", 64);
     put_number(w, "ctime", info->created_s);
     put_number(w, "used-mem", (int64_t)info->used_bytes);
-    if (info->repl_id != NULL) {
-        rdb_file_put_aux(w, "repl-id", bytes_cstr(info->repl_id));
-        if (info->repl_offset >= 0)
-            put_number(w, "repl-offset", info->repl_offset);
-    }
-    if (info->stream_db != 0 || info->repl_id != NULL)
+    if (info->repl_id != NULL)
+        rdb_file_put_position(w, info->repl_id, info->repl_offset, info->stream_db);
+    else if (info->stream_db != 0)
         put_number(w, "repl-stream-db", info->stream_db);
     put_number(w, "aof-base", info->is_aof_base);
 }

@@ -42,6 +42,9 @@ void rdb_file_put_magic(struct rdb_writer *w, unsigned version);
 void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info);
 void rdb_file_put_aux(struct rdb_writer *w, const char *name, struct bytes value);
 
+/* The AUX fields of a position in a replication stream. An `offset` of -1 is left out. */
+void rdb_file_put_position(struct rdb_writer *w, const char *id, int64_t offset, int db);
+
 void rdb_file_put_db(struct rdb_writer *w, int db);
 void rdb_file_put_sizes(struct rdb_writer *w, uint64_t keys, uint64_t expiring);
 

@@ -50,10 +50,15 @@ void shutdown_while_busy(struct server *server) {
     server_stop(server);
 }
 
+/* False while the files hold the data set and memory does not. */
+static bool has_data_set(const struct server *server) {
+    return !atomic_load(&server->is_loading) && server->save->hold != RDB_SAVE_HOLD_AUTOMATIC;
+}
+
 bool shutdown_must_save(const struct server *server, unsigned options) {
     if (server->config->is_sentinel || atomic_load(&server->is_loading) || (options & CONFIG_SHUTDOWN_NOSAVE))
         return false;
-    return (options & CONFIG_SHUTDOWN_SAVE) || server->config->save.count > 0;
+    return (options & CONFIG_SHUTDOWN_SAVE) || (server->config->save.count > 0 && has_data_set(server));
 }
 
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
@@ -68,8 +73,7 @@ bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
 /* Returns false and logs the reason if the AOF is not loadable yet and FORCE is not set. */
 static bool shutdown_may_begin(struct server *server, unsigned options) {
     bool is_forced = (options & CONFIG_SHUTDOWN_FORCE) != 0;
-    if (!server->config->appendonly || atomic_load(&server->is_loading) ||
-        aof_rewrite_is_aof_loadable(server))
+    if (!server->config->appendonly || !has_data_set(server) || aof_rewrite_is_aof_loadable(server))
         return true;
     logger_log(&server->logger, LOGLEVEL_WARNING,
                is_forced ? "Writing initial AOF. Exit anyway." : "Writing initial AOF, can't exit.");
@@ -163,7 +167,7 @@ static void drain_join(struct server *server, const struct stop *stop) {
 }
 
 static bool must_wait_for_aof(const struct server *server, const struct stop *stop) {
-    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && !atomic_load(&server->is_loading) &&
+    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && has_data_set(server) &&
            !atomic_load(&server->is_stopping) && aof_toggle_is_replacing(server);
 }
 

@@ -619,7 +619,7 @@ void aof_rewrite_tick(struct shard *shard) {
     bool is_wanted = rewrite->is_scheduled || rewrite->is_starting;
     bool is_aof_disabling =
         atomic_load(&server->aof->closing_count) != 0 || (shard->aof != NULL && !server->config->appendonly);
-    if (rewrite->run != NULL || is_aof_disabling || !rdb_save_is_idle(server) ||
+    if (rewrite->run != NULL || rewrite->is_suspended || is_aof_disabling || !rdb_save_is_idle(server) ||
         atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
         return;
     if (!is_wanted && (rewrite->is_last_ok || aof_rewrite_backoff_elapsed(shard, AOF_REWRITE_RETRY_S)) &&

@@ -66,6 +66,7 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     struct server *server = shard->server;
     struct rdb_save *save = server->save;
     save->run = NULL;
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* see rdb_save_interrupt */
     save->last_duration_s = wall_s(shard) - run->begun_s;
     if (run->fault == ERR_CANCELED)
         return false;
@@ -78,7 +79,7 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
         save->failures++;
         atomic_store(&server->save->is_failing, true);
     }
-    logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s%s", run->path,
+    logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s%s", run->names.path,
                err_text(run->fault), err_remedy(run->fault));
     if (run->request.kind == RDB_SAVE_FINAL)
         logger_log(&server->logger, LOGLEVEL_WARNING,
@@ -91,7 +92,7 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
 
 bool rdb_save_is_idle(const struct server *server) {
     return server->save->run == NULL && server->save->next.kind == RDB_SAVE_NONE &&
-           server->save->sync_snapshot == NULL;
+           server->save->sync_snapshot == NULL && server->save->hold != RDB_SAVE_HOLD_ALL;
 }
 
 bool rdb_save_can_request(const struct server *server) {
@@ -103,7 +104,7 @@ void rdb_save_start_pending(struct shard *shard) {
     struct server *server = shard->server;
     struct rdb_save_request request = server->save->next;
     if (request.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL ||
-        server->save->sync_snapshot != NULL)
+        server->save->sync_snapshot != NULL || server->save->hold == RDB_SAVE_HOLD_ALL)
         return;
     server->save->next = (struct rdb_save_request){0};
     rdb_save_run_start(shard, &request);
@@ -130,6 +131,21 @@ const char *rdb_save_cancel(struct server *server) {
         return NULL;
     save->next = (struct rdb_save_request){0};
     return "Scheduled background saving cancelled";
+}
+
+bool rdb_save_interrupt(struct server *server) {
+    struct rdb_save *save = server->save;
+    if (save->run != NULL && can_cancel(&save->run->request))
+        snapshot_fail(&save->run->snapshot, ERR_CANCELED);
+    if (save->sync_snapshot != NULL)
+        snapshot_fail(save->sync_snapshot, ERR_CANCELED);
+    return save->run == NULL && save->sync_snapshot == NULL && rdb_save_can_stop(server);
+}
+
+void rdb_save_set_hold(struct shard *shard, enum rdb_save_hold hold) {
+    must(hold != RDB_SAVE_HOLD_ALL || shard->server->save->run == NULL);
+    shard->server->save->hold = hold;
+    rdb_save_start_pending(shard);
 }
 
 /* ---- save points ---- */
@@ -197,7 +213,7 @@ void rdb_save_tick(struct shard *shard) {
     if (save->counted_from_ns == 0)
         save->counted_from_ns = now_ns;
     rdb_save_start_pending(shard);
-    if (!rdb_save_is_idle(server) || server->rewrite->run != NULL ||
+    if (!rdb_save_is_idle(server) || server->rewrite->run != NULL || save->hold != RDB_SAVE_HOLD_NONE ||
         atomic_load_explicit(&server->is_stopping, memory_order_relaxed) ||
         (!save->is_last_ok && seconds_since(save->last_try_ns, now_ns) <= RDB_SAVE_RETRY_S))
         return;

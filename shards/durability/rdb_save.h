@@ -26,6 +26,13 @@ enum rdb_save_kind {
     RDB_SAVE_FINAL,      /* the server stops afterwards */
 };
 
+/* Which saves may start. Memory that was emptied for a full sync must not replace the files. */
+enum rdb_save_hold {
+    RDB_SAVE_HOLD_NONE,
+    RDB_SAVE_HOLD_AUTOMATIC, /* only those that a client requests, not those of save points or a shutdown */
+    RDB_SAVE_HOLD_ALL,       /* requests are queued */
+};
+
 struct rdb_save_request {
     enum rdb_save_kind kind;
     struct deferred *caller; /* NULL: no client is waiting */
@@ -50,6 +57,7 @@ struct rdb_save {
     atomic_bool is_failing;       /* the last background save failed */
     /* The snapshot of a full sync, or NULL. Saves and AOF rewrites wait for it. */
     struct snapshot *sync_snapshot;
+    enum rdb_save_hold hold;
 };
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s);
@@ -59,7 +67,7 @@ int64_t rdb_save_current_s(const struct server *server);
 uint64_t rdb_save_keys(const struct server *server);
 uint64_t rdb_save_keys_done(const struct server *server);
 
-/* True if no save is running or queued. */
+/* True if no save is running or queued, and one could start. */
 bool rdb_save_is_idle(const struct server *server);
 
 /* True if a client may request a save: none is queued, and none is running except for FLUSHALL. */
@@ -72,6 +80,13 @@ void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct defer
 /* BGSAVE CANCEL: abandons the running background save, or else the scheduled one. The save that follows FLUSHALL is
  * never canceled. Returns the reply, or NULL if there is nothing to cancel. */
 const char *rdb_save_cancel(struct server *server);
+
+/* For replacing the data set: cancels the snapshots that no client waits for. Returns true if no save is running;
+ * otherwise its end wakes shard 0. */
+bool rdb_save_interrupt(struct server *server);
+
+/* Sets save->hold, and starts a queued save if that allows it. RDB_SAVE_HOLD_ALL requires that none is running. */
+void rdb_save_set_hold(struct shard *shard, enum rdb_save_hold hold);
 
 /* Starts the queued save unless a save or rewrite is running. */
 void rdb_save_start_pending(struct shard *shard);

@@ -10,15 +10,12 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim.h"
-#include "core/os/workdir.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
-
-#include <stdio.h>
 
 static int64_t wall_s(const struct shard *shard) {
     return shard->engine.now_ms / MS_PER_S;
@@ -28,15 +25,7 @@ static int64_t wall_s(const struct shard *shard) {
 
 static void run_open(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
-    char dir[RDB_SAVE_PATH_MAX];
-    if (run->fs == io_fs_real()) {
-        workdir_resolve(run->dir, dir);
-        memcpy(run->dir, dir, sizeof dir);
-    }
-    snprintf(run->path, sizeof run->path, "%s/%s", run->dir, run->name);
-    snprintf(run->temporary, sizeof run->temporary, "%s/%s.%.*s.tmp", run->dir, run->name,
-             IO_FS_TEMPORARY_ID_CHARS, run->snapshot.server->run_id); /* containers can share a process ID */
-    run->fault = io_fs_open_temporary(run->fs, run->path, run->temporary, &run->snapshot.fd);
+    run->fault = snapshot_path_open(&run->names, run->fs, run->snapshot.server->run_id, &run->snapshot.fd);
 }
 
 static void run_close(struct background_io *bg_io) {
@@ -44,13 +33,13 @@ static void run_close(struct background_io *bg_io) {
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->fs, run->snapshot.fd);
     if (run->fault == ERR_OK)
-        run->fault = io_fs_rename(run->fs, run->temporary, run->path);
+        run->fault = io_fs_rename(run->fs, run->names.temporary, run->names.path);
     (void)io_fs_close(run->fs, run->snapshot.fd); /* ends the lock; fsync has reported any error */
     if (run->fault == ERR_OK) {
-        run->fault = io_fs_sync_dir(run->fs, run->dir);
+        run->fault = io_fs_sync_dir(run->fs, run->names.dir);
         return;
     }
-    enum err removed = io_fs_unlink(run->fs, run->temporary);
+    enum err removed = io_fs_unlink(run->fs, run->names.temporary);
     (void)removed; /* the next save deletes or overwrites it */
 }
 
@@ -170,8 +159,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     run->begun_s = wall_s(shard);
     run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     run->snapshot.server = server;
-    snprintf(run->dir, sizeof run->dir, "%s", server->sim ? "." : server->config->dir);
-    snprintf(run->name, sizeof run->name, "%s", server->config->dbfilename);
+    snapshot_path_init(&run->names, run->fs, server->config);
     if (request->kind == RDB_SAVE_FINAL)
         atomic_fetch_add(&server->aof->full_count, 1);
     run->bg_io.work = run_open;

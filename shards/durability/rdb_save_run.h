@@ -3,9 +3,8 @@
 
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
+#include "shards/durability/snapshot_path.h"
 #include "shards/runtime/background_io.h"
-
-enum { RDB_SAVE_PATH_MAX = 4096 };
 
 /* A round trip to one shard. */
 struct rdb_save_fence {
@@ -23,10 +22,7 @@ struct rdb_save_run {
     struct link flushall_waiters; /* FLUSHALLs waiting for this save */
     unsigned fences;              /* in flight */
     enum err fault;
-    char dir[RDB_SAVE_PATH_MAX]; /* the directive, until background I/O has resolved it */
-    char name[RDB_SAVE_PATH_MAX / 2];
-    char path[RDB_SAVE_PATH_MAX * 2];
-    char temporary[RDB_SAVE_PATH_MAX * 2];
+    struct snapshot_path names;
 };
 
 /* Starts a save; none may be in progress. Takes request->caller. On shard 0. */

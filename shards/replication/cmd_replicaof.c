@@ -43,8 +43,8 @@ void cmd_replicaof(struct exec *x) {
     }
     if (!is_promotion && !parse_address(x, 1, &to))
         return;
-    bool has_failed = replica->is_stopped || replica->stream.error[0] != '\0';
-    if (strcasecmp(to.host, replica->host) == 0 && to.port == replica->port && !has_failed) {
+    if (strcasecmp(to.host, replica->host) == 0 && to.port == replica->port &&
+        !replica_link__has_failed(replica)) {
         resp_raw(x->out,
                  bytes_cstr(is_promotion ? "+OK\r\n" : "+OK Already connected to specified master\r\n"));
         return;

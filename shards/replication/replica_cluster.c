@@ -5,7 +5,7 @@
 void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused) {
     struct replica *replica = shard->server->replica;
     if (strcmp(host, replica->host) == 0 && port == replica->port && is_paused == replica->is_paused &&
-        !replica->is_stopped)
+        !replica_link__has_failed(replica))
         return;
     replica->is_paused = is_paused;
     replica_role__set(shard, host, port);

@@ -42,16 +42,24 @@ struct replica {
     struct repl_stream stream;
     bool is_obsolete; /* the wanted primary has changed */
     bool is_input_ended;
-    bool is_stopped;             /* a command has failed: only REPLICAOF reconnects */
+    bool is_stopped;             /* propagation-error-behavior stop: only REPLICAOF reconnects */
     bool has_diverged;           /* from a failed command until a full sync or a promotion */
+    bool is_emptied;             /* the data was freed for a full sync; until one succeeds, or a promotion */
+    bool has_failed_sync;        /* on this link, for a reason that may well persist */
+    unsigned failures;           /* consecutive links that ended so, or with a failed command (ADR 143) */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
-    int64_t down_since_ms; /* 0: it has never been up */
+    int64_t down_since_ms;  /* 0: it has never been up */
+    int64_t state_since_ms; /* of state SYNC or UP */
+    int64_t sync_ms;        /* duration of the last full sync, or attempt at one */
     int64_t acked_offset, fsynced_offset, fsyncing_offset;
     int64_t loaded_offset;     /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
     uint64_t fsyncing_epoch;   /* the AOF marker that covers fsyncing_offset; 0: none */
     struct replica_load *load; /* the full sync in progress, or NULL */
     size_t buffered_peak_bytes; /* of replica_link__buffered_bytes */
+    uint64_t old_data_bytes;    /* used memory when the full sync began */
+    bool has_filled_buffer;     /* on this link */
+    bool needs_large_buffer;    /* the last link ended soon after that, too far behind to resume */
 
     /* The primary as a client without a socket. */
     struct conn *conn;
@@ -92,6 +100,9 @@ void replica_link__run(struct shard *shard, bool may_connect);
 /* Bytes of the stream that wait for a full sync to be loaded. */
 size_t replica_link__buffered_bytes(const struct replica *replica);
 
+/* True if the link is down because of a failure, and naming the same primary again should retry at once. */
+bool replica_link__has_failed(const struct replica *replica);
+
 /* Records and logs why the link is down. */
 void replica_link__report(struct shard *shard, const char *reason);
 
@@ -121,8 +132,12 @@ void replica_load__begin(struct shard *shard);
 void replica_load__append(struct replica_load *load, struct bytes data);
 bool replica_load__is_full(const struct replica_load *load);
 
-/* Advances the load, or cancels it if the link is closing. Unless it is pending, replica->load is NULL afterwards. */
+/* Advances the load, or cancels it if the link is closing and the file is incomplete or no longer wanted. Unless it is
+ * pending, replica->load is NULL afterwards. */
 enum replica_load_result replica_load__run(struct shard *shard);
+
+/* Lets saves and the AOF continue after a load or a promotion, except while replica->is_emptied. */
+void replica_load__resume_persistence(struct shard *shard);
 
 /* True while the shards are decoding the file. */
 bool replica_load__is_loading(const struct replica_load *load);

@@ -3,7 +3,8 @@
  *   I1  socket callbacks only buffer, because they also run inside a busy script.
  *   I2  a link is DOWN only when all its work has finished, so the next PSYNC names exactly the data that is here.
  *   I3  after a failed command the data matches no offset, since later commands may have run. The history is
- *       dropped. */
+ *       dropped.
+ *   I4  failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
 #include "core/base/time_units.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
@@ -15,7 +16,17 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { RETRY_MS = 1000, ACK_MS = 1000, READ_AHEAD_BYTES = 4 << 20 };
+enum {
+    RETRY_MS = 1000,
+    BACKOFF_MS_MAX = 60 * MS_PER_S,
+    BACKOFF_SYNCS = 10, /* the delay may also grow to this multiple of a full sync's duration */
+    ACK_MS = 1000,
+    READ_AHEAD_BYTES = 4 << 20,
+    TRANSFER_READ_AHEAD_BYTES = 1 << 20, /* the old data still takes its memory */
+    BUFFER_DATA_DIVISOR = 16,
+    BUFFER_TRIAL_MS =
+        10 * MS_PER_S, /* a link that lasts this long was not dropped for lagging during its load */
+};
 
 /* True from the last byte of the RDB file until it is loaded. */
 static bool is_buffering(const struct replica *replica) {
@@ -26,12 +37,26 @@ size_t replica_link__buffered_bytes(const struct replica *replica) {
     return is_buffering(replica) ? repl_stream_unread(&replica->stream).len : 0;
 }
 
+/* The primary holds the rest of the stream. The default is small, unless that has cost the last link. */
+static uint64_t buffer_limit(const struct server *server) {
+    const struct replica *replica = server->replica;
+    if (server->config->replica_full_sync_buffer_limit != 0)
+        return server->config->replica_full_sync_buffer_limit;
+    uint64_t hard = server->config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    uint64_t large = hard != 0 ? hard : UINT64_MAX, file_bytes = (uint64_t)replica->handshake.read_bytes;
+    uint64_t small =
+        (file_bytes > replica->old_data_bytes ? file_bytes : replica->old_data_bytes) / BUFFER_DATA_DIVISOR;
+    if (small < TRANSFER_READ_AHEAD_BYTES)
+        small = TRANSFER_READ_AHEAD_BYTES;
+    return replica->needs_large_buffer || large < small ? large : small;
+}
+
 static bool is_input_full(const struct server *server) {
-    uint64_t limit =
-        is_buffering(server->replica) ? server->config->replica_full_sync_buffer_limit : READ_AHEAD_BYTES;
-    if (limit == 0)
-        limit = server->config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
-    return limit != 0 && repl_stream_unread(&server->replica->stream).len >= limit;
+    const struct replica *replica = server->replica;
+    size_t bytes = repl_stream_unread(&replica->stream).len;
+    if (replica->state != REPLICA_LINK_SYNC)
+        return bytes >= READ_AHEAD_BYTES;
+    return bytes >= (is_buffering(replica) ? buffer_limit(server) : TRANSFER_READ_AHEAD_BYTES);
 }
 
 static void on_data(void *ctx, struct bytes data) {
@@ -42,8 +67,10 @@ static void on_data(void *ctx, struct bytes data) {
     shard->server->primary->counters.input_bytes += data.len;
     if (replica_link__buffered_bytes(replica) > replica->buffered_peak_bytes)
         replica->buffered_peak_bytes = replica_link__buffered_bytes(replica);
-    if (is_input_full(shard->server))
-        outbound_set_paused(replica->socket, true);
+    if (!is_input_full(shard->server))
+        return;
+    outbound_set_paused(replica->socket, true);
+    replica->has_filled_buffer |= is_buffering(replica);
 }
 
 static void on_end(void *ctx) {
@@ -63,6 +90,11 @@ void replica_link__init(struct shard *shard) {
 void replica_link__deinit(struct replica *replica) {
     resolver_deinit(&replica->resolver);
     repl_stream_deinit(&replica->stream);
+}
+
+bool replica_link__has_failed(const struct replica *replica) {
+    return replica->is_stopped || replica->stream.error[0] != '\0' ||
+           (replica->state == REPLICA_LINK_DOWN && replica->failures != 0);
 }
 
 void replica_link__report(struct shard *shard, const char *reason) {
@@ -123,8 +155,27 @@ static void open_link(struct shard *shard) {
     repl_handshake_init(&replica->handshake, &options, &out);
     send_data(replica, &out);
     replica->state = REPLICA_LINK_HANDSHAKE;
-    replica->is_input_ended = false;
+    replica->is_input_ended = replica->has_filled_buffer = replica->has_failed_sync = false;
     replica->last_input_ms = replica->last_ack_ms = repl_now_ms(shard);
+}
+
+static int64_t backoff_ms_max(const struct replica *replica) {
+    return replica->sync_ms * BACKOFF_SYNCS > BACKOFF_MS_MAX ? replica->sync_ms * BACKOFF_SYNCS
+                                                             : BACKOFF_MS_MAX;
+}
+
+/* Notes how long the state has lasted. */
+static void set_state(struct shard *shard, enum replica_link_state state) {
+    struct replica *replica = shard->server->replica;
+    int64_t now_ms = repl_now_ms(shard), lasted_ms = now_ms - replica->state_since_ms;
+    if (replica->state == REPLICA_LINK_SYNC)
+        replica->sync_ms = lasted_ms;
+    if (replica->state == REPLICA_LINK_UP && lasted_ms >= backoff_ms_max(replica))
+        replica->failures = 0;
+    if (replica->state == REPLICA_LINK_UP)
+        replica->needs_large_buffer = replica->has_filled_buffer && lasted_ms < BUFFER_TRIAL_MS;
+    replica->state = state;
+    replica->state_since_ms = now_ms;
 }
 
 /* `reason` may be NULL. */
@@ -138,7 +189,7 @@ static void close_link(struct shard *shard, const char *reason) {
         replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
     outbound_close(replica->socket);
     replica->socket = NULL;
-    replica->state = REPLICA_LINK_CLOSING;
+    set_state(shard, REPLICA_LINK_CLOSING);
     shard->primary_conn = NULL;
     atomic_store(&shard->server->is_link_up, false);
     if (reason != NULL)
@@ -153,21 +204,40 @@ static void exit_if_configured(struct server *server) {
     _exit(1);
 }
 
+/* I4 */
+static void back_off(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    int64_t delay_ms = RETRY_MS;
+    for (unsigned i = 0; i < replica->failures && delay_ms < backoff_ms_max(replica); i++)
+        delay_ms *= 2;
+    if (delay_ms > backoff_ms_max(replica))
+        delay_ms = backoff_ms_max(replica);
+    replica->failures++;
+    replica->connect_at_ms = repl_now_ms(shard) + delay_ms;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Replication failure %u in a row: the next attempt to synchronize is in %" PRId64 " s",
+               replica->failures, delay_ms / MS_PER_S);
+}
+
 /* I2 */
 static void finish_closing(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
-    replica->is_stopped = replica->stream.error[0] != '\0';
-    if (replica->is_stopped) {
+    bool has_failed = replica->stream.error[0] != '\0';
+    replica->is_stopped = has_failed && server->config->propagation_error_behavior == PROPAGATION_ERROR_STOP;
+    if (has_failed) {
         replica->has_diverged = true;
         server->primary->counters.apply_errors++;
         replica_link__report(shard, replica->stream.error);
         exit_if_configured(server);
+    }
+    if (replica->is_stopped)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Replication has stopped. Remove the cause, then repeat %s to start a full sync.",
                    server->gossip ? "CLUSTER REPLICATE" : "REPLICAOF");
-    }
-    if (replica->is_stopped || replica->stream.is_corrupt) { /* I3 */
+    else if (!replica->is_obsolete && (has_failed || replica->stream.is_corrupt || replica->has_failed_sync))
+        back_off(shard);
+    if (has_failed || replica->stream.is_corrupt) { /* I3 */
         repl_primary__deactivate(shard, "this server needs a full sync itself");
         server_make_id(server->repl_id);
     }
@@ -185,7 +255,7 @@ static void begin_stream(struct shard *shard, const char *how) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
     replica->loaded_offset = replica->state == REPLICA_LINK_SYNC ? server->primary->backlog.end : -1;
-    replica->state = REPLICA_LINK_UP;
+    set_state(shard, REPLICA_LINK_UP);
     replica->error[0] = '\0';
     replica->stream.is_ack_due = true;
     replica->fsynced_offset = replica->acked_offset = -1;
@@ -214,7 +284,9 @@ static void handle_event(struct shard *shard, enum repl_event event) {
             if (session->replica.state != REPL_STATE_ONLINE)
                 repl_primary__drop(shard, session, "this server needs a full sync itself");
         }
-        replica->state = REPLICA_LINK_SYNC;
+        set_state(shard, REPLICA_LINK_SYNC);
+        replica->needs_large_buffer &= strcmp(h->id, server->repl_id) == 0; /* or lagging is not the cause */
+        replica->old_data_bytes = atomic_load(&server->used_bytes);
         replica_load__begin(shard);
         break;
     case REPL_EVENT_PAYLOAD: replica_load__append(replica->load, h->payload); break;
@@ -340,7 +412,7 @@ void replica_link__run(struct shard *shard, bool may_connect) {
         finish_closing(shard);
     if (replica->state == REPLICA_LINK_DOWN && replica->is_obsolete) {
         replica->is_obsolete = replica->is_stopped = false;
-        replica->connect_at_ms = 0;
+        replica->connect_at_ms = replica->failures = 0;
         replica->error[0] = '\0';
     }
     if (replica->state == REPLICA_LINK_DOWN && may_connect && replica->host[0] != '\0' &&

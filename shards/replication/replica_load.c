@@ -1,32 +1,49 @@
-/* replica_load.c: a replica's full sync: load the RDB file beside the old data, verify it, swap.
+/* replica_load.c: a replica's full sync (ADR 142).
  *
- * The file is first stored in `dir` or, with repl-diskless-load, loaded as it arrives. In that case the reader on shard
- * 0 runs the event loop until the link has appended more.
+ *   receive -> check -> seal -> drain -> flush -> load -> swap -> close
  *
- *   I1  nothing visible changes before the whole file has been loaded and its checksum verified, unless
- *       repl-diskless-load is flushdb.
- *   I2  the swap is one point of the serial order: a barrier (barrier.h).
- *   I3  the AOF is closed before the swap and recreated after it, so new effects never follow old data.
- *   I4  while `pending` is not 0, the background thread owns `fd`, `file_bytes`, `writing` and `io_result`, or each
- *       shard owns its part and may read `loader`, `config`, `step` and `is_accepted`. Messages order this. */
+ * The file is stored in `dir` and verified, the old data is freed, and the file is loaded into new engines. With
+ * repl-diskless-load it is loaded as it arrives: the reader on shard 0 runs the event loop until the link has appended
+ * more. With swapdb, and for a small file, the old data stays until the swap.
+ *
+ *   I1  no data changes before the file's structure and checksum are verified, unless repl-diskless-load is flushdb.
+ *   I2  the swap is one point of the serial order: a barrier (barrier.h). No admitted command follows the flush.
+ *   I3  the AOF is closed and no save runs from before the flush or swap until after the swap. So new effects never
+ *       follow old data, no file gets a partial data set, and no older snapshot replaces the received one.
+ *   I4  while `pending` is not 0, the background thread owns `file` and `writing`, or each shard owns its part and may
+ *       read `loader`, `config`, `step` and `is_accepted`. Messages order this.
+ *   I5  if the load fails after the flush, the files keep the old data. */
+#include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_writer.h"
 #include "persist/rdb/rdb_load.h"
 #include "shards/durability/aof_toggle.h"
+#include "shards/durability/rdb_save.h"
 #include "shards/recovery/loading.h"
+#include "shards/replication/replica_file.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/request/drain.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/delivery.h"
 #include "shards/script_store/function_store.h"
 
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { BUFFER_BYTES_MAX = 2 << 20, TRUSTED_STREAM_BYTES = 64 << 20, PROGRESS_MS = 5000, FREE_EFFORT = 16384 };
+enum { BUFFER_BYTES_MAX = 1 << 20, TRUSTED_STREAM_BYTES = 64 << 20, PROGRESS_MS = 5000, FREE_EFFORT = 16384 };
 
-enum load_step { STEP_COUNT_KEYS, STEP_RECEIVE, STEP_FLUSH, STEP_LOAD, STEP_SWAP, STEP_CLOSE };
+enum load_step {
+    STEP_COUNT_KEYS,
+    STEP_RECEIVE,
+    STEP_CHECK,
+    STEP_SEAL,
+    STEP_DRAIN,
+    STEP_FLUSH,
+    STEP_LOAD,
+    STEP_SWAP,
+    STEP_CLOSE
+};
 
 struct replica_load_part {
     struct message message; /* starts STEP_LOAD on the shard and reports its end */
@@ -43,14 +60,14 @@ struct replica_load {
     atomic_bool is_canceled;
     bool is_accepted;
     bool is_refusing_clients; /* it has set server->is_loading */
+    bool must_flush;          /* set when that is decided and cannot be undone */
     int64_t progress_at_ms;
+    struct drain drain;
     struct background_io io;
-    enum err io_result;
     struct buf received, writing;
     size_t taken_bytes; /* of `writing`, by the reader of a diskless load */
     bool is_diskless;
-    int fd;
-    uint64_t file_bytes;
+    struct replica_file file; /* not opened by a diskless load */
     struct rdb_loader *loader;
     struct engine *engines[SHARDS_MAX];
     struct function_store functions;
@@ -62,34 +79,37 @@ struct replica_load {
 static void fail(struct shard *shard, struct replica_load *load, const char *what, const char *why) {
     char text[2 * REPL_ERROR_SIZE];
     snprintf(text, sizeof text, "full sync failed: %s: %s", what, why);
-    if (!atomic_exchange(&load->is_canceled, true))
-        replica_link__report(shard, text);
+    if (atomic_exchange(&load->is_canceled, true))
+        return;
+    shard->server->replica->has_failed_sync = true;
+    replica_link__report(shard, text);
+    repl_wake(shard);
 }
 
 /* ---- the file, on the background thread ---- */
 
 static void open_file(struct background_io *io) {
-    struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
-    char path[sizeof "temp-load-.rdb" + RUN_ID_CHARS];
-    snprintf(path, sizeof path, "temp-load-%s.rdb", load->server->run_id);
-    int fd;
-    load->io_result = io_fs_open(io_fs_real(), path, O_RDWR | O_CREAT | O_EXCL, 0600, &fd);
-    if (load->io_result == ERR_OK) {
-        load->fd = fd;
-        load->io_result = io_fs_unlink(io_fs_real(), path);
-    }
+    replica_file__open(&CONTAINER_OF(io, struct replica_load, io)->file);
 }
 
 static void write_file(struct background_io *io) {
     struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
-    load->io_result = io_fs_write(io_fs_real(), load->fd, buf_bytes(&load->writing), load->file_bytes);
-    load->file_bytes += load->writing.len;
+    replica_file__append(&load->file, buf_bytes(&load->writing));
+}
+
+static void check_file(struct background_io *io) {
+    replica_file__check(&CONTAINER_OF(io, struct replica_load, io)->file);
+}
+
+static void seal_file(struct background_io *io) {
+    struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
+    const struct repl_handshake *h = &load->server->replica->handshake; /* done, so it does not change */
+    replica_file__seal(&load->file, h->id, h->offset, (int)load->stream_db);
 }
 
 static void close_file(struct background_io *io) {
     struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
-    if (load->fd >= 0)
-        (void)io_fs_close(io_fs_real(), load->fd);
+    replica_file__close(&load->file, load->is_accepted);
 }
 
 static void on_io_done(struct shard *shard, struct background_io *io) {
@@ -145,7 +165,7 @@ static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, siz
     struct replica_load *load = ctx;
     atomic_store(&load->server->loading->loaded_bytes, offset);
     if (!load->is_diskless)
-        return io_fs_read(io_fs_real(), load->fd, to, len, offset, read_out);
+        return io_fs_read(io_fs_real(), load->file.fd, to, len, offset, read_out);
     for (*read_out = 0; *read_out < len;) {
         size_t left = load->writing.len - load->taken_bytes;
         size_t count = left < len - *read_out ? left : len - *read_out;
@@ -174,6 +194,7 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-stream-db")) {
         is_valid =
             num_parse_int(f->value.bytes, &load->stream_db) && load->stream_db < load->config->databases;
+        load->stream_db = load->stream_db < 0 ? 0 : load->stream_db;
         BUF_PUT_LIT(&error, "the primary uses more databases than are configured (databases)");
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "cluster-asm-task")) {
         load->slot_task.len = 0;
@@ -190,6 +211,11 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     return is_valid;
 }
 
+static bool on_loaded_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
+    const struct replica_load *load = ctx;
+    return !load->is_diskless || on_item(ctx, item, f); /* the check has seen the items of a file */
+}
+
 void replication_load(struct shard *shard) {
     struct replica_load_part *part = shard->replication->load_part;
     if (LIKELY(part == NULL))
@@ -198,6 +224,8 @@ void replication_load(struct shard *shard) {
     shard->replication->load_part = NULL;
     while (!engine_free_step(&shard->engine, FREE_EFFORT) && poll_shard(part->load, shard->index, false))
         continue;
+    if (part->load->must_flush && shard->engine.heap != NULL)
+        heap_purge(shard->engine.heap); /* the new data may go to other shards */
     engine_init(&part->engine, part->load->config, server->hash_seed, shard->index, server->shard_count,
                 server->handlers);
     engine_set_clock(&part->engine, shard->engine.now_us);
@@ -233,10 +261,8 @@ static void run_exclusive_step(struct shard *shard, void *ctx) {
         engine_drop_db(&shard->engine, db);
     if (load->is_accepted) {
         engine_replace_dbs(&shard->engine, &part->engine);
-        if (shard->index == 0) {
-            shard->engine.stats.dirty += rdb_load_result(load->loader)->keys + 1; /* for the save points */
+        if (shard->index == 0)
             swap_functions(load);
-        }
     }
     if (load->step == STEP_SWAP)
         engine_deinit(&part->engine);
@@ -278,7 +304,7 @@ void replica_load__begin(struct shard *shard) {
     load->parts = mem_zalloc(server->shard_count * sizeof *load->parts);
     for (unsigned i = 0; i < server->shard_count; i++)
         load->parts[i].load = load;
-    load->fd = -1;
+    replica_file__init(&load->file, load->config);
     function_store_init(&load->functions, load->config->redis_version);
     if (load->config->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
         start_exclusive_step(shard, load, STEP_COUNT_KEYS);
@@ -306,27 +332,69 @@ bool replica_load__is_loading(const struct replica_load *load) {
     return load->step == STEP_LOAD;
 }
 
+void replica_load__resume_persistence(struct shard *shard) {
+    bool is_emptied = shard->server->replica->is_emptied;
+    rdb_save_set_hold(shard, is_emptied ? RDB_SAVE_HOLD_AUTOMATIC : RDB_SAVE_HOLD_NONE);
+    if (!is_emptied) /* I5 */
+        aof_toggle_resume(shard);
+}
+
+/* I3. Call until it returns true. It may wait for the disk, so clients are not refused before. */
+static bool suspend_persistence(struct shard *shard) {
+    if (!rdb_save_interrupt(shard->server) || !aof_toggle_suspend(shard))
+        return false;
+    rdb_save_set_hold(shard, RDB_SAVE_HOLD_ALL);
+    return true;
+}
+
 static void end_loading(struct shard *shard, struct replica_load *load) {
+    struct server *server = shard->server;
     if (load->is_accepted && load->slot_task.len != 0)
-        shard->server->hooks->follow_slot_task(shard, buf_bytes(&load->slot_task));
+        server->hooks->follow_slot_task(shard, buf_bytes(&load->slot_task));
+    if (load->must_flush && !load->is_accepted) {
+        server->replica->has_diverged = true;
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "The old data has been freed. Its files are kept until a full sync succeeds or this server "
+            "is promoted; a restart would load them.");
+    }
     if (load->is_refusing_clients)
-        atomic_store(&shard->server->is_loading, false);
+        atomic_store(&server->is_loading, false);
     submit(shard, load, STEP_CLOSE, close_file);
-    aof_toggle_resume(shard);
+    replica_load__resume_persistence(
+        shard); /* the background thread renames a later snapshot after this one */
+}
+
+static void on_drained(struct shard *shard, struct drain *drain) {
+    on_exclusive_step_done(shard, CONTAINER_OF(drain, struct replica_load, drain));
+}
+
+static void begin_flush(struct shard *shard, struct replica_load *load) {
+    struct server *server = shard->server;
+    server->replica->is_emptied = true;
+    repl_primary__deactivate(shard, "a full sync replaces this server's data");
+    server->primary->backlog = (struct repl_backlog){0}; /* sentinels prefer the highest offset */
+    load->step = STEP_DRAIN;
+    load->pending = 1;
+    load->drain.on_done = on_drained;
+    drain_start(shard, &load->drain); /* I2 */
+}
+
+/* Redis loads a smaller file without answering clients in between, so they never see LOADING. */
+static bool is_small(const struct replica_load *load) {
+    int64_t bytes = load->server->replica->handshake.read_bytes;
+    return bytes < load->config->loading_process_events_interval_bytes && bytes < BUFFER_BYTES_MAX;
 }
 
 static void begin_loading(struct shard *shard, struct replica_load *load) {
     struct server *server = shard->server;
-    bool must_flush = config_flushes_before_sync(load->config);
-    /* The old data is worth serving only if it is an earlier state of the new. */
-    bool refuses_clients = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB ||
-                           strcmp(server->replica->handshake.id, server->repl_id) != 0;
-    if ((must_flush || refuses_clients) && !aof_toggle_suspend(shard)) /* I3; clients need not wait for it */
+    /* The old data is worth serving for long only if it is an earlier state of the new. */
+    bool refuses_clients =
+        !is_small(load) && (load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB ||
+                            strcmp(server->replica->handshake.id, server->repl_id) != 0);
+    if (refuses_clients && !suspend_persistence(shard))
         return;
-    if (must_flush) {
-        repl_primary__deactivate(shard, NULL);
-        server->primary->backlog = (struct repl_backlog){0}; /* sentinels prefer the highest offset */
-    }
+    load->must_flush = refuses_clients && (!load->is_diskless || config_flushes_before_sync(load->config));
     for (unsigned i = 0; i < server->shard_count; i++)
         load->engines[i] = &load->parts[i].engine;
     load->loader = rdb_load_new(&(struct rdb_load_options){
@@ -334,56 +402,65 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
         .engines = load->engines,
         .engine_count = server->shard_count,
         .thread_count = server->shard_count,
-        .trusted_bytes = load->is_diskless ? TRUSTED_STREAM_BYTES : load->file_bytes,
+        .trusted_bytes = load->is_diskless ? TRUSTED_STREAM_BYTES : load->file.bytes,
         .keeps_expired = true,
         .ctx = load,
         .poll = poll_shard,
         .wake = wake_shard,
-        .on_item = on_item,
+        .on_item = on_loaded_item,
     });
     int64_t announced_bytes = server->replica->handshake.total_bytes;
     atomic_store(&server->loading->total_bytes,
-                 announced_bytes < 0 ? load->file_bytes : (uint64_t)announced_bytes);
+                 announced_bytes < 0 || !load->is_diskless ? load->file.bytes : (uint64_t)announced_bytes);
     atomic_store(&server->loading->loaded_bytes, 0);
     server->loading->started_ms = io_wall_ms(shard->io);
     load->is_refusing_clients = refuses_clients;
     atomic_store(&server->is_loading, load->is_refusing_clients);
     load->progress_at_ms = 0;
-    if (must_flush)
-        start_exclusive_step(shard, load, STEP_FLUSH);
+    if (load->must_flush)
+        begin_flush(shard, load);
     else
         start_load_step(shard, load);
 }
 
 static void after_write(struct shard *shard, struct replica_load *load) {
-    struct server *server = shard->server;
-    if (load->io_result != ERR_OK)
-        fail(shard, load, "cannot write a temporary file in dir", err_text(load->io_result));
-    if (atomic_load(&load->is_canceled)) {
-        end_loading(shard, load);
-    } else if (load->is_diskless && load->received.len != 0) {
-        begin_loading(shard, load);
+    bool is_complete = load->server->replica->handshake.state == REPL_HANDSHAKE_DONE;
+    if (load->is_diskless) {
+        if (is_complete || !is_small(load))
+            begin_loading(shard, load);
     } else if (load->received.len != 0) {
         swap_buffers(load);
         submit(shard, load, STEP_RECEIVE, write_file);
-    } else if (server->replica->handshake.state == REPL_HANDSHAKE_DONE) {
-        begin_loading(shard, load);
+    } else if (is_complete) {
+        buf_deinit(&load->received);
+        buf_deinit(&load->writing);
+        submit(shard, load, STEP_CHECK, check_file);
     }
+}
+
+static void after_check(struct shard *shard, struct replica_load *load) {
+    struct replica_file *file = &load->file;
+    if (file->item == RDB_ITEM_END)
+        submit(shard, load, STEP_SEAL, seal_file);
+    else if (on_item(load, file->item, &file->reader))
+        submit(shard, load, STEP_CHECK, check_file);
+    else
+        fail(shard, load, "cannot load the RDB file", file->reader.why);
 }
 
 static void verify(struct shard *shard, struct replica_load *load) {
     const struct rdb_load_result *result = rdb_load_result(load->loader);
     const struct repl_handshake *h = &load->server->replica->handshake;
+    uint64_t bytes = load->is_diskless ? (uint64_t)h->read_bytes : load->file.bytes;
     if (result->error != ERR_OK)
         fail(shard, load, "cannot load the RDB file", result->why);
-    else if (h->state != REPL_HANDSHAKE_DONE || result->end != (uint64_t)h->read_bytes ||
-             !result->is_checksum_valid)
+    else if (h->state != REPL_HANDSHAKE_DONE || result->end != bytes || !result->is_checksum_valid)
         fail(shard, load, "the RDB file is corrupt", "wrong checksum or length");
 }
 
 static void adopt_history(struct server *server, const struct replica_load *load) {
     const struct repl_handshake *h = &server->replica->handshake;
-    replica_role__adopt_history(server, h->id, h->offset, load->stream_db < 0 ? 0 : (int)load->stream_db);
+    replica_role__adopt_history(server, h->id, h->offset, (int)load->stream_db);
     if (!h->is_basalt)
         repl_version_inherit(&server->primary->versions, rdb_load_result(load->loader)->version);
     server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;
@@ -393,7 +470,7 @@ static void adopt_history(struct server *server, const struct replica_load *load
 static void after_load(struct shard *shard, struct replica_load *load) {
     verify(shard, load); /* I1 */
     load->is_accepted = !atomic_load(&load->is_canceled);
-    if (load->is_accepted && !aof_toggle_suspend(shard)) /* I3 */
+    if (load->is_accepted && !suspend_persistence(shard))
         return;
     if (load->is_accepted) {
         repl_primary__drop_all(shard, "a full sync has replaced this server's data");
@@ -404,6 +481,14 @@ static void after_load(struct shard *shard, struct replica_load *load) {
 
 static enum replica_load_result finish(struct replica_load *load) {
     bool is_accepted = load->is_accepted;
+    if (load->file.what != NULL)
+        logger_log_detail(&load->server->logger, LOGLEVEL_WARNING, load->file.why, "Full sync: %s",
+                          load->file.what);
+    const struct config *now = load->server->config, *before = load->config;
+    bool is_saved = load->file.is_kept && strcmp(now->dir, before->dir) == 0 &&
+                    strcmp(now->dbfilename, before->dbfilename) == 0;
+    if (is_accepted && !is_saved) /* for the save points */
+        load->server->shards[0]->engine.stats.dirty += rdb_load_result(load->loader)->keys + 1;
     load->server->replica->load = NULL;
     function_store_deinit(&load->functions);
     rdb_load_free(load->loader);
@@ -416,10 +501,16 @@ static enum replica_load_result finish(struct replica_load *load) {
     return is_accepted ? REPLICA_LOAD_DONE : REPLICA_LOAD_FAILED;
 }
 
+/* A complete file is loaded without the link. Once the old data is gone, it is also loaded for another role. */
+static bool is_abandoned(const struct replica *replica) {
+    return replica->state == REPLICA_LINK_CLOSING && (replica->handshake.state != REPL_HANDSHAKE_DONE ||
+                                                      (replica->is_obsolete && !replica->load->must_flush));
+}
+
 enum replica_load_result replica_load__run(struct shard *shard) {
     struct server *server = shard->server;
     struct replica_load *load = server->replica->load;
-    if (server->replica->state == REPLICA_LINK_CLOSING)
+    if (is_abandoned(server->replica))
         atomic_store(&load->is_canceled, true);
     if (repl_now_ms(shard) >= load->progress_at_ms) {
         uint64_t loaded = load->loader == NULL ? 0 : atomic_load(&server->loading->loaded_bytes);
@@ -430,9 +521,18 @@ enum replica_load_result replica_load__run(struct shard *shard) {
     }
     if (load->pending != 0) /* I4 */
         return REPLICA_LOAD_PENDING;
+    if (load->step <= STEP_SEAL && load->file.what != NULL)
+        fail(shard, load, load->file.what, load->file.why);
+    if (load->step <= STEP_SEAL && atomic_load(&load->is_canceled)) {
+        end_loading(shard, load);
+        return REPLICA_LOAD_PENDING;
+    }
     switch (load->step) {
     case STEP_COUNT_KEYS: begin_receiving(shard, load); break;
     case STEP_RECEIVE: after_write(shard, load); break;
+    case STEP_CHECK: after_check(shard, load); break;
+    case STEP_SEAL: begin_loading(shard, load); break;
+    case STEP_DRAIN: start_exclusive_step(shard, load, STEP_FLUSH); break;
     case STEP_FLUSH: start_load_step(shard, load); break;
     case STEP_LOAD: after_load(shard, load); break;
     case STEP_SWAP: end_loading(shard, load); break;

@@ -76,7 +76,7 @@ void replica_role__adopt_history(struct server *server, const char *id, int64_t 
     struct repl_primary *primary = server->primary;
     repl_backlog_clear(&primary->backlog);
     primary->backlog = (struct repl_backlog){.start = offset, .end = offset, .write_end = offset, .db = db};
-    server->replica->has_diverged = false;
+    server->replica->has_diverged = server->replica->is_emptied = false;
     primary->is_active = true;
     primary->previous_id_end = -1;
     primary->versions = (struct repl_versions){0};
@@ -158,6 +158,10 @@ static void promote(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     shard->server->replica->is_changing = true;
     shard->server->replica->has_diverged = false;
+    if (shard->server->replica->is_emptied) {
+        shard->server->replica->is_emptied = false;
+        replica_load__resume_persistence(shard);
+    }
     replica_role__retire_id(shard);
     server_make_id(shard->server->repl_id);
     primary->is_following = primary->backlog.has_db = false;

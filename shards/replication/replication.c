@@ -185,6 +185,11 @@ void replication_describe_link(const struct server *server, struct buf *text) {
                    down_ms ? (now_ms - down_ms) / MS_PER_S : -1);
         buf_printf(text, "master_link_stopped:%d\r\nmaster_link_error:%s\r\n", replica->is_stopped,
                    is_connected ? health.text : replica->error);
+        bool is_waiting =
+            replica->state == REPLICA_LINK_DOWN && !replica->is_stopped && now_ms < replica->connect_at_ms;
+        buf_printf(text, "master_link_failures:%u\r\nmaster_link_retry_in_seconds:%" PRId64 "\r\n",
+                   replica->failures,
+                   is_waiting ? (replica->connect_at_ms - now_ms + MS_PER_S - 1) / MS_PER_S : -1);
     }
     /* Priority 0 keeps sentinels from promoting this replica. */
     buf_printf(text, "slave_priority:%d\r\n", health.effects ? 0 : config->replica_priority);

@@ -1,4 +1,4 @@
-"""Basalt as a replica. Replies and wire behaviour are those of Redis 7.0.15 and 8.8.0, except that a failed command stops the link."""
+"""Basalt as a replica. Replies and wire behaviour are those of Redis 7.0.15 and 8.8.0, except that a failed command ends the link."""
 
 import hashlib
 import os
@@ -16,7 +16,7 @@ import pytest
 
 from support import peer_writes
 from support.failpoints import failpoint_program
-from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary
+from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary, make_rdb
 from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info
 from support.resp import Error, info_dict
 from support.sample_data import commands_of, fill
@@ -25,6 +25,7 @@ from support.wait import wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb",
                 "repl-diskless-sync": "no", "hz": 100}
+LARGE_RDB = make_rdb(*[f"k{i}" for i in range(70000)])  # above loading-process-events-interval-bytes
 LIBRARY = "#!lua name=%s\nredis.register_function('f', function() return 7 end)"
 READONLY = "READONLY You can't write against a read only replica."
 
@@ -68,11 +69,11 @@ def follow_fake(replica, fake):
     return replica
 
 
-def catch_up(primary, *replicas):
+def catch_up(primary, *replicas, may_fail=False):
     for replica in replicas:
         def has_caught_up():
             state = info_dict(replica("INFO", "replication"))
-            assert state.get("master_link_stopped") != "1", state["master_link_error"]
+            assert "cannot apply" not in state.get("master_link_error", "") or may_fail, state["master_link_error"]
             return state["master_link_status"] == "up" and state["slave_repl_offset"] == info(primary, "master_repl_offset")
         wait_until(has_caught_up)
 
@@ -202,7 +203,7 @@ def test_a_bad_transfer_keeps_the_old_data(node, fake, mode):
                                            (["MULTI", "SET b 1", "LPUSH a 1", "EXEC"], "WRONGTYPE"), (["SHUTDOWN"], "SHUTDOWN"),
                                            (["SELECT 99", "SET a 2"], "DB index")])
 def test_a_failed_command_stops_the_link_unacknowledged(node, fake, lines, reason):
-    replica = follow_fake(node(), fake)
+    replica = follow_fake(node(propagation_error_behavior="stop"), fake)
     fake.apply("SET a 1")
     good = fake.offset
     fake.send(*lines, "REPLCONF GETACK *")
@@ -235,9 +236,10 @@ def test_propagation_error_behavior(node, fake):
     assert (replica.do("MGET a b"), info(replica, "unexpected_error_replies")) == ([b"1", b"1"], "4")
     assert "JSON.SET" in replica.server.log()
     fake.send("SELECT 99", "INCR a")
-    wait_until(lambda: info_dict(replica("INFO")).get("master_link_stopped") == "1")
+    wait_until(lambda: info_dict(replica("INFO")).get("master_link_failures") == "1")
     assert replica.pipeline("GET a", "CONFIG SET propagation-error-behavior panic-on-replicas") == [b"1", "OK"]
-    follow_fake(replica, fake)
+    fake.accept()
+    fake.send_rdb()
     fake.send("RENAME missing b")
     assert replica.server.wait_for_exit() == 1 and "RENAME" in replica.server.log()
 
@@ -272,7 +274,7 @@ def test_flushdb_mode_forgets_the_history_with_the_data(node, fake):
     replica = follow_fake(node(repl_diskless_load="flushdb", appendonly="yes"), fake)
     fake.apply("SET a 1")
     assert fake.accept()[0] == REPLID
-    fake.send_rdb(b"garbage")
+    fake.send_rdb(LARGE_RDB + b"garbage")
     list(iter(fake.read, None))
     assert (fake.accept(), replica("DBSIZE")) == (["?", "-1"], 0)
 
@@ -299,8 +301,8 @@ def test_loading_does_not_wait_for_a_timer_to_close_the_aof(node):
         return time.monotonic() - began if began else 0
 
     primary = node(shards=1)
-    primary("SET", "k", 1)
-    replicas = (node(shards=2, appendonly="yes", hz=1) for _ in range(3))
+    primary("SET", "k", random.randbytes(2000))
+    replicas = (node(shards=2, appendonly="yes", hz=1, loading_process_events_interval_bytes=1024) for _ in range(3))
     assert statistics.median(map(loading_seconds, replicas)) < 0.25
 
 
@@ -323,14 +325,14 @@ def test_a_diskless_load_starts_before_the_transfer_ends_and_needs_no_file(node,
     tmp_path.rmdir()
     replica("REPLICAOF", "127.0.0.1", fake.port)
     fake.accept()
-    fake.send_rdb(EMPTY_RDB[:-1], len(EMPTY_RDB))
+    fake.send_rdb(LARGE_RDB[:-1], len(LARGE_RDB))
     if field is None:
         wait_until(lambda: "cannot write a temporary file" in info(replica, "master_link_error"))
         return
     wait_for_info(replica, "persistence", field, 1)
-    fake.sock.sendall(EMPTY_RDB[-1:])
+    fake.sock.sendall(LARGE_RDB[-1:])
     fake.apply()
-    assert replica("DBSIZE") == 0
+    assert replica("DBSIZE") == 70000
 
 
 @pytest.mark.parametrize("peer", [None, REDIS])
@@ -407,8 +409,8 @@ def test_the_rewrite_after_a_full_sync_counts_for_waitaof_under_appendfsync_no(n
 @pytest.mark.parametrize("mode", ["on-empty-db", "flushdb"])
 @pytest.mark.parametrize("before, after", [("no", "yes"), ("yes", "no")])
 def test_appendonly_can_change_while_a_full_sync_loads(node, fake, mode, before, after):
-    replica = node(repl_diskless_load=mode, appendonly=before)
-    replica.pipeline("SET a 1", "SAVE", "DEL a", f"REPLICAOF 127.0.0.1 {fake.port}")
+    replica = node(repl_diskless_load=mode, appendonly=before, loading_process_events_interval_bytes=1024)
+    replica.pipeline("SET a 1", "DEBUG POPULATE 200", "SAVE", "FLUSHALL", f"REPLICAOF 127.0.0.1 {fake.port}")
     file = replica.server.data_dir / "dump.rdb"
     rdb = file.read_bytes()
     file.unlink()
@@ -544,7 +546,7 @@ def test_failover_under_load_loses_nothing_and_needs_no_full_sync(node, peer, lo
 def test_random_role_changes_under_load_converge(node, seed, long):
     """Clients write to all three servers, so some histories fork and need a full sync. The AOF must follow."""
     rng = random.Random(seed)
-    nodes = [node(shards=shards, appendonly="yes", repl_diskless_load=mode)
+    nodes = [node(shards=shards, appendonly="yes", repl_diskless_load=mode, loading_process_events_interval_bytes=1024)
              for shards, mode in [(1, "flushdb"), (3, "swapdb"), (4, "disabled")]]
     # Demotion closes blocked clients, and PFCOUNT updates the cache inside its value on a replica too.
     writes = [line for line in WRITES + FIELD_TTL_WRITES if not line.endswith("0.002") and "PFCOUNT" not in line]

@@ -11,6 +11,11 @@ REPLID = "a" * 40
 EMPTY_RDB = b"REDIS0010\xff" + bytes(8)
 
 
+def make_rdb(*keys):
+    """A file without a checksum, with short string keys."""
+    return EMPTY_RDB[:-9] + b"".join(b"\0%c%s\1v" % (len(key), key.encode()) for key in keys) + EMPTY_RDB[-9:]
+
+
 class FakePrimary:
     def __init__(self):
         self.listener = socket.create_server(("127.0.0.1", 0))

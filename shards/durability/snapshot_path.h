@@ -1,0 +1,26 @@
+/* snapshot_path.h: where a new version of dbfilename is written before it is renamed.
+ *
+ * The names are fixed at the start, because `dir` may change while the file is written. One thread at a time. */
+#pragma once
+
+#include "core/base/err.h"
+
+#include <limits.h>
+
+struct config;
+struct io_fs;
+
+struct snapshot_path {
+    char dir[PATH_MAX]; /* the directive, until snapshot_path_open has resolved it */
+    char name[PATH_MAX / 2];
+    char path[PATH_MAX * 2]; /* this and the next are set by snapshot_path_open */
+    char temporary[PATH_MAX * 2];
+};
+
+/* Copies the directives. A simulated disk has only the directory ".". */
+void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct config *config);
+
+/* Creates p->temporary as io_fs_open_temporary does; blocks. `id` is a random hexadecimal ID, such as the run ID, that
+ * no other open snapshot has. */
+enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
+                            int *fd_out) ATTR_MUST_USE;

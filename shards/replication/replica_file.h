@@ -1,0 +1,44 @@
+/* replica_file.h: the file in which a replica receives a full sync (ADR 142).
+ *
+ *   init -> open -> append ... -> check ... -> seal -> (the caller loads it) -> close
+ *
+ * It has a temporary name until it has been loaded, so dbfilename always holds a file that can be loaded. All functions
+ * but the first may block, and belong on the background thread. One thread at a time. After a failure, `what` is set
+ * and only close may be called. */
+#pragma once
+
+#include "core/config/config.h"
+#include "core/rdb/rdb_file_reader.h"
+#include "shards/durability/snapshot_path.h"
+
+struct replica_file {
+    int fd;                     /* -1: not open */
+    uint64_t bytes;             /* its size */
+    bool is_kept;               /* it is to become dbfilename; after close: it has */
+    const char *what;           /* has failed; NULL: nothing */
+    char why[RDB_FILE_WHY_MAX]; /* with the remedy */
+    struct rdb_file_reader reader;
+    enum rdb_item item; /* at which the last check has stopped */
+
+    /* Private. */
+    int db_count;
+    uint64_t synced_bytes;
+    struct snapshot_path names;
+};
+
+/* Copies what it needs from `config`. Follow it with close. */
+void replica_file__init(struct replica_file *file, const struct config *config);
+
+void replica_file__open(struct replica_file *file);
+void replica_file__append(struct replica_file *file, struct bytes data);
+
+/* Verifies the next few megabytes, or up to an item that is not a key, which the caller finds in `reader`. Values are
+ * measured but not decoded. At RDB_ITEM_END the checksum and the length have been verified too. */
+void replica_file__check(struct replica_file *file);
+
+/* If the file is to be kept, adds its position in the primary's stream and makes it durable. */
+void replica_file__seal(struct replica_file *file, const char *id, int64_t offset, int db);
+
+/* If `is_loaded`, replaces dbfilename with the file, or with nothing if it is not kept. Otherwise deletes the file. A
+ * failure sets `what`, which is cleared first. */
+void replica_file__close(struct replica_file *file, bool is_loaded);

@@ -1,0 +1,275 @@
+"""What a full sync does to a replica's memory and files, and how a replica repairs itself."""
+
+import random
+import time
+from concurrent import futures
+from pathlib import Path
+
+import pytest
+from test_large_values import growth_below
+from test_replica import catch_up, connect, fake, follow, follow_fake, node, wait_for_link  # noqa: F401
+
+from support.failpoints import failpoint_program
+from support.fake_primary import REPLID, make_rdb
+from support.replication import PEERS, info
+from support.resp import Error, info_dict
+from support.server import REDIS
+from support.wait import wait_for_info, wait_until
+
+SHARD_COUNTS = [1, 4, 16]
+SMALL_IS_LARGE = {"loading_process_events_interval_bytes": 1024}
+NEW = make_rdb(*[f"new{i}" for i in range(200)])
+UNLOADABLE = make_rdb(*[f"new{i}" for i in range(200)], "new0")  # only a load finds the duplicate
+
+
+def files(replica):
+    return sorted(path.name for path in replica.server.data_dir.glob("*.rdb*"))
+
+
+def restart(replica, **args):
+    replica.server.kill()
+    return connect(replica.server.start(args=args))
+
+
+def offer(replica, fake, rdb):
+    assert replica("REPLICAOF", "127.0.0.1", fake.port) == "OK"
+    fake.accept()
+    fake.send_rdb(rdb)
+
+
+def wait_for_failures(replica, count):
+    wait_until(lambda: int(info_dict(replica("INFO")).get("master_link_failures", 0)) >= count)
+
+
+# ---- memory ----
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_a_full_sync_needs_memory_for_one_data_set(node, shard_count):
+    """Redis 8.8 frees the old data before it loads the file, and first ends a BGSAVE, which would keep that data."""
+    data_bytes = 48 << 20
+    primary = node(shards=2, rdbcompression="no")
+    replica = node(shards=shard_count, rdb_key_save_delay=1000000, rdb_del_sync_files="yes")
+    primary("DEBUG", "POPULATE", data_bytes // 4000, "key", 4000)
+    follow(replica, primary)
+    assert "started" in replica("BGSAVE")
+    Path(f"/proc/{replica.server.process.pid}/clear_refs").write_text("5")
+    with growth_below(replica.server, data_bytes / 2):
+        primary.pipeline("SET last 1", "DEBUG CHANGE-REPL-ID", "CLIENT KILL TYPE replica")
+        wait_for_info(primary, "stats", "sync_full", 2)
+        catch_up(primary, replica)
+    assert replica("GET", "last") == b"1"
+
+
+def test_the_default_stream_buffer_is_small_until_that_costs_a_link(node, fake):
+    def buffered_peak(least_bytes):
+        replica("DEBUG", "FAILPOINT", "snapshot_fsync", "hang")
+        fake.accept()
+        fake.send_rdb()
+        with futures.ThreadPoolExecutor(1) as thread:
+            sending = thread.submit(fake.apply, *["SET k " + "x" * 100_000] * 120)
+            wait_until(lambda: int(info(replica, "replica_full_sync_buffer_size")) >= least_bytes)
+            futures.wait([sending], timeout=0.2)  # time to read on
+            replica("DEBUG", "FAILPOINT", "snapshot_fsync", "off")
+            sending.result()
+        return int(info(replica, "replica_full_sync_buffer_peak"))
+
+    replica = node(failpoint_program(), shards=1, replicaof=["127.0.0.1", fake.port])
+    assert buffered_peak(1 << 20) < 8 << 20
+    assert buffered_peak(10 << 20) >= 10 << 20
+
+
+@pytest.mark.parametrize("rdb, reason", [
+    (NEW[:-30], "cannot load"), (NEW + b"x", "length"), (NEW[:-1] + b"x", "checksum"),
+    (NEW[:-9] + b"\xfe\x20\x00\x01k\x01v" + NEW[-9:], "databases"), (NEW[:-9] + b"\x07\x01k\x01\x00" + NEW[-9:], "module"),
+    (NEW[:-9] + b"\xf5\x03bad" + NEW[-9:], "metadata")], ids=lambda value: value if isinstance(value, str) else "")
+def test_the_file_is_verified_before_the_old_data_is_freed(node, fake, rdb, reason):
+    """Redis 8.8 is left empty."""
+    replica = node(**SMALL_IS_LARGE)
+    replica.pipeline("SET a old", "SAVE")
+    offer(replica, fake, rdb)
+    wait_for_failures(replica, 1)
+    assert reason in info(replica, "master_link_error")
+    assert (replica.do("GET a"), files(replica), restart(replica).do("KEYS *")) == (b"old", ["dump.rdb"], [b"a"])
+
+
+@pytest.mark.parametrize("mode, persistence", [("disabled", {"save": "1 0"}), ("flushdb", {"appendonly": "yes"})])
+def test_a_load_that_fails_after_the_flush_leaves_the_old_files(node, fake, mode, persistence):
+    replica = node(repl_diskless_load=mode, **persistence, **SMALL_IS_LARGE)
+    replica.pipeline("SET a old", "SAVE")
+    offer(replica, fake, UNLOADABLE)
+    fake.accept()  # a second later, when a save point is due
+    fake.send_rdb(b"garbage")
+    wait_for_failures(replica, 2)
+    assert (replica("DBSIZE"), info(replica, "slave_priority")) == (0, "0")
+    assert replica.server.terminate() == 0
+    assert replica.server.start().client().do("KEYS *") == [b"a"]
+
+
+@pytest.mark.parametrize("remedy", ["sync", "promotion"])
+def test_persistence_continues_after_a_load_has_failed(node, fake, remedy):
+    replica = node(appendonly="yes", **SMALL_IS_LARGE)
+    replica.do("SET a old")
+    offer(replica, fake, UNLOADABLE)
+    wait_for_failures(replica, 1)
+    if remedy == "sync":
+        fake.accept()
+        fake.send_rdb()
+        fake.apply("SET b new")
+    else:
+        assert replica.pipeline("REPLICAOF NO ONE", "SET b new") == ["OK", "OK"]
+    assert replica.server.terminate() == 0
+    assert replica.server.start().client().do("KEYS *") == [b"b"]
+
+
+# ---- the snapshot ----
+
+@pytest.mark.parametrize("peer, shard_count", [*[(None, count) for count in SHARD_COUNTS], *[(peer, 4) for peer in PEERS]])
+def test_the_received_snapshot_is_kept_with_its_position(node, peer, shard_count):
+    """As in Redis 8.8, a replica that crashes after a full sync has its data, and continues with a partial resync."""
+    primary, replica = node(peer, repl_diskless_sync="yes"), node(shards=shard_count, save="900 1")
+    replica.pipeline("DEBUG POPULATE 7 old", "SAVE")
+    primary.do("DEBUG POPULATE 1000")
+    follow(replica, primary)
+    primary.pipeline("SELECT 2", "INCR a")
+    catch_up(primary, replica)
+    replica = restart(replica)
+    assert (replica("DBSIZE"), files(replica)) == (1000, ["dump.rdb"])
+    replica = restart(replica, replicaof=["127.0.0.1", primary.server.port])
+    catch_up(primary, replica)
+    assert (replica.pipeline("SELECT 2", "GET a")[1], info(primary, "sync_full")) == (b"1", "1")
+
+
+@pytest.mark.parametrize("peer", PEERS)
+def test_a_stock_server_continues_from_the_kept_snapshot(node, fake, peer):
+    replica, stock = node(), node(peer)
+    offer(replica, fake, NEW)
+    fake.apply()
+    (stock.server.data_dir / "dump.rdb").write_bytes((replica.server.data_dir / "dump.rdb").read_bytes())
+    replica.server.kill()
+    stock = restart(stock, replicaof=["127.0.0.1", fake.port])
+    assert (stock("DBSIZE"), info(stock, "master_replid"), info(stock, "master_repl_offset")) == (200, REPLID, "1000")
+
+
+@pytest.mark.parametrize("program", [None, REDIS])
+@pytest.mark.parametrize("save, expected", [("", []), ("900 1", ["dump.rdb"])])
+def test_rdb_del_sync_files_applies_only_without_persistence(node, program, save, expected):
+    replica = node(program, rdb_del_sync_files="yes", save=save)
+    replica("SAVE")
+    follow(replica, node(shards=1))
+    assert files(replica) == expected
+
+
+@pytest.mark.parametrize("args", [{}, SMALL_IS_LARGE])
+def test_an_older_save_does_not_replace_the_received_snapshot(node, fake, args):
+    replica = node(rdb_key_save_delay=100000000, **args)
+    assert "started" in replica.pipeline("SET a old", "BGSAVE")[1]
+    offer(replica, fake, NEW)
+    fake.apply()
+    replica.do("CONFIG SET rdb-key-save-delay 0")
+    wait_for_info(replica, "persistence", "rdb_bgsave_in_progress", 0)
+    assert (info(replica, "rdb_last_bgsave_status"), files(replica), restart(replica)("DBSIZE")) == ("ok", ["dump.rdb"], 200)
+
+
+@pytest.mark.parametrize("point", ["snapshot_write", "snapshot_fsync"])
+def test_a_full_disk_keeps_the_old_data_and_the_sync_is_repeated(node, fake, point):
+    replica = node(failpoint_program(), **SMALL_IS_LARGE)
+    assert replica.pipeline("SET a old", "SAVE", f"DEBUG FAILPOINT {point} enospc") == ["OK"] * 3
+    offer(replica, fake, NEW)
+    wait_for_failures(replica, 1)
+    assert f"{replica.server.data_dir}: No space left on device; free some space" in info(replica, "master_link_error")
+    assert (replica.do("GET a"), files(replica)) == (b"old", ["dump.rdb"])
+    replica("DEBUG", "FAILPOINT", point, "off")
+    fake.accept()
+    fake.send_rdb(NEW)
+    fake.apply()
+    assert replica("DBSIZE") == 200
+
+
+def test_a_snapshot_that_cannot_be_kept_does_not_fail_the_sync(node, fake):
+    replica = node()
+    (replica.server.data_dir / "dump.rdb").mkdir()
+    offer(replica, fake, NEW)
+    fake.apply()
+    assert (replica("DBSIZE"), files(replica)) == (200, ["dump.rdb"])
+    assert int(info(replica, "rdb_changes_since_last_save")) >= 200
+    wait_until(lambda: "dump.rdb: Is a directory" in replica.server.log())
+
+
+@pytest.mark.parametrize("persistence", [{"save": "1 0"}, {"appendonly": "yes"}])
+def test_a_crash_during_a_full_sync_restores_the_old_or_the_new_data(node, persistence, seed, long):
+    rng, primary = random.Random(seed), node(shards=2)
+    primary.do("DEBUG POPULATE 3000 new")
+    replica = node(key_load_delay=-30, rdb_key_save_delay=-30, **persistence, **SMALL_IS_LARGE)
+    began = time.monotonic()
+    follow(replica, primary)
+    seconds = time.monotonic() - began
+    for _ in range(int(5 * long)):
+        replica.pipeline("REPLICAOF NO ONE", "FLUSHALL", ("MSET", *[f"old{i // 2}" for i in range(200)]))
+        wait_until(lambda: replica("SAVE") == "OK" and info(replica, "aof_rewrite_in_progress") == "0")
+        replica("REPLICAOF", "127.0.0.1", primary.server.port)
+        time.sleep(rng.uniform(0, 1.5 * seconds))
+        replica = restart(replica)
+        keys = replica("KEYS", "*")
+        assert (len(keys), {key[:3] for key in keys}) in [(100, {b"old"}), (3000, {b"new"})]
+
+
+# ---- what clients see ----
+
+@pytest.mark.parametrize("shard_count, mode", [(1, "disabled"), (4, "disabled"), (16, "disabled"), (4, "flushdb"), (4, "swapdb")])
+def test_a_small_full_sync_causes_no_loading_reply(node, fake, shard_count, mode):
+    """Redis 8.8 answers no client while it loads less than loading-process-events-interval-bytes."""
+    replica = node(shards=shard_count, appendonly="yes", repl_diskless_load=mode, key_load_delay=20000)
+    offer(replica, fake, make_rdb("a", "b", "c"))
+    while (count := replica("DBSIZE")) != 3:
+        assert count == 0
+
+
+def test_readers_see_the_old_data_loading_or_the_new_data(node, long):
+    primary, replica = node(shards=1), node(shards=4, **SMALL_IS_LARGE)
+    primary.do("DEBUG POPULATE 200")
+    follow(replica, primary)
+    readers = [replica.server.client() for _ in range(4)]
+    for _ in range(int(10 * long)):
+        primary.pipeline("DEBUG CHANGE-REPL-ID", "CLIENT KILL TYPE replica")
+        replid = info(primary, "master_replid")
+        while info(replica, "master_replid") != replid:
+            for reader in readers:
+                reader.send_raw(b"EXISTS key:1 key:2 key:3 key:4\r\n" * 50)
+            for reply in [reader.reply() for reader in readers for _ in range(50)]:
+                assert reply.code == "LOADING" if isinstance(reply, Error) else reply == 4
+        wait_for_link(replica)
+
+
+# ---- failed commands ----
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_a_replica_resynchronizes_after_a_failed_command(node, shard_count):
+    """Redis 8.8 skips the RENAME and continues, without the key."""
+    primary = node()
+    primary.do("SET tmp 1")
+    replica = follow(node(shards=shard_count), primary)
+    replica.pipeline("CONFIG SET replica-read-only no", "DEL tmp", "CONFIG SET replica-read-only yes")
+    primary.pipeline("RENAME tmp live", "SET later 1")
+    catch_up(primary, replica, may_fail=True)
+    assert (replica.do("MGET live later"), info(replica, "slave_priority")) == ([b"1", b"1"], "100")
+
+
+def test_repeated_failures_double_the_delay_until_replicaof_is_repeated(node, fake):
+    replica = follow_fake(node(), fake)
+    for failures, delay in [(1, 1), (2, 2)]:
+        began = time.monotonic()
+        fake.send("NOSUCH")
+        list(iter(fake.read, None))
+        assert fake.accept() == ["?", "-1"]
+        assert time.monotonic() - began > delay - 0.01
+        state = info_dict(replica("INFO"))
+        assert (state["master_link_failures"], state["master_link_stopped"], state["slave_priority"]) == (str(failures), "0", "0")
+        assert "NOSUCH" in state["master_link_error"]
+        fake.send_rdb()
+        fake.apply()
+    fake.listener.close()
+    fake.send("NOSUCH")
+    wait_until(lambda: "failure 3 in a row: the next attempt to synchronize is in 4 s" in replica.server.log())
+    wait_until(lambda: 0 < int(info(replica, "master_link_retry_in_seconds")) <= 4)
+    wait_until(lambda: replica("REPLICAOF", "127.0.0.1", fake.port) == "OK")
+    assert info(replica, "master_link_failures") == "0"
