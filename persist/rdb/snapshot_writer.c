@@ -364,6 +364,7 @@ static void on_block_written(struct io_file_op *op, enum err result, size_t writ
     (void)written;
     w->in_flight--;
     w->buffered_bytes -= block->data.len;
+    w->written_bytes += block->data.len;
     w->scan_chunks -= block->is_scan_chunk;
     if (result != ERR_OK && w->fault == ERR_OK)
         w->fault = result;

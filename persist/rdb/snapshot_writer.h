@@ -70,6 +70,7 @@ struct snapshot_writer {
     struct link ready;            /* complete blocks not yet submitted */
     struct link spare;            /* empty blocks for reuse */
     size_t buffered_bytes;        /* of complete blocks in memory */
+    uint64_t written_bytes;       /* so far */
     unsigned in_flight;           /* writes and fsyncs in flight */
     size_t unsynced_bytes;        /* submitted since the last fsync */
     struct io_file_op sync;

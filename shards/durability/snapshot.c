@@ -126,8 +126,11 @@ static void part_wake(struct snapshot_part *part) {
     task_add(part->shard, &part->task);
 }
 
+/* The scan runs no further ahead than the disk has come. Otherwise all shards would fill their backlogs at the start,
+ * which takes CPU time from commands and gains nothing on a slow disk. */
 static bool may_scan(const struct snapshot_writer *w) {
-    return snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX || snapshot_writer_must_continue(w);
+    return (w->buffered_bytes <= w->written_bytes && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX) ||
+           snapshot_writer_must_continue(w);
 }
 
 static bool part_must_yield(struct snapshot_part *part) {

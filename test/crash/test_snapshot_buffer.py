@@ -61,11 +61,15 @@ class Held:
     def begin(self):
         self.digest = self.client("DEBUG", "DIGEST")
         self.client("DEBUG", "FAILPOINT", self.point, "hang")
+        writes = self.count_disk_writes()
         if self.kind == "PSYNC":
             self.replica = RawReplica(self.server, wait=False)
         else:
             self.client(self.kind)
-        wait_until(lambda: self.number("current_cow_size") > 0)
+        wait_until(lambda: self.count_disk_writes() > writes)
+
+    def count_disk_writes(self):
+        return dict(self.client("DEBUG", "FAILPOINT"))[self.point.encode()]
 
     def number(self, field):
         return int(info(self.client, field))
