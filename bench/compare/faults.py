@@ -16,7 +16,7 @@ sys.path[:0] = [str(ROOT / "bench"), str(ROOT / "test")]
 from lib import launch, report
 from support import fault_matrix
 
-FAULT_SECONDS = 3  # before the primary is killed; a deployment that stays writable for this long has no outage
+FAULT_SECONDS = 3  # before the primary is killed
 
 
 def measure(cell, patience_s):
@@ -27,9 +27,7 @@ def measure(cell, patience_s):
             time.sleep(FAULT_SECONDS)
         site.finish()
         began = time.monotonic()
-        while not site.has_failed_over() and (waited_s := time.monotonic() - began) < patience_s:
-            if waited_s > FAULT_SECONDS and site.is_writable() and cell.fault == "deleted" and cell.victim == "primary":
-                break
+        while not site.has_failed_over() and time.monotonic() - began < patience_s:
             time.sleep(0.1)
         result = [f"{site.downtime():.1f}", len(site.lost())] if site.is_writable() else ["no recovery", ""]
     sys.stderr.write(f"{cell}, {pathlib.Path(cell.program).name}: {result}\n")

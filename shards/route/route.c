@@ -15,6 +15,7 @@
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_state.h"
+#include "shards/health/health.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/output_limit.h"
@@ -289,6 +290,9 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
                                                            : command_may_write(parsed->command);
     if (!may_write && atomic_load(&shard->server->aof->repl_pause_count) != 0)
         may_write = (parsed->command->flags & CMD_MAY_REPLICATE) != 0;
+    /* Read-only scripts that kept overlapping would never let the writes resume. */
+    if (parsed->command->group == GROUP_SCRIPTING && !(parsed->command->flags & CMD_ALLOW_BUSY))
+        may_write |= health_delay_since_ms(shard->server) != 0;
     if (!may_write || busy_is_any(shard->server))
         return false;
     conn_suspend(conn, SUSPEND_WRITE_BUFFER);

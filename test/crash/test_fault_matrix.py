@@ -19,24 +19,29 @@ STOCK = (NEWER_PEERS or [REDIS])[0]
 KEY_CELLS = [Cell("sentinel", "primary", "full"), Cell("cluster", "primary", "script"), Cell("sentinel", "replica", "full")]
 ALL_CELLS = CELLS + [dataclasses.replace(cell, shards=shards) for cell in KEY_CELLS for shards in (1, 16)]
 ALL_CELLS += [dataclasses.replace(cell, others=STOCK) for cell in KEY_CELLS[1:] * bool(NEWER_PEERS)]
-CONCURRENCY = 5
+DISK_ERRORS = ("full", "read-only", "deleted")
+CONCURRENCY = 6
 FAILOVER_SECONDS_MAX = 90
 
 
+def has_healed(site):
+    """A node that saves nodes.conf creates its deleted directory again, and can then write a new AOF."""
+    return (site.cell.mode, site.cell.fault) == ("cluster", "deleted") and site.cell.victim != "voters" and site.volumes[0].data.exists()
+
+
 def check_primary(site):
-    if site.cell.fault in ("full", "read-only"):
-        wait_until(lambda: info(site.primary)["health_status"] == "aof-error")
-        assert ask(site.primary.port, "PING").code == "MISCONF"
+    if site.cell.fault in DISK_ERRORS:
+        wait_until(lambda: info(site.primary)["health_status"] == "aof-error" or has_healed(site))
+        assert ask(site.primary.port, "PING").startswith("MISCONF") or has_healed(site)
 
 
 def check_replica(site):
     victim = site.victims[0]
-    if site.cell.fault == "deleted":
-        return
-    wait_until(lambda: int(re.search(rf"port={victim.port},.*lag=(\d+)", ask(site.primary.port, "INFO", "replication").decode())[1]) >= 2)
-    if site.cell.fault in ("full", "read-only"):
+    wait_until(lambda: int(re.search(rf"port={victim.port},.*lag=(\d+)", ask(site.primary.port, "INFO", "replication").decode())[1]) >= 2
+               or has_healed(site))
+    if site.cell.fault in DISK_ERRORS:
         found = info(victim)
-        assert [found[name] for name in ("health_status", "master_link_status", "slave_priority")] == ["replica-aof-error", "down", "0"]
+        assert [found[name] for name in ("health_status", "master_link_status", "slave_priority")] == ["replica-aof-error", "down", "0"] or has_healed(site)
 
 
 def check_voters(site):
@@ -58,13 +63,12 @@ def run(cell):
             wait_until(lambda: any(info(victim, timeout=1).get("health_status") != "ok" for victim in site.victims))
             for volume in site.volumes:
                 volume.thaw()
-        if (cell.victim, cell.fault) == ("primary", "deleted"):
-            count = len(site.acknowledged())
-            wait_until(lambda: len(site.acknowledged()) > count + 100 and site.is_writable())
-        else:
-            wait_until(site.has_failed_over, FAILOVER_SECONDS_MAX)
-        if cell.victim == "replica" and cell.fault != "deleted":
+        wait_until(lambda: site.has_failed_over() or (cell.victim == "primary" and has_healed(site) and site.is_writable()), FAILOVER_SECONDS_MAX)
+        if cell.victim == "replica" and not has_healed(site):
             assert site.victims[0].port not in {port for writer in site.writers for _, port, _ in writer.acks}
+        if cell.victim == "voters":
+            files = [next(volume.data.glob("*.conf"), None) for volume in site.volumes]
+            assert any(re.search(r"(leader-epoch m|lastVoteEpoch) [1-9]", file.read_text()) for file in files if file)
         assert not site.lost() & site.replicated
         assert not any(server.error_reports() for server in site.servers)
 

@@ -47,10 +47,10 @@ def test_ping_and_replicated_writes_wait_for_a_script_on_another_shard(new_serve
     """As in Redis 8.8, so that sentinels count from the script's start and a failover loses no later write."""
     server = new_server(shards=shard_count, args={"busy-reply-threshold": 600000, "visiting": "no", "move-clients": "no"})
     follow(new_server, server)
-    runner, probe, writer, reader = [client_on(server, shard) for shard in (1, 2, 2, 2)]
+    runner, probe, writer, scripter, reader = [client_on(server, shard) for shard in (1, 2, 2, 2, 2)]
     (key,) = keys_of(2, shard_count)
     runner.send("EVAL", LOOP, 1, *keys_of(1, shard_count))
-    for client, command in ((probe, ["PING"]), (writer, ["INCR", key])):
+    for client, command in ((probe, ["PING"]), (writer, ["INCR", key]), (scripter, ["EVAL_RO", "return 1", 1, key])):
         wait_until(lambda: client.send(*command) or client.is_silent(0.5) or not client.reply())
     assert reader("EXISTS", key) in (0, 1)
     server.kill()

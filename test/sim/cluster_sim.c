@@ -3,8 +3,8 @@
  *   sim_cluster_sim [SEEDS [FIRST]]   6 to 9 nodes; a single seed prints their logs
  *   sim_cluster_sim --nodes N         one large cluster with default settings; reports convergence and traffic
  *
- * Faults: delay, connections that silently lose their data, partitions, pauses, kills, and crashes just before or after
- * a save. Meanwhile an operator moves slots and starts manual failovers.
+ * Faults: delay, connections that silently lose their data, partitions, pauses, kills, unfit nodes, and crashes just
+ * before or after a save. Meanwhile an operator moves slots and starts manual failovers.
  *
  * Checked: no node votes twice in an epoch, even across restarts; every saved file loads; after the faults all nodes
  * agree on one owner per slot; a minority stops serving; the best replica is promoted; spare replicas migrate. */
@@ -63,6 +63,7 @@ struct host {
     int64_t ticked_ms, paused_until_ms, offset;
     unsigned side; /* of a partition */
     enum crash crash;
+    struct gossip_fitness fitness;
 };
 
 struct world {
@@ -244,13 +245,17 @@ static struct host *host_of(const struct world *w, const struct gossip_node *nod
     return node ? &w->hosts[node->address.bus_port - 1] : NULL;
 }
 
-/* A primary writes continuously. Until it pauses, a replica lags by more the higher its index is. */
+static bool is_writing(const struct host *primary) {
+    return !primary->g->role.is_paused && !primary->fitness.is_failing;
+}
+
+/* While a primary writes, a replica lags by more the higher its index is. */
 static void replicate(struct host *h) {
     const struct host *primary = host_of(h->world, h->g->myself->primary);
     bool is_linked = primary && primary->g && primary->side == h->side;
     if (is_linked)
-        h->offset = primary->offset - (primary->g->role.is_paused ? 0 : (int64_t)h->index * 100);
-    else if (!primary && !h->g->role.is_paused)
+        h->offset = primary->offset - (is_writing(primary) ? (int64_t)h->index * 100 : 0);
+    else if (!primary && is_writing(h))
         h->offset++;
     gossip_report(h->g, &(struct gossip_progress){h->g->role.serial, h->offset, true, is_linked ? 0 : -1});
 }
@@ -266,6 +271,7 @@ static void run_host(struct host *h) {
     if (is_due) {
         h->ticked_ms = now_ms;
         replicate(h);
+        gossip_report_fitness(h->g, h->fitness);
         gossip_tick(h->g);
     }
     if (h->g)
@@ -408,6 +414,7 @@ static void heal(struct world *w) {
         h->side = 0;
         h->paused_until_ms = 0;
         h->crash = CRASH_NEVER;
+        h->fitness = (struct gossip_fitness){0};
         start(h);
     }
 }
@@ -421,7 +428,7 @@ static void import_slot(struct host *h, unsigned slot) {
 static void inject_fault(struct world *w) {
     static const char *const failovers[] = {"failover", "failover", "failover force", "failover takeover"};
     struct host *h = &w->hosts[pick(w, w->count)];
-    switch (pick(w, 9)) {
+    switch (pick(w, 10)) {
     case 0: kill_host(h); break;
     case 1: h->crash = (enum crash)(1 + pick(w, CRASH_AFTER_VOTE)); break;
     case 2: h->paused_until_ms = w->now_ms + pick(w, 4 * TIMEOUT_MS); break;
@@ -436,8 +443,22 @@ static void inject_fault(struct world *w) {
                 command(other, COMMAND_CLUSTER_FAILOVER, "failover force");
         }
         break;
+    case 7: h->fitness = (struct gossip_fitness){.is_failing = true, .has_stopped = pick(w, 2)}; break;
     default: heal(w);
     }
+}
+
+/* The first replica of node 0 is unfit too. */
+static void check_resignation(struct world *w, unsigned primaries) {
+    struct host *first = w->hosts, *best = first + primaries;
+    bool has_spare = w->count > 2 * primaries;
+    first->fitness.is_failing = best->fitness.is_failing = true;
+    for (int64_t ms = 0; ms < 6 * TIMEOUT_MS + 2000; ms += 100) {
+        run_for(w, 100);
+        expect(w, has_spare || first[1].g->is_up, "no resignation without a fit replica");
+    }
+    expect(w, (has_spare ? best + primaries : first)->g->myself->slot_count != 0,
+           "only a fit replica to replace an unfit primary");
 }
 
 /* Node 0 has two replicas if there is a spare, and every other primary has one. */
@@ -453,6 +474,8 @@ static void check_failover(struct world *w, unsigned primaries) {
                (host_of(w, best->g->myself->primary) == first + 1) !=
                    (host_of(w, best[primaries].g->myself->primary) == first + 1),
                "one spare replica to migrate");
+    } else if (pick(w, 3) == 0) {
+        check_resignation(w, primaries);
     } else {
         first->side = 1;
         run_for(w, TIMEOUT_MS * 3 / 2 + 300);

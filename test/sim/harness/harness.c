@@ -157,7 +157,7 @@ bool harness_restart(struct harness *h, const struct node_options *options) {
         harness_fail(h, "the server refuses to start");
         return false;
     }
-    h->were_tails_complete |= h->node.server->recovery->are_tails_complete;
+    h->were_tails_complete |= h->node.server->recovery->cause == AOF_CUT_CRASH;
     for (unsigned i = 0; i < h->workload_count; i++)
         if (h->workloads[i]->check_recovery)
             h->workloads[i]->check_recovery(h, h->shared[i]);
