@@ -176,8 +176,9 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
 /* A stock replica that rejects the file's version asks again at once, so without a delay snapshots would never stop. */
 void repl_sync__note_closed(struct shard *shard, const struct repl_session *session) {
     const struct repl_replica *replica = &session->replica;
-    if (replica->peer.level == REPL_LEVEL_REDIS_7 || replica->peer.is_identified || replica->is_tool ||
-        replica->state < REPL_STATE_SENDING || replica->ack.applied >= 0)
+    bool may_reject =
+        replica->peer.level == REPL_LEVEL_REDIS_7_4 || replica->peer.level == REPL_LEVEL_REDIS_8;
+    if (!may_reject || replica->is_tool || replica->state < REPL_STATE_SENDING || replica->ack.applied >= 0)
         return;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "It had acknowledged nothing. If it cannot load RDB version %u, set repl-redis8-version or "

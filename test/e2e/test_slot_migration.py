@@ -134,6 +134,15 @@ def test_slots_move_there_and_back_under_load(new_server, peer):
     assert describe(a.client, databases=1) == before
 
 
+def test_writes_under_a_new_name_are_migrated(new_server, start_until):
+    source, dest = create_cluster(new_server, 2, args={"rename-command": ["INCR", "bump"], "repl-command-names": "renamed"})
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    assert source("bump", KEYS[0]) == 2
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    assert dest("GET", KEYS[0]) == b"2"
+
+
 def test_half_imported_keys_are_hidden_kept_and_cleaned_up(new_server, start_until):
     source, dest, _, replica = create_cluster(new_server, 2, 2)
     gate = start_until(source, dest, "SNAPSHOT-EOF")

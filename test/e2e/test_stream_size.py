@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from support.cluster import create_cluster
 from support.reference import find_peer
 from support.replication import DEBUG, PEERS, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
 from support.resp import Error, encode, split_line
@@ -151,3 +152,14 @@ def test_hpersist_sends_no_value_and_works_on_a_replica_that_is_late(new_server,
     process.send_signal(signal.SIGCONT)
     wait_for_replicas(client)
     assert replica.do("HTTL h FIELDS 1 f") == [-1]
+
+
+@pytest.mark.parametrize("peer", PEERS[:2])
+def test_in_a_cluster_sort_with_by_or_get_needs_a_newer_replica(new_server, peer):
+    """A Redis 7.0.15 replica refuses both, even `GET #`."""
+    primary, replica = create_cluster(new_server, 1, [peer])
+    fill(primary.client, "{a}")
+    primary.client.pipeline("SORT {a}set GET # STORE {a}1", "SORT {a}set BY {a}w* STORE {a}2")
+    wait_for_replicas(primary.client)
+    assert (info(replica, "unexpected_error_replies"), replica("DBSIZE")) == ("0", primary("DBSIZE"))
+    assert (b"cmdstat_sort" in replica("INFO", "commandstats")) == (peer == REDIS_8)
