@@ -286,6 +286,7 @@ struct conn {
     bool is_provisional;
     bool is_internal;      /* another cluster node; no ACL applies */
     char peer_node_id[41]; /* from its CLUSTER SYNCSLOTS CONF NODE-ID */
+    bool is_peer_basalt;   /* from its CLUSTER SYNCSLOTS CONF CAPA */
     bool is_monitor;
     bool is_primary;         /* runs the replication stream; it has no socket and no user */
     atomic_bool is_no_evict; /* any shard reads it */

@@ -140,3 +140,23 @@ void slot_export_filter(const struct engine *engine, struct repl_stream *stream,
         }
     }
 }
+
+const struct command *slot_export_find_renamed(const struct engine *engine, struct bytes commands) {
+    const struct command *renamed = NULL;
+    struct repl_stream stream;
+    struct conn_window window;
+    repl_stream_init(&stream);
+    repl_stream_feed(&stream, commands);
+    while (renamed == NULL && !stream.is_starved) {
+        repl_stream_parse(&stream, &window);
+        must(!stream.is_corrupt);
+        for (struct conn_request *r = window.requests; r < window.requests + window.count; r++) {
+            r->command = repl_names_find(engine, false, r->argc, r->argv);
+            if (renamed == NULL && !repl_names_can_relay(engine, r))
+                renamed = r->command;
+            (void)repl_stream_drop(&stream, r);
+        }
+    }
+    repl_stream_deinit(&stream);
+    return renamed;
+}

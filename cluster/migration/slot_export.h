@@ -26,3 +26,6 @@ void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete
  * destination serves nothing before the end of the stream. */
 void slot_export_filter(const struct engine *engine, struct repl_stream *stream, const struct slot_set *slots,
                         struct buf *out);
+
+/* Returns the first of these complete commands that Redis may not know by its name (repl_names.h), or NULL. */
+const struct command *slot_export_find_renamed(const struct engine *engine, struct bytes commands);

@@ -48,9 +48,11 @@ static void put_auth(const struct slot_import *import, struct buf *out) {
 }
 
 static void put_node_id(const struct slot_import *import, struct buf *out) {
-    struct resp_out resp = slot_task_put_command(out, "CONF", 2);
+    struct resp_out resp = slot_task_put_command(out, "CONF", 4);
     resp_bulk_cstr(&resp, "NODE-ID");
     resp_bulk_cstr(&resp, import->task->dest);
+    resp_bulk_cstr(&resp, "CAPA");
+    resp_bulk_cstr(&resp, "basalt");
 }
 
 static void put_sync(const struct slot_import *import, struct buf *out) {

@@ -42,6 +42,7 @@ struct slot_exporter {
     struct repl_stream stream;
     int64_t sent_bytes, acked_bytes; /* on the main channel; -1: no acknowledgement yet */
     bool has_new_ack;
+    bool is_to_basalt;
     int64_t state_ms; /* when the current wait began */
     int64_t ack_ms;
     struct key_pause pause;
@@ -119,6 +120,7 @@ struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct re
     struct slot_exporter *exporter = mem_alloc(sizeof *exporter);
     *exporter = (struct slot_exporter){.task = task,
                                        .main = channel_of(request),
+                                       .is_to_basalt = request->to.conn->is_peer_basalt,
                                        .acked_bytes = -1,
                                        .pause.has_key = has_key,
                                        .has_new_ack = true};
@@ -168,6 +170,22 @@ static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) 
     scatter_gather_start_silent(shard, &ops, exporter);
 }
 
+/* Redis skips a command that it has under another name, and takes over the slots without those keys. On failure
+ * frees the commands and fails the task. */
+static bool check_names(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
+    if (LIKELY(shard->engine.names == NULL) || exporter->is_to_basalt)
+        return true;
+    const struct command *renamed = slot_export_find_renamed(&shard->engine, buf_bytes(commands));
+    if (renamed == NULL)
+        return true;
+    slot_task_fail(exporter->task,
+                   "the destination may not know '%s', which rename-command has changed here; see "
+                   "repl-command-names",
+                   renamed->fullname);
+    buf_deinit(commands);
+    return false;
+}
+
 static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     struct buf out = {0};
     if (exporter->key_counts != NULL)
@@ -176,6 +194,8 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     exporter->key_counts = NULL;
     bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
     slot_export_convert(&exporter->converter, is_complete, &out);
+    if (!check_names(shard, exporter, &out))
+        return;
     exporter->ack_ms = migration__now_ms(shard); /* the destination is not late */
     if (out.len == 0 && exporter->ack_ms - exporter->snapshot.sent_ms >= KEEPALIVE_MS)
         BUF_PUT_LIT(&out, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n");
@@ -208,6 +228,8 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     repl_stream_feed(&exporter->stream, buf_bytes(&piece));
     buf_deinit(&piece);
     slot_export_filter(&shard->engine, &exporter->stream, &task->slots, &out);
+    if (!check_names(shard, exporter, &out))
+        return;
     exporter->sent_bytes += (int64_t)out.len;
     if (task->state == SLOT_TASK_SEND_STREAM && is_current && exporter->acked_bytes >= 0 &&
         exporter->sent_bytes - exporter->acked_bytes <=

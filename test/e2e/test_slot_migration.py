@@ -143,6 +143,26 @@ def test_writes_under_a_new_name_are_migrated(new_server, start_until):
     assert dest("GET", KEYS[0]) == b"2"
 
 
+@pytest.mark.parametrize("peer", [None, *REDIS_8])
+@pytest.mark.parametrize("name", ["RESTORE", "DEL"], ids=["snapshot", "stream"])
+def test_a_migration_fails_rather_than_send_redis_a_command_that_may_be_disabled(new_server, start_until, peer, name):
+    """Redis 8.8.0 skips the command, and takes over the slots without the key."""
+    source, dest = create_cluster(new_server, [None, peer], args={"rename-command": [name, ""]})
+    if name == "RESTORE":
+        source("SADD", "{b}set", 1)
+        start(dest)
+    else:
+        gate = start_until(source, dest, "SNAPSHOT-EOF")
+        source("GETDEL", KEYS[0])
+        gate.opened.set()
+    if peer is None:
+        wait_for_state(dest, "completed")
+        assert dest("EXISTS", "{b}set", KEYS[0]) == (name == "RESTORE")
+    else:
+        wait_until(lambda: "see repl-command-names" in source.server.log())
+        assert name == "DEL" or source("SCARD", "{b}set") == 1
+
+
 def test_half_imported_keys_are_hidden_kept_and_cleaned_up(new_server, start_until):
     source, dest, _, replica = create_cluster(new_server, 2, 2)
     gate = start_until(source, dest, "SNAPSHOT-EOF")
