@@ -5,15 +5,21 @@ server=$(realpath -m "${BASALT_SERVER:-$root/build/release/basalt-server}")
 [ -n "${BASALT_SERVER:-}" ] ||
     (cd "$root" && cmake/setup.sh build && cmake --preset release >/dev/null && cmake --build build/release --target basalt-server)
 
+# The nodes inherit the lock.
+mkdir -p "$directory"
+exec 9<"$directory"
+flock --wait 1 9 || { echo "$0: the nodes in $directory are already running; stop them or name another directory" >&2; exit 1; }
+
 # start PORT MODE LINE...: the lines are used only for a new node, because failovers rewrite its file.
 start() {
     mkdir -p "$directory/$1"
     cd "$directory/$1"
     [ -f node.conf ] || printf '%s\n' "port $1" "bind 127.0.0.1" "pidfile pid" "${@:3}" >node.conf
-    : >log
+    touch log
+    local first_new=$(($(wc -c <log) + 1))
     "$server" "$PWD/node.conf" ${2:+"$2"} >>log 2>&1 &
-    until grep -q 'Ready to accept' log; do
-        kill -0 $! 2>/dev/null || { cat log >&2; exit 1; }
+    until tail -c +$first_new log | grep -q 'Ready to accept'; do
+        kill -0 $! 2>/dev/null || { tail -c +$first_new log >&2; exit 1; }
         sleep 0.05
     done
 }

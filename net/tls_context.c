@@ -56,7 +56,7 @@ static bool is_set(const char *text) {
 static bool refuse(const char *directive, const char *value, struct buf *error_out) {
     unsigned long code = ERR_peek_error();
     const char *reason =
-        ERR_SYSTEM_ERROR(code) ? strerror(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
+        ERR_SYSTEM_ERROR(code) ? err_explain_errno(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
     if (ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE)
         reason = "no PEM data of the expected kind";
     buf_printf(error_out, "cannot use %s '%s': %s", directive, value, reason ? reason : "invalid contents");
@@ -108,7 +108,7 @@ static bool load_authorities(SSL_CTX *ctx, const struct config *config, struct b
     if (is_set(file) && SSL_CTX_load_verify_file(ctx, file) != 1)
         return refuse("tls-ca-cert-file", file, error_out);
     if (is_set(dir) && access(dir, X_OK) != 0) { /* OpenSSL opens it only during a handshake */
-        buf_printf(error_out, "cannot use tls-ca-cert-dir '%s': %s", dir, strerror(errno));
+        buf_printf(error_out, "cannot use tls-ca-cert-dir '%s': %s", dir, err_explain_errno(errno));
         return false;
     }
     return !is_set(dir) || SSL_CTX_load_verify_dir(ctx, dir) == 1 ||

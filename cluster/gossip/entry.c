@@ -181,6 +181,10 @@ void gossip_publish(struct gossip *g, const struct gossip_message *message) {
     }
 }
 
+void gossip_request_save(struct gossip *g) {
+    g->version++;
+}
+
 uint64_t gossip_version(const struct gossip *g) {
     return g->version;
 }

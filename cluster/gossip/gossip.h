@@ -144,6 +144,9 @@ void gossip_flush(struct gossip *g);
 /* Increases whenever the file, the role or the view may have changed. */
 uint64_t gossip_version(const struct gossip *g);
 
+/* Increases the version, so that the host saves the file again. */
+void gossip_request_save(struct gossip *g);
+
 /* Appends the text of nodes.conf. */
 void gossip_export(const struct gossip *g, struct buf *text);
 

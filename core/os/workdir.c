@@ -25,5 +25,17 @@ int workdir_open_if_other(const char *dir) {
 }
 
 enum err workdir_check_writable(const char *path) {
-    return access(path, R_OK | W_OK | X_OK) == 0 ? ERR_OK : err_from_errno(errno); /* fsync needs R_OK */
+    char inside[PATH_MAX];
+    snprintf(inside, sizeof inside, "%s/.", path);
+    return access(inside, R_OK | W_OK | X_OK) == 0 ? ERR_OK : err_from_errno(errno); /* fsync needs R_OK */
+}
+
+enum err workdir_check_replaceable(const char *name) {
+    struct statx file;
+    enum err e = workdir_check_writable(".");
+    if (e != ERR_OK || statx(AT_FDCWD, name, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &file) != 0)
+        return e;
+    if (S_ISDIR(file.stx_mode))
+        return ERR_IS_DIRECTORY;
+    return file.stx_attributes & STATX_ATTR_MOUNT_ROOT ? ERR_BUSY : ERR_OK;
 }

@@ -17,3 +17,6 @@ int workdir_open_if_other(const char *dir);
 
 /* Returns why this process cannot create files in the directory, or ERR_OK. Does not detect a full disk. */
 enum err workdir_check_writable(const char *path) ATTR_MUST_USE;
+
+/* Returns why a new file cannot be renamed to this name in the working directory, or ERR_OK. */
+enum err workdir_check_replaceable(const char *name) ATTR_MUST_USE;

@@ -5,6 +5,7 @@
  * backup, a Redis AOF) that a new, empty AOF would eventually overwrite. */
 #include "persist/aof/aof_files.h"
 
+#include "core/base/crc64.h"
 #include "persist/aof/segment.h"
 #include "persist/aof/tail_table.h"
 
@@ -12,7 +13,6 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <stdio.h>
-#include <sys/file.h>
 #include <sys/random.h>
 #include <unistd.h>
 
@@ -45,7 +45,7 @@ static void files_on_name(void *ctx, const char *name) {
     char path[MANIFEST_PATH_MAX];
     size_t prefix = strlen(location->name);
     if (search->found[0] || strncmp(name, location->name, prefix) != 0 ||
-        strstr(name + prefix, TAIL_TABLE_SUFFIX))
+        (name[prefix] != '.' && name[prefix] != '\0') || strstr(name + prefix, TAIL_TABLE_SUFFIX))
         return;
     snprintf(path, sizeof path, "%s/%s", location->dir, name);
     size_t len = strlen(name);
@@ -62,6 +62,21 @@ static void files_on_name(void *ctx, const char *name) {
     snprintf(search->found, sizeof search->found, "%s", name);
 }
 
+/* Locks one byte of the directory, chosen by the AOF's name, so that AOFs with other names can share it. Only the part
+ * before the first dot counts, because the files of "a.aof.2" look like files of "a.aof". A directory cannot have a
+ * write lock, so each server takes a read lock and then looks for another one: of two servers, at least one sees the
+ * other. */
+static enum err files_lock_name(int dir_fd, const char *name) {
+    struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_len = 1};
+    lock.l_start = (off_t)(crc64_feed(0, name, strcspn(name, ".")) >> 2);
+    if (fcntl(dir_fd, F_OFD_SETLK, &lock) != 0)
+        return err_from_errno(errno);
+    lock.l_type = F_WRLCK;
+    if (fcntl(dir_fd, F_OFD_GETLK, &lock) != 0)
+        return err_from_errno(errno);
+    return lock.l_type == F_UNLCK ? ERR_OK : ERR_AGAIN;
+}
+
 enum err aof_files_lock(const struct manifest_location *location, int *lock_out, char *why, size_t why_size) {
     char parent[MANIFEST_PATH_MAX];
     *lock_out = -1;
@@ -70,7 +85,7 @@ enum err aof_files_lock(const struct manifest_location *location, int *lock_out,
     if (e == ERR_OK)
         e = io_fs_sync_dir(location->fs, dirname(parent));
     if (e != ERR_OK && e != ERR_EXISTS) {
-        snprintf(why, why_size, "cannot create the directory: %s%s", err_text(e), err_remedy(e));
+        snprintf(why, why_size, "cannot create the directory: %s", err_explain(e));
         return e;
     }
     return aof_files_lock_existing(location, lock_out, why, why_size);
@@ -83,16 +98,17 @@ enum err aof_files_lock_existing(const struct manifest_location *location, int *
     if (location->fs != io_fs_real())
         return ERR_OK;
     *lock_out = open(location->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (*lock_out >= 0 && flock(*lock_out, LOCK_EX | LOCK_NB) == 0)
+    e = *lock_out >= 0 ? files_lock_name(*lock_out, location->name) : err_from_errno(errno);
+    if (e == ERR_OK)
         return ERR_OK;
-    e = err_from_errno(errno);
     if (*lock_out >= 0)
         close(*lock_out);
     *lock_out = -1;
     if (e == ERR_AGAIN)
-        snprintf(why, why_size, "another server is using these files");
+        snprintf(why, why_size,
+                 "another server is using these files; stop it, or choose another dir or appenddirname");
     else
-        snprintf(why, why_size, "the directory cannot be locked: %s%s", err_text(e), err_remedy(e));
+        snprintf(why, why_size, "the directory cannot be locked: %s", err_explain(e));
     return e;
 }
 
@@ -100,7 +116,7 @@ enum err aof_files_check(const struct manifest_location *location, char *why, si
     struct files_search search = {location, ""};
     enum err e = io_fs_list(location->fs, location->dir, files_on_name, &search);
     if (e != ERR_OK) {
-        snprintf(why, why_size, "cannot read the directory: %s", err_text(e));
+        snprintf(why, why_size, "cannot read the directory: %s", err_explain(e));
         return e;
     }
     if (!search.found[0])
@@ -187,7 +203,7 @@ enum err aof_files_create(const struct manifest_location *location, struct manif
     if (e == ERR_OK)
         e = io_fs_sync_dir(location->fs, location->dir);
     if (e != ERR_OK)
-        snprintf(why, why_size, "cannot write the files of a new generation: %s", err_text(e));
+        snprintf(why, why_size, "cannot write the files of a new generation: %s", err_explain(e));
     return e;
 }
 
@@ -198,7 +214,7 @@ enum err aof_files_add(const struct manifest_location *location, struct manifest
         return e;
     e = manifest_write(location, manifest);
     if (e != ERR_OK)
-        snprintf(why, why_size, "cannot write the manifest: %s", err_text(e));
+        snprintf(why, why_size, "cannot write the manifest: %s", err_explain(e));
     return e;
 }
 

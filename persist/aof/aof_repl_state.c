@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 static void make_path(const struct manifest_location *location, char *path_out) {
-    snprintf(path_out, MANIFEST_PATH_MAX, "%s/.replication", location->dir);
+    snprintf(path_out, MANIFEST_PATH_MAX, "%s/.%s.replication", location->dir, location->name);
 }
 
 static enum err checksum(const struct manifest_location *location, struct bytes state, uint64_t *crc_out) {

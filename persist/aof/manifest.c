@@ -315,7 +315,7 @@ enum err manifest_read(const struct manifest_location *location, struct manifest
     int fd;
     enum err e = io_fs_open(location->fs, path, O_RDONLY, 0, &fd);
     if (e != ERR_OK) {
-        snprintf(why, why_size, "%s: %s", path, err_text(e));
+        snprintf(why, why_size, "%s: %s", path, err_explain(e));
         return e;
     }
     uint64_t size;
@@ -330,7 +330,7 @@ enum err manifest_read(const struct manifest_location *location, struct manifest
     }
     io_fs_close(location->fs, fd);
     if (e != ERR_OK) {
-        snprintf(why, why_size, "%s: %s", path, err_text(e));
+        snprintf(why, why_size, "%s: %s", path, err_explain(e));
     } else {
         char what[512];
         if (!manifest_parse(bytes_of(text, got), location->name, m, what, sizeof what)) {

@@ -277,23 +277,35 @@ static bool check_directory(struct aof_verifier *v, const struct manifest_locati
 
 /* ---- format detection ---- */
 
+struct manifest_search {
+    char *name; /* of the last AOF found */
+    unsigned count;
+};
+
 static void on_name(void *ctx, const char *name) {
-    char *found = ctx;
+    struct manifest_search *search = ctx;
     size_t len = strlen(name), suffix = strlen(".manifest");
-    if (len > suffix && strcmp(name + len - suffix, ".manifest") == 0)
-        snprintf(found, MANIFEST_PATH_MAX, "%.*s", (int)(len - suffix), name);
+    if (len <= suffix || strcmp(name + len - suffix, ".manifest") != 0)
+        return;
+    snprintf(search->name, MANIFEST_PATH_MAX, "%.*s", (int)(len - suffix), name);
+    search->count++;
 }
 
 bool tool_check_find_location(const char *path, char *dir, char *name,
                               struct manifest_location *location_out) {
     struct stat status;
+    struct manifest_search search = {name, 0};
     name[0] = '\0';
     snprintf(dir, MANIFEST_PATH_MAX, "%s", path);
     *location_out = (struct manifest_location){io_fs_real(), dir, name};
-    if (stat(path, &status) == 0 && S_ISDIR(status.st_mode))
-        return io_fs_list(io_fs_real(), path, on_name, name) == ERR_OK && name[0] != '\0';
+    if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
+        bool is_listed = io_fs_list(io_fs_real(), path, on_name, &search) == ERR_OK;
+        if (search.count > 1)
+            printf("%s holds %u AOFs: give the path of one manifest\n", path, search.count);
+        return is_listed && search.count == 1;
+    }
     char *slash = strrchr(dir, '/');
-    on_name(name, slash ? slash + 1 : dir);
+    on_name(&search, slash ? slash + 1 : dir);
     if (slash)
         *slash = '\0';
     else
@@ -308,7 +320,8 @@ static bool check_path(struct aof_verifier *v, const char *path) {
     if (tool_check_find_location(path, dir, name, &location))
         return check_directory(v, &location);
     if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
-        printf("%s: no manifest in this directory\n", path);
+        if (name[0] == '\0')
+            printf("%s: no manifest in this directory\n", path);
         return false;
     }
     struct segment_reader reader;

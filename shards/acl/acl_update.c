@@ -183,7 +183,7 @@ struct acl_users *acl_update_read_file(const struct server *server, struct buf *
                         "WARNING: ACL errors detected, no change to the previously active ACL rules was "
                         "performed");
     } else {
-        buf_printf(errors, "Error loading ACLs, opening file '%s': %s", path, strerror(errno));
+        buf_printf(errors, "Error loading ACLs, opening file '%s': %s", path, err_explain_errno(errno));
     }
     buf_deinit(&text);
     return users;

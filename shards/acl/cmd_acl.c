@@ -295,7 +295,7 @@ void cmd_acl_save(struct exec *x) {
         resp_ok(x->out);
     } else {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s",
-                   strerror(errno));
+                   err_explain_errno(errno));
         resp_errorf(x->out,
                     "ERR There was an error trying to save the ACLs. Please check the server logs for more "
                     "information");

@@ -267,9 +267,10 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
         resp_ok(x->out);
     } else {
-        const char *why = strerror(errno);
-        logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %s", why);
-        resp_errorf(x->out, "ERR Rewriting config file: %s", why);
+        int error = errno;
+        logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %s: %s", path,
+                   err_explain_errno(error));
+        resp_errorf(x->out, "ERR Rewriting config file: %s", strerror(error));
     }
     buf_deinit(&before);
     buf_deinit(&after);

@@ -79,12 +79,13 @@ void aof_clear_errors(struct server *server) {
 /* Handles the failure of operation `what`. `is_lost`: a retry cannot succeed. */
 static void handle_error(struct aof *aof, const char *what, enum err fault, bool is_lost) {
     struct server *server = aof->shard->server;
+    const struct config *config = aof->shard->engine.config;
     atomic_store(&aof->shard->aof_status->fault, (int)fault);
     if (aof->sync == AOF_SYNC_ALWAYS && (is_lost || (fault != ERR_NOSPACE && fault != ERR_QUOTA))) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Shard %u: %s of the append-only file failed (%s). Exiting, because appendfsync always "
-                   "cannot be honored. All acknowledged writes are on disk.",
-                   aof->shard->index, what, err_text(fault));
+                   "Shard %u: %s of the append-only file failed in %s/%s (%s). Exiting, because "
+                   "appendfsync always cannot be honored. All acknowledged writes are on disk.",
+                   aof->shard->index, what, config->dir, config->appenddirname, err_explain(fault));
         YIELD_EXIT();
         _exit(1);
     }
@@ -94,8 +95,8 @@ static void handle_error(struct aof *aof, const char *what, enum err fault, bool
     }
     if (atomic_exchange(&server->aof->fault, (int)fault) == ERR_OK || is_lost)
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Shard %u: %s of the append-only file failed (%s): writes are refused until %s",
-                   aof->shard->index, what, err_text(fault),
+                   "Shard %u: %s of the append-only file failed in %s/%s (%s): writes are refused until %s",
+                   aof->shard->index, what, config->dir, config->appenddirname, err_explain(fault),
                    is_lost ? "a new one is complete" : "it works again");
 }
 

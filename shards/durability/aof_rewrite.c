@@ -113,9 +113,9 @@ void aof_rewrite_init(struct aof_rewrite *rewrite) {
 /* ---- completion ---- */
 
 static void run_log_failure(const struct aof_rewrite_run *run) {
-    logger_log(
-        &run->server->logger, LOGLEVEL_WARNING, "The append-only file could not be rewritten: %s%s (in %s)",
-        run->why[0] ? run->why : err_text(run->fault), run->why[0] ? "" : err_remedy(run->fault), run->path);
+    logger_log(&run->server->logger, LOGLEVEL_WARNING,
+               "The append-only file could not be rewritten: %s (in %s)",
+               run->why[0] ? run->why : err_explain(run->fault), run->path);
 }
 
 /* Writes are refused while the only AOF is one that no restart would find. */

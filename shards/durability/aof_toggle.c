@@ -68,7 +68,9 @@ void aof_toggle_apply(struct shard *shard) {
         atomic_load(&server->is_stopping))
         return;
     bool can_retry = aof_rewrite_backoff_elapsed(shard, ENABLE_RETRY_S);
-    if (shard->aof != NULL && (!is_wanted || (can_retry && aof_toggle_has_lost(server)))) {
+    /* Its replacement has failed, perhaps for want of the space that deleted segments hold while they are open. */
+    bool is_useless = server->rewrite->is_displaced && atomic_load(&server->aof->is_lost);
+    if (shard->aof != NULL && (!is_wanted || is_useless || (can_retry && aof_toggle_has_lost(server)))) {
         aof_toggle_off(shard); /* a new AOF can start once this one has closed */
         return;
     }

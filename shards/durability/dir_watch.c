@@ -52,14 +52,20 @@ static void check_work(struct background_io *bg_io) {
                                                check->why, sizeof check->why);
 }
 
+static void enter_new_dir(struct server *server, const struct dir_check *check) {
+    if (strcmp(check->dir, server->config->dir) != 0 || fchdir(check->new_dir) != 0) /* I2 */
+        return;
+    server->dir_watch->has_entered = true;
+    logger_log(&server->logger, LOGLEVEL_WARNING,
+               "The working directory %s has been replaced: using the new one", check->dir);
+}
+
 static void check_done(struct shard *shard, struct background_io *bg_io) {
     struct dir_check *check = CONTAINER_OF(bg_io, struct dir_check, bg_io);
     struct server *server = shard->server;
     struct dir_watch *watch = server->dir_watch;
     if (check->new_dir >= 0) {
-        if (strcmp(check->dir, server->config->dir) == 0 && fchdir(check->new_dir) == 0) /* I2 */
-            logger_log(&server->logger, LOGLEVEL_WARNING,
-                       "The working directory %s has been replaced: using the new one", check->dir);
+        enter_new_dir(server, check);
         close(check->new_dir);
     }
     bool is_displaced = check->is_displaced && has_aof(server); /* I1 */
@@ -92,12 +98,16 @@ static void check_start(struct shard *shard, void (*done)(struct shard *shard, v
     background_io_submit(shard, &check->bg_io);
 }
 
-void dir_watch_tick(struct shard *shard) {
+bool dir_watch_tick(struct shard *shard) {
     const struct server *server = shard->server;
-    const struct dir_watch *watch = server->dir_watch;
-    bool uses_dir = server->config->appendonly || server->config->save.count > 0 || shard->engine.is_replica;
+    struct dir_watch *watch = server->dir_watch;
+    bool uses_dir = server->config->appendonly || server->config->save.count > 0 ||
+                    shard->engine.is_replica || server->gossip != NULL;
     if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns && can_check(server))
         check_start(shard, NULL, NULL);
+    bool has_entered = watch->has_entered;
+    watch->has_entered = false;
+    return has_entered;
 }
 
 void dir_watch_check(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx) {

@@ -16,10 +16,13 @@ struct dir_watch {
     unsigned pending; /* checks in progress */
     int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
     bool is_suspect;  /* the last check found the AOF displaced */
+    atomic_uint
+        replacements; /* of the working directory; any thread may read it, and it publishes nothing else */
 };
 
-/* Starts the periodic check when it is due. Call at each tick. */
-void dir_watch_tick(struct shard *shard);
+/* Starts the periodic check when it is due. Call at each tick. Returns true if the working directory has been
+ * replaced since the last call. */
+bool dir_watch_tick(struct shard *shard);
 
 /* Checks the AOF now, if there is one, and then calls `done` on shard 0, possibly before returning. */
 void dir_watch_check(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx);

@@ -79,8 +79,8 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
         save->failures++;
         atomic_store(&server->save->is_failing, true);
     }
-    logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s%s", run->names.path,
-               err_text(run->fault), err_remedy(run->fault));
+    logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->names.path,
+               err_explain(run->fault));
     if (run->request.kind == RDB_SAVE_FINAL)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    run->request.is_forced ? "Error trying to save the DB. Exit anyway."

@@ -65,7 +65,7 @@ static void check_stall(struct shard *shard, struct gossip_host *host) {
         return;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Saving %s is taking longer than cluster-node-timeout; this node is down until it completes",
-               host->path.ptr);
+               shard->engine.config->cluster_config_file);
     struct cluster_view *copy = cluster_view_new(view->node_count);
     memcpy(copy, view, sizeof *view + view->node_count * sizeof view->nodes[0]);
     copy->is_ok = false;

@@ -115,11 +115,18 @@ static void notify_shard(struct gossip_host *host) {
 }
 
 /* A node that cannot save can neither vote nor learn that it was replaced. Like Redis, it makes way for a replica. */
-static void write_file(struct gossip_host *host, struct bytes text) {
+static void write_file(struct gossip_host *host, const char *dir, struct bytes text) {
+    const struct server *server = host->server;
+    struct buf error = {0};
     atomic_store(&host->saving_ms, gossip_host__now_ms(host));
-    if (!whole_file_save_state(host->path.ptr, text)) {
-        logger_log(&host->server->logger, LOGLEVEL_WARNING, "Cannot save %s: %s. Exiting.", host->path.ptr,
-                   strerror(errno));
+    enum gossip_file_place place =
+        gossip_file_lock(&host->file, dir, server->config->cluster_config_file, &error);
+    if (place != GOSSIP_FILE_LOCKED)
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)error.len, error.ptr);
+    buf_deinit(&error);
+    if (place == GOSSIP_FILE_TAKEN || !whole_file_save_state(host->file.path.ptr, text)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot save %s: %s. Exiting.", host->file.path.ptr,
+                   place == GOSSIP_FILE_TAKEN ? "it is locked" : err_explain_errno(errno));
         _exit(1);
     }
     atomic_store(&host->saving_ms, 0);
@@ -131,11 +138,13 @@ static void save(struct gossip_host *host) {
     struct gossip_update update = {
         .version = gossip_version(g), .role = gossip_role(g), .view = gossip_view(g)};
     struct buf text = {0};
+    char dir[sizeof host->dir];
+    memcpy(dir, host->dir, sizeof dir);
     gossip_take_lost_slots(g, &update.lost);
     gossip_export(g, &text);
     gossip_host__unlock(host);
     health_set_replaced(host->server, update.role.is_replica);
-    write_file(host, buf_bytes(&text));
+    write_file(host, dir, buf_bytes(&text));
     buf_deinit(&text);
     gossip_host__lock(host);
     if (!update.role.is_replica) /* a replica's keys are its primary's to delete */

@@ -8,9 +8,7 @@
 #include "shards/request/scatter_gather.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
-#include <sys/file.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -69,34 +67,16 @@ bool gossip_host_check(const struct config *config, struct buf *error_out) {
     return !error;
 }
 
-/* Saving replaces the file, so the lock is on another one. */
-static bool lock_file(struct gossip_host *host, const struct config *config, struct buf *error_out) {
-    struct buf lock_path = {0};
-    if (config->cluster_config_file[0] != '/')
-        buf_printf(&host->path, "%s/", config->dir);
-    buf_printf(&host->path, "%s%c", config->cluster_config_file, '\0');
-    buf_printf(&lock_path, "%s.lock%c", host->path.ptr, '\0');
-    host->lock_fd = open(lock_path.ptr, O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
-    bool is_locked = host->lock_fd >= 0 && flock(host->lock_fd, LOCK_EX | LOCK_NB) == 0;
-    if (!is_locked && errno == EWOULDBLOCK)
-        buf_printf(error_out, "%s is used by another node; give each node its own cluster-config-file",
-                   host->path.ptr);
-    else if (!is_locked)
-        buf_printf(error_out, "Cannot lock %s: %s", lock_path.ptr, strerror(errno));
-    buf_deinit(&lock_path);
-    return is_locked;
-}
-
 static bool load_file(struct gossip_host *host, struct buf *error_out) {
     struct buf text = {0}, reason = {0};
-    bool is_read = whole_file_read(host->path.ptr, &text) || errno == ENOENT;
+    bool is_read = whole_file_read(host->file.path.ptr, &text) || errno == ENOENT;
     bool is_loaded = is_read && gossip_load(host->gossip, buf_bytes(&text), &reason);
     if (!is_read)
-        buf_printf(error_out, "Cannot read %s: %s", host->path.ptr, strerror(errno));
+        buf_printf(error_out, "Cannot read %s: %s", host->file.path.ptr, err_explain_errno(errno));
     else if (!is_loaded)
         buf_printf(error_out,
                    "%s is damaged (%.*s). Repair it, or delete it and add this node to the cluster again.",
-                   host->path.ptr, (int)reason.len, reason.ptr);
+                   host->file.path.ptr, (int)reason.len, reason.ptr);
     buf_deinit(&text);
     buf_deinit(&reason);
     return is_loaded;
@@ -120,7 +100,8 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
     pthread_mutex_init(&host->queue_mutex, NULL);
     pthread_cond_init(&host->changed, NULL);
     link_init_head(&host->waiting);
-    host->lock_fd = -1;
+    host->file.lock_fd = -1;
+    snprintf(host->dir, sizeof host->dir, "%s", config->dir);
     host->is_tls = config->tls_cluster;
     host->bus_port = gossip_host_bus_port(config);
     host->clock_offset_ms = read_clock_ms(CLOCK_REALTIME) - read_clock_ms(CLOCK_BOOTTIME);
@@ -133,7 +114,9 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
         .is_tls = host->is_tls,
         .now_ms = gossip_host__now_ms(host),
     });
-    if (gossip_host_check(config, error_out) && lock_file(host, config, error_out) &&
+    if (gossip_host_check(config, error_out) &&
+        gossip_file_lock(&host->file, config->dir, config->cluster_config_file, error_out) ==
+            GOSSIP_FILE_LOCKED &&
         load_file(host, error_out) && restore_role(host, config, error_out))
         return host;
     gossip_host_close(host);
@@ -144,10 +127,8 @@ void gossip_host_close(struct gossip_host *host) {
     if (!host)
         return;
     gossip_free(host->gossip);
-    if (host->lock_fd >= 0)
-        close(host->lock_fd);
     mem_free(host->saved.view);
-    buf_deinit(&host->path);
+    gossip_file_deinit(&host->file);
     buf_deinit(&host->names);
     buf_deinit(&host->published);
     buf_deinit(&host->forwarding);
@@ -255,11 +236,20 @@ void gossip_host_stop(struct shard *shard, bool wants_failover) {
 void gossip_host_configure(struct server *server, const struct config *config) {
     struct gossip_host *host = server->gossip;
     gossip_configure(gossip_host__lock(host), config);
+    if (strcmp(host->dir, config->dir) != 0)
+        gossip_request_save(host->gossip);
+    snprintf(host->dir, sizeof host->dir, "%s", config->dir);
     host->is_tls = config->tls_cluster;
     snprintf(host->source_ip, sizeof host->source_ip, "%s",
              config->bind_source_addr ? config->bind_source_addr : "");
     gossip_host__unlock(host);
     gossip_host__wake(host);
+}
+
+void gossip_host_request_save(struct server *server) {
+    gossip_request_save(gossip_host__lock(server->gossip));
+    gossip_host__unlock(server->gossip);
+    gossip_host__wake(server->gossip);
 }
 
 struct gossip_link_stats gossip_host_link_stats(const struct server *server) {

@@ -45,6 +45,9 @@ void gossip_host_stop(struct shard *shard, bool wants_failover);
 
 void gossip_host_configure(struct server *server, const struct config *config);
 
+/* Has nodes.conf written again, without waiting for that. On shard 0. */
+void gossip_host_request_save(struct server *server);
+
 /* Copies a message of PUBLISH or SPUBLISH for the other nodes. */
 void gossip_host_publish(struct server *server, const struct command *command, struct bytes channel,
                          struct bytes payload);

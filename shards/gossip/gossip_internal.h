@@ -10,9 +10,12 @@
 #include "cluster/gossip/gossip.h"
 #include "net/listener.h"
 #include "net/outbound.h"
+#include "shards/gossip/gossip_file.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
+
+#include <limits.h>
 
 /* What the shards must do to reach a version. */
 struct gossip_update {
@@ -33,8 +36,7 @@ enum gossip_bus_state { GOSSIP_BUS_LOADING, GOSSIP_BUS_JOINED, GOSSIP_BUS_STOPPE
 struct gossip_host {
     /* Constant while the bus thread runs. */
     struct server *server;
-    struct buf path; /* absolute, with a NUL */
-    int lock_fd, bus_port;
+    int bus_port;
     int64_t clock_offset_ms;
     struct io_worker *worker;
     struct link task;
@@ -49,6 +51,7 @@ struct gossip_host {
     struct buf names;           /* array of struct gossip_name */
     char source_ip[BUS_IP_SIZE];
     bool is_tls; /* tls-cluster */
+    char dir[PATH_MAX];
 
     pthread_mutex_t queue_mutex;
     struct io *sleeping_io; /* the bus thread's, if nobody has woken it since it last took `published` */
@@ -61,6 +64,7 @@ struct gossip_host {
     atomic_size_t undelivered_bytes; /* of messages in the shards' inboxes */
 
     /* The bus thread. */
+    struct gossip_file file;
     struct outbound_set sockets;
     struct listener listeners[LISTENERS_MAX];
     unsigned listener_count;

@@ -20,6 +20,7 @@
 #include "shards/durability/dir_watch.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/memory/active_expire.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
@@ -164,5 +165,6 @@ void cron_run(struct shard *shard) {
     shutdown_tick(shard);
     rdb_save_tick(shard);
     aof_rewrite_tick(shard);
-    dir_watch_tick(shard);
+    if (dir_watch_tick(shard) && shard->server->gossip)
+        gossip_host_request_save(shard->server);
 }

@@ -15,6 +15,7 @@
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/server/banner.h"
 #include "shards/server/server_lifecycle.h"
+#include "shards/server/start_check.h"
 #include "shards/server/tool.h"
 
 #include <errno.h>
@@ -29,7 +30,7 @@ static bool main_enter_dir(struct config *config) {
     char path[PATH_MAX];
     struct buf error;
     if (config->dir && chdir(config->dir) != 0) {
-        fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, strerror(errno));
+        fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, err_explain_errno(errno));
         return false;
     }
     if (!getcwd(path, sizeof path)) {
@@ -202,12 +203,13 @@ static int main_run(struct config *config, int argc, char **argv) {
         if (notes.len)
             buf_put_char(&notes, '\n');
         config_print_notes(config, &notes);
+        start_check_persistence(config, &notes);
         bool has_users = acl_update_load(server, &notes);
         main_log_lines(&server->logger, &notes);
         code = has_users && main_load_tls(server) ? main_serve(server) : 1;
         logger_close(&server->logger);
     } else {
-        fprintf(stderr, "Can't open the log file '%s': %s\n", config->logfile, strerror(errno));
+        fprintf(stderr, "Can't open the log file '%s': %s\n", config->logfile, err_explain_errno(errno));
     }
     process_title_deinit(&server->title);
     gossip_host_close(gossip);

@@ -7,6 +7,7 @@
 #include "shards/runtime/server.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/server/server_lifecycle.h"
+#include "shards/server/start_check.h"
 #include "shards/server/tool.h"
 #include "shards/slots/shard_ports.h"
 #include "shards/slots/slots.h"
@@ -51,7 +52,7 @@ static void check_writable(const char *directive, const char *path, struct buf *
     bool is_missing = errno == ENOENT;
     snprintf(copy, sizeof copy, "%s", path);
     if (!is_missing || access(dirname(copy), W_OK) != 0)
-        buf_printf(errors, "%s: cannot write to '%s': %s\n", directive, path, strerror(errno));
+        buf_printf(errors, "%s: cannot write to '%s': %s\n", directive, path, err_explain_errno(errno));
 }
 
 static void check_address(const char *directive, const char *address, struct buf *errors) {
@@ -162,10 +163,14 @@ static void check_credentials(struct config *config, const char *program, struct
 
 static void check_whole(struct config *config, const char *program, struct buf *errors) {
     if (config->dir && chdir(config->dir) != 0)
-        buf_printf(errors, "dir: cannot enter '%s'\n", config->dir);
+        buf_printf(errors, "dir: cannot enter '%s': %s\n", config->dir, err_explain_errno(errno));
+    else
+        start_check_persistence(config, errors);
     if (!config_main_port(config) && !(config->unixsocket && config->unixsocket[0]))
         BUF_PUT_LIT(errors, "Configured to not listen anywhere: set port, tls-port or unixsocket.\n");
     check_writable("logfile", config->logfile, errors);
+    check_writable("cluster-config-file", config->cluster_enabled ? config->cluster_config_file : NULL,
+                   errors);
     check_addresses(config, errors);
     check_backend(config, errors);
     check_renames(config, errors);

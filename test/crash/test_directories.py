@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+from support.cluster import Node
 from support.failpoints import failpoint_program
 from support.mounts import mounted
 from support.resp import Error, info_dict
@@ -54,6 +55,10 @@ def keys_after_kill(server, **args):
 
 def contents(directory):
     return {path.name: path.read_bytes() for path in directory.iterdir()}
+
+
+def use_free_space(directory):
+    subprocess.run(["dd", "if=/dev/zero", f"of={directory}/filler", "bs=1M"], capture_output=True, check=False)
 
 
 def wait_for_misconf(client):
@@ -169,7 +174,7 @@ def test_the_directory_of_another_server_is_not_touched(start, tmp_path):
     names = set(contents(tmp_path / "other/appendonlydir"))
     assert client("CONFIG", "SET", "dir", str(tmp_path / "other")) == "OK" and client("BGREWRITEAOF") == STARTED
     wait_for_misconf(client)
-    assert f"another server is using these files (in {tmp_path}/other/appendonlydir)" in server.log()
+    assert re.search(f"another server is using these files.*in {tmp_path}/other/appendonlydir", server.log())
     assert set(contents(tmp_path / "other/appendonlydir")) == names and other_client("SET", "key:0", 0) == "OK"
     assert client("CONFIG", "SET", "dir", str(tmp_path / "data")) == "OK" and client("BGREWRITEAOF") == STARTED
     wait_for_rewrite(client)
@@ -228,7 +233,7 @@ def test_config_set_dir_rescues_from_a_full_disk(start, tmp_path, shard_count, a
     new.mkdir()
     with mounted("-t", "tmpfs", "-o", "size=32m", "none", data):
         server, client = start(shard_count, appendfsync=appendfsync, save=[3600, 1])
-        subprocess.run(["dd", "if=/dev/zero", f"of={data}/filler", "bs=1M"], capture_output=True, check=False)
+        use_free_space(data)
         server.client().send("SET", "large", "x" * (4 << 20))
         wait_for_info(client, "persistence", "aof_last_write_status", "err")
         assert "started" in client("BGSAVE")
@@ -247,3 +252,42 @@ def test_rewrites_need_no_proc(start, tmp_path):
         assert client("BGREWRITEAOF") == STARTED
         wait_for_rewrite(client)
     assert keys_after_kill(server) == KEYS
+
+
+def test_deleting_the_aof_frees_the_disk_that_it_has_filled(start, tmp_path):
+    """The space returns only when the server has closed the deleted segments."""
+    (data := tmp_path / "data").mkdir()
+    with mounted("-t", "tmpfs", "-o", "size=2m", "none", data):
+        server, client = start()
+        wait_until(lambda: isinstance(client("SET", "large", "x" * 100000), Error))
+        shutil.rmtree(data / "appendonlydir")
+        use_free_space(data)
+        wait_until(lambda: client("BGREWRITEAOF") and "Accepting writes again" in server.log(1000))
+        wait_until(lambda: client("SET", "large", "x") == "OK")
+        assert keys_after_kill(server) == KEYS + 1
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_a_cluster_node_keeps_its_identity_in_a_new_directory(new_server, tmp_path, shard_count):
+    """Redis 8.8 writes nodes.conf there at its next change."""
+    old, new = tmp_path / "old", tmp_path / "new"
+    old.mkdir()
+    new.mkdir()
+    node = Node(new_server, {"dir": old, "enable-protected-configs": "yes"}, shard_count)
+    identity = node.id
+    assert node("CONFIG", "SET", "dir", str(new)) == node("CLUSTER", "SAVECONFIG") == "OK"
+    assert identity in (new / "nodes.conf").read_text()
+    assert Node(new_server, {"dir": old}).id == identity  # the old file is free
+    new.rename(tmp_path / "renamed")
+    new.mkdir()
+    wait_until((new / "nodes.conf").exists)
+    node.server.kill()
+    node.server.args["dir"] = new
+    node.start()
+    assert node.id == identity
+
+
+def test_a_cluster_node_leaves_the_file_of_another_alone(new_server, tmp_path):
+    other, node = Node(new_server, {"dir": tmp_path}), Node(new_server, {"enable-protected-configs": "yes"})
+    assert node("CONFIG", "SET", "dir", str(tmp_path)) == node("CLUSTER", "SAVECONFIG") == "OK"
+    assert other.id in (tmp_path / "nodes.conf").read_text() and "is used by another node" in node.server.log()

@@ -204,7 +204,7 @@ def test_the_saved_backlog_serves_a_lagging_replica_but_only_with_the_same_aof(n
     raw = RawReplica(server)
     server.client()("INCR", "a")
     assert server.terminate() == 0
-    path = server.data_dir / "appendonlydir/.replication"
+    path = server.data_dir / "appendonlydir/.appendonly.aof.replication"
     state = path.read_bytes()
     client = server.start().client()
     assert RawReplica(server, raw.replid, raw.offset + 1).writes(client)[:2] == ["SELECT 0", "INCR a"]

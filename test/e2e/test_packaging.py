@@ -1,12 +1,17 @@
 """--check-config and the files under cmake/package. cmake/portability.py tests the package itself."""
 
+import grp
+import json
+import os
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+from support import restricted
 from support.metrics import scrape
 from support.resp import info_dict
 from support.restricted import restrict, systemd_group
@@ -101,9 +106,12 @@ def test_the_units_filter_allows_pinning_and_io_uring(new_server):
     for is_denied, names in re.findall(r"^SystemCallFilter=(~?)(.*)", (PACKAGE / "service.in").read_text(), re.MULTILINE):
         calls = {call for name in names.split() for call in (systemd_group(name) if name[0] == "@" else [name])}
         allowed = allowed - calls if is_denied else allowed | calls
-    server = new_server(start=False, shards=0, args={"appendonly": "yes", "metrics-port": free_port()})
+    server = new_server(start=False, shards=0, args={"appendonly": "yes", "metrics-port": free_port(),
+                                                     "unixsocket": "sock", "unixsocketgroup": grp.getgrgid(os.getgid()).gr_name})
     client = restrict(server, allow=sorted(allowed)).start().client()
     assert client("SET", "a", 1) == client("SAVE") == "OK" and scrape(server)["basalt_ready"] == 1
     assert info_dict(client("INFO", "server"))["multiplexing_api"] == "io_uring"
     assert "filter denies" not in server.log() and "could not be pinned" not in server.log()
     assert server.terminate() == 0
+    check = [program_under_test(), "--check-config", "/dev/null", "--dir", str(server.data_dir)]  # the unit's ExecStartPre
+    subprocess.run([sys.executable, restricted.__file__, json.dumps({"allow": sorted(allowed)}), *check], check=True)

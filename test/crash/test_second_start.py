@@ -1,0 +1,124 @@
+"""A second server, or a start that cannot work, beside a running one."""
+
+import os
+import subprocess
+
+import pytest
+
+from support.mounts import mounted
+from support.resp import Client
+from support.server import ROOT, free_port, program_under_test, tool
+from support.wait import wait_for_info
+
+SHARD_COUNTS = [1, 4, 16]
+
+
+def files(directory):
+    return {path: (path.stat().st_ino, path.is_file() and path.read_bytes()) for path in directory.rglob("*")}
+
+
+@pytest.mark.parametrize("second, error", [
+    (["--unixsocket", "sock"], "bind sock: Address already in use; stop the other server"),
+    (["--appendonly", "yes"], "another server is using these files; stop it"),
+    (["--cluster-enabled", "yes"], "is used by another node"),
+    (["--dbfilename", "damaged.rdb"], "cannot be loaded"),
+], ids=["socket", "aof", "nodes.conf", "snapshot"])
+def test_a_failed_start_changes_no_file_of_a_running_server(new_server, tmp_path, second, error):
+    """Redis 8.8 takes over the socket and the PID file, and shares the AOF."""
+    (tmp_path / "damaged.rdb").write_text("REDIS0011 damaged")
+    server = new_server(shards=2, args={"dir": tmp_path, "pidfile": "pid", "unixsocket": "sock", "appendonly": "yes",
+                                        "cluster-enabled": "yes", "cluster-port": free_port()})
+    assert server.client()("SAVE") == "OK"
+    before = files(tmp_path)
+    done = subprocess.run([program_under_test(), "--dir", tmp_path, "--port", str(free_port()), "--shards", "2", "--pidfile", "pid",
+                           "--save", "1", "0", *second], capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and error in done.stdout + done.stderr
+    assert files(tmp_path) == before
+    with Client(path=str(tmp_path / "sock")) as client:
+        assert client("PING") == "PONG"
+
+
+def test_a_server_removes_only_its_own_pid_file_and_socket(new_server, tmp_path):
+    """As with Redis 8.8, the PID file names the last server that has started."""
+    (other := tmp_path / "other").mkdir()
+    args = {"dir": tmp_path, "pidfile": "pid", "unixsocket": "sock", "enable-protected-configs": "yes"}
+    first = new_server(args=args)
+    (tmp_path / "sock").unlink()
+    second = new_server(args=args)
+    third = new_server(args=args | {"dir": other})
+    assert first.terminate() == 0
+    assert (tmp_path / "pid").read_text() == f"{second.process.pid}\n" and (tmp_path / "sock").exists()
+    assert second.client()("CONFIG", "SET", "dir", str(other)) == "OK" and second.terminate() == 0
+    assert list(tmp_path.iterdir()) == [other]
+    assert (other / "pid").read_text() == f"{third.process.pid}\n" and (other / "sock").exists()
+    third.kill()
+    third.start()
+    with Client(path=str(other / "sock")) as client:
+        assert client("PING") == "PONG"
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_aofs_with_different_names_share_a_directory(new_server, tmp_path, shard_count):
+    """As with Redis 8.8. One name begins with the other."""
+    servers = {name: new_server(shards=shard_count, args={"dir": tmp_path, "appendonly": "yes", "appendfilename": name})
+               for name in ("data-2", "data")}
+    for name, server in servers.items():
+        client = server.client()
+        assert client("SET", "name", name) == "OK" and "started" in client("BGREWRITEAOF")
+        wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
+    for name, server in servers.items():
+        server.kill()
+        assert server.start().client()("GET", "name") == name.encode()
+    assert "give the path of one manifest" in tool("--cut-aof", 1, tmp_path / "appendonlydir", code=2)
+    assert "No errors" in tool("--check-aof", tmp_path / "appendonlydir/data.manifest")
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_an_unwritable_dir_is_reported_before_the_first_save(new_server, tmp_path, shard_count):
+    """Like Redis 8.8, the server still starts without an AOF."""
+    (path := tmp_path / "basalt.conf").write_text(f"dir {tmp_path}\n")
+    problem = f"{tmp_path}/dump.rdb cannot be saved: Read-only file system; mount it writable or, under systemd, add it to ReadWritePaths="
+    with mounted("--bind", "-o", "ro", tmp_path, tmp_path):
+        assert problem in tool("--check-config", path, code=1)
+        assert problem in new_server(shards=shard_count, args={"dir": tmp_path, "save": [3600, 1]}).log()
+        assert "appendonlydir: Read-only file system" in tool("--check-config", path, "--save", "", "--appendonly", "yes", code=1)
+        assert tool("--check-config", path, "--save", "").startswith("0 wrong")
+    assert tool("--check-config", path, "--appendonly", "yes").startswith("0 wrong")
+
+
+def test_check_config_finds_names_that_cannot_be_replaced(tmp_path):
+    (path := tmp_path / "basalt.conf").write_text(f"dir {tmp_path}\nappendonly yes\n")
+    (tmp_path / "directory").mkdir()
+    (tmp_path / "file").touch()
+    assert "Is a directory" in tool("--check-config", path, "--dbfilename", "directory", code=1)
+    assert "Not a directory" in tool("--check-config", path, "--appenddirname", "file", code=1)
+    with mounted("--bind", path, tmp_path / "file"):
+        assert "mount its directory instead" in tool("--check-config", path, "--dbfilename", "file", code=1)
+
+
+def test_errors_of_other_files_name_the_path_and_a_remedy(new_server, tmp_path):
+    (directory := tmp_path / "etc").mkdir()
+    for name in ("basalt.conf", "users.acl"):
+        (directory / name).touch()
+    server = new_server(config_file=directory / "basalt.conf", args={"aclfile": directory / "users.acl", "pidfile": directory})
+    client = server.client()
+    with mounted("--bind", "-o", "ro", directory, directory):
+        assert client("CONFIG", "REWRITE") == "ERR Rewriting config file: Read-only file system"
+        assert client("ACL", "SAVE").code == "ERR"
+    assert f"{directory}: Is a directory; move" in server.log()
+    for name in ("basalt.conf", "users.acl"):
+        assert f"{directory / name}: Read-only file system; mount" in server.log()
+
+
+def test_run_ha_leaves_running_nodes_alone(tmp_path):
+    command = [ROOT / "cmake/run_ha.sh", tmp_path, *(str(free_port()) for _ in range(6))]
+    env = os.environ | {"BASALT_SERVER": program_under_test()}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=env) as group:
+        try:
+            assert b"Ctrl-C" in group.stdout.readline()
+            logs = {path: path.read_text() for path in tmp_path.glob("*/log")}
+            again = subprocess.run(command, capture_output=True, text=True, env=env, timeout=60, check=False)
+            assert len(logs) == 6 and all(path.read_text().startswith(text) for path, text in logs.items())
+            assert again.returncode == 1 and "already running" in again.stderr
+        finally:
+            group.terminate()
