@@ -212,7 +212,7 @@ enum err aof_cut(struct segment_reader *readers, const struct segment_scan *scan
         if (e != ERR_OK) {
             *segment_out = k;
             snprintf(why, why_size, "cannot be read again at offset %" PRIu64 ": %s", readers[k].next,
-                     err_text(e));
+                     err_explain(e));
             return e;
         }
     }

@@ -184,6 +184,6 @@ enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
     resp_parser_deinit(&l.parser);
     buf_deinit(&l.reply);
     if (e != ERR_OK && e != ERR_CORRUPT)
-        snprintf(why, why_size, "cannot be read: %s", err_text(e));
+        snprintf(why, why_size, "cannot be read: %s", err_explain(e));
     return e;
 }

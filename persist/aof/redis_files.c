@@ -212,6 +212,6 @@ enum err redis_files_find(const struct manifest_location *location, const char *
     if (e == ERR_OK && files_out->kind == REDIS_FILES_NONE)
         e = find_one(location->fs, path = snapshot, REDIS_FILES_SNAPSHOT, files_out);
     if (e != ERR_OK)
-        snprintf(why, why_size, "%s: %s", path, err_text(e));
+        snprintf(why, why_size, "%s: %s", path, err_explain(e));
     return e;
 }

@@ -135,7 +135,7 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
             break;
         case SEGMENT_READ_FAULT: break;
         }
-        snprintf(why, why_size, "cannot be read at offset %" PRIu64 ": %s", r->next, err_text(fault));
+        snprintf(why, why_size, "cannot be read at offset %" PRIu64 ": %s", r->next, err_explain(fault));
         return fault;
     }
 }

@@ -63,7 +63,7 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
     *end_out = 0;
     enum err e = io_fs_open(io_fs_real(), path, O_RDONLY, 0, &fd);
     if (e != ERR_OK) {
-        printf("%s: %s\n", path, err_text(e));
+        printf("%s: %s\n", path, err_explain(e));
         return false;
     }
     config_init_defaults(&config);
@@ -135,7 +135,7 @@ struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path
     int fd;
     enum err e = io_fs_open(io_fs_real(), path, O_RDONLY, 0, &fd);
     if (e != ERR_OK) {
-        printf("%s: %s\n", path, err_text(e));
+        printf("%s: %s\n", path, err_explain(e));
         return check;
     }
     bool has_rdb = begins_with(fd, "REDIS") || begins_with(fd, "VALKEY");
@@ -159,7 +159,7 @@ static bool check_segment(struct aof_verifier *v, const char *path, struct segme
     char why[CHECK_WHY_MAX];
     enum err e = segment_reader_open(reader, io_fs_real(), path);
     if (e != ERR_OK) {
-        printf("%s: %s\n", path, e == ERR_CORRUPT ? "invalid segment header" : err_text(e));
+        printf("%s: %s\n", path, e == ERR_CORRUPT ? "invalid segment header" : err_explain(e));
         return false;
     }
     if (segment_scan(reader, scan, why, sizeof why) != ERR_OK) {
@@ -261,7 +261,7 @@ static bool check_directory(struct aof_verifier *v, const struct manifest_locati
     enum err e = redis_files_read_manifest(location, &text);
     bool ok = e == ERR_OK;
     if (!ok)
-        printf("%s/%s.manifest: %s\n", location->dir, location->name, err_text(e));
+        printf("%s/%s.manifest: %s\n", location->dir, location->name, err_explain(e));
     else if (!redis_files_is_manifest(buf_bytes(&text)))
         ok = check_manifest(v, location);
     else if (redis_files_parse(location, buf_bytes(&text), &files, why, sizeof why))

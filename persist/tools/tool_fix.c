@@ -67,7 +67,7 @@ static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     else
         (void)!io_fs_unlink(io_fs_real(), fixed);
     if (e != ERR_OK)
-        printf("%s: could not be fixed: %s%s\n", path, err_text(e), err_remedy(e));
+        printf("%s: could not be fixed: %s\n", path, err_explain(e));
     else
         printf("%s: truncated at offset %" PRIu64 "\n", path, bytes);
     return e == ERR_OK;
@@ -125,7 +125,7 @@ static bool fix_open(struct fix *fix, bool *is_damaged_out) {
         manifest_segment_path(fix->location, g, k, path);
         enum err e = segment_reader_open(&fix->readers[k], io_fs_real(), path);
         if (e != ERR_OK || fix->readers[k].header.id != m->id) {
-            printf("%s: %s\n", path, e == ERR_OK ? "does not match the manifest" : err_text(e));
+            printf("%s: %s\n", path, e == ERR_OK ? "does not match the manifest" : err_explain(e));
             fix->readers[k].fd = e == ERR_OK ? fix->readers[k].fd : -1;
             is_open = false;
             continue;
@@ -185,7 +185,7 @@ static bool fix_keep_tails(const struct fix *fix) {
     bool keeps_all = aof_cut_cause(fix->scans, g->shard_count) != AOF_CUT_POWER_LOSS;
     enum err e = keeps_all ? tail_table_mark_copy(fix->location, g) : ERR_OK;
     if (e != ERR_OK)
-        printf("The tail table could not be written: %s%s\n", err_text(e), err_remedy(e));
+        printf("The tail table could not be written: %s\n", err_explain(e));
     return e == ERR_OK;
 }
 
@@ -210,7 +210,7 @@ static bool fix_write(struct fix *fix, const char *suffix) {
     if (e == ERR_OK)
         e = manifest_write_offline(fix->location, &shorter); /* I2 */
     if (e != ERR_OK)
-        printf("The manifest could not be replaced: %s\n", err_text(e));
+        printf("The manifest could not be replaced: %s\n", err_explain(e));
     return e == ERR_OK;
 }
 

@@ -294,8 +294,8 @@ void cmd_acl_save(struct exec *x) {
     if (whole_file_replace(server->config->aclfile, buf_bytes(&text))) {
         resp_ok(x->out);
     } else {
-        logger_log(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s",
-                   err_explain_errno(errno));
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s: %s",
+                   server->config->aclfile, err_explain_errno(errno));
         resp_errorf(x->out,
                     "ERR There was an error trying to save the ACLs. Please check the server logs for more "
                     "information");

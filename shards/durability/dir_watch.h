@@ -16,8 +16,7 @@ struct dir_watch {
     unsigned pending; /* checks in progress */
     int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
     bool is_suspect;  /* the last check found the AOF displaced */
-    atomic_uint
-        replacements; /* of the working directory; any thread may read it, and it publishes nothing else */
+    bool has_entered; /* a new working directory, since the last tick */
 };
 
 /* Starts the periodic check when it is due. Call at each tick. Returns true if the working directory has been

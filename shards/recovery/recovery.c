@@ -158,7 +158,7 @@ static void recovery_prepare_generations(struct recovery *r) {
     if (e == ERR_OK && !r->is_read_only)
         e = aof_files_publish_segments(&r->location, r->generation);
     if (e != ERR_OK) {
-        recovery__fail(r, path, err_text(e));
+        recovery__fail(r, path, err_explain(e));
         return;
     }
     r->initial_engine_count = r->generation->shard_count;
@@ -192,7 +192,7 @@ static void recovery_prepare_aof(struct recovery *r) {
     if (e == ERR_OK)
         e = aof_files_add(&r->location, &r->manifest, r->server->placement, why, sizeof why);
     if (e != ERR_OK)
-        recovery__fail(r, r->location.dir, why[0] ? why : err_text(e));
+        recovery__fail(r, r->location.dir, why[0] ? why : err_explain(e));
     else
         recovery_open_generation(r, 0);
 }
@@ -344,7 +344,7 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
     int fd;
     enum err e = io_fs_open(r->location.fs, path, O_RDWR, 0, &fd);
     if (e != ERR_OK) {
-        recovery__fail(r, path, err_text(e));
+        recovery__fail(r, path, err_explain(e));
         return;
     }
     shard->txn_count = r->txn_count;
@@ -361,7 +361,7 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
     if (e != ERR_OK) {
         io_fs_close(r->location.fs, fd);
         tail_table_path(&r->location, r->generation, path);
-        recovery__fail(r, path, err_text(e));
+        recovery__fail(r, path, err_explain(e));
         return;
     }
     aof_open(shard, &options);

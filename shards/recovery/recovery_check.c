@@ -69,7 +69,7 @@ void recovery__scan(struct recovery *r, unsigned k) {
     if (e != ERR_OK) {
         recovery__fail(r, path,
                        e == ERR_CORRUPT ? "invalid segment header; restore the AOF directory from a backup"
-                                        : err_text(e));
+                                        : err_explain(e));
         return;
     }
     s->is_open = true;
@@ -147,7 +147,7 @@ static bool recovery_cut_open(struct recovery *r) {
     mem_free(tails);
     if (table_fault != ERR_OK) {
         tail_table_path(&r->location, r->generation, path);
-        recovery__fail(r, path, err_text(table_fault));
+        recovery__fail(r, path, err_explain(table_fault));
         return false;
     }
     return recovery_accept_cut(r, e, bad, why);
@@ -195,12 +195,11 @@ static bool recovery_save_dropped(struct recovery *r, unsigned k, const char *pa
     if (e == ERR_OK)
         e = io_fs_sync_dir(r->location.fs, r->location.dir);
     snprintf(where, where_size, e == ERR_OK ? "they are kept in %s" : "they could not be kept: %s",
-             e == ERR_OK ? kept : err_text(e));
+             e == ERR_OK ? kept : err_explain(e));
     if (e == ERR_OK || (!r->is_short && e != ERR_CANCELED)) /* I3 */
         return true;
-    snprintf(why, sizeof why,
-             "the %" PRIu64 " bytes after the last consistent cut cannot be kept aside: %s%s",
-             s->scan.size - s->tail.end, err_text(e), err_remedy(e));
+    snprintf(why, sizeof why, "the %" PRIu64 " bytes after the last consistent cut cannot be kept aside: %s",
+             s->scan.size - s->tail.end, err_explain(e));
     recovery__fail(r, path, why);
     return false;
 }
@@ -221,7 +220,7 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
                      : ERR_OK;
     if (e != ERR_OK) {
         tail_table_path(&r->location, r->generation, path);
-        recovery__fail(r, path, err_text(e));
+        recovery__fail(r, path, err_explain(e));
         return;
     }
     recovery__path(r, k, path);
@@ -270,5 +269,5 @@ void recovery__truncate(struct recovery *r, unsigned k) {
     if (fd >= 0)
         io_fs_close(r->location.fs, fd);
     if (e != ERR_OK)
-        recovery__fail(r, path, err_text(e));
+        recovery__fail(r, path, err_explain(e));
 }

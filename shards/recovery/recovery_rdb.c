@@ -43,7 +43,7 @@ void recovery__rdb_open(struct recovery *r, const char *path, bool is_base) {
     if (e == ERR_OK)
         e = io_fs_size(r->location.fs, rdb->fd, &rdb->size);
     if (e != ERR_OK)
-        rdb_fail(r, path, err_text(e)); /* I2 */
+        rdb_fail(r, path, err_explain(e)); /* I2 */
     else
         atomic_fetch_add(&r->server->loading->total_bytes, rdb->size);
 }

@@ -52,7 +52,7 @@ static enum err redis_file_head(struct io_fs *fs, const char *path, uint64_t *si
 
 static void redis_fail_to_open(struct recovery *r, const char *path, enum err e) {
     char why[RECOVERY_WHY_MAX];
-    snprintf(why, sizeof why, "%s cannot be opened: %s", path, err_text(e));
+    snprintf(why, sizeof why, "%s cannot be opened: %s", path, err_explain(e));
     recovery__fail(r, r->location.dir, why);
 }
 
@@ -131,7 +131,7 @@ static bool redis_check_result(struct recovery *r, const char *path, bool is_las
     switch (found) {
     case REDIS_AOF_COMMAND:
     case REDIS_AOF_END: return true;
-    case REDIS_AOF_FAULT: snprintf(why, why_size, "%s", err_text(aof->fault)); break;
+    case REDIS_AOF_FAULT: snprintf(why, why_size, "%s", err_explain(aof->fault)); break;
     case REDIS_AOF_BAD:
         if (!why[0])
             snprintf(why, why_size,
@@ -165,7 +165,7 @@ static bool redis_replay_file(struct recovery *r, size_t i) {
     int fd;
     enum err e = io_fs_open(r->location.fs, files->paths[i], O_RDONLY, 0, &fd);
     if (e != ERR_OK) {
-        recovery__fail(r, files->paths[i], err_text(e));
+        recovery__fail(r, files->paths[i], err_explain(e));
         return false;
     }
     redis_aof_open(&aof, r->location.fs, fd, i == 0 ? r->rdb_end : 0);
@@ -223,7 +223,7 @@ void recovery__redis_begin(struct recovery *r) {
     if (redis->is_writing)
         rdb_write_begin(&redis->file, r->location.fs, fd, config, &info, r->server->functions);
     else
-        recovery__fail(r, redis->base, err_text(e));
+        recovery__fail(r, redis->base, err_explain(e));
 }
 
 /* Callback context for writing one engine. */
@@ -241,7 +241,7 @@ void recovery__redis_write(struct recovery *r, unsigned k) {
     struct redis_writing w = {r, k};
     enum err e = rdb_write_engine(&r->redis->file, r->engines[k], redis_on_write, &w);
     if (e != ERR_OK)
-        recovery__fail(r, r->redis->base, err_text(e));
+        recovery__fail(r, r->redis->base, err_explain(e));
 }
 
 /* ---- commit ---- */
@@ -285,7 +285,7 @@ static void redis_move_files(struct recovery *r, const char *dir) {
         e = io_fs_sync_dir(r->location.fs, r->location.dir);
     if (e != ERR_OK)
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "Some Redis files could not be moved to %s: %s", dir,
-                   err_text(e));
+                   err_explain(e));
 }
 
 void recovery__redis_commit(struct recovery *r) {
@@ -303,7 +303,7 @@ void recovery__redis_commit(struct recovery *r) {
         e = aof_files_publish_base(&r->location, redis->number);
     }
     if (e != ERR_OK) {
-        recovery__fail(r, redis->base, why[0] ? why : err_text(e));
+        recovery__fail(r, redis->base, why[0] ? why : err_explain(e));
         return;
     }
     if (dir[0])

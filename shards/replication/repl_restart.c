@@ -92,7 +92,7 @@ void replication_save_state(struct server *server) {
     if (e != ERR_OK)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save the replication offset (%s): a full sync will follow the restart",
-                   err_text(e));
+                   err_explain(e));
     buf_deinit(&data);
 }
 

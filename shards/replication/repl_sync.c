@@ -161,7 +161,7 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
                  "(snapshot-buffer-limit); the next attempt uses a file";
     else
         snprintf(text, sizeof text, "the snapshot could not be written to the primary's directory: %s",
-                 err_text(sync->result));
+                 err_explain(sync->result));
     logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Full sync of replica %s:%d refused: %s",
                replica->peer.host, replica->peer.port, reason);
     if (sync->is_streaming) {

@@ -117,8 +117,7 @@ static int export_report(struct export *x, bool is_loaded) {
     const struct logger *logger = &x->server->logger;
     enum err e = (enum err)atomic_load(&x->fault);
     if (e != ERR_OK)
-        logger_log(logger, LOGLEVEL_WARNING, "%s could not be written: %s%s", x->path, err_text(e),
-                   err_remedy(e));
+        logger_log(logger, LOGLEVEL_WARNING, "%s could not be written: %s", x->path, err_explain(e));
     else if (is_loaded)
         logger_log(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " keys exported to %s, RDB version %u",
                    atomic_load(&x->file.keys), x->path, (unsigned)atomic_load(&x->file.version));

@@ -28,7 +28,7 @@ static bool make_absolute(const char *path, char *to, size_t size) {
 static int export_with(struct config *config, char *program, const char *path) {
     char why[512] = "";
     if (config->dir && chdir(config->dir) != 0) {
-        fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, strerror(errno));
+        fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, err_explain_errno(errno));
         return 1;
     }
     struct buf error;
@@ -80,7 +80,7 @@ static enum err write_incr_and_manifest(const char *dir, const char *name) {
 static int export_aof(struct config *config, char *program, const char *dir) {
     char path[EXPORT_PATH_MAX];
     if (mkdir(dir, 0755) != 0) {
-        fprintf(stderr, "Can't create the directory '%s': %s\n", dir, strerror(errno));
+        fprintf(stderr, "Can't create the directory '%s': %s\n", dir, err_explain_errno(errno));
         return 1;
     }
     snprintf(path, sizeof path, "%s/%s.1.base.rdb", dir, config->appendfilename);
@@ -88,7 +88,7 @@ static int export_aof(struct config *config, char *program, const char *dir) {
         return 1;
     enum err e = write_incr_and_manifest(dir, config->appendfilename);
     if (e != ERR_OK)
-        fprintf(stderr, "The files in %s could not be written: %s\n", dir, err_text(e));
+        fprintf(stderr, "The files in %s could not be written: %s\n", dir, err_explain(e));
     return e != ERR_OK;
 }
 

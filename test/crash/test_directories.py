@@ -3,10 +3,13 @@
 Redis 8.8 keeps the data if it is told to rewrite or save. Basalt also notices by itself."""
 
 import os
+import random
 import re
 import shutil
 import signal
 import subprocess
+import threading
+import time
 
 import pytest
 
@@ -291,3 +294,39 @@ def test_a_cluster_node_leaves_the_file_of_another_alone(new_server, tmp_path):
     other, node = Node(new_server, {"dir": tmp_path}), Node(new_server, {"enable-protected-configs": "yes"})
     assert node("CONFIG", "SET", "dir", str(tmp_path)) == node("CLUSTER", "SAVECONFIG") == "OK"
     assert other.id in (tmp_path / "nodes.conf").read_text() and "is used by another node" in node.server.log()
+
+
+def test_random_changes_under_load_lose_no_write(start, tmp_path, seed, long):
+    """Transactions span the shards while rewrites, policy changes and displacements overlap."""
+    rng, done, keys = random.Random(seed), threading.Event(), [f"counter:{i}" for i in range(8)]
+    server, client = start(rng.choice([2, 4, 16]))
+    directories, acknowledged = [tmp_path / "data"], []
+
+    def write(writer):
+        while not done.is_set():
+            if isinstance(writer.pipeline("MULTI", *(("INCR", key) for key in keys), "EXEC")[-1], list):
+                acknowledged.append(1)
+
+    def move():
+        directories.append(tmp_path / str(len(directories)))
+        directories[-1].mkdir()
+        assert client("CONFIG", "SET", "dir", str(directories[-1])) == "OK"
+
+    changes = [move, lambda: shutil.rmtree(directories[-1] / "appendonlydir", ignore_errors=True),
+               lambda: client("CONFIG", "SET", "appendfsync", rng.choice(["always", "everysec", "no"])),
+               lambda: client("BGREWRITEAOF"), lambda: client("BGREWRITEAOF"), lambda: client("BGSAVE", "SCHEDULE")]
+    writers = [threading.Thread(target=write, args=(server.client(),)) for _ in range(2)]
+    for writer in writers:
+        writer.start()
+    try:
+        for _ in range(int(20 * long)):
+            rng.choice(changes)()
+            time.sleep(rng.random() * 0.1)
+    finally:
+        done.set()
+        for writer in writers:
+            writer.join()
+    values = client("MGET", *keys)
+    assert len(set(values)) == 1 and int(values[0]) >= len(acknowledged)
+    assert server.terminate() == 0
+    assert server.start(args={"dir": directories[-1]}).client()("MGET", *keys) == values

@@ -28,7 +28,7 @@ def test_a_failed_start_changes_no_file_of_a_running_server(new_server, tmp_path
     (tmp_path / "damaged.rdb").write_text("REDIS0011 damaged")
     server = new_server(shards=2, args={"dir": tmp_path, "pidfile": "pid", "unixsocket": "sock", "appendonly": "yes",
                                         "cluster-enabled": "yes", "cluster-port": free_port()})
-    assert server.client()("SAVE") == "OK"
+    assert server.client().pipeline("SAVE", "CLUSTER SAVECONFIG") == ["OK", "OK"]
     before = files(tmp_path)
     done = subprocess.run([program_under_test(), "--dir", tmp_path, "--port", str(free_port()), "--shards", "2", "--pidfile", "pid",
                            "--save", "1", "0", *second], capture_output=True, text=True, timeout=60, check=False)
@@ -83,7 +83,7 @@ def test_an_unwritable_dir_is_reported_before_the_first_save(new_server, tmp_pat
         assert problem in new_server(shards=shard_count, args={"dir": tmp_path, "save": [3600, 1]}).log()
         assert "appendonlydir: Read-only file system" in tool("--check-config", path, "--save", "", "--appendonly", "yes", code=1)
         assert tool("--check-config", path, "--save", "").startswith("0 wrong")
-    assert tool("--check-config", path, "--appendonly", "yes").startswith("0 wrong")
+    assert "\n0 wrong" in tool("--check-config", path, "--appendonly", "yes")
 
 
 def test_check_config_finds_names_that_cannot_be_replaced(tmp_path):
