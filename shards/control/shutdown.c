@@ -171,6 +171,26 @@ static bool must_wait_for_aof(const struct server *server, const struct stop *st
            !atomic_load(&server->is_stopping) && aof_toggle_is_replacing(server);
 }
 
+static bool must_check_aof(const struct server *server, const struct stop *stop) {
+    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && dir_watch_can_check_aof(server);
+}
+
+static void drain_tick(struct shard *shard, bool is_aof_checked);
+
+static void drain_on_checked(struct shard *shard) {
+    struct server *server = shard->server;
+    server->shutdown->is_checking = false;
+    if (server->shutdown->draining != NULL && atomic_load(&server->busy_shards) == 0)
+        drain_tick(shard, true);
+}
+
+/* The check comes after all waiting, so that the files have no time to change again. */
+static void drain_check_aof(struct shard *shard) {
+    if (!shard->server->shutdown->is_checking)
+        dir_watch_check_aof(shard, drain_on_checked);
+    shard->server->shutdown->is_checking = true;
+}
+
 static void drain_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     struct shutdown *shutdown = server->shutdown;
@@ -190,6 +210,9 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
     } else if (must_wait_for_aof(server, stop)) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for the AOF rewrite before shutting down.");
         drain_join(shard->server, stop);
+    } else if (must_check_aof(server, stop)) {
+        drain_join(shard->server, stop);
+        drain_check_aof(shard);
     } else {
         stop_begin(shard, stop);
     }
@@ -205,13 +228,17 @@ static void drain_end(struct server *server) {
         replication_end_drain(server);
 }
 
-static void drain_tick(struct shard *shard) {
+static void drain_tick(struct shard *shard, bool is_aof_checked) {
     struct server *server = shard->server;
     if (must_wait_for_aof(server, server->shutdown->draining))
         return;
     bool is_drained = !server->shutdown->draining->has_paused_writes || replication_is_drained(server);
     if (!is_drained && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)
         return;
+    if (!is_aof_checked && must_check_aof(server, server->shutdown->draining)) {
+        drain_check_aof(shard);
+        return;
+    }
     if (!is_drained)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Lagging replicas did not catch up within shutdown-timeout.");
@@ -261,22 +288,15 @@ static void stop_finish(struct shard *shard, struct scatter_gather *gather, stru
         drain_begin(shard, stop);
 }
 
-static void stop_gather(struct shard *shard, void *stop) {
-    static const struct scatter_gather_ops how = {.finish = stop_finish, .free_input = mem_free};
-    scatter_gather_start_silent(shard, &how, stop);
-}
-
 static void stop_request(struct shard *shard, unsigned options, int number, struct deferred *caller) {
-    struct aof_rewrite *rewrite = shard->server->rewrite;
+    static const struct scatter_gather_ops how = {.finish = stop_finish, .free_input = mem_free};
     struct stop *stop = mem_zalloc(sizeof *stop);
     *stop = (struct stop){.options = options, .number = number, .caller = caller};
     link_push_back(&shard->server->shutdown->stops, &stop->link);
-    if (rewrite->is_displaced) /* try again at once: the operator may have removed the cause */
-        rewrite->is_replacing = rewrite->is_last_ok = true;
-    if (options & CONFIG_SHUTDOWN_FORCE)
-        stop_gather(shard, stop);
-    else
-        dir_watch_check(shard, stop_gather, stop);
+    if (shard->server->rewrite
+            ->is_displaced) /* the operator may have removed what made the last attempt fail */
+        aof_rewrite_retry_displaced(shard->server);
+    scatter_gather_start_silent(shard, &how, stop);
 }
 
 void shutdown_by_command(struct shard *shard, unsigned options, struct deferred *caller) {
@@ -302,7 +322,7 @@ void shutdown_tick(struct shard *shard) {
     struct server *server = shard->server;
     bool is_busy = atomic_load(&server->busy_shards) != 0;
     if (server->shutdown->draining != NULL && !is_busy)
-        drain_tick(shard);
+        drain_tick(shard, false);
     bool is_requested = server->shutdown->draining != NULL;
     for (struct link *node = server->shutdown->stops.next; node != &server->shutdown->stops;
          node = node->next) {

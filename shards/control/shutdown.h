@@ -21,8 +21,10 @@ struct shutdown {
     atomic_uint on_sigterm; /* the same */
     struct link stops;      /* pending shutdown requests; owned by shard 0 */
     pthread_t signal_thread;
-    struct stop *draining; /* shard 0: the requests that wait for replicas, oldest first, or NULL */
+    struct stop
+        *draining; /* shard 0: the requests that wait for replicas or the AOF, oldest first, or NULL */
     int64_t drain_deadline_ns;
+    bool is_checking;    /* shard 0: they wait for dir_watch_check_aof */
     bool wants_failover; /* shard 0: the last shutdown that began had FAILOVER */
 };
 

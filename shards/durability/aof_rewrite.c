@@ -56,6 +56,7 @@ enum {
     AOF_REWRITE_WHY_MAX = 512,
     AOF_REWRITE_RETRY_S = 60,
     AOF_REWRITE_FENCES = 2,
+    AOF_REWRITE_RESTARTS_MAX = 3,
     AOF_REWRITE_WRITE_BACK_PASSES = 3
 };
 
@@ -144,6 +145,8 @@ static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
     struct aof_rewrite *rewrite = server->rewrite;
     if (rewrite->is_displaced && !run->is_displaced) /* overtaken by aof_rewrite_note_displaced */
         run->fault = ERR_CANCELED;
+    if (run->is_displaced && run->fault == ERR_NOTFOUND && rewrite->restarts++ < AOF_REWRITE_RESTARTS_MAX)
+        run->fault = ERR_CANCELED; /* the deletion may still have been in progress */
     rewrite->run = NULL;
     rewrite->last_duration_s = wall_s(shard) - run->begun_s;
     if (run->is_initial && run->is_aof_enabled)
@@ -528,12 +531,18 @@ static void run_prepared(struct shard *shard, struct background_io *bg_io) {
     }
 }
 
+void aof_rewrite_retry_displaced(struct server *server) {
+    server->rewrite->is_replacing = server->rewrite->is_last_ok = true;
+    server->rewrite->restarts = 0;
+}
+
 void aof_rewrite_note_displaced(struct server *server, const char *why) {
     struct aof_rewrite *rewrite = server->rewrite;
     if (!rewrite->is_displaced)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "A restart would not find the append-only file (%s): writing a new one from memory", why);
-    rewrite->is_displaced = rewrite->is_unlisted = rewrite->is_replacing = rewrite->is_last_ok = true;
+    rewrite->is_displaced = rewrite->is_unlisted = true;
+    aof_rewrite_retry_displaced(server);
     aof_rewrite_cancel(server);
 }
 

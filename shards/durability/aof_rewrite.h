@@ -26,6 +26,7 @@ struct aof_rewrite {
     /* No manifest lists the segments: the AOF was enabled at run time and has no base yet, or it is displaced. */
     bool is_unlisted;
     bool is_displaced; /* from aof_rewrite_note_displaced until a new AOF is complete or appendonly is no */
+    unsigned restarts; /* of its replacement, because files vanished meanwhile */
     /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */
     bool is_standalone;
     int64_t last_duration_s; /* -1 before the first one */
@@ -53,6 +54,9 @@ struct manifest_location aof_rewrite_resolve(const struct server *server, const 
 /* Logs that a restart would not find the open AOF, and has an initial rewrite replace it at the next tick. Files that
  * it finds are kept in a subdirectory. If it fails, writes are refused until a retry succeeds. */
 void aof_rewrite_note_displaced(struct server *server, const char *why);
+
+/* While is_displaced: ends the pause after a failure, so that a shutdown waits for one more attempt. */
+void aof_rewrite_retry_displaced(struct server *server);
 
 /* True if an AOF is open and holds the whole data set. */
 bool aof_rewrite_has_aof(const struct shard *shard);

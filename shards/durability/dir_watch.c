@@ -25,8 +25,7 @@ enum { CHECK_PERIOD_NS = NS_PER_S, CHECK_AGAIN_NS = 250 * NS_PER_MS };
 struct dir_check {
     struct background_io bg_io;
     const struct server *server;
-    void (*done)(struct shard *shard, void *ctx); /* NULL: a periodic check */
-    void *ctx;
+    void (*done)(struct shard *shard); /* NULL: a periodic check */
     char dir[PATH_MAX];
     bool has_aof;
     /* Results. */
@@ -76,7 +75,7 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     watch->next_ns = io_now_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
     watch->pending--;
     if (check->done != NULL)
-        check->done(shard, check->ctx);
+        check->done(shard);
     mem_free(check);
 }
 
@@ -85,13 +84,12 @@ static bool can_check(const struct server *server) {
     return server->background_worker != NULL && !atomic_load(&server->is_stopping);
 }
 
-static void check_start(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx) {
+static void check_start(struct shard *shard, void (*done)(struct shard *shard)) {
     struct server *server = shard->server;
     struct dir_check *check = mem_zalloc(sizeof *check);
     check->bg_io = (struct background_io){.work = check_work, .done = check_done};
     check->server = server;
     check->done = done;
-    check->ctx = ctx;
     check->has_aof = has_aof(server);
     snprintf(check->dir, sizeof check->dir, "%s", server->config->dir);
     server->dir_watch->pending++;
@@ -104,17 +102,18 @@ bool dir_watch_tick(struct shard *shard) {
     bool uses_dir = server->config->appendonly || server->config->save.count > 0 ||
                     shard->engine.is_replica || server->gossip != NULL;
     if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns && can_check(server))
-        check_start(shard, NULL, NULL);
+        check_start(shard, NULL);
     bool has_entered = watch->has_entered;
     watch->has_entered = false;
     return has_entered;
 }
 
-void dir_watch_check(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx) {
-    if (can_check(shard->server) && has_aof(shard->server))
-        check_start(shard, done, ctx);
-    else
-        done(shard, ctx);
+bool dir_watch_can_check_aof(const struct server *server) {
+    return can_check(server) && has_aof(server);
+}
+
+void dir_watch_check_aof(struct shard *shard, void (*done)(struct shard *shard)) {
+    check_start(shard, done);
 }
 
 void dir_watch_end(struct shard *shard) {

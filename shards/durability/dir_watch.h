@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct server;
 struct shard;
 
 /* All zeros is the initial state. */
@@ -23,8 +24,11 @@ struct dir_watch {
  * replaced since the last call. */
 bool dir_watch_tick(struct shard *shard);
 
-/* Checks the AOF now, if there is one, and then calls `done` on shard 0, possibly before returning. */
-void dir_watch_check(struct shard *shard, void (*done)(struct shard *shard, void *ctx), void *ctx);
+/* True if there is a complete AOF on a real disk, and the server is not stopping. */
+bool dir_watch_can_check_aof(const struct server *server);
+
+/* Starts a check at once, and calls `done` on shard 0 after acting on it. Requires dir_watch_can_check_aof. */
+void dir_watch_check_aof(struct shard *shard, void (*done)(struct shard *shard));
 
 /* Waits for the checks in progress. Call when shard 0's thread exits. */
 void dir_watch_end(struct shard *shard);

@@ -330,3 +330,19 @@ def test_random_changes_under_load_lose_no_write(start, tmp_path, seed, long):
     assert len(set(values)) == 1 and int(values[0]) >= len(acknowledged)
     assert server.terminate() == 0
     assert server.start(args={"dir": directories[-1]}).client()("MGET", *keys) == values
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_shutdown_follows_a_change_during_the_repair(start, tmp_path, is_deleted):
+    server, client = start(program=failpoint_program())
+    shutil.rmtree(tmp_path / "data/appendonlydir")
+    assert client("DEBUG", "FAILPOINT", "base_fsync", "hang") == "OK" and client("BGREWRITEAOF") == STARTED
+    wait_until(lambda: dict(client("DEBUG", "FAILPOINT"))[b"base_fsync"] > 0)
+    server.process.send_signal(signal.SIGTERM)
+    wait_until(lambda: "Waiting for the AOF rewrite" in server.log())
+    old = (tmp_path / "data/appendonlydir").rename(tmp_path / "old")
+    if is_deleted:
+        shutil.rmtree(old)
+    client.send("DEBUG", "FAILPOINT", "base_fsync", "off")
+    assert server.wait_for_exit() == 0
+    assert server.start().client()("DBSIZE") == KEYS
