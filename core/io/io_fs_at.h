@@ -14,5 +14,5 @@ struct io_fs *io_fs_at_new(int dir_fd);
 /* Does nothing for NULL. */
 void io_fs_at_free(struct io_fs *fs);
 
-/* False for a simulated disk. */
+/* False for a simulated disk. Code that may get such a file system must not compare with io_fs_real instead. */
 bool io_fs_is_real(const struct io_fs *fs);

@@ -6,6 +6,7 @@
 #include "persist/aof/aof_files.h"
 
 #include "core/base/crc64.h"
+#include "core/io/io_fs_at.h"
 #include "persist/aof/segment.h"
 #include "persist/aof/tail_table.h"
 
@@ -95,7 +96,7 @@ enum err aof_files_lock_existing(const struct manifest_location *location, int *
                                  size_t why_size) {
     enum err e;
     *lock_out = -1;
-    if (location->fs != io_fs_real())
+    if (!io_fs_is_real(location->fs))
         return ERR_OK;
     *lock_out = open(location->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     e = *lock_out >= 0 ? files_lock_name(*lock_out, location->name) : err_from_errno(errno);

@@ -11,6 +11,8 @@
  * table was: a power loss preserves that, and a copy does not (ADR 136). */
 #include "persist/aof/tail_table.h"
 
+#include "core/io/io_fs_at.h"
+
 #include <endian.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -44,7 +46,7 @@ static enum err open_table(const struct manifest_location *location, const struc
 /* The birth time, because inode numbers are reused at once; the inode number where there is none. */
 static uint64_t file_identity(const struct io_fs *fs, int fd) {
     struct statx st;
-    if (fs != io_fs_real() || statx(fd, "", AT_EMPTY_PATH, STATX_BTIME | STATX_INO, &st) != 0)
+    if (!io_fs_is_real(fs) || statx(fd, "", AT_EMPTY_PATH, STATX_BTIME | STATX_INO, &st) != 0)
         return 0;
     bool has_birth = (st.stx_mask & STATX_BTIME) && st.stx_btime.tv_sec > 0;
     return has_birth ? (uint64_t)st.stx_btime.tv_sec << 30 | st.stx_btime.tv_nsec : st.stx_ino;

@@ -106,7 +106,8 @@ static bool env_save(void *ctx) {
     }
     if (!is_saved)
         logger_log(&host->server->logger, LOGLEVEL_WARNING,
-                   "Cannot save %s: %s. This sentinel does not vote until it can.", path, strerror(errno));
+                   "Cannot save %s: %s. This sentinel does not vote until it can.", path,
+                   err_explain_errno(errno));
     health_set(host->server, HEALTH_CONFIG_ERROR, !is_saved);
     buf_deinit(&old);
     return is_saved;

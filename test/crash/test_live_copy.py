@@ -139,6 +139,16 @@ def test_copies_under_transactions_restore(new_server, tmp_path, seed, long, sha
         shutil.rmtree(target)
 
 
+def test_the_tail_table_of_a_rewrite_records_its_identity(new_server):
+    """Without it, a copy is taken for the files of a power loss."""
+    server = new_server(args=AOF)
+    client, directory = server.client(), server.data_dir / "appendonlydir"
+    has_identity = any((directory / "appendonly.aof.1.tails").read_bytes()[24:32])
+    assert "started" in client("BGREWRITEAOF")
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", "0")
+    assert any((directory / "appendonly.aof.2.tails").read_bytes()[24:32]) == has_identity
+
+
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_a_tar_archive_restores(new_server, tmp_path, seed, shard_count):
     server = new_server(shards=shard_count, args=AOF)
