@@ -20,11 +20,6 @@ const char *err_text(enum err e) {
     return err_rows[e].text;
 }
 
-const char *err_remedy(enum err e) {
-    must((unsigned)e < ERR_COUNT);
-    return err_rows[e].remedy;
-}
-
 const char *err_explain(enum err e) {
     must((unsigned)e < ERR_COUNT);
     return err_rows[e].both;

@@ -15,10 +15,7 @@ enum err {
 /* A short text for a log line; never NULL. */
 const char *err_text(enum err e);
 
-/* What an operator can do about a file error, to append to its text; empty if there is no general advice. */
-const char *err_remedy(enum err e);
-
-/* The text followed by the remedy, for the end of a message that has named the path. Never NULL. */
+/* The text and, if there is general advice, what an operator can do; for a message that has named the path. */
 const char *err_explain(enum err e);
 
 /* The same for an errno value; strerror's text if there is no remedy for it. */

@@ -17,8 +17,8 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out);
 /* Checks a Redis AOF, with or without an RDB preamble. With v == NULL only the framing is checked. */
 struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path);
 
-/* Resolves the path of an AOF directory or manifest; returns false if it is neither, or if the directory holds
- * several AOFs, which it prints. `dir` and `name` have MANIFEST_PATH_MAX bytes each and are borrowed by *location_out. */
+/* Resolves the path of an AOF directory or manifest. Returns false if it is neither, or if the directory holds several
+ * AOFs, which it reports. `dir` and `name` have MANIFEST_PATH_MAX bytes each and are borrowed by *location_out. */
 bool tool_check_find_location(const char *path, char *dir, char *name,
                               struct manifest_location *location_out);
 

@@ -23,7 +23,7 @@ static void check_io(struct replica_file *file, const char *what, const char *pa
     if (e == ERR_OK)
         return;
     file->what = what;
-    snprintf(file->why, sizeof file->why, "%.200s: %s%s", path, err_text(e), err_remedy(e));
+    snprintf(file->why, sizeof file->why, "%.200s: %s", path, err_explain(e));
 }
 
 static void check_write(struct replica_file *file, enum err e) {
