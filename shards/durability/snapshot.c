@@ -333,6 +333,8 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .created_s = shard->engine.now_ms / MS_PER_S,
         .used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed),
         .stream_db = s->stream_db,
+        .repl_id = s->repl_id,
+        .repl_offset = -1,
         .is_aof_base = s->target == RDB_TARGET_BASALT,
     };
     if (s->is_final)

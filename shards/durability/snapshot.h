@@ -61,6 +61,7 @@ struct snapshot {
     bool is_uncompressed; /* overrides rdbcompression */
     bool is_final;        /* writes are paused, and the server stops afterwards */
     int stream_db;        /* see struct rdb_file_info */
+    const char *repl_id;  /* likewise; read by snapshot_begin */
     /* Optional; called on each shard at the snapshot point, in arrival order. */
     void (*on_snapshot_point)(struct shard *shard, struct snapshot *snapshot);
     /* Called on shard 0 when all blocks are written or the snapshot has failed (`fault`). The user then calls

@@ -361,6 +361,8 @@ static void begin_sync(struct shard *shard, const struct repl_replica *first) {
     sync->pipe.snapshot.server = server;
     sync->pipe.snapshot.fd = -1;
     sync->pipe.snapshot.stream_db = server->primary->backlog.db;
+    /* A replica keeps the file. When that is loaded, an ID ahead of the keys keeps the expired ones. */
+    sync->pipe.snapshot.repl_id = sync->is_for_tools ? NULL : server->repl_id;
     sync->pipe.snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
     sync->pipe.snapshot.version_max =
         level == REPL_LEVEL_VALKEY_9 ? RDB_VERSION_COMMON : repl_peer_rdb_version(level);

@@ -139,6 +139,17 @@ def test_the_received_snapshot_is_kept_with_its_position(node, peer, shard_count
     assert (replica.pipeline("SELECT 2", "GET a")[1], info(primary, "sync_full")) == (b"1", "1")
 
 
+def test_keys_that_expired_in_the_kept_snapshot_are_deleted_through_the_stream(node):
+    """As in Redis 8.8, a server that continues from the file must not skip them: the other replicas still have them."""
+    primary = node(shards=1)
+    primary.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", "SET a 1 PX 1")
+    replica = follow(node(shards=1), primary)
+    offset = int(info(replica, "master_repl_offset"))
+    promoted = restart(replica)
+    wait_for_info(promoted, "stats", "expired_keys", 1)
+    wait_until(lambda: int(info(promoted, "master_repl_offset")) > offset)
+
+
 @pytest.mark.parametrize("peer", PEERS)
 def test_a_stock_server_continues_from_the_kept_snapshot(node, fake, peer):
     replica, stock = node(), node(peer)
