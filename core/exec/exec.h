@@ -210,13 +210,6 @@ static inline bool engine_has_garbage(const struct engine *e) {
 /* Does about `effort_max` units of lazy free work (see entry_free_effort). Returns true when none is left. */
 bool engine_free_step(struct engine *e, size_t effort_max);
 
-/* Finishes all lazy free work. For replay, which runs outside the event loop, and where a few bytes of input can
- * replace a large value. */
-static inline void engine_free_garbage(struct engine *e) {
-    while (UNLIKELY(engine_has_garbage(e)))
-        engine_free_step(e, 1024);
-}
-
 /* Returns the bytes used by all databases and by large values awaiting lazy free. */
 size_t engine_used_bytes(const struct engine *e);
 

@@ -14,6 +14,7 @@
  * keyspace_edit_end, which keep the accounting right. Thread: the owning shard. */
 #pragma once
 
+#include "core/base/pace.h"
 #include "core/base/rng.h"
 #include "core/value/entry.h"
 
@@ -118,8 +119,8 @@ void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, st
  * `edit` can then be reused for another change to the same entry. */
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now);
 
-/* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. */
-void keyspace_reserve(struct keyspace *ks, size_t count);
+/* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. `pace` may be NULL. */
+void keyspace_reserve(struct keyspace *ks, size_t count, struct pace *pace);
 
 /* ---- all keys ---- */
 

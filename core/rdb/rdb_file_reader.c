@@ -297,13 +297,18 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
 static struct entry *file_try_load(struct rdb_file_reader *f, const struct rdb_rules *rules,
                                    enum rdb_loaded *result_out) {
     struct rdb_load how = {.key = f->key.bytes, .expire_ms = f->expire_ms, .rules = rules};
-    return rdb_load_value(&f->window.reader, f->type, &how, result_out);
+    f->window.reader.pace = f->window.pace;
+    struct entry *e = rdb_load_value(&f->window.reader, f->type, &how, result_out);
+    f->window.reader.pace = NULL;
+    return e;
 }
 
 /* Retries with the whole record buffered. */
 static struct entry *file_load_buffered(struct rdb_file_reader *f, const struct rdb_rules *rules,
                                         enum rdb_loaded *result_out) {
     struct rdb_window *w = &f->window;
+    if (w->pace)
+        w->pace->input_bytes = 0; /* the value is decoded again */
     rdb_skip(w, f->layout);
     if (rdb_reader_has_failed(&w->reader))
         return NULL;

@@ -23,6 +23,7 @@ enum {
 void rdb_reader_init(struct rdb_reader *r, struct bytes from) {
     r->at = (const unsigned char *)from.ptr;
     r->end = from.len ? r->at + from.len : r->at;
+    r->pace = NULL;
     r->has_failed = false;
 }
 
@@ -31,10 +32,11 @@ void rdb_reader_fail(struct rdb_reader *r) {
     r->at = r->end; /* I2 */
 }
 
-/* The next `len` bytes, or NULL after failing the reader (I1). */
+/* The next `len` bytes, or NULL after failing the reader (I1). Whoever copies a long string reports its bytes. */
 static const unsigned char *take(struct rdb_reader *r, size_t len) {
     const unsigned char *at = r->at;
-    if (UNLIKELY(len > rdb_reader_left(r) || r->has_failed)) {
+    if (UNLIKELY(len > rdb_reader_left(r) || r->has_failed ||
+                 !pace_step(r->pace, len, len <= PACE_COPY_BYTES ? len : 0))) {
         rdb_reader_fail(r);
         return NULL;
     }
@@ -120,6 +122,8 @@ static void read_compressed(struct rdb_reader *r, struct rdb_string *text) {
     text->block = packed ? mem_try_alloc((size_t)len) : NULL;
     if (text->block == NULL ||
         !compress_unpack(bytes_of(packed, (size_t)packed_len), text->block, (size_t)len))
+        rdb_reader_fail(r);
+    else if (!pace_step(r->pace, (size_t)len, 0))
         rdb_reader_fail(r);
     else
         text->bytes = bytes_of(text->block, (size_t)len);

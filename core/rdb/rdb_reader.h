@@ -7,11 +7,13 @@
 #pragma once
 
 #include "core/base/num.h"
+#include "core/base/pace.h"
 #include "core/rdb/rdb_format.h"
 
 struct rdb_reader {
     const unsigned char *at;
     const unsigned char *end;
+    struct pace *pace; /* optional; set it after init. Every read is a step, and giving up fails the reader */
     bool has_failed;
 };
 

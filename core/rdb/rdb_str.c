@@ -6,6 +6,8 @@
 #include "core/rdb/rdb_types.h"
 #include "core/value/str.h"
 
+_Static_assert((size_t)PACE_COPY_BYTES >= ENTRY_INLINE_MAX, "a string that is copied in pieces is a blob");
+
 static enum rdb_type str_type_of(const struct entry *e, enum rdb_target target) {
     (void)e;
     (void)target;
@@ -45,12 +47,23 @@ static bool str_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t 
     return piece.len == left;
 }
 
+static struct entry *str_new(struct rdb_reader *r, const struct rdb_load *how,
+                             const struct rdb_string *text) {
+    if (LIKELY(text->bytes.len <= PACE_COPY_BYTES))
+        return entry_new_str(how->key, text->bytes, how->expire_ms);
+    struct blob *blob = blob_try_new(text->bytes.len);
+    if (blob == NULL)
+        return NULL;
+    pace_copy(r->pace, blob->data, text->bytes.ptr, text->bytes.len, text->block == NULL);
+    return entry_new_big(how->key, blob, text->bytes.len, how->expire_ms);
+}
+
 static struct entry *str_load(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
                               enum rdb_loaded *result_out) {
     (void)type;
     struct rdb_string text;
     rdb_reader_string(r, &text);
-    struct entry *e = rdb_reader_has_failed(r) ? NULL : entry_new_str(how->key, text.bytes, how->expire_ms);
+    struct entry *e = rdb_reader_has_failed(r) ? NULL : str_new(r, how, &text);
     if (e == NULL)
         *result_out = rdb_reader_has_failed(r) ? RDB_LOAD_CORRUPT : RDB_LOAD_NO_MEMORY;
     rdb_string_deinit(&text);

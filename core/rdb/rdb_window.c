@@ -36,9 +36,13 @@ void rdb_window_update_checksum(struct rdb_window *w) {
 static bool window_resize(struct rdb_window *w, size_t used) {
     size_t needed = used + READ_BYTES;
     size_t cap = needed <= WINDOW_BYTES ? WINDOW_BYTES : needed <= w->cap ? w->cap : 2 * used;
-    unsigned char *block = cap == w->cap ? w->block : mem_try_realloc(w->block, cap);
+    if (cap == w->cap)
+        return true;
+    unsigned char *block = mem_try_alloc(cap);
     if (block == NULL)
         return false;
+    pace_copy(w->pace, block, w->block, used, false);
+    mem_free(w->block);
     w->block = block;
     w->cap = cap;
     return true;

@@ -17,10 +17,11 @@ struct rdb_source {
 struct rdb_window {
     struct rdb_reader reader; /* from the position to the window's end */
     struct rdb_source source;
-    uint64_t keep;  /* offset of the oldest byte that the owner still needs; at most the position */
-    uint64_t crc;   /* see rdb_window_update_checksum */
-    enum err fault; /* I/O error of the source, or ERR_NOMEM */
-    bool is_last;   /* the window reaches end of file */
+    struct pace *pace; /* optional; for growing the buffer and for decoding values */
+    uint64_t keep;     /* offset of the oldest byte that the owner still needs; at most the position */
+    uint64_t crc;      /* see rdb_window_update_checksum */
+    enum err fault;    /* I/O error of the source, or ERR_NOMEM */
+    bool is_last;      /* the window reaches end of file */
 
     /* Private. */
     unsigned char *block;

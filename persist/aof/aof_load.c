@@ -15,7 +15,7 @@
 #include <stdio.h>
 
 enum {
-    AOF_PROGRESS_BYTES = 8 << 20,
+    AOF_FREE_EFFORT = 1024,
     AOF_REPLY_KEEP_BYTES = 64 * 1024,
     AOF_WINDOW = 16,
     AOF_WINDOW_ARGC_MAX = 8, /* effects with more arguments run alone */
@@ -37,6 +37,9 @@ struct aof_loader {
     unsigned count; /* effects in the window */
     struct aof_effect window[AOF_WINDOW];
     struct bytes args[AOF_WINDOW][AOF_WINDOW_ARGC_MAX];
+    struct engine_stats stats; /* without the replayed commands */
+    void (*on_progress)(void *ctx, uint64_t offset);
+    void *ctx;
     char *why;
     size_t why_size;
 };
@@ -45,6 +48,14 @@ static enum err aof_refuse(struct aof_loader *l, const char *what, uint64_t offs
     snprintf(l->why, l->why_size, "%s at offset %" PRIu64 ". Restore the AOF directory from a backup", what,
              offset);
     return ERR_CORRUPT;
+}
+
+/* Replayed commands do not count in the statistics, but those that the callback serves do. */
+static void aof_report(struct aof_loader *l, const struct aof_effect *effect) {
+    l->engine->stats = l->stats;
+    if (l->on_progress)
+        l->on_progress(l->ctx, effect->source.offset);
+    l->stats = l->engine->stats;
 }
 
 static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
@@ -62,7 +73,8 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
         .is_own_effect = true,
     };
     exec_run(&x);
-    engine_free_garbage(l->engine);
+    while (UNLIKELY(engine_has_garbage(l->engine)) && !engine_free_step(l->engine, AOF_FREE_EFFORT))
+        aof_report(l, effect);
     if (out.errors == 0)
         return ERR_OK;
     aof_command_report_error(&effect->source, buf_bytes(&l->reply), l->why, l->why_size);
@@ -82,14 +94,20 @@ static void aof_prefetch(const struct aof_loader *l) {
     keyspace_prefetch_batch(ks, &plan);
 }
 
-/* Replayed commands do not count in the statistics. */
+/* True if the command's time follows its length, so that the clock need not be read after each. */
+static bool aof_is_quick(const struct command *command) {
+    return (command->flags & CMD_FAST) || command->id == COMMAND_SET;
+}
+
 static enum err aof_run_window(struct aof_loader *l) {
     enum err e = ERR_OK;
-    struct engine_stats stats = l->engine->stats;
+    l->stats = l->engine->stats;
     aof_prefetch(l);
-    for (unsigned i = 0; i < l->count && e == ERR_OK; i++)
+    for (unsigned i = 0; i < l->count && e == ERR_OK; i++) {
         e = aof_run(l, &l->window[i]);
-    l->engine->stats = stats;
+        if (e != ERR_OK || i + 1 == l->count || !aof_is_quick(l->window[i].command))
+            aof_report(l, &l->window[i]);
+    }
     l->count = 0;
     return e;
 }
@@ -143,9 +161,7 @@ static enum err aof_load_payload(struct aof_loader *l, struct bytes payload, uin
 }
 
 static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, uint64_t end,
-                                void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
                                 struct aof_load_stats *stats) {
-    uint64_t reported = r->next;
     while (r->next < end) {
         enum err fault;
         enum segment_read found = segment_reader_next(r, false, &fault);
@@ -157,10 +173,6 @@ static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, 
         if (fault != ERR_OK)
             return fault;
         stats->frames++;
-        if (on_progress && r->next - reported >= AOF_PROGRESS_BYTES) {
-            reported = r->next;
-            on_progress(ctx, reported);
-        }
     }
     return ERR_OK;
 }
@@ -168,7 +180,8 @@ static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, 
 enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
                   void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
                   struct aof_load_stats *stats_out, char *why, size_t why_size) {
-    struct aof_loader l = {.engine = engine, .why = why, .why_size = why_size};
+    struct aof_loader l = {
+        .engine = engine, .on_progress = on_progress, .ctx = ctx, .why = why, .why_size = why_size};
     bool effects_on = engine->effects_on;
     bool is_replaying = engine->is_replaying;
     *stats_out = (struct aof_load_stats){0};
@@ -177,7 +190,7 @@ enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
     engine->effects_on = false;
     engine->is_replaying = true;
     segment_reader_seek(r, r->first);
-    enum err e = aof_load_frames(&l, r, end, on_progress, ctx, stats_out);
+    enum err e = aof_load_frames(&l, r, end, stats_out);
     stats_out->bytes = r->next - r->first;
     engine->effects_on = effects_on;
     engine->is_replaying = is_replaying;

@@ -13,7 +13,8 @@ struct aof_load_stats {
     uint64_t bytes;
 };
 
-/* Replays all frames before offset `end`, a frame boundary. Calls `on_progress` (may be NULL) every few megabytes.
+/* Replays all frames before offset `end`, a frame boundary. Calls `on_progress` (may be NULL) after every few
+ * effects and after each slow one; it may run the event loop.
  * Returns ERR_CORRUPT if an effect cannot be replayed, or a read error. After a failure `why` is set and the engine
  * must be discarded. */
 enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,

@@ -36,7 +36,7 @@ static bool refill(struct redis_aof *aof) {
         aof->window = mem_realloc(aof->window, aof->window_cap);
     }
     if (aof->on_chunk)
-        aof->fault = aof->on_chunk(aof->ctx, aof->window_at + left);
+        aof->fault = aof->on_chunk(aof->ctx, aof->valid);
     if (aof->fault == ERR_OK)
         aof->fault = io_fs_read(aof->fs, aof->fd, aof->window + left, aof->window_cap - left,
                                 aof->window_at + left, &got);

@@ -27,7 +27,7 @@ struct redis_aof {
     uint64_t valid;             /* end offset of the last complete command or transaction */
     enum err fault;
 
-    /* Optional; called with the offset before each read. An error stops reading and is stored in `fault`. */
+    /* Optional; called with `valid` before each read. An error stops reading and is stored in `fault`. */
     enum err (*on_chunk)(void *ctx, uint64_t offset);
     void *ctx;
 

@@ -4,7 +4,7 @@
  * succeeded; an error reply therefore means that a write would be lost, and stops the load. */
 #include "persist/aof/redis_replay.h"
 
-enum { REPLY_KEEP_BYTES = 64 * 1024 };
+enum { REPLY_KEEP_BYTES = 64 * 1024, FREE_EFFORT = 1024 };
 
 struct replay {
     struct engine *engine;
@@ -28,10 +28,17 @@ static bool replay_command(struct replay *r, const struct aof_command *c) {
     struct exec x = {
         .engine = r->engine, .command = command, .argc = c->argc, .argv = c->argv, .out = &out, .db = r->db};
     exec_run(&x);
-    engine_free_garbage(r->engine);
     if (out.errors != 0)
         aof_command_report_error(c, buf_bytes(&r->reply), r->why, r->why_size);
     return out.errors == 0;
+}
+
+/* Frees what the last command has deleted, and gives the caller its turns. False: see aof->fault. */
+static bool replay_pause(struct redis_aof *aof, struct engine *engine) {
+    do
+        aof->fault = aof->on_chunk ? aof->on_chunk(aof->ctx, aof->valid) : ERR_OK;
+    while (aof->fault == ERR_OK && engine_has_garbage(engine) && !engine_free_step(engine, FREE_EFFORT));
+    return aof->fault == ERR_OK;
 }
 
 enum redis_aof_result redis_replay(struct redis_aof *aof, struct engine *engine, uint64_t *commands_out,
@@ -50,6 +57,10 @@ enum redis_aof_result redis_replay(struct redis_aof *aof, struct engine *engine,
             break;
         }
         ++*commands_out;
+        if (!replay_pause(aof, engine)) {
+            found = REDIS_AOF_FAULT;
+            break;
+        }
     }
     engine->effects_on = effects_on;
     engine->is_replaying = is_replaying;

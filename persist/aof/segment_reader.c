@@ -11,10 +11,28 @@
 #include <fcntl.h>
 
 enum {
-    SEGMENT_READER_BYTES = 1 << 20,
+    SEGMENT_READER_BYTES = 256 << 10,
+    SEGMENT_CHUNK_FRAMES = 128,
     /* Payloads can imitate frames, so a search hashes at most this multiple of the remaining bytes. */
     SEGMENT_SEARCH_FACTOR = 16,
 };
+
+/* Reads up to `want` bytes into the window, a chunk at a time. */
+static enum err reader_fill(struct segment_reader *r, uint64_t offset, size_t want, size_t *got_out) {
+    enum err e = ERR_OK;
+    *got_out = 0;
+    for (size_t got = SEGMENT_READER_BYTES; e == ERR_OK && got == SEGMENT_READER_BYTES && *got_out < want;) {
+        size_t left = want - *got_out;
+        got = 0;
+        e = r->on_chunk ? r->on_chunk(r->ctx) : ERR_OK;
+        if (e == ERR_OK)
+            e = io_fs_read(r->fs, r->fd, r->window + *got_out,
+                           left < SEGMENT_READER_BYTES ? left : SEGMENT_READER_BYTES, offset + *got_out,
+                           &got);
+        *got_out += got;
+    }
+    return e;
+}
 
 /* Loads [offset, offset + len), clamped to the limit, and sets *view_out to it. */
 static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t len, struct bytes *view_out) {
@@ -32,9 +50,7 @@ static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t le
         }
         size_t got;
         r->window_len = 0;
-        enum err e = r->on_chunk ? r->on_chunk(r->ctx) : ERR_OK;
-        if (e == ERR_OK)
-            e = io_fs_read(r->fs, r->fd, r->window, want, offset, &got);
+        enum err e = reader_fill(r, offset, want, &got);
         if (e != ERR_OK)
             return e;
         r->window_at = offset; /* I1 */
@@ -85,7 +101,10 @@ enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked,
     struct bytes view;
     struct segment_frame frame;
     size_t line_bytes;
-    *fault_out = reader_view(r, r->next, SEGMENT_LINE_MAX, &view);
+    if (r->on_chunk && ++r->frames_read % SEGMENT_CHUNK_FRAMES == 0)
+        *fault_out = r->on_chunk(r->ctx);
+    if (*fault_out == ERR_OK)
+        *fault_out = reader_view(r, r->next, SEGMENT_LINE_MAX, &view);
     if (*fault_out != ERR_OK)
         return SEGMENT_READ_FAULT;
     if (segment_parse_frame(view, &frame, &line_bytes) != SEGMENT_LINE)

@@ -22,11 +22,12 @@ struct segment_reader {
     uint64_t at; /* its offset */
     struct bytes payload;
 
-    /* Optional; set it after opening. Called before each read; an error is treated as a read error. */
+    /* Optional; set it after opening. Called before each read and every few frames; an error counts as a read error. */
     enum err (*on_chunk)(void *ctx);
     void *ctx;
 
-    /* Private: a window of the file. */
+    /* Private. */
+    unsigned frames_read;
     char *window;
     size_t window_cap;
     size_t window_len;

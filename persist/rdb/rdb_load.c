@@ -22,6 +22,7 @@ enum {
     RECORD_BYTES_MIN = 3, /* type, key, value */
     BATCH_BYTES = 128 << 10,
     QUEUED_BYTES_MAX = 16 << 20,
+    READ_SHARE = 32, /* reading a byte is one part in this many of its progress; decoding it is the rest */
 };
 
 /* In a batch it is stored unaligned, and followed by the key and the encoded value. */
@@ -63,6 +64,9 @@ struct worker {
     const struct rdb_load_options *options;
     unsigned thread;
     struct rdb_rules rules;
+    struct pace pace;        /* input_bytes: of the current record */
+    uint64_t decoded_bytes;  /* of the records that this thread has finished */
+    uint64_t reported_bytes; /* passed to on_progress */
     uint64_t keys, expired, empty;
     unsigned count;
     struct pending_entry {
@@ -72,8 +76,10 @@ struct worker {
     } group[GROUP_ENTRIES];
 
     /* The reader only. */
-    uint64_t presize_budget; /* keys */
-    bool has_repl_id;        /* expired keys are loaded, so that replicas get their deletion */
+    uint64_t read_bytes;
+    uint64_t forwarded_bytes; /* of the values that other threads decode */
+    uint64_t presize_budget;  /* keys */
+    bool has_repl_id;         /* expired keys are loaded, so that replicas get their deletion */
     uint64_t kept_expired;
 };
 
@@ -138,9 +144,29 @@ static bool fail(struct worker *w, enum err error, const char *why) {
     return false;
 }
 
+/* A value that crosses the window's end is decoded twice, so the estimate can fall; the reported sum does not. */
+static void report_progress(struct worker *w) {
+    uint64_t bytes =
+        (w->read_bytes + (w->decoded_bytes + w->pace.input_bytes) * (READ_SHARE - 1)) / READ_SHARE;
+    if (bytes <= w->reported_bytes || w->options->on_progress == NULL)
+        return;
+    w->options->on_progress(w->options->ctx, bytes - w->reported_bytes);
+    w->reported_bytes = bytes;
+}
+
+static void finish_record(struct worker *w, uint64_t decoded_bytes) {
+    w->decoded_bytes = decoded_bytes;
+    w->pace.input_bytes = 0;
+}
+
 static bool poll_host(struct worker *w, bool may_sleep) {
+    report_progress(w);
     return w->options->poll == NULL || w->options->poll(w->options->ctx, w->thread, may_sleep) ||
            fail(w, ERR_CANCELED, err_text(ERR_CANCELED));
+}
+
+static bool on_turn(struct pace *pace) {
+    return poll_host(CONTAINER_OF(pace, struct worker, pace), false);
 }
 
 /* I2. Releases the mutex meanwhile, and may return early. */
@@ -206,7 +232,8 @@ static bool insert(struct worker *w, const struct record *record, struct entry *
     struct keyspace *ks = engine_find_db(engine, record->db);
     if (UNLIKELY(ks == NULL)) {
         ks = engine_get_db(engine, record->db);
-        keyspace_reserve(ks, (size_t)(w->loader->db_keys[record->db] - 1) / w->options->engine_count);
+        keyspace_reserve(ks, (size_t)(w->loader->db_keys[record->db] - 1) / w->options->engine_count,
+                         &w->pace);
     }
     uint64_t hash = keyspace_hash(ks, entry_key(e));
     keyspace_prefetch(ks, hash);
@@ -230,7 +257,9 @@ static bool load_record(struct worker *w, const struct record *record, const cha
     struct rdb_reader r;
     enum rdb_loaded result;
     rdb_reader_init(&r, bytes_of(data + record->key_bytes, record->value_bytes));
+    r.pace = &w->pace;
     struct entry *e = rdb_load_value(&r, record->type, &how, &result);
+    finish_record(w, w->decoded_bytes + record->value_bytes);
     if (e != NULL)
         return insert(w, record, e);
     return result == RDB_LOAD_EMPTY ? skip_empty(w, how.key) : fail_value(w, record, how.key, result);
@@ -304,7 +333,8 @@ static bool forward(struct worker *w, struct rdb_file_reader *f, struct record *
         *batch = (struct batch){.cap = cap};
     }
     char *to = mempcpy(batch->data + batch->len, record, sizeof *record);
-    memcpy(mempcpy(to, f->key.bytes.ptr, record->key_bytes), value.ptr, value.len);
+    pace_copy(&w->pace, mempcpy(to, f->key.bytes.ptr, record->key_bytes), value.ptr, value.len, false);
+    w->forwarded_bytes += value.len;
     batch->len += bytes;
     return batch->len < BATCH_BYTES || send_batch(w, thread);
 }
@@ -353,6 +383,7 @@ static bool read_item(struct worker *w, struct rdb_file_reader *f, enum rdb_item
 static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     struct worker *w = ctx;
     const struct rdb_source *source = &w->options->source;
+    w->read_bytes = offset;
     return poll_host(w, false) ? source->read(source->ctx, to, len, offset, read_out) : ERR_CANCELED;
 }
 
@@ -364,9 +395,12 @@ static void read_input(struct worker *w) {
     w->presize_budget = w->options->trusted_bytes / RECORD_BYTES_MIN;
     rdb_file_open(&f, (struct rdb_source){read_source, w});
     f.is_strict = w->options->engines[0]->config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
-    do
+    f.window.pace = &w->pace;
+    do {
+        finish_record(w, rdb_window_tell(&f.window) - w->forwarded_bytes);
         item = rdb_file_next(&f);
-    while (read_item(w, &f, item) && item != RDB_ITEM_END);
+    } while (read_item(w, &f, item) && item != RDB_ITEM_END && pace_step(&w->pace, 0, 0));
+    w->read_bytes = rdb_window_tell(&f.window);
     for (unsigned i = 1; i < w->options->thread_count; i++)
         (void)send_batch(w, i);
     pthread_mutex_lock(&l->mutex);
@@ -386,12 +420,14 @@ void rdb_load_run(struct rdb_loader *l, unsigned thread) {
     struct worker w = {.loader = l,
                        .options = &l->options,
                        .thread = thread,
+                       .pace = {.on_turn = on_turn},
                        .rules = cmd_dump_rules(l->options.engines[thread])};
     if (thread == 0)
         read_input(&w);
     else
         load_batches(&w);
     (void)insert_group(&w);
+    report_progress(&w);
     pthread_mutex_lock(&l->mutex);
     l->result.keys += w.keys - w.kept_expired;
     l->result.expired += w.expired;

@@ -18,10 +18,13 @@ struct rdb_load_options {
     bool keeps_expired;     /* later commands assume that these keys exist */
 
     void *ctx;
-    /* Lets a thread do other work between batches. With `may_sleep` it may block until `wake`, which any thread calls.
-     * Returns false to cancel the load. Both NULL: threads block on a condition variable. */
+    /* Lets a thread do other work; called every few dozen microseconds, also inside a value. With `may_sleep` it may
+     * block until `wake`, which any thread calls. Returns false to cancel the load. Both NULL: threads block on a
+     * condition variable. */
     bool (*poll)(void *ctx, unsigned thread, bool may_sleep);
     void (*wake)(void *ctx, unsigned thread);
+    /* Optional; called by any thread. The calls add up to the input's size, in step with reading and decoding it. */
+    void (*on_progress)(void *ctx, uint64_t bytes);
     /* Called by the reader for each item that is not a key. To reject the file, fill f->why and return false. */
     bool (*on_item)(void *ctx, enum rdb_item item, struct rdb_file_reader *f);
     /* Optional; called by any thread for a key that is skipped because its value is empty. */

@@ -95,7 +95,7 @@ static void presize(struct shard *shard, const void *input, ATTR_UNUSED void *re
     keys = keys < PRESIZE_KEYS_MAX ? keys : PRESIZE_KEYS_MAX;
     if (keys != 0 &&
         (limit_bytes == 0 || keys * PRESIZE_KEY_BYTES <= limit_bytes / shard->server->shard_count))
-        keyspace_reserve(engine_get_db(&shard->engine, 0), keys);
+        keyspace_reserve(engine_get_db(&shard->engine, 0), keys, NULL);
 }
 
 static void on_presized(struct shard *shard, struct scatter_gather *gather,

@@ -10,8 +10,36 @@
 
 #include "shards/runtime/server.h"
 
-bool loading_process_events(struct shard *shard) {
-    shard_run_loop_once(shard, false);
+#include <unistd.h>
+
+/* A slice lasts as long as the iteration before it, within these bounds, so that clients cannot starve the load. */
+enum { SLICE_MIN_NS = 250000, SLICE_MAX_NS = 2000000 };
+
+void loading_add_progress(struct loading *loading, uint64_t bytes) {
+    atomic_fetch_add_explicit(&loading->loaded_bytes, bytes, memory_order_relaxed);
+}
+
+bool loading_is_due(const struct shard *shard) {
+    return io_fresh_ns(shard->io) >= shard->server->loading->slices[shard->index].end_ns;
+}
+
+/* INFO needs a turn of every shard, and shards that share a CPU would each keep it for milliseconds. A sleep passes it
+ * on; unlike sched_yield, it forfeits no time to other processes. */
+static void pass_cpu_on(const struct server *server) {
+    if (server->shard_count > server->cpus.usable)
+        usleep(1);
+}
+
+bool loading_process_events(struct shard *shard, bool may_sleep) {
+    if (may_sleep || loading_is_due(shard)) {
+        if (!may_sleep)
+            pass_cpu_on(shard->server);
+        int64_t begun_ns = io_fresh_ns(shard->io);
+        shard_run_loop_once(shard, may_sleep);
+        int64_t now_ns = io_fresh_ns(shard->io), ns = may_sleep ? 0 : now_ns - begun_ns;
+        ns = ns < SLICE_MIN_NS ? SLICE_MIN_NS : ns > SLICE_MAX_NS ? SLICE_MAX_NS : ns;
+        shard->server->loading->slices[shard->index].end_ns = now_ns + ns;
+    }
     return !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 

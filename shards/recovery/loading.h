@@ -1,8 +1,8 @@
 /* loading.h: serves clients while the data set is loading.
  *
  * The listeners open before recovery, so a client gets -LOADING instead of a refused connection, and commands with
- * the LOADING flag, such as INFO, work. Loading threads run an event loop iteration between chunks and while they
- * wait for each other. These iterations touch no keys, because admission rejects such commands. */
+ * the LOADING flag, such as INFO, work. Loading threads run an event loop iteration after each slice of time and while
+ * they wait for each other (ADR 137). These iterations touch no keys, because admission rejects such commands. */
 #pragma once
 
 #include "shards/runtime/server.h"
@@ -25,10 +25,20 @@ struct loading {
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;
+    struct {
+        _Alignas(CACHE_LINE_BYTES) int64_t end_ns; /* only that shard's thread uses it */
+    } slices[SHARDS_MAX];
 };
 
-/* Runs one non-blocking event loop iteration. Returns false if the server is stopping and the load must abort. */
-bool loading_process_events(struct shard *shard);
+/* Adds to loaded_bytes. Any thread. */
+void loading_add_progress(struct loading *loading, uint64_t bytes);
+
+/* True if the shard's slice has ended. Costs one reading of the clock. */
+bool loading_is_due(const struct shard *shard);
+
+/* Runs one event loop iteration if the slice has ended, or one that may block if `may_sleep`, and begins a new slice.
+ * Returns false if the server is stopping and the load must abort. */
+bool loading_process_events(struct shard *shard, bool may_sleep);
 
 /* Serves clients until all shard threads have called it. Writes before the barrier are visible to all after it. */
 void loading_barrier(struct shard *shard);

@@ -102,7 +102,7 @@ static bool recovery_must_end(const struct recovery *r) {
 
 enum err recovery__yield(struct recovery *r, unsigned k) {
     unsigned thread = r->step == STEP_CUT ? 0 : k % r->threads;
-    return !r->is_serving || loading_process_events(r->server->shards[thread]) ? ERR_OK : ERR_CANCELED;
+    return !r->is_serving || loading_process_events(r->server->shards[thread], false) ? ERR_OK : ERR_CANCELED;
 }
 
 bool recovery__fail(struct recovery *r, const char *file, const char *why) {
@@ -267,36 +267,40 @@ static void recovery_drop_previous(struct recovery *r) {
 
 /* ---- replay ---- */
 
-struct recovery_progress {
-    struct recovery *recovery;
-    unsigned segment;
-};
+void recovery__report(struct recovery_segment *s, uint64_t scanned, uint64_t replayed) {
+    uint64_t bytes = (scanned + replayed * (RECOVERY_SCAN_SHARE - 1)) / RECOVERY_SCAN_SHARE;
+    if (bytes <= s->reported_bytes)
+        return;
+    loading_add_progress(s->recovery->server->loading, bytes - s->reported_bytes);
+    s->reported_bytes = bytes;
+}
 
+/* A request to stop takes effect at the reader's next chunk. */
 static void recovery_on_progress(void *ctx, uint64_t offset) {
-    struct recovery_progress *p = ctx;
-    struct recovery_segment *s = &p->recovery->segments[p->segment];
-    struct server *server = p->recovery->server;
-    atomic_fetch_add_explicit(&server->loading->loaded_bytes, offset - s->reported_bytes,
-                              memory_order_relaxed);
-    s->reported_bytes = offset;
-    int64_t now_ns = io_fresh_ns(server->shards[p->segment % p->recovery->threads]->io);
+    struct recovery_segment *s = ctx;
+    struct server *server = s->recovery->server;
+    const struct shard *shard = server->shards[s->index % s->recovery->threads];
+    if (!loading_is_due(shard))
+        return;
+    recovery__report(s, s->scan.end, offset);
+    (void)!recovery__yield(s->recovery, s->index);
+    int64_t now_ns = io_fresh_ns(shard->io);
     if (now_ns < s->next_report_ns)
         return;
     if (s->next_report_ns != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
-                   "Loading segment %u of %u: %" PRIu64 " of %" PRIu64 " MB", p->segment,
-                   p->recovery->generation->shard_count, offset >> 20, s->tail.end >> 20);
+                   "Loading segment %u of %u: %" PRIu64 " of %" PRIu64 " MB", s->index,
+                   s->recovery->generation->shard_count, offset >> 20, s->tail.end >> 20);
     s->next_report_ns = now_ns + RECOVERY_REPORT_NS;
 }
 
 static void recovery_replay(struct recovery *r, unsigned k) {
     struct recovery_segment *s = &r->segments[k];
-    struct recovery_progress progress = {r, k};
     char why[RECOVERY_WHY_MAX] = "";
     char path[MANIFEST_PATH_MAX];
-    enum err e = aof_load(&s->reader, s->tail.end, r->engines[k], recovery_on_progress, &progress, &s->loaded,
-                          why, sizeof why);
-    recovery_on_progress(&progress, s->reader.next);
+    enum err e = aof_load(&s->reader, s->tail.end, r->engines[k], recovery_on_progress, s, &s->loaded, why,
+                          sizeof why);
+    recovery__report(s, s->reader.size, s->reader.size);
     if (e == ERR_OK)
         return;
     recovery__path(r, k, path);
@@ -470,8 +474,20 @@ static void (*const SEGMENT_STEPS[STEP_DONE])(struct recovery *r, unsigned k) = 
     [STEP_TRUNCATE] = recovery__truncate,
 };
 
+struct recovery_pace {
+    struct pace pace;
+    struct recovery *recovery;
+    unsigned thread;
+};
+
+static bool recovery_on_turn(struct pace *pace) {
+    const struct recovery_pace *p = CONTAINER_OF(pace, struct recovery_pace, pace);
+    return recovery__yield(p->recovery, p->thread) == ERR_OK;
+}
+
 static void recovery_run_step(struct recovery *r, struct shard *shard) {
     unsigned thread = shard->index;
+    struct recovery_pace p = {{.on_turn = recovery_on_turn}, r, thread};
     if (thread == 0)
         recovery_step_global(r);
     for (unsigned k = thread; SEGMENT_STEPS[r->step] && k < r->generation->shard_count; k += r->threads)
@@ -481,9 +497,9 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     if (r->step == STEP_REDIS_WRITE)
         recovery__redis_write(r, thread);
     if (r->step == STEP_RESHARD_TAKE && r->reshard)
-        reshard_take(r->reshard, thread);
+        reshard_take(r->reshard, thread, &p.pace);
     if (r->step == STEP_RESHARD_PUT && r->reshard)
-        reshard_put(r->reshard, thread);
+        reshard_put(r->reshard, thread, &p.pace);
     if (r->step == STEP_OPEN)
         recovery_open_aof(r, shard);
     if (r->step == STEP_ABORT)

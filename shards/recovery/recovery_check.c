@@ -55,7 +55,9 @@ void recovery__sum_sizes(struct recovery *r) {
 }
 
 static enum err recovery_on_chunk(void *ctx) {
-    const struct recovery_segment *s = ctx;
+    struct recovery_segment *s = ctx;
+    if (s->recovery->step == STEP_SCAN)
+        recovery__report(s, s->reader.next, 0);
     return recovery__yield(s->recovery, s->index);
 }
 

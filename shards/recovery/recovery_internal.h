@@ -14,7 +14,11 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-enum { RECOVERY_WHY_MAX = 1024 };
+enum {
+    RECOVERY_WHY_MAX = 1024,
+    /* Verifying a segment is one part in this many of its progress; replaying it is the rest. */
+    RECOVERY_SCAN_SHARE = 32,
+};
 
 /* One segment of the current generation. */
 struct recovery_segment {
@@ -101,7 +105,10 @@ struct recovery {
 /* Marks recovery as failed and logs the reason. Returns false, without logging, if the server is stopping anyway. */
 bool recovery__fail(struct recovery *r, const char *file, const char *why);
 
-/* Serves clients between chunks of segment k. Returns ERR_CANCELED if the server is stopping. */
+/* Raises the segment's share of loading.loaded_bytes to what these offsets of its scan and its replay amount to. */
+void recovery__report(struct recovery_segment *s, uint64_t scanned, uint64_t replayed);
+
+/* Serves clients if the thread of segment k has used up its slice. Returns ERR_CANCELED if the server is stopping. */
 enum err recovery__yield(struct recovery *r, unsigned k);
 
 /* Writes the path of segment k of the current generation (MANIFEST_PATH_MAX bytes). */

@@ -140,14 +140,17 @@ static void rdb_on_empty(void *ctx, struct bytes key) {
 
 static enum err rdb_read(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     const struct recovery *r = ctx;
-    atomic_store_explicit(&r->server->loading->loaded_bytes, offset, memory_order_relaxed);
     return io_fs_read(r->location.fs, r->rdb->fd, to, len, offset, read_out);
 }
 
 static bool rdb_poll(void *ctx, unsigned thread, bool may_sleep) {
     const struct recovery *r = ctx;
-    shard_run_loop_once(r->server->shards[thread], may_sleep);
-    return !atomic_load(&r->server->is_stopping);
+    return loading_process_events(r->server->shards[thread], may_sleep);
+}
+
+static void rdb_on_progress(void *ctx, uint64_t bytes) {
+    const struct recovery *r = ctx;
+    loading_add_progress(r->server->loading, bytes);
 }
 
 static void rdb_wake(void *ctx, unsigned thread) {
@@ -166,6 +169,7 @@ void recovery__rdb_begin(struct recovery *r) {
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,
         .wake = r->is_serving ? rdb_wake : NULL,
+        .on_progress = rdb_on_progress,
         .on_item = rdb_on_item,
         .on_empty = rdb_on_empty,
     });

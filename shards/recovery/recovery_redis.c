@@ -24,6 +24,7 @@
 #include <stdio.h>
 
 struct recovery_redis {
+    uint64_t reported_offset; /* in the file that is being replayed */
     struct redis_files files;
     uint64_t number; /* I2 */
     char base[MANIFEST_PATH_MAX];
@@ -116,9 +117,17 @@ void recovery__redis_close(struct recovery *r) {
 
 /* ---- replay ---- */
 
+static void redis_report(struct recovery *r, uint64_t offset) {
+    loading_add_progress(r->server->loading, offset - r->redis->reported_offset);
+    r->redis->reported_offset = offset;
+}
+
 static enum err redis_on_chunk(void *ctx, uint64_t offset) {
     struct recovery *r = ctx;
-    (void)offset;
+    if (!loading_is_due(r->server->shards[0]))
+        return ERR_OK;
+    if (offset > r->redis->reported_offset)
+        redis_report(r, offset);
     return recovery__yield(r, 0);
 }
 
@@ -171,11 +180,13 @@ static bool redis_replay_file(struct recovery *r, size_t i) {
     redis_aof_open(&aof, r->location.fs, fd, i == 0 ? r->rdb_end : 0);
     aof.on_chunk = redis_on_chunk;
     aof.ctx = r;
+    r->redis->reported_offset = aof.valid;
     enum redis_aof_result found = redis_replay(&aof, r->engines[0], &commands, why, sizeof why);
     bool ok = redis_check_result(r, files->paths[i], i + 1 == files->count, found, &aof, why, sizeof why);
     r->effects += commands;
     r->bytes += aof.valid;
-    atomic_fetch_add(&r->server->loading->loaded_bytes, aof.valid);
+    if (aof.valid > r->redis->reported_offset)
+        redis_report(r, aof.valid);
     redis_aof_close(&aof);
     io_fs_close(r->location.fs, fd);
     return ok;

@@ -142,8 +142,12 @@ static bool poll_shard(void *ctx, unsigned index, bool may_sleep) {
     struct replica_load *load = ctx;
     if (atomic_load(&load->server->is_stopping) || atomic_load(&load->is_canceled))
         return false;
-    shard_run_loop_once(load->server->shards[index], may_sleep);
-    return true;
+    return loading_process_events(load->server->shards[index], may_sleep);
+}
+
+static void add_progress(void *ctx, uint64_t bytes) {
+    const struct replica_load *load = ctx;
+    loading_add_progress(load->server->loading, bytes);
 }
 
 static void wake_shard(void *ctx, unsigned index) {
@@ -163,7 +167,6 @@ static void swap_buffers(struct replica_load *load) {
 /* Called on shard 0 only. */
 static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     struct replica_load *load = ctx;
-    atomic_store(&load->server->loading->loaded_bytes, offset);
     if (!load->is_diskless)
         return io_fs_read(io_fs_real(), load->file.fd, to, len, offset, read_out);
     for (*read_out = 0; *read_out < len;) {
@@ -405,6 +408,7 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
         .trusted_bytes = load->is_diskless ? TRUSTED_STREAM_BYTES : load->file.bytes,
         .keeps_expired = true,
         .ctx = load,
+        .on_progress = add_progress,
         .poll = poll_shard,
         .wake = wake_shard,
         .on_item = on_loaded_item,

@@ -5,6 +5,7 @@ import time
 import pytest
 
 from support.resp import info_dict
+from support.wait import wait_for_info
 
 pytestmark = pytest.mark.slow
 
@@ -124,3 +125,36 @@ def test_a_port_conflict_is_detected_before_loading(new_server):
     assert other.wait_for_exit() == 1
     assert "Failed listening on port" in other.log()
     assert not (other.data_dir / "appendonlydir").exists()
+
+
+def watch_progress(client):
+    """Returns the values of loading_loaded_perc that INFO shows until the load ends."""
+    seen = []
+    while (info := info_dict(client("INFO", "persistence")))["loading"] == "1":
+        seen.append(float(info["loading_loaded_perc"]))
+    return seen
+
+
+@pytest.mark.parametrize("shard_count, source", [(1, "aof"), (4, "aof"), (16, "aof"), (4, "rdb"), (4, "primary")])
+def test_progress_is_steady(new_server, shard_count, source):
+    """As in Redis 8.8, INFO is answered throughout a load, and the percentage rises. In the AOF, a few kilobytes of slow commands
+    take all the time. rdb_load_test.c checks the steps inside a value, and bench/loading/progress.py measures the waits."""
+    server = new_server(shards=shard_count, args={"appendonly": "yes" if source == "aof" else "no"})
+    client = server.client(timeout=60)
+    if source == "aof":
+        assert client("SETBIT", "{k}from", 32 << 20, 1) == 0
+        client.pipeline(*[("BITOP", "NOT", "{k}to", "{k}from"), ("APPEND", "{k}to", "x")] * 150)
+    else:
+        client.pipeline(*(("SET", f"key{i}", "x" * 1000) for i in range(4000)))
+    if source == "primary":
+        client = new_server(shards=shard_count, args={"key-load-delay": 500}).client()
+        assert client("REPLICAOF", "127.0.0.1", server.port) == "OK"
+        wait_for_info(client, "persistence", "loading", 1)
+    else:
+        assert source == "aof" or client("SAVE") == "OK"
+        assert server.terminate() == 0
+        client = start_without_waiting(server, args={"key-load-delay": 500})
+    seen = watch_progress(client)
+    assert seen == sorted(seen) and seen[-1] <= 100
+    assert len({value for value in seen if 5 < value < 95}) >= 5, seen
+    assert client("DBSIZE") == (2 if source == "aof" else 4000)

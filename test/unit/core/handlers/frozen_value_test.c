@@ -68,7 +68,8 @@ static void command(struct run *r, const char *pattern) {
     BUF_PUT_LIT(&line, "\r\n");
     harness_feed(&r->h.engine, &r->h.db, 2, buf_bytes(&line), &r->h.reply, NULL);
     r->h.reply.len = 0;
-    engine_free_garbage(&r->h.engine);
+    while (!engine_free_step(&r->h.engine, 1024))
+        continue;
     buf_deinit(&line);
 }
 

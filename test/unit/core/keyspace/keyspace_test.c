@@ -426,7 +426,7 @@ Test(keyspace, presized_keyspace_behaves_normally) {
     for (size_t i = 0; i < COUNT_OF(expected); i++)
         for (size_t real = expected[i] / 4; real <= expected[i] * 4; real += 1 + expected[i]) {
             struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 3});
-            keyspace_reserve(ks, expected[i]);
+            keyspace_reserve(ks, expected[i], NULL);
             keyspace_check(ks);
             for (size_t id = 0; id < real; id++) {
                 char text[KEY_TEXT_MAX];
