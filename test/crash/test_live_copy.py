@@ -125,7 +125,7 @@ def test_copies_under_transactions_restore(new_server, tmp_path, seed, long, sha
     client, rng, copies = server.client(), random.Random(seed), []
     with writing(server, seed) as writers, concurrent.futures.ThreadPoolExecutor(20) as pool:
         for number in range(1 if long < 2 else 2):
-            if number > 0 or policy == "no":
+            if number > 0 or shard_count == 4:
                 assert "started" in client("BGREWRITEAOF")
                 wait_for_info(client, "persistence", "aof_rewrite_in_progress", "0")
             targets = [tmp_path / f"copy{number}-{i}" for i in range(max(2, round(2 * long)))]
