@@ -1,5 +1,5 @@
 """A full, read-only, hung or deleted disk, or a stuck script, on a primary, a replica or two voters, under Sentinel and in a
-cluster (support/fault_matrix.py; needs root).
+cluster (support/fault_matrix.py; some cells need root).
 
 As with Redis 8.8, a primary that cannot serve is replaced, a replica that has stopped is passed over, and voters with full or
 deleted disks still elect. docs/guides/HIGH_AVAILABILITY.md lists the differences. The cells mostly wait, so several run at once.

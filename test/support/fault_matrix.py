@@ -1,7 +1,7 @@
 """One fault in one deployment, with any server program: the driver of test_fault_matrix.py and bench/compare/faults.py.
 
 A deployment has a primary, two replicas and three *voters*: sentinels, or in a cluster the primary and two more primaries.
-Clients write throughout. Each victim keeps its files on a loop-mounted ext4, which needs root.
+Clients write throughout. A full, read-only or hung disk is a loop-mounted ext4, which needs root.
 
     victim    what happens
     primary   it gets the fault
@@ -58,16 +58,19 @@ class NoVolume(Exception):
 
 
 class Volume:
-    """A small ext4 file system. The server's files are in `data`."""
+    """A small ext4 file system, or a plain directory if the fault needs none. The server's files are in `data`."""
 
-    def __init__(self):
+    def __init__(self, fault):
         self.home = Path(tempfile.mkdtemp(prefix="basalt-volume-"))
         self.root, image = self.home / "mounted", self.home / "image"
         self.data = self.root / "data"
         self.root.mkdir()
         try:
-            self.run("mkfs.ext4", "-q", "-m0", "-b4096", "-O", "^has_journal", image, f"{VOLUME_BYTES >> 10}k")
-            self.run("mount", "-o", "loop,errors=remount-ro", image, self.root)
+            if fault == "read-only" and not os.access("/sys/fs/ext4", os.W_OK):
+                raise OSError("/sys is not writable")
+            if fault not in ("deleted", "script"):
+                self.run("mkfs.ext4", "-q", "-m0", "-b4096", "-O", "^has_journal", image, f"{VOLUME_BYTES >> 10}k")
+                self.run("mount", "-o", "loop,errors=remount-ro", image, self.root)
         except (OSError, subprocess.CalledProcessError) as error:
             shutil.rmtree(self.home)
             raise NoVolume(getattr(error, "stderr", None) or error) from None
@@ -95,10 +98,12 @@ class Volume:
             self.run("rm", "-rf", self.data, check=False)  # the server may already be creating files again
 
     def thaw(self):
-        self.run("fsfreeze", "--unfreeze", self.root, check=False)
+        if self.root.is_mount():
+            self.run("fsfreeze", "--unfreeze", self.root, check=False)
 
     def remove(self):
-        self.run("umount", "--lazy", self.root)
+        if self.root.is_mount():
+            self.run("umount", "--lazy", self.root)
         shutil.rmtree(self.home)
 
 
@@ -171,7 +176,7 @@ class Site:
         program = self.cell.program or program_under_test()
         if role != self.cell.victim:
             return self.cell.others or program, 1, None
-        self.volumes.append(Volume())
+        self.volumes.append(Volume(self.cell.fault))
         return program, self.cell.shards, self.volumes[-1]
 
     def add(self, server, volume):
