@@ -32,9 +32,11 @@ static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) 
 }
 
 /* The age of the oldest operation that writes wait for. Under everysec and no, an fsync or a rewrite is one only while
- * it holds up frames. The caller holds start_mutex. */
+ * it holds up frames, and a snapshot while it is over its budget. The caller holds start_mutex. */
 static int64_t awaited_ns(const struct server *server, int64_t aof_ns, int64_t rewrite_ns) {
     int64_t ns = atomic_load(&server->aof->is_always) ? aof_ns : 0;
+    if (atomic_load(&server->rdb_stall->throttle_count) != 0)
+        ns = longer(ns, oldest_ns(server, IO_QUEUE_SNAPSHOT));
     for (unsigned i = 0; i < server->shard_count; i++) {
         const struct shard *shard = server->shards[i];
         if (shard->is_open)

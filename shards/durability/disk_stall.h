@@ -18,7 +18,9 @@ struct disk_stall {
     /* Written by the main thread. */
     atomic_bool is_stalled;
     _Atomic int64_t pending_ms;       /* age of the oldest running operation at the last sample; 0: none */
-    _Atomic int64_t awaited_since_ms; /* AOF only: start of the oldest that writes wait for; 0: none */
+    _Atomic int64_t awaited_since_ms; /* aof_stall only: start of the oldest that writes wait for; 0: none */
+    /* Written by any shard. */
+    atomic_int throttle_count; /* rdb_stall only: shards whose snapshot part makes writes wait */
     /* Written by shard 0. */
     _Atomic int64_t timeout_ms;
     atomic_bool owns_snapshot_io; /* snapshot workers currently work for this kind */

@@ -17,6 +17,7 @@
 #include "core/base/slot_set.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/disk_stall.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
@@ -77,6 +78,7 @@ static void part_throttle(struct snapshot_part *part, bool is_throttling) {
     if (LIKELY(is_throttling == part->is_throttling))
         return;
     part->is_throttling = is_throttling;
+    atomic_fetch_add(&server->rdb_stall->throttle_count, is_throttling ? 1 : -1);
     if (!is_throttling) {
         atomic_fetch_sub_explicit(&server->aof->full_count, 1, memory_order_relaxed);
         return;

@@ -152,6 +152,20 @@ def test_copies_inside_one_value_count_until_the_snapshot_or_the_limit_ends(new_
     wait_until(lambda: held.number("rdb_bgsave_in_progress") == held.number("current_cow_size") == 0)
 
 
+def test_a_server_whose_writes_wait_for_a_hung_snapshot_says_so(new_server):
+    held = Held(new_server, 4, snapshot_buffer_limit="8mb")
+    keys = held.fill(300)
+    held.begin()
+    assert held.client("PING") == "PONG"
+    writer = held.write_until_waiting(("DEL", key) for key in keys)
+    wait_until(lambda: info(held.client, "health_status") == "disk-stuck")
+    probe = held.server.client()
+    probe.send("PING")
+    assert probe.is_silent(0.1)
+    held.release()
+    assert writer.reply() == 1 and probe.reply() == "PONG"
+
+
 def test_a_flushed_database_counts(new_server):
     held = Held(new_server, 2, snapshot_buffer_limit="8mb")
     held.fill(300)
