@@ -61,8 +61,7 @@ bool sentinel_load(struct sentinel *s, const struct config_lines *lines, struct 
     if (!sentinel_import(s, lines, error_out))
         return false;
     if (!sentinel_save(s)) {
-        buf_printf(error_out,
-                   "A sentinel needs write access to its configuration file and that file's directory");
+        buf_printf(error_out, "A sentinel needs write access to its configuration file");
         return false;
     }
     for (size_t i = 0; i < s->group_count; i++)

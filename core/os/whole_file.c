@@ -118,7 +118,7 @@ bool whole_file_save_state(const char *path, struct bytes text) {
     int why = errno;
     if (why == ENOENT)
         return make_parents(path) && whole_file_replace(path, text);
-    if ((why == ENOSPC || why == EDQUOT) && replace_in_place(path, text))
+    if ((why == ENOSPC || why == EDQUOT || why == EACCES || why == EPERM) && replace_in_place(path, text))
         return true;
     errno = why;
     return false;

@@ -10,6 +10,6 @@ bool whole_file_read(const char *path, struct buf *text) ATTR_MUST_USE;
  * of its directory failed, the new one. A file that is a mount point is overwritten in place, which is not atomic. */
 bool whole_file_replace(const char *path, struct bytes text) ATTR_MUST_USE;
 
-/* whole_file_replace for the state that a failover must save. If the disk is full, overwrites the file in place, which
- * needs no space unless it grows by a block. If its directory is gone, creates that first. */
+/* whole_file_replace for the state that a failover must save. If the disk is full or the directory not writable,
+ * overwrites the file in place, which needs no space unless it grows by a block. Creates a missing directory. */
 bool whole_file_save_state(const char *path, struct bytes text) ATTR_MUST_USE;
