@@ -110,16 +110,13 @@ static bool has_successor(const struct gossip_node *primary, int64_t offset_min)
     return false;
 }
 
-/* Why this replica must not replace its failed primary, or NULL. */
+/* Why this replica must not replace its failed primary, or NULL. One that is unfit but has the data only ranks last,
+ * because it cannot know whether its siblings are too stale to stand. */
 static const char *find_obstacle(const struct gossip *g) {
     int64_t age_max_ms = g->settings.data_age_max_ms;
-    if (!gossip_is_fit(g) && has_successor(g->myself->primary, 1))
-        return "this node cannot serve, and another replica can";
-    if (age_max_ms == 0)
-        return NULL;
-    if (g->fitness.has_stopped)
+    if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(g->myself->primary, 1)))
         return "this node has stopped applying its writes";
-    if (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms)
+    if (age_max_ms != 0 && (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
         return "the data is incomplete or older than cluster-replica-validity-factor allows";
     return NULL;
 }

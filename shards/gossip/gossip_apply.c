@@ -44,6 +44,10 @@ static void begin_update(struct shard *shard, struct gossip_host *host) {
 /* Returns false while the role is changing. */
 static bool finish_update(struct shard *shard, struct gossip_host *host) {
     set_role(shard, host);
+    uint_fast64_t demoting = atomic_load(&host->demoting_version);
+    if (demoting != 0 && demoting <= host->applying.version &&
+        atomic_compare_exchange_strong(&host->demoting_version, &demoting, 0))
+        health_resume_writes(shard->server); /* I5 */
     if (!replication_progress(shard).has_role)
         return false;
     migration_trim(shard, &host->applying.lost);

@@ -143,7 +143,9 @@ static void save(struct gossip_host *host) {
     gossip_take_lost_slots(g, &update.lost);
     gossip_export(g, &text);
     gossip_host__unlock(host);
-    health_set_replaced(host->server, update.role.is_replica);
+    if (update.role.is_replica && !atomic_load(&host->server->is_replica) &&
+        atomic_exchange(&host->demoting_version, update.version) == 0)
+        health_pause_writes(host->server); /* I5 */
     write_file(host, dir, buf_bytes(&text));
     buf_deinit(&text);
     gossip_host__lock(host);

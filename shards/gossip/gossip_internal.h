@@ -4,7 +4,9 @@
  *   I2  applied_version <= saved_version <= gossip_version. The shards and other nodes see only saved versions.
  *   I3  a CLUSTER command is answered once the version that it saw is applied, so the client's next command sees it.
  *   I4  from a transaction's first change to its end, the bus thread only saves. Otherwise a heartbeat could reassign
- *       a slot between the DELSLOTS and ADDSLOTS of `redis-cli --cluster fix`. */
+ *       a slot between the DELSLOTS and ADDSLOTS of `redis-cli --cluster fix`.
+ *   I5  writes wait from when the bus thread learns that this primary is a replica until the shards do, which a stuck
+ *       script or disk can delay. The full sync would lose them. */
 #pragma once
 
 #include "cluster/gossip/gossip.h"
@@ -57,11 +59,12 @@ struct gossip_host {
     struct io *sleeping_io; /* the bus thread's, if nobody has woken it since it last took `published` */
     struct buf published;   /* messages for other nodes */
 
-    atomic_bool is_in_transaction;   /* I4; written under `mutex`, by a holder of shard 0's baton */
-    atomic_bool has_news;            /* for shard 0 */
-    atomic_int_fast64_t saving_ms;   /* when the running save began; 0: none */
-    atomic_size_t dropped_count;     /* messages, since the last warning */
-    atomic_size_t undelivered_bytes; /* of messages in the shards' inboxes */
+    atomic_bool is_in_transaction;         /* I4; written under `mutex`, by a holder of shard 0's baton */
+    atomic_bool has_news;                  /* for shard 0 */
+    atomic_int_fast64_t saving_ms;         /* when the running save began; 0: none */
+    atomic_uint_fast64_t demoting_version; /* I5; unless 0, it has paused writes */
+    atomic_size_t dropped_count;           /* messages, since the last warning */
+    atomic_size_t undelivered_bytes;       /* of messages in the shards' inboxes */
 
     /* The bus thread. */
     struct gossip_file file;

@@ -87,6 +87,14 @@ void health_set(struct server *server, enum health_reason reason, bool is_presen
         atomic_fetch_and(reported, ~mask);
 }
 
+void health_pause_writes(struct server *server) {
+    atomic_fetch_add(&server->aof->full_count, 1);
+}
+
+void health_resume_writes(struct server *server) {
+    atomic_fetch_sub(&server->aof->full_count, 1);
+}
+
 void health_note_script(struct shard *shard, int64_t elapsed_ms) {
     struct health_shared *shared = shard->server->health;
     if (elapsed_ms < HEALTH_DELAY_MS || atomic_load(&shared->script_since_ms[shard->index]) != 0)
@@ -95,7 +103,7 @@ void health_note_script(struct shard *shard, int64_t elapsed_ms) {
     atomic_fetch_add(&shared->script_count, 1);
     shared->is_pausing_writes[shard->index] = shard->repl_log->is_on;
     if (shard->repl_log->is_on)
-        atomic_fetch_add(&shard->server->aof->full_count, 1);
+        health_pause_writes(shard->server);
 }
 
 void health_end_script(struct shard *shard) {
@@ -105,15 +113,7 @@ void health_end_script(struct shard *shard) {
     atomic_store(&shared->script_since_ms[shard->index], 0);
     atomic_fetch_sub(&shared->script_count, 1);
     if (shared->is_pausing_writes[shard->index])
-        atomic_fetch_sub(&shard->server->aof->full_count, 1);
-}
-
-void health_set_replaced(struct server *server, bool is_replaced) {
-    atomic_store(&server->health->is_replaced, is_replaced);
-}
-
-bool health_is_replaced(const struct server *server) {
-    return atomic_load(&server->health->is_replaced) && !atomic_load(&server->is_replica);
+        health_resume_writes(shard->server);
 }
 
 /* The texts of disk errors are those that writes get. */

@@ -45,7 +45,6 @@ struct health {
 struct health_shared {
     atomic_uint reported;     /* a bit for each reason given to health_set */
     atomic_uint ignored;      /* a bit for each reason that the configuration rules out */
-    atomic_bool is_replaced;  /* see health_set_replaced */
     atomic_uint script_count; /* of nonzero script_since_ms */
     _Atomic int64_t
         script_since_ms[SHARDS_MAX];    /* monotonic start of a shard's delay; its baton holder writes */
@@ -67,13 +66,11 @@ void health_set(struct server *server, enum health_reason reason, bool is_presen
 void health_note_script(struct shard *shard, int64_t elapsed_ms);
 void health_end_script(struct shard *shard);
 
-/* The cluster has given this node the role of a replica, or not. The shards learn that only after a stuck script. */
-void health_set_replaced(struct server *server, bool is_replaced);
-
 /* ---- commands ---- */
 
-/* True if the shards still act as a primary although the cluster has replaced it, so that all keys may be stale. */
-bool health_is_replaced(const struct server *server);
+/* Bracket a time in which new writes wait on all shards, because a failover would lose them. Pauses may overlap. */
+void health_pause_writes(struct server *server);
+void health_resume_writes(struct server *server);
 
 /* Returns false, and appends the error line without CR LF, if PING must fail. The caller holds the shard's baton. */
 bool health_admit_ping(struct shard *shard, struct buf *error);

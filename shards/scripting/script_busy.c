@@ -12,6 +12,7 @@
  * which cannot access keys but can receive SCRIPT KILL. */
 #include "shards/scripting/script_busy.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
@@ -287,18 +288,17 @@ static uint64_t busy_word_for_request(struct shard *shard, const struct request 
     return word;
 }
 
-/* Epoch markers are appended during a busy script (aof_epoch.c) unless earlier work is incomplete.
- * In that case the AOF soon counts as full, and writes are rejected instead of waiting. */
-static bool busy_would_stall(const struct shard *shard, const struct request *r) {
-    return command_may_write(r->command) && aof_is_full(shard);
+/* Writes are rejected instead of waiting, for the replication stream (health.h) or for AOF markers that incomplete work
+ * holds back (aof_epoch.c). A primary with replicas rejects reads too: it may have been replaced without knowing. */
+static bool busy_stops_all_shards(const struct shard *shard, const struct request *r) {
+    return aof_is_full(shard) && (command_may_write(r->command) || shard->repl_log->is_on);
 }
 
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error) {
     if (request->command->flags & CMD_ALLOW_BUSY)
         return false;
-    uint64_t word = busy_would_stall(shard, request) || health_is_replaced(shard->server)
-                        ? busy_any_word(shard->server)
-                        : busy_word_for_request(shard, request);
+    uint64_t word = busy_stops_all_shards(shard, request) ? busy_any_word(shard->server)
+                                                          : busy_word_for_request(shard, request);
     if (word != 0)
         busy_put_word_error(word, error);
     return word != 0;

@@ -1,11 +1,12 @@
 """Every health signal follows the ability to serve (ADR 140, ADR 141). test/crash/test_fault_matrix.py has the failovers on real disks."""
 
+import os
 import re
 import subprocess
 
 import pytest
 
-from support.cluster import create_cluster
+from support import cluster
 from support.failpoints import failpoint_program
 from support.metrics import get, scrape, start_with_metrics
 from support.placement import client_on, keys_of
@@ -54,6 +55,18 @@ def test_ping_and_replicated_writes_wait_for_a_script_on_another_shard(new_serve
         wait_until(lambda: client.send(*command) or client.is_silent(0.5) or not client.reply())
     assert reader("EXISTS", key) in (0, 1)
     server.kill()
+
+
+@pytest.mark.parametrize("shard_count", [1, 4, 16])
+def test_a_busy_script_ends_all_reads_on_a_primary_with_replicas(new_server, shard_count):
+    """As in Redis 8.8. Sentinels replace such a primary, and cannot tell it so: its keys would be stale for ever."""
+    server = new_server(shards=shard_count, args={"busy-reply-threshold": 100, "visiting": "no", "move-clients": "no"})
+    follow(new_server, server)
+    runner, reader = client_on(server, 0), client_on(server, shard_count - 1)
+    runner.send("EVAL", LOOP, 1, *keys_of(0, shard_count))
+    wait_until(lambda: str(reader("GET", *keys_of(shard_count - 1, shard_count))).startswith("BUSY"))
+    assert reader("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
+    wait_until(lambda: reader("SET", "a", 1) == "OK")
 
 
 def start_slow_write(new_server, action):
@@ -107,7 +120,7 @@ def test_a_stopped_replica_is_out_of_service_until_its_disk_recovers(new_server)
 # ---- cluster ----
 
 def cluster_with(new_server, replicas, **options):
-    nodes = create_cluster(new_server, [failpoint_program(), None, None], [failpoint_program()] * replicas, **options)
+    nodes = cluster.create_cluster(new_server, [failpoint_program(), None, None], [failpoint_program()] * replicas, **options)
     assert nodes[0]("SET", KEY, 1) == "OK" and nodes[0]("WAIT", min(replicas, 1), 0) == min(replicas, 1)
     return nodes
 
@@ -137,6 +150,22 @@ def test_a_primary_without_a_fit_replica_keeps_serving_reads(new_server, replica
     wait_for_heartbeats(other, 30)
     assert "asking the replicas" not in primary.server.log() and other.info("cluster_state") == "ok"
     wait_until(lambda: isinstance(primary("GET", KEY), bytes))
+
+
+def test_a_replica_that_cannot_save_is_elected_if_its_sibling_is_too_stale(new_server):
+    """As in Redis 8.8."""
+    primary, *others, replica = nodes = cluster_with(new_server, 1, args={"cluster-allow-replica-migration": "no"})
+    sibling = cluster.Node(new_server, {"cluster-replica-validity-factor": 1, "repl-ping-replica-period": 1})
+    cluster.meet([*nodes, sibling])
+    cluster.replicate(sibling, primary)
+    wait_until(lambda: primary("INCR", KEY) and re.search(rf"b'{sibling.id}'.{{0,200}}?offset', [1-9]", str(replica("CLUSTER", "SHARDS"))))
+    assert sibling("CONFIG", "SET", "masteruser", "unknown", "masterauth", "wrong") == "OK" and sibling("CLIENT", "KILL", "TYPE", "master") == 1
+    assert replica("DEBUG", "FAILPOINT", "snapshot_open", "enospc") == replica("CONFIG", "SET", "save", "3600 1") == "OK"
+    wait_until(lambda: replica("BGSAVE") and info_dict(replica("INFO"))["health_status"] == "snapshot-error")
+    wait_until(lambda: int(info_dict(sibling("INFO"))["master_link_down_since_seconds"]) >= 3)
+    primary.server.kill()
+    set_timeout([*others, replica, sibling], 1000)
+    wait_until(replica.is_primary, seconds=90)
 
 
 def test_a_long_command_causes_no_failover(new_server):
@@ -172,6 +201,24 @@ def test_a_replaced_primary_serves_no_stale_keys_beside_its_stuck_script(new_ser
     primary.server.kill()
 
 
+def test_writes_that_waited_for_a_script_go_to_the_new_primary(new_server):
+    """The replaced primary would acknowledge them, and then lose them in its full sync."""
+    args = {"busy-reply-threshold": 600000, "visiting": "no", "move-clients": "no"}
+    primary, _, _, replica = cluster_with(new_server, 1, args=args)
+    runner, *writers = [client_on(primary.server, shard) for shard in (1, 0, 1)]
+    set_timeout([primary], 1000)
+    runner.send("EVAL", "local stop = os.clock() + 3.5 while os.clock() < stop do end", 1, KEY)
+    runner.send("INCR", KEY)
+    wait_until(lambda: "myself,slave" in (primary.server.data_dir / "nodes.conf").read_text() or not runner.is_silent(0.01), seconds=90)
+    for writer, key in zip(writers, ("b", KEY)):
+        writer.send("INCR", key)
+    if not runner.is_silent(0.01):
+        pytest.skip("the script has ended before the failover")
+    wait_until(lambda: not runner.is_silent(0.1), seconds=90)
+    assert runner.reply() is None
+    assert [str(writer.reply()).split()[::2] for writer in (runner, *writers)] == [["MOVED", replica.address]] * 3
+
+
 # ---- sentinels ----
 
 @pytest.fixture
@@ -196,3 +243,17 @@ def test_a_sentinel_on_a_mounted_file_fails_over(site):
     site.detect_quickly()
     site.wait_for_primary(replica)
     assert node.file.stat().st_ino == inode and f"monitor m 127.0.0.1 {replica.port} 1" in node.file.read_text()
+
+
+def test_a_sentinel_votes_if_only_its_file_is_writable(site):
+    """As Redis 8.8 does with a file in /etc that belongs to its user, although it then saves nothing."""
+    node = Node(["sentinel monitor m 127.0.0.1 1 1"], flags=["--sentinel"])
+    unprivileged = ["setpriv", "--bounding-set=-dac_override"] * (os.geteuid() == 0)
+    node.command = lambda: [*unprivileged, *Node.command(node)]
+    site.sentinels.append(node)
+    node.file.parent.chmod(0o555)
+    try:
+        assert node.start()("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", 1, 7, "a" * 40)[1:] == [b"a" * 40, 7]
+        assert node("PING") == "PONG" and "leader-epoch m 7" in node.file.read_text()
+    finally:
+        node.file.parent.chmod(0o755)
