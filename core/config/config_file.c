@@ -7,7 +7,6 @@
  *   I1  Includes nest at most INCLUDE_DEPTH_MAX deep, so a cycle is reported instead of overflowing the stack. */
 #include "core/config/config_internal.h"
 
-#include "core/base/err.h"
 #include "core/base/mem.h"
 
 #include <ctype.h>
@@ -306,8 +305,7 @@ static bool read_whole(const char *path, struct buf *text_out, struct buf *error
     FILE *file = fopen(path, "re");
     bool is_read = file && config__read_stream(file, text_out);
     if (!is_read)
-        buf_printf(error_out, "Fatal error, can't open config file '%s': %s\n", path,
-                   err_explain_errno(errno));
+        buf_printf(error_out, "Fatal error, can't open config file '%s': %s\n", path, strerror(errno));
     if (file)
         fclose(file);
     return is_read;
