@@ -129,17 +129,18 @@ static void part_wake(struct snapshot_part *part) {
 }
 
 /* The scan runs no further ahead than the disk has come. Otherwise all shards would fill their backlogs at the start,
- * which takes CPU time from commands and gains nothing on a slow disk. */
-static bool may_scan(const struct snapshot_writer *w) {
+ * which takes CPU time from commands and gains nothing on a slow disk. An aborted scan only frees memory (I3). */
+static bool may_scan(const struct snapshot_part *part) {
+    const struct snapshot_writer *w = &part->writer;
     return (w->buffered_bytes <= w->written_bytes && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX) ||
-           snapshot_writer_must_continue(w);
+           snapshot_writer_must_continue(w) || has_failed(part->snapshot);
 }
 
 static bool part_must_yield(struct snapshot_part *part) {
     if (++part->entries_since_clock < CLOCK_CHECK_ENTRIES)
         return false;
     part->entries_since_clock = 0;
-    return io_fresh_ns(part->shard->io) >= part->deadline_ns || !may_scan(&part->writer);
+    return io_fresh_ns(part->shard->io) >= part->deadline_ns || !may_scan(part);
 }
 
 static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry *e) {
@@ -180,7 +181,7 @@ static bool part_run_slice(struct snapshot_part *part) {
     struct snapshot_writer *w = &part->writer;
     if (has_failed(s))
         part_abort(part);
-    if (!part->is_scan_done && may_scan(w))
+    if (!part->is_scan_done && may_scan(part))
         part_scan(part);
     if (s->version_max != 0 && w->version > s->version_max)
         snapshot_fail(s, ERR_UNSUPPORTED);
@@ -188,7 +189,7 @@ static bool part_run_slice(struct snapshot_part *part) {
         snapshot_writer_submit(w, part->shard->io, s->fd);
     atomic_fetch_add_explicit(&s->keys_done, w->keys - part->reported_keys, memory_order_relaxed);
     part->reported_keys = w->keys;
-    if (!part->is_scan_done && may_scan(w))
+    if (!part->is_scan_done && may_scan(part))
         return true;
     part->is_asleep = w->in_flight > 0; /* I2 */
     return !part->is_asleep && !part->is_scan_done;

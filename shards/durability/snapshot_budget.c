@@ -3,7 +3,8 @@
  * Free memory alone is no measure: the allocator keeps freed blocks for a while, so writes would go on waiting after
  * the buffer had drained. The resident size plus the free memory does not depend on this process, and neither does
  * the room, which is that sum less the resident size at the start. Half of it stays in reserve for fragmentation, the
- * page cache, replicas' buffers and other processes. */
+ * page cache, replicas' buffers and other processes. Growth that no share accounts for, such as that of shards whose
+ * part has ended, may use up only half of this reserve before it reduces the budget. */
 #include "shards/durability/snapshot_budget.h"
 
 #include "core/base/time_units.h"
@@ -30,7 +31,7 @@ void snapshot_budget_begin(struct shard *shard) {
     struct snapshot_budget *budget = shard->server->snapshot_budget;
     budget->resident_bytes = shard->server->sim ? 0 : (int64_t)os_memory_resident_bytes();
     budget->used_bytes = (int64_t)atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
-    store(&budget->room_bytes, UNKNOWN_ROOM_BYTES);
+    store(&budget->grown_bytes_max, UNKNOWN_ROOM_BYTES / 2);
     store(&budget->next_sample_ns, 0);
 }
 
@@ -60,18 +61,20 @@ bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t 
 }
 
 /* A sample that fails, for lack of file descriptors, leaves the previous one. */
-static void sample_if_due(struct shard *shard, struct snapshot_budget *budget) {
+static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, int64_t grown_bytes) {
     int64_t now_ns = io_now_ns(shard->io);
     int_fast64_t due_ns = load(&budget->next_sample_ns);
+    unsigned heap_count = shard->engine.heap != NULL ? shard->server->shard_count : 0;
     uint64_t free_bytes;
     if (now_ns < due_ns || shard->server->sim ||
         !atomic_compare_exchange_strong(&budget->next_sample_ns, &due_ns, now_ns + SAMPLE_PERIOD_NS) ||
-        !os_memory_free_bytes("", &free_bytes))
+        !os_memory_free_bytes("", heap_count, &free_bytes))
         return;
     int64_t resident_bytes = (int64_t)os_memory_resident_bytes();
     bool is_known = resident_bytes != 0 && budget->resident_bytes != 0;
-    store(&budget->room_bytes,
-          (int64_t)free_bytes + (is_known ? resident_bytes - budget->resident_bytes : 0));
+    int64_t room = (int64_t)free_bytes + (is_known ? resident_bytes - budget->resident_bytes : 0);
+    int64_t at_last_quarter = grown_bytes + (int64_t)free_bytes - room / 4;
+    store(&budget->grown_bytes_max, at_last_quarter < room / 2 ? at_last_quarter : room / 2);
 }
 
 static bool is_within_maxmemory(const struct snapshot_budget *budget, int64_t grown_bytes,
@@ -94,8 +97,8 @@ bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *s
         return true;
     if (config->snapshot_buffer_limit != 0)
         return held <= (int64_t)config->snapshot_buffer_limit;
-    sample_if_due(shard, budget);
-    return grown <= load(&budget->room_bytes) / 2 &&
+    sample_if_due(shard, budget, grown);
+    return grown <= load(&budget->grown_bytes_max) &&
            is_within_maxmemory(budget, grown, (int64_t)config->maxmemory);
 }
 

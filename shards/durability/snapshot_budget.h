@@ -20,11 +20,11 @@ struct shard;
  * and 0 without a snapshot. The fields are independent hints that publish no other data. */
 struct snapshot_budget {
     _Alignas(CACHE_LINE_BYTES) atomic_int_fast64_t held_bytes;
-    atomic_int_fast64_t peak_bytes;  /* of held_bytes */
-    atomic_int_fast64_t grown_bytes; /* of accounted and held memory since the start; may be negative */
-    atomic_int_fast64_t room_bytes;  /* how far the system lets the process grow from its size at the start */
-    atomic_int_fast64_t next_sample_ns; /* of room_bytes; the shard that advances it takes the sample */
-    int64_t resident_bytes, used_bytes; /* at the start; constant while the snapshot runs */
+    atomic_int_fast64_t peak_bytes;      /* of held_bytes */
+    atomic_int_fast64_t grown_bytes;     /* of accounted and held memory since the start; may be negative */
+    atomic_int_fast64_t grown_bytes_max; /* what the system's free memory allows */
+    atomic_int_fast64_t next_sample_ns;  /* of free memory; the shard that advances it takes the sample */
+    int64_t resident_bytes, used_bytes;  /* at the start; constant while the snapshot runs */
 };
 
 /* A shard's share of the sums, in steps of a mebibyte, so that they rarely change. Thread: the holder of its baton. */

@@ -193,6 +193,37 @@ def test_on_a_full_host_only_writes_that_need_memory_wait(new_server, tmp_path):
     held.check_image()
 
 
+@pytest.mark.parametrize("shards, limit_mb, count, others", [(2, 790, 2300, 0), (4, 400, 1600, 1150)])
+def test_writes_wait_before_the_address_space_runs_out(new_server, shards, limit_mb, count, others):
+    """Redis 8.8.0's child has its own address space. Two shards have heaps, which reserve more than they use. Of four,
+    one grows after it has finished its part."""
+    if info(Held(new_server, 1).client, "mem_allocator") == "libc":
+        pytest.skip("sanitizers reserve terabytes")
+    held = Held(new_server, shards, start=False)
+    command = held.server.command
+    held.server.command = lambda: ["prlimit", f"--as={limit_mb * MB}", *command()]
+    held.client = held.server.start().client()
+    keys = [f"{{a}}{i}" for i in range(count)]
+    held.run([("SETRANGE", key, BYTES, key) for key in keys])
+    held.begin()
+    held.run([("SETRANGE", f"{{b}}{i}", BYTES, "x") for i in range(others)])
+    replace = "for _, key in ipairs(KEYS) do redis.call('DEL', key) redis.call('SETRANGE', key, ARGV[1], 'new') end"
+    writer = held.write_until_waiting(("EVAL", replace, 20, *keys[at:at + 20], BYTES) for at in range(0, count, 20))
+    held.release()
+    assert writer.reply() is None
+    held.check_image()
+
+
+@pytest.mark.parametrize("flush", [False, True])
+def test_a_canceled_snapshot_frees_its_memory_while_the_disk_hangs(new_server, flush):
+    held = Held(new_server, 2)
+    keys = held.fill(400)
+    held.begin()
+    held.run([("FLUSHALL",)] if flush else [("DEL", *keys), ("BGSAVE", "CANCEL")])
+    wait_until(lambda: held.number("allocator_allocated") < 15 * MB)
+    held.release()
+
+
 def test_the_buffer_causes_no_eviction(new_server):
     """Evicted keys stay in the buffer, so evicting for it would empty the cache."""
     held = Held(new_server, 4, maxmemory_policy="allkeys-lru")
