@@ -45,24 +45,6 @@ static bool main_enter_dir(struct config *config) {
     return is_put;
 }
 
-/* Gives the names of the configuration's rename-command lines, NULL in *names_out when there are none. */
-static bool main_rename_commands(const struct config *config, struct command_names **names_out) {
-    *names_out = config->rename_count || config->is_sentinel ? command_names_new() : NULL;
-    if (config->is_sentinel)
-        command_names_select_sentinel(*names_out);
-    for (size_t i = 0; i < config->rename_count; i++) {
-        const struct config_rename *rename = &config->renames[i];
-        const char *why;
-        if (!command_names_rename(*names_out, bytes_cstr(rename->from), bytes_cstr(rename->to), &why)) {
-            fprintf(stderr,
-                    "\n*** FATAL CONFIG FILE ERROR (Basalt) ***\n>>> 'rename-command \"%s\" \"%s\"'\n%s\n",
-                    rename->from, rename->to, why);
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Applies optional kernel settings. Failures are only logged. */
 static void main_tune_kernel(struct server *server) {
     const struct config *config = server->config;
@@ -179,7 +161,7 @@ static int main_run(struct config *config, int argc, char **argv) {
         fprintf(stderr, "A sentinel keeps its state in a configuration file: run basalt-sentinel FILE.\n");
         goto out;
     }
-    if (!main_enter_dir(config) || !main_rename_commands(config, &names))
+    if (!main_enter_dir(config) || !server_rename_commands(config, &names))
         goto out;
     if (!process_raise_fd_limit(config, &notes)) {
         fprintf(stderr, "The open file limit is too low to accept clients: increase 'ulimit -n'.\n");

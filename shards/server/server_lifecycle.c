@@ -11,6 +11,7 @@
 #include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/command/command_names.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
 #include "core/os/address_space.h"
@@ -140,6 +141,23 @@ static struct server *server_alloc(void) {
     server->abuse = &block->abuse;
     server->shutdown = &block->shutdown;
     return server;
+}
+
+bool server_rename_commands(const struct config *config, struct command_names **names_out) {
+    *names_out = config->rename_count || config->is_sentinel ? command_names_new() : NULL;
+    if (config->is_sentinel)
+        command_names_select_sentinel(*names_out);
+    for (size_t i = 0; i < config->rename_count; i++) {
+        const struct config_rename *rename = &config->renames[i];
+        const char *why;
+        if (!command_names_rename(*names_out, bytes_cstr(rename->from), bytes_cstr(rename->to), &why)) {
+            fprintf(stderr,
+                    "\n*** FATAL CONFIG FILE ERROR (Basalt) ***\n>>> 'rename-command \"%s\" \"%s\"'\n%s\n",
+                    rename->from, rename->to, why);
+            return false;
+        }
+    }
+    return true;
 }
 
 struct server *server_new_empty(struct config *config, const char *executable, char *why, size_t why_size) {

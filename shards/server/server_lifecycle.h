@@ -1,11 +1,17 @@
 /* server_lifecycle.h: creates, runs and frees a server. */
 #pragma once
 
+#include <stdbool.h>
 #include <stddef.h>
 
+struct command_names;
 struct config;
 struct server;
 struct shard;
+
+/* Gives the names of the configuration's rename-command lines, NULL in *names_out when there are none. The caller frees
+ * them even on failure, which is reported on standard error. */
+bool server_rename_commands(const struct config *config, struct command_names **names_out);
 
 /* Gives a server without shards. Borrows `config` until server_free. On failure: NULL, and the reason in `why`. */
 struct server *server_new_empty(struct config *config, const char *executable, char *why, size_t why_size);

@@ -2,6 +2,7 @@
  *
  * The options select the source: the AOF with appendonly yes, otherwise the RDB file. The exported Redis 7 AOF has
  * an RDB base file, an empty incremental file and a manifest, which is written last. */
+#include "core/command/command_names.h"
 #include "shards/runtime/server.h"
 #include "shards/server/export.h"
 #include "shards/server/server_lifecycle.h"
@@ -41,11 +42,14 @@ static int export_with(struct config *config, char *program, const char *path) {
         return 1;
     }
     int code = 1;
-    if (logger_open(&server->logger, config)) {
+    struct command_names *names;
+    if (server_rename_commands(config, &names) && logger_open(&server->logger, config)) {
+        server->names = names; /* for the AOF of Redis */
         code = export_run(server, path);
         logger_close(&server->logger);
     }
     server_free(server);
+    command_names_free(names);
     return code;
 }
 

@@ -7,7 +7,7 @@ import pytest
 
 from support.replication import (DEBUG, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info, start_replica,
                                  wait_for_replicas)
-from support.server import REDIS
+from support.server import REDIS, tool
 from support.wait import wait_for_info, wait_until
 
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600}
@@ -103,10 +103,13 @@ def test_a_chained_stock_replica_is_dropped_before_a_renamed_command(new_server)
 
 
 @pytest.mark.parametrize("peer", [REDIS, *NEWER_PEERS[:1]])
-def test_the_aof_of_redis_loads_with_the_same_lines(new_server, peer):
+def test_the_aof_of_redis_loads_with_the_same_lines(new_server, peer, tmp_path):
     args = renames("SADD add", "PEXPIREAT", *SWAP) | {"appendonly": "yes"}
     redis = new_server(program=peer, args=args)
     redis.client().pipeline("add s 1", "EXPIRE s 5000", "LPUSH l 1 2")
     assert redis.terminate() == 0
-    client = new_server(shards=4, data_dir=redis.data_dir, args=args).client()
-    assert client.pipeline("SMEMBERS s", "LRANGE l 0 -1") == [[b"1"], [b"1", b"2"]] and client.do("TTL s") > 0
+    tool("--export-rdb", tmp_path / "dump.rdb", "--dir", redis.data_dir, "--appendonly", "yes",
+         "--rename-command", *args["rename-command"])
+    for server in (new_server(shards=4, data_dir=redis.data_dir, args=args), new_server(data_dir=tmp_path)):
+        client = server.client()
+        assert client.pipeline("SMEMBERS s", "LRANGE l 0 -1") == [[b"1"], [b"1", b"2"]] and client.do("TTL s") > 0

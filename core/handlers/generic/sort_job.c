@@ -15,6 +15,7 @@
 #include "core/handlers/generic/sort_elements.h"
 #include "core/value/hash.h"
 
+#include <math.h>
 #include <stdlib.h>
 
 enum { CHUNK_BYTES = 16 * 1024 };
@@ -309,16 +310,28 @@ static void put_reply(void *ctx, bool exists, struct bytes text) {
         resp_null(out);
 }
 
-/* True if the result depends on the order of different elements with equal weights, which is unspecified. */
-static bool has_ties(const struct sort_job *job) {
-    if (job->plan.is_unsorted || !job->plan.is_alpha)
-        return false;
-    for (size_t i = 1; i < job->item_count; i++) {
-        const struct sort_item *a = &job->items[i - 1], *b = &job->items[i];
-        if (compare_items(&job->plan, a, b) == 0 && !bytes_equal(a->text, b->text))
-            return true;
+/* Redis 7.0 refuses a subnormal weight, and Valkey 9.1 a hexadecimal one. */
+static bool is_portable(const struct sort_item *item) {
+    if (!item->has_weight)
+        return true;
+    for (size_t i = 0; i < item->weight.len; i++)
+        if (item->weight.ptr[i] == 'x' || item->weight.ptr[i] == 'X')
+            return false;
+    return fpclassify(item->number) != FP_SUBNORMAL;
+}
+
+/* With ALPHA, the order of different elements with equal weights is unspecified. */
+static bool is_tied(const struct sort_plan *plan, const struct sort_item *a, const struct sort_item *b) {
+    return compare_items(plan, a, b) == 0 && !bytes_equal(a->text, b->text);
+}
+
+static bool is_reproducible(const struct sort_job *job) {
+    for (size_t i = 0; i < job->item_count && !job->plan.is_unsorted; i++) {
+        const struct sort_item *item = &job->items[i];
+        if (job->plan.is_alpha ? i > 0 && is_tied(&job->plan, item - 1, item) : !is_portable(item))
+            return false;
     }
-    return false;
+    return true;
 }
 
 /* Implements STORE. Returns false after replying with an OOM error. */
@@ -339,7 +352,7 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
         return false;
     }
     key_put(&kv, e);
-    cmd_effect_store(&kv, !has_ties(job));
+    cmd_effect_store(&kv, is_reproducible(job));
     *effect_dirty_counter(&kv) += count - 1;
     exec_event(&kv, EVENT_LIST, "sortstore");
     return true;

@@ -1,7 +1,7 @@
 /* cmd_list_move.c: LMOVE, RPOPLPUSH and LMPOP.
  *
- * Source and destination may be on different shards, whose AOF segments must replay independently. A move is
- * therefore propagated as a pop and a push of the element. A move within one list is propagated as LMOVE. */
+ * Source and destination may be on different shards, whose AOF segments must replay independently. The AOF
+ * then gets a push and a pop of the element. Otherwise a move is propagated as LMOVE (see effect_try_put). */
 #include "core/handlers/list/cmd_list.h"
 
 static struct bytes end_keyword(enum list_end end) {
