@@ -83,9 +83,9 @@ bool repl_backlog_is_compatible(const struct repl_backlog *backlog, int64_t offs
     return backlog->excluded_end[level] <= offset;
 }
 
-enum repl_level repl_backlog_oldest_reader(const struct repl_backlog *backlog) {
+enum repl_level repl_backlog_oldest_reader(const struct repl_backlog *backlog, enum repl_level if_none) {
     for (unsigned level = 0; level < REPL_LEVEL_COUNT; level++)
         if (backlog->reader_end[level] > backlog->start)
             return (enum repl_level)level;
-    return REPL_LEVEL_REDIS_7;
+    return if_none;
 }

@@ -13,9 +13,10 @@ struct repl_backlog {
     int64_t write_end;                   /* end of the last transaction; excludes later PINGs and GETACKs */
     int64_t level_end[REPL_LEVEL_COUNT]; /* end of the last command that needs each level */
     int64_t excluded_end[REPL_LEVEL_COUNT]; /* end of the last relayed command that each level lacks */
-    int64_t
-        reader_end[REPL_LEVEL_COUNT]; /* 1 + `end` when a replica of each level was last attached; 0: never */
-    int db;                           /* last SELECTed, if has_db */
+    int64_t store_end;                      /* end of the last of those that repl_relay_is_store accepts */
+    /* 1 + `end` when a replica of each level was last attached; 0: never. */
+    int64_t reader_end[REPL_LEVEL_COUNT];
+    int db; /* last SELECTed, if has_db */
     bool has_db;
 };
 
@@ -40,5 +41,5 @@ static inline void repl_backlog_note_reader(struct repl_backlog *backlog, enum r
     backlog->reader_end[level] = backlog->end + 1;
 }
 
-/* The lowest level among the replicas that are attached or could still resume; the lowest of all if there are none. */
-enum repl_level repl_backlog_oldest_reader(const struct repl_backlog *backlog);
+/* The lowest level among the replicas that are attached or could still resume; `if_none` if there are none. */
+enum repl_level repl_backlog_oldest_reader(const struct repl_backlog *backlog, enum repl_level if_none);

@@ -60,14 +60,18 @@ void repl_handshake_deinit(struct repl_handshake *h) {
     buf_deinit(&h->psync);
 }
 
-void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced) {
-    struct resp_out ack = begin_command(out, fsynced < 0 ? 3 : 5, "REPLCONF");
+void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying) {
+    struct resp_out ack = begin_command(out, (fsynced < 0 ? 3U : 5U) + (is_relaying ? 2U : 0U), "REPLCONF");
     resp_bulk_cstr(&ack, "ACK");
     resp_bulk_int(&ack, applied);
-    if (fsynced < 0)
-        return;
-    resp_bulk_cstr(&ack, "FACK");
-    resp_bulk_int(&ack, fsynced);
+    if (fsynced >= 0) {
+        resp_bulk_cstr(&ack, "FACK");
+        resp_bulk_int(&ack, fsynced);
+    }
+    if (is_relaying) {
+        resp_bulk_cstr(&ack, "RELAY");
+        resp_bulk_cstr(&ack, "stock");
+    }
 }
 
 /* ---- replies ---- */

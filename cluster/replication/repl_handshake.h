@@ -70,5 +70,5 @@ void repl_handshake_deinit(struct repl_handshake *h);
  * Not valid in state DONE or after an error. */
 enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *input, struct buf *out);
 
-/* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. */
-void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced);
+/* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told `is_relaying` (repl_ack). */
+void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying);

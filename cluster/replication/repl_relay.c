@@ -34,7 +34,6 @@ static unsigned check_words(const struct bytes *args, int count) {
         {"diff1", NEEDS_8_2},
         {"andor", NEEDS_8_2},
         {"one", NEEDS_8_2},
-        {"bypolygon", NEEDS_BASALT & ~VALKEY},
     };
     unsigned excluded = 0;
     for (int i = 0; i < count; i++)
@@ -59,6 +58,13 @@ static unsigned check_aggregate(int argc, const struct bytes *argv) {
     return 0;
 }
 
+static unsigned check_geo(int argc, const struct bytes *argv) {
+    for (int i = 3; i < argc; i += bytes_is_word(argv[i], "frommember") ? 2 : 1)
+        if (bytes_is_word(argv[i], "bypolygon"))
+            return NEEDS_BASALT & ~VALKEY;
+    return 0;
+}
+
 /* Only Redis 8.8 is known to accept options after FIELDS count field ... */
 static unsigned check_fields(int argc, const struct bytes *argv, int args_per_field, unsigned excluded) {
     int64_t count;
@@ -79,6 +85,11 @@ static unsigned check_payload(struct bytes dump) {
     return version > RDB_VERSION_COMMON ? 1 << REPL_LEVEL_REDIS_7 : 0;
 }
 
+bool repl_relay_is_store(const struct command *command) {
+    return command->id == COMMAND_BITOP || command->id == COMMAND_ZUNIONSTORE ||
+           command->id == COMMAND_ZINTERSTORE;
+}
+
 unsigned repl_relay_excluded_levels(const struct command *command, int argc, const struct bytes *argv) {
     switch ((int)command->id) {
     case COMMAND_SET:
@@ -95,7 +106,7 @@ unsigned repl_relay_excluded_levels(const struct command *command, int argc, con
     case COMMAND_HPEXPIREAT:
     case COMMAND_HPERSIST: return check_fields(argc, argv, 1, NEEDS_7_4);
     case COMMAND_HGETDEL: return check_fields(argc, argv, 1, NEEDS_HSETEX);
-    case COMMAND_GEOSEARCHSTORE: return check_words(argv + 3, argc - 3);
+    case COMMAND_GEOSEARCHSTORE: return check_geo(argc, argv);
     case COMMAND_XDELEX:
     case COMMAND_XACKDEL: return NEEDS_8_2;
     case COMMAND_MSETEX: return NEEDS_8_8 & ~VALKEY;

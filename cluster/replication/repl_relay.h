@@ -9,3 +9,6 @@
 
 /* The levels that cannot apply it, as bits 1 << enum repl_level. The arity must be valid. */
 unsigned repl_relay_excluded_levels(const struct command *command, int argc, const struct bytes *argv);
+
+/* True if Basalt sends the result of this command once it knows of a replica that lacks one of its options. */
+bool repl_relay_is_store(const struct command *command);

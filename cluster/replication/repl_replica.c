@@ -13,7 +13,7 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
                        int64_t now_ms) {
     *replica = (struct repl_replica){.peer = *peer,
                                      .is_psync = is_psync,
-                                     .ack = {-1, -1},
+                                     .ack = {.applied = -1, .fsynced = -1},
                                      .attached_ms = now_ms,
                                      .alive_ms = now_ms,
                                      .keepalive_ms = now_ms,

@@ -17,10 +17,11 @@ enum repl_state {
     REPL_STATE_CLOSING, /* receives nothing more: it was refused, or wanted only the snapshot */
 };
 
-/* Offsets that a replica has acknowledged; -1: none. */
+/* What a replica has acknowledged. An offset is -1 if there is none. */
 struct repl_ack {
     int64_t applied;
     int64_t fsynced;
+    bool is_relaying; /* it is a Basalt replica that passes the stream on to a stock replica or tool */
 };
 
 struct repl_replica {

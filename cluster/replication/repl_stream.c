@@ -16,7 +16,7 @@ struct pending_command {
     size_t bytes;
     enum repl_command_kind kind;
     unsigned excluded_levels;
-    bool is_renamed;
+    bool is_renamed, is_store;
 };
 
 /* The primary has accepted these commands, so the limits for clients do not apply. */
@@ -99,11 +99,12 @@ void repl_stream_parse(struct repl_stream *s, struct conn_window *window) {
 
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
-    struct pending_command command = {request->end - s->routed, kind, 0, false};
+    struct pending_command command = {request->end - s->routed, kind, 0, false, false};
     if (UNLIKELY(s->engine != NULL))
         command.is_renamed = !repl_names_can_relay(s->engine, request);
     if (request->command != NULL && command_arity_ok(request->command, request->argc))
         command.excluded_levels = repl_relay_excluded_levels(request->command, request->argc, request->argv);
+    command.is_store = command.excluded_levels != 0 && repl_relay_is_store(request->command);
     buf_put(&s->pending, &command, sizeof command);
     s->routed = request->end;
 }
@@ -166,15 +167,19 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         s->is_ack_due |= command.kind == REPL_COMMAND_GETACK;
         s->excluded_levels |= command.excluded_levels;
         s->has_renamed |= command.is_renamed;
+        s->has_store |= command.is_store;
         if (command.kind == REPL_COMMAND_QUEUED)
             continue;
         s->applied = s->answered;
+        int64_t end = backlog->end + (int64_t)(s->applied - from);
         if (s->has_renamed)
-            backlog->level_end[REPL_LEVEL_BASALT] = backlog->end + (int64_t)(s->applied - from);
-        s->has_renamed = false;
+            backlog->level_end[REPL_LEVEL_BASALT] = end;
+        if (s->has_store)
+            backlog->store_end = end;
+        s->has_renamed = s->has_store = false;
         for (unsigned level = 0; s->excluded_levels != 0; level++, s->excluded_levels >>= 1)
             if (s->excluded_levels & 1)
-                backlog->excluded_end[level] = backlog->end + (int64_t)(s->applied - from);
+                backlog->excluded_end[level] = end;
     }
     if (taken == 0)
         return;

@@ -36,6 +36,7 @@ struct repl_stream {
     struct buf pending;               /* one record per command between `answered` and `routed` */
     unsigned excluded_levels;         /* of the commands between `applied` and `answered` (repl_relay.h) */
     bool has_renamed;                 /* stock replicas may not know the name of one of them */
+    bool has_store;                   /* one with excluded levels satisfies repl_relay_is_store */
     struct resp_parser parser;
 };
 

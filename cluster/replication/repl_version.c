@@ -25,7 +25,7 @@ static bool climb(const struct repl_versions *versions, struct repl_replica *rep
     bool is_proven = true;
     while (*level != REPL_LEVEL_REDIS_8 && versions->newer_from[*level] != 0) {
         is_proven &= wanted_byte >= versions->newer_from[*level];
-        if (!is_proven && !replica->may_raise_level) /* I1 */
+        if (!is_proven && (!replica->may_raise_level /* I1 */ || versions->is_doubted[*level]))
             break;
         *level = next_level(*level);
     }
@@ -60,6 +60,7 @@ enum repl_level repl_version_note_too_old(struct repl_versions *versions, enum r
                                           int64_t offset) {
     if (versions->newer_from[level] == 0)
         versions->newer_from[level] = offset + 1;
+    versions->is_doubted[level] = false;
     return next_level(level);
 }
 

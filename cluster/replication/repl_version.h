@@ -16,6 +16,8 @@
 struct repl_versions {
     /* The level cannot hold the data, and a replica that asks for this PSYNC byte or a later one is newer; or 0. */
     int64_t newer_from[REPL_LEVEL_COUNT];
+    /* A newer file has been rejected since, so the next new replica tries this level again. */
+    bool is_doubted[REPL_LEVEL_COUNT];
     enum repl_level inherited; /* every replica of the stock primary that sent the data has at least this */
 };
 
@@ -31,6 +33,11 @@ enum repl_level repl_version_note_too_old(struct repl_versions *versions, enum r
 /* A snapshot for `level` has succeeded, so later offsets prove nothing. */
 static inline void repl_version_note_fits(struct repl_versions *versions, enum repl_level level) {
     versions->newer_from[level] = 0;
+}
+
+/* A replica may have rejected its file. The data may no longer need that version. */
+static inline void repl_version_note_rejected(struct repl_versions *versions) {
+    versions->is_doubted[REPL_LEVEL_REDIS_7] = versions->is_doubted[REPL_LEVEL_REDIS_7_4] = true;
 }
 
 /* The data was loaded from a stock primary's file of this version. */

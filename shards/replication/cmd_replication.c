@@ -9,7 +9,7 @@
 static struct repl_link *get_link(struct conn *conn) {
     if (conn->repl_link == NULL) {
         conn->repl_link = mem_alloc(sizeof *conn->repl_link);
-        *conn->repl_link = (struct repl_link){.conn = conn, .ack = {-1, -1}};
+        *conn->repl_link = (struct repl_link){.conn = conn, .ack = {.applied = -1, .fsynced = -1}};
     }
     return conn->repl_link;
 }
@@ -20,11 +20,12 @@ static void raise_offset(int64_t *offset, struct bytes text) {
         *offset = value;
 }
 
-/* REPLCONF ACK offset [FACK offset] */
+/* REPLCONF ACK offset [FACK offset] [RELAY stock] */
 static void note_ack(const struct exec *x, struct repl_link *link) {
     raise_offset(&link->ack.applied, x->argv[2]);
     if (x->argc >= 5 && bytes_is_word(x->argv[3], "fack"))
         raise_offset(&link->ack.fsynced, x->argv[4]);
+    link->ack.is_relaying = bytes_is_word(x->argv[x->argc - 2], "relay");
     link->has_new_ack = true;
 }
 

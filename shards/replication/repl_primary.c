@@ -46,10 +46,12 @@ void repl_primary__raise_level(struct shard *shard, struct repl_session *session
         "repl-redis8-version or repl-unidentified-version to avoid this");
 }
 
-/* A tool must get nothing that Redis 8.8 would not send. */
+/* A tool must get nothing that Redis 8.8 would not send. A replica may relay to any version. */
 static void note_reader(struct repl_primary *primary, const struct repl_replica *replica) {
     bool is_capped = replica->is_tool && replica->peer.level > REPL_LEVEL_REDIS_8;
-    if (!replica->peer.is_rdb_only)
+    if (replica->ack.is_relaying)
+        repl_backlog_note_reader(&primary->backlog, REPL_LEVEL_REDIS_7);
+    else if (!replica->peer.is_rdb_only)
         repl_backlog_note_reader(&primary->backlog, is_capped ? REPL_LEVEL_REDIS_8 : replica->peer.level);
 }
 
@@ -115,12 +117,14 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
     return output_limit_is_over(&limit, (size_t)lag_bytes, now_ms, &session->soft_limit_since_ms);
 }
 
-/* Any other level is raised only for the data: after a command that it lacks, a full sync at the same level will do. */
+/* Any other level is raised only for the data: after a command that it lacks, a full sync at the same level will do.
+ * The same goes for a relayed store, which the primary stops sending after the next acknowledgement. */
 static bool needs_redis_8_8(const struct repl_primary *primary, const struct repl_replica *replica) {
     if (!replica->is_level_assumed || replica->peer.level != REPL_LEVEL_REDIS_8_0)
         return false;
     return primary->versions.newer_from[REPL_LEVEL_REDIS_8_0] != 0 || /* I4 */
            (!repl_replica_can_follow(replica, &primary->backlog) &&
+            primary->backlog.store_end <= replica->offset &&
             repl_backlog_is_compatible(&primary->backlog, replica->offset, REPL_LEVEL_REDIS_8));
 }
 

@@ -184,7 +184,7 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
     round->is_logging = primary->is_active && !primary->is_following;
     if (primary->has_tap) /* its reader may be Redis 8.8 */
         repl_backlog_note_reader(&primary->backlog, REPL_LEVEL_REDIS_8);
-    round->oldest_reader = repl_backlog_oldest_reader(&primary->backlog);
+    round->oldest_reader = repl_backlog_oldest_reader(&primary->backlog, REPL_LEVEL_REDIS_7);
     round->pending = server->shard_count;
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)

@@ -184,6 +184,7 @@ void repl_sync__note_closed(struct shard *shard, const struct repl_session *sess
                "It had acknowledged nothing. If it cannot load RDB version %u, set repl-redis8-version or "
                "repl-unidentified-version.",
                repl_peer_rdb_version(replica->peer.level));
+    repl_version_note_rejected(&shard->server->primary->versions);
     shard->server->primary->sync_after_ms[replica->peer.level] = repl_now_ms(shard) + RETRY_MS;
 }
 

@@ -339,6 +339,11 @@ static bool is_stuck(const struct server *server) {
            (health_check(server).effects & HEALTH_STOPS_STREAM);
 }
 
+static bool is_relaying(const struct server *server) {
+    return server->replica->handshake.is_basalt &&
+           repl_backlog_oldest_reader(&server->primary->backlog, REPL_LEVEL_BASALT) != REPL_LEVEL_BASALT;
+}
+
 static void acknowledge(struct shard *shard, int64_t now_ms) {
     struct replica *replica = shard->server->replica;
     struct buf out = {0};
@@ -347,9 +352,10 @@ static void acknowledge(struct shard *shard, int64_t now_ms) {
         (is_due && replica->state == REPLICA_LINK_UP && is_stuck(shard->server)))
         return;
     if (replica->state == REPLICA_LINK_UP && (track_fsync(shard->server, is_due) || is_due))
-        repl_handshake_put_ack(&out, shard->server->primary->backlog.end, replica->fsynced_offset);
+        repl_handshake_put_ack(&out, shard->server->primary->backlog.end, replica->fsynced_offset,
+                               is_relaying(shard->server));
     else if (is_buffering(replica) && replica->handshake.total_bytes < 0 && is_due)
-        repl_handshake_put_ack(&out, -1, -1); /* confirms nothing, but makes the primary start the stream */
+        repl_handshake_put_ack(&out, -1, -1, false); /* confirms nothing, but starts the stream */
     else if (replica->state == REPLICA_LINK_SYNC && is_due)
         buf_put_char(&out, '\n');
     else

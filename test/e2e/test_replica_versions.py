@@ -92,6 +92,18 @@ def test_a_new_replica_is_taken_for_the_oldest_version_that_can_hold_the_data(ne
         assert RawReplica(server).rdb[:9] == header
 
 
+def test_a_new_redis_7_syncs_once_the_data_no_longer_needs_more(new_server):
+    server = new_server(args=ARGS | {"repl-diskless-sync-delay": 0})
+    client = server.client()
+    client.pipeline(FIELD_TTL, "SET a 1")
+    RawReplica(server, wait=False).file.read()
+    client.do("DEL h")
+    rejecting = RawReplica(server)
+    rejecting.close()
+    wait_until(lambda: "It had acknowledged nothing" in server.log())
+    assert RawReplica(server).rdb[:9] == b"REDIS0010"
+
+
 def test_a_replica_with_the_data_needs_the_setting_because_it_could_lose_it(new_server):
     server = new_server(args=ARGS)
     client, old = server.client(), RawReplica(server)

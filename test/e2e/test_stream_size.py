@@ -1,5 +1,6 @@
 """A small command on large values adds as few bytes to the replication stream and the AOF as in Redis 8.8.0."""
 
+import contextlib
 import random
 import signal
 import time
@@ -7,10 +8,12 @@ import time
 import pytest
 
 from support.cluster import create_cluster
+from support.fake_primary import FakePrimary
 from support.reference import find_peer
 from support.replication import DEBUG, PEERS, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
 from support.resp import Error, encode, split_line
 from support.server import NEWER_PEERS
+from support.wait import wait_for_info, wait_until
 
 REDIS_8 = find_peer("Redis server v=8.8.")
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-diskless-sync-delay": 0}
@@ -106,6 +109,7 @@ def test_the_aof_gets_the_command_if_its_keys_share_a_shard(new_server, shards, 
 @pytest.mark.parametrize("lines", [
     "SORT set BY none* ALPHA STORE d", "GEOADD geo 1 1 a 1 1 b; GEORADIUS geo 1 1 900 km COUNT 1 STORE d",
     "GEORADIUS geo 1 1 900 km COUNT 9 ANY STORE d", "GEOSEARCHSTORE d geo BYPOLYGON 3 0 0 0 1 1 1",
+    "SET w7 0x10; SORT set BY w* STORE d", "SET w7 1e-320; SORT set BY w* STORE d",
     "DEBUG SET-ACTIVE-EXPIRE 0; HSETEX h7 PX 1 FIELDS 1 f 9; DEBUG SLEEP 0.003; SORT set BY h*->f STORE d"])
 def test_a_result_that_redis_may_compute_differently_is_sent(new_server, lines):
     server = new_server(shards=4, args=ARGS | {"repl-unidentified-version": "8.8"})
@@ -126,6 +130,41 @@ def test_a_replica_that_could_still_resume_counts_until_the_backlog_has_passed_i
     assert any(growth(client, diff) == len(encode(*diff)) for _ in range(50))
     old = RawReplica(server)
     assert growth(client, diff) > LARGE and old.writes(client)[-1].startswith("SET d ")
+
+
+def test_a_stock_replica_at_the_end_of_a_chain_gets_the_result(new_server):
+    chain = [new_server(args=ARGS) for _ in range(3)]
+    clients = [server.client() for server in chain]
+    for primary, replica in zip(chain, clients[1:]):
+        replica("REPLICAOF", "127.0.0.1", primary.port)
+        wait_for_info(replica, "replication", "master_link_status", "up")
+    last = RawReplica(chain[-1])
+    for primary in (clients[1], clients[0]):  # the news travels with the acknowledgements
+        clients[0].do("SET a y")
+        offset = int(info(clients[0], "master_repl_offset"))
+        wait_until(lambda: int(info(primary, "slave0").split("offset=")[1].split(",")[0]) >= offset)
+    clients[0].do("SET a y")
+    clients[0].do("INFO")  # its round tells the shards
+    clients[0].do("BITOP DIFF d a none")
+    assert last.writes(clients[0])[-1] == "SET d y"
+
+
+@pytest.mark.parametrize("line, header", [("BITOP DIFF d a none", b"REDIS0012"), ("XTRIM s MAXLEN 0 ACKED", b"REDIS0014"),
+                                          ("ZUNIONSTORE d 1 z AGGREGATE COUNT", b"REDIS0012")])
+def test_a_relayed_store_does_not_check_for_redis_8_8(new_server, line, header):
+    """Redis 8.0 to 8.6 delete their data before they reject RDB version 14."""
+    middle, options = new_server(args=ARGS), ("capa", "rdb-channel-repl")
+    with contextlib.closing(FakePrimary()) as primary:
+        middle.client()("REPLICAOF", "127.0.0.1", primary.port)
+        primary.accept()
+        primary.send_rdb()
+        primary.apply("GEOADD g 1 1 one")
+        chained = RawReplica(middle, options=options)
+        primary.apply("GEOSEARCHSTORE d g FROMMEMBER one BYRADIUS 1 km")
+        assert chained.command().startswith("GEOSEARCHSTORE")
+        primary.apply("MULTI", line, "EXEC")
+        assert b"MULTI" not in chained.file.read()
+        assert RawReplica(middle, chained.replid, chained.offset + 1, options).rdb[:9] == header
 
 
 def test_a_write_that_was_not_propagated_affects_only_the_keys_of_its_slot(new_server):
