@@ -3,7 +3,7 @@
  *   I1  `mutex` guards the queues, queued_bytes, is_read, is_waiting and the result. It is taken per batch.
  *   I2  a thread sets is_waiting in the critical section in which it found that it must wait, and whoever changes that
  *       condition wakes it.
- *   I3  queued batches exceed QUEUED_BYTES_MAX by at most one batch.
+ *   I3  queued batches exceed queued_bytes_max by at most one batch.
  *
  * Each insertion hits a random bucket and costs a cache miss. Entries are therefore inserted in groups: an entry's
  * bucket is prefetched while the next entries are decoded. */
@@ -22,6 +22,8 @@ enum {
     RECORD_BYTES_MIN = 3, /* type, key, value */
     BATCH_BYTES = 128 << 10,
     QUEUED_BYTES_MAX = 16 << 20,
+    QUEUED_INPUT_DIVISOR = 32, /* keeps the queues small beside the data */
+    QUEUED_THREAD_BYTES = 2 * BATCH_BYTES,
     READ_SHARE = 32, /* reading a byte is one part in this many of its progress; decoding it is the rest */
 };
 
@@ -52,7 +54,7 @@ struct rdb_loader {
     struct rdb_load_options options;
     uint64_t *db_keys; /* per database: expected keys + 1; the reader sets it once, before its first record */
     pthread_mutex_t mutex;
-    size_t queued_bytes;
+    size_t queued_bytes, queued_bytes_max;
     bool is_read;
     struct rdb_load_result result;
     struct queue queues[];
@@ -86,6 +88,9 @@ struct worker {
 struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
     struct rdb_loader *l = mem_zalloc(sizeof *l + options->thread_count * sizeof l->queues[0]);
     l->options = *options;
+    uint64_t bytes =
+        options->trusted_bytes / QUEUED_INPUT_DIVISOR + (uint64_t)options->thread_count * QUEUED_THREAD_BYTES;
+    l->queued_bytes_max = bytes < QUEUED_BYTES_MAX ? (size_t)bytes : QUEUED_BYTES_MAX;
     pthread_mutex_init(&l->mutex, NULL);
     for (unsigned i = 0; i < options->thread_count; i++) {
         link_init_head(&l->queues[i].batches);
@@ -275,7 +280,7 @@ static struct batch *take_batch(struct worker *w) {
     struct link *node = l->result.error == ERR_OK ? link_pop_front(batches) : NULL;
     struct batch *batch = node ? CONTAINER_OF(node, struct batch, link) : NULL;
     l->queued_bytes -= batch ? batch->cap : 0;
-    if (l->queued_bytes <= QUEUED_BYTES_MAX / 2)
+    if (l->queued_bytes <= l->queued_bytes_max / 2)
         unlock_and_wake(l, 0);
     else
         pthread_mutex_unlock(&l->mutex);
@@ -302,7 +307,7 @@ static bool send_batch(struct worker *w, unsigned thread) {
     if (queue->filling == NULL)
         return true;
     pthread_mutex_lock(&l->mutex);
-    while (l->queued_bytes > QUEUED_BYTES_MAX && l->result.error == ERR_OK) /* I3 */
+    while (l->queued_bytes > l->queued_bytes_max && l->result.error == ERR_OK) /* I3 */
         wait_locked(w);
     bool ok = l->result.error == ERR_OK;
     l->queued_bytes += queue->filling->cap;

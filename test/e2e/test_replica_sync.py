@@ -48,7 +48,7 @@ def test_a_full_sync_needs_memory_for_one_data_set(node, shard_count):
     """Redis 8.8 frees the old data before it loads the file, and first ends a BGSAVE, which would keep that data."""
     data_bytes = 48 << 20
     primary = node(shards=2, rdbcompression="no")
-    replica = node(shards=shard_count, rdb_key_save_delay=1000000, rdb_del_sync_files="yes")
+    replica = node(shards=shard_count, maxmemory="64mb", rdb_key_save_delay=1000000, rdb_del_sync_files="yes")
     primary("DEBUG", "POPULATE", data_bytes // 4000, "key", 4000)
     follow(replica, primary)
     assert "started" in replica("BGSAVE")
