@@ -1,7 +1,6 @@
 /* runtime_file.c: a replaced file has another inode, and one written in place has another modification time. */
 #include "core/os/runtime_file.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -15,11 +14,13 @@ void runtime_file_adopt(struct runtime_file *file, const char *path) {
         file->path[0] = '\0';
 }
 
+bool runtime_file_is_same(const struct stat *a, const struct stat *b) {
+    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_mtim.tv_sec == b->st_mtim.tv_sec &&
+           a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
+}
+
 void runtime_file_remove(const struct runtime_file *file) {
-    const struct stat *then = &file->status;
     struct stat now;
-    if (file->path[0] != '\0' && stat(file->path, &now) == 0 && now.st_dev == then->st_dev &&
-        now.st_ino == then->st_ino && now.st_mtim.tv_sec == then->st_mtim.tv_sec &&
-        now.st_mtim.tv_nsec == then->st_mtim.tv_nsec)
+    if (file->path[0] != '\0' && stat(file->path, &now) == 0 && runtime_file_is_same(&now, &file->status))
         (void)unlink(file->path);
 }

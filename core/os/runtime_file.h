@@ -4,6 +4,7 @@
  * Thread: one at a time. */
 #pragma once
 
+#include <stdbool.h>
 #include <sys/stat.h>
 
 /* All zeros: no file. */
@@ -17,3 +18,6 @@ void runtime_file_adopt(struct runtime_file *file, const char *path);
 
 /* Deletes the adopted file, if there is one and nobody has replaced or written it since. */
 void runtime_file_remove(const struct runtime_file *file);
+
+/* True if both describe one file, which was not written in between. */
+bool runtime_file_is_same(const struct stat *a, const struct stat *b);

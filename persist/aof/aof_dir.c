@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 static enum err dir_explain(enum err e, const char *path, char *why, size_t why_size) {
     if (e != ERR_OK)
@@ -121,6 +122,7 @@ bool aof_dir_is_displaced(const struct manifest_location *location, int lock, ui
 
 struct dir_move {
     const struct manifest_location *location;
+    int dir_fd;
     char spared[32]; /* what follows the AOF name in the files that stay */
     char aside[MANIFEST_PATH_MAX / 2];
     bool has_moved;
@@ -139,14 +141,14 @@ static void dir_on_name(void *ctx, const char *name) {
         move->fault = io_fs_mkdir(location->fs, move->aside);
     snprintf(from, sizeof from, "%s/%s", location->dir, name);
     snprintf(to, sizeof to, "%s/%s", move->aside, name);
-    if (move->fault == ERR_OK)
+    if (move->fault == ERR_OK && linkat(move->dir_fd, from, move->dir_fd, to, 0) != 0)
         move->fault = io_fs_rename(location->fs, from, to);
     move->has_moved |= move->fault == ERR_OK;
 }
 
-enum err aof_dir_set_aside(const struct manifest_location *location, uint64_t number, const char *aside,
-                           bool *has_moved_out) {
-    struct dir_move move = {.location = location};
+enum err aof_dir_set_aside(const struct manifest_location *location, int dir_fd, uint64_t number,
+                           const char *aside, bool *has_moved_out) {
+    struct dir_move move = {.location = location, .dir_fd = dir_fd};
     snprintf(move.spared, sizeof move.spared, ".%" PRIu64 ".", number);
     snprintf(move.aside, sizeof move.aside, "%s/%s", location->dir, aside);
     enum err e = io_fs_list(location->fs, location->dir, dir_on_name, &move);

@@ -19,7 +19,8 @@ uint64_t aof_dir_fingerprint(const struct manifest_location *location);
 bool aof_dir_is_displaced(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
                           size_t why_size);
 
-/* Moves all files of this AOF name, except those of generation `number`, to the subdirectory `aside`. That is created
- * only if there are any, which *has_moved_out tells. */
-enum err aof_dir_set_aside(const struct manifest_location *location, uint64_t number, const char *aside,
-                           bool *has_moved_out) ATTR_MUST_USE;
+/* Keeps all files of this AOF name, except those of generation `number`, in the subdirectory `aside`. That is created
+ * only if there are any, which *has_moved_out tells. They are linked, so that a crash before the new manifest is in
+ * place still finds them; those that cannot be linked are moved. location->fs starts at `dir_fd`. */
+enum err aof_dir_set_aside(const struct manifest_location *location, int dir_fd, uint64_t number,
+                           const char *aside, bool *has_moved_out) ATTR_MUST_USE;

@@ -70,11 +70,23 @@ bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
     return false;
 }
 
+/* A displaced AOF that could not be written again does not hold up NOSAVE, or a server whose `dir` was deleted. Redis
+ * exits in both cases, and test harnesses rely on it. */
+static bool may_abandon_aof(const struct server *server, unsigned options) {
+    return server->rewrite->is_displaced && !server->rewrite->is_last_ok &&
+           ((options & CONFIG_SHUTDOWN_NOSAVE) || atomic_load(&server->aof->fault) == ERR_NOTFOUND);
+}
+
 /* Returns false and logs the reason if the AOF is not loadable yet and FORCE is not set. */
 static bool shutdown_may_begin(struct server *server, unsigned options) {
     bool is_forced = (options & CONFIG_SHUTDOWN_FORCE) != 0;
     if (!server->config->appendonly || !has_data_set(server) || aof_rewrite_is_aof_loadable(server))
         return true;
+    if (may_abandon_aof(server, options)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Shutting down without an AOF: it could not be written.");
+        return true;
+    }
     logger_log(&server->logger, LOGLEVEL_WARNING,
                is_forced ? "Writing initial AOF. Exit anyway." : "Writing initial AOF, can't exit.");
     if (!is_forced && !server->rewrite->is_last_ok)

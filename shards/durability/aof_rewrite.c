@@ -123,11 +123,10 @@ static void run_log_failure(const struct aof_rewrite_run *run) {
 static void run_settle_displaced(const struct aof_rewrite_run *run) {
     struct server *server = run->server;
     if (run->has_set_aside)
-        logger_log(
-            &server->logger, LOGLEVEL_WARNING,
-            "The AOF files that were in %s have been moved to its subdirectory %s. Delete that if you do "
-            "not need them; to load them, move them back while the server is stopped.",
-            run->path, run->aside);
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "The AOF files that were in %s are kept in its subdirectory %s. Delete that if you do "
+                   "not need them; to load them, move them back while the server is stopped.",
+                   run->path, run->aside);
     if (run->fault == ERR_OK)
         server->rewrite->is_displaced = false;
     if (run->fault == ERR_OK || run->fault == ERR_CANCELED)
@@ -203,7 +202,8 @@ static void run_publish(struct aof_rewrite_run *run) {
     if (run->fault == ERR_OK)
         run->fault = io_fs_sync_dir(run->location.fs, run->location.dir);
     if (run->fault == ERR_OK && run->is_displaced)
-        run->fault = aof_dir_set_aside(&run->location, run->number, run->aside, &run->has_set_aside);
+        run->fault =
+            aof_dir_set_aside(&run->location, run->dir_fd, run->number, run->aside, &run->has_set_aside);
     if (run->fault != ERR_OK) {
         closed = io_fs_unlink(run->location.fs, run->base_path);
         run_remove_unlisted_segments(run);

@@ -52,7 +52,10 @@ static void check_work(struct background_io *bg_io) {
 }
 
 static void enter_new_dir(struct server *server, const struct dir_check *check) {
-    if (strcmp(check->dir, server->config->dir) != 0 || fchdir(check->new_dir) != 0) /* I2 */
+    if (strcmp(check->dir, server->config->dir) != 0) /* I2 */
+        return;
+    atomic_store(&server->dir_watch->has_ever_entered, true);
+    if (fchdir(check->new_dir) != 0)
         return;
     server->dir_watch->has_entered = true;
     logger_log(&server->logger, LOGLEVEL_WARNING,

@@ -6,8 +6,10 @@
  * Owner: shard 0. */
 #pragma once
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/stat.h>
 
 struct server;
 struct shard;
@@ -18,6 +20,11 @@ struct dir_watch {
     int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
     bool is_suspect;  /* the last check found the AOF displaced */
     bool has_entered; /* a new working directory, since the last tick */
+    /* Any thread. Set before the first such change, so whoever sees its effect sees this too. */
+    atomic_bool has_ever_entered;
+    /* These belong to the background thread (snapshot_path.h). */
+    struct stat last_snapshot;
+    unsigned kept_snapshots;
 };
 
 /* Starts the periodic check when it is due. Call at each tick. Returns true if the working directory has been

@@ -33,6 +33,8 @@ static void run_close(struct background_io *bg_io) {
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->fs, run->snapshot.fd);
     if (run->fault == ERR_OK)
+        run->fault = snapshot_path_keep_foreign(&run->names, run->snapshot.fd);
+    if (run->fault == ERR_OK)
         run->fault = io_fs_rename(run->fs, run->names.temporary, run->names.path);
     (void)io_fs_close(run->fs, run->snapshot.fd); /* ends the lock; fsync has reported any error */
     if (run->fault == ERR_OK) {
@@ -159,7 +161,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     run->begun_s = wall_s(shard);
     run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     run->snapshot.server = server;
-    snapshot_path_init(&run->names, run->fs, server->config);
+    snapshot_path_init(&run->names, run->fs, server, server->config);
     if (request->kind == RDB_SAVE_FINAL)
         atomic_fetch_add(&server->aof->full_count, 1);
     run->bg_io.work = run_open;

@@ -1,13 +1,25 @@
 /* snapshot_path.c: names the temporary file by a random ID, because containers can share a process ID. */
 #include "shards/durability/snapshot_path.h"
 
+#include "core/base/time_units.h"
 #include "core/config/config.h"
 #include "core/io/io.h"
+#include "core/os/runtime_file.h"
 #include "core/os/workdir.h"
+#include "shards/durability/dir_watch.h"
+#include "shards/runtime/server.h"
 
+#include <errno.h>
 #include <stdio.h>
+#include <time.h>
+#include <unistd.h>
 
-void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct config *config) {
+enum { KEPT_SNAPSHOTS_MAX = 16 }; /* two servers that share dbfilename must not fill the disk */
+
+void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct server *server,
+                        const struct config *config) {
+    p->server = server;
+    p->is_in_new_dir = false;
     snprintf(p->dir, sizeof p->dir, "%s", fs == io_fs_real() ? config->dir : ".");
     snprintf(p->name, sizeof p->name, "%s", config->dbfilename);
 }
@@ -17,9 +29,37 @@ enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const cha
     if (fs == io_fs_real()) {
         workdir_resolve(p->dir, dir);
         memcpy(p->dir, dir, sizeof dir);
+        int other = workdir_open_if_other(dir);
+        p->is_in_new_dir = other >= 0 || atomic_load(&p->server->dir_watch->has_ever_entered);
+        if (other >= 0)
+            close(other);
     }
     snprintf(p->path, sizeof p->path, "%s/%s", p->dir, p->name);
     snprintf(p->temporary, sizeof p->temporary, "%s/%s.%.*s.tmp", p->dir, p->name, IO_FS_TEMPORARY_ID_CHARS,
              id);
     return io_fs_open_temporary(fs, p->path, p->temporary, fd_out);
+}
+
+enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) {
+    struct dir_watch *watch = p->server->dir_watch;
+    struct stat found;
+    struct timespec now;
+    char kept[sizeof p->path + 32];
+    if (!p->is_in_new_dir)
+        return ERR_OK;
+    if (watch->kept_snapshots < KEPT_SNAPSHOTS_MAX && lstat(p->path, &found) == 0 &&
+        !S_ISDIR(found.st_mode) && !runtime_file_is_same(&found, &watch->last_snapshot)) {
+        clock_gettime(CLOCK_REALTIME, &now);
+        snprintf(kept, sizeof kept, "%s.replaced-%lld", p->path,
+                 (long long)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS);
+        if (link(p->path, kept) != 0 && rename(p->path, kept) != 0)
+            return err_from_errno(errno);
+        watch->kept_snapshots++;
+        logger_log(&p->server->logger, LOGLEVEL_WARNING,
+                   "The directory was replaced, and the snapshot that came with it is kept as %s. To load "
+                   "it, rename it "
+                   "to %s while the server is stopped.",
+                   kept, p->name);
+    }
+    return fstat(fd, &watch->last_snapshot) == 0 ? ERR_OK : err_from_errno(errno);
 }

@@ -6,11 +6,15 @@
 #include "core/base/err.h"
 
 #include <limits.h>
+#include <stdbool.h>
 
 struct config;
 struct io_fs;
+struct server;
 
 struct snapshot_path {
+    const struct server *server;
+    bool is_in_new_dir; /* one that has taken the place of the directory that the operator chose */
     char dir[PATH_MAX]; /* the directive, until snapshot_path_open has resolved it */
     char name[PATH_MAX / 2];
     char path[PATH_MAX * 2]; /* this and the next are set by snapshot_path_open */
@@ -18,9 +22,15 @@ struct snapshot_path {
 };
 
 /* Copies the directives. A simulated disk has only the directory ".". */
-void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct config *config);
+void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct server *server,
+                        const struct config *config);
 
 /* Creates p->temporary as io_fs_open_temporary does; blocks. `id` is a random hexadecimal ID, such as the run ID, that
  * no other open snapshot has. */
 enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
                             int *fd_out) ATTR_MUST_USE;
+
+/* Call on the background thread before p->path is replaced by the complete file `fd`, or deleted. In a directory that
+ * was mounted over `dir` or put in its place, a snapshot that this server did not write may be the only copy of other
+ * data. It is kept as NAME.replaced-TIME (ADR 138). */
+enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) ATTR_MUST_USE;

@@ -35,13 +35,13 @@ static enum err read_file(void *ctx, void *to, size_t len, uint64_t offset, size
     return io_fs_read(io_fs_real(), file->fd, to, len, offset, read_out);
 }
 
-void replica_file__init(struct replica_file *file, const struct config *config) {
+void replica_file__init(struct replica_file *file, const struct server *server, const struct config *config) {
     *file = (struct replica_file){
         .fd = -1,
         .is_kept = !config->rdb_del_sync_files || config->appendonly || config->save.count != 0,
         .db_count = config->databases,
     };
-    snapshot_path_init(&file->names, io_fs_real(), config);
+    snapshot_path_init(&file->names, io_fs_real(), server, config);
     rdb_file_open(&file->reader, (struct rdb_source){read_file, file});
     file->reader.is_strict = config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
 }
@@ -123,6 +123,8 @@ void replica_file__close(struct replica_file *file, bool is_loaded) {
     if (file->fd < 0)
         return;
     if (is_loaded)
+        e = snapshot_path_keep_foreign(&file->names, file->fd);
+    if (is_loaded && e == ERR_OK)
         e = file->is_kept ? io_fs_rename(fs, file->names.temporary, file->names.path)
                           : io_fs_unlink(fs, file->names.path);
     if (is_loaded && e == ERR_OK)

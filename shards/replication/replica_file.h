@@ -27,7 +27,7 @@ struct replica_file {
 };
 
 /* Copies what it needs from `config`. Follow it with close. */
-void replica_file__init(struct replica_file *file, const struct config *config);
+void replica_file__init(struct replica_file *file, const struct server *server, const struct config *config);
 
 void replica_file__open(struct replica_file *file);
 void replica_file__append(struct replica_file *file, struct bytes data);

@@ -307,7 +307,7 @@ void replica_load__begin(struct shard *shard) {
     load->parts = mem_zalloc(server->shard_count * sizeof *load->parts);
     for (unsigned i = 0; i < server->shard_count; i++)
         load->parts[i].load = load;
-    replica_file__init(&load->file, load->config);
+    replica_file__init(&load->file, shard->server, load->config);
     function_store_init(&load->functions, load->config->redis_version);
     if (load->config->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
         start_exclusive_step(shard, load, STEP_COUNT_KEYS);

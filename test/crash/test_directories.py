@@ -186,14 +186,48 @@ def test_the_directory_of_another_server_is_not_touched(start, tmp_path):
 
 
 def test_without_a_directory_writes_and_shutdown_are_refused_until_it_exists(start, tmp_path):
-    server, client = start()
+    server, client = start(save=[3600, 1])
     shutil.rmtree(tmp_path / "data")
     server.process.send_signal(signal.SIGTERM)
-    wait_until(lambda: "errors trying to shut down" in server.log())
+    wait_until(lambda: "can't exit" in server.log())
     assert "No such file or directory" in wait_for_misconf(client)
     assert persistence(client)["aof_last_write_status"] == "err" and client("DBSIZE") == KEYS
     (tmp_path / "data").mkdir()
     assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == KEYS
+
+
+@pytest.mark.parametrize("is_signal", [False, True])
+def test_a_server_whose_directory_was_deleted_can_be_stopped(start, tmp_path, is_signal):
+    """Redis 8.8 exits on SHUTDOWN NOSAVE, and on SIGTERM if it has no save points."""
+    server, client = start(save="" if is_signal else [3600, 1])
+    shutil.rmtree(tmp_path / "data")
+    if is_signal:
+        server.process.send_signal(signal.SIGTERM)
+    else:
+        client.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0 and "without an AOF" in server.log()
+
+
+@pytest.mark.parametrize("save", ["", [3600, 1]])
+def test_a_snapshot_that_came_with_a_new_directory_is_kept(start, tmp_path, save):
+    """Redis 8.8 goes on saving in the old directory, so it leaves the file alone."""
+    server, client = start(appendonly="no", save=save)
+    (data := tmp_path / "data").rename(tmp_path / "old")
+    data.mkdir()
+    (data / "dump.rdb").write_bytes(b"the only copy")
+    if save:
+        wait_until(lambda: "has been replaced" in server.log())
+    assert client("SAVE") == client("SAVE") == "OK"
+    assert [path.read_bytes() for path in data.glob("dump.rdb.replaced-*")] == [b"the only copy"]
+    assert keys_after_kill(server) == KEYS
+
+
+def test_a_crash_during_the_repair_leaves_the_files_that_were_in_place(start, tmp_path):
+    server, client = start(program=failpoint_program(), appendfsync="always")
+    assert client("DEBUG", "FAILPOINT", "manifest_rename", "exit") == "OK"
+    replace_by_copy(max((tmp_path / "data/appendonlydir").glob("*.seg")))
+    server.wait_for_exit()
     assert server.start().client()("DBSIZE") == KEYS
 
 
