@@ -10,6 +10,8 @@
 #include "shards/recovery/reload.h"
 
 #include "core/base/time_units.h"
+#include "core/io/io_fs_at.h"
+#include "persist/aof/aof_dir.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
@@ -21,6 +23,19 @@
 #include "shards/script_store/function_store.h"
 
 static const int64_t RELOAD_WAIT_NS = (int64_t)10 * NS_PER_S;
+
+/* True if the path of the AOF directory no longer names the one that this server has locked. Blocks. */
+static bool reload_is_aof_elsewhere(const struct server *server) {
+    char path[MANIFEST_PATH_MAX], why[MANIFEST_PATH_MAX];
+    int fd;
+    struct manifest_location location = aof_rewrite_resolve(server, server->config->dir, path);
+    if (!io_fs_is_real(location.fs))
+        return false;
+    if (aof_dir_open(&location, server->aof->lock, &fd, why, sizeof why) != ERR_OK)
+        return true;
+    io_fs_close(location.fs, fd);
+    return false;
+}
 
 /* Returns the error reply if a reload is not possible now, else NULL. */
 static const char *reload_check(const struct exec *x, bool is_snapshot) {
@@ -42,6 +57,8 @@ static const char *reload_check(const struct exec *x, bool is_snapshot) {
         return "ERR A snapshot is being taken, try again when it is complete";
     if (atomic_load(&server->aof->fault) != ERR_OK)
         return "ERR The AOF is incomplete because of a write error";
+    if (server->config->appendonly && reload_is_aof_elsewhere(server))
+        return "ERR The AOF directory has been deleted or replaced, try again after BGREWRITEAOF";
     return NULL;
 }
 

@@ -380,3 +380,18 @@ def test_a_shutdown_follows_a_change_during_the_repair(start, tmp_path, is_delet
     client.send("DEBUG", "FAILPOINT", "base_fsync", "off")
     assert server.wait_for_exit() == 0
     assert server.start().client()("DBSIZE") == KEYS
+
+
+@pytest.mark.parametrize("change", ["set dir", "delete"])
+def test_reloading_a_displaced_aof_keeps_the_data(start, tmp_path, change):
+    """Redis 8.8 empties itself. The reload succeeds if the server has already written the AOF again."""
+    _, client = start()
+    if change == "delete":
+        shutil.rmtree(tmp_path / "data" / "appendonlydir")
+    else:
+        (tmp_path / "new").mkdir()
+        assert client("CONFIG", "SET", "dir", tmp_path / "new") == "OK"
+    client("DEBUG", "LOADAOF")
+    assert client("DBSIZE") == KEYS
+    wait_until(lambda: client("DEBUG", "LOADAOF") == "OK")
+    assert client("DBSIZE") == KEYS
