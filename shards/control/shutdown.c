@@ -52,13 +52,13 @@ void shutdown_while_busy(struct server *server) {
 
 /* False while the files hold the data set and memory does not. */
 static bool has_data_set(const struct server *server) {
-    return !atomic_load(&server->is_loading) && server->save->hold != RDB_SAVE_HOLD_AUTOMATIC;
+    return !atomic_load(&server->is_loading) && server->save->hold != RDB_SAVE_HOLD_EMPTIED;
 }
 
 bool shutdown_must_save(const struct server *server, unsigned options) {
-    if (server->config->is_sentinel || atomic_load(&server->is_loading) || (options & CONFIG_SHUTDOWN_NOSAVE))
+    if (server->config->is_sentinel || !has_data_set(server) || (options & CONFIG_SHUTDOWN_NOSAVE))
         return false;
-    return (options & CONFIG_SHUTDOWN_SAVE) || (server->config->save.count > 0 && has_data_set(server));
+    return (options & CONFIG_SHUTDOWN_SAVE) || server->config->save.count > 0;
 }
 
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {

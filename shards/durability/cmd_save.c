@@ -7,8 +7,20 @@
 #include "shards/request/port_request.h"
 #include "shards/runtime/server.h"
 
+/* Replies with an error if the files hold the data set and memory does not. */
+static bool refuse_if_emptied(struct exec *x) {
+    bool is_emptied = ((struct shard *)x->host)->server->save->hold == RDB_SAVE_HOLD_EMPTIED;
+    if (is_emptied)
+        resp_errorf(x->out,
+                    "ERR A failed full sync has emptied this replica, and saving would overwrite its old "
+                    "data. Wait for the next sync, or restart to load that data.");
+    return is_emptied;
+}
+
 void cmd_save(struct exec *x) {
     struct shard *shard = x->host;
+    if (refuse_if_emptied(x))
+        return;
     if (!rdb_save_can_request(shard->server))
         resp_errorf(x->out, "ERR Background save already in progress");
     else
@@ -38,6 +50,8 @@ void cmd_bgsave(struct exec *x) {
         bgsave_cancel(x);
     } else if (x->argc > 1 && !may_wait) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
+    } else if (refuse_if_emptied(x)) {
+        return;
     } else if (shard->server->rewrite->run == NULL && !rdb_save_can_request(shard->server)) {
         reply_in_progress(x, "Background saving started", "save");
     } else if (shard->server->rewrite->run == NULL && shard->server->save->sync_snapshot == NULL) {
@@ -60,6 +74,8 @@ void cmd_bgsave(struct exec *x) {
 void cmd_bgrewriteaof(struct exec *x) {
     struct shard *shard = x->host;
     struct server *server = shard->server;
+    if (refuse_if_emptied(x))
+        return;
     bool is_later = server->rewrite->run == NULL && (!rdb_save_is_idle(server) || x->is_nested);
     if (is_later) {
         server->rewrite->is_scheduled = true;

@@ -29,8 +29,8 @@ enum rdb_save_kind {
 /* Which saves may start. Memory that was emptied for a full sync must not replace the files. */
 enum rdb_save_hold {
     RDB_SAVE_HOLD_NONE,
-    RDB_SAVE_HOLD_AUTOMATIC, /* only those that a client requests, not those of save points or a shutdown */
-    RDB_SAVE_HOLD_ALL,       /* requests are queued */
+    RDB_SAVE_HOLD_EMPTIED, /* none; requests are canceled */
+    RDB_SAVE_HOLD_ALL,     /* requests are queued */
 };
 
 struct rdb_save_request {

@@ -25,7 +25,9 @@ static int64_t wall_s(const struct shard *shard) {
 
 static void run_open(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
-    run->fault = snapshot_path_open(&run->names, run->fs, run->snapshot.server->run_id, &run->snapshot.fd);
+    if (run->fault == ERR_OK)
+        run->fault =
+            snapshot_path_open(&run->names, run->fs, run->snapshot.server->run_id, &run->snapshot.fd);
 }
 
 static void run_close(struct background_io *bg_io) {
@@ -161,6 +163,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     run->begun_s = wall_s(shard);
     run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     run->snapshot.server = server;
+    run->fault = server->save->hold == RDB_SAVE_HOLD_EMPTIED ? ERR_CANCELED : ERR_OK;
     snapshot_path_init(&run->names, run->fs, server, server->config);
     if (request->kind == RDB_SAVE_FINAL)
         atomic_fetch_add(&server->aof->full_count, 1);

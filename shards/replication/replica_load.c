@@ -337,7 +337,7 @@ bool replica_load__is_loading(const struct replica_load *load) {
 
 void replica_load__resume_persistence(struct shard *shard) {
     bool is_emptied = shard->server->replica->is_emptied;
-    rdb_save_set_hold(shard, is_emptied ? RDB_SAVE_HOLD_AUTOMATIC : RDB_SAVE_HOLD_NONE);
+    rdb_save_set_hold(shard, is_emptied ? RDB_SAVE_HOLD_EMPTIED : RDB_SAVE_HOLD_NONE);
     if (!is_emptied) /* I5 */
         aof_toggle_resume(shard);
 }
