@@ -180,6 +180,10 @@ void outbound_set_paused(struct outbound *conn, bool is_paused) {
     (is_paused ? io_stream_pause : io_stream_resume)(conn->set->io, &conn->stream);
 }
 
+void outbound_limit_receive(struct outbound *conn, size_t bytes) {
+    io_stream_plan_receive(&conn->stream, NULL, bytes);
+}
+
 /* The handshake gives the first sample of the round-trip time. */
 bool outbound_was_connected(const struct outbound *conn) {
     struct tcp_info info;

@@ -55,5 +55,8 @@ bool outbound_has_queued(const struct outbound *conn);
 /* Stops or resumes receiving, like io_stream_pause. */
 void outbound_set_paused(struct outbound *conn, bool is_paused);
 
+/* Asks that the next receive takes at most `bytes`, like io_stream_plan_receive. Call only at the end of on_data. */
+void outbound_limit_receive(struct outbound *conn, size_t bytes);
+
 /* False if the TCP handshake has not completed, also after the connection has ended. */
 bool outbound_was_connected(const struct outbound *conn);

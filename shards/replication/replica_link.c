@@ -23,6 +23,8 @@ enum {
     ACK_MS = 1000,
     READ_AHEAD_BYTES = 4 << 20,
     TRANSFER_READ_AHEAD_BYTES = 1 << 20, /* the old data still takes its memory */
+    TRANSFER_RECEIVE_BYTES =
+        512 << 10, /* or a fast primary fills all receive buffers before a pause applies */
     BUFFER_DATA_DIVISOR = 16,
     BUFFER_TRIAL_MS =
         10 * MS_PER_S, /* a link that lasts this long was not dropped for lagging during its load */
@@ -67,10 +69,12 @@ static void on_data(void *ctx, struct bytes data) {
     shard->server->primary->counters.input_bytes += data.len;
     if (replica_link__buffered_bytes(replica) > replica->buffered_peak_bytes)
         replica->buffered_peak_bytes = replica_link__buffered_bytes(replica);
-    if (!is_input_full(shard->server))
-        return;
-    outbound_set_paused(replica->socket, true);
-    replica->has_filled_buffer |= is_buffering(replica);
+    if (is_input_full(shard->server)) {
+        outbound_set_paused(replica->socket, true);
+        replica->has_filled_buffer |= is_buffering(replica);
+    }
+    if (replica->state != REPLICA_LINK_UP)
+        outbound_limit_receive(replica->socket, TRANSFER_RECEIVE_BYTES);
 }
 
 static void on_end(void *ctx) {

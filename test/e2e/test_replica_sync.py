@@ -48,7 +48,7 @@ def test_a_full_sync_needs_memory_for_one_data_set(node, shard_count):
     """Redis 8.8 frees the old data before it loads the file, and first ends a BGSAVE, which would keep that data."""
     data_bytes = 48 << 20
     primary = node(shards=2, rdbcompression="no")
-    replica = node(shards=shard_count, maxmemory="64mb", rdb_key_save_delay=1000000, rdb_del_sync_files="yes")
+    replica = node(shards=shard_count, rdb_key_save_delay=1000000, rdb_del_sync_files="yes")
     primary("DEBUG", "POPULATE", data_bytes // 4000, "key", 4000)
     follow(replica, primary)
     assert "started" in replica("BGSAVE")
@@ -58,6 +58,14 @@ def test_a_full_sync_needs_memory_for_one_data_set(node, shard_count):
         wait_for_info(primary, "stats", "sync_full", 2)
         catch_up(primary, replica)
     assert replica("GET", "last") == b"1"
+
+
+def test_a_fast_primary_does_not_inflate_the_buffers_of_a_transfer(node, fake):
+    """Redis 8.8 reads the file in small pieces."""
+    replica = node(shards=1, rdb_del_sync_files="yes")
+    with growth_below(replica.server, 12 << 20):
+        offer(replica, fake, bytes(64 << 20))
+        wait_for_failures(replica, 1)
 
 
 def test_the_default_stream_buffer_is_small_until_that_costs_a_link(node, fake):
@@ -101,6 +109,19 @@ def test_a_load_that_fails_after_the_flush_leaves_the_old_files(node, fake, mode
     fake.send_rdb(b"garbage")
     wait_for_failures(replica, 2)
     assert (replica("DBSIZE"), info(replica, "slave_priority")) == (0, "0")
+    assert replica.server.terminate() == 0
+    assert replica.server.start().client().do("KEYS *") == [b"a"]
+
+
+def test_no_command_saves_an_emptied_replica_over_its_old_files(node, fake):
+    """A backup job may send these at any time. Redis 8.8 saves the empty data set."""
+    replica = node(save="900 1", replica_read_only="no", **SMALL_IS_LARGE)
+    replica.pipeline("SET a old", "SAVE")
+    offer(replica, fake, UNLOADABLE)
+    wait_for_failures(replica, 1)
+    for reply in replica.pipeline("SAVE", "BGSAVE", "BGSAVE SCHEDULE", "BGREWRITEAOF"):
+        assert isinstance(reply, Error) and "emptied this replica" in str(reply)
+    assert replica.pipeline("FLUSHALL", "CONFIG SET shutdown-on-sigterm save") == ["OK", "OK"]
     assert replica.server.terminate() == 0
     assert replica.server.start().client().do("KEYS *") == [b"a"]
 
