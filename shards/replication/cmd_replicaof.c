@@ -41,6 +41,13 @@ void cmd_replicaof(struct exec *x) {
                     replica->failover ? "failing over" : "shutting down");
         return;
     }
+    if (is_promotion && replica->is_emptied && replica->has_diverged &&
+        !config_flushes_before_sync(x->engine->config)) {
+        resp_errorf(x->out,
+                    "ERR A failed full sync has emptied this replica. Restart it to load its old data, or "
+                    "set repl-diskless-load to flushdb to promote it empty.");
+        return;
+    }
     if (!is_promotion && !parse_address(x, 1, &to))
         return;
     if (strcasecmp(to.host, replica->host) == 0 && to.port == replica->port &&

@@ -114,7 +114,7 @@ def test_a_load_that_fails_after_the_flush_leaves_the_old_files(node, fake, mode
 
 
 def test_no_command_saves_an_emptied_replica_over_its_old_files(node, fake):
-    """A backup job may send these at any time. Redis 8.8 saves the empty data set."""
+    """A backup job may send these at any time. Redis 8.8 exits when it cannot load the file."""
     replica = node(save="900 1", replica_read_only="no", **SMALL_IS_LARGE)
     replica.pipeline("SET a old", "SAVE")
     offer(replica, fake, UNLOADABLE)
@@ -137,7 +137,8 @@ def test_persistence_continues_after_a_load_has_failed(node, fake, remedy):
         fake.send_rdb()
         fake.apply("SET b new")
     else:
-        assert replica.pipeline("REPLICAOF NO ONE", "SET b new") == ["OK", "OK"]
+        assert "emptied this replica" in str(replica.do("REPLICAOF NO ONE"))
+        assert replica.pipeline("CONFIG SET repl-diskless-load flushdb", "REPLICAOF NO ONE", "SET b new") == ["OK"] * 3
     assert replica.server.terminate() == 0
     assert replica.server.start().client().do("KEYS *") == [b"b"]
 
