@@ -7,6 +7,7 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/commandlog.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 
@@ -18,6 +19,7 @@ struct stage {
     struct shard *shard;
     struct pubsub pubsub;
     struct stats stats;
+    struct commandlog commandlog;
     struct repl_log repl_log;
     struct conn conn;
     struct monitor monitor;
@@ -33,6 +35,8 @@ static void stage_begin(struct stage *s) {
     s->shard->server = mem_zalloc_aligned(sizeof *s->shard->server, CACHE_LINE_BYTES);
     s->shard->pubsub = &s->pubsub;
     s->shard->stats = &s->stats;
+    s->shard->commandlog = &s->commandlog;
+    commandlog_init(&s->commandlog);
     s->shard->repl_log = &s->repl_log;
     s->shard->monitor = &s->monitor;
     s->shard->current = &s->request;
