@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <stdio.h>
+#include <string.h>
 
 enum { DROPPED_CHUNK_BYTES = 256 << 10 };
 
@@ -32,11 +33,15 @@ enum err aof_dropped_copy(const struct aof_dropped_copy *c) {
     return e == ERR_OK ? io_fs_fsync(c->fs, c->to_fd) : e;
 }
 
+static void dropped_name(const char *path, const char *suffix, unsigned number, char *name_out) {
+    snprintf(name_out, MANIFEST_PATH_MAX, number ? "%s%s.%u" : "%s%s", path, suffix, number);
+}
+
 enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path, const char *suffix,
                             char *kept_out) {
     for (unsigned number = 0;; number++) {
         int fd;
-        snprintf(kept_out, MANIFEST_PATH_MAX, number ? "%s%s.%u" : "%s%s", path, suffix, number);
+        dropped_name(path, suffix, number, kept_out);
         enum err e = io_fs_open(fs, kept_out, O_RDONLY | O_NONBLOCK, 0, &fd);
         if (e == ERR_NOTFOUND)
             return io_fs_rename(fs, from, kept_out);
@@ -45,6 +50,37 @@ enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path
         else if (e != ERR_ACCESS) /* a file of another user */
             return e;
     }
+}
+
+/* True if the file `fd` consists of the bytes that `c` would copy. */
+static bool dropped_equals(const struct aof_dropped_copy *c, int fd) {
+    uint64_t size;
+    bool is_equal = io_fs_size(c->fs, fd, &size) == ERR_OK && size == c->bytes;
+    char *ours = mem_alloc(2 * DROPPED_CHUNK_BYTES), *theirs = ours + DROPPED_CHUNK_BYTES;
+    for (uint64_t done = 0; is_equal && done < c->bytes; done += DROPPED_CHUNK_BYTES) {
+        uint64_t left = c->bytes - done;
+        size_t want = left < DROPPED_CHUNK_BYTES ? (size_t)left : DROPPED_CHUNK_BYTES, got;
+        is_equal = (!c->on_chunk || c->on_chunk(c->ctx) == ERR_OK) &&
+                   io_fs_read(c->fs, c->from_fd, ours, want, c->from_offset + done, &got) == ERR_OK &&
+                   got == want && io_fs_read(c->fs, fd, theirs, want, done, &got) == ERR_OK && got == want &&
+                   memcmp(ours, theirs, want) == 0;
+    }
+    mem_free(ours);
+    return is_equal;
+}
+
+/* A start that fails after this step is often repeated at once. Each further copy would take more of a full disk. */
+static bool dropped_find(const struct aof_dropped_copy *c, const char *path, char *kept_out) {
+    bool is_found = false;
+    for (unsigned number = 0; !is_found; number++) {
+        int fd;
+        dropped_name(path, DROPPED_SUFFIX, number, kept_out);
+        if (io_fs_open(c->fs, kept_out, O_RDONLY | O_NONBLOCK, 0, &fd) != ERR_OK)
+            return false;
+        is_found = dropped_equals(c, fd);
+        io_fs_close(c->fs, fd);
+    }
+    return true;
 }
 
 enum err aof_dropped_keep(const struct segment_reader *r, const char *path, uint64_t from, uint64_t end,
@@ -56,6 +92,8 @@ enum err aof_dropped_keep(const struct segment_reader *r, const char *path, uint
                                     .bytes = end - from,
                                     .on_chunk = r->on_chunk,
                                     .ctx = r->ctx};
+    if (dropped_find(&copy, path, kept_out))
+        return ERR_OK;
     kept_out[0] = '\0';
     snprintf(temporary, sizeof temporary, "%s" DROPPED_SUFFIX ".tmp", path);
     (void)!io_fs_unlink(r->fs, temporary);

@@ -25,9 +25,9 @@ enum err aof_dropped_copy(const struct aof_dropped_copy *copy) ATTR_MUST_USE;
 enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path, const char *suffix,
                             char *kept_out) ATTR_MUST_USE;
 
-/* Copies the bytes [from, end) of the segment at `path` to a new file PATH.dropped or PATH.dropped.N, whose path it
- * writes to `kept_out`. The caller syncs the directory. A failure leaves no file; a crash leaves at most
- * PATH.dropped.tmp, which the next call replaces. */
+/* Copies the bytes [from, end) of the segment at `path` to a new file PATH.dropped or PATH.dropped.N, unless one
+ * already holds them, and writes its path to `kept_out`. The caller syncs the directory. A failure leaves no file; a
+ * crash leaves at most PATH.dropped.tmp, which the next call replaces. */
 enum err aof_dropped_keep(const struct segment_reader *r, const char *path, uint64_t from, uint64_t end,
                           char *kept_out) ATTR_MUST_USE;
 

@@ -5,9 +5,10 @@
  * searches for valid frames after the first bad offset and fails if the `known` field of any of them covers the
  * damaged frame.
  *
- * Trailing zeros are preallocated space (aof_writer.h), not damage. A program that copies the live file can read
- * such zeros, fall behind the writer, and then read later frames. Those zeros begin exactly where a frame ends, unlike
- * a lost disk block; aof_cut decides whether the file is a copy.
+ * After frames written under appendfsync always, trailing zeros are preallocated space (aof_writer.h). A program that
+ * copies the live file can read such zeros, fall behind the writer, and then read later frames. Those zeros begin
+ * exactly where a frame ends, unlike a lost disk block; aof_cut decides whether the file is a copy. In other segments,
+ * zeros stand for lost data: a torn tail, or damage if aof_cut finds that durable writes are missing.
  *   I1  The frames in [first, end) are valid and numbered 1, 2, 3 ...
  *   I2  Markers ascend in epoch and offset. */
 #include "persist/aof/segment_scan.h"
@@ -36,6 +37,7 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
     const struct segment_frame *f = &r->frame;
     if (f->seq != s->seq + 1 || f->known >= f->seq) /* I1 */
         return false;
+    s->has_always |= f->is_always;
     if (f->is_always && f->known > s->acknowledged)
         s->acknowledged = f->known;
     switch (f->kind) {
@@ -62,7 +64,7 @@ static enum err scan_classify_frame(struct segment_reader *r, struct segment_sca
     char line[SEGMENT_LINE_MAX];
     struct segment_frame frame;
     size_t got = 0, line_bytes = 0;
-    uint64_t left = s->size - s->end;
+    uint64_t left = (s->has_always ? s->size : r->size) - s->end;
     enum err e =
         io_fs_read(r->fs, r->fd, line, left < sizeof line ? (size_t)left : sizeof line, s->end, &got);
     *is_zero_out = got > 0 && line[0] == '\0';
@@ -130,6 +132,8 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
             fault = segment_reader_find_zeros(r, s->end, &s->size);
             if (fault == ERR_OK && s->size > s->end)
                 fault = scan_classify_damage(r, s, why, why_size);
+            else if (!s->has_always)
+                s->rest = SEGMENT_REST_GARBLED;
             if (fault == ERR_OK || fault == ERR_CORRUPT)
                 return fault;
             break;

@@ -16,7 +16,7 @@ struct segment_marker {
 
 /* What follows the last valid frame. */
 enum segment_rest {
-    SEGMENT_REST_UNWRITTEN, /* nothing, zeros or the beginning of a frame: the file was read or cut off early */
+    SEGMENT_REST_UNWRITTEN, /* nothing, preallocated zeros or the beginning of a frame: read or cut off early */
     SEGMENT_REST_OVERTAKEN, /* preallocated zeros, then later frames: a copy that the writer overtook, or lost data */
     SEGMENT_REST_GARBLED, /* anything else, which no copy of an intact file holds */
 };
@@ -29,6 +29,7 @@ struct segment_scan {
     uint64_t acknowledged; /* highest `known` in a frame written under appendfsync always */
     uint64_t settled;      /* highest epoch known to be durable on all shards */
     uint64_t txn_count;    /* highest transaction number without its shard part (TXN_ID_SHARD_BITS) */
+    bool has_always;       /* some frame was written under appendfsync always, so space may be preallocated */
     enum segment_rest rest;
     uint64_t
         garbled_txn_id; /* if the first invalid frame begins like a part of a transaction of all shards; else 0 */

@@ -13,8 +13,6 @@
 
 #include "core/io/io_fs_at.h"
 
-#include "core/io/io_fs_at.h"
-
 #include <endian.h>
 #include <fcntl.h>
 #include <inttypes.h>

@@ -218,8 +218,9 @@ def test_dropped_bytes_are_logged_and_kept(restoring, short_copy):
     """A second restore into the same directory overwrites nothing, and a rewrite deletes nothing."""
     whole, kept = (restoring.data_dir / SECOND).read_bytes(), {}
     assert "with 2 complete commands" in tool("--check-aof", short_copy)
-    for _ in range(2):
+    for whole in (whole + b"#e 8", whole + b"#e 9"):
         shutil.copytree(short_copy, restoring.data_dir / "appendonlydir", dirs_exist_ok=True)
+        (restoring.data_dir / SECOND).write_bytes(whole)
         assert_restored(restoring.start())
         assert "copy of a running server" in restoring.log_since_start()
         (path, offset, size, commands, name), = DROPPED.findall(restoring.log_since_start())
@@ -248,6 +249,17 @@ def test_a_short_segment_is_refused_without_room_for_the_dropped_bytes(restoring
     assert (restoring.data_dir / SECOND).read_bytes() == whole and not list(restoring.data_dir.glob("appendonlydir/*dropped*"))
     monkeypatch.delenv("BASALT_FAILPOINT")
     assert_restored(restoring.start())
+
+
+def test_repeated_failed_starts_keep_the_dropped_bytes_once(restoring, monkeypatch):
+    """A supervisor's restarts would otherwise fill the disk, and take whatever room the operator makes."""
+    restoring.program = str(failpoint_program())
+    monkeypatch.setenv("BASALT_FAILPOINT", "aof_truncate eio 1")
+    for _ in range(2):
+        assert restoring.start(wait=False).wait_for_exit() == 1
+    monkeypatch.delenv("BASALT_FAILPOINT")
+    assert_restored(restoring.start())
+    assert list(restoring.data_dir.glob("appendonlydir/*dropped*")) == [restoring.data_dir / f"{SECOND}.dropped"]
 
 
 def test_a_torn_tail_is_dropped_without_room_for_it(new_server, monkeypatch):
@@ -297,6 +309,26 @@ def test_damage_in_the_middle_of_a_copy_stops_the_start(new_server, tmp_path, sh
     restored = new_server(start=False, shards=shard_count, data_dir=data_dir, args=AOF)
     repair_as_told(restored)
     assert restored.start().client()("GET", "key") == b"a" * 2000
+
+
+@pytest.mark.parametrize("lost", [0, 5], ids=["after a frame", "inside a frame"])
+def test_zeros_in_place_of_fsynced_writes_stop_the_start(restoring, lost):
+    """As in Redis 8.8. Nothing is preallocated under everysec, so no copy ends like this."""
+    path = restoring.data_dir / FIRST
+    whole = path.read_bytes()
+    path.write_bytes(whole[:len(whole) - lost] + bytes(4096))
+    repair_as_told(restoring)
+
+
+def test_a_copy_may_end_in_the_zeros_of_a_value(new_server, tmp_path):
+    server = new_server(shards=2, args=AOF)
+    client = server.client()
+    assert client("MSET", LEFT, "before", RIGHT, "before") == "OK" and client("MSET", LEFT, bytes(2000), RIGHT, "after") == "OK"
+    for _ in range(2):
+        assert client("SET", RIGHT, "last") == "OK" and client("WAITAOF", 1, 0, 0) == [1, 0]
+    shutil.copytree(server.data_dir / "appendonlydir", tmp_path / "appendonlydir")
+    os.truncate(tmp_path / FIRST, (tmp_path / FIRST).read_bytes().index(bytes(2000)) + 1000)
+    assert_restored(new_server(shards=2, data_dir=tmp_path, args=AOF))
 
 
 def test_zeroed_frames_are_damage_unless_the_file_is_a_copy(new_server, tmp_path):
