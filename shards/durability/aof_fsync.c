@@ -275,6 +275,14 @@ static void wait_for_io(struct aof *aof) {
     io_dispatch(aof->shard->io);
 }
 
+static void wait_until_durable(struct aof *aof) {
+    struct aof_writer *w = &aof->writer;
+    while (w->durable < w->appended && !w->is_poisoned && w->fault == ERR_OK) {
+        aof_writer_flush(w, AOF_SYNC_ALWAYS);
+        wait_for_io(aof);
+    }
+}
+
 enum err aof_close(struct shard *shard, uint64_t last_epoch) {
     struct aof *aof = shard->aof;
     while (aof->rotation != NULL) { /* the AOF was being disabled */
@@ -284,12 +292,11 @@ enum err aof_close(struct shard *shard, uint64_t last_epoch) {
     }
     must(link_is_empty(&aof->queue));
     aof->is_closing = true;
+    aof__end_frame(aof);
+    wait_until_durable(aof); /* the marker then records that, so later damage cannot pass for a torn tail */
     aof_append_marker(shard, last_epoch, 0, aof->sync);
+    wait_until_durable(aof);
     struct aof_writer *w = &aof->writer;
-    while (w->durable < w->appended && !w->is_poisoned && w->fault == ERR_OK) {
-        aof_writer_flush(w, AOF_SYNC_ALWAYS);
-        wait_for_io(aof);
-    }
     while (!aof_writer_is_idle(w))
         wait_for_io(aof);
     enum err e = w->fault;

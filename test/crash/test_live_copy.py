@@ -311,6 +311,19 @@ def test_damage_in_the_middle_of_a_copy_stops_the_start(new_server, tmp_path, sh
     assert restored.start().client()("GET", "key") == b"a" * 2000
 
 
+@pytest.mark.parametrize("shard_count, policy", [(1, "no"), (4, "everysec"), (16, "no")])
+def test_damage_after_a_clean_shutdown_stops_the_start(new_server, shard_count, policy):
+    """Also in writes that only the shutdown has fsynced."""
+    server = new_server(shards=shard_count, args=AOF | {"appendfsync": policy})
+    client = server.client()
+    for word in ("first", "second", "third"):
+        assert client("SET", "key", word) == "OK"
+    assert server.terminate() == 0
+    for path in server.data_dir.glob("appendonlydir/*.seg"):
+        path.write_bytes(path.read_bytes().replace(b"second", b"seXond"))
+    repair_as_told(server)
+
+
 @pytest.mark.parametrize("lost", [0, 5], ids=["after a frame", "inside a frame"])
 def test_zeros_in_place_of_fsynced_writes_stop_the_start(restoring, lost):
     """As in Redis 8.8. Nothing is preallocated under everysec, so no copy ends like this."""
