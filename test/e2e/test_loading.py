@@ -1,5 +1,6 @@
 """Behaviour while the server accepts connections but is still loading."""
 
+import os
 import time
 
 import pytest
@@ -145,7 +146,7 @@ def test_progress_is_steady(new_server, shard_count, source):
         assert client("SETBIT", "{k}from", 32 << 20, 1) == 0
         client.pipeline(*[("BITOP", "NOT", "{k}to", "{k}from"), ("APPEND", "{k}to", "x")] * 150)
     else:
-        client.pipeline(*(("SET", f"key{i}", "x" * 1000) for i in range(4000)))
+        client.pipeline(*(("SET", f"key{i}", os.urandom(1000)) for i in range(4000)))  # a small file loads without LOADING
     if source == "primary":
         client = new_server(shards=shard_count, args={"key-load-delay": 500}).client()
         assert client("REPLICAOF", "127.0.0.1", server.port) == "OK"
