@@ -158,6 +158,15 @@ static void describe_sync(const struct repl_handshake *h, int64_t idle_s, struct
     buf_printf(text, "master_sync_last_io_seconds_ago:%" PRId64 "\r\n", idle_s);
 }
 
+/* Clients parse a value with ',' or '=' as a list of fields, and some then fail the whole INFO. */
+static void describe_error(const char *error, struct buf *text) {
+    BUF_PUT_LIT(text, "master_link_error:");
+    for (; *error != '\0'; error++)
+        if (*error != ',' && *error != '=')
+            buf_put_char(text, *error);
+    BUF_PUT_LIT(text, "\r\n");
+}
+
 void replication_describe_link(const struct server *server, struct buf *text) {
     const struct replica *replica = server->replica;
     const struct config *config = server->config;
@@ -183,8 +192,8 @@ void replication_describe_link(const struct server *server, struct buf *text) {
         int64_t down_ms = is_connected ? replica->last_ack_ms : replica->down_since_ms;
         buf_printf(text, "master_link_down_since_seconds:%" PRId64 "\r\n",
                    down_ms ? (now_ms - down_ms) / MS_PER_S : -1);
-        buf_printf(text, "master_link_stopped:%d\r\nmaster_link_error:%s\r\n", replica->is_stopped,
-                   is_connected ? health.text : replica->error);
+        buf_printf(text, "master_link_stopped:%d\r\n", replica->is_stopped);
+        describe_error(is_connected ? health.text : replica->error, text);
         bool is_waiting =
             replica->state == REPLICA_LINK_DOWN && !replica->is_stopped && now_ms < replica->connect_at_ms;
         buf_printf(text, "master_link_failures:%u\r\nmaster_link_retry_in_seconds:%" PRId64 "\r\n",

@@ -306,3 +306,13 @@ def test_repeated_failures_double_the_delay_until_replicaof_is_repeated(node, fa
     wait_until(lambda: 0 < int(info(replica, "master_link_retry_in_seconds")) <= 4)
     wait_until(lambda: replica("REPLICAOF", "127.0.0.1", fake.port) == "OK")
     assert info(replica, "master_link_failures") == "0"
+
+
+def test_the_link_error_is_not_a_list_of_fields(node, fake):
+    """redis-py 4.3 raises an exception for the whole INFO if a value has ',' and '=' but is no such list."""
+    replica = node()
+    offer(replica, fake, NEW)
+    fake.apply()
+    fake.send("NO,SUCH=")
+    wait_until(lambda: "NOSUCH" in info_dict(replica("INFO")).get("master_link_error", ""))
+    assert not set(",=") & set(info(replica, "master_link_error"))
