@@ -46,6 +46,12 @@ void repl_replica_begin_snapshot(struct repl_replica *replica, struct repl_backl
     backlog->has_db = false; /* this replica has not seen the last SELECT */
 }
 
+void repl_replica_fail_file(struct repl_replica *replica) {
+    must(replica->state < REPL_STATE_SENDING);
+    replica->state = REPL_STATE_WAITING;
+    replica->has_file_failed = true;
+}
+
 static void begin_sending(struct repl_replica *replica, const char *id, int64_t now_ms, struct buf *out) {
     must(replica->state == REPL_STATE_SAVING);
     replica->state = REPL_STATE_SENDING;

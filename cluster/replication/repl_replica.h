@@ -32,6 +32,7 @@ struct repl_replica {
     bool is_level_assumed; /* it may be newer than peer.level (repl_version.h) */
     bool may_raise_level;  /* a full sync may check that */
     bool is_awaiting_ack;  /* the stream is held back until the owner has seen an ACK and clears this */
+    bool has_file_failed;  /* its snapshot could not be written to disk */
     int64_t attached_ms;
     int64_t offset; /* of the next stream byte to send; from SAVING on */
     struct repl_ack ack;
@@ -51,6 +52,9 @@ bool repl_replica_continue(struct repl_replica *replica, const struct repl_backl
 
 /* Its snapshot shows the data as of the current end of the backlog. */
 void repl_replica_begin_snapshot(struct repl_replica *replica, struct repl_backlog *backlog);
+
+/* Before the transfer: its snapshot's file has failed, so it waits for another snapshot. */
+void repl_replica_fail_file(struct repl_replica *replica);
 
 /* Bracket the bytes of the RDB file, which the caller sends. */
 void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, uint64_t rdb_bytes,

@@ -3,6 +3,7 @@
  * One snapshot serves all replicas of one kind that are waiting when it starts; a stream runs at the pace of the
  * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
  * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
+ * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
@@ -188,6 +189,12 @@ void repl_sync__note_closed(struct shard *shard, const struct repl_session *sess
     shard->server->primary->sync_after_ms[replica->peer.level] = repl_now_ms(shard) + RETRY_MS;
 }
 
+/* A backup must work when the disk is full. */
+static bool can_stream_instead(const struct repl_sync *sync) {
+    return sync->is_for_tools && sync->may_stream && !sync->is_streaming && sync->result != ERR_OK &&
+           sync->result != ERR_UNSUPPORTED && sync->result != ERR_CANCELED;
+}
+
 static void on_finished(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     struct server *server = shard->server;
@@ -201,6 +208,9 @@ static void on_finished(struct shard *shard, struct background_io *io) {
         if (sync->result == ERR_UNSUPPORTED && session->replica.is_level_assumed &&
             session->replica.may_raise_level) {
             repl_primary__raise_level(shard, session, session->replica.offset);
+        } else if (can_stream_instead(sync)) {
+            repl_replica_fail_file(&session->replica);
+            leave_sync(shard, session);
         } else if (sync->result != ERR_OK) {
             refuse(shard, sync, session);
         } else if (sync->is_streaming) {
@@ -311,8 +321,9 @@ static bool can_join(const struct repl_replica *replica, const struct repl_repli
 }
 
 static bool should_stream(const struct server *server, const struct repl_replica *replica) {
-    return server->config->repl_diskless_sync && replica->peer.has_eof && !replica->is_tool &&
-           !server->primary->prefers_file[replica->peer.level];
+    bool prefers_file = replica->is_tool || server->primary->prefers_file[replica->peer.level];
+    return server->config->repl_diskless_sync && replica->peer.has_eof &&
+           (!prefers_file || replica->has_file_failed);
 }
 
 static bool is_due(struct shard *shard, const struct repl_replica *first) {

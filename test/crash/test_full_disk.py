@@ -3,6 +3,7 @@
 Mounting requires root; the tests are skipped otherwise.
 """
 
+import subprocess
 import time
 
 import pytest
@@ -83,3 +84,15 @@ def test_a_snapshot_on_a_full_disk_keeps_the_previous_one(new_server, data_dir):
     server.kill()
     server.start()
     assert server.client()("DBSIZE") == 100
+
+
+@pytest.mark.parametrize("shard_count", [1, 4, 16])
+def test_a_backup_over_the_network_needs_no_room(new_server, data_dir, tmp_path_factory, shard_count):
+    """As in Redis 8.8, `redis-cli --rdb` rescues the data from a full disk."""
+    args = {"save": "", "rdbcompression": "no", "repl-diskless-sync-delay": 0}
+    server = new_server(shards=shard_count, args=args, data_dir=data_dir)
+    assert server.client().pipeline(*[("SET", f"key{i}", VALUE) for i in range(500)]) == ["OK"] * 500  # 10 MB
+    backup = tmp_path_factory.mktemp("backup")
+    subprocess.run(["redis-cli", "-p", str(server.port), "--rdb", backup / "dump.rdb"], check=True, timeout=60)
+    server.kill()
+    assert new_server(data_dir=backup).client()("DBSIZE") == 500
