@@ -137,6 +137,9 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
     }
     note_reader(primary, &session->replica);
     const char *fault = repl_replica_find_fault(&session->replica, &primary->backlog, now_ms, timeout_ms);
+    if (fault == NULL && session->replica.state == REPL_STATE_ONLINE &&
+        replica_role__starves(shard->server, &session->replica))
+        fault = "this server has stopped applying the writes of its own primary";
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
         shard->counters.output_limit_closes++;
         fault = "its unsent stream exceeds client-output-buffer-limit";

@@ -81,6 +81,9 @@ void replica_role__end_failover(struct shard *shard, const char *failure);
 /* True if a new replica can be attached now. Otherwise takes the session, and parks or refuses it. */
 bool replica_role__admit(struct shard *shard, struct repl_session *session);
 
+/* True if this server is a replica that has stopped applying, so that `follower` would take stale data for current. */
+bool replica_role__starves(const struct server *server, const struct repl_replica *follower);
+
 /* Makes the current replication ID the previous one, and disconnects the replicas so that they learn the next. */
 void replica_role__retire_id(struct shard *shard);
 

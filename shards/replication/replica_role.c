@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"
+#include "shards/health/health.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
@@ -241,6 +242,11 @@ static bool advance_failover(struct shard *shard) {
 
 /* ---- new replicas ---- */
 
+bool replica_role__starves(const struct server *server, const struct repl_replica *follower) {
+    return server->primary->is_following && server->replica->host[0] != '\0' && !follower->is_tool &&
+           (health_check(server).effects & HEALTH_STOPS_STREAM);
+}
+
 static const char *find_refusal(const struct server *server, const struct repl_session *session) {
     const struct replica *replica = server->replica;
     if (replica->failover != REPLICA_FAILOVER_NONE)
@@ -251,7 +257,8 @@ static const char *find_refusal(const struct server *server, const struct repl_s
         return strcasecmp(session->wanted_id, server->repl_id)
                    ? "ERR PSYNC FAILOVER replid must match my replid."
                    : NULL;
-    if (replica->host[0] != '\0' && !atomic_load(&server->is_link_up))
+    if (replica->host[0] != '\0' &&
+        (!atomic_load(&server->is_link_up) || replica_role__starves(server, &session->replica)))
         return "NOMASTERLINK Can't SYNC while not connected with my master";
     return NULL;
 }

@@ -117,6 +117,21 @@ def test_a_stopped_replica_is_out_of_service_until_its_disk_recovers(new_server)
     assert info_dict(client("INFO"))["sync_full"] == "1"
 
 
+def test_the_replicas_of_a_stopped_replica_lose_their_link(new_server):
+    """As behind a Redis 8.8 replica, which exits."""
+    primary = new_server(args={"repl-diskless-sync-delay": 0})
+    middle = follow(new_server, primary, program=failpoint_program(), shards=4, args=FAILPOINTS | {"repl-diskless-sync-delay": 0})
+    client, relay, last = primary.client(), middle.client(), follow(new_server, middle).client()
+    wait_for_info(relay, "persistence", "aof_rewrite_in_progress", 0)
+    fail_aof(relay)
+    wait_until(lambda: client("INCR", "a") and "NOMASTERLINK" in info_dict(last("INFO")).get("master_link_error", ""))
+    assert info_dict(last("INFO"))["master_link_status"] == "down"
+    count = client("INCR", "a")
+    fail_aof(relay, "off")
+    wait_until(lambda: last("GET", "a") == b"%d" % count)
+    assert info_dict(relay("INFO"))["sync_full"] == "1"
+
+
 # ---- cluster ----
 
 def cluster_with(new_server, replicas, **options):
