@@ -1,14 +1,16 @@
 #!/bin/sh
-# Redis 7.0.15: SORT refuses a subnormal number, which Redis 8.8.0 accepts.
+# Redis 7.0.12: SORT refuses a subnormal number, which Redis 8.8.0 accepts.
 #
 # An ordinary SORT that follows in the same transaction is refused too. Output seen:
 #   errors=2
-# Needs Debian 12's redis-server. Fails if the output changes.
+# Needs micromamba. Fails if the output changes.
 set -eu
 work=$(mktemp -d)
 pid=
 trap 'kill $pid 2>/dev/null; wait; rm -rf "$work"' EXIT
 cd "$work"
+micromamba create -y -q -p "$work/env" -c conda-forge redis-server=7.0.12 >/dev/null
+PATH=$work/env/bin:$PATH
 
 redis-server --port 0 --unixsocket socket --save '' --logfile log &
 pid=$!
