@@ -75,7 +75,7 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     if (is_confirmed && !atomic_load(&server->is_stopping))
         aof_rewrite_note_displaced(server, check->why);
     watch->is_suspect = is_displaced && !is_confirmed;
-    watch->next_ns = io_now_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
+    watch->next_ns = io_fresh_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
     watch->pending--;
     if (check->done != NULL)
         check->done(shard);

@@ -62,7 +62,7 @@ bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t 
 
 /* A sample that fails, for lack of file descriptors, leaves the previous one. */
 static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, int64_t grown_bytes) {
-    int64_t now_ns = io_now_ns(shard->io);
+    int64_t now_ns = io_fresh_ns(shard->io); /* this may be a visit */
     int_fast64_t due_ns = load(&budget->next_sample_ns);
     unsigned heap_count = shard->engine.heap != NULL ? shard->server->shard_count : 0;
     uint64_t free_bytes;
