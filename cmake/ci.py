@@ -15,9 +15,10 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import xml.etree.ElementTree as ElementTree
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -66,10 +67,59 @@ def built_server(preset):
     return str(path)
 
 
-def build(preset, options=(), target="all"):
+def build_commands(preset, tier):
+    """Returns the commands that configure and build a preset."""
+    options = {"release": ["-DBASALT_WERROR=ON"],
+               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds}"],
+               "tsan": ["-DBASALT_BENCH=OFF"],
+               "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', tier.fuzz_seconds)}"]}
+    flags = tier.fuzz_flags if preset == "fuzz" else tier.flags
+    target = {"release": tier.release_target, "model": "basalt-model"}.get(preset, "all")
+    return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
+            ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", target])
+
+
+class IdleBuilder:
+    """Builds the presets of later stages in the CPU time that earlier ones leave idle. A stage then continues the build
+    itself, and reports any errors."""
+
+    def __init__(self):
+        self.lock = threading.Lock()
+        self.presets = []  # the first is being built
+        self.process = None
+
+    def start(self, presets, tier):
+        self.presets = list(presets) if shutil.which("chrt") and shutil.which("ninja") else []
+        threading.Thread(target=self.run, args=(presets, tier), daemon=True).start()
+
+    def run(self, presets, tier):
+        quietly = {"cwd": ROOT, "stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        for preset in presets:
+            with self.lock:
+                if preset not in self.presets:
+                    continue
+                configure, make = build_commands(preset, tier)
+                subprocess.run(configure, check=False, **quietly)
+                self.process = subprocess.Popen(["chrt", "--idle", "0", *make], **quietly)
+            self.process.wait()
+            self.stop(preset)
+
+    def stop(self, preset):
+        """Returns when nothing works in the preset's directory any more."""
+        with self.lock:
+            if self.process and self.presets[:1] == [preset]:
+                self.process.terminate()
+                self.process.wait()
+            self.presets = [other for other in self.presets if other != preset]
+
+
+IDLE_BUILDER = IdleBuilder()
+
+
+def build(preset, tier):
     """Configures and builds a preset; prints only the last line of a successful step."""
-    for command in (["cmake", "--preset", preset, *options],
-                    ["cmake", "--build", f"build/{preset}", "--target", target, "--parallel", JOBS, "--", "-k", "0"]):
+    IDLE_BUILDER.stop(preset)
+    for command in build_commands(preset, tier):
         print("+", " ".join(command), flush=True)
         result = subprocess.run(command, cwd=ROOT, text=True, errors="replace", check=False,
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -189,25 +239,25 @@ def stage_docs(_tier, tally):
 
 def stage_dev(tier, tally):
     """Debug build of every target with gcc; symbol rules; C tests"""
-    build("dev")
+    build("dev", tier)
     call(PYTHON, "cmake/rules.py", "--objects", "build/dev")
     tally.add(1, 0)
     ctest("dev", tier.dev_labels, tally)
 
 
-def stage_clang(_tier, _tally):
+def stage_clang(tier, _tally):
     """Debug build of every target with clang"""
-    build("clang")
+    build("clang", tier)
 
 
 def stage_release(tier, _tally):
     """Optimised build"""
-    build("release", ["-DBASALT_WERROR=ON"], target=tier.release_target)
+    build("release", tier)
 
 
 def stage_asan(tier, tally):
     """ASan and UBSan: unit tests, simulators, and the end-to-end tests marked smoke"""
-    build("asan", ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds}"])
+    build("asan", tier)
     ctest("asan", "unit|sim", tally)
     logs = ROOT / "build/asan/sanitizer-logs-e2e"
     shutil.rmtree(logs, ignore_errors=True)
@@ -223,9 +273,9 @@ def stage_asan(tier, tally):
         no_sanitizer_reports(logs)
 
 
-def stage_tsan(_tier, tally):
+def stage_tsan(tier, tally):
     """TSan: stress tests"""
-    build("tsan", ["-DBASALT_BENCH=OFF"])
+    build("tsan", tier)
     ctest("tsan", "stress", tally, jobs="1")
 
 
@@ -236,7 +286,7 @@ def stage_spin(tier, tally):
 
 def stage_fuzz(tier, tally):
     """libFuzzer: each target's corpus, then new inputs for a fixed time"""
-    build("fuzz", [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', tier.fuzz_seconds)}"])
+    build("fuzz", tier)
     ctest("fuzz", "fuzz", tally)
 
 
@@ -246,7 +296,7 @@ def stage_e2e(tier, tally):
            env={"BASALT_SERVER": built_server(tier.e2e_preset)})
 
 
-def stage_soak(_tier, tally):
+def stage_soak(tier, tally):
     """More simulator seeds, crashes, random commands, pipelines and histories; servers with injected bugs"""
     env = {"BASALT_SERVER": built_server("release")}
     for source in sorted(ROOT.glob("test/sim/*.c")):
@@ -259,7 +309,7 @@ def stage_soak(_tier, tally):
            env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)
     for way in range(1, 6):  # the other shard counts and backends
         pytest(tally, "test/crash/test_failpoints.py", env={**env, "BASALT_FAILPOINT_VARIANT": str(way)})
-    build("model", target="basalt-model")
+    build("model", tier)
     call(PYTHON, "bench/model/model.py", "table", "--shards", "4")
     call(PYTHON, "test/history/long_run.py", "--minutes", "20", env=env)
     tally.add(1, 0)
@@ -269,10 +319,11 @@ def stage_soak(_tier, tally):
     tally.add(int(status == 0), 0)
 
 
-# In execution order.
+# In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
 STAGES = {function.__name__.removeprefix("stage_"): function
-          for function in (stage_rules, stage_format, stage_docs, stage_dev, stage_clang, stage_release, stage_asan,
-                           stage_tsan, stage_spin, stage_fuzz, stage_e2e, stage_soak)}
+          for function in (stage_rules, stage_format, stage_docs, stage_dev, stage_clang, stage_release, stage_e2e,
+                           stage_spin, stage_asan, stage_tsan, stage_fuzz, stage_soak)}
+IDLE_BUILDS = ("asan", "tsan", "fuzz")
 
 
 @dataclass(frozen=True)
@@ -289,6 +340,8 @@ class Tier:
     e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
     model_arguments: tuple = ()
     fuzz_seconds: int = 3  # per target
+    fuzz_flags: str = "-O0"  # optimising takes longer than so short a run
+    flags: str = ""  # for the compiler, in the other builds
     has_new_seed: bool = False  # otherwise randomised tests use fixed seeds
 
 
@@ -297,12 +350,12 @@ TIERS = {
                   e2e_tests=("test/e2e", "test/compat", "-m", "not slow")),
     "ci": Tier(),
     "long": Tier(stages=tuple(STAGES), release_target="all", asan_seeds=300, asan_matrix=0, e2e_matrix=0,
-                 model_arguments=("long",), fuzz_seconds=120, has_new_seed=True),
+                 model_arguments=("long",), fuzz_seconds=120, fuzz_flags="", has_new_seed=True),
 }
 
 
 def cpu_seconds():
-    """User and system time of this process and its finished children."""
+    """User and system time of this process and its finished children. An idle build counts in the stage in which it ends."""
     return sum(os.times()[:4])
 
 
@@ -323,9 +376,10 @@ def run_stage(name, tier, tally):
 
 
 def main():
-    parser = argparse.ArgumentParser(usage="cmake/test.sh [quick|ci|long] [STAGE...] [--list]")
+    parser = argparse.ArgumentParser(usage="cmake/test.sh [quick|ci|long] [STAGE...] [--list] [--line-tables]")
     parser.add_argument("names", nargs="*", help="a tier (default: ci), then the stages to run (default: the tier's)")
     parser.add_argument("--list", action="store_true", help="list the stages and the tiers that run them")
+    parser.add_argument("--line-tables", action="store_true", help="build faster, with line numbers as the only debug information")
     arguments = parser.parse_args()
     if arguments.list:
         for name, function in STAGES.items():
@@ -334,6 +388,8 @@ def main():
         return 0
     names = arguments.names
     tier = TIERS[names.pop(0) if names and names[0] in TIERS else "ci"]
+    if arguments.line_tables:
+        tier = replace(tier, flags="-g1")
     unknown = set(names) - set(STAGES)
     if unknown:
         parser.error(f"unknown stage: {', '.join(sorted(unknown))} (see --list)")
@@ -343,7 +399,13 @@ def main():
     os.environ["LC_ALL"] = "C.UTF-8"  # Criterion translates its summary
     if tier.has_new_seed:
         print("BASALT_SEED=" + os.environ.setdefault("BASALT_SEED", str(random.randrange(1 << 32))))
-    summary = [run_stage(name, tier, tally) for name in STAGES if name in (names or tier.stages)]
+    stages = [name for name in STAGES if name in (names or tier.stages)]
+    IDLE_BUILDER.start([name for name in stages[1:] if name in IDLE_BUILDS], tier)
+    try:
+        summary = [run_stage(name, tier, tally) for name in stages]
+    finally:
+        for preset in reversed(IDLE_BUILDS):
+            IDLE_BUILDER.stop(preset)
     print(f"\n======== total: {time.monotonic() - started:.0f} s", *summary, sep="\n")
     print(f"{tally.passed} passed, {tally.failed} failed")
     return 1 if tally.failed else 0

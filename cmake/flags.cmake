@@ -49,6 +49,27 @@ endif()
 target_compile_definitions(basalt_flags INTERFACE BASALT_HOSTILE=${hostile} BASALT_INJECTED_BUG=${BASALT_INJECTED_BUG}
                            BASALT_FAILPOINTS=${failpoints})
 
+# The simulators link the same objects as the server, so a debug build compiles the shards once.
+set(default OFF)
+if(BASALT_TESTS AND CMAKE_BUILD_TYPE STREQUAL Debug AND NOT BASALT_FUZZ AND NOT BASALT_SANITIZE MATCHES thread)
+    set(default ON)
+endif()
+option(BASALT_YIELD "Yield points and injected bugs for the simulators: shards/runtime/yield.h" ${default})
+
+# Test builds link 170 programs, which gold does in half the time. lld would apply --wrap inside Lua's objects too.
+if(CMAKE_BUILD_TYPE STREQUAL Debug)
+    include(CheckLinkerFlag)
+    check_linker_flag(C -fuse-ld=gold HAVE_GOLD)
+    if(HAVE_GOLD)
+        add_link_options(-fuse-ld=gold)
+    endif()
+endif()
+
+set(BASALT_EXTRA_FLAGS "" CACHE STRING "Compiler flags that override those of the build type, for example -O0")
+separate_arguments(extra_flags UNIX_COMMAND "${BASALT_EXTRA_FLAGS}")
+add_compile_options(${extra_flags})
+add_link_options(${extra_flags})
+
 set(sanitize ${BASALT_SANITIZE})
 if(BASALT_FUZZ)
     if(NOT CMAKE_C_COMPILER_ID MATCHES Clang)

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the test dependencies and runs one tier of tests; see docs/internals/TESTING.md.
-# Usage: cmake/test.sh [quick|ci|long] [STAGE...] [--list]
+# Usage: cmake/test.sh [quick|ci|long] [STAGE...] [--list] [--line-tables]
 set -eu
 cd "$(dirname "$0")/.."
 

@@ -112,25 +112,19 @@ if(NOT BASALT_SANITIZE MATCHES thread)
     endforeach()
 endif()
 
-# The simulators that use test/sim/harness run the real shards, compiled a second time with their yield points
-# (shards/runtime/yield.h), in one thread.
-file(GLOB_RECURSE shard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/shards/*.c)
-list(REMOVE_ITEM shard_sources ${CMAKE_SOURCE_DIR}/shards/server/main.c)
-file(GLOB sim_harness CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/harness/*.c ${CMAKE_SOURCE_DIR}/test/admin/*.c
-     ${CMAKE_SOURCE_DIR}/test/history/check.c)
-file(GLOB sim_programs CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/*.c)
-set(sim_layers ${layers})
-list(FILTER sim_layers EXCLUDE REGEX "^shards_")
-
-if(NOT BASALT_SANITIZE MATCHES thread)
-    add_library(sim_shards OBJECT EXCLUDE_FROM_ALL ${shard_sources} ${sim_harness})
-    target_include_directories(sim_shards PRIVATE ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR}/embedded/shards_metrics)
-    target_compile_definitions(sim_shards PRIVATE BASALT_YIELD=1 BASALT_INJECT_AT_RUN_TIME=1)
-    target_link_libraries(sim_shards PRIVATE basalt_flags lib_ck lib_microhttpd)
+# The simulators that use test/sim/harness run the real shards in one thread, and switch between them at their yield
+# points (shards/runtime/yield.h).
+if(BASALT_YIELD)
+    file(GLOB sim_harness CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/harness/*.c ${CMAKE_SOURCE_DIR}/test/admin/*.c
+         ${CMAKE_SOURCE_DIR}/test/history/check.c)
+    add_library(sim_harness OBJECT EXCLUDE_FROM_ALL ${sim_harness})
+    target_include_directories(sim_harness PRIVATE ${CMAKE_SOURCE_DIR})
+    target_link_libraries(sim_harness PRIVATE basalt_flags shards_runtime)
+    file(GLOB sim_programs CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/*.c)
     foreach(source ${sim_programs})
         file(STRINGS ${source} uses REGEX "include \"test/sim/harness/")
         if(uses)
-            test_program(${source} sim 600 sim_shards ${sim_layers} lib_ck lib_systemd lib_microhttpd)
+            test_program(${source} sim 600 sim_harness ${layers})
         else()
             test_program(${source} sim 600 ${layers})
         endif()
@@ -138,7 +132,7 @@ if(NOT BASALT_SANITIZE MATCHES thread)
 endif()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
-if(NOT BASALT_SANITIZE)
+if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     foreach(bug RANGE 1 35)
         set(program shards_sim)
         if(bug GREATER 5 AND bug LESS 10)

@@ -33,7 +33,8 @@
 #include <unistd.h>
 
 enum {
-    MOVE_VOTES_MIN = BASALT_YIELD ? 4 : 256, /* the simulator's clients send few commands */
+    MOVE_VOTES_MIN = 256,
+    SIMULATED_MOVE_VOTES_MIN = 4, /* the simulator's clients send few commands */
     /* Rough costs, from docs/PERF.md. Measured CPU time would include spinning. */
     WORK_READ_NS = 5500, /* with its send */
     WORK_COMMAND_NS = 250,
@@ -98,7 +99,7 @@ static bool reserve_target(struct shard *shard, unsigned to) {
 void conn_move_consider(struct shard *shard, struct conn *conn) {
     struct conn_votes votes = conn->votes;
     uint64_t count = (uint64_t)votes.local + votes.remote;
-    if (count < MOVE_VOTES_MIN)
+    if (count < (YIELD_IS_ON ? SIMULATED_MOVE_VOTES_MIN : MOVE_VOTES_MIN))
         return;
     conn->votes = (struct conn_votes){0};
     bool has_majority = votes.lead >= votes.local + count / 2; /* three quarters of the commands */

@@ -1,7 +1,7 @@
 /* injected_bugs.h: deliberate bugs, used to test the checkers.
  *
  * A build with -DBASALT_INJECTED_BUG=n, or a simulator run with --inject n, leaves one rule of the message order or of
- * the AOF out, and the checker must then report an anomaly (test/history, test/sim). Every real build has 0, and the
+ * the AOF out, and the checker must then report an anomaly (test/history, test/sim). A release build has 0, and the
  * compiler removes all of it. */
 #pragma once
 
@@ -49,10 +49,11 @@ enum injected {
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */
-enum injected injected_bugs_current(void);
+__attribute__((weak)) enum injected injected_bugs_current(void);
 
 #ifdef BASALT_INJECT_AT_RUN_TIME
-#define INJECTED(bug) (injected_bugs_current() == INJECTED_##bug)
+#define INJECTED(bug)                                                                                        \
+    ((injected_bugs_current ? injected_bugs_current() : BASALT_INJECTED_BUG) == INJECTED_##bug)
 #else
 #define INJECTED(bug) (BASALT_INJECTED_BUG == INJECTED_##bug)
 #endif

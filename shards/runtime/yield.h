@@ -1,8 +1,10 @@
 /* yield.h: preemption points for the simulator.
  *
- * The simulator (test/sim) runs all shards on one thread. With -DBASALT_YIELD=1 these macros call into it, and it
- * may switch shards depending on its seed. In other builds they have no effect.
+ * The simulator (test/sim) runs all shards on one thread. These macros call into it, and it may switch shards depending
+ * on its seed. Its functions are weak symbols, so the other programs of a debug build link the same objects, and the
+ * macros then have no effect. Without -DBASALT_YIELD=1 they compile to nothing.
  *
+ *   YIELD_IS_ON      true in the simulator
  *   YIELD_POINT()    between two steps that other threads can observe
  *   YIELD_SPIN()     in every unbounded spin loop: progress depends on another thread
  *   YIELD_SLEEP()    before the shard's thread sleeps in the kernel
@@ -16,22 +18,25 @@
 #endif
 
 #if BASALT_YIELD
+#include <stddef.h>
 #include <stdint.h>
 
-void yield_point(void);
-void yield_spin(void);
-void yield_sleep(void);
-uint64_t yield_random(void);
-uintptr_t yield_thread(void);
-void yield_exit(void);
+__attribute__((weak)) void yield_point(void);
+__attribute__((weak)) void yield_spin(void);
+__attribute__((weak)) void yield_sleep(void);
+__attribute__((weak)) uint64_t yield_random(void);
+__attribute__((weak)) uintptr_t yield_thread(void);
+__attribute__((weak)) void yield_exit(void);
 
-#define YIELD_POINT()      yield_point()
-#define YIELD_SPIN()       yield_spin()
-#define YIELD_SLEEP()      yield_sleep()
-#define YIELD_RANDOM(real) yield_random()
-#define YIELD_THREAD(real) yield_thread()
-#define YIELD_EXIT()       yield_exit()
+#define YIELD_IS_ON        (yield_point != NULL)
+#define YIELD_POINT()      (YIELD_IS_ON ? yield_point() : (void)0)
+#define YIELD_SPIN()       (YIELD_IS_ON ? yield_spin() : (void)0)
+#define YIELD_SLEEP()      (YIELD_IS_ON ? yield_sleep() : (void)0)
+#define YIELD_RANDOM(real) (YIELD_IS_ON ? yield_random() : (real))
+#define YIELD_THREAD(real) (YIELD_IS_ON ? yield_thread() : (real))
+#define YIELD_EXIT()       (YIELD_IS_ON ? yield_exit() : (void)0)
 #else
+#define YIELD_IS_ON        0
 #define YIELD_POINT()      ((void)0)
 #define YIELD_SPIN()       ((void)0)
 #define YIELD_SLEEP()      ((void)0)
