@@ -5,6 +5,7 @@
 #include "core/handlers/cmd.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/migration/migration.h"
+#include "shards/replication/replication.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/slots/shard_ports.h"
@@ -115,7 +116,8 @@ static void run_change(struct gossip_host *host, const struct gossip_request *re
         resp_errorf(
             request->out,
             "ERR The slot is in an active atomic slot migration; end it first with CLUSTER MIGRATION CANCEL");
-    else
+    else if (request->id != COMMAND_CLUSTER_FAILOVER ||
+             replication_admit_promotion(host->server, request->out))
         gossip_command(host->gossip, request);
     gossip_host__wake(host);
 }

@@ -26,6 +26,15 @@ static bool parse_address(struct exec *x, int at, struct address *address) {
     return true;
 }
 
+bool replication_admit_promotion(const struct server *server, struct resp_out *out) {
+    if (!server->replica->is_emptied || !server->replica->has_diverged ||
+        config_flushes_before_sync(server->config))
+        return true;
+    resp_errorf(out, "ERR A failed full sync has emptied this replica. Restart it to load its old data, or "
+                     "set repl-diskless-load to flushdb to promote it empty.");
+    return false;
+}
+
 /* REPLICAOF host port | NO ONE. Inside EXEC it cannot wait for the new role, but later writes do. */
 void cmd_replicaof(struct exec *x) {
     if (x->engine->config->cluster_enabled) {
@@ -41,13 +50,8 @@ void cmd_replicaof(struct exec *x) {
                     replica->failover ? "failing over" : "shutting down");
         return;
     }
-    if (is_promotion && replica->is_emptied && replica->has_diverged &&
-        !config_flushes_before_sync(x->engine->config)) {
-        resp_errorf(x->out,
-                    "ERR A failed full sync has emptied this replica. Restart it to load its old data, or "
-                    "set repl-diskless-load to flushdb to promote it empty.");
+    if (is_promotion && !replication_admit_promotion(shard->server, x->out))
         return;
-    }
     if (!is_promotion && !parse_address(x, 1, &to))
         return;
     if (strcasecmp(to.host, replica->host) == 0 && to.port == replica->port &&

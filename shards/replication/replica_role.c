@@ -160,6 +160,8 @@ static void promote(struct shard *shard) {
     shard->server->replica->is_changing = true;
     shard->server->replica->has_diverged = false;
     if (shard->server->replica->is_emptied) {
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                   "Becoming a primary without the data that was freed for a full sync");
         shard->server->replica->is_emptied = false;
         replica_load__resume_persistence(shard);
     }

@@ -76,6 +76,11 @@ void replication_stop(struct shard *shard);
  * holds writes and stops its stream until the next call. */
 void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused);
 
+struct resp_out;
+
+/* Returns false after an error reply if a client must not promote this replica. On shard 0, or with all batons. */
+bool replication_admit_promotion(const struct server *server, struct resp_out *out);
+
 struct replication_progress {
     bool has_role;    /* the one that was last set */
     bool is_complete; /* a replica's data is that of `offset` */

@@ -9,6 +9,7 @@ import pytest
 from test_large_values import growth_below
 from test_replica import catch_up, connect, fake, follow, follow_fake, node, wait_for_link  # noqa: F401
 
+from support.cluster import Node, meet
 from support.failpoints import failpoint_program
 from support.fake_primary import REPLID, make_rdb
 from support.replication import PEERS, info
@@ -141,6 +142,27 @@ def test_persistence_continues_after_a_load_has_failed(node, fake, remedy):
         assert replica.pipeline("CONFIG SET repl-diskless-load flushdb", "REPLICAOF NO ONE", "SET b new") == ["OK"] * 3
     assert replica.server.terminate() == 0
     assert replica.server.start().client().do("KEYS *") == [b"b"]
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+def test_a_manual_cluster_failover_does_not_promote_an_emptied_replica(new_server, fake, shard_count):
+    """Redis 8.8 exits when it cannot load the file."""
+    primary = Node(new_server, {"cluster-announce-port": fake.port})
+    replica = Node(new_server, {"loading-process-events-interval-bytes": 1024}, shard_count)
+    assert primary("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == "OK"
+    meet([primary, replica])
+    assert replica("CLUSTER", "REPLICATE", primary.id) == "OK"
+    fake.accept()
+    fake.send_rdb(make_rdb("old"))
+    wait_for_link(replica)
+    fake.accept()
+    fake.send_rdb(UNLOADABLE)
+    wait_until(lambda: "The old data has been freed" in replica.server.log() and replica("DBSIZE") == 0)
+    for mode in ("FORCE", "TAKEOVER", ""):
+        assert "emptied this replica" in str(replica.client.do(f"CLUSTER FAILOVER {mode}"))
+    assert "emptied this replica" in str(replica.client.pipeline("MULTI", "CLUSTER FAILOVER TAKEOVER", "EXEC")[-1])
+    assert replica.client.pipeline("CONFIG SET repl-diskless-load flushdb", "CLUSTER FAILOVER TAKEOVER") == ["OK", "OK"]
+    wait_until(lambda: "without the data that was freed" in replica.server.log())
 
 
 # ---- the snapshot ----
