@@ -129,24 +129,49 @@ static uint64_t hierarchy_limit(const char *root, const struct mount *mount) {
     return limit;
 }
 
-static uint64_t tightest_limit(const char *root, const struct controller *controller) {
-    char line[3 * PATH_MAX];
-    uint64_t limit = UINT64_MAX;
+static void find_mounts(struct cgroup_mounts *mounts_out, const char *root,
+                        const struct controller *controller) {
+    char line[sizeof mounts_out->lines];
+    size_t used = 0;
+    *mounts_out = (struct cgroup_mounts){.root = root};
     FILE *file = kernel_file_open(root, "proc/self/mountinfo");
     if (!file)
-        return limit;
-    for (struct mount mount; fgets(line, sizeof line, file);)
-        if (parse_mount(line, controller, &mount))
-            limit = least(limit, hierarchy_limit(root, &mount));
+        return;
+    for (struct mount mount; fgets(line, sizeof line, file);) {
+        size_t len = strlen(line);
+        if (used + len >= sizeof mounts_out->lines)
+            continue;
+        memcpy(mounts_out->lines + used, line, len);
+        used += parse_mount(line, controller, &mount) ? len : 0;
+    }
+    mounts_out->lines[used] = '\0';
     fclose(file);
+}
+
+static uint64_t tightest_limit(const struct cgroup_mounts *mounts, const struct controller *controller) {
+    struct cgroup_mounts copy = *mounts;
+    struct mount mount;
+    uint64_t limit = UINT64_MAX;
+    for (char *rest = copy.lines; rest;)
+        if (parse_mount(strsep(&rest, "\n"), controller, &mount))
+            limit = least(limit, hierarchy_limit(mounts->root, &mount));
     return limit;
 }
 
 unsigned cgroup_cpu_quota(const char *root) {
-    uint64_t cpus = tightest_limit(root, &(struct controller){"cpu", read_cpus});
+    const struct controller cpu = {"cpu", read_cpus};
+    struct cgroup_mounts mounts;
+    find_mounts(&mounts, root, &cpu);
+    uint64_t cpus = tightest_limit(&mounts, &cpu);
     return cpus >= UINT_MAX ? 0 : (unsigned)cpus;
 }
 
-uint64_t cgroup_free_bytes(const char *root) {
-    return tightest_limit(root, &(struct controller){"memory", read_free_bytes});
+static const struct controller memory_controller = {"memory", read_free_bytes};
+
+void cgroup_find_memory(struct cgroup_mounts *mounts_out, const char *root) {
+    find_mounts(mounts_out, root, &memory_controller);
+}
+
+uint64_t cgroup_free_bytes(const struct cgroup_mounts *mounts) {
+    return tightest_limit(mounts, &memory_controller);
 }

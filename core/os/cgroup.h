@@ -7,6 +7,15 @@
  * there is none or it cannot be read. `root` is prepended to every path: "" except in tests. Any thread. */
 unsigned cgroup_cpu_quota(const char *root);
 
-/* Returns the least memory that those cgroups have left, counting their page cache as free; UINT64_MAX when none has a
- * limit that can be read. */
-uint64_t cgroup_free_bytes(const char *root);
+/* Where the hierarchies with one controller are mounted. All zeros: nowhere. */
+struct cgroup_mounts {
+    const char *root;
+    char lines[8192]; /* those of mountinfo, as many as fit */
+};
+
+/* Finds the mounts for cgroup_free_bytes, which takes milliseconds among thousands of others. Keeps `root`. */
+void cgroup_find_memory(struct cgroup_mounts *mounts_out, const char *root);
+
+/* Returns the least memory that the process's cgroup and its visible ancestors have left, counting their page cache as
+ * free; UINT64_MAX when none has a limit that can be read. Any thread. */
+uint64_t cgroup_free_bytes(const struct cgroup_mounts *mounts);

@@ -41,13 +41,14 @@ uint64_t os_memory_resident_bytes(void) {
     return statm_bytes("", STATM_RESIDENT);
 }
 
-bool os_memory_free_bytes(const char *root, unsigned heap_count, uint64_t *bytes_out) {
+bool os_memory_free_bytes(const struct cgroup_mounts *cgroups, unsigned heap_count, uint64_t *bytes_out) {
+    const char *root = cgroups->root;
     uint64_t bytes = *bytes_out = meminfo_bytes(root, "MemAvailable:");
     if (bytes == 0)
         return false;
     /* Aligning a region takes twice its size, and the next block of any heap may need a new one. */
     uint64_t reservable = reservable_bytes(root) / (heap_count != 0 ? 2 : 1);
     bytes = apply_limit(bytes, reservable, (uint64_t)heap_count * PAGE_HEAP_REGION_BYTES);
-    *bytes_out = apply_limit(bytes, cgroup_free_bytes(root), 0);
+    *bytes_out = apply_limit(bytes, cgroup_free_bytes(cgroups), 0);
     return true;
 }

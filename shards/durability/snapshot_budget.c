@@ -27,6 +27,10 @@ static void store(atomic_int_fast64_t *value, int64_t number) {
     atomic_store_explicit(value, number, memory_order_relaxed);
 }
 
+void snapshot_budget_init(struct snapshot_budget *budget) {
+    cgroup_find_memory(&budget->cgroups, "");
+}
+
 void snapshot_budget_begin(struct shard *shard) {
     struct snapshot_budget *budget = shard->server->snapshot_budget;
     budget->resident_bytes = shard->server->sim ? 0 : (int64_t)os_memory_resident_bytes();
@@ -68,7 +72,7 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
     uint64_t free_bytes;
     if (now_ns < due_ns || shard->server->sim ||
         !atomic_compare_exchange_strong(&budget->next_sample_ns, &due_ns, now_ns + SAMPLE_PERIOD_NS) ||
-        !os_memory_free_bytes("", heap_count, &free_bytes))
+        !os_memory_free_bytes(&budget->cgroups, heap_count, &free_bytes))
         return;
     int64_t resident_bytes = (int64_t)os_memory_resident_bytes();
     bool is_known = resident_bytes != 0 && budget->resident_bytes != 0;
@@ -77,11 +81,12 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
     store(&budget->grown_bytes_max, at_last_quarter < room / 2 ? at_last_quarter : room / 2);
 }
 
-static bool is_within_maxmemory(const struct snapshot_budget *budget, int64_t grown_bytes,
-                                int64_t maxmemory) {
+/* The shares would miss the growth of shards whose part has ended, for which the others evict into the snapshot. */
+static bool is_within_maxmemory(const struct server *server, int64_t held_bytes, int64_t maxmemory) {
     int64_t margin = maxmemory / 2 > ABOVE_MAXMEMORY_BYTES_MIN ? maxmemory / 2 : ABOVE_MAXMEMORY_BYTES_MIN;
-    int64_t unused = maxmemory > budget->used_bytes ? maxmemory - budget->used_bytes : 0;
-    return maxmemory == 0 || grown_bytes - margin <= unused;
+    int64_t at_start = server->snapshot_budget->used_bytes;
+    int64_t used = (int64_t)atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
+    return maxmemory == 0 || used + held_bytes - margin <= (at_start > maxmemory ? at_start : maxmemory);
 }
 
 bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes) {
@@ -99,7 +104,7 @@ bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *s
         return held <= (int64_t)config->snapshot_buffer_limit;
     sample_if_due(shard, budget, grown);
     return grown <= load(&budget->grown_bytes_max) &&
-           is_within_maxmemory(budget, grown, (int64_t)config->maxmemory);
+           is_within_maxmemory(shard->server, held, (int64_t)config->maxmemory);
 }
 
 void snapshot_budget_end(struct shard *shard) {

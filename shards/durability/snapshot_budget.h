@@ -9,6 +9,7 @@
 #pragma once
 
 #include "core/base/attr.h"
+#include "core/os/cgroup.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -25,6 +26,7 @@ struct snapshot_budget {
     atomic_int_fast64_t grown_bytes_max; /* what the system's free memory allows */
     atomic_int_fast64_t next_sample_ns;  /* of free memory; the shard that advances it takes the sample */
     int64_t resident_bytes, used_bytes;  /* at the start; constant while the snapshot runs */
+    struct cgroup_mounts cgroups;        /* constant */
 };
 
 /* A shard's share of the sums, in steps of a mebibyte, so that they rarely change. Thread: the holder of its baton. */
@@ -32,6 +34,9 @@ struct snapshot_budget_share {
     int64_t held_bytes, grown_bytes;
     int64_t used_bytes; /* of the shard, at the start */
 };
+
+/* Call on a zeroed budget before the shards start. Blocks. A simulated server needs no call. */
+void snapshot_budget_init(struct snapshot_budget *budget);
 
 /* Bracket the snapshot, on shard 0. */
 void snapshot_budget_begin(struct shard *shard);

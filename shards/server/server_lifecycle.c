@@ -438,6 +438,7 @@ static void server_name_thread(const struct shard *shard) {
 /* Returns how many shard threads were created; the others count as failed. */
 static unsigned server_create_threads(struct server *server) {
     unsigned count = 0;
+    snapshot_budget_init(server->snapshot_budget);
     server->background_worker = background_io_worker_new(server);
     int error = server->background_worker ? 0 : errno;
     while (error == 0 && count < server->shard_count) {

@@ -4,12 +4,14 @@ Redis 8.8.0 never makes them wait, and needs memory only for the pages that chan
 would run out of memory.
 """
 
+import os
 import random
 import subprocess
 
 import pytest
 
 from support.failpoints import failpoint_program
+from support.mounts import mounted
 from support.replication import DEBUG, RawReplica, info
 from support.resp import Error, encode
 from support.wait import wait_until
@@ -233,4 +235,30 @@ def test_the_buffer_causes_no_eviction(new_server):
     held.run([("SETRANGE", key + "new", BYTES, "x") for key in keys[:200]] + [("EXPIRE", key, 999) for key in keys])
     assert held.number("current_cow_size") > 10 * MB and 100 < held.number("evicted_keys") < 250
     held.client("CONFIG", "SET", "maxmemory", 0)
+    held.check_image()
+
+
+def test_keys_that_move_to_a_finished_shard_count_towards_the_limit(new_server):
+    """All old keys are on one shard. The other has ended its part, and its new keys make the first one evict."""
+    held = Held(new_server, 2, maxmemory="320mb", maxmemory_policy="allkeys-lru")
+    held.run([("SETRANGE", f"{{a}}{i}", BYTES, "x") for i in range(3300)])
+    held.client("DEBUG", "FAILPOINT", held.point, "hang")
+    assert "started" in held.client("BGSAVE")
+    wait_until(held.count_disk_writes)
+    add = "for _, key in ipairs(KEYS) do redis.call('SETRANGE', key, ARGV[1], 'x') end"
+    writer = held.write_until_waiting(("EVAL", add, 20, *(f"{{b}}{i}:{k}" for k in range(20)), BYTES) for i in range(500))
+    assert (320 + 230) * MB < held.number("used_memory") + held.number("current_cow_size") < (320 + 256 + 24) * MB
+    writer.close()
+    held.server.kill()
+
+
+def test_shards_do_not_read_the_list_of_mounts(new_server, tmp_path):
+    """That takes milliseconds on a host with many containers. Here it would never end."""
+    held = Held(new_server, 2)
+    keys = held.fill(300)
+    os.mkfifo(tmp_path / "fifo")
+    with mounted("--bind", tmp_path / "fifo", f"/proc/{held.server.process.pid}/mountinfo"):
+        held.begin()
+        held.run([("DEL", key) for key in keys])
+        assert held.number("current_cow_size") > 20 * MB
     held.check_image()

@@ -123,13 +123,16 @@ Test(cgroup, free_memory_is_the_least_that_the_host_and_the_cgroups_leave) {
         char root[] = "/tmp/basalt-cgroup-XXXXXX";
         uint64_t bytes;
         cr_assert_not_null(mkdtemp(root));
-        cr_expect_not(os_memory_free_bytes(root, 0, &bytes));
+        struct cgroup_mounts mounts;
+        cgroup_find_memory(&mounts, root);
+        cr_expect_not(os_memory_free_bytes(&mounts, 0, &bytes));
         put_file(root, "proc/meminfo", MEMINFO);
         put_file(root, "proc/self/mountinfo", l->mountinfo);
         put_file(root, "proc/self/cgroup", "4:memory:/a\n0::/a\n");
         for (size_t i = 0; i < COUNT_OF(l->files) && l->files[i][0]; i++)
             put_file(root, l->files[i][0], l->files[i][1]);
-        cr_expect(os_memory_free_bytes(root, 0, &bytes));
+        cgroup_find_memory(&mounts, root);
+        cr_expect(os_memory_free_bytes(&mounts, 0, &bytes));
         cr_expect_eq(bytes, l->bytes, "%s", l->name);
         cr_assert_eq(nftw(root, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
     }
