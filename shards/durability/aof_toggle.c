@@ -37,6 +37,7 @@ static void aof_toggle_off(struct shard *shard) {
     struct server *server = shard->server;
     struct message *messages[SHARDS_MAX];
     atomic_store(&server->aof->closing_count, server->shard_count);
+    atomic_store(&server->aof->is_always, false); /* WAITAOF must not go by the last tick */
     server->rewrite->is_unlisted = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct disable_message *disable = mem_zalloc(sizeof *disable);

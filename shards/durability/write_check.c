@@ -5,6 +5,7 @@
 #include "core/base/buf.h"
 #include "core/base/err.h"
 #include "core/resp/reply_err.h"
+#include "shards/durability/aof.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
@@ -35,6 +36,9 @@ bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error) {
     if (UNLIKELY(disk_stall_is_active(shard->server->aof_stall)) && shard->engine.config->appendonly)
         fault = ERR_STALLED;
     if (LIKELY(fault == ERR_OK) || !(flags & CMD_WRITE))
+        return true;
+    if (!shard->engine.config->appendonly &&
+        !aof_holds_replies(shard)) /* the error stays until it has closed */
         return true;
     buf_printf(error, "MISCONF Errors writing to the AOF file: %s", err_text(fault));
     return false;

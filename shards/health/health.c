@@ -58,7 +58,7 @@ struct health health_check(const struct server *server) {
                                                       disk_stall_is_active(server->rdb_stall)) |
                        bit(HEALTH_DISK_STUCK, disk_ms >= HEALTH_STUCK_MS) |
                        bit(HEALTH_SCRIPT_STUCK, script_ms >= HEALTH_STUCK_MS);
-    /* An error refuses writes until the AOF is closed, which is later than `appendonly no`. */
+    /* After `appendonly no`, an error still refuses writes until a running rewrite has been canceled. */
     reasons = (reasons & ~ignored) | bit(HEALTH_AOF_ERROR, has_aof_error);
     struct health health = rows[reasons ? __builtin_ctz(reasons) : HEALTH_OK];
     for (; reasons != 0; reasons &= reasons - 1)

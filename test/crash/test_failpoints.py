@@ -217,8 +217,8 @@ def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server, retry):
     writes = dict(other("DEBUG", "FAILPOINT"))[b"aof_write"]
     wait_until(lambda: dict(other("DEBUG", "FAILPOINT"))[b"aof_write"] > writes or not client.is_silent(0.001))
     assert other("CONFIG", "SET", "appendonly", "no") == "OK"
+    assert other.pipeline("SET left 0", "SET right 0", "PING") == ["OK", "OK", "PONG"]  # at once, as in Redis 8.8
     assert client.reply() == "OK"
-    wait_until(lambda: other("SET", "a", 1) == "OK")
     other("DEBUG", "FAILPOINT", "aof_write", "off")
     other("CONFIG", "SET", "appendonly", "yes")
     assert other("WAITAOF", 1, 0, 0) == [1, 0]

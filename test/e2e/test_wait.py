@@ -68,6 +68,17 @@ def test_writes_confirmed_by_waitaof_are_durable(new_server, policy):
     assert server.client()("EXISTS", "count", *keys[::2]) == 21
 
 
+@pytest.mark.parametrize("shard_count", [1, 4, 16])
+def test_waitaof_waits_for_an_aof_that_was_just_enabled_again(new_server, shard_count):
+    """As in Redis 8.8."""
+    server = new_server(shards=shard_count, args={"appendonly": "yes", "appendfsync": "always"})
+    client = server.client()
+    assert client.pipeline("SET a 1", "WAITAOF 1 0 0") == ["OK", [1, 0]]
+    assert client.pipeline("CONFIG SET appendonly no", "SET a 2", "CONFIG SET appendonly yes", "WAITAOF 1 0 0")[-1] == [1, 0]
+    server.kill()
+    assert server.start().client()("GET", "a") == b"2"
+
+
 def test_waitaof_follows_appendfsync_and_appendonly_changes(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "no"})
     client, other = server.client(), server.client()
