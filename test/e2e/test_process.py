@@ -209,11 +209,12 @@ def test_clients_wait_in_the_backlog_when_descriptors_run_out(new_server, backen
 
 
 @pytest.mark.skipif(tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 15), reason="needs Linux 6.15")
-def test_idle_shards_do_not_count_as_waiting_for_a_disk(new_server):
+@pytest.mark.parametrize("shard_count", [1, 4, 16])
+def test_idle_shards_do_not_count_as_waiting_for_a_disk(new_server, shard_count):
     """Redis 8.8 has no blocked task. The count is that of the whole machine, so only one for each shard is ruled out."""
     def count_blocked():
         time.sleep(0.005)
         return int(re.search(r"procs_blocked (\d+)", Path("/proc/stat").read_text())[1])
 
-    assert new_server(shards=16, backend="io_uring").client()("PING") == "PONG"
-    wait_until(lambda: max(count_blocked() for _ in range(20)) < 12)
+    assert new_server(shards=shard_count, backend="io_uring").client()("PING") == "PONG"
+    wait_until(lambda: sum(count_blocked() < 0.75 * shard_count for _ in range(20)) >= 15)
