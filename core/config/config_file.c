@@ -6,6 +6,7 @@
  *
  *   I1  Includes nest at most INCLUDE_DEPTH_MAX deep, so a cycle is reported instead of overflowing the stack. */
 #include "core/config/config_internal.h"
+#include "core/config/config_journal.h"
 
 #include "core/base/mem.h"
 
@@ -308,6 +309,7 @@ static bool read_whole(const char *path, struct buf *text_out, struct buf *error
         buf_printf(error_out, "Fatal error, can't open config file '%s': %s\n", path, strerror(errno));
     if (file)
         fclose(file);
+    config_journal_apply(text_out);
     return is_read;
 }
 

@@ -1,6 +1,9 @@
 /* whole_file.c: replaces a file by writing a temporary file, fsync and rename. The new file's permissions are no
- * wider than the old one's. A bind-mounted file cannot be renamed over, and is overwritten instead. */
+ * wider than the old one's. A bind-mounted file cannot be renamed over, and is overwritten instead, behind a
+ * journal record (config_journal.h). */
 #include "core/os/whole_file.h"
+
+#include "core/config/config_journal.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -10,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-bool whole_file_read(const char *path, struct buf *text) {
+static bool read_all(const char *path, struct buf *text) {
     FILE *file = fopen(path, "re");
     if (!file)
         return false;
@@ -20,6 +23,12 @@ bool whole_file_read(const char *path, struct buf *text) {
         buf_put(text, block, got);
     bool is_read = !ferror(file);
     fclose(file);
+    return is_read;
+}
+
+bool whole_file_read(const char *path, struct buf *text) {
+    bool is_read = read_all(path, text);
+    config_journal_apply(text);
     return is_read;
 }
 
@@ -55,7 +64,7 @@ static bool replace_by_rename(const char *path, struct bytes text) {
         errno = ENAMETOOLONG;
         return false;
     }
-    int fd = open(temp_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
+    int fd = open(temp_path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, mode);
     if (fd < 0)
         return false;
     bool is_done = write_all(fd, text) && fsync(fd) == 0;
@@ -69,24 +78,69 @@ static bool replace_by_rename(const char *path, struct bytes text) {
     return is_done && sync_parent(temp_path);
 }
 
-/* Space is reserved first, so that a full disk leaves the old text. Empty lines cover the rest of a longer old text, so
- * that the file is valid before it is truncated. */
-static bool replace_in_place(const char *path, struct bytes text) {
-    struct stat old;
+static bool write_at(int fd, size_t offset, struct bytes text) {
+    return lseek(fd, (off_t)offset, SEEK_SET) >= 0 && write_all(fd, text);
+}
+
+/* Appends empty lines, which leave a text valid, until it has `len` bytes. */
+static void pad(struct buf *text, size_t len) {
+    while (text->len < len)
+        buf_put_char(text, '\n');
+}
+
+/* Writes `text` over the first `len` bytes, and cuts off what follows once that is durable. */
+static bool overwrite(int fd, struct bytes text, size_t len) {
+    struct buf padded = {0};
+    buf_put_bytes(&padded, text);
+    pad(&padded, len);
+    bool is_done = write_at(fd, 0, buf_bytes(&padded)) && fsync(fd) == 0 &&
+                   ftruncate(fd, (off_t)text.len) == 0 && fsync(fd) == 0;
+    buf_deinit(&padded);
+    return is_done;
+}
+
+/* Durably appends to a file of `len` bytes, or leaves it as it was. */
+static bool append(int fd, size_t len, struct bytes more) {
+    if (write_at(fd, len, more) && fsync(fd) == 0)
+        return true;
+    int why = errno;
+    (void)!ftruncate(fd, (off_t)len);
+    errno = why;
+    return false;
+}
+
+static bool is_disk_full(int error) {
+    return error == ENOSPC || error == EDQUOT;
+}
+
+/* Makes room for `text` after the `len` bytes of the old one, and appends its record. */
+static bool prepare_overwrite(int fd, size_t len, struct bytes text, bool is_record_optional) {
+    struct buf more = {0};
+    pad(&more, text.len > len ? text.len - len : 0);
+    size_t room = more.len;
+    config_journal_put(&more, text);
+    bool is_done = append(fd, len, buf_bytes(&more)) ||
+                   (is_record_optional && is_disk_full(errno) && append(fd, len, bytes_of(more.ptr, room)));
+    buf_deinit(&more);
+    return is_done;
+}
+
+/* First completes or undoes an update that a crash has interrupted, so that a file has at most one record. */
+static bool replace_in_place(const char *path, struct bytes text, bool is_record_optional) {
     int fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd < 0)
         return false;
-    bool is_done = fstat(fd, &old) == 0;
-    struct buf padded = {0};
-    buf_put_bytes(&padded, text);
-    while (is_done && (off_t)padded.len < old.st_size)
-        buf_put_char(&padded, '\n');
-    is_done = is_done && (text.len == 0 || fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)text.len) == 0 ||
-                          errno == EOPNOTSUPP);
+    struct buf old = {0};
+    bool is_done = read_all(path, &old);
+    size_t record_at = config_journal_offset(buf_bytes(&old));
+    if (is_done && record_at < old.len) {
+        config_journal_apply(&old);
+        is_done = overwrite(fd, buf_bytes(&old), record_at);
+    }
     is_done =
-        is_done && write_all(fd, buf_bytes(&padded)) && ftruncate(fd, (off_t)text.len) == 0 && fsync(fd) == 0;
+        is_done && prepare_overwrite(fd, old.len, text, is_record_optional) && overwrite(fd, text, old.len);
     int why = errno;
-    buf_deinit(&padded);
+    buf_deinit(&old);
     close(fd);
     errno = why;
     return is_done;
@@ -98,7 +152,7 @@ static bool is_mount_point(const char *path) {
 }
 
 bool whole_file_replace(const char *path, struct bytes text) {
-    return is_mount_point(path) ? replace_in_place(path, text) : replace_by_rename(path, text);
+    return is_mount_point(path) ? replace_in_place(path, text, false) : replace_by_rename(path, text);
 }
 
 /* Creates the missing directories above `path`, durably. */
@@ -118,7 +172,7 @@ bool whole_file_save_state(const char *path, struct bytes text) {
     int why = errno;
     if (why == ENOENT)
         return make_parents(path) && whole_file_replace(path, text);
-    if ((why == ENOSPC || why == EDQUOT || why == EACCES || why == EPERM) && replace_in_place(path, text))
+    if ((is_disk_full(why) || why == EACCES || why == EPERM) && replace_in_place(path, text, true))
         return true;
     errno = why;
     return false;

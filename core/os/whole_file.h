@@ -3,13 +3,14 @@
 
 #include "core/base/buf.h"
 
-/* Appends the file's contents to `text`. Returns false and sets errno on failure. */
+/* Reads the file's text (config_journal.h) into the empty `text`. Returns false and sets errno on failure. */
 bool whole_file_read(const char *path, struct buf *text) ATTR_MUST_USE;
 
-/* Replaces the file atomically and durably. False: errno says why, and the file has the old text or, if only the fsync
- * of its directory failed, the new one. A file that is a mount point is overwritten in place, which is not atomic. */
+/* Replaces the file's text atomically and durably. False: errno says why, and the file has the old text or, if the disk
+ * failed late, the new one. A file that is a mount point is overwritten in place. */
 bool whole_file_replace(const char *path, struct bytes text) ATTR_MUST_USE;
 
 /* whole_file_replace for the state that a failover must save. If the disk is full or the directory not writable,
- * overwrites the file in place, which needs no space unless it grows by a block. Creates a missing directory. */
+ * overwrites the file in place. On a full disk that needs no space unless the file grows by a block, but is not atomic.
+ * Creates a missing directory. */
 bool whole_file_save_state(const char *path, struct bytes text) ATTR_MUST_USE;

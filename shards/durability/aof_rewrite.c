@@ -57,6 +57,7 @@ enum {
     AOF_REWRITE_RETRY_S = 60,
     AOF_REWRITE_FENCES = 2,
     AOF_REWRITE_RESTARTS_MAX = 3,
+    AOF_REWRITE_RIVALS_MAX = 2, /* AOFs of others that are set aside in a row */
     AOF_REWRITE_WRITE_BACK_PASSES = 3
 };
 
@@ -91,8 +92,9 @@ struct aof_rewrite_run {
     bool is_displaced;   /* it replaces a displaced AOF */
     bool has_set_aside;  /* it has moved files to `aside` */
     char aside[32];
-    unsigned fences;  /* completed fences */
-    unsigned waiting; /* shards that have not responded */
+    struct aof_rewrite_rivalry rivalry; /* a copy of the server's, which it replaces at the end */
+    unsigned fences;                    /* completed fences */
+    unsigned waiting;                   /* shards that have not responded */
     bool is_rotated;
     bool is_manifest_replaced;  /* writing the closing manifest failed, but it is in place */
     bool is_manifest_uncertain; /* either manifest may be on disk, so recovery may miss later frames */
@@ -147,6 +149,7 @@ static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
     if (run->is_displaced && run->fault == ERR_NOTFOUND && rewrite->restarts++ < AOF_REWRITE_RESTARTS_MAX)
         run->fault = ERR_CANCELED; /* the deletion may still have been in progress */
     rewrite->run = NULL;
+    rewrite->rivalry = run->rivalry;
     rewrite->last_duration_s = wall_s(shard) - run->begun_s;
     if (run->is_initial && run->is_aof_enabled)
         rewrite->is_unlisted = run->fault != ERR_OK;
@@ -404,14 +407,17 @@ static struct io_fs *server_fs(const struct server *server) {
 }
 
 /* The two names never change, so any thread may read them. */
-struct manifest_location aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out) {
+enum err aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out,
+                             struct manifest_location *location_out) {
     size_t len = 0;
+    enum err e = ERR_OK;
     if (server->sim == NULL) {
-        workdir_resolve(dir, path_out);
+        e = workdir_resolve(dir, path_out);
         len = strlen(path_out);
     }
     snprintf(path_out + len, MANIFEST_PATH_MAX - len, "%s%s", len ? "/" : "", server->config->appenddirname);
-    return (struct manifest_location){server_fs(server), path_out, server->config->appendfilename};
+    *location_out = (struct manifest_location){server_fs(server), path_out, server->config->appendfilename};
+    return e;
 }
 
 /* Sets run->location. An initial rewrite creates and locks the directory if it is not the locked one (I3). Any other
@@ -420,13 +426,15 @@ static enum err run_open_dir(struct aof_rewrite_run *run) {
     const struct server *server = run->server;
     int lock = server->aof->lock;
     struct manifest_location *location = &run->location;
-    *location = aof_rewrite_resolve(server, run->dir, run->path);
+    enum err e = aof_rewrite_resolve(server, run->dir, run->path, location);
     if (lock >= 0 && !run->is_initial &&
         aof_dir_is_displaced(location, lock, server->aof->fingerprint, run->why, sizeof run->why)) {
         run->is_displaced = true;
         return ERR_STALE;
     }
-    enum err e = lock < 0 ? ERR_OK : aof_dir_open(location, lock, &run->dir_fd, run->why, sizeof run->why);
+    if (e != ERR_OK)
+        return e;
+    e = lock < 0 ? ERR_OK : aof_dir_open(location, lock, &run->dir_fd, run->why, sizeof run->why);
     if (run->dir_fd < 0 && run->is_initial) {
         e = aof_files_lock(location, &run->dir_fd, run->why, sizeof run->why);
         run->has_new_lock = run->dir_fd >= 0;
@@ -450,16 +458,31 @@ static void run_write_back(const struct aof_rewrite_run *run) {
     }
 }
 
+/* Numbers an initial rewrite. Two servers would replace each other's AOF for ever, and keep every copy. */
+static enum err run_number_base(struct aof_rewrite_run *run) {
+    struct aof_rewrite_rivalry *rivalry = &run->rivalry;
+    uint64_t highest = aof_files_highest(&run->location);
+    bool has_rival = run->is_displaced && !run->has_new_lock && highest > rivalry->own_number;
+    run->manifest.base.number = highest + 1;
+    rivalry->count = has_rival ? rivalry->count + 1 : 0;
+    if (rivalry->count <= AOF_REWRITE_RIVALS_MAX)
+        return ERR_OK;
+    snprintf(run->why, sizeof run->why,
+             "another server, perhaps on another host, keeps replacing these files; choose another dir, or "
+             "stop it and set appendonly to no and back to yes");
+    return ERR_AGAIN;
+}
+
 static void run_prepare(struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
     run->fault = run_open_dir(run);
     if (run->fault == ERR_OK && run->is_initial)
-        run->manifest.base.number = aof_files_highest(&run->location) + 1;
+        run->fault = run_number_base(run);
     else if (run->fault == ERR_OK)
         run->fault = manifest_read(&run->location, &run->manifest, run->why, sizeof run->why);
     if (run->fault != ERR_OK)
         return;
-    run->number = manifest_next_number(&run->manifest);
+    run->number = run->rivalry.own_number = manifest_next_number(&run->manifest);
     run->fault =
         aof_files_create(&run->location, &run->manifest, run->server->placement, run->why, sizeof run->why);
     if (run->fault == ERR_OK)
@@ -568,6 +591,7 @@ void aof_rewrite_start(struct shard *shard) {
     run->is_aof_enabled = server->config->appendonly;
     run->is_initial = !aof_rewrite_has_aof(shard);
     run->is_displaced = server->rewrite->is_displaced;
+    run->rivalry = server->rewrite->rivalry;
     run->dir_fd = -1;
     snprintf(run->dir, sizeof run->dir, "%s", server->config->dir);
     snprintf(run->aside, sizeof run->aside, "replaced-%" PRId64, shard->engine.now_ms);

@@ -15,6 +15,12 @@ struct aof_rewrite_run;
 struct server;
 struct shard;
 
+/* Detects a server on another host that writes the same AOF, which the lock does not reach (ADR 157). */
+struct aof_rewrite_rivalry {
+    uint64_t own_number; /* of the last generation that a rewrite has created; 0: none */
+    unsigned count;      /* of consecutive rewrites that have found a later one */
+};
+
 struct aof_rewrite {
     struct aof_rewrite_run *run; /* NULL: none in progress */
     bool is_scheduled;           /* start one after the current operation */
@@ -27,6 +33,7 @@ struct aof_rewrite {
     bool is_unlisted;
     bool is_displaced; /* from aof_rewrite_note_displaced until a new AOF is complete or appendonly is no */
     unsigned restarts; /* of its replacement, because files vanished meanwhile */
+    struct aof_rewrite_rivalry rivalry;
     /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */
     bool is_standalone;
     int64_t last_duration_s; /* -1 before the first one */
@@ -47,9 +54,10 @@ void aof_rewrite_start(struct shard *shard);
  * one is already in progress, unless that replaces a displaced AOF. */
 bool aof_rewrite_request(struct shard *shard);
 
-/* Where the AOF belongs if the `dir` directive is `dir` (workdir.h). The result borrows `path_out`, which has
- * MANIFEST_PATH_MAX bytes. Blocks; any thread. */
-struct manifest_location aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out);
+/* Where the AOF belongs if the `dir` directive is `dir` (workdir.h). The location borrows `path_out`, which has
+ * MANIFEST_PATH_MAX bytes. After an error, nothing may be written there. Blocks; any thread. */
+enum err aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out,
+                             struct manifest_location *location_out) ATTR_MUST_USE;
 
 /* Logs that a restart would not find the open AOF, and has an initial rewrite replace it at the next tick. Files that
  * it finds are kept in a subdirectory. If it fails, writes are refused until a retry succeeds. */

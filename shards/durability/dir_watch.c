@@ -16,6 +16,7 @@
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -29,6 +30,7 @@ struct dir_check {
     char dir[PATH_MAX];
     bool has_aof;
     /* Results. */
+    enum workdir_state state;
     int new_dir; /* descriptor of the directory to enter, or -1 */
     bool is_displaced;
     char why[512];
@@ -43,10 +45,13 @@ static void check_work(struct background_io *bg_io) {
     struct dir_check *check = CONTAINER_OF(bg_io, struct dir_check, bg_io);
     const struct server *server = check->server;
     char path[MANIFEST_PATH_MAX];
-    check->new_dir = workdir_open_if_other(check->dir);
+    struct manifest_location location;
+    check->state = workdir_check(check->dir);
+    check->new_dir =
+        check->state == WORKDIR_OTHER ? open(check->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
     if (!check->has_aof)
         return;
-    struct manifest_location location = aof_rewrite_resolve(server, check->dir, path);
+    (void)!aof_rewrite_resolve(server, check->dir, path, &location); /* nothing is written */
     check->is_displaced = aof_dir_is_displaced(&location, server->aof->lock, server->aof->fingerprint,
                                                check->why, sizeof check->why);
 }
@@ -70,6 +75,12 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
         enter_new_dir(server, check);
         close(check->new_dir);
     }
+    if (check->state == WORKDIR_FOREIGN && !watch->is_foreign)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Not using the new directory at %s: another user has made it or a part of its path. Give "
+                   "that to the server's user, or use CONFIG SET dir.",
+                   check->dir);
+    watch->is_foreign = check->state == WORKDIR_FOREIGN;
     bool is_displaced = check->is_displaced && has_aof(server); /* I1 */
     bool is_confirmed = is_displaced && (watch->is_suspect || check->done != NULL);
     if (is_confirmed && !atomic_load(&server->is_stopping))

@@ -19,6 +19,7 @@ struct dir_watch {
     unsigned pending; /* checks in progress */
     int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
     bool is_suspect;  /* the last check found the AOF displaced */
+    bool is_foreign;  /* the last check found WORKDIR_FOREIGN */
     bool has_entered; /* a new working directory, since the last tick */
     /* Any thread. Set before the first such change, so whoever sees its effect sees this too. */
     atomic_bool has_ever_entered;

@@ -26,18 +26,18 @@ void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct 
 
 enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id, int *fd_out) {
     char dir[PATH_MAX];
+    enum err e = ERR_OK;
+    *fd_out = -1;
     if (fs == io_fs_real()) {
-        workdir_resolve(p->dir, dir);
+        e = workdir_resolve(p->dir, dir);
         memcpy(p->dir, dir, sizeof dir);
-        int other = workdir_open_if_other(dir);
-        p->is_in_new_dir = other >= 0 || atomic_load(&p->server->dir_watch->has_ever_entered);
-        if (other >= 0)
-            close(other);
+        p->is_in_new_dir =
+            workdir_check(dir) == WORKDIR_OTHER || atomic_load(&p->server->dir_watch->has_ever_entered);
     }
     snprintf(p->path, sizeof p->path, "%s/%s", p->dir, p->name);
     snprintf(p->temporary, sizeof p->temporary, "%s/%s.%.*s.tmp", p->dir, p->name, IO_FS_TEMPORARY_ID_CHARS,
              id);
-    return io_fs_open_temporary(fs, p->path, p->temporary, fd_out);
+    return e != ERR_OK ? e : io_fs_open_temporary(fs, p->path, p->temporary, fd_out);
 }
 
 enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) {

@@ -126,7 +126,8 @@ static void write_file(struct gossip_host *host, const char *dir, struct bytes t
     buf_deinit(&error);
     if (place == GOSSIP_FILE_TAKEN || !whole_file_save_state(host->file.path.ptr, text)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot save %s: %s. Exiting.", host->file.path.ptr,
-                   place == GOSSIP_FILE_TAKEN ? "it is locked" : err_explain_errno(errno));
+                   place == GOSSIP_FILE_TAKEN ? "it belongs to another node or user"
+                                              : err_explain_errno(errno));
         _exit(1);
     }
     atomic_store(&host->saving_ms, 0);

@@ -37,14 +37,16 @@ enum gossip_file_place gossip_file_lock(struct gossip_file *file, const char *di
                                         struct buf *error_out) {
     char resolved[PATH_MAX];
     struct buf path = {0}, lock_path = {0};
+    enum err e = ERR_OK;
     if (name[0] != '/') {
-        workdir_resolve(dir, resolved);
+        e = workdir_resolve(dir, resolved);
         buf_printf(&path, "%s/", resolved);
     }
     buf_printf(&path, "%s%c", name, '\0');
     buf_printf(&lock_path, "%s.lock%c", path.ptr, '\0');
-    int error = move_lock(file, lock_path.ptr);
-    bool is_taken = error == EWOULDBLOCK && bytes_equal(buf_bytes(&path), buf_bytes(&file->path));
+    int error = e == ERR_OK ? move_lock(file, lock_path.ptr) : e == ERR_PERM ? EPERM : ENOENT;
+    bool is_taken =
+        (error == EWOULDBLOCK || e == ERR_PERM) && bytes_equal(buf_bytes(&path), buf_bytes(&file->path));
     if (error == 0) {
         file->path.len = 0;
         buf_put_bytes(&file->path, buf_bytes(&path));

@@ -13,7 +13,7 @@ struct gossip_file {
 enum gossip_file_place {
     GOSSIP_FILE_LOCKED,    /* `path` is the wanted one */
     GOSSIP_FILE_UNCHANGED, /* it cannot be locked, and `path` is still the earlier one, if any */
-    GOSSIP_FILE_TAKEN,     /* `path` is now another node's */
+    GOSSIP_FILE_TAKEN,     /* `path` is now another node's, or in a foreign directory */
 };
 
 /* Makes the file `name`, relative to the directive `dir` (workdir.h), this node's, and releases the earlier one. Unless

@@ -28,7 +28,9 @@ static const int64_t RELOAD_WAIT_NS = (int64_t)10 * NS_PER_S;
 static bool reload_is_aof_elsewhere(const struct server *server) {
     char path[MANIFEST_PATH_MAX], why[MANIFEST_PATH_MAX];
     int fd;
-    struct manifest_location location = aof_rewrite_resolve(server, server->config->dir, path);
+    struct manifest_location location;
+    if (aof_rewrite_resolve(server, server->config->dir, path, &location) != ERR_OK)
+        return true;
     if (!io_fs_is_real(location.fs))
         return false;
     if (aof_dir_open(&location, server->aof->lock, &fd, why, sizeof why) != ERR_OK)

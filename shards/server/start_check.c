@@ -11,7 +11,7 @@ void start_check_persistence(const struct config *config, struct buf *errors) {
     char dir[PATH_MAX];
     if (config->is_sentinel)
         return;
-    workdir_resolve(config->dir, dir);
+    (void)!workdir_resolve(config->dir, dir); /* for messages */
     enum err e = config->save.count > 0 ? workdir_check_replaceable(config->dbfilename) : ERR_OK;
     if (e != ERR_OK)
         buf_printf(errors, "dir: the snapshot %s/%s cannot be saved: %s\n", dir, config->dbfilename,

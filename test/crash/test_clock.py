@@ -4,14 +4,13 @@ No data may be lost and no timer may stall. As in Redis, keys that expired stay 
 shifted_clock.c applies the offset.
 """
 
-import shutil
-import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
 from support.placement import client_on, keys_of
+from support.preload import build_library
 from support.resp import info_dict
 from support.server import tool
 from support.wait import wait_until
@@ -21,10 +20,7 @@ DAY = 86400
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory):
-    compiler = shutil.which("cc") or pytest.skip("no C compiler is installed")
-    path = tmp_path_factory.mktemp("clock") / "shifted_clock.so"
-    subprocess.run([compiler, "-shared", "-fPIC", "-o", path, Path(__file__).with_name("shifted_clock.c"), "-ldl"], check=True)
-    return path
+    return build_library(Path(__file__).with_name("shifted_clock.c"), tmp_path_factory.mktemp("clock"))
 
 
 @pytest.fixture

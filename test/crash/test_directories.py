@@ -10,12 +10,14 @@ import signal
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
 from support.cluster import Node
 from support.failpoints import failpoint_program
 from support.mounts import mounted
+from support.preload import build_library
 from support.resp import Error, info_dict
 from support.server import tool
 from support.wait import wait_for_info, wait_until
@@ -112,6 +114,7 @@ def recreate(directory):
 
 
 CHANGES = {
+    "directory deleted": shutil.rmtree,
     "directory renamed": lambda aof: aof.rename(aof.with_name("old")),
     "working directory recreated": lambda aof: recreate(aof.parent),
     "manifest deleted": lambda aof: (aof / "appendonly.aof.manifest").unlink(),
@@ -122,9 +125,10 @@ CHANGES = {
 }
 
 
-@pytest.mark.parametrize("appendfsync", ["everysec", "always"])
-def test_a_displaced_aof_is_written_again_without_a_command(start, tmp_path, appendfsync):
-    servers = {name: start(2, name=name, appendfsync=appendfsync) for name in CHANGES}
+@pytest.mark.parametrize("shard_count, appendfsync, names", [
+    (1, "everysec", list(CHANGES)), (4, "always", list(CHANGES)), (16, "everysec", ["directory deleted", "segment deleted"])])
+def test_a_displaced_aof_is_written_again_without_a_command(start, tmp_path, shard_count, appendfsync, names):
+    servers = {name: start(shard_count, name=name, appendfsync=appendfsync) for name in names}
     for name, (_, client) in servers.items():
         assert client("BGREWRITEAOF") == STARTED
         wait_for_rewrite(client)
@@ -183,6 +187,46 @@ def test_the_directory_of_another_server_is_not_touched(start, tmp_path):
     wait_for_rewrite(client)
     assert client("SET", "key:0", 0) == "OK"
     assert (keys_after_kill(server), keys_after_kill(other)) == (2 * KEYS, KEYS)
+
+
+def test_servers_on_two_hosts_stop_replacing_each_others_aof(start, tmp_path, monkeypatch):
+    """Redis 8.8 overwrites the other's files at each rewrite, but starts none because of them, and keeps no copies."""
+    monkeypatch.setenv("LD_PRELOAD", str(build_library(Path(__file__).with_name("local_locks.c"), tmp_path)))
+    hosts = [start(2), start(2)]
+    assert hosts[0][1]("BGREWRITEAOF") == STARTED
+    server, client = wait_until(lambda: next((host for host in hosts if "perhaps on another host" in host[0].log()), None))
+    wait_for_misconf(client)
+    assert len(list(tmp_path.glob("data/appendonlydir/replaced-*"))) < 10
+    (new := tmp_path / "new").mkdir()
+    assert client("CONFIG", "SET", "dir", new) == "OK"
+    wait_until(lambda: client("BGREWRITEAOF") == STARTED)
+    wait_until(lambda: client("SET", "key:0", 0) == "OK")
+    assert keys_after_kill(server, dir=new) == KEYS
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="chown needs root")
+@pytest.mark.parametrize("planted", ["directory", "link", "parent"])
+def test_a_directory_that_a_stranger_has_made_gets_no_data(start, tmp_path, planted):
+    """Redis 8.8 stays in the deleted directory, and fails to save."""
+    tmp_path.chmod(0o1777)
+    (parent := tmp_path / "parent").mkdir()
+    data = tmp_path / ("parent/data" if planted == "parent" else "data")
+    server, client = start(name=data)
+    (public := tmp_path / "public").mkdir()
+    if planted == "link":
+        (stolen := tmp_path / "link").symlink_to(public)
+    else:
+        (stolen := public).joinpath("data").mkdir()
+    os.lchown(stolen, 12345, 12345)
+    shutil.rmtree(place := parent if planted == "parent" else data)
+    stolen.rename(place)
+    assert isinstance(client("SAVE"), Error)
+    wait_until(lambda: "Not using the new directory" in server.log())
+    wait_for_misconf(client)
+    assert not [path for path in data.rglob("*") if path.name != "data"]
+    os.lchown(place, 0, 0)
+    assert client("SAVE") == "OK" and server.terminate() == 0
+    assert server.start().client()("DBSIZE") == KEYS
 
 
 def test_without_a_directory_writes_and_shutdown_are_refused_until_it_exists(start, tmp_path):
@@ -279,6 +323,21 @@ def test_config_set_dir_rescues_from_a_full_disk(start, tmp_path, shard_count, a
         wait_for_rewrite(client)
         fill(client, KEYS)
         assert keys_after_kill(server, dir=new) == 2 * KEYS + 1
+
+
+@pytest.mark.parametrize("shard_count", SHARD_COUNTS)
+@pytest.mark.parametrize("appendfsync", ["everysec", "always"])
+def test_disabling_the_aof_on_a_full_disk_admits_the_next_write(start, tmp_path, shard_count, appendfsync):
+    """As in Redis 8.8."""
+    (data := tmp_path / "data").mkdir()
+    with mounted("-t", "tmpfs", "-o", "size=4m", "none", data):
+        server, client = start(shard_count, appendfsync=appendfsync)
+        use_free_space(data)
+        server.client().send("SET", "large", "x" * (1 << 20))
+        wait_for_info(client, "persistence", "aof_last_write_status", "err")
+        writes = [f"SET key:{i} new" for i in range(50)]
+        assert client.pipeline("CONFIG SET appendonly no", *writes, "MSET a 1 b 1", "PING") == ["OK"] * 52 + ["PONG"]
+        server.kill()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")

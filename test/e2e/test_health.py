@@ -260,6 +260,18 @@ def test_a_sentinel_on_a_mounted_file_fails_over(site):
     assert node.file.stat().st_ino == inode and f"monitor m 127.0.0.1 {replica.port} 1" in node.file.read_text()
 
 
+def test_a_sentinel_starts_after_a_power_cut_has_torn_its_file(site):
+    """The record that core/config/config_journal.h describes holds the new text."""
+    node = Node(["sentinel monitor m 127.0.0.1 1 1", "sentinel current-epoch 7"], flags=["--sentinel"])
+    site.sentinels.append(node)
+    record, crc = b"\0basalt-update:\n" + node.file.read_bytes(), 0
+    for bit in (byte >> i & 1 for byte in record for i in range(8)):
+        crc = crc >> 1 ^ 0x95AC9329AC4BC9B5 * (crc & 1 ^ bit)
+    node.file.write_bytes(b"sentinel moniinel current-ep\n" + record + crc.to_bytes(8, "little"))
+    assert node.start()("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m") == [b"127.0.0.1", b"1"]
+    assert "current-epoch 7" in node.file.read_text() and "\0" not in node.file.read_text()
+
+
 def test_a_sentinel_votes_if_only_its_file_is_writable(site):
     """As Redis 8.8 does with a file in /etc that belongs to its user, although it then saves nothing."""
     node = Node(["sentinel monitor m 127.0.0.1 1 1"], flags=["--sentinel"])

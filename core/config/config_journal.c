@@ -1,0 +1,45 @@
+/* config_journal.c: the record starts with a NUL, which a valid text does not contain. Other NULs, such as those of a
+ * zeroed block, are left for the parser to refuse. */
+#include "core/config/config_journal.h"
+
+#include "core/base/crc64.h"
+
+#include <endian.h>
+#include <string.h>
+
+static const char MARK[16] = "\0basalt-update:\n";
+
+static uint64_t checksum(struct bytes text) {
+    return htole64(crc64_feed(crc64_feed(0, MARK, sizeof MARK), text.ptr, text.len));
+}
+
+void config_journal_put(struct buf *out, struct bytes text) {
+    uint64_t sum = checksum(text);
+    buf_put(out, MARK, sizeof MARK);
+    buf_put_bytes(out, text);
+    buf_put(out, &sum, sizeof sum);
+}
+
+size_t config_journal_offset(struct bytes file) {
+    for (size_t at = 0; at < file.len; at++) {
+        size_t left = file.len - at;
+        bool is_in_zeros = left < sizeof MARK && at > 0 && file.ptr[at - 1] == '\0';
+        if (!is_in_zeros && memcmp(file.ptr + at, MARK, left < sizeof MARK ? left : sizeof MARK) == 0)
+            return at;
+    }
+    return file.len;
+}
+
+void config_journal_apply(struct buf *file) {
+    uint64_t sum;
+    size_t end = file->len, at = config_journal_offset(buf_bytes(file));
+    file->len = at;
+    if (end - at < sizeof MARK + sizeof sum)
+        return;
+    struct bytes text = bytes_of(file->ptr + at + sizeof MARK, end - at - sizeof MARK - sizeof sum);
+    sum = checksum(text);
+    if (memcmp(text.ptr + text.len, &sum, sizeof sum) != 0)
+        return;
+    memmove(file->ptr, text.ptr, text.len);
+    file->len = text.len;
+}
