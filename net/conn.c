@@ -10,6 +10,7 @@
 #include "net/conn.h"
 
 #include "core/base/mem.h"
+#include "core/io/io_sender.h"
 #include "net/conn_name.h"
 #include "net/conn_read.h"
 #include "net/fieldsets.h"
@@ -101,10 +102,19 @@ static void conn_on_drained(struct io_stream *stream) {
     conn_check_end(conn);
 }
 
-static void conn_on_closed(struct io_stream *stream) {
-    struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
+/* The socket is closed or belongs to `sender`. May free the connection. */
+static void conn_end_socket(struct conn *conn, struct io_sender *sender) {
+    void (*on_sender)(void *, struct io_sender *) = conn->on_sender;
+    void *ctx = conn->on_sender_ctx;
+    conn->on_sender = NULL;
     conn->is_socket_gone = true;
     conn_check_gone(conn);
+    if (on_sender)
+        on_sender(ctx, sender);
+}
+
+static void conn_on_closed(struct io_stream *stream) {
+    conn_end_socket(CONTAINER_OF(stream, struct conn, stream), NULL);
 }
 
 static void conn_on_secured(struct io_stream *stream) {
@@ -186,6 +196,35 @@ bool conn_attach(struct conn *conn) {
     if (conn->close_asap)
         io_stream_close(conn_host_io(conn->host), &conn->stream);
     return !conn->close_asap;
+}
+
+void conn_hand_over(struct conn *conn, void (*on_sender)(void *ctx, struct io_sender *sender), void *ctx) {
+    if (conn->close_asap || conn->close_after_reply || conn->stream.backend == NULL) {
+        on_sender(ctx, NULL);
+        return;
+    }
+    conn->on_sender = on_sender;
+    conn->on_sender_ctx = ctx;
+    conn->reply_mode = CONN_REPLY_OFF;
+    conn->close_after_reply = true;
+    conn->close_reason = CONN_CLOSED_BY_HAND_OVER;
+    conn_link_output(conn); /* not conn_schedule_flush: the running command still refers to `out` */
+}
+
+bool conn_try_close(struct conn *conn) {
+    if (conn->close_reason != CONN_CLOSED_BY_HAND_OVER || conn_has_peer_left(conn)) {
+        conn_close(conn, (enum conn_close_reason)conn->close_reason);
+        return true;
+    }
+    struct io *io = conn_host_io(conn->host);
+    io_stream_pause(io, &conn->stream);
+    struct io_sender *sender = io_sender_open(io, &conn->stream);
+    if (!sender)
+        return false;
+    conn->is_detached = true;
+    conn_close(conn, CONN_CLOSED_BY_HAND_OVER);
+    conn_end_socket(conn, sender);
+    return true;
 }
 
 void conn_free(struct conn *conn) {

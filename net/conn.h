@@ -21,6 +21,7 @@
 struct conn;
 struct entry;
 struct fieldset;
+struct io_sender;
 struct subscriptions;
 struct blocked_client;
 struct tls_context;
@@ -143,6 +144,7 @@ enum conn_close_reason {
     CONN_CLOSED_BY_TIMEOUT,
     CONN_CLOSED_BY_LIMIT,
     CONN_CLOSED_BY_SHUTDOWN,
+    CONN_CLOSED_BY_HAND_OVER,
 };
 
 /* Subscription types. */
@@ -226,7 +228,7 @@ struct conn {
     uint64_t delay_until_position; /* output waits for the replies before this one; 0: it is not waiting */
     int64_t delay_deadline_ns;     /* but no longer than this */
     bool is_socket_gone;
-    bool is_detached; /* between conn_detach and conn_attach */
+    bool is_detached; /* between conn_detach and conn_attach, or handed over */
     bool close_after_reply;
     bool close_asap;
     uint8_t close_reason; /* enum conn_close_reason */
@@ -272,6 +274,10 @@ struct conn {
 
     struct repl_link *repl_link;     /* set by REPLCONF, SYNC and PSYNC; the host frees it */
     struct migrate_job *migrate_job; /* the MIGRATE in progress, or NULL; maintained by shards/ */
+
+    /* See conn_hand_over. NULL unless that call is still to be made. */
+    void (*on_sender)(void *ctx, struct io_sender *sender);
+    void *on_sender_ctx;
 
     /* client state */
     uint64_t id;
@@ -332,6 +338,15 @@ void conn_free(struct conn *conn);
 bool conn_detach(struct conn *conn) ATTR_MUST_USE;
 void conn_set_host(struct conn *conn, struct conn_host *host);
 bool conn_attach(struct conn *conn);
+
+/* For a command handler on the connection's own thread, outside MULTI: gives the socket up. The handler must still
+ * write a reply, which is dropped. Later input is ignored. Once the earlier replies are sent, the connection ends like
+ * any closed client.
+ *
+ * on_sender is called exactly once, on the same thread, and takes the sender (core/io/io_sender.h). It gets NULL if the
+ * peer leaves or half-closes first, or the connection is closed for another reason. It may run in the event loop of a
+ * busy script, and runs within this call if the connection is already closing or has no socket. */
+void conn_hand_over(struct conn *conn, void (*on_sender)(void *ctx, struct io_sender *sender), void *ctx);
 
 /* Resumes processing `query` after on_command refused a command. May free the connection. */
 void conn_resume(struct conn *conn);

@@ -17,3 +17,7 @@ void conn_check_end(struct conn *conn);
 
 /* Pauses or resumes the socket according to the buffered input. On the shard's own thread. */
 void conn_apply_backpressure(struct conn *conn);
+
+/* Carries out close_after_reply when all output is sent: closes the socket or hands it over. Returns false if the
+ * backend still uses it; call again in the next iteration. Otherwise the connection may have been freed. */
+bool conn_try_close(struct conn *conn) ATTR_MUST_USE;

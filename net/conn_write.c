@@ -152,11 +152,8 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     if (!is_discarding && !io_stream_can_send(&conn->stream))
         return io_stream_has_sent(
             &conn->stream); /* a long script already flushed; otherwise on_drained reschedules */
-    if (conn_is_output_empty(conn)) {
-        if (conn->close_after_reply && reply_order_is_idle(&conn->order))
-            conn_close(conn, (enum conn_close_reason)conn->close_reason);
-        return false;
-    }
+    if (conn_is_output_empty(conn))
+        return conn->close_after_reply && reply_order_is_idle(&conn->order) && !conn_try_close(conn);
     if (may_wait && conn_should_delay_send(conn))
         return true;
     conn->delay_until_position = 0;
@@ -263,7 +260,7 @@ void conn_note_long_output(struct conn *conn) {
 }
 
 void conn_close_after_reply(struct conn *conn, enum conn_close_reason why) {
-    if (conn->close_asap || conn->close_after_reply)
+    if (conn->close_asap || (conn->close_after_reply && conn->close_reason != CONN_CLOSED_BY_HAND_OVER))
         return;
     conn->close_after_reply = true;
     conn->close_reason = (uint8_t)why;

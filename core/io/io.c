@@ -281,14 +281,18 @@ size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec
     return sent > 0 ? (size_t)sent : 0;
 }
 
-bool io_stream_detach(struct io *io, struct io_stream *stream) {
+bool io__detach(struct io *io, struct io_stream *stream) {
     dcheck(stream->backend == io);
     must(stream->flags & IO_STREAM_PAUSED);
-    must(stream->tls == NULL);
     if (!io_stream_can_send(stream) || stream->undelivered != 0 || !io->ops->stream_detach(io, stream))
         return false;
     *stream = (struct io_stream){.fd = stream->fd};
     return true;
+}
+
+bool io_stream_detach(struct io *io, struct io_stream *stream) {
+    must(stream->tls == NULL);
+    return io__detach(io, stream);
 }
 
 void io_stream_close(struct io *io, struct io_stream *stream) {

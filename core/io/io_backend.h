@@ -8,6 +8,26 @@
 
 #include <sched.h>
 
+/* See io_sender.h. */
+struct io_sender {
+    const struct io_sender_ops *ops;
+    int fd;
+    enum err error;            /* why the connection is broken */
+    struct io_tls_stream *tls; /* NULL: plain text */
+    void *backend;             /* private to the backend, like `link` */
+    struct link link;
+};
+
+/* For the bytes on the wire. Only `open` runs on the io's thread. */
+struct io_sender_ops {
+    void (*open)(struct io_sender *sender, struct io *io); /* may be NULL */
+    enum err (*write)(struct io_sender *sender, struct bytes data, size_t *sent_out);
+    void (*close)(struct io_sender *sender);
+};
+
+/* For the backends with kernel sockets. */
+extern const struct io_sender_ops io_sender__socket_ops;
+
 struct io_ops {
     const char *name;
     bool has_sockets; /* streams use kernel file descriptors */
@@ -28,6 +48,7 @@ struct io_ops {
     bool (*stream_detach)(struct io *io, struct io_stream *stream); /* paused and not sending */
     void (*stream_close)(struct io *io, struct io_stream *stream);
     void (*file_submit)(struct io *io, struct io_file_op *op); /* NULL: io_pool.h runs them */
+    const struct io_sender_ops *sender;
 };
 
 struct io {
@@ -97,6 +118,9 @@ bool io__process_cpus(cpu_set_t *cpus_out);
 /* io_stream_send and io_stream_send_now for the bytes on the wire. */
 void io__queue_send(struct io_stream *stream, struct bytes data);
 size_t io__send_now(struct io_stream *stream, struct bytes data);
+
+/* io_stream_detach; the caller takes over the stream's TLS state. */
+bool io__detach(struct io *io, struct io_stream *stream);
 
 /* After a short send of `sent` bytes, copies the remainder of stream->sending and marks the stream busy. */
 void io__keep_rest(struct io_stream *stream, size_t sent);

@@ -407,6 +407,7 @@ static const struct io_ops epoll_ops = {
     .stream_send = epoll_stream_send,
     .stream_detach = epoll_stream_detach,
     .stream_close = epoll_stream_close,
+    .sender = &io_sender__socket_ops,
 };
 
 enum err io_epoll__open(const struct io_options *options, struct io **io_out) {

@@ -400,9 +400,44 @@ static void sim_file_submit(struct io *io, struct io_file_op *op) {
     link_push_back(&s->file_ops, &f->link);
 }
 
+/* ---- senders ---- */
+
+static void sim_sender_open(struct io_sender *sender, struct io *io) {
+    sender->backend = sim_io_of(io)->sim;
+    link_push_back(&sim_io_of(io)->senders, &sender->link);
+}
+
+static enum err sim_sender_write(struct io_sender *sender, struct bytes data, size_t *sent_out) {
+    ssize_t sent = io_sim_write(sender->backend, sender->fd, data);
+    *sent_out = sent > 0 ? (size_t)sent : 0;
+    return sent < 0 ? ERR_CLOSED : ERR_OK;
+}
+
+static void sim_sender_close(struct io_sender *sender) {
+    struct sim_endpoint *end = io_sim__fd_object(sender->backend, sender->fd, SIM_FD_END);
+    link_remove(&sender->link);
+    if (!end) /* killed */
+        return;
+    io_sim_net__discard_input(end);
+    io_sim_net__close(sender->backend, end);
+}
+
+/* The kernel of a process that dies still delivers what it has been handed. */
+static void kill_sender(struct io_sender *sender, bool silent) {
+    if (silent)
+        io_sim_partition(sender->backend, sender->fd, true);
+    io_sim_close_fd(sender->backend, sender->fd);
+    sender->fd = -1;
+    sender->error = ERR_CLOSED;
+}
+
+static const struct io_sender_ops sim_sender_ops = {sim_sender_open, sim_sender_write, sim_sender_close};
+
 /* ---- opening and closing ---- */
 
 static void free_sim_io(struct sim_io *s) {
+    while (!link_is_empty(&s->senders))
+        link_remove(s->senders.next);
     link_remove(&s->link);
     io_reaped__deinit(&s->reaped);
     mem_free(s);
@@ -423,6 +458,8 @@ void io_sim_kill(struct io *io, bool silent) {
             io_sim_net__partition(end_of(s, stream), true);
         io_sim_net__reset(s->sim, end_of(s, stream));
     }
+    for (struct link *node; (node = link_pop_front(&s->senders)) != NULL;)
+        kill_sender(CONTAINER_OF(node, struct io_sender, link), silent);
     while (!link_is_empty(&s->listeners))
         sim_listener_stop(io, CONTAINER_OF(s->listeners.next, struct sim_listener, link)->listener);
     for (struct link *node; (node = link_pop_front(&s->file_ops)) != NULL;)
@@ -468,6 +505,7 @@ static const struct io_ops sim_ops = {
     .stream_detach = sim_stream_detach,
     .stream_close = sim_stream_close,
     .file_submit = sim_file_submit,
+    .sender = &sim_sender_ops,
 };
 
 enum err io_sim__open(const struct io_options *options, struct io **io_out) {
@@ -480,6 +518,7 @@ enum err io_sim__open(const struct io_options *options, struct io **io_out) {
     s->sim = options->sim;
     s->is_awake = true;
     link_init_head(&s->streams);
+    link_init_head(&s->senders);
     link_init_head(&s->listeners);
     link_init_head(&s->file_ops);
     io_reaped__init(&s->reaped, ARENA_BYTES);

@@ -46,7 +46,8 @@ void io_sim_jump_wall(struct io_sim *sim, int64_t ms);
 struct io *io_sim_step(struct io_sim *sim);
 
 /* Simulates a process crash: frees the io, its streams and its file operations without calling handlers. Connections
- * are reset or, if `silent` (power loss), stop responding. */
+ * are reset or, if `silent` (power loss), stop responding. Senders opened from its streams break; unless `silent` or
+ * they have unread input, what they have sent still arrives. */
 void io_sim_kill(struct io *io, bool silent);
 
 /* ---- network ---- */

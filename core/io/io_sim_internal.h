@@ -41,6 +41,7 @@ struct sim_io {
     struct io_sim *sim;
     struct link link;      /* in io_sim.ios */
     struct link streams;   /* all that were started and not yet closed */
+    struct link senders;   /* those opened from its streams, for io_sim_kill */
     struct link listeners; /* of struct sim_listener */
     struct link file_ops;  /* of struct sim_file_op */
     struct io_reaped reaped;
@@ -71,6 +72,9 @@ ssize_t io_sim_net__read(struct io_sim *sim, struct sim_endpoint *end, void *to,
 void io_sim_net__close(struct io_sim *sim, struct sim_endpoint *end);
 void io_sim_net__reset(struct io_sim *sim, struct sim_endpoint *end);
 void io_sim_net__partition(struct sim_endpoint *end, bool is_partitioned);
+
+/* Drops all unread input, including what is still on its way. */
+void io_sim_net__discard_input(struct sim_endpoint *end);
 
 /* The time at which a read or write stops blocking; may be in the past. */
 int64_t io_sim_net__readable_at(const struct sim_endpoint *end);

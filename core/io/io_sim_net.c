@@ -252,6 +252,10 @@ static void close_end(struct io_sim *sim, struct sim_endpoint *end) {
     free_if_closed(end->conn);
 }
 
+void io_sim_net__discard_input(struct sim_endpoint *end) {
+    drop_chunks(&end->in);
+}
+
 void io_sim_net__close(struct io_sim *sim, struct sim_endpoint *end) {
     if (end->in.bytes > 0)
         end->other->in.reset_ns = arrival(sim, &end->other->in);

@@ -50,7 +50,7 @@ struct lent_block {
 };
 
 struct io_tls_stream {
-    struct io_stream *stream;
+    struct io_stream *stream; /* NULL after io_tls__detach */
     const struct io_stream_ops *owner;
     SSL *ssl;
     BIO_METHOD *method;
@@ -177,20 +177,31 @@ static void fail(struct io_tls_stream *t, const char *error) {
     mark_due(t);
 }
 
-static bool encrypt(struct io_tls_stream *t, struct bytes data) {
-    size_t written;
-    if (SSL_write_ex(t->ssl, data.ptr, data.len, &written))
-        return true;
-    fail(t, take_error(t));
-    return false;
-}
-
 static void reserve_output(struct io_tls_stream *t, size_t bytes) {
     buf_reserve(&t->out, t->out.len + bytes + (bytes / RECORD_BYTES + 1) * RECORD_OVERHEAD_BYTES);
 }
 
+bool io_tls__encrypt(struct io_tls_stream *t, struct bytes data) {
+    size_t written;
+    reserve_output(t, data.len);
+    if (SSL_write_ex(t->ssl, data.ptr, data.len, &written))
+        return true;
+    t->error = take_error(t);
+    return false;
+}
+
+static bool encrypt(struct io_tls_stream *t, struct bytes data) {
+    if (io_tls__encrypt(t, data))
+        return true;
+    fail(t, t->error);
+    return false;
+}
+
+struct buf *io_tls__output(struct io_tls_stream *t) {
+    return &t->out;
+}
+
 void io_tls__send(struct io_stream *stream, struct bytes data) {
-    reserve_output(stream->tls, data.len);
     if (encrypt(stream->tls, data))
         queue_output(stream->tls, 0); /* I2 */
 }
@@ -343,15 +354,18 @@ static void on_drained(struct io_stream *stream) {
     mark_due(stream->tls);
 }
 
-static void on_closed(struct io_stream *stream) {
-    struct io_tls_stream *t = stream->tls;
-    stream->ops = t->owner;
-    stream->tls = NULL;
+void io_tls__free_stream(struct io_tls_stream *t) {
     SSL_free(t->ssl);
     BIO_meth_free(t->method);
     buf_deinit(&t->stored);
     buf_deinit(&t->out);
     mem_free(t);
+}
+
+static void on_closed(struct io_stream *stream) {
+    stream->ops = stream->tls->owner;
+    io_tls__free_stream(stream->tls);
+    stream->tls = NULL;
     stream->ops->on_closed(stream);
 }
 
@@ -414,15 +428,24 @@ void io_tls__free(struct io_tls *all) {
     mem_free(all);
 }
 
+void io_tls__put_close_notify(struct io_tls_stream *t) {
+    (void)SSL_shutdown(t->ssl); /* also keeps the session resumable */
+    ERR_clear_error();          /* I4 */
+}
+
 void io_tls__close(struct io_stream *stream) {
     struct io_tls_stream *t = stream->tls;
     link_remove(&t->handshake_link);
     link_remove(&t->due_link);
     if (t->error || (stream->flags & IO_STREAM_HANDSHAKING))
         return;
-    (void)SSL_shutdown(t->ssl); /* also keeps the session resumable */
-    ERR_clear_error();          /* I4 */
+    io_tls__put_close_notify(t);
     send_last_output(t);
+}
+
+void io_tls__detach(struct io_tls_stream *t) {
+    link_remove(&t->due_link);
+    t->stream = NULL;
 }
 
 /* ---- io.h ---- */

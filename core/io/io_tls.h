@@ -1,4 +1,4 @@
-/* io_tls.h: the calls from io.c to the TLS layer. Private to this directory. */
+/* io_tls.h: the calls from io.c and io_sender.c to the TLS layer. Private to this directory. */
 #pragma once
 
 #include "core/io/io_backend.h"
@@ -17,3 +17,17 @@ size_t io_tls__send_now(struct io_stream *stream, const struct iovec *pieces, si
 
 /* Sends close_notify if the socket takes it at once. Call before the stream is marked as closing. */
 void io_tls__close(struct io_stream *stream);
+
+/* ---- for io_sender.c ---- */
+
+/* Separates the state of a stream that has been detached from its io. Any one thread may then use the calls below. */
+void io_tls__detach(struct io_tls_stream *t);
+
+/* The ciphertext to be sent. The caller removes what it has sent. */
+struct buf *io_tls__output(struct io_tls_stream *t);
+
+/* Both append to that output. After a failure only io_tls__free_stream may be called. */
+bool io_tls__encrypt(struct io_tls_stream *t, struct bytes data) ATTR_MUST_USE;
+void io_tls__put_close_notify(struct io_tls_stream *t);
+
+void io_tls__free_stream(struct io_tls_stream *t);

@@ -203,6 +203,7 @@ static const struct io_ops uring_ops = {
     .stream_send = uring_stream_send,
     .stream_detach = uring_stream_detach,
     .stream_close = uring_stream_close,
+    .sender = &io_sender__socket_ops,
 };
 
 enum err io_uring__open(const struct io_options *options, struct io **io_out) {

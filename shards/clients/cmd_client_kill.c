@@ -21,7 +21,7 @@ struct kill_result {
 };
 
 static bool kill_matches(const struct kill_input *f, const struct conn *conn) {
-    if (conn->close_asap || (conn->close_after_reply && conn_is_drained(conn)))
+    if (conn->close_asap || (conn->close_after_reply && conn_is_drained(conn) && conn->on_sender == NULL))
         return false;
     return !(conn->is_primary && conn->close_reason != CONN_OPEN) && client_filter_matches(f->filter, conn);
 }
