@@ -90,7 +90,7 @@ static void convert_item(struct rdb_window *w, struct resp_out *out) {
 void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete, struct buf *out) {
     struct buf *input = &snapshot->input;
     struct resp_out resp = {.buf = out, .proto = 2};
-    struct rdb_window w = {.is_last = true};
+    struct rdb_window w = {0};
     size_t used = snapshot->has_magic ? 0 : RDB_FILE_MAGIC_BYTES;
     if (!is_complete && input->len <= used + snapshot->wanted_bytes)
         return;

@@ -19,3 +19,35 @@ bool compress_unpack(struct bytes packed, void *to, size_t len) {
         return false;
     return lzf_decompress(packed.ptr, (unsigned)packed.len, to, (unsigned)len) == len;
 }
+
+/* liblzf cannot resume. A token's first byte has a kind in its three high bits and a number n in the others:
+ *
+ *   0       n + 1 literal bytes follow
+ *   1 to 6  repeat kind + 2 bytes of the output; with the next byte b, they start 256 n + b + 1 bytes back
+ *   7       the same, but a byte before b is added to the count */
+size_t compress_unpack_piece(struct bytes packed, char *to, size_t len, size_t *done) {
+    enum { NUMBER_BITS = 5, KIND_LITERAL = 0, KIND_LONG = 7 };
+    size_t used = 0, at = *done;
+    while (used < packed.len) {
+        const unsigned char *token = (const unsigned char *)packed.ptr + used;
+        size_t kind = token[0] >> NUMBER_BITS, number = token[0] & ((1 << NUMBER_BITS) - 1);
+        size_t token_bytes = kind == KIND_LITERAL ? number + 2 : kind == KIND_LONG ? 3 : 2;
+        if (token_bytes > packed.len - used)
+            break;
+        size_t count = kind == KIND_LITERAL ? number + 1 : kind + 2 + (kind == KIND_LONG ? token[1] : 0);
+        size_t distance = kind == KIND_LITERAL ? 0 : (number << 8) + token[token_bytes - 1] + 1;
+        if (count > len - at || distance > at)
+            break;
+        if (kind == KIND_LITERAL)
+            memcpy(to + at, token + 1, count);
+        /* An overlapping source is periodic, so each copy may be twice as long as the one before. */
+        for (size_t copied = 0, piece; distance != 0 && copied < count; copied += piece) {
+            piece = count - copied < distance + copied ? count - copied : distance + copied;
+            memcpy(to + at + copied, to + at - distance, piece);
+        }
+        at += count;
+        used += token_bytes;
+    }
+    *done = at;
+    return used;
+}

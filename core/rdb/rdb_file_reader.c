@@ -1,9 +1,5 @@
 /* rdb_file_reader.c: parses opcodes and records.
  *
- * A value is first decoded directly from the read window. If that fails, it is measured by skipping it,
- * buffered completely and decoded again. So no length causes an allocation before the file has proved to be
- * that long.
- *
  *   I1  Between calls the position is at an opcode, or at a value (`layout` is then set).
  *   I2  expire_ms and access apply to the next record only. */
 #include "core/rdb/rdb_file_reader.h"
@@ -24,7 +20,7 @@ enum {
 };
 
 void rdb_file_open(struct rdb_file_reader *f, struct rdb_source source) {
-    *f = (struct rdb_file_reader){.expire_ms = ENTRY_NO_EXPIRE};
+    *f = (struct rdb_file_reader){.expire_ms = ENTRY_NO_EXPIRE, .limit = RDB_WINDOW_NO_LIMIT};
     rdb_window_init(&f->window, source);
 }
 
@@ -32,6 +28,17 @@ static void file_free_strings(struct rdb_file_reader *f) {
     rdb_string_deinit(&f->key);
     rdb_string_deinit(&f->name);
     rdb_string_deinit(&f->value);
+}
+
+void rdb_file_jump(struct rdb_file_reader *f, uint64_t from, uint64_t limit) {
+    must((from == 0) == (f->version == 0));
+    file_free_strings(f);
+    rdb_window_jump(&f->window, from, limit);
+    f->db = from == 0 ? 0 : UINT64_MAX;
+    f->db_keys = 0;
+    f->limit = limit;
+    f->layout = NULL;
+    f->is_at_limit = false;
 }
 
 void rdb_file_close(struct rdb_file_reader *f) {
@@ -70,13 +77,6 @@ size_t rdb_file_module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
     return RDB_MODULE_NAME_MAX;
 }
 
-/* Decodes the last key again, after the window may have moved. The position is then at its value. */
-static void file_reread_key(struct rdb_file_reader *f) {
-    rdb_window_seek(&f->window, f->key_at);
-    rdb_string_deinit(&f->key);
-    rdb_reader_string(&f->window.reader, &f->key);
-}
-
 static void describe_value(struct bytes key, uint64_t db, uint64_t key_at, const char *what, char *why_out) {
     struct buf name = {0};
     rdb_file_put_name(&name, key);
@@ -99,7 +99,6 @@ void rdb_file_describe_failure(struct bytes key, uint64_t db, uint64_t key_at, e
 static enum rdb_item file_refuse_value(struct rdb_file_reader *f, const char *what) {
     if (f->window.fault != ERR_OK)
         return file_refuse(f, f->key_at, what);
-    file_reread_key(f);
     describe_value(f->key.bytes, f->db, f->key_at, what, f->why);
     return RDB_ITEM_BAD;
 }
@@ -107,7 +106,6 @@ static enum rdb_item file_refuse_value(struct rdb_file_reader *f, const char *wh
 static void file_refuse_module(struct rdb_file_reader *f) {
     char name[RDB_MODULE_NAME_MAX];
     char what[100];
-    rdb_window_ensure(&f->window);
     size_t len = rdb_file_module_name(rdb_reader_length(&f->window.reader), name);
     snprintf(what, sizeof what, "belongs to the module type '%.*s'; modules are not supported", (int)len,
              name);
@@ -116,20 +114,8 @@ static void file_refuse_module(struct rdb_file_reader *f) {
 
 /* ---- parts ---- */
 
-/* Buffers the next fields completely; returns false if they are truncated or corrupt. */
-static bool file_buffer_fields(struct rdb_file_reader *f, const char *layout) {
-    struct rdb_window *w = &f->window;
-    uint64_t from = rdb_window_tell(w);
-    rdb_skip(w, layout);
-    if (rdb_reader_has_failed(&w->reader))
-        return false;
-    rdb_window_seek(w, from);
-    return true;
-}
-
 static bool file_read_magic(struct rdb_file_reader *f) {
     static const char redis[] = "REDIS", valkey[] = "VALKEY";
-    rdb_window_ensure(&f->window);
     const unsigned char *magic = rdb_reader_raw(&f->window.reader, RDB_FILE_MAGIC_BYTES);
     if (magic == NULL)
         return false;
@@ -146,8 +132,6 @@ static bool file_read_magic(struct rdb_file_reader *f) {
 
 /* Reads an AUX field. */
 static enum rdb_item file_read_aux(struct rdb_file_reader *f, uint64_t at) {
-    if (!file_buffer_fields(f, "ss"))
-        return file_refuse(f, at, "an AUX field is truncated or corrupt");
     rdb_reader_string(&f->window.reader, &f->name);
     rdb_reader_string(&f->window.reader, &f->value);
     return rdb_reader_has_failed(&f->window.reader)
@@ -156,22 +140,17 @@ static enum rdb_item file_read_aux(struct rdb_file_reader *f, uint64_t at) {
 }
 
 static enum rdb_item file_read_function(struct rdb_file_reader *f, uint64_t at) {
-    bool is_complete = file_buffer_fields(f, "s");
-    if (is_complete)
-        rdb_reader_string(&f->window.reader, &f->value);
-    return is_complete && !rdb_reader_has_failed(&f->window.reader)
+    rdb_reader_string(&f->window.reader, &f->value);
+    return !rdb_reader_has_failed(&f->window.reader)
                ? RDB_ITEM_FUNCTION
                : file_refuse(f, at, "a function library is truncated or corrupt");
 }
 
 static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
     struct rdb_window *w = &f->window;
-    uint64_t from = rdb_window_tell(w);
-    rdb_window_ensure(w);
     size_t len = rdb_file_module_name(rdb_reader_length(&w->reader), f->name.scratch);
     f->name.bytes = bytes_of(f->name.scratch, len);
-    rdb_window_seek(w, from);
-    rdb_skip(w, rdb_layout_of(RDB_MODULE));
+    rdb_skip(w, "m");
     return rdb_reader_has_failed(&w->reader) ? file_refuse(f, at, "module data is truncated or corrupt")
                                              : RDB_ITEM_MODULE_AUX;
 }
@@ -191,11 +170,6 @@ static enum rdb_item file_read_key(struct rdb_file_reader *f, unsigned type, uin
     f->type = rdb_type_in(f->version, type);
     f->key_at = rdb_window_tell(&f->window);
     rdb_reader_string(&f->window.reader, &f->key);
-    if (UNLIKELY(rdb_reader_has_failed(&f->window.reader))) { /* it may extend beyond the window */
-        rdb_window_seek(&f->window, f->key_at);
-        if (file_buffer_fields(f, "s"))
-            file_reread_key(f);
-    }
     if (rdb_reader_has_failed(&f->window.reader))
         return file_refuse(f, at, "a key is truncated or corrupt");
     f->layout = rdb_layout_of(f->type);
@@ -265,7 +239,10 @@ static bool file_skip_value(struct rdb_file_reader *f) {
     if (f->layout != NULL)
         rdb_skip(&f->window, f->layout);
     f->layout = NULL;
-    return !rdb_reader_has_failed(&f->window.reader);
+    if (!rdb_reader_has_failed(&f->window.reader))
+        return true;
+    (void)file_refuse_value(f, failure_text(RDB_LOAD_CORRUPT));
+    return false;
 }
 
 enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
@@ -275,16 +252,18 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
     if (f->is_strict && !rdb_format_is_known_version(f->version))
         return file_refuse(f, 0, "the RDB version is too new for rdb-version-check strict");
     if (!file_skip_value(f))
-        return file_refuse_value(f, "is truncated or corrupt");
+        return RDB_ITEM_BAD;
     file_free_strings(f);
     f->expire_ms = ENTRY_NO_EXPIRE; /* I2 */
     f->access = (struct rdb_access){RDB_ACCESS_NONE, 0};
     for (;;) {
-        uint64_t at = w->keep = rdb_window_tell(w);
-        rdb_window_ensure(w);
+        uint64_t at = rdb_window_tell(w);
         unsigned opcode = rdb_reader_byte(&w->reader);
-        if (rdb_reader_has_failed(&w->reader))
+        if (rdb_reader_has_failed(&w->reader)) {
+            f->is_at_limit =
+                at == f->limit && f->expire_ms == ENTRY_NO_EXPIRE && f->access.kind == RDB_ACCESS_NONE;
             return file_refuse(f, at, "unexpected end of file");
+        }
         if (!file_read_attribute(f, opcode))
             return file_read_item(f, opcode, at);
         if (rdb_reader_has_failed(&w->reader))
@@ -294,42 +273,22 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
 
 /* ---- values ---- */
 
-static struct entry *file_try_load(struct rdb_file_reader *f, const struct rdb_rules *rules,
-                                   enum rdb_loaded *result_out) {
-    struct rdb_load how = {.key = f->key.bytes, .expire_ms = f->expire_ms, .rules = rules};
-    f->window.reader.pace = f->window.pace;
-    struct entry *e = rdb_load_value(&f->window.reader, f->type, &how, result_out);
-    f->window.reader.pace = NULL;
-    return e;
-}
-
-/* Retries with the whole record buffered. */
-static struct entry *file_load_buffered(struct rdb_file_reader *f, const struct rdb_rules *rules,
-                                        enum rdb_loaded *result_out) {
-    struct rdb_window *w = &f->window;
-    if (w->pace)
-        w->pace->input_bytes = 0; /* the value is decoded again */
-    rdb_skip(w, f->layout);
-    if (rdb_reader_has_failed(&w->reader))
-        return NULL;
-    file_reread_key(f);
-    return file_try_load(f, rules, result_out);
+static bool file_is_value_supported(struct rdb_file_reader *f) {
+    must(f->layout != NULL);
+    if (UNLIKELY(f->type == RDB_MODULE))
+        file_refuse_module(f);
+    return f->type != RDB_MODULE;
 }
 
 struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *rules,
                             enum rdb_loaded *result_out) {
-    must(f->layout != NULL);
-    if (f->type == RDB_MODULE) {
-        *result_out = RDB_LOAD_UNKNOWN;
-        file_refuse_module(f);
+    struct rdb_load how = {.key = f->key.bytes, .expire_ms = f->expire_ms, .rules = rules};
+    *result_out = RDB_LOAD_UNKNOWN;
+    if (!file_is_value_supported(f))
         return NULL;
-    }
-    uint64_t body = rdb_window_tell(&f->window);
-    struct entry *e = file_try_load(f, rules, result_out);
-    if (*result_out == RDB_LOAD_CORRUPT) {
-        rdb_window_seek(&f->window, body);
-        e = file_load_buffered(f, rules, result_out);
-    }
+    f->window.reader.pace = f->pace;
+    struct entry *e = rdb_load_value(&f->window.reader, f->type, &how, result_out);
+    f->window.reader.pace = NULL;
     if (*result_out == RDB_LOADED || *result_out == RDB_LOAD_EMPTY)
         f->layout = NULL;
     else
@@ -337,23 +296,16 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
     return e;
 }
 
-bool rdb_file_take_value(struct rdb_file_reader *f, struct bytes *value_out) {
-    struct rdb_window *w = &f->window;
-    must(f->layout != NULL);
-    if (f->type == RDB_MODULE) {
-        file_refuse_module(f);
-        return false;
-    }
-    uint64_t body = rdb_window_tell(w), buffered_end = body + rdb_reader_left(&w->reader);
-    if (!file_skip_value(f)) {
-        (void)file_refuse_value(f, failure_text(RDB_LOAD_CORRUPT));
-        return false;
-    }
-    uint64_t end = rdb_window_tell(w);
-    if (end + RDB_WINDOW_ENSURE_BYTES > buffered_end) { /* the window may have moved */
-        file_reread_key(f);
-        rdb_window_seek(w, end);
-    }
-    *value_out = bytes_of(w->reader.at - (end - body), (size_t)(end - body));
-    return true;
+bool rdb_file_skip_value(struct rdb_file_reader *f) {
+    return file_is_value_supported(f) && file_skip_value(f);
+}
+
+enum rdb_taken rdb_file_take_value(struct rdb_file_reader *f, size_t bytes_max, struct bytes *value_out) {
+    const char *layout = f->layout;
+    rdb_window_begin_keeping(&f->window, bytes_max);
+    bool is_valid = rdb_file_skip_value(f);
+    if (rdb_window_end_keeping(&f->window, value_out))
+        return is_valid ? RDB_TAKEN : RDB_TAKE_BAD;
+    f->layout = layout;
+    return RDB_TAKE_TOO_LARGE;
 }

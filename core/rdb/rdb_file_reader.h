@@ -6,8 +6,8 @@
  *             entry = rdb_file_load(&f, &rules, &result);
  *     rdb_file_close(&f);
  *
- * Accepts Redis and Valkey files of any version; an unknown type or opcode is an error. One record at a time is
- * buffered.
+ * Accepts Redis and Valkey files of any version; an unknown type or opcode is an error. Memory use does not
+ * depend on the size of a record.
  *
  * Strings are valid until the next call. Thread: the owner's. */
 #pragma once
@@ -31,10 +31,11 @@ size_t rdb_file_module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]);
 
 struct rdb_file_reader {
     struct rdb_window window;
-    bool is_strict;   /* set by the caller: an unknown version is an error */
-    unsigned version; /* of the file */
-    uint64_t db;      /* of the last entry */
-    uint64_t db_keys; /* untrusted key count of that database; 0: unknown */
+    bool is_strict;    /* set by the caller: an unknown version is an error */
+    struct pace *pace; /* optional, set by the caller: for decoding values */
+    unsigned version;  /* of the file */
+    uint64_t db;       /* of the last entry */
+    uint64_t db_keys;  /* untrusted key count of that database; 0: unknown */
     unsigned type;
     int64_t expire_ms; /* unix time, or ENTRY_NO_EXPIRE */
     struct rdb_access access;
@@ -47,14 +48,21 @@ struct rdb_file_reader {
     uint64_t checksum_stored;   /* at the end: the stored checksum; 0: none */
     uint64_t checksum_computed; /* at the end: the checksum computed */
     char why[RDB_FILE_WHY_MAX];
+    bool
+        is_at_limit; /* with RDB_ITEM_BAD: nothing is wrong, except that the limit comes before the next record */
 
     /* Private. */
     const char *layout; /* layout of the pending value; NULL: none */
+    uint64_t limit;
 };
 
 /* Reads nothing yet. */
 void rdb_file_open(struct rdb_file_reader *f, struct rdb_source source);
 void rdb_file_close(struct rdb_file_reader *f);
+
+/* Reads only from offset `from` to `limit`, as rdb_window_jump does. Unless `from` is 0, `version` must be set, and
+ * `db` is UINT64_MAX until the file selects one. */
+void rdb_file_jump(struct rdb_file_reader *f, uint64_t from, uint64_t limit);
 
 enum rdb_item rdb_file_next(struct rdb_file_reader *f);
 
@@ -63,8 +71,17 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f);
 struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *rules,
                             enum rdb_loaded *result_out);
 
-/* Instead of rdb_file_load: borrows the encoded value, for rdb_load_value. A failure sets `why`. */
-bool rdb_file_take_value(struct rdb_file_reader *f, struct bytes *value_out) ATTR_MUST_USE;
+/* Instead of rdb_file_load: checks the value's structure without decoding it. A failure sets `why`. */
+bool rdb_file_skip_value(struct rdb_file_reader *f) ATTR_MUST_USE;
+
+enum rdb_taken {
+    RDB_TAKEN,
+    RDB_TAKE_TOO_LARGE, /* nothing has been consumed; the value may still be loaded or skipped */
+    RDB_TAKE_BAD,       /* why */
+};
+
+/* Likewise, but borrows the encoded value, for rdb_load_value, unless it has far more than `bytes_max` (not 0). */
+enum rdb_taken rdb_file_take_value(struct rdb_file_reader *f, size_t bytes_max, struct bytes *value_out);
 
 /* Writes the message, of at most RDB_FILE_WHY_MAX bytes, for a value that rdb_load_value has rejected. */
 void rdb_file_describe_failure(struct bytes key, uint64_t db, uint64_t key_at, enum rdb_loaded result,

@@ -7,7 +7,7 @@
  * With a sticky flag, loaders of nested formats need no check after every read. */
 #include "core/rdb/rdb_reader.h"
 
-#include "core/base/mem.h"
+#include "core/base/blob.h"
 #include "core/ds/compress.h"
 
 #include <endian.h>
@@ -15,16 +15,15 @@
 
 enum {
     PACKED_GROWTH_MAX = 88, /* I3 */
+    PACKED_PIECE_BYTES = 1024,
     DOUBLE_TEXT_NAN = 253,
     DOUBLE_TEXT_INF = 254,
     DOUBLE_TEXT_MINUS_INF = 255,
 };
 
 void rdb_reader_init(struct rdb_reader *r, struct bytes from) {
-    r->at = (const unsigned char *)from.ptr;
-    r->end = from.len ? r->at + from.len : r->at;
-    r->pace = NULL;
-    r->has_failed = false;
+    const unsigned char *at = (const unsigned char *)from.ptr;
+    *r = (struct rdb_reader){.at = at, .end = from.len ? at + from.len : at};
 }
 
 void rdb_reader_fail(struct rdb_reader *r) {
@@ -34,14 +33,17 @@ void rdb_reader_fail(struct rdb_reader *r) {
 
 /* The next `len` bytes, or NULL after failing the reader (I1). Whoever copies a long string reports its bytes. */
 static const unsigned char *take(struct rdb_reader *r, size_t len) {
-    const unsigned char *at = r->at;
-    if (UNLIKELY(len > rdb_reader_left(r) || r->has_failed ||
+    if (UNLIKELY(!rdb_reader_ensure(r, len) || r->has_failed ||
                  !pace_step(r->pace, len, len <= PACE_COPY_BYTES ? len : 0))) {
         rdb_reader_fail(r);
         return NULL;
     }
     r->at += len;
-    return at;
+    return r->at - len;
+}
+
+static uint64_t remaining_bytes_max(const struct rdb_reader *r) {
+    return r->has_failed ? 0 : rdb_reader_left(r) + r->unread_bytes;
 }
 
 const unsigned char *rdb_reader_raw(struct rdb_reader *r, size_t len) {
@@ -99,7 +101,7 @@ uint64_t rdb_reader_length(struct rdb_reader *r) {
 
 uint64_t rdb_reader_count(struct rdb_reader *r, size_t part_bytes) {
     uint64_t count = rdb_reader_length(r);
-    if (count > rdb_reader_left(r) / part_bytes)
+    if (count > remaining_bytes_max(r) / part_bytes)
         rdb_reader_fail(r);
     return r->has_failed ? 0 : count;
 }
@@ -111,38 +113,82 @@ static void read_int(struct rdb_reader *r, unsigned width, struct rdb_string *te
         text->bytes = bytes_of(text->scratch, num_from_int(text->scratch, value));
 }
 
+static bool alloc_block(struct rdb_reader *r, uint64_t len, struct rdb_string *text) {
+    text->block = blob_try_new((size_t)len);
+    r->is_out_of_memory = text->block == NULL;
+    return text->block != NULL;
+}
+
+/* Reads into a block of its own, which a string value then keeps. */
+static bool copy_pieces(struct rdb_reader *r, char *to, size_t len) {
+    for (size_t done = 0, piece; done < len; done += piece) {
+        if (!rdb_reader_ensure(r, 1))
+            return false;
+        piece = rdb_reader_left(r) < len - done ? rdb_reader_left(r) : len - done;
+        piece = piece < PACE_COPY_BYTES ? piece : PACE_COPY_BYTES;
+        const unsigned char *at = take(r, piece);
+        if (at == NULL)
+            return false;
+        memcpy(to + done, at, piece);
+    }
+    return true;
+}
+
+static void read_plain(struct rdb_reader *r, uint64_t len, struct rdb_string *text) {
+    if (LIKELY(len <= RDB_READER_REFILL_BYTES_MAX || len <= rdb_reader_left(r))) {
+        const unsigned char *at = take(r, (size_t)len);
+        if (at == NULL)
+            return;
+        text->bytes = bytes_of(at, (size_t)len);
+        text->chunk = r->chunk;
+        if (r->chunk != NULL)
+            r->chunk->refs++;
+    } else if (len <= remaining_bytes_max(r) /* I3 */ && alloc_block(r, len, text) &&
+               copy_pieces(r, text->block->data, (size_t)len)) {
+        text->bytes = bytes_of(text->block->data, (size_t)len);
+    } else {
+        rdb_reader_fail(r);
+    }
+}
+
+static bool unpack(struct rdb_reader *r, size_t packed_len, char *to, size_t len) {
+    if (LIKELY(packed_len <= RDB_READER_REFILL_BYTES_MAX && len <= PACE_COPY_BYTES)) {
+        const unsigned char *packed = take(r, packed_len);
+        return packed != NULL && compress_unpack(bytes_of(packed, packed_len), to, len) &&
+               pace_step(r->pace, len, 0);
+    }
+    size_t done = 0;
+    while (packed_len != 0) {
+        size_t piece = packed_len < PACKED_PIECE_BYTES ? packed_len : PACKED_PIECE_BYTES, before = done;
+        size_t used =
+            rdb_reader_ensure(r, piece) ? compress_unpack_piece(bytes_of(r->at, piece), to, len, &done) : 0;
+        if (used == 0 || take(r, used) == NULL || !pace_step(r->pace, done - before, 0))
+            return false;
+        packed_len -= used;
+    }
+    return done == len;
+}
+
 static void read_compressed(struct rdb_reader *r, struct rdb_string *text) {
     uint64_t packed_len = rdb_reader_length(r);
     uint64_t len = rdb_reader_length(r);
-    if (packed_len > rdb_reader_left(r) || len == 0 || len > packed_len * PACKED_GROWTH_MAX) { /* I3 */
-        rdb_reader_fail(r);
-        return;
-    }
-    const unsigned char *packed = take(r, (size_t)packed_len);
-    text->block = packed ? mem_try_alloc((size_t)len) : NULL;
-    if (text->block == NULL ||
-        !compress_unpack(bytes_of(packed, (size_t)packed_len), text->block, (size_t)len))
-        rdb_reader_fail(r);
-    else if (!pace_step(r->pace, (size_t)len, 0))
-        rdb_reader_fail(r);
+    bool is_plausible = packed_len <= remaining_bytes_max(r) && packed_len <= UINT32_MAX && len != 0 &&
+                        len <= UINT32_MAX && len <= packed_len * PACKED_GROWTH_MAX; /* I3 */
+    if (is_plausible && alloc_block(r, len, text) &&
+        unpack(r, (size_t)packed_len, text->block->data, (size_t)len))
+        text->bytes = bytes_of(text->block->data, (size_t)len);
     else
-        text->bytes = bytes_of(text->block, (size_t)len);
+        rdb_reader_fail(r);
 }
 
 void rdb_reader_string(struct rdb_reader *r, struct rdb_string *text) {
     text->bytes = BYTES_NONE;
     text->block = NULL;
+    text->chunk = NULL;
     uint8_t encoding;
     uint64_t len = take_length(r, &encoding);
     switch (encoding) {
-    case 0: {
-        const unsigned char *at = len <= rdb_reader_left(r) ? take(r, (size_t)len) : NULL;
-        if (at == NULL)
-            rdb_reader_fail(r);
-        else
-            text->bytes = bytes_of(at, (size_t)len);
-        return;
-    }
+    case 0: read_plain(r, len, text); return;
     case RDB_ENCODED_INT8: read_int(r, 1, text); return;
     case RDB_ENCODED_INT16: read_int(r, 2, text); return;
     case RDB_ENCODED_INT32: read_int(r, 4, text); return;
@@ -168,8 +214,11 @@ uint64_t rdb_reader_string_head(struct rdb_reader *r) {
 }
 
 void rdb_string_deinit(struct rdb_string *text) {
-    mem_free(text->block);
+    if (text->block != NULL)
+        blob_release(text->block);
+    rdb_chunk_release(text->chunk);
     text->block = NULL;
+    text->chunk = NULL;
     text->bytes = BYTES_NONE;
 }
 

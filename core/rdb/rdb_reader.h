@@ -1,27 +1,51 @@
 /* rdb_reader.h: decodes RDB lengths, strings and doubles (rdb_format.h) from untrusted memory, which it
- * borrows.
+ * borrows, or from a file (rdb_window.h).
  *
  * Errors are sticky: after truncated or invalid input every read returns zero or empty. Callers may check
  * rdb_reader_has_failed once after several reads, but before trusting a count. Allocations are bounded by the
- * input size. Thread: the owner's. */
+ * input size, if that is known. Thread: the owner's. */
 #pragma once
 
+#include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/base/pace.h"
 #include "core/rdb/rdb_format.h"
+
+enum { RDB_READER_REFILL_BYTES_MAX = PACE_COPY_BYTES }; /* a longer string is read in pieces */
+
+struct blob;
+
+/* A buffered part of a file. The window and the strings that point into it each hold a reference. */
+struct rdb_chunk {
+    size_t refs, cap;
+    unsigned char data[];
+};
+
+/* NULL is allowed. */
+static inline void rdb_chunk_release(struct rdb_chunk *chunk) {
+    if (chunk != NULL && --chunk->refs == 0)
+        mem_free(chunk);
+}
 
 struct rdb_reader {
     const unsigned char *at;
     const unsigned char *end;
     struct pace *pace; /* optional; set it after init. Every read is a step, and giving up fails the reader */
     bool has_failed;
+    bool is_out_of_memory; /* the reason of the failure */
+
+    /* Zero unless it reads a file. */
+    struct rdb_chunk *chunk;              /* holds `at` and `end` */
+    uint64_t unread_bytes;                /* at most so many follow `end` */
+    void (*refill)(struct rdb_reader *r); /* buffers more of them, if it can */
 };
 
 /* A decoded string. `bytes` points into the input, `block` or `scratch`, so the struct must not be copied.
- * Free it with rdb_string_deinit. */
+ * It stays valid during later reads. Free it with rdb_string_deinit. */
 struct rdb_string {
     struct bytes bytes;
-    char *block;
+    struct blob *block;      /* may be NULL */
+    struct rdb_chunk *chunk; /* likewise */
     char scratch[NUM_INT_TEXT_MAX];
 };
 
@@ -31,9 +55,18 @@ static inline bool rdb_reader_has_failed(const struct rdb_reader *r) {
     return r->has_failed;
 }
 
-/* Bytes that are left. */
+/* Bytes that are left in memory. */
 static inline size_t rdb_reader_left(const struct rdb_reader *r) {
     return (size_t)(r->end - r->at);
+}
+
+/* True if the next `len` bytes are in memory, after buffering up to RDB_READER_REFILL_BYTES_MAX. */
+static inline bool rdb_reader_ensure(struct rdb_reader *r, size_t len) {
+    if (LIKELY(len <= rdb_reader_left(r)))
+        return true;
+    if (r->unread_bytes != 0 && !r->has_failed)
+        r->refill(r);
+    return len <= rdb_reader_left(r);
 }
 
 /* Marks the input as corrupt. */
@@ -42,7 +75,7 @@ void rdb_reader_fail(struct rdb_reader *r);
 uint8_t rdb_reader_byte(struct rdb_reader *r);
 uint64_t rdb_reader_length(struct rdb_reader *r);
 
-/* Reads an element count; fails unless `part_bytes` bytes per element remain. */
+/* Reads an element count; fails unless `part_bytes` bytes per element may remain. Do not allocate by it. */
 uint64_t rdb_reader_count(struct rdb_reader *r, size_t part_bytes);
 
 /* Reads a string; empty on failure. */
@@ -52,7 +85,7 @@ void rdb_string_deinit(struct rdb_string *text);
 /* Reads a string header and returns the number of payload bytes that follow. */
 uint64_t rdb_reader_string_head(struct rdb_reader *r);
 
-/* Borrows the next `len` raw bytes; NULL on failure. */
+/* Borrows the next `len` raw bytes until the next read; NULL on failure. */
 const unsigned char *rdb_reader_raw(struct rdb_reader *r, size_t len);
 
 /* Little-endian fixed widths. */

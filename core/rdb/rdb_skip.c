@@ -16,25 +16,20 @@ enum module_part {
 };
 
 static void skip_string(struct rdb_window *w) {
-    rdb_window_ensure(w);
     rdb_window_skip(w, rdb_reader_string_head(&w->reader));
 }
 
 static void skip_double_text(struct rdb_window *w) {
-    rdb_window_ensure(w);
     unsigned len = rdb_reader_byte(&w->reader);
     rdb_window_skip(w, len <= DOUBLE_TEXT_MAX ? len : 0);
 }
 
 static void skip_length(struct rdb_window *w) {
-    rdb_window_ensure(w);
     (void)rdb_reader_length(&w->reader);
 }
 
 static void skip_module(struct rdb_window *w) {
-    skip_length(w);
     while (!rdb_reader_has_failed(&w->reader)) {
-        rdb_window_ensure(w);
         switch (rdb_reader_length(&w->reader)) {
         case MODULE_END: return;
         case MODULE_SIGNED:
@@ -48,14 +43,11 @@ static void skip_module(struct rdb_window *w) {
 }
 
 static void skip_array(struct rdb_window *w) {
-    rdb_window_ensure(w);
     uint64_t count = rdb_reader_length(&w->reader);
-    rdb_window_ensure(w);
     if (rdb_reader_length(&w->reader) != 0)
         skip_length(w);
     for (uint64_t i = 0; i < count && !rdb_reader_has_failed(&w->reader); i++) {
         skip_length(w);
-        rdb_window_ensure(w);
         switch (rdb_reader_length(&w->reader)) {
         case RDB_ELEMENT_STRING:
         case RDB_ELEMENT_SHORT: skip_string(w); break;
@@ -76,7 +68,6 @@ static const char *after_group(const char *layout) {
 static void skip_parts(struct rdb_window *w, const char *layout);
 
 static void skip_group(struct rdb_window *w, const char *inside) {
-    rdb_window_ensure(w);
     uint64_t count = rdb_reader_length(&w->reader);
     for (uint64_t i = 0; i < count && !rdb_reader_has_failed(&w->reader); i++)
         skip_parts(w, inside);

@@ -3,7 +3,7 @@
  * A layout string lists the fields from left to right:
  *
  *   l   length                s   string             8, 4, 1   that many bytes
- *   d   double as text        i   16-byte stream ID  m         module value
+ *   d   double as text        i   16-byte stream ID  m         module value, after its ID
  *   a   array
  *   ( ) a count, then that many repetitions of the enclosed layout
  *

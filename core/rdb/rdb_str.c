@@ -51,10 +51,11 @@ static struct entry *str_new(struct rdb_reader *r, const struct rdb_load *how,
                              const struct rdb_string *text) {
     if (LIKELY(text->bytes.len <= PACE_COPY_BYTES))
         return entry_new_str(how->key, text->bytes, how->expire_ms);
-    struct blob *blob = blob_try_new(text->bytes.len);
+    struct blob *blob = text->block != NULL ? blob_retain(text->block) : blob_try_new(text->bytes.len);
     if (blob == NULL)
         return NULL;
-    pace_copy(r->pace, blob->data, text->bytes.ptr, text->bytes.len, text->block == NULL);
+    if (text->block == NULL)
+        pace_copy(r->pace, blob->data, text->bytes.ptr, text->bytes.len, true);
     return entry_new_big(how->key, blob, text->bytes.len, how->expire_ms);
 }
 

@@ -398,9 +398,13 @@ static void load_consumer(struct rdb_reader *r, struct stream *s, struct stream_
 
 /* Reads the group PEL. The caller frees the result, also on failure. */
 static struct pending_list load_pending(struct rdb_reader *r) {
-    struct pending_list list = {.count = rdb_reader_count(r, PENDING_BYTES_MIN)};
-    list.items = mem_alloc((size_t)(list.count + 1) * sizeof *list.items);
-    for (uint64_t i = 0; i < list.count; i++) {
+    uint64_t count = rdb_reader_count(r, PENDING_BYTES_MIN), cap = 1;
+    struct pending_list list = {.items = mem_alloc(sizeof *list.items)};
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i = ++list.count) {
+        if (i == cap) {
+            cap = 2 * cap < count ? 2 * cap : count;
+            list.items = mem_realloc(list.items, (size_t)cap * sizeof *list.items);
+        }
         struct stream_id id = read_raw_id(r);
         int64_t delivery_ms = read_time(r, 0);
         list.items[i] = (struct pending){id, delivery_ms, read_number(r), false};

@@ -18,7 +18,7 @@ static const struct {
     const char *layout; /* of the body, see rdb_skip.h */
     const char *block;  /* container name for log messages; "its" if there is none */
 } rows[] = {
-    [RDB_MODULE] = {NULL, 9, "m", "its"},
+    [RDB_MODULE] = {NULL, 9, "lm", "its"},
     [RDB_STRING] = {&rdb_str_ops, RDB_VERSION_OLDEST, "s", "its"},
     [RDB_LIST] = {&rdb_list_ops, RDB_VERSION_OLDEST, "(s)", "its"},
     [RDB_SET] = {&rdb_set_ops, RDB_VERSION_OLDEST, "(s)", "its"},
@@ -126,7 +126,7 @@ struct entry *rdb_load_value(struct rdb_reader *r, unsigned type, const struct r
     *result_out = RDB_LOADED;
     struct entry *e = rows[type].ops->load(r, (enum rdb_type)type, how, result_out);
     if (rdb_reader_has_failed(r) && *result_out != RDB_LOAD_NO_MEMORY)
-        *result_out = RDB_LOAD_CORRUPT;
+        *result_out = r->is_out_of_memory ? RDB_LOAD_NO_MEMORY : RDB_LOAD_CORRUPT;
     if (*result_out != RDB_LOADED) {
         entry_free(e);
         return NULL;

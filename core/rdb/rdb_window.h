@@ -1,8 +1,7 @@
 /* rdb_window.h: a sliding read buffer over an RDB file, which computes the CRC64 as it advances.
  *
- * Call rdb_window_ensure before decoding a small field with `reader`. The source is read once, in order, so it
- * may be a socket. The buffer grows to hold everything from `keep` on. Views are valid until the next call.
- * Thread: the owner's. */
+ * `reader` refills the buffer by itself, so a value of any size is decoded or skipped in constant memory. The source is
+ * read once, in order, so it may be a socket unless rdb_window_jump is used. Thread: the owner's. */
 #pragma once
 
 #include "core/base/err.h"
@@ -14,50 +13,48 @@ struct rdb_source {
     void *ctx;
 };
 
+#define RDB_WINDOW_NO_LIMIT ((uint64_t)INT64_MAX)
+
 struct rdb_window {
     struct rdb_reader reader; /* from the position to the window's end */
     struct rdb_source source;
-    struct pace *pace; /* optional; for growing the buffer and for decoding values */
-    uint64_t keep;     /* offset of the oldest byte that the owner still needs; at most the position */
-    uint64_t crc;      /* see rdb_window_update_checksum */
-    enum err fault;    /* I/O error of the source, or ERR_NOMEM */
-    bool is_last;      /* the window reaches end of file */
+    uint64_t crc;   /* see rdb_window_update_checksum */
+    enum err fault; /* I/O error of the source, or ERR_NOMEM */
 
     /* Private. */
-    unsigned char *block;
-    size_t cap;
-    uint64_t offset;      /* file offset of the block */
-    uint64_t checksummed; /* file offset up to which the checksum is computed */
+    struct rdb_chunk *spare; /* the reader's previous chunk, or NULL */
+    uint64_t offset;         /* file offset of the reader's chunk */
+    uint64_t checksummed;    /* file offset up to which the checksum is computed */
+    uint64_t mark;           /* file offset from which bytes are kept, if kept_bytes_max is not 0 */
+    size_t kept_bytes_max;
+    bool has_kept_too_much;
 };
 
-/* Starts at offset 0. */
+/* Starts at offset 0, without a limit. */
 void rdb_window_init(struct rdb_window *w, struct rdb_source source);
 void rdb_window_deinit(struct rdb_window *w);
 
+/* Continues at `from`, with a checksum of 0 and no error, and treats `limit` as the end of the file. A limit lets the
+ * reader reject a corrupt length before it allocates memory for it. */
+void rdb_window_jump(struct rdb_window *w, uint64_t from, uint64_t limit);
+
 /* The offset of the position in the file. */
 static inline uint64_t rdb_window_tell(const struct rdb_window *w) {
-    return w->offset + (uint64_t)(w->reader.at - w->block);
-}
-
-enum { RDB_WINDOW_ENSURE_BYTES = 64 };
-
-/* Slow path of rdb_window_ensure. */
-void rdb_window_slide(struct rdb_window *w);
-
-/* Brings the next RDB_WINDOW_ENSURE_BYTES bytes into the window, or all that the file still has. */
-static inline void rdb_window_ensure(struct rdb_window *w) {
-    if (UNLIKELY(rdb_reader_left(&w->reader) < RDB_WINDOW_ENSURE_BYTES) && !w->is_last)
-        rdb_window_slide(w);
+    return w->offset + (uint64_t)(w->reader.at - w->reader.chunk->data);
 }
 
 /* Skips `bytes` bytes; fails the reader if the file is shorter. */
 void rdb_window_skip(struct rdb_window *w, uint64_t bytes);
 
-/* Moves to an offset that has been reached before and is not below `keep`. Clears the reader's error. */
-static inline void rdb_window_seek(struct rdb_window *w, uint64_t offset) {
-    w->reader.at = w->block + (offset - w->offset);
-    w->reader.has_failed = false;
+/* Keeps what is read from now on in one piece; the reader fails if that grows far beyond `bytes_max`. */
+static inline void rdb_window_begin_keeping(struct rdb_window *w, size_t bytes_max) {
+    w->mark = rdb_window_tell(w);
+    w->kept_bytes_max = bytes_max;
 }
+
+/* Borrows what has been kept, until the next read. Returns false if it was too much: the reader is then back where
+ * keeping began, without an error. */
+bool rdb_window_end_keeping(struct rdb_window *w, struct bytes *kept_out) ATTR_MUST_USE;
 
 /* Updates the checksum up to the current position. */
 void rdb_window_update_checksum(struct rdb_window *w);

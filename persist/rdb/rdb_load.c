@@ -1,9 +1,17 @@
 /* rdb_load.c: distributes RDB records to threads and turns them into keyspace entries.
  *
- *   I1  `mutex` guards the queues, queued_bytes, is_read, is_waiting and the result. It is taken per batch.
- *   I2  a thread sets is_waiting in the critical section in which it found that it must wait, and whoever changes that
- *       condition wakes it.
- *   I3  queued batches exceed queued_bytes_max by at most one batch.
+ * The input has three parts: a head, the blocks of the index, and a tail. Without an index the first two are empty.
+ * Thread 0 reads the head, then all threads read blocks, then thread 0 reads the tail.
+ *
+ *   I1  The index is proved, not trusted. The parts adjoin, and each must end between two records, so by induction each
+ *       starts where a sequential reader would start one. A key must follow a SELECTDB of its own part, and an item
+ *       with an effect outside the engines must not be in a block. So the result is that of a sequential reader.
+ *   I2  Until `is_read`, corruption in an attempt with an index creates `retry`. No thread leaves before `is_read`
+ *       unless the load has failed, so either all go on to `retry` or none does.
+ *   I3  Whoever changes a condition that a thread may wait for then notifies it. The thread checks its condition after
+ *       it has cleared has_news, so no change is missed.
+ *   I4  A thread's batches in flight exceed sent_bytes_max by at most one. While it waits for that, it loads the
+ *       batches that it has received, so two threads never wait for each other.
  *
  * Each insertion hits a random bucket and costs a cache miss. Entries are therefore inserted in groups: an entry's
  * bucket is prefetched while the next entries are decoded. */
@@ -12,6 +20,8 @@
 #include "core/base/link.h"
 #include "core/base/mem.h"
 #include "core/handlers/generic/cmd_dump.h"
+#include "persist/rdb/rdb_index.h"
+#include "persist/rdb/snapshot_writer.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -19,17 +29,21 @@
 
 enum {
     GROUP_ENTRIES = 16,
-    RECORD_BYTES_MIN = 3, /* type, key, value */
-    BATCH_BYTES = 128 << 10,
+    RECORD_BYTES_MIN = 3,      /* type, key, value */
+    BATCH_BYTES = 128 << 10,   /* of a single reader */
+    FILLING_BYTES = 256 << 10, /* otherwise of all batches that one thread is filling */
     QUEUED_BYTES_MAX = 16 << 20,
     QUEUED_INPUT_DIVISOR = 32, /* keeps the queues small beside the data */
     QUEUED_THREAD_BYTES = 2 * BATCH_BYTES,
-    READ_SHARE = 32, /* reading a byte is one part in this many of its progress; decoding it is the rest */
+    COPIED_BYTES_MAX = 256 << 10,      /* a larger value is not copied to its thread */
+    COPIED_STREAM_BYTES_MAX = 2 << 20, /* higher, because the reader of a stream decodes those itself */
+    FREE_EFFORT = 1024,
 };
 
-/* In a batch it is stored unaligned, and followed by the key and the encoded value. */
+/* In a batch it is stored unaligned, and followed by the key and `value_bytes` bytes of encoded value. */
 struct record {
-    uint64_t offset; /* in the input */
+    uint64_t key_at;   /* offset in the input */
+    uint64_t value_at; /* likewise if the value is too large for a batch, else 0 */
     int64_t expire_ms;
     struct rdb_access access;
     size_t key_bytes, value_bytes;
@@ -39,25 +53,43 @@ struct record {
 
 struct batch {
     struct link link;
+    unsigned sender;
     size_t len, cap;
+    size_t charged_bytes; /* in the sender's sent_bytes */
+    struct entry *entry; /* the decoded large value of the last record, which cannot be read again; or NULL */
     char data[];
 };
 
-struct queue {
-    struct link batches;
-    struct batch *filling; /* the reader's; may be NULL */
+enum stage { STAGE_HEAD, STAGE_BLOCKS, STAGE_TAIL /* thread 0 only */, STAGE_READ, STAGE_FAILED };
+
+/* What a thread learns from the others. Each has its own, so that they rarely contend for a mutex. */
+struct mailbox {
+    pthread_mutex_t mutex; /* guards the rest */
     pthread_cond_t changed;
-    bool is_waiting;
+    struct link batches;
+    enum stage stage;  /* only advances */
+    size_t sent_bytes; /* of this thread's batches that have not been taken */
+    size_t wake_bytes; /* it has news when sent_bytes falls to this */
+    bool has_news, is_waiting;
 };
 
 struct rdb_loader {
-    struct rdb_load_options options;
-    uint64_t *db_keys; /* per database: expected keys + 1; the reader sets it once, before its first record */
-    pthread_mutex_t mutex;
-    size_t queued_bytes, queued_bytes_max;
+    struct rdb_load_options options; /* thread_count: those that have work */
+
+    /* Written by thread 0 while no other thread reads the input, and before the records that depend on them. */
+    struct rdb_index index;
+    uint64_t *db_keys;       /* per database: expected keys + 1; set once */
+    uint64_t presize_budget; /* keys */
+    uint64_t items_end;      /* on_item has seen those up to this offset */
+    bool has_repl_id;        /* expired keys are loaded, so that replicas get their deletion */
+
+    pthread_mutex_t mutex;  /* guards the next five */
+    unsigned reading_count; /* threads that have not finished their blocks */
+    uint64_t sum;           /* XOR of snapshot_sum_of_block over what has been read by those that have */
     bool is_read;
     struct rdb_load_result result;
-    struct queue queues[];
+    struct rdb_loader *retry;
+    struct mailbox mailboxes[];
 };
 
 /* One thread's private state. */
@@ -67,9 +99,9 @@ struct worker {
     unsigned thread;
     struct rdb_rules rules;
     struct pace pace;        /* input_bytes: of the current record */
-    uint64_t decoded_bytes;  /* of the records that this thread has finished */
+    uint64_t done_bytes;     /* of the records that this thread has finished */
     uint64_t reported_bytes; /* passed to on_progress */
-    uint64_t keys, expired, empty;
+    uint64_t keys, expired, kept_expired, empty;
     unsigned count;
     struct pending_entry {
         struct entry *entry;
@@ -77,24 +109,32 @@ struct worker {
         struct keyspace *ks;
     } group[GROUP_ENTRIES];
 
-    /* The reader only. */
-    uint64_t read_bytes;
-    uint64_t forwarded_bytes; /* of the values that other threads decode */
-    uint64_t presize_budget;  /* keys */
-    bool has_repl_id;         /* expired keys are loaded, so that replicas get their deletion */
-    uint64_t kept_expired;
+    struct rdb_file_reader file;
+    uint64_t sum;           /* XOR of snapshot_sum_of_block over the parts that it has read */
+    uint64_t counted_at;    /* offset up to which `file` is in done_bytes, or left to other threads */
+    struct batch **filling; /* per thread; each may be NULL */
+    size_t batch_bytes, sent_bytes_max;
 };
 
+static void batch_free(struct batch *batch) {
+    if (batch != NULL)
+        entry_free(batch->entry);
+    mem_free(batch);
+}
+
 struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
-    struct rdb_loader *l = mem_zalloc(sizeof *l + options->thread_count * sizeof l->queues[0]);
+    struct rdb_loader *l = mem_zalloc(sizeof *l + options->thread_count * sizeof l->mailboxes[0]);
     l->options = *options;
-    uint64_t bytes =
-        options->trusted_bytes / QUEUED_INPUT_DIVISOR + (uint64_t)options->thread_count * QUEUED_THREAD_BYTES;
-    l->queued_bytes_max = bytes < QUEUED_BYTES_MAX ? (size_t)bytes : QUEUED_BYTES_MAX;
+    if (options->engines != NULL && options->engine_count < options->thread_count)
+        l->options.thread_count = options->engine_count;
+    l->db_keys = mem_zalloc((size_t)options->config->databases * sizeof *l->db_keys);
+    l->presize_budget = options->bytes / RECORD_BYTES_MIN;
+    l->reading_count = l->options.thread_count;
     pthread_mutex_init(&l->mutex, NULL);
-    for (unsigned i = 0; i < options->thread_count; i++) {
-        link_init_head(&l->queues[i].batches);
-        pthread_cond_init(&l->queues[i].changed, NULL);
+    for (unsigned i = 0; i < l->options.thread_count; i++) {
+        link_init_head(&l->mailboxes[i].batches);
+        pthread_mutex_init(&l->mailboxes[i].mutex, NULL);
+        pthread_cond_init(&l->mailboxes[i].changed, NULL);
     }
     return l;
 }
@@ -102,89 +142,127 @@ struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
 void rdb_load_free(struct rdb_loader *l) {
     if (l == NULL)
         return;
+    rdb_load_free(l->retry);
     for (unsigned i = 0; i < l->options.thread_count; i++) {
-        for (struct link *node; (node = link_pop_front(&l->queues[i].batches)) != NULL;)
-            mem_free(CONTAINER_OF(node, struct batch, link));
-        mem_free(l->queues[i].filling);
-        pthread_cond_destroy(&l->queues[i].changed);
+        for (struct link *node; (node = link_pop_front(&l->mailboxes[i].batches)) != NULL;)
+            batch_free(CONTAINER_OF(node, struct batch, link));
+        pthread_cond_destroy(&l->mailboxes[i].changed);
+        pthread_mutex_destroy(&l->mailboxes[i].mutex);
     }
     pthread_mutex_destroy(&l->mutex);
+    rdb_index_deinit(&l->index);
     mem_free(l->db_keys);
     mem_free(l);
 }
 
 const struct rdb_load_result *rdb_load_result(const struct rdb_loader *l) {
-    return &l->result;
+    return l->retry != NULL ? &l->retry->result : &l->result;
 }
 
 /* ---- waiting and failing. Below, false means that the load has failed. ---- */
 
-/* Releases the mutex first, so that the woken thread does not block on it. */
-static void unlock_and_wake(struct rdb_loader *l, unsigned thread) {
-    bool is_waiting = l->queues[thread].is_waiting;
-    l->queues[thread].is_waiting = false;
-    pthread_mutex_unlock(&l->mutex);
+static struct mailbox *lock_mailbox(struct rdb_loader *l, unsigned thread) {
+    pthread_mutex_lock(&l->mailboxes[thread].mutex);
+    return &l->mailboxes[thread];
+}
+
+/* I3. Releases the mutex first, so that the woken thread does not block on it. */
+static void unlock_and_notify(struct rdb_loader *l, unsigned thread) {
+    struct mailbox *box = &l->mailboxes[thread];
+    bool is_waiting = box->is_waiting;
+    box->is_waiting = false;
+    box->has_news = true;
+    pthread_mutex_unlock(&box->mutex);
     if (is_waiting && l->options.wake != NULL)
         l->options.wake(l->options.ctx, thread);
     else if (is_waiting)
-        pthread_cond_signal(&l->queues[thread].changed);
+        pthread_cond_signal(&box->changed);
 }
 
-static void wake_all(struct rdb_loader *l) {
-    for (unsigned i = 0; i < l->options.thread_count; i++) {
-        pthread_mutex_lock(&l->mutex);
-        unlock_and_wake(l, i);
-    }
+static void advance(struct rdb_loader *l, unsigned thread, enum stage stage) {
+    struct mailbox *box = lock_mailbox(l, thread);
+    box->stage = stage > box->stage ? stage : box->stage;
+    unlock_and_notify(l, thread);
+}
+
+static void advance_all(struct rdb_loader *l, enum stage stage) {
+    for (unsigned i = 0; i < l->options.thread_count; i++)
+        advance(l, i, stage);
+}
+
+static bool is_going(const struct worker *w) {
+    struct mailbox *box = lock_mailbox(w->loader, w->thread);
+    bool has_failed = box->stage == STAGE_FAILED;
+    pthread_mutex_unlock(&box->mutex);
+    return !has_failed;
 }
 
 static bool fail(struct worker *w, enum err error, const char *why) {
     struct rdb_loader *l = w->loader;
     pthread_mutex_lock(&l->mutex);
+    if (l->result.error == ERR_OK && error == ERR_CORRUPT && l->index.count != 0 && !l->is_read) { /* I2 */
+        l->retry = rdb_load_new(&l->options);
+        l->retry->result.is_second_attempt = true;
+    }
     if (l->result.error == ERR_OK) {
         l->result.error = error;
         snprintf(l->result.why, sizeof l->result.why, "%s", why);
     }
     pthread_mutex_unlock(&l->mutex);
-    wake_all(l);
+    if (is_going(w))
+        advance_all(l, STAGE_FAILED);
     return false;
 }
 
-/* A value that crosses the window's end is decoded twice, so the estimate can fall; the reported sum does not. */
 static void report_progress(struct worker *w) {
-    uint64_t bytes =
-        (w->read_bytes + (w->decoded_bytes + w->pace.input_bytes) * (READ_SHARE - 1)) / READ_SHARE;
+    uint64_t bytes = w->done_bytes + w->pace.input_bytes;
     if (bytes <= w->reported_bytes || w->options->on_progress == NULL)
         return;
-    w->options->on_progress(w->options->ctx, bytes - w->reported_bytes);
+    w->options->on_progress(w->options->ctx, (int64_t)(bytes - w->reported_bytes));
     w->reported_bytes = bytes;
 }
 
-static void finish_record(struct worker *w, uint64_t decoded_bytes) {
-    w->decoded_bytes = decoded_bytes;
+static void finish_bytes(struct worker *w, uint64_t bytes) {
+    w->done_bytes += bytes;
     w->pace.input_bytes = 0;
 }
 
 static bool poll_host(struct worker *w, bool may_sleep) {
     report_progress(w);
-    return w->options->poll == NULL || w->options->poll(w->options->ctx, w->thread, may_sleep) ||
-           fail(w, ERR_CANCELED, err_text(ERR_CANCELED));
+    if (w->options->poll != NULL && !w->options->poll(w->options->ctx, w->thread, may_sleep))
+        return fail(w, ERR_CANCELED, err_text(ERR_CANCELED));
+    return is_going(w);
 }
 
 static bool on_turn(struct pace *pace) {
     return poll_host(CONTAINER_OF(pace, struct worker, pace), false);
 }
 
-/* I2. Releases the mutex meanwhile, and may return early. */
-static void wait_locked(struct worker *w) {
-    struct rdb_loader *l = w->loader;
-    l->queues[w->thread].is_waiting = true;
-    if (l->options.poll == NULL) {
-        pthread_cond_wait(&l->queues[w->thread].changed, &l->mutex);
-        return;
+static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
+    struct worker *w = ctx;
+    const struct rdb_source *source = &w->options->source;
+    return poll_host(w, false) ? source->read(source->ctx, to, len, offset, read_out) : ERR_CANCELED;
+}
+
+/* I3. May return early. */
+static void wait_for_news(struct worker *w) {
+    struct mailbox *box = lock_mailbox(w->loader, w->thread);
+    box->is_waiting = !box->has_news;
+    if (box->is_waiting && w->options->poll == NULL) {
+        pthread_cond_wait(&box->changed, &box->mutex);
+    } else if (box->is_waiting) {
+        pthread_mutex_unlock(&box->mutex);
+        (void)poll_host(w, true);
+        pthread_mutex_lock(&box->mutex);
     }
-    pthread_mutex_unlock(&l->mutex);
-    (void)poll_host(w, true);
-    pthread_mutex_lock(&l->mutex);
+    box->has_news = box->is_waiting = false;
+    pthread_mutex_unlock(&box->mutex);
+}
+
+static bool fail_read(struct worker *w, enum err fault) {
+    char why[RDB_FILE_WHY_MAX];
+    snprintf(why, sizeof why, "read error: %s", err_text(fault));
+    return fail(w, ERR_CORRUPT, why);
 }
 
 static bool fail_duplicate(struct worker *w, struct bytes key) {
@@ -200,7 +278,7 @@ static bool fail_duplicate(struct worker *w, struct bytes key) {
 static bool fail_value(struct worker *w, const struct record *record, struct bytes key,
                        enum rdb_loaded result) {
     char why[RDB_FILE_WHY_MAX];
-    rdb_file_describe_failure(key, (uint64_t)record->db, record->offset, result, why);
+    rdb_file_describe_failure(key, (uint64_t)record->db, record->key_at, result, why);
     return fail(w, ERR_CORRUPT, why);
 }
 
@@ -254,113 +332,222 @@ static bool skip_empty(struct worker *w, struct bytes key) {
     return true;
 }
 
-/* ---- the other threads ---- */
+/* ---- receiving ---- */
 
-static bool load_record(struct worker *w, const struct record *record, const char *data) {
-    struct rdb_load how = {
-        .key = bytes_of(data, record->key_bytes), .expire_ms = record->expire_ms, .rules = &w->rules};
-    struct rdb_reader r;
+static bool decode(struct worker *w, const struct record *record, struct bytes key, struct rdb_reader *r) {
+    struct rdb_load how = {.key = key, .expire_ms = record->expire_ms, .rules = &w->rules};
     enum rdb_loaded result;
-    rdb_reader_init(&r, bytes_of(data + record->key_bytes, record->value_bytes));
-    r.pace = &w->pace;
-    struct entry *e = rdb_load_value(&r, record->type, &how, &result);
-    finish_record(w, w->decoded_bytes + record->value_bytes);
+    r->pace = &w->pace;
+    struct entry *e = rdb_load_value(r, record->type, &how, &result);
+    finish_bytes(w, w->pace.input_bytes);
     if (e != NULL)
         return insert(w, record, e);
-    return result == RDB_LOAD_EMPTY ? skip_empty(w, how.key) : fail_value(w, record, how.key, result);
+    enum err fault = r->chunk != NULL ? CONTAINER_OF(r, struct rdb_window, reader)->fault : ERR_OK;
+    if (fault != ERR_OK)
+        return fail_read(w, fault);
+    return result == RDB_LOAD_EMPTY ? skip_empty(w, key) : fail_value(w, record, key, result);
 }
 
-/* Gives the next batch; NULL at the end and after a failure. */
-static struct batch *take_batch(struct worker *w) {
-    struct rdb_loader *l = w->loader;
-    struct link *batches = &l->queues[w->thread].batches;
-    pthread_mutex_lock(&l->mutex);
-    while (link_is_empty(batches) && !l->is_read && l->result.error == ERR_OK)
-        wait_locked(w);
-    struct link *node = l->result.error == ERR_OK ? link_pop_front(batches) : NULL;
-    struct batch *batch = node ? CONTAINER_OF(node, struct batch, link) : NULL;
-    l->queued_bytes -= batch ? batch->cap : 0;
-    if (l->queued_bytes <= l->queued_bytes_max / 2)
-        unlock_and_wake(l, 0);
-    else
-        pthread_mutex_unlock(&l->mutex);
-    return batch;
-}
-
-static void load_batches(struct worker *w) {
-    for (struct batch *batch; poll_host(w, false) && (batch = take_batch(w)) != NULL;) {
-        struct record record;
-        for (size_t at = 0; at < batch->len; at += sizeof record + record.key_bytes + record.value_bytes) {
-            memcpy(&record, batch->data + at, sizeof record);
-            if (!load_record(w, &record, batch->data + at + sizeof record))
-                break;
-        }
-        mem_free(batch);
+static bool load_record(struct worker *w, struct batch *batch, const struct record *record,
+                        const char *data) {
+    struct bytes key = bytes_of(data, record->key_bytes);
+    uint64_t done_bytes = w->done_bytes;
+    bool ok;
+    if (LIKELY(record->value_at == 0)) {
+        struct rdb_reader r;
+        rdb_reader_init(&r, bytes_of(data + key.len, record->value_bytes));
+        ok = decode(w, record, key, &r);
+        w->done_bytes = done_bytes + record->value_bytes;
+    } else if (batch->entry != NULL) {
+        ok = insert(w, record, batch->entry);
+        batch->entry = NULL;
+    } else {
+        struct rdb_window window;
+        rdb_window_init(&window, (struct rdb_source){read_source, w});
+        rdb_window_jump(&window, record->value_at, w->options->bytes);
+        ok = decode(w, record, key, &window.reader);
+        w->done_bytes = done_bytes + rdb_window_tell(&window) - record->value_at;
+        rdb_window_deinit(&window);
     }
-}
-
-/* ---- the reader ---- */
-
-static bool send_batch(struct worker *w, unsigned thread) {
-    struct rdb_loader *l = w->loader;
-    struct queue *queue = &l->queues[thread];
-    if (queue->filling == NULL)
-        return true;
-    pthread_mutex_lock(&l->mutex);
-    while (l->queued_bytes > l->queued_bytes_max && l->result.error == ERR_OK) /* I3 */
-        wait_locked(w);
-    bool ok = l->result.error == ERR_OK;
-    l->queued_bytes += queue->filling->cap;
-    link_push_back(&queue->batches, &queue->filling->link);
-    queue->filling = NULL;
-    unlock_and_wake(l, thread);
     return ok;
 }
 
-static bool fail_reader(struct worker *w, const struct rdb_file_reader *f) {
-    return fail(w, f->window.fault == ERR_CANCELED ? ERR_CANCELED : ERR_CORRUPT, f->why);
+/* Gives the next batch; NULL if there is none or the load has failed. */
+static struct batch *take_batch(struct worker *w) {
+    struct mailbox *box = lock_mailbox(w->loader, w->thread);
+    struct link *node = box->stage != STAGE_FAILED ? link_pop_front(&box->batches) : NULL;
+    pthread_mutex_unlock(&box->mutex);
+    if (node == NULL)
+        return NULL;
+    struct batch *batch = CONTAINER_OF(node, struct batch, link);
+    box = lock_mailbox(w->loader, batch->sender);
+    box->sent_bytes -= batch->charged_bytes;
+    if (box->sent_bytes <= box->wake_bytes && box->sent_bytes + batch->charged_bytes > box->wake_bytes)
+        unlock_and_notify(w->loader, batch->sender);
+    else
+        pthread_mutex_unlock(&box->mutex);
+    return batch;
 }
 
-static bool forward(struct worker *w, struct rdb_file_reader *f, struct record *record, unsigned thread) {
-    struct bytes value;
-    if (!rdb_file_take_value(f, &value))
-        return fail_reader(w, f);
-    record->value_bytes = value.len;
-    size_t bytes = sizeof *record + record->key_bytes + value.len;
-    struct batch *batch = w->loader->queues[thread].filling;
+/* Loads all batches that have arrived. */
+static bool load_batches(struct worker *w) {
+    for (struct batch *batch; (batch = take_batch(w)) != NULL;) {
+        struct record record;
+        for (size_t at = 0; at < batch->len; at += sizeof record + record.key_bytes + record.value_bytes) {
+            memcpy(&record, batch->data + at, sizeof record);
+            if (!load_record(w, batch, &record, batch->data + at + sizeof record))
+                break;
+        }
+        batch_free(batch);
+    }
+    return is_going(w);
+}
+
+/* Loads batches until `stage` is reached and the thread may send (I4), and then those that had arrived by then. */
+static bool load_until(struct worker *w, enum stage stage) {
+    for (;;) {
+        struct mailbox *box = lock_mailbox(w->loader, w->thread);
+        bool is_done = box->stage >= stage && box->sent_bytes <= w->sent_bytes_max;
+        box->wake_bytes = w->sent_bytes_max / 2;
+        pthread_mutex_unlock(&box->mutex);
+        if (!load_batches(w) || is_done)
+            return is_going(w);
+        wait_for_news(w);
+    }
+}
+
+/* ---- sending ---- */
+
+/* The memory for batches is the same whether one thread sends them or all do. */
+static void set_batch_sizes(struct worker *w, bool is_shared) {
+    unsigned threads = w->options->thread_count;
+    uint64_t bytes = w->options->bytes / QUEUED_INPUT_DIVISOR + (uint64_t)threads * QUEUED_THREAD_BYTES;
+    w->sent_bytes_max =
+        (bytes < QUEUED_BYTES_MAX ? (size_t)bytes : QUEUED_BYTES_MAX) / (is_shared ? threads : 1);
+    w->batch_bytes = is_shared ? FILLING_BYTES / threads : BATCH_BYTES;
+}
+
+static bool send_batch(struct worker *w, unsigned thread) {
+    struct batch *batch = w->filling[thread];
+    if (batch == NULL)
+        return true;
+    if (!load_until(w, STAGE_HEAD))
+        return false;
+    w->filling[thread] = NULL;
+    struct mailbox *own = lock_mailbox(w->loader, w->thread);
+    own->sent_bytes += batch->charged_bytes;
+    pthread_mutex_unlock(&own->mutex);
+    link_push_back(&lock_mailbox(w->loader, thread)->batches, &batch->link);
+    unlock_and_notify(w->loader, thread);
+    return true;
+}
+
+static bool send_batches(struct worker *w) {
+    for (unsigned i = 0; i < w->options->thread_count; i++)
+        if (!send_batch(w, i))
+            return false;
+    return true;
+}
+
+static bool add_to_batch(struct worker *w, unsigned thread, struct record *record, struct bytes value) {
+    struct bytes key = w->file.key.bytes;
+    size_t bytes = sizeof *record + key.len + value.len;
+    struct batch *batch = w->filling[thread];
     if (batch == NULL || batch->cap - batch->len < bytes) {
-        size_t cap = bytes > BATCH_BYTES ? bytes : BATCH_BYTES;
+        size_t cap = bytes > w->batch_bytes ? bytes : w->batch_bytes;
         if (!send_batch(w, thread))
             return false;
-        batch = w->loader->queues[thread].filling = mem_try_alloc(sizeof *batch + cap);
+        batch = w->filling[thread] = mem_try_alloc(sizeof *batch + cap);
         if (batch == NULL)
-            return fail_value(w, record, f->key.bytes, RDB_LOAD_NO_MEMORY);
-        *batch = (struct batch){.cap = cap};
+            return fail_value(w, record, key, RDB_LOAD_NO_MEMORY);
+        *batch = (struct batch){.sender = w->thread, .cap = cap, .charged_bytes = cap};
     }
-    char *to = mempcpy(batch->data + batch->len, record, sizeof *record);
-    pace_copy(&w->pace, mempcpy(to, f->key.bytes.ptr, record->key_bytes), value.ptr, value.len, false);
-    w->forwarded_bytes += value.len;
+    record->value_bytes = value.len;
+    char *to = mempcpy(mempcpy(batch->data + batch->len, record, sizeof *record), key.ptr, key.len);
+    pace_copy(&w->pace, to, value.ptr, value.len, false);
     batch->len += bytes;
-    return batch->len < BATCH_BYTES || send_batch(w, thread);
+    return true;
 }
 
-static bool read_entry(struct worker *w, struct rdb_file_reader *f) {
-    const struct engine *own = w->options->engines[0];
-    if (f->db >= (uint64_t)own->db_count)
-        return fail(w, ERR_CORRUPT, "it has more databases than are configured (databases)");
-    if (UNLIKELY(w->loader->db_keys[f->db] == 0)) {
-        uint64_t keys = f->db_keys < w->presize_budget ? f->db_keys : w->presize_budget;
-        w->presize_budget -= keys;
-        w->loader->db_keys[f->db] = keys + 1;
+/* ---- reading ---- */
+
+static bool fail_reader(struct worker *w) {
+    return fail(w, ERR_CORRUPT, w->file.why); /* poll_host has already recorded a cancellation */
+}
+
+/* Counts what has been read since the last call as this thread's progress. */
+static void count_input(struct worker *w) {
+    uint64_t at = rdb_window_tell(&w->file.window);
+    finish_bytes(w, at - w->counted_at);
+    w->counted_at = at;
+}
+
+/* Decodes the value at the position. *entry_out is NULL if it is empty. */
+static bool read_value(struct worker *w, struct entry **entry_out) {
+    enum rdb_loaded result;
+    *entry_out = rdb_file_load(&w->file, &w->rules, &result);
+    if (*entry_out == NULL && result != RDB_LOAD_EMPTY)
+        return fail_reader(w);
+    count_input(w);
+    return *entry_out != NULL || skip_empty(w, w->file.key.bytes);
+}
+
+/* A copy of a large value would double its memory. Its owner reads it from the file, while this thread looks for its
+ * end. A stream cannot be read twice, so this thread decodes it. */
+static bool forward_large(struct worker *w, struct record *record, unsigned thread) {
+    struct entry *e = NULL;
+    record->value_at = rdb_window_tell(&w->file.window);
+    if (w->options->is_stream && (!read_value(w, &e) || e == NULL))
+        return is_going(w);
+    if (!add_to_batch(w, thread, record, BYTES_NONE)) {
+        entry_free(e);
+        return false;
     }
+    w->filling[thread]->entry = e;
+    w->filling[thread]->charged_bytes += COPIED_BYTES_MAX;
+    return send_batch(w, thread) && (e != NULL || rdb_file_skip_value(&w->file) || fail_reader(w));
+}
+
+static bool forward(struct worker *w, struct record *record, unsigned thread) {
+    struct bytes value;
+    bool ok = false;
+    count_input(w);
+    switch (rdb_file_take_value(&w->file, w->options->is_stream ? COPIED_STREAM_BYTES_MAX : COPIED_BYTES_MAX,
+                                &value)) {
+    case RDB_TAKEN:
+        ok = add_to_batch(w, thread, record, value) &&
+             (w->filling[thread]->len < w->batch_bytes || send_batch(w, thread));
+        break;
+    case RDB_TAKE_TOO_LARGE: ok = forward_large(w, record, thread); break;
+    case RDB_TAKE_BAD: ok = fail_reader(w); break;
+    }
+    w->counted_at = rdb_window_tell(&w->file.window);
+    return ok;
+}
+
+static void expect_keys(struct rdb_loader *l, uint64_t db, uint64_t keys) {
+    keys = keys < l->presize_budget ? keys : l->presize_budget;
+    l->presize_budget -= keys;
+    l->db_keys[db] = keys + 1;
+}
+
+static bool read_entry(struct worker *w) {
+    struct rdb_file_reader *f = &w->file;
+    if (f->db >= (uint64_t)w->options->config->databases) /* also I1 */
+        return fail(w, ERR_CORRUPT, "it has more databases than are configured (databases)");
+    if (w->options->engines == NULL)
+        return rdb_file_skip_value(f) || fail_reader(w);
+    const struct engine *own = w->options->engines[w->thread];
+    if (UNLIKELY(w->loader->db_keys[f->db] == 0)) /* only without an index */
+        expect_keys(w->loader, f->db, f->db_keys);
     if (f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < own->now_ms && !w->options->keeps_expired) {
         w->expired++;
-        if (!w->has_repl_id)
+        if (!w->loader->has_repl_id)
             return true;
         w->kept_expired++;
     }
     struct record record = {
-        .offset = f->key_at,
+        .key_at = f->key_at,
         .expire_ms = f->expire_ms,
         .access = f->access,
         .key_bytes = f->key.bytes.len,
@@ -369,73 +556,183 @@ static bool read_entry(struct worker *w, struct rdb_file_reader *f) {
         .type = (uint16_t)f->type,
     };
     unsigned thread = record.engine % w->options->thread_count;
-    if (thread != 0)
-        return forward(w, f, &record, thread);
-    enum rdb_loaded result;
-    struct entry *e = rdb_file_load(f, &w->rules, &result);
-    if (e != NULL)
-        return insert(w, &record, e);
-    return result == RDB_LOAD_EMPTY ? skip_empty(w, f->key.bytes) : fail_reader(w, f);
+    struct entry *e;
+    if (thread != w->thread)
+        return forward(w, &record, thread);
+    return read_value(w, &e) && (e == NULL || insert(w, &record, e));
 }
 
-static bool read_item(struct worker *w, struct rdb_file_reader *f, enum rdb_item item) {
-    if (item == RDB_ITEM_ENTRY)
-        return read_entry(w, f);
-    w->has_repl_id |= item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-id");
-    return (item != RDB_ITEM_BAD && w->options->on_item(w->options->ctx, item, f)) || fail_reader(w, f);
+/* Reads keys up to the next item that is not one, which is RDB_ITEM_BAD after a failure. */
+static enum rdb_item read_entries(struct worker *w) {
+    for (;;) {
+        enum rdb_item item = rdb_file_next(&w->file);
+        if (item == RDB_ITEM_BAD && !w->file.is_at_limit) {
+            (void)fail_reader(w);
+            return item;
+        }
+        count_input(w);
+        if (item != RDB_ITEM_ENTRY)
+            return item;
+        if (!read_entry(w) || !pace_step(&w->pace, 0, 0))
+            return RDB_ITEM_BAD;
+    }
 }
 
-static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
-    struct worker *w = ctx;
-    const struct rdb_source *source = &w->options->source;
-    w->read_bytes = offset;
-    return poll_host(w, false) ? source->read(source->ctx, to, len, offset, read_out) : ERR_CANCELED;
-}
-
-static void read_input(struct worker *w) {
+/* Reads up to the limit or the end marker, and returns the last item. */
+static enum rdb_item read_items(struct worker *w) {
     struct rdb_loader *l = w->loader;
-    struct rdb_file_reader f;
+    struct rdb_file_reader *f = &w->file;
     enum rdb_item item;
-    l->db_keys = mem_zalloc((size_t)w->options->engines[0]->db_count * sizeof *l->db_keys);
-    w->presize_budget = w->options->trusted_bytes / RECORD_BYTES_MIN;
-    rdb_file_open(&f, (struct rdb_source){read_source, w});
-    f.is_strict = w->options->engines[0]->config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
-    f.window.pace = &w->pace;
-    do {
-        finish_record(w, rdb_window_tell(&f.window) - w->forwarded_bytes);
-        item = rdb_file_next(&f);
-    } while (read_item(w, &f, item) && item != RDB_ITEM_END && pace_step(&w->pace, 0, 0));
-    w->read_bytes = rdb_window_tell(&f.window);
-    for (unsigned i = 1; i < w->options->thread_count; i++)
-        (void)send_batch(w, i);
-    pthread_mutex_lock(&l->mutex);
-    l->is_read = true;
-    l->result.version = f.version;
-    l->result.end = f.end;
-    l->result.checksum_stored = f.checksum_stored;
-    l->result.is_checksum_valid = rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed);
-    pthread_mutex_unlock(&l->mutex);
-    wake_all(l);
-    rdb_file_close(&f);
+    while ((item = read_entries(w)) != RDB_ITEM_BAD && item != RDB_ITEM_END) {
+        l->has_repl_id |= item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-id");
+        if (w->counted_at <= l->items_end)
+            continue;
+        if (!w->options->on_item(w->options->ctx, item, f)) {
+            (void)fail_reader(w);
+            return RDB_ITEM_BAD;
+        }
+        l->items_end = w->counted_at;
+    }
+    return item;
 }
 
-void rdb_load_run(struct rdb_loader *l, unsigned thread) {
-    if (thread >= l->options.engine_count || thread >= l->options.thread_count)
+static void begin_part(struct worker *w, uint64_t from, uint64_t limit) {
+    rdb_file_jump(&w->file, from, limit);
+    w->counted_at = from;
+}
+
+/* I1: checks that a part has ended where the index says, with `item`, and adds its checksum. */
+static bool end_part(struct worker *w, enum rdb_item item) {
+    if (item != RDB_ITEM_BAD || !w->file.is_at_limit)
+        return fail(w, ERR_CORRUPT, "the index does not match the file");
+    rdb_window_update_checksum(&w->file.window);
+    w->sum ^= snapshot_sum_of_block(w->file.window.crc, w->counted_at);
+    return load_batches(w);
+}
+
+/* ---- the parts ---- */
+
+static void read_head(struct worker *w) {
+    struct rdb_loader *l = w->loader;
+    struct rdb_index index = {0};
+    int db_count = w->options->config->databases;
+    if (!w->options->is_stream && !l->result.is_second_attempt)
+        rdb_index_read((struct rdb_source){read_source, w}, w->options->bytes, db_count, &index);
+    pthread_mutex_lock(&l->mutex);
+    l->index = index;
+    pthread_mutex_unlock(&l->mutex);
+    if (index.count != 0) {
+        for (int db = 0; db < db_count; db++)
+            expect_keys(l, (uint64_t)db, index.db_keys[db]);
+        begin_part(w, 0, index.blocks[0].offset);
+        set_batch_sizes(w, true);
+        if (!end_part(w, read_items(w)))
+            return;
+        l->result.version = w->file.version;
+    }
+    advance_all(l, STAGE_BLOCKS);
+}
+
+static bool read_blocks(struct worker *w) {
+    struct rdb_loader *l = w->loader;
+    w->file.version = l->result.version;
+    for (size_t i = 0; i < l->index.count; i++) {
+        const struct rdb_index_block *block = &l->index.blocks[i];
+        if (rdb_index_reader_of(&l->index, block, w->options->thread_count) != w->thread)
+            continue;
+        begin_part(w, block->offset, block->end);
+        if (!end_part(w, read_entries(w)))
+            return false;
+    }
+    if (!send_batches(w))
+        return false;
+    pthread_mutex_lock(&l->mutex);
+    l->sum ^= w->sum;
+    bool is_last = --l->reading_count == 0;
+    pthread_mutex_unlock(&l->mutex);
+    if (is_last)
+        advance(l, 0, STAGE_TAIL);
+    return true;
+}
+
+static void read_tail(struct worker *w) {
+    struct rdb_loader *l = w->loader;
+    struct rdb_file_reader *f = &w->file;
+    uint64_t from = l->index.count != 0 ? l->index.blocks[l->index.count - 1].end : 0;
+    begin_part(w, from, w->options->is_stream ? RDB_WINDOW_NO_LIMIT : w->options->bytes);
+    f->window.crc = snapshot_sum_to_crc(l->sum, from);
+    if (read_items(w) != RDB_ITEM_END)
+        (void)fail_reader(w);
+    if (!send_batches(w))
         return;
-    struct worker w = {.loader = l,
-                       .options = &l->options,
-                       .thread = thread,
-                       .pace = {.on_turn = on_turn},
-                       .rules = cmd_dump_rules(l->options.engines[thread])};
+    pthread_mutex_lock(&l->mutex);
+    l->is_read = true; /* I2 */
+    l->result.version = f->version;
+    l->result.end = f->end;
+    l->result.checksum_stored = f->checksum_stored;
+    l->result.checksum_computed = f->checksum_computed;
+    l->result.is_checksum_valid = rdb_file_is_checksum_valid(f->checksum_stored, f->checksum_computed);
+    l->result.block_count = l->index.count;
+    pthread_mutex_unlock(&l->mutex);
+    advance_all(l, STAGE_READ);
+}
+
+/* ---- a thread ---- */
+
+/* Returns the progress that it has reported. */
+static uint64_t run_attempt(struct rdb_loader *l, unsigned thread) {
+    const struct rdb_load_options *options = &l->options;
+    struct worker w = {.loader = l, .options = options, .thread = thread, .pace = {.on_turn = on_turn}};
+    if (options->engines != NULL)
+        w.rules = cmd_dump_rules(options->engines[thread]);
+    w.filling = mem_zalloc(options->thread_count * sizeof(struct batch *));
+    rdb_file_open(&w.file, (struct rdb_source){read_source, &w});
+    w.file.is_strict = options->config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
+    w.file.pace = &w.pace;
     if (thread == 0)
-        read_input(&w);
-    else
-        load_batches(&w);
+        read_head(&w);
+    if (load_until(&w, STAGE_BLOCKS)) {
+        set_batch_sizes(&w, l->index.count != 0);
+        if (read_blocks(&w) && thread == 0 && load_until(&w, STAGE_TAIL))
+            read_tail(&w);
+        (void)load_until(&w, STAGE_READ);
+    }
     (void)insert_group(&w);
     report_progress(&w);
+    rdb_file_close(&w.file);
+    for (unsigned i = 0; i < options->thread_count; i++)
+        batch_free(w.filling[i]);
+    mem_free(w.filling);
     pthread_mutex_lock(&l->mutex);
     l->result.keys += w.keys - w.kept_expired;
     l->result.expired += w.expired;
     l->result.empty += w.empty;
     pthread_mutex_unlock(&l->mutex);
+    return w.reported_bytes;
+}
+
+static void empty_engines(const struct rdb_load_options *options, unsigned thread) {
+    for (unsigned k = thread; options->engines != NULL && k < options->engine_count;
+         k += options->thread_count) {
+        struct engine *engine = options->engines[k];
+        for (int db = 0; db < engine->db_count; db++)
+            engine_drop_db(engine, db);
+        while (!engine_free_step(engine, FREE_EFFORT) &&
+               (options->poll == NULL || options->poll(options->ctx, thread, false)))
+            continue;
+    }
+}
+
+void rdb_load_run(struct rdb_loader *l, unsigned thread) {
+    if (thread >= l->options.thread_count)
+        return;
+    uint64_t reported_bytes = run_attempt(l, thread);
+    if (l->retry == NULL) /* I2: it no longer changes */
+        return;
+    if (l->options.on_progress != NULL)
+        l->options.on_progress(l->options.ctx, -(int64_t)reported_bytes);
+    empty_engines(&l->options, thread);
+    if (thread == 0)
+        l->retry->items_end = l->items_end;
+    (void)run_attempt(l->retry, thread);
 }

@@ -1,7 +1,11 @@
-/* rdb_load.h: loads one RDB file or stream into several engines in parallel.
+/* rdb_load.h: loads one RDB file or stream into several engines in parallel, or only verifies it.
  *
- * Thread 0, the reader, reads the input once, in order. It decodes the records of its own engines and passes the
- * others, still encoded, to their threads in batches. Engine k belongs to thread k % thread_count. */
+ * If the input is a file with an index (rdb_index.h), every thread reads and checksums a share of its blocks; thread 0
+ * reads the rest, which otherwise is everything. A thread decodes the keys of its own engines and passes the others to
+ * their threads. Engine k belongs to thread k % thread_count.
+ *
+ * The result never depends on the index. If the input fails to load with it, the engines are emptied and it is read
+ * again without. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -10,12 +14,16 @@
 struct rdb_loader;
 
 struct rdb_load_options {
-    struct rdb_source source;      /* called by the reader */
-    struct engine *const *engines; /* borrowed; each is accessed only by its thread, inside rdb_load_run */
+    struct rdb_source source; /* a file is read by all threads at any offset, a stream by thread 0 in order */
+    bool is_stream;
+    uint64_t bytes; /* the file's size. For a stream a guess, which bounds the presizing of tables */
+    const struct config *config; /* borrowed */
+    /* Borrowed and empty; each is accessed only by its thread, inside rdb_load_run. NULL: the input is only verified,
+     * which covers the checksum, database numbers, types and the structure of values, but decodes none. */
+    struct engine *const *engines;
     unsigned engine_count;
     unsigned thread_count;
-    uint64_t trusted_bytes; /* tables are presized for no more keys than an input of this size could hold */
-    bool keeps_expired;     /* later commands assume that these keys exist */
+    bool keeps_expired; /* later commands assume that these keys exist */
 
     void *ctx;
     /* Lets a thread do other work; called every few dozen microseconds, also inside a value. With `may_sleep` it may
@@ -23,9 +31,11 @@ struct rdb_load_options {
      * condition variable. */
     bool (*poll)(void *ctx, unsigned thread, bool may_sleep);
     void (*wake)(void *ctx, unsigned thread);
-    /* Optional; called by any thread. The calls add up to the input's size, in step with reading and decoding it. */
-    void (*on_progress)(void *ctx, uint64_t bytes);
-    /* Called by the reader for each item that is not a key. To reject the file, fill f->why and return false. */
+    /* Optional; called by any thread. The calls add up to the input's size, in step with decoding it. `bytes` is
+     * negative when the load starts again. */
+    void (*on_progress)(void *ctx, int64_t bytes);
+    /* Called by thread 0, once and in file order, for each item that is not a key. To reject the file, fill f->why and
+     * return false. */
     bool (*on_item)(void *ctx, enum rdb_item item, struct rdb_file_reader *f);
     /* Optional; called by any thread for a key that is skipped because its value is empty. */
     void (*on_empty)(void *ctx, struct bytes key);
@@ -39,8 +49,10 @@ struct rdb_load_result {
     uint64_t expired; /* not in `keys`; skipped, or left to active expiry if the file has a replication ID */
     uint64_t empty;   /* keys skipped as empty */
     uint64_t end;     /* offset after the checksum */
-    uint64_t checksum_stored;
+    uint64_t checksum_stored, checksum_computed;
     bool is_checksum_valid; /* or absent */
+    size_t block_count;     /* read with the help of the index */
+    bool is_second_attempt; /* the first one, with the index, has failed */
 };
 
 /* Gives a loader; copies `options`. */

@@ -2,6 +2,7 @@
 #include "persist/rdb/snapshot_frame.h"
 
 #include "core/base/crc64.h"
+#include "persist/rdb/rdb_index.h"
 #include "persist/rdb/snapshot_writer.h"
 
 void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_info *info, bool has_checksum) {
@@ -15,6 +16,14 @@ void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_inf
 void snapshot_frame_deinit(struct snapshot_frame *frame) {
     buf_deinit(&frame->info);
     buf_deinit(&frame->late_info);
+    buf_deinit(&frame->index);
+}
+
+void snapshot_frame_add_writer(struct snapshot_frame *frame, const struct snapshot_writer *writer) {
+    frame->sum ^= writer->sum;
+    if (writer->version > frame->version)
+        frame->version = writer->version;
+    buf_put_bytes(&frame->index, buf_bytes(&writer->index));
 }
 
 void snapshot_frame_put_header(struct snapshot_frame *frame, struct buf *out) {
@@ -30,9 +39,11 @@ void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out) {
     struct rdb_writer w;
     size_t start = out->len;
     uint64_t crc = snapshot_sum_to_crc(frame->sum, frame->end);
-    if (frame->late_info.len != 0)
-        crc = crc64_feed(crc, frame->late_info.ptr, frame->late_info.len);
+    rdb_index_put(out, buf_bytes(&frame->index), frame->end);
     buf_put_bytes(out, buf_bytes(&frame->late_info));
+    rdb_index_put_locator(out, frame->end);
+    if (out->len != start)
+        crc = crc64_feed(crc, out->ptr + start, out->len - start);
     rdb_writer_init(&w, out, false);
     if (frame->has_checksum)
         rdb_file_put_end(&w, crc);

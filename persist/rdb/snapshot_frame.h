@@ -8,9 +8,12 @@
 #include "core/io/io.h"
 #include "core/rdb/rdb_file_writer.h"
 
+struct snapshot_writer;
+
 struct snapshot_frame {
     struct buf info;      /* AUX fields, from rdb_file_put_info */
-    struct buf late_info; /* AUX fields that are known only after the start; they precede the checksum */
+    struct buf late_info; /* AUX fields and function libraries that are known only after the start */
+    struct buf index;     /* the sections of all writers (rdb_index.h) */
     unsigned version;     /* RDB version */
     uint64_t sum;         /* XOR of snapshot_sum_of_block over all blocks */
     uint64_t end;         /* end offset of the last block */
@@ -24,6 +27,9 @@ struct snapshot_frame {
 /* Sets frame->end to the offset of the first block. */
 void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_info *info, bool has_checksum);
 void snapshot_frame_deinit(struct snapshot_frame *frame);
+
+/* Adds the checksum, version and index section of a writer whose blocks have all been submitted. */
+void snapshot_frame_add_writer(struct snapshot_frame *frame, const struct snapshot_writer *writer);
 
 /* For a stream, instead of snapshot_frame_write: append the header, then the trailer. Call each once. */
 void snapshot_frame_put_header(struct snapshot_frame *frame, struct buf *out);

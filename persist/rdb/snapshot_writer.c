@@ -24,6 +24,7 @@
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "persist/rdb/rdb_index.h"
 
 enum {
     BLOCK_BYTES = 256 * 1024,
@@ -86,6 +87,14 @@ void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_write
     link_init_head(&w->garbage);
     link_init_head(&w->ready);
     link_init_head(&w->spare);
+    rdb_index_begin_section(&w->index, options->shard);
+}
+
+/* The range starts with SELECTDB and will hold whole records. */
+static uint64_t reserve(struct snapshot_writer *w, uint64_t bytes) {
+    uint64_t offset = w->options.reserve(w->options.ctx, bytes);
+    rdb_index_add_block(&w->index, offset);
+    return offset;
 }
 
 static void block_free(struct snapshot_block *block) {
@@ -107,6 +116,7 @@ void snapshot_writer_deinit(struct snapshot_writer *w) {
     free_blocks(&w->spare);
     buf_deinit(&w->scan.fill.buf);
     buf_deinit(&w->early.buf);
+    buf_deinit(&w->index);
 }
 
 /* Extends the checksum to the first `bytes` of the block if that adds at least `least` bytes. */
@@ -196,11 +206,13 @@ static void end_record(struct snapshot_writer *w, struct snapshot_record *record
     w->keys++;
 }
 
-void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring) {
+void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring,
+                                  unsigned writer_count) {
     struct rdb_writer rdb;
     rdb_writer_init(&rdb, &w->scan.fill.buf, w->options.is_compressing);
     rdb_file_put_db(&rdb, db);
-    rdb_file_put_sizes(&rdb, keys, expiring);
+    rdb_file_put_sizes(&rdb, keys * writer_count, expiring * writer_count);
+    rdb_index_add_keys(&w->index, db, keys);
     w->scan.fill.db = db;
 }
 
@@ -251,7 +263,7 @@ static bool measure_step(struct snapshot_writer *w, struct snapshot_buffer *fill
     if (!is_measured)
         return false;
     record->stage = RECORD_WRITING;
-    record->next = w->options.reserve(w->options.ctx, record->bytes);
+    record->next = reserve(w, record->bytes);
     fill_reset(fill);
     begin_record(w, fill, record);
     return false;
@@ -408,7 +420,7 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
     while ((w->in_flight < IN_FLIGHT_MAX || w->options.send != NULL) && !link_is_empty(&w->ready)) {
         struct snapshot_block *block = CONTAINER_OF(link_pop_front(&w->ready), struct snapshot_block, link);
         if (block->offset == NO_OFFSET)
-            block->offset = w->options.reserve(w->options.ctx, block->data.len);
+            block->offset = reserve(w, block->data.len);
         if (w->options.has_checksum)
             w->sum ^= snapshot_sum_of_block(block->crc, block->offset + block->data.len);
         block->op = (struct io_file_op){

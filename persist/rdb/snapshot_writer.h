@@ -27,6 +27,7 @@ struct snapshot_writer_options {
     void *ctx;
     struct evict_rules access; /* eviction policy and clock at the snapshot point */
     enum rdb_target target;
+    unsigned shard; /* for the index */
     bool is_compressing;
     bool has_checksum;
 };
@@ -80,6 +81,7 @@ struct snapshot_writer {
 
     uint64_t keys;           /* saved so far */
     uint64_t sum;            /* XOR of snapshot_sum_of_block over the submitted blocks */
+    struct buf index;        /* its section of the index (rdb_index.h) */
     unsigned incompressible; /* consecutive strings that compression did not shrink */
     unsigned version;        /* lowest RDB version that supports the saved values */
     enum err fault;          /* first I/O error */
@@ -90,8 +92,10 @@ void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_write
 /* Discards unwritten data. No write may be in flight. */
 void snapshot_writer_deinit(struct snapshot_writer *w);
 
-/* Writes a RESIZEDB hint; the counts cover all writers. Call before the first entry. */
-void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring);
+/* Notes how many keys of a database this writer will save. Any writer's block may come first, so the RESIZEDB hint is
+ * extrapolated to `writer_count`. Call before the first entry. */
+void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring,
+                                  unsigned writer_count);
 
 /* Saves an entry that is about to change. */
 void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e);

@@ -69,6 +69,9 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
     config_init_defaults(&config);
     engine_init(&engine, &config, 1, 0, 1, NULL);
     rdb_file_open(&f, (struct rdb_source){read_fd, &fd});
+    uint64_t bytes;
+    if (io_fs_size(io_fs_real(), fd, &bytes) == ERR_OK)
+        rdb_file_jump(&f, 0, bytes);
     bool is_valid = count_items(&counts, &f, &engine);
     if (!is_valid)
         printf("%s: damaged: %s\n", path, f.why);

@@ -46,9 +46,7 @@ static void snapshot_end(struct shard *shard, struct snapshot *s) {
     struct snapshot_frame *frame = &s->frame;
     for (unsigned i = 0; i < s->server->shard_count; i++) {
         struct snapshot_part *part = &s->parts[i];
-        frame->sum ^= part->writer.sum;
-        if (part->writer.version > frame->version)
-            frame->version = part->writer.version;
+        snapshot_frame_add_writer(frame, &part->writer);
         s->dirty += part->dirty;
         snapshot_writer_deinit(&part->writer);
     }
@@ -277,20 +275,19 @@ static void part_send(void *ctx, struct io_file_op *op) {
     part->snapshot->send_block(part->shard, part->snapshot, op);
 }
 
-/* Writes RESIZEDB hints. Any shard's block may come first, so each extrapolates the total from its own key count. */
 static void part_put_resizedb(struct snapshot_part *part) {
-    uint64_t shards = part->shard->server->shard_count;
     for (unsigned i = 0; i < part->scan.source_count; i++) {
         const struct engine_snapshot_source *source = &part->scan.sources[i];
-        snapshot_writer_put_resizedb(&part->writer, source->db, keyspace_count(source->ks) * shards,
-                                     keyspace_expiring_count(source->ks) * shards);
+        snapshot_writer_put_resizedb(&part->writer, source->db, keyspace_count(source->ks),
+                                     keyspace_expiring_count(source->ks), part->shard->server->shard_count);
     }
 }
 
-/* Changes to function libraries go to shard 0's segment, so the libraries are saved at its snapshot point. */
+/* Changes to function libraries go to shard 0's segment, so the libraries are saved at its snapshot point. They belong
+ * in the trailer, because blocks hold only keys (rdb_index.h). */
 static void part_put_functions(struct snapshot_part *part) {
     struct rdb_writer w;
-    rdb_writer_init(&w, &part->writer.scan.fill.buf, false);
+    rdb_writer_init(&w, &part->snapshot->frame.late_info, false);
     function_store_save(part->shard->server->functions, &w);
 }
 
@@ -306,6 +303,7 @@ static void part_begin(struct shard *shard, void *ctx) {
         .ctx = part,
         .access = shard->engine.evict,
         .target = s->target,
+        .shard = shard->index,
         .is_compressing = shard->engine.config->rdbcompression && !s->is_uncompressed,
         .has_checksum = s->has_checksum,
     };

@@ -8,6 +8,7 @@
  * sees that. */
 #include "shards/recovery/loading.h"
 
+#include "persist/rdb/rdb_load.h"
 #include "shards/runtime/server.h"
 
 #include <unistd.h>
@@ -15,8 +16,8 @@
 /* A slice lasts as long as the iteration before it, within these bounds, so that clients cannot starve the load. */
 enum { SLICE_MIN_NS = 250000, SLICE_MAX_NS = 2000000 };
 
-void loading_add_progress(struct loading *loading, uint64_t bytes) {
-    atomic_fetch_add_explicit(&loading->loaded_bytes, bytes, memory_order_relaxed);
+void loading_add_progress(struct loading *loading, int64_t bytes) {
+    atomic_fetch_add_explicit(&loading->loaded_bytes, (uint64_t)bytes, memory_order_relaxed);
 }
 
 bool loading_is_due(const struct shard *shard) {
@@ -57,4 +58,15 @@ void loading_barrier(struct shard *shard) {
     for (unsigned i = 0; i < server->shard_count; i++)
         if (i != shard->index)
             io_wake(server->shards[i]->io);
+}
+
+void loading_log_index(struct server *server, const struct rdb_load_result *result) {
+    if (result->is_second_attempt)
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "The index of the RDB file does not match its contents, so one thread has read the file again. "
+            "The data is complete; the next save writes a new index.");
+    else if (result->block_count != 0)
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "The RDB file has an index: the shards have read its %zu blocks", result->block_count);
 }

@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct rdb_load_result;
 struct shard;
 
 struct loading {
@@ -31,7 +32,7 @@ struct loading {
 };
 
 /* Adds to loaded_bytes. Any thread. */
-void loading_add_progress(struct loading *loading, uint64_t bytes);
+void loading_add_progress(struct loading *loading, int64_t bytes);
 
 /* True if the shard's slice has ended. Costs one reading of the clock. */
 bool loading_is_due(const struct shard *shard);
@@ -42,3 +43,6 @@ bool loading_process_events(struct shard *shard, bool may_sleep);
 
 /* Serves clients until all shard threads have called it. Writes before the barrier are visible to all after it. */
 void loading_barrier(struct shard *shard);
+
+/* Logs whether the index of an RDB file that has been loaded was used. */
+void loading_log_index(struct server *server, const struct rdb_load_result *result);

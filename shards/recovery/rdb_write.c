@@ -6,6 +6,7 @@
 
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
+#include "persist/rdb/rdb_index.h"
 #include "persist/rdb/snapshot_writer.h"
 #include "shards/script_store/function_store.h"
 
@@ -17,7 +18,7 @@ enum { WRITE_BLOCK_BYTES = 1 << 20, WRITE_SCAN_KEYS = 256 };
 struct engine_writer {
     struct rdb_write_file *file;
     struct engine *engine;
-    struct buf block;
+    struct buf block, index;
     int block_db; /* database selected in the block; -1 if it is empty */
     int db;
     enum err fault;
@@ -28,7 +29,8 @@ struct engine_writer {
 void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
                      const struct rdb_file_info *info, struct function_store *functions) {
     struct rdb_writer w;
-    *file = (struct rdb_write_file){.fs = fs, .fd = fd, .is_compressing = config->rdbcompression};
+    *file = (struct rdb_write_file){
+        .fs = fs, .fd = fd, .is_compressing = config->rdbcompression, .mutex = PTHREAD_MUTEX_INITIALIZER};
     rdb_writer_init(&w, &file->head, false);
     rdb_file_put_info(&w, info);
     function_store_save(functions, &w);
@@ -49,7 +51,9 @@ static void write_at(struct engine_writer *w, struct bytes data, uint64_t end) {
 }
 
 static uint64_t reserve_range(struct engine_writer *w, uint64_t bytes) {
-    return atomic_fetch_add_explicit(&w->file->end, bytes, memory_order_relaxed);
+    uint64_t offset = atomic_fetch_add_explicit(&w->file->end, bytes, memory_order_relaxed);
+    rdb_index_add_block(&w->index, offset);
+    return offset;
 }
 
 static void write_block(struct engine_writer *w) {
@@ -126,12 +130,19 @@ enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, en
                           void *ctx) {
     struct engine_writer w = {
         .file = file, .engine = engine, .block_db = -1, .on_chunk = on_chunk, .ctx = ctx};
+    rdb_index_begin_section(&w.index, engine->shard_index);
     for (w.db = 0; w.db < engine->db_count; w.db++) {
         struct keyspace *ks = engine_find_db(engine, w.db);
+        if (ks != NULL)
+            rdb_index_add_keys(&w.index, w.db, keyspace_count(ks));
         for (uint64_t at = ks ? 0 : KEYSPACE_POSITION_END; at != KEYSPACE_POSITION_END && w.fault == ERR_OK;)
             at = keyspace_scan(ks, at, WRITE_SCAN_KEYS, (struct keyspace_visitor){write_entry, &w});
     }
     write_block(&w);
+    pthread_mutex_lock(&file->mutex);
+    buf_put_bytes(&file->index, buf_bytes(&w.index));
+    pthread_mutex_unlock(&file->mutex);
+    buf_deinit(&w.index);
     buf_deinit(&w.block);
     return w.fault;
 }
@@ -142,6 +153,7 @@ void rdb_write_abort(struct rdb_write_file *file) {
     if (file->fd >= 0)
         io_fs_close(file->fs, file->fd);
     buf_deinit(&file->head);
+    buf_deinit(&file->index);
     file->fd = -1;
 }
 
@@ -157,7 +169,9 @@ enum err rdb_write_end(struct rdb_write_file *file) {
         atomic_load(&file->sum) ^ snapshot_sum_of_block(crc64_feed(0, text.ptr, text.len), text.len);
     enum err e = io_fs_write(file->fs, file->fd, buf_bytes(&text), 0);
     text.len = 0;
-    rdb_file_put_end(&w, snapshot_sum_to_crc(sum, end));
+    rdb_index_put(&text, buf_bytes(&file->index), end);
+    rdb_index_put_locator(&text, end);
+    rdb_file_put_end(&w, crc64_feed(snapshot_sum_to_crc(sum, end), text.ptr, text.len));
     file->bytes = end + text.len;
     memcpy(&file->crc, text.ptr + text.len - sizeof file->crc, sizeof file->crc);
     if (e == ERR_OK)

@@ -11,6 +11,7 @@
 #include "core/io/io.h"
 #include "core/rdb/rdb_file_writer.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 struct rdb_write_file {
@@ -22,7 +23,9 @@ struct rdb_write_file {
     atomic_uint_fast64_t sum;     /* snapshot_sum_of_block of all blocks */
     atomic_uint_fast64_t version; /* lowest RDB version that supports the saved values */
     atomic_uint_fast64_t keys;
-    uint64_t bytes; /* file size; rdb_write_end sets it and `crc` */
+    pthread_mutex_t mutex; /* guards `index` */
+    struct buf index;      /* the sections of all engines (rdb_index.h) */
+    uint64_t bytes;        /* file size; rdb_write_end sets it and `crc` */
     uint64_t crc;
 };
 

@@ -271,7 +271,7 @@ void recovery__report(struct recovery_segment *s, uint64_t scanned, uint64_t rep
     uint64_t bytes = (scanned + replayed * (RECOVERY_SCAN_SHARE - 1)) / RECOVERY_SCAN_SHARE;
     if (bytes <= s->reported_bytes)
         return;
-    loading_add_progress(s->recovery->server->loading, bytes - s->reported_bytes);
+    loading_add_progress(s->recovery->server->loading, (int64_t)(bytes - s->reported_bytes));
     s->reported_bytes = bytes;
 }
 

@@ -148,7 +148,7 @@ static bool rdb_poll(void *ctx, unsigned thread, bool may_sleep) {
     return loading_process_events(r->server->shards[thread], may_sleep);
 }
 
-static void rdb_on_progress(void *ctx, uint64_t bytes) {
+static void rdb_on_progress(void *ctx, int64_t bytes) {
     const struct recovery *r = ctx;
     loading_add_progress(r->server->loading, bytes);
 }
@@ -161,10 +161,11 @@ static void rdb_wake(void *ctx, unsigned thread) {
 void recovery__rdb_begin(struct recovery *r) {
     r->rdb->loader = rdb_load_new(&(struct rdb_load_options){
         .source = {rdb_read, r},
+        .bytes = r->rdb->size,
+        .config = r->config,
         .engines = r->engines,
         .engine_count = r->engine_count,
         .thread_count = r->is_single_thread ? 1 : r->threads,
-        .trusted_bytes = r->rdb->size,
         .keeps_expired = r->rdb->is_base || r->config->replicaof.count != 0,
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,
@@ -201,6 +202,7 @@ void recovery__rdb_verify(struct recovery *r) {
         return;
     }
     r->bytes += r->rdb_end;
+    loading_log_index(server, result);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "Done loading RDB, keys loaded: %" PRIu64 ", keys expired: %" PRIu64
                ", empty keys skipped: %" PRIu64 ".",

@@ -118,7 +118,7 @@ void recovery__redis_close(struct recovery *r) {
 /* ---- replay ---- */
 
 static void redis_report(struct recovery *r, uint64_t offset) {
-    loading_add_progress(r->server->loading, offset - r->redis->reported_offset);
+    loading_add_progress(r->server->loading, (int64_t)(offset - r->redis->reported_offset));
     r->redis->reported_offset = offset;
 }
 

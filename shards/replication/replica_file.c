@@ -1,4 +1,4 @@
-/* replica_file.c: stores, verifies and keeps the snapshot of a full sync.
+/* replica_file.c: stores and keeps the snapshot of a full sync.
  *
  * Each call does a bounded amount of I/O, so that other users of the background thread are not held up and a large file
  * is not mistaken for a stalled disk. */
@@ -10,14 +10,7 @@
 
 #include <stdio.h>
 
-enum { CHECK_BYTES = 16 << 20, SYNC_EVERY_BYTES = 32 << 20, VERSION_WITH_AUX = 7 };
-
-static const char cannot_load[] = "cannot load the RDB file";
-
-static void fail(struct replica_file *file, const char *what, const char *why) {
-    file->what = what;
-    snprintf(file->why, sizeof file->why, "%s", why);
-}
+enum { SYNC_EVERY_BYTES = 32 << 20, VERSION_WITH_AUX = 7 };
 
 static void check_io(struct replica_file *file, const char *what, const char *path, enum err e) {
     if (e == ERR_OK)
@@ -30,20 +23,12 @@ static void check_write(struct replica_file *file, enum err e) {
     check_io(file, "cannot write a temporary file", file->names.dir, e);
 }
 
-static enum err read_file(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
-    const struct replica_file *file = ctx;
-    return io_fs_read(io_fs_real(), file->fd, to, len, offset, read_out);
-}
-
 void replica_file__init(struct replica_file *file, const struct server *server, const struct config *config) {
     *file = (struct replica_file){
         .fd = -1,
         .is_kept = !config->rdb_del_sync_files || config->appendonly || config->save.count != 0,
-        .db_count = config->databases,
     };
     snapshot_path_init(&file->names, io_fs_real(), server, config);
-    rdb_file_open(&file->reader, (struct rdb_source){read_file, file});
-    file->reader.is_strict = config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
 }
 
 void replica_file__open(struct replica_file *file) {
@@ -68,34 +53,16 @@ void replica_file__append(struct replica_file *file, struct bytes data) {
     check_write(file, e);
 }
 
-void replica_file__check(struct replica_file *file) {
-    struct rdb_file_reader *f = &file->reader;
-    uint64_t end = rdb_window_tell(&f->window) + CHECK_BYTES;
-    struct bytes value;
-    while ((file->item = rdb_file_next(f)) == RDB_ITEM_ENTRY) {
-        if (f->db >= (uint64_t)file->db_count)
-            fail(file, cannot_load, "it has more databases than are configured (databases)");
-        else if (!rdb_file_take_value(f, &value))
-            fail(file, cannot_load, f->why);
-        if (file->what != NULL || rdb_window_tell(&f->window) >= end)
-            return;
-    }
-    if (file->item == RDB_ITEM_BAD)
-        fail(file, cannot_load, f->why);
-    else if (file->item == RDB_ITEM_END &&
-             (f->end != file->bytes || !rdb_file_is_checksum_valid(f->checksum_stored, f->checksum_computed)))
-        fail(file, "the RDB file is corrupt", "wrong checksum or length");
-}
-
 /* The fields replace the end marker; those that come last in a file count. CRC64 is linear, so the last byte of its
  * input can be exchanged. */
-static enum err put_position(struct replica_file *file, const char *id, int64_t offset, int db) {
+static enum err put_position(struct replica_file *file, const struct rdb_load_result *checked, const char *id,
+                             int64_t offset, int db) {
     static const unsigned char marker = RDB_OP_END;
     struct buf tail = {0};
     struct rdb_writer w;
     rdb_writer_init(&w, &tail, false);
     rdb_file_put_position(&w, id, offset, db);
-    uint64_t crc = file->reader.checksum_computed ^ crc64_feed(0, &marker, 1) ^ crc64_feed(0, tail.ptr, 1);
+    uint64_t crc = checked->checksum_computed ^ crc64_feed(0, &marker, 1) ^ crc64_feed(0, tail.ptr, 1);
     rdb_file_put_end(&w, crc64_feed(crc, tail.ptr + 1, tail.len - 1));
     uint64_t at = file->bytes - RDB_FILE_END_BYTES;
     file->bytes = at + tail.len;
@@ -104,13 +71,13 @@ static enum err put_position(struct replica_file *file, const char *id, int64_t 
     return e;
 }
 
-void replica_file__seal(struct replica_file *file, const char *id, int64_t offset, int db) {
+void replica_file__seal(struct replica_file *file, const struct rdb_load_result *checked, const char *id,
+                        int64_t offset, int db) {
     enum err e = ERR_OK;
-    if (file->is_kept && file->reader.version >= VERSION_WITH_AUX)
-        e = put_position(file, id, offset, db);
+    if (file->is_kept && checked->version >= VERSION_WITH_AUX)
+        e = put_position(file, checked, id, offset, db);
     if (file->is_kept && e == ERR_OK)
         e = io_fs_fsync(io_fs_real(), file->fd);
-    rdb_file_close(&file->reader); /* its window may have grown to the largest value */
     check_write(file, e);
 }
 
@@ -118,7 +85,6 @@ void replica_file__close(struct replica_file *file, bool is_loaded) {
     struct io_fs *fs = io_fs_real();
     enum err e = ERR_OK;
     file->what = NULL;
-    rdb_file_close(&file->reader);
     file->is_kept &= file->fd >= 0;
     if (file->fd < 0)
         return;

@@ -1,6 +1,6 @@
 /* replica_file.h: the file in which a replica receives a full sync (ADR 142).
  *
- *   init -> open -> append ... -> check ... -> seal -> (the caller loads it) -> close
+ *   init -> open -> append ... -> (the caller verifies it) -> seal -> (the caller loads it) -> close
  *
  * It has a temporary name until it has been loaded, so dbfilename always holds a file that can be loaded. All functions
  * but the first may block, and belong on the background thread. One thread at a time. After a failure, `what` is set
@@ -8,7 +8,7 @@
 #pragma once
 
 #include "core/config/config.h"
-#include "core/rdb/rdb_file_reader.h"
+#include "persist/rdb/rdb_load.h"
 #include "shards/durability/snapshot_path.h"
 
 struct replica_file {
@@ -17,11 +17,8 @@ struct replica_file {
     bool is_kept;               /* it is to become dbfilename; after close: it has */
     const char *what;           /* has failed; NULL: nothing */
     char why[RDB_FILE_WHY_MAX]; /* with the remedy */
-    struct rdb_file_reader reader;
-    enum rdb_item item; /* at which the last check has stopped */
 
     /* Private. */
-    int db_count;
     uint64_t synced_bytes;
     struct snapshot_path names;
 };
@@ -32,12 +29,9 @@ void replica_file__init(struct replica_file *file, const struct server *server, 
 void replica_file__open(struct replica_file *file);
 void replica_file__append(struct replica_file *file, struct bytes data);
 
-/* Verifies the next few megabytes, or up to an item that is not a key, which the caller finds in `reader`. Values are
- * measured but not decoded. At RDB_ITEM_END the checksum and the length have been verified too. */
-void replica_file__check(struct replica_file *file);
-
 /* If the file is to be kept, adds its position in the primary's stream and makes it durable. */
-void replica_file__seal(struct replica_file *file, const char *id, int64_t offset, int db);
+void replica_file__seal(struct replica_file *file, const struct rdb_load_result *checked, const char *id,
+                        int64_t offset, int db);
 
 /* If `is_loaded`, replaces dbfilename with the file, or with nothing if it is not kept. Otherwise deletes the file. A
  * failure sets `what`, which is cleared first. */

@@ -46,7 +46,7 @@ enum load_step {
 };
 
 struct replica_load_part {
-    struct message message; /* starts STEP_LOAD on the shard and reports its end */
+    struct message message; /* starts STEP_CHECK or STEP_LOAD on the shard and reports its end */
     struct replica_load *load;
     struct engine engine; /* the new data */
     bool has_keys;        /* the old data is not empty */
@@ -97,14 +97,10 @@ static void write_file(struct background_io *io) {
     replica_file__append(&load->file, buf_bytes(&load->writing));
 }
 
-static void check_file(struct background_io *io) {
-    replica_file__check(&CONTAINER_OF(io, struct replica_load, io)->file);
-}
-
 static void seal_file(struct background_io *io) {
     struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
     const struct repl_handshake *h = &load->server->replica->handshake; /* done, so it does not change */
-    replica_file__seal(&load->file, h->id, h->offset, (int)load->stream_db);
+    replica_file__seal(&load->file, rdb_load_result(load->loader), h->id, h->offset, (int)load->stream_db);
 }
 
 static void close_file(struct background_io *io) {
@@ -145,7 +141,7 @@ static bool poll_shard(void *ctx, unsigned index, bool may_sleep) {
     return loading_process_events(load->server->shards[index], may_sleep);
 }
 
-static void add_progress(void *ctx, uint64_t bytes) {
+static void add_progress(void *ctx, int64_t bytes) {
     const struct replica_load *load = ctx;
     loading_add_progress(load->server->loading, bytes);
 }
@@ -164,7 +160,7 @@ static void swap_buffers(struct replica_load *load) {
     repl_wake(load->server->shards[0]);
 }
 
-/* Called on shard 0 only. */
+/* A diskless load calls it on shard 0 only. */
 static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     struct replica_load *load = ctx;
     if (!load->is_diskless)
@@ -219,12 +215,8 @@ static bool on_loaded_item(void *ctx, enum rdb_item item, struct rdb_file_reader
     return !load->is_diskless || on_item(ctx, item, f); /* the check has seen the items of a file */
 }
 
-void replication_load(struct shard *shard) {
-    struct replica_load_part *part = shard->replication->load_part;
-    if (LIKELY(part == NULL))
-        return;
+static void prepare_engine(struct shard *shard, struct replica_load_part *part) {
     const struct server *server = shard->server;
-    shard->replication->load_part = NULL;
     while (!engine_free_step(&shard->engine, FREE_EFFORT) && poll_shard(part->load, shard->index, false))
         continue;
     if (part->load->must_flush && shard->engine.heap != NULL)
@@ -232,6 +224,15 @@ void replication_load(struct shard *shard) {
     engine_init(&part->engine, part->load->config, server->hash_seed, shard->index, server->shard_count,
                 server->handlers);
     engine_set_clock(&part->engine, shard->engine.now_us);
+}
+
+void replication_load(struct shard *shard) {
+    struct replica_load_part *part = shard->replication->load_part;
+    if (LIKELY(part == NULL))
+        return;
+    shard->replication->load_part = NULL;
+    if (part->load->step == STEP_LOAD)
+        prepare_engine(shard, part);
     rdb_load_run(part->load->loader, shard->index);
     return_part(shard, part);
 }
@@ -288,9 +289,29 @@ static void start_exclusive_step(struct shard *shard, struct replica_load *load,
     barrier_broadcast(shard, &ops, load); /* I2 */
 }
 
-static void start_load_step(struct shard *shard, struct replica_load *load) {
+/* For STEP_CHECK or STEP_LOAD. */
+static void new_loader(struct replica_load *load, enum load_step step) {
+    rdb_load_free(load->loader);
+    load->loader = rdb_load_new(&(struct rdb_load_options){
+        .source = {read_input, load},
+        .is_stream = load->is_diskless,
+        .bytes = load->is_diskless ? TRUSTED_STREAM_BYTES : load->file.bytes,
+        .config = load->config,
+        .engines = step == STEP_LOAD ? load->engines : NULL,
+        .engine_count = load->server->shard_count,
+        .thread_count = load->server->shard_count,
+        .keeps_expired = true,
+        .ctx = load,
+        .on_progress = step == STEP_LOAD ? add_progress : NULL,
+        .poll = poll_shard,
+        .wake = wake_shard,
+        .on_item = step == STEP_LOAD ? on_loaded_item : on_item,
+    });
+}
+
+static void run_loader(struct shard *shard, struct replica_load *load, enum load_step step) {
     struct message *messages[SHARDS_MAX];
-    load->step = STEP_LOAD;
+    load->step = step;
     load->pending = load->server->shard_count;
     for (unsigned i = 0; i < load->pending; i++) {
         load->parts[i].message.run = on_load;
@@ -400,19 +421,7 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
     load->must_flush = refuses_clients && (!load->is_diskless || config_flushes_before_sync(load->config));
     for (unsigned i = 0; i < server->shard_count; i++)
         load->engines[i] = &load->parts[i].engine;
-    load->loader = rdb_load_new(&(struct rdb_load_options){
-        .source = {read_input, load},
-        .engines = load->engines,
-        .engine_count = server->shard_count,
-        .thread_count = server->shard_count,
-        .trusted_bytes = load->is_diskless ? TRUSTED_STREAM_BYTES : load->file.bytes,
-        .keeps_expired = true,
-        .ctx = load,
-        .on_progress = add_progress,
-        .poll = poll_shard,
-        .wake = wake_shard,
-        .on_item = on_loaded_item,
-    });
+    new_loader(load, STEP_LOAD);
     int64_t announced_bytes = server->replica->handshake.total_bytes;
     atomic_store(&server->loading->total_bytes,
                  announced_bytes < 0 || !load->is_diskless ? load->file.bytes : (uint64_t)announced_bytes);
@@ -424,7 +433,7 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
     if (load->must_flush)
         begin_flush(shard, load);
     else
-        start_load_step(shard, load);
+        run_loader(shard, load, STEP_LOAD);
 }
 
 static void after_write(struct shard *shard, struct replica_load *load) {
@@ -438,18 +447,9 @@ static void after_write(struct shard *shard, struct replica_load *load) {
     } else if (is_complete) {
         buf_deinit(&load->received);
         buf_deinit(&load->writing);
-        submit(shard, load, STEP_CHECK, check_file);
+        new_loader(load, STEP_CHECK);
+        run_loader(shard, load, STEP_CHECK);
     }
-}
-
-static void after_check(struct shard *shard, struct replica_load *load) {
-    struct replica_file *file = &load->file;
-    if (file->item == RDB_ITEM_END)
-        submit(shard, load, STEP_SEAL, seal_file);
-    else if (on_item(load, file->item, &file->reader))
-        submit(shard, load, STEP_CHECK, check_file);
-    else
-        fail(shard, load, "cannot load the RDB file", file->reader.why);
 }
 
 static void verify(struct shard *shard, struct replica_load *load) {
@@ -462,6 +462,12 @@ static void verify(struct shard *shard, struct replica_load *load) {
         fail(shard, load, "the RDB file is corrupt", "wrong checksum or length");
 }
 
+static void after_check(struct shard *shard, struct replica_load *load) {
+    verify(shard, load); /* I1 */
+    if (!atomic_load(&load->is_canceled))
+        submit(shard, load, STEP_SEAL, seal_file);
+}
+
 static void adopt_history(struct server *server, const struct replica_load *load) {
     const struct repl_handshake *h = &server->replica->handshake;
     replica_role__adopt_history(server, h->id, h->offset, (int)load->stream_db);
@@ -469,6 +475,7 @@ static void adopt_history(struct server *server, const struct replica_load *load
         repl_version_inherit(&server->primary->versions, rdb_load_result(load->loader)->version);
     server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;
     server->loading->rdb_keys_expired = 0;
+    loading_log_index(server, rdb_load_result(load->loader));
 }
 
 static void after_load(struct shard *shard, struct replica_load *load) {
@@ -517,7 +524,7 @@ enum replica_load_result replica_load__run(struct shard *shard) {
     if (is_abandoned(server->replica))
         atomic_store(&load->is_canceled, true);
     if (repl_now_ms(shard) >= load->progress_at_ms) {
-        uint64_t loaded = load->loader == NULL ? 0 : atomic_load(&server->loading->loaded_bytes);
+        uint64_t loaded = load->step < STEP_DRAIN ? 0 : atomic_load(&server->loading->loaded_bytes);
         load->progress_at_ms = repl_now_ms(shard) + PROGRESS_MS;
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Full sync: %" PRId64 " bytes received, %" PRIu64 " loaded",
@@ -537,7 +544,7 @@ enum replica_load_result replica_load__run(struct shard *shard) {
     case STEP_CHECK: after_check(shard, load); break;
     case STEP_SEAL: begin_loading(shard, load); break;
     case STEP_DRAIN: start_exclusive_step(shard, load, STEP_FLUSH); break;
-    case STEP_FLUSH: start_load_step(shard, load); break;
+    case STEP_FLUSH: run_loader(shard, load, STEP_LOAD); break;
     case STEP_LOAD: after_load(shard, load); break;
     case STEP_SWAP: end_loading(shard, load); break;
     case STEP_CLOSE: return finish(load);

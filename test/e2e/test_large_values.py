@@ -3,15 +3,13 @@
 The memory bounds follow Redis 8.8.0 on the same input, as growth of the peak resident set over the server with its data."""
 
 import contextlib
-import functools
 import random
 import re
-from pathlib import Path
 
 import pytest
 
+from support.memory import growth_below, status_bytes
 from support.resp import encode, info_dict
-from support.server import program_under_test
 from support.wait import wait_until
 
 MB = 1 << 20
@@ -22,22 +20,6 @@ KEYS = ("b", "c", "d", "a")  # one in each quarter of the slots
 def fresh(request, new_server):
     """A server without free memory from earlier tests."""
     return new_server(shards=request.param[0], backend=request.param[1])
-
-
-@functools.cache
-def has_sanitizer():
-    return re.search(rb"__[at]san_init", Path(program_under_test()).read_bytes()) is not None
-
-
-def status_bytes(server, field):
-    return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) * 1024
-
-
-@contextlib.contextmanager
-def growth_below(server, limit):
-    before = status_bytes(server, "VmRSS")
-    yield
-    assert status_bytes(server, "VmHWM") - before < limit or has_sanitizer()
 
 
 def info(client, field):

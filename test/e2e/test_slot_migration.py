@@ -42,10 +42,11 @@ def stored_keys(node):
 
 
 class Gate:
-    """A proxy before a node's client port. It holds each connection's data from `marker` on, until opened."""
+    """A proxy before a node's client port. It holds each connection's data from `marker` on, or from a | in it, until opened."""
 
     def __init__(self, node, marker):
-        self.node, self.marker, self.reached, self.opened = node, marker.encode(), threading.Event(), threading.Event()
+        self.node, self.reached, self.opened = node, threading.Event(), threading.Event()
+        self.marker, self.held_from = marker.replace("|", "").encode(), max(0, marker.find("|"))
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
@@ -63,7 +64,7 @@ class Gate:
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 16):
                 if (at := (tail + data).find(self.marker)) >= 0:
-                    passed = max(0, at - len(tail))
+                    passed = max(0, at + self.held_from - len(tail))
                     sink.sendall(data[:passed])
                     data = data[passed:]
                     self.reached.set()
@@ -216,10 +217,10 @@ def test_a_collection_above_the_protocol_limits_moves(new_server, peer):
 
 def test_an_empty_destination_presizes_its_table(new_server, start_until):
     source, dest = create_cluster(new_server, 2)
-    source.client.pipeline("DEBUG POPULATE 50000 {b}", ("FUNCTION", "LOAD", LIBRARY))  # the library is the first write
-    gate = start_until(source, dest, "$3\r\nSET\r\n")
+    source("DEBUG", "POPULATE", 50000, "{b}", 12)
+    gate = start_until(source, dest, "\0\r\n|*3\r\n")  # after the first of these keys
     wait_until(lambda: pairs(dest("MEMORY", "STATS"))[b"tables.bytes"] > 50000 * 7)
-    assert stored_keys(dest) == 0
+    assert stored_keys(dest) <= 1 + len(KEYS)
     gate.opened.set()
     wait_until(lambda: dest("DBSIZE") == 50000 + len(KEYS))
 

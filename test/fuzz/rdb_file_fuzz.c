@@ -26,14 +26,17 @@ static bool read_file(struct bytes file, unsigned wanted, uint64_t *end_out) {
     unsigned i = 0;
     enum rdb_item item;
     rdb_file_open(&f, (struct rdb_source){read_bytes, &file});
+    rdb_file_jump(&f, 0, file.len);
     while ((item = rdb_file_next(&f)) != RDB_ITEM_END && item != RDB_ITEM_BAD) {
         if (item != RDB_ITEM_ENTRY || wanted == 0)
             continue;
         if (!(wanted >> (i++ % 8) & 1)) {
             struct bytes value;
-            if (!rdb_file_take_value(&f, &value))
+            enum rdb_taken taken = rdb_file_take_value(&f, 1, &value);
+            if (taken == RDB_TAKE_BAD)
                 break;
-            must(memcmp(value.ptr, file.ptr + rdb_window_tell(&f.window) - value.len, value.len) == 0);
+            must(taken == RDB_TAKE_TOO_LARGE ||
+                 memcmp(value.ptr, file.ptr + rdb_window_tell(&f.window) - value.len, value.len) == 0);
             continue;
         }
         enum rdb_loaded result;

@@ -6,6 +6,19 @@
 
 #include <criterion/criterion.h>
 
+/* Returns the length of the output, or 0 if the input is invalid. */
+static size_t unpack_in_pieces(struct rng *rng, struct bytes packed, char *to, size_t len) {
+    size_t done = 0;
+    for (size_t at = 0, used; at < packed.len; at += used) {
+        size_t piece = 33 + (size_t)rng_below(rng, 100); /* at least the longest token */
+        used = compress_unpack_piece(
+            bytes_of(packed.ptr + at, piece < packed.len - at ? piece : packed.len - at), to, len, &done);
+        if (used == 0)
+            return 0;
+    }
+    return done;
+}
+
 Test(compress, round_trips) {
     const uint64_t seed = 5;
     struct rng rng;
@@ -23,7 +36,13 @@ Test(compress, round_trips) {
             packed_count++;
             cr_assert(compress_unpack(bytes_of(packed, n), back, len), "seed %llu", (unsigned long long)seed);
             cr_assert_arr_eq(back, data, len);
-            if (len > 1)
+            memset(back, 0, len);
+            cr_assert_eq(unpack_in_pieces(&rng, bytes_of(packed, n), back, len), len);
+            cr_assert_arr_eq(back, data, len);
+            packed[rng_below(&rng, n)] ^= (char)(round % 4 == 1 ? 1 << round % 7 : 0);
+            cr_assert_eq(unpack_in_pieces(&rng, bytes_of(packed, n), data, len) == len,
+                         compress_unpack(bytes_of(packed, n), back, len));
+            if (len > 1 && round % 4 != 1)
                 cr_assert_not(compress_unpack(bytes_of(packed, n), back, len - 1),
                               "the length must be exact");
         }

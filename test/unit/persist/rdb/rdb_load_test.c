@@ -1,5 +1,9 @@
-/* rdb_load_test.c: a load gives its host turns and reports progress in small steps, also inside one huge value. */
+/* rdb_load_test.c: a load gives its host turns and reports progress in small steps, also inside one huge value, and its
+ * result does not depend on the index. */
 #include "persist/rdb/rdb_load.h"
+
+#include "core/base/crc64.h"
+#include "persist/rdb/rdb_index.h"
 
 #include <criterion/criterion.h>
 #include <pthread.h>
@@ -16,6 +20,10 @@ struct host {
     uint64_t since_turn[THREADS]; /* progress */
     uint64_t step_max[THREADS];
     uint64_t cancel_at; /* progress */
+    bool is_stream, is_check;
+    unsigned item_count;
+    struct rdb_load_result result;
+    uint64_t contents; /* a hash of the engines' databases, keys and TTLs */
 };
 
 static _Thread_local unsigned this_thread;
@@ -27,10 +35,10 @@ static enum err read_file(void *ctx, void *to, size_t len, uint64_t offset, size
     return ERR_OK;
 }
 
-static void on_progress(void *ctx, uint64_t bytes) {
+static void on_progress(void *ctx, int64_t bytes) {
     struct host *host = ctx;
-    host->loaded += bytes;
-    host->since_turn[this_thread] += bytes;
+    host->loaded += (uint64_t)bytes;
+    host->since_turn[this_thread] += (uint64_t)bytes;
     if (host->since_turn[this_thread] > host->step_max[this_thread])
         host->step_max[this_thread] = host->since_turn[this_thread];
 }
@@ -49,9 +57,9 @@ static void wake(void *ctx, unsigned thread) {
 }
 
 static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
-    (void)ctx;
     (void)item;
     (void)f;
+    ((struct host *)ctx)->item_count++;
     return true;
 }
 
@@ -85,6 +93,10 @@ static struct buf file_of_one_value(enum rdb_type type, const char *key) {
     return file;
 }
 
+static void add_entry(void *ctx, struct entry *e, uint64_t hash) {
+    *(uint64_t *)ctx += hash ^ (uint64_t)entry_expire_ms(e);
+}
+
 static enum err load(struct host *host) {
     struct config config;
     struct engine engines[THREADS], *pointers[THREADS];
@@ -93,7 +105,11 @@ static enum err load(struct host *host) {
     for (unsigned k = 0; k < THREADS; k++)
         engine_init(pointers[k] = &engines[k], &config, 1, k, THREADS, NULL);
     host->loader = rdb_load_new(&(struct rdb_load_options){.source = {read_file, host},
-                                                           .engines = pointers,
+                                                           .is_stream = host->is_stream,
+                                                           .bytes = host->file.len,
+                                                           .config = &config,
+                                                           .engines = host->is_check ? NULL : pointers,
+                                                           .keeps_expired = true,
                                                            .engine_count = THREADS,
                                                            .thread_count = THREADS,
                                                            .ctx = host,
@@ -104,12 +120,20 @@ static enum err load(struct host *host) {
     cr_assert_eq(pthread_create(&second, NULL, run_second, host), 0);
     rdb_load_run(host->loader, 0);
     pthread_join(second, NULL);
-    enum err e = rdb_load_result(host->loader)->error;
+    host->result = *rdb_load_result(host->loader);
+    for (unsigned k = 0; k < THREADS; k++)
+        for (int db = 0; db < engines[k].db_count; db++) {
+            struct keyspace *ks = engine_find_db(&engines[k], db);
+            uint64_t sum = 0;
+            for (uint64_t at = ks ? 0 : KEYSPACE_POSITION_END; at != KEYSPACE_POSITION_END;)
+                at = keyspace_scan(ks, at, 256, (struct keyspace_visitor){add_entry, &sum});
+            host->contents += sum * (1 + k + THREADS * (uint64_t)db);
+        }
     rdb_load_free(host->loader);
     for (unsigned k = 0; k < THREADS; k++)
         engine_deinit(&engines[k]);
     config_deinit(&config);
-    return e;
+    return host->result.error;
 }
 
 /* The key "b" belongs to the reader and "a" to the other thread. */
@@ -128,4 +152,83 @@ Test(rdb_load, a_huge_value_loads_in_steps_below_one_percent_and_can_be_canceled
         cr_assert_eq(load(&host), ERR_CANCELED, "case %zu", i);
         buf_deinit(&host.file);
     }
+}
+
+/* Bytes that a value may hold, and that would be a key and a function library if a block began among them. */
+static const char decoy[] = "\xfe\x00\x00\x01x\x01y\xf5\x01z\xfe\x00\x00\x01w\x01y";
+
+/* Two small blocks between large ones. The index puts the start of the second small one `shift` bytes too early. */
+static struct buf file_with_index(int64_t shift, size_t *small_bytes_out) {
+    enum { BLOCKS = 4, LARGE_KEYS = 400, VALUE_BYTES = 400 };
+    static const char filler[VALUE_BYTES];
+    struct buf file = {0}, index = {0};
+    struct rdb_writer w;
+    char key[32];
+    rdb_writer_init(&w, &file, false);
+    rdb_file_put_magic(&w, RDB_VERSION_COMMON);
+    rdb_file_put_aux(&w, "first", BYTES_LIT("field"));
+    for (int block = 0; block < BLOCKS; block++) {
+        bool is_small = block == 1 || block == 2;
+        size_t begin = file.len;
+        rdb_index_begin_section(&index, (unsigned)block % THREADS);
+        rdb_index_add_block(&index, begin - (uint64_t)(block == 2 ? shift : 0));
+        rdb_file_put_db(&w, block);
+        for (int i = 0; i < (is_small ? 3 : LARGE_KEYS); i++) {
+            if (i % 2 == 1) {
+                rdb_writer_byte(&w, RDB_OP_EXPIRE_MS);
+                rdb_writer_time(&w, 1000 + i);
+                rdb_file_put_db(&w, block); /* the expiry still applies */
+            }
+            rdb_writer_byte(&w, RDB_STRING);
+            rdb_writer_string(&w, bytes_of(key, (size_t)snprintf(key, sizeof key, "%d:%d", block, i)));
+            rdb_writer_string(&w,
+                              is_small ? bytes_of(decoy, sizeof decoy - 1) : bytes_of(filler, sizeof filler));
+        }
+        if (is_small)
+            *small_bytes_out = file.len - begin;
+    }
+    uint64_t end = file.len;
+    rdb_index_put(&file, buf_bytes(&index), end);
+    rdb_index_put_locator(&file, end);
+    rdb_file_put_end(&w, crc64_feed(0, file.ptr, file.len));
+    buf_deinit(&index);
+    return file;
+}
+
+Test(rdb_load, a_wrong_index_changes_nothing_but_the_speed) {
+    size_t small_bytes;
+    unsigned second_attempts = 0;
+    struct host plain = {
+        .file = file_with_index(0, &small_bytes), .cancel_at = UINT64_MAX, .is_stream = true};
+    cr_assert_eq(load(&plain), ERR_OK);
+    cr_assert(plain.result.block_count == 0 && plain.result.is_checksum_valid);
+    for (int64_t shift = -(int64_t)small_bytes; shift <= (int64_t)small_bytes; shift++) {
+        struct host host = {.file = file_with_index(shift, &small_bytes),
+                            .cancel_at = UINT64_MAX,
+                            .is_check = shift % 5 == 1};
+        cr_assert_eq(load(&host), ERR_OK, "shift %d: %s", (int)shift, host.result.why);
+        cr_assert(host.is_check || (host.contents == plain.contents && host.result.keys == plain.result.keys),
+                  "shift %d", (int)shift);
+        cr_assert(host.result.is_checksum_valid && host.result.end == host.file.len);
+        cr_assert_eq(host.item_count, plain.item_count);
+        cr_assert_eq(host.loaded, host.file.len);
+        cr_assert(shift != 0 || host.result.block_count == 4);
+        second_attempts += host.result.is_second_attempt;
+        buf_deinit(&host.file);
+    }
+    cr_assert_gt(second_attempts, small_bytes);
+    buf_deinit(&plain.file);
+}
+
+Test(rdb_load, damage_in_any_part_of_an_indexed_file_is_noticed) {
+    size_t small_bytes;
+    struct buf file = file_with_index(0, &small_bytes);
+    for (size_t at = RDB_FILE_MAGIC_BYTES; at < file.len;
+         at += at < 30 || at > file.len - 9000 ? 1 + (file.len - at) % 97 / 2 : 8191) {
+        struct host host = {.file = file, .cancel_at = UINT64_MAX, .is_check = at % 2};
+        file.ptr[at] ^= 4;
+        cr_assert(load(&host) == ERR_CORRUPT || !host.result.is_checksum_valid, "offset %zu", at);
+        file.ptr[at] ^= 4;
+    }
+    buf_deinit(&file);
 }

@@ -151,8 +151,7 @@ Test(snapshot_writer, writers_share_a_file) {
             iterate(&fixture);
         cr_expect_eq(w->fault, ERR_OK);
         cr_expect_eq(snapshot_writer_memory(w), 0);
-        fixture.frame.sum ^= w->sum;
-        fixture.frame.version = w->version > fixture.frame.version ? w->version : fixture.frame.version;
+        snapshot_frame_add_writer(&fixture.frame, w);
         snapshot_writer_deinit(w);
     }
     fixture.frame.end = fixture.end;
