@@ -185,6 +185,10 @@ def show_failures(report):
 
 def pytest(tally, *arguments, env=None, timeout=COMMAND_SECONDS_MAX):
     """Runs pytest and adds up its JUnit report. Skipped cases are neither passed nor failed, and are listed."""
+    env = {**(env or {}), "PYTHONDONTWRITEBYTECODE": ""}
+    if not (ROOT / "test/__pycache__").exists():  # otherwise each worker of each run would compile all tests
+        subprocess.run([PYTHON, "-m", "pytest", "--collect-only", "-p", "no:cacheprovider", "test"], cwd=ROOT,
+                       env=os.environ | env, stdout=subprocess.DEVNULL, check=False, timeout=timeout)
     with tempfile.TemporaryDirectory() as directory:
         report = Path(directory) / "pytest.xml"
         status = call(PYTHON, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "-n", PYTEST_WORKERS, "--dist", "loadfile",
@@ -349,8 +353,8 @@ TIERS = {
     "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit", e2e_matrix=1, e2e_preset="dev",
                   e2e_tests=("test/e2e", "test/compat", "-m", "not slow")),
     "ci": Tier(),
-    "long": Tier(stages=tuple(STAGES), release_target="all", asan_seeds=300, asan_matrix=0, e2e_matrix=0,
-                 model_arguments=("long",), fuzz_seconds=120, fuzz_flags="", has_new_seed=True),
+    "long": Tier(stages=tuple(STAGES), dev_labels="unit|sim|stress|long", release_target="all", asan_seeds=300,
+                 asan_matrix=0, e2e_matrix=0, model_arguments=("long",), fuzz_seconds=120, fuzz_flags="", has_new_seed=True),
 }
 
 

@@ -133,6 +133,7 @@ endif()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
+    set(rare_bugs 8 12 15 16 17) # these take seconds to find
     foreach(bug RANGE 1 35)
         set(program shards_sim)
         if(bug GREATER 5 AND bug LESS 10)
@@ -142,7 +143,11 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
             continue()
         endif()
         add_test(NAME sim/injected_${bug} COMMAND sim_${program} --inject ${bug} 3000)
-        set_tests_properties(sim/injected_${bug} PROPERTIES LABELS sim TIMEOUT 600)
+        set(label sim)
+        if(bug IN_LIST rare_bugs)
+            set(label long)
+        endif()
+        set_tests_properties(sim/injected_${bug} PROPERTIES LABELS ${label} TIMEOUT 600)
     endforeach()
 endif()
 

@@ -5,6 +5,7 @@ constants of Python calls and tuples, and from dictionary keys.
 """
 
 import ast
+import functools
 import re
 from pathlib import Path
 
@@ -55,6 +56,7 @@ def words_of_script(path):
             yield words
 
 
+@functools.cache
 def used():
     names = set()
     sources = [words_of_python(path) for directory in ("e2e", "compat", "crash") for path in (TEST / directory).glob("*.py")
@@ -67,18 +69,15 @@ def used():
     return names
 
 
-NAMES = used()
-
-
 def test_command_table_is_not_empty():
     assert len(rows()) > 60
 
 
 @pytest.mark.parametrize("name", rows())
 def test_command_is_used_by_a_test(name):
-    assert name in NAMES, f"no test sends {name.upper().replace('|', ' ')}"
+    assert name in used(), f"no test sends {name.upper().replace('|', ' ')}"
 
 
 def test_an_unused_command_is_detected():
-    assert "thereisnosuchthing" not in NAMES
-    assert "config|thereisnosuchthing" not in NAMES
+    assert "thereisnosuchthing" not in used()
+    assert "config|thereisnosuchthing" not in used()
