@@ -7,15 +7,16 @@
 #include <endian.h>
 #include <string.h>
 
-static const char MARK[16] = "\0basalt-update:\n";
+static const char MARK[] = "\0basalt-update:\n";
+enum { MARK_BYTES = sizeof MARK - 1 };
 
 static uint64_t checksum(struct bytes text) {
-    return htole64(crc64_feed(crc64_feed(0, MARK, sizeof MARK), text.ptr, text.len));
+    return htole64(crc64_feed(crc64_feed(0, MARK, MARK_BYTES), text.ptr, text.len));
 }
 
 void config_journal_put(struct buf *out, struct bytes text) {
     uint64_t sum = checksum(text);
-    buf_put(out, MARK, sizeof MARK);
+    buf_put(out, MARK, MARK_BYTES);
     buf_put_bytes(out, text);
     buf_put(out, &sum, sizeof sum);
 }
@@ -23,8 +24,8 @@ void config_journal_put(struct buf *out, struct bytes text) {
 size_t config_journal_offset(struct bytes file) {
     for (size_t at = 0; at < file.len; at++) {
         size_t left = file.len - at;
-        bool is_in_zeros = left < sizeof MARK && at > 0 && file.ptr[at - 1] == '\0';
-        if (!is_in_zeros && memcmp(file.ptr + at, MARK, left < sizeof MARK ? left : sizeof MARK) == 0)
+        bool is_in_zeros = left < MARK_BYTES && at > 0 && file.ptr[at - 1] == '\0';
+        if (!is_in_zeros && memcmp(file.ptr + at, MARK, left < MARK_BYTES ? left : MARK_BYTES) == 0)
             return at;
     }
     return file.len;
@@ -34,9 +35,9 @@ void config_journal_apply(struct buf *file) {
     uint64_t sum;
     size_t end = file->len, at = config_journal_offset(buf_bytes(file));
     file->len = at;
-    if (end - at < sizeof MARK + sizeof sum)
+    if (end - at < MARK_BYTES + sizeof sum)
         return;
-    struct bytes text = bytes_of(file->ptr + at + sizeof MARK, end - at - sizeof MARK - sizeof sum);
+    struct bytes text = bytes_of(file->ptr + at + MARK_BYTES, end - at - MARK_BYTES - sizeof sum);
     sum = checksum(text);
     if (memcmp(text.ptr + text.len, &sum, sizeof sum) != 0)
         return;
