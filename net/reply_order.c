@@ -1,6 +1,6 @@
 /* reply_order.c: the ring of reply positions.
  *   I1  head <= next, next - head <= cap; entry n is ring[n & (cap - 1)].
- *   I2  The head entry, if any, is unfilled or held, except between reply_order_fill_batched and reply_order_release.
+ *   I2  The head entry, if any, is unfilled or held, except while a reply_order_release is due.
  *   I3  stored_bytes is the total data in the entries, for the output buffer limit.
  *   I4  small_len says where an entry's data is; large->text is otherwise empty.
  *   I5  An unfilled entry may contain pushes that precede its reply, unless it is the head.
@@ -140,18 +140,17 @@ bool reply_order_fill(struct reply_order *ro, uint64_t position, struct buf_span
     return false;
 }
 
-bool reply_order_commit(struct reply_order *ro, uint64_t position, struct buf *out) {
+void reply_order_commit(struct reply_order *ro, uint64_t position) {
     struct reply_entry *entry = reply_order_entry(ro, position);
     must(entry->pending_commits > 0);
     entry->pending_commits--;
-    return position == ro->head && reply_order_release(ro, out);
 }
 
-void reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error) {
+bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error) {
     struct reply_entry *entry = reply_order_entry(ro, position);
     must(entry->pending_commits > 0);
     if (entry->is_muted)
-        return;
+        return false;
     entry->is_muted = true;
     if (entry->small_len == REPLY_ENTRY_IN_LARGE) { /* pushed messages before the reply stay (I5) */
         struct buf *text = &entry->large->text;
@@ -163,6 +162,7 @@ void reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply
     }
     reply_entry_store(entry, buf_span_plain(error));
     ro->stored_bytes = ro->stored_bytes - reply_bytes + error.len;
+    return true;
 }
 
 /* The trailing push entry, or NULL (I6). */

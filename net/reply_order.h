@@ -3,7 +3,7 @@
  * A routed command reserves a numbered entry, which is filled when its reply arrives. Ready entries at the head move to
  * the output. A local command needs no entry if nothing is outstanding (reply_order_is_idle).
  *
- * A filled entry can be held until its AOF records are committed: reply_order_fill takes the number of pending
+ * A filled entry can be held until its effects are committed: reply_order_fill takes the number of pending
  * commits and reply_order_commit reports each.
  *
  * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command. One that
@@ -105,12 +105,12 @@ static inline void reply_order_fill_batched(struct reply_order *ro, uint64_t pos
     ro->head++;
 }
 
-/* Reports one AOF commit for `position`. Returns true if `out` grew. */
-bool reply_order_commit(struct reply_order *ro, uint64_t position, struct buf *out);
+/* Reports one commit for `position`. Call reply_order_release after the last of a series. */
+void reply_order_commit(struct reply_order *ro, uint64_t position);
 
 /* Replaces the reply of a held entry, which was filled with `reply_bytes` of text, by a copy of `error`. Only the first
- * call for an entry has an effect. */
-void reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error);
+ * call for an entry has an effect, and none if it is muted; returns whether this one had. */
+bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error);
 
 /* Copies a push message. before_last: the last command is blocked, so the push precedes its reply. Returns true if
  * `out` grew. */

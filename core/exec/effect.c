@@ -97,7 +97,7 @@ static bool goes_to_aof(const struct exec *x, const struct engine *engine) {
 
 /* Slow path: the effect may have to be encoded, signalled or charged to another shard. It is replayed in `db`. */
 ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc, const struct bytes *argv) {
-    effect_put_for_replicas(kv->x, (struct effect){db, argc, argv, kv->key, kv->entry});
+    effect_put_for_replicas(kv->x, (struct effect){db, argc, argv, kv->key, kv->entry, kv->x->is_implicit});
     if (kv->lent) {
         struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
         owner_effects->dirty++;
@@ -153,7 +153,7 @@ bool effect_try_put(struct key_view *dest, int argc, const struct bytes *argv) {
     if (x->has_hidden_key || (ops->may_replay_differ != NULL && ops->may_replay_differ(ops->ctx, x)))
         return false;
     if (!keys_share_shard(x, dest->key)) { /* replicas have all keys in one stream */
-        effect_put_for_replicas(x, (struct effect){x->db, argc, argv, dest->key, dest->entry});
+        effect_put_for_replicas(x, (struct effect){x->db, argc, argv, dest->key, dest->entry, false});
         x->is_replicated = true;
         return false;
     }
@@ -173,7 +173,9 @@ void effect_put_del(struct key_view *kv) {
 void effect_put_implicit(struct key_view *kv, int argc, const struct bytes *argv) {
     uint8_t omitted_sinks = kv->x->omitted_sinks;
     kv->x->omitted_sinks = 0;
+    kv->x->is_implicit = true;
     effect_put(kv, argc, argv);
+    kv->x->is_implicit = false;
     kv->x->omitted_sinks = omitted_sinks;
     --*effect_dirty_counter(kv);
 }

@@ -90,6 +90,7 @@ struct effect {
     const struct bytes *argv;  /* a RESTORE may lack its payload, which `entry` replaces */
     struct bytes key;          /* that it changed; empty if it has none */
     const struct entry *entry; /* the new value; valid only if the command leaves the key in existence */
+    bool is_incidental;        /* no client has asked for a change: a message, an expiry or an eviction */
 };
 
 /* A keyspace notification. Everything is borrowed. */
@@ -240,7 +241,8 @@ struct exec {
     /* Reads hide expired keys instead of deleting them, because requests are queued on key locks or writes are
      * paused. */
     bool is_lazy_expiry_paused;
-    bool is_nested; /* inside EXEC or a script: the command can neither block nor be deferred */
+    bool is_nested;   /* inside EXEC or a script: the command can neither block nor be deferred */
+    bool is_implicit; /* inside effect_put_implicit */
     uint8_t
         omitted_sinks; /* enum effect_sink: these do not get the effects, except expiry (redis.set_repl) */
 

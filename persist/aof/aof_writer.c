@@ -35,7 +35,7 @@ void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *opti
         .appended = options->seq,
         .written = options->seq,
         .durable = options->seq,
-        .base_lsn = options->base_lsn,
+        .base_seq = options->base_seq,
         .offset = options->offset,
     };
 }
@@ -54,8 +54,8 @@ void aof_writer_close(struct aof_writer *w) {
 
 uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload) {
     uint64_t known = frame->is_always ? frame->known : w->durable;
-    frame->seq = ++w->appended - w->base_lsn;
-    frame->known = known > w->base_lsn ? known - w->base_lsn : 0;
+    frame->seq = ++w->appended - w->base_seq;
+    frame->known = known > w->base_seq ? known - w->base_seq : 0;
     if (aof_writer_has_file(w))
         segment_put_frame(&w->fill, w->id, frame, payload);
     return w->appended;
@@ -96,7 +96,7 @@ static bool writer_begin_write(struct aof_writer *w) {
         w->fill = empty;
         w->in_flight = w->appended;
     }
-    enum err e = tail_entry_begin_write(&w->tail, w->in_flight - w->base_lsn);
+    enum err e = tail_entry_begin_write(&w->tail, w->in_flight - w->base_seq);
     if (e != ERR_OK)
         writer_roll_back(w, e);
     return e == ERR_OK;
@@ -105,7 +105,7 @@ static bool writer_begin_write(struct aof_writer *w) {
 /* True if the frames in flight now count as written. */
 static bool writer_end_write(struct aof_writer *w, enum err result) {
     if (result == ERR_OK)
-        result = tail_entry_end_write(&w->tail, w->in_flight - w->base_lsn);
+        result = tail_entry_end_write(&w->tail, w->in_flight - w->base_seq);
     if (result != ERR_OK) {
         writer_roll_back(w, result);
         return false;

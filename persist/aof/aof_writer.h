@@ -41,17 +41,17 @@ struct aof_writer {
     int fd;
     uint64_t id;
 
-    uint64_t appended; /* LSN of the last frame appended */
-    uint64_t written;  /* LSN of the last frame written to the file */
-    uint64_t durable;  /* LSN of the last frame covered by an fsync */
+    uint64_t appended; /* number of the last frame appended */
+    uint64_t written;  /* number of the last frame written to the file */
+    uint64_t durable;  /* number of the last frame covered by an fsync */
     enum err fault;    /* result of the last operation */
     bool is_poisoned;
 
     /* Private. */
-    uint64_t base_lsn;     /* frames in earlier segments: LSN = base_lsn + the frame's seq */
+    uint64_t base_seq;     /* frames in earlier segments: number = base_seq + the frame's seq */
     uint64_t offset;       /* end of the written frames in the file */
-    uint64_t in_flight;    /* last LSN of the write in flight */
-    uint64_t syncing;      /* last LSN covered by the fsync in flight */
+    uint64_t in_flight;    /* last frame of the write in flight */
+    uint64_t syncing;      /* last frame covered by the fsync in flight */
     struct buf fill;       /* frames not yet submitted */
     struct buf flight;     /* frames of the write in flight, or of the one to retry */
     uint64_t prealloc_end; /* the file is zero-filled up to this offset */
@@ -75,9 +75,9 @@ struct aof_writer_options {
     struct tail_entry tail; /* taken */
     uint64_t id;            /* of the segment */
     uint64_t offset;        /* where the next frame goes */
-    uint64_t seq;           /* LSN of the last frame in the file, which is durable */
-    /* LSN that precedes the file's first frame. Equals `seq` after a segment rotation. */
-    uint64_t base_lsn;
+    uint64_t seq;           /* number of the last frame in the file, which is durable */
+    /* The number that precedes the file's first frame. Equals `seq` after a segment rotation. */
+    uint64_t base_seq;
 };
 
 /* Bytes of frames that are not in the file yet. */
@@ -91,8 +91,8 @@ void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *opti
 /* Closes the file. The writer must be idle. */
 void aof_writer_close(struct aof_writer *w);
 
-/* Copies a frame into the buffer and returns its LSN. Sets frame->seq and frame->known, both relative to this file.
- * Under appendfsync always the caller passes an LSN in frame->known; otherwise `durable` is used. */
+/* Copies a frame into the buffer and returns its number. Sets frame->seq and frame->known, both relative to this file.
+ * Under appendfsync always the caller passes such a number in frame->known; otherwise `durable` is used. */
 uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload);
 
 /* Writes the buffered frames synchronously, unless a background write or a retry is pending. Does not use the event

@@ -6,7 +6,7 @@
  *
  *   call_run(...)
  *   if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve(shard)
- *   lsn = aof_end(...)
+ *   lsn = commit_end(...)
  *   wait_queue_send_replies(shard, lsn)
  *
  * The caller holds the shard's baton. */
@@ -56,7 +56,7 @@ static inline bool wait_queue_is_due(const struct wait_queue *queue) {
     return UNLIKELY(queue->ready.next != &queue->ready);
 }
 
-/* Serves clients until no key is ready. Call it before aof_end of the command that made them ready, or inside the
+/* Serves clients until no key is ready. Call it before commit_end of the command that made them ready, or inside the
  * reservation of its transaction. */
 void wait_queue_serve(struct shard *shard);
 

@@ -18,7 +18,7 @@
 #include "shards/blocking/wait_queue.h"
 #include "shards/blocking/wait_queue_internal.h"
 #include "shards/call/call.h"
-#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
 #include "shards/durability/effect_reservation.h"
 #include "shards/durability/write_check.h"
 #include "shards/request/request_keys.h"
@@ -207,19 +207,17 @@ void wait_queue_serve(struct shard *shard) {
 
 /* ---- replies ---- */
 
-/* Makes the reply depend on the frame of the client's own writes and on the last writes to the keys it has read. */
+/* Makes the reply depend on the client's own writes and on the last writes to the keys it has read. */
 static void set_reply_lsn(struct shard *shard, struct blocked_client *w) {
     uint64_t hashes[WAIT_QUEUE_HASHES];
     unsigned count = request_key_hashes(shard, &w->request, hashes, WAIT_QUEUE_HASHES);
-    for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES; i++) {
-        uint64_t seen = aof_read_lsn(shard, hashes[i]);
-        if (seen > w->lsn)
-            w->lsn = seen;
-    }
-    for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES && w->lsn; i++)
-        aof_track_write(shard, hashes[i], w->lsn);
-    if (w->lsn)
-        aof_request_commit_notice(shard, w->request.to.coordinator);
+    for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES; i++)
+        w->lsn = lsn_later(w->lsn, commit_read_lsn(shard, hashes[i]));
+    for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES; i++)
+        commit_track_write(shard, hashes[i], w->lsn);
+    if (count > WAIT_QUEUE_HASHES)
+        commit_track_write_all(shard, w->lsn);
+    commit_request_notice(shard, w->request.to.coordinator, w->lsn);
 }
 
 static void lock_ready(struct shard *shard, struct lock_waiter *client);
@@ -254,7 +252,7 @@ void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
         unsigned to = w->request.to.coordinator;
         w->served_by = shard->index;
         w->lsn = lsn;
-        if (aof_holds_replies(shard))
+        if (shard->has_lsns)
             set_reply_lsn(shard, w);
         w->served.run = blocking_on_served;
         if (to == shard->index)
@@ -284,8 +282,8 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
         is_claimed &&
         !wait_queue_admit(shard, w, &w->reply); /* first: evictions must not go into the reservation */
     effect_reservation_enter(shard, &part->reservation, REPL_PHASE_AFTER);
-    if (shard->aof)
-        aof_begin(shard, &r);
+    if (shard->has_lsns)
+        commit_begin(shard, &r);
     wait_queue__end_retry(shard, part);
     if (is_paused)
         request_txn_retry(shard, part);
@@ -293,7 +291,7 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
         end_claim(shard, part, is_refused || retry_command(shard, w, part->only ? &part->only->name : NULL));
     if (wait_queue_is_due(shard->wait_queue))
         wait_queue_serve(shard);
-    uint64_t lsn = shard->aof ? aof_end(shard, &r) : 0;
+    uint64_t lsn = shard->has_lsns ? commit_end(shard, &r) : 0;
     effect_reservation_leave(shard);
     (void)effect_reservation_finish(shard, &part->reservation);
     key_locks_leave(&shard->locks, client);
@@ -308,10 +306,10 @@ void wait_queue_serve_standalone(struct shard *shard, bool holds_locks) {
     if (!wait_queue_is_due(shard->wait_queue) || is_loading(shard))
         return;
     const struct request r = {.command = command_get(COMMAND_PING), .to.coordinator = (uint16_t)shard->index};
-    if (shard->aof)
-        aof_begin(shard, &r);
+    if (shard->has_lsns)
+        commit_begin(shard, &r);
     serve_all(shard, holds_locks);
-    wait_queue_send_replies(shard, shard->aof ? aof_end(shard, &r) : 0);
+    wait_queue_send_replies(shard, shard->has_lsns ? commit_end(shard, &r) : 0);
 }
 
 void wait_queue_on_cancel(struct shard *shard, struct message *message) {

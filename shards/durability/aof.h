@@ -1,13 +1,11 @@
-/* aof.h: appends a shard's writes to its AOF segment and decides which replies must wait for them.
+/* aof.h: appends a shard's writes to its AOF segment.
  *
  * The engine collects the effects of one event loop iteration, and they become one frame. A part of a cross-shard
  * transaction gets its own frame, with the transaction id and participants. Frames are in the order in which
  * commands arrived: a request that waits for a locked key reserves its frame, and later frames stay in memory until
  * that is filled.
  *
- * Each frame has a log sequence number (LSN). A reply carries the LSN it depends on: a write's own frame or, for a
- * read, the last write to the same key, found in a small hash table. The reply is pending until that frame is
- * committed (ADR 40).
+ * The AOF is one condition of the commit rule (commit.h): it reports up to which LSN the effects are stored.
  *
  * Functions require shard->aof (appendonly yes) unless stated otherwise. Thread: the holder of the shard's baton;
  * open, flush and close only on the shard's own thread. */
@@ -20,7 +18,6 @@
 #include "shards/runtime/request.h"
 
 struct message;
-struct commit_member;
 struct server;
 struct shard;
 struct aof_reservation;
@@ -33,16 +30,20 @@ bool aof_is_always(const struct shard *shard);
 /* True if replies wait for this shard's AOF: it exists and is not being disabled. */
 bool aof_holds_replies(const struct shard *shard);
 
-/* Around a batch that holds parts of cross-shard write transactions. Takes `member`. Both work without an AOF. */
-void aof_begin_group(struct shard *shard, struct commit_member *member);
-void aof_end_group(struct shard *shard);
+/* True while the AOF cannot be written. */
+bool aof_is_failing(const struct shard *shard);
 
-/* Call before a write command runs. A transaction part or a request with a reservation gets its own frame. */
-void aof_begin(struct shard *shard, const struct request *request);
+/* True if the reply to a write, or else to a read, waits for the AOF. None does while it is being disabled, and under
+ * everysec and no a read does not while it is failing. */
+bool aof_must_wait(const struct shard *shard, bool is_write);
 
-/* Call after any command. Returns the LSN that its reply must wait for, or 0, and registers the coordinator for a
- * commit notification. */
-uint64_t aof_end(struct shard *shard, const struct request *request);
+/* Around a command, for commit.c. A write that `is_part` of a transaction, or has a reservation, gets its own frame.
+ * aof_end follows the assignment of the command's LSN. */
+void aof_begin(struct shard *shard, bool is_part);
+void aof_end(struct shard *shard, const struct request *request);
+
+/* True if the running command has produced effects for the AOF. */
+bool aof_has_new_effects(const struct shard *shard);
 
 /* ---- reservations; use them through effect_reservation.h ---- */
 
@@ -53,30 +54,17 @@ struct aof_reservation *aof_reserve(struct shard *shard, const struct request *r
 struct aof_reservation *aof_reserve_part(struct shard *shard, uint64_t txn_id,
                                          const struct shard_set *participants);
 
-/* Effects produced between these calls go to `reservation`. */
-void aof_enter(struct shard *shard);
+/* Turns the pending effects into a frame. */
+void aof_end_frame(struct shard *shard);
+
+/* Moves the effects produced since aof_end_frame to `reservation`. */
 void aof_leave(struct shard *shard, struct aof_reservation *reservation);
 
 /* Copies RESP-encoded effects to the end of the reservation's payload. */
 void aof_append_reserved(struct aof_reservation *reservation, struct bytes effects);
 
-/* Takes `reservation` and marks it complete. Returns the LSN that the reply must wait for, or 0. */
-uint64_t aof_fill(struct shard *shard, struct aof_reservation *reservation);
-
-/* ---- what a reply waits for ---- */
-
-/* Records that frame `lsn` writes the key with this hash. */
-void aof_track_write(struct shard *shard, uint64_t hash, uint64_t lsn);
-
-/* Returns the LSN that a read of this key must wait for, or 0. */
-uint64_t aof_read_lsn(const struct shard *shard, uint64_t hash);
-
-/* The same two operations for a write and a read that may touch any key. */
-void aof_track_write_all(struct shard *shard, uint64_t lsn);
-uint64_t aof_read_all_lsn(const struct shard *shard);
-
-/* Registers `coordinator` for commit notifications up to the newest LSN, because it has a pending reply. */
-void aof_request_commit_notice(struct shard *shard, unsigned coordinator);
+/* Takes `reservation` and marks it complete. Returns true if it holds effects. */
+bool aof_fill(struct shard *shard, struct aof_reservation *reservation);
 
 /* ---- epoch markers ---- */
 
@@ -179,8 +167,7 @@ void aof_open_detached(struct shard *shard, struct io_fs *fs);
 /* True if the AOF exists and has no file. */
 bool aof_is_detached(const struct shard *shard);
 
-/* Frees a detached AOF if no key is locked, no reservation is open and all frames are committed. Otherwise call
- * again later. */
+/* Frees a detached AOF if no key is locked and no reservation is open. Otherwise call again later. */
 void aof_try_close_detached(struct shard *shard);
 
 /* For INFO; all zero without an AOF. */

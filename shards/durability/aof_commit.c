@@ -1,88 +1,38 @@
-/* aof_commit.c: commits stored AOF frames and notifies the shards that hold replies for them (ADR 40).
+/* aof_commit.c: the AOF as a condition of the commit rule (commit.h, ADR 40).
  *
- *   I1  `acked` only rises; a coordinator in `interested` is notified of every rise until its LSN is reached. */
-#include "core/base/mem.h"
+ *   I1  frame_cuts holds the LSN at which each frame after `acked` ends. */
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/commit.h"
 #include "shards/durability/disk_stall.h"
-#include "shards/request/pending_replies.h"
 #include "shards/runtime/server.h"
 
-/* "Shard `from` has committed up to `lsn`, and one of your commit groups may have committed." */
-struct commit_notice {
-    struct message message;
-    unsigned from;
-    uint64_t lsn;
-};
-
-/* An AOF that is abandoned after a failed fsync commits its remaining frames without writing them. */
-static void release_replies(struct shard *shard, unsigned from, uint64_t lsn) {
-    pending_replies_commit(shard, from, lsn,
-                           atomic_load_explicit(&shard->server->aof->is_lost, memory_order_relaxed));
+static uint64_t last_stored(const struct aof *aof) {
+    return aof__write_policy(aof) == AOF_SYNC_ALWAYS ? aof->writer.durable : aof->writer.written;
 }
 
-static void on_notice(struct shard *shard, struct message *message) {
-    struct commit_notice *notice = CONTAINER_OF(message, struct commit_notice, message);
-    release_replies(shard, notice->from, notice->lsn);
-    if (shard->aof)
-        aof__commit(shard->aof);
-    mem_free(notice);
+static uint64_t end_of_frame(const struct aof *aof, uint64_t seq) {
+    return ((const uint64_t *)(const void *)aof->frame_cuts.ptr)[seq - aof->acked - 1]; /* I1 */
 }
 
-static void send_notices(struct shard *shard, const struct shard_set *targets) {
-    for (unsigned to = shard_set_next(targets, 0); to < SHARDS_MAX; to = shard_set_next(targets, to + 1)) {
-        if (to == shard->index)
-            continue;
-        struct commit_notice *notice = mem_alloc(sizeof *notice);
-        *notice =
-            (struct commit_notice){.message = {.run = on_notice, .run_while_busy = shard_run_while_busy},
-                                   .from = shard->index,
-                                   .lsn = shard->aof ? shard->aof->acked : 0};
-        shard_send(shard, to, &notice->message);
-    }
-}
-
-static void commit_and_notify(struct aof *aof, struct shard_set *notify) {
-    bool needs_fsync = aof__write_policy(aof) == AOF_SYNC_ALWAYS;
-    uint64_t limit =
-        commit_queue_limit(&aof->commits, needs_fsync ? aof->writer.durable : aof->writer.written, notify);
-    if (limit > aof->acked) { /* I1 */
-        aof->acked = limit;
-        for (unsigned c = shard_set_next(&aof->to_notify, 0); c < SHARDS_MAX;
-             c = shard_set_next(&aof->to_notify, c + 1)) {
-            shard_set_add(notify, c);
-            if (aof->notify_lsn[c] <= limit)
-                shard_set_remove(&aof->to_notify, c);
-        }
-    }
-    if (aof->is_closing)
-        return;
-    send_notices(aof->shard, notify);
-    release_replies(aof->shard, aof->shard->index, aof->acked);
+uint64_t aof__count_acked(struct aof *aof) {
+    uint64_t stored = last_stored(aof), acked = aof->acked;
+    while (acked < stored && end_of_frame(aof, acked + 1) <= commit_stored_lsn(aof->shard->commit))
+        acked++;
+    buf_consume(&aof->frame_cuts, (acked - aof->acked) * sizeof(uint64_t));
+    return aof->acked = acked;
 }
 
 void aof__commit(struct aof *aof) {
-    struct shard_set notify = {{0}};
-    commit_and_notify(aof, &notify);
-}
-
-void aof_begin_group(struct shard *shard, struct commit_member *member) {
-    struct shard_set notify = {{0}};
-    if (shard->aof) {
-        commit_queue_begin(&shard->aof->commits, member);
-        return;
-    }
-    commit_group_skip(member, &notify);
-    send_notices(shard, &notify);
-}
-
-void aof_end_group(struct shard *shard) {
-    struct shard_set notify = {{0}};
-    if (!shard->aof)
-        return;
-    commit_queue_end(&shard->aof->commits, &notify);
-    commit_and_notify(shard->aof, &notify); /* a busy script in the batch may have stored the parts already */
+    struct shard *shard = aof->shard;
+    uint64_t stored = last_stored(aof), lsn = 0;
+    if (stored == aof->last_seq && shard->engine.effects.len == 0)
+        lsn = commit_cut(shard); /* includes effects that only replicas get */
+    else if (stored > aof->acked)
+        lsn = end_of_frame(aof, stored);
+    if (lsn > commit_get_limit(shard->commit, COMMIT_AOF))
+        commit_set_limit(shard, COMMIT_AOF, lsn);
 }
 
 void aof_fail_held_replies(struct shard *shard) {

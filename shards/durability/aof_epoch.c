@@ -18,6 +18,7 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/commit.h"
 #include "shards/runtime/commit_group.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
@@ -46,11 +47,11 @@ enum aof_sync aof_epoch_policy(const struct config *config) {
 static void on_marker(struct shard *shard, struct message *message) {
     struct aof_epoch_marker *marker = CONTAINER_OF(message, struct aof_epoch_marker, message);
     if (marker->member)
-        aof_begin_group(shard, marker->member);
+        commit_begin_group(shard, marker->member);
     if (shard->aof)
         aof_append_marker(shard, marker->epoch, marker->settled, marker->sync);
     if (marker->member)
-        aof_end_group(shard);
+        commit_end_group(shard);
     mem_free(marker);
 }
 

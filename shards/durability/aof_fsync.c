@@ -7,6 +7,7 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/commit.h"
 #include "shards/durability/fsync_delay.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -22,15 +23,15 @@ enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS };
 /* ---- durability ---- */
 
 static void advance_durable_epoch(struct aof *aof) {
-    if (aof->marker_lsn && aof->marker_lsn <= aof->writer.durable) {
+    if (aof->marker_seq && aof->marker_seq <= aof->writer.durable) {
         atomic_store_explicit(&aof->shard->aof_status->durable_epoch, aof->marker_epoch,
                               memory_order_release);
-        aof->marker_lsn = 0;
+        aof->marker_seq = 0;
     }
-    if (aof->marker_lsn == 0) {
-        aof->marker_lsn = aof->next_marker_lsn;
+    if (aof->marker_seq == 0) {
+        aof->marker_seq = aof->next_marker_seq;
         aof->marker_epoch = aof->next_marker_epoch;
-        aof->next_marker_lsn = 0;
+        aof->next_marker_seq = 0;
     }
 }
 
@@ -161,31 +162,30 @@ struct aof_writer_options aof__writer_options(const struct shard *shard, struct 
 void aof_open(struct shard *shard, const struct aof_options *options) {
     struct aof *aof = mem_zalloc(sizeof *aof);
     struct aof_writer_options writer = aof__writer_options(shard, options->fs, options);
-    uint64_t seq = shard->aof_status->seq > options->seq ? shard->aof_status->seq : options->seq;
-    writer.seq = seq;
-    writer.base_lsn = seq - options->seq;
+    writer.seq = options->seq;
     aof->shard = shard;
     aof->sync = options->sync;
-    aof->last_lsn = aof->acked = seq;
+    aof->last_seq = aof->acked = options->seq;
     link_init_head(&aof->queue);
     aof_writer_open(&aof->writer, &writer);
-    commit_queue_init(&aof->commits);
-    aof->notify_lsn = mem_zalloc(shard->server->shard_count * sizeof *aof->notify_lsn);
     aof->covered_ns = io_fresh_ns(shard->io);
     atomic_store(&shard->aof_status->appended_epoch, options->epoch);
     atomic_store(&shard->aof_status->durable_epoch, options->epoch);
     shard->aof = aof;
     shard->engine.effects_on = true;
     aof__clear_effects(aof);
+    commit_set_limit(shard, COMMIT_AOF, commit_cut(shard));
 }
 
 void aof_write(struct shard *shard) {
     struct aof *aof = shard->aof;
-    if (aof__write_policy(aof) == AOF_SYNC_ALWAYS)
+    bool is_always = aof__write_policy(aof) == AOF_SYNC_ALWAYS;
+    if (!is_always)
+        aof__end_frame(aof);
+    if (is_always || aof->writer.written == aof->writer.appended) {
+        aof__commit(aof);
         return;
-    aof__end_frame(aof);
-    if (aof->writer.written == aof->writer.appended)
-        return;
+    }
     uint64_t begun = cycles_now();
     aof_writer_write(&aof->writer);
     on_writer_latency(&aof->writer, IO_FILE_WRITE,
@@ -255,18 +255,17 @@ bool aof_is_full(const struct shard *shard) {
 
 void aof__free(struct aof *aof) {
     struct shard *shard = aof->shard;
-    shard->aof_status->seq = aof->last_lsn;
     if (aof->is_full)
         atomic_fetch_sub_explicit(&shard->server->aof->full_count, 1, memory_order_relaxed);
     aof_writer_close(&aof->writer);
-    commit_queue_deinit(&aof->commits);
-    mem_free(aof->notify_lsn);
+    buf_deinit(&aof->frame_cuts);
     mem_free(aof);
     shard->aof = NULL;
     shard->engine.effects_on = false;
     atomic_store(&shard->aof_status->durable_epoch, 0);
     atomic_store(&shard->aof_status->is_held_up, false);
     aof__reset_errors(shard);
+    commit_set_limit(shard, COMMIT_AOF, UINT64_MAX);
 }
 
 static void wait_for_io(struct aof *aof) {
@@ -291,7 +290,7 @@ enum err aof_close(struct shard *shard, uint64_t last_epoch) {
             wait_for_io(aof);
     }
     must(link_is_empty(&aof->queue));
-    aof->is_closing = true;
+    commit_set_quiet(shard, true);
     aof__end_frame(aof);
     wait_until_durable(aof); /* the marker then records that, so later damage cannot pass for a torn tail */
     aof_append_marker(shard, last_epoch, 0, aof->sync);
@@ -301,5 +300,6 @@ enum err aof_close(struct shard *shard, uint64_t last_epoch) {
         wait_for_io(aof);
     enum err e = w->fault;
     aof__free(aof);
+    commit_set_quiet(shard, false);
     return e;
 }

@@ -6,11 +6,8 @@
 #include "persist/aof/aof_writer.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/fsync_delay.h"
-#include "shards/runtime/commit_group.h"
 
 #include <stdatomic.h>
-
-enum { AOF_LAST_WRITES = 32768 };
 
 struct aof_reservation {
     struct link link;
@@ -27,8 +24,8 @@ struct aof {
     enum aof_sync sync;
     struct link queue; /* struct aof_reservation (I1) */
     size_t queued_bytes;
-    uint64_t last_lsn; /* I2 */
-    size_t seen;       /* bytes of pending effects already attributed to a command or to floor_lsn (I4) */
+    uint64_t last_seq; /* number of the last frame or reservation */
+    size_t seen;       /* bytes of pending effects that have an LSN */
     int seen_db;       /* the database selected after those bytes */
     bool is_own_frame; /* the running command gets its own frame */
     bool is_dirty;     /* a frame was appended since the last marker */
@@ -38,38 +35,33 @@ struct aof {
     uint64_t common_epoch;
     int64_t covered_ns; /* when common_epoch last advanced, or there were no such frames */
     /* The oldest and the newest marker that are not durable yet. */
-    uint64_t marker_lsn, marker_epoch;
-    uint64_t next_marker_lsn, next_marker_epoch;
+    uint64_t marker_seq, marker_epoch;
+    uint64_t next_marker_seq, next_marker_epoch;
     /* Segment rotation. */
     struct aof_rotation *rotation;             /* NULL: no rotation in progress */
     struct aof_reservation *rotation_boundary; /* the boundary in `queue`; never filled */
     bool is_rotation_reported;
     bool is_disabling; /* the AOF is being disabled: new replies do not wait for it */
-    bool is_closing;   /* no reply is held any more, and other shards may have stopped */
     /* Pending replies. */
     struct fsync_delay fsync_delay;
-    struct commit_queue commits;
-    uint64_t acked;     /* I5 */
-    uint64_t floor_lsn; /* I4 */
-    /* LSN of the marker that began appendfsync always. Earlier frames are not recorded as acknowledged until it is
+    uint64_t acked;        /* frames up to here are stored, with all they depend on */
+    struct buf frame_cuts; /* array of uint64_t; see aof_commit.c */
+    /* The marker that began appendfsync always. Earlier frames are not recorded as acknowledged until it is
      * durable on all shards. */
-    uint64_t always_lsn;
-    uint64_t always_end_lsn; /* the marker that ended it: frames up to here still need an fsync */
-    uint64_t last_write[AOF_LAST_WRITES];
-    struct shard_set to_notify;
-    uint64_t *notify_lsn; /* per coordinator: the highest LSN of its pending replies */
+    uint64_t always_seq;
+    uint64_t always_end_seq; /* the marker that ended it: frames up to here still need an fsync */
 };
 
 /* Turns the engine's pending effects into a frame. */
 void aof__end_frame(struct aof *aof);
 
-/* Returns the writer options for a segment; the caller sets `seq` and `base_lsn`. */
+/* Returns the writer options for a segment; the caller sets `seq` and `base_seq`. */
 struct aof_writer_options aof__writer_options(const struct shard *shard, struct io_fs *fs,
                                               const struct aof_options *segment);
 
 /* The policy that the writer follows: `always` lasts until its last frame is durable. */
 static inline enum aof_sync aof__write_policy(const struct aof *aof) {
-    return aof->writer.durable < aof->always_end_lsn ? AOF_SYNC_ALWAYS : aof->sync;
+    return aof->writer.durable < aof->always_end_seq ? AOF_SYNC_ALWAYS : aof->sync;
 }
 
 /* Appends an epoch marker. */
@@ -81,7 +73,10 @@ void aof__check_rotation(struct aof *aof);
 /* Moves the filled reservations at the head of the queue to the writer. */
 void aof__drain(struct aof *aof);
 
-/* Commits what the writer has stored, and releases the replies that waited for it. */
+/* Updates and returns aof->acked. */
+uint64_t aof__count_acked(struct aof *aof);
+
+/* Reports what the writer has stored, which may release replies. */
 void aof__commit(struct aof *aof);
 
 /* Clears this shard's error state after the failed segment has been closed. */

@@ -25,7 +25,7 @@ void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation) {
 void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *rotation) {
     aof_rotate_begin(shard, rotation);
     if (shard->aof->sync == AOF_SYNC_ALWAYS)
-        shard->aof->always_end_lsn = shard->aof->last_lsn;
+        shard->aof->always_end_seq = shard->aof->last_seq;
     shard->aof->sync = AOF_SYNC_NO;
     shard->aof->is_disabling = true;
 }
@@ -56,7 +56,7 @@ void aof__check_rotation(struct aof *aof) {
     if (!aof_writer_is_idle(w))
         return;
     aof->rotation->end_bytes = w->offset;
-    aof->rotation->end_frames = w->appended - w->base_lsn;
+    aof->rotation->end_frames = w->appended - w->base_seq;
     report_rotation(aof, false);
 }
 
@@ -73,7 +73,7 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     struct aof *aof = shard->aof;
     must(aof->is_rotation_reported);
     struct aof_writer_options writer = aof__writer_options(shard, aof->writer.fs, next);
-    writer.seq = writer.base_lsn = aof->writer.appended;
+    writer.seq = writer.base_seq = aof->writer.appended;
     aof_writer_close(&aof->writer);
     aof_writer_open(&aof->writer, &writer);
     aof__reset_errors(shard);
@@ -99,7 +99,7 @@ bool aof_is_detached(const struct shard *shard) {
 void aof_try_close_detached(struct shard *shard) {
     struct aof *aof = shard->aof;
     aof_flush(shard); /* also discards this iteration's effects */
-    if (!key_locks_is_empty(&shard->locks) || !link_is_empty(&aof->queue) || aof->acked != aof->last_lsn)
+    if (!key_locks_is_empty(&shard->locks) || !link_is_empty(&aof->queue))
         return;
     aof__free(aof);
 }

@@ -11,7 +11,6 @@ struct aof_status {
     atomic_uint_fast64_t appended_epoch; /* the last marker passed to the writer */
     atomic_uint_fast64_t durable_epoch;  /* the last marker that is durable */
     atomic_bool is_held_up; /* frames wait for a file operation, although the policy is not `always` */
-    uint64_t seq;           /* last LSN of the previous AOF; LSNs never restart (pending_replies.h) */
     atomic_uint_fast64_t file_bytes; /* published copy of aof_sizes.file_bytes */
 };
 

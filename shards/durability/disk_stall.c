@@ -6,7 +6,6 @@
 
 #include "core/base/time_units.h"
 #include "core/io/io_worker.h"
-#include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/runtime/server.h"
 
@@ -82,9 +81,8 @@ static void update(struct server *server, struct disk_stall *stall, const char *
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s I/O is no longer stalled", name);
 }
 
-void disk_stall_tick(struct server *server) {
+void disk_stall_tick(struct server *server, bool is_rewrite) {
     /* New records can depend on a rewrite: it switches the segments and creates the first AOF. */
-    bool is_rewrite = server->rewrite->run != NULL;
     server->aof_stall->owns_snapshot_io = is_rewrite;
     server->rdb_stall->owns_snapshot_io = !is_rewrite;
     server->aof_stall->timeout_ms = server->config->disk_stall_timeout;

@@ -26,8 +26,9 @@ struct disk_stall {
     atomic_bool owns_snapshot_io; /* snapshot workers currently work for this kind */
 };
 
-/* Publishes what disk_stall_monitor needs from shard 0. Before the shards start, then on shard 0 once per tick. */
-void disk_stall_tick(struct server *server);
+/* Publishes what disk_stall_monitor needs from shard 0. Before the shards start, then on shard 0 once per tick.
+ * `is_rewrite`: an AOF rewrite is running. */
+void disk_stall_tick(struct server *server, bool is_rewrite);
 
 /* Samples all file I/O until every shard has closed. On the main thread, because a disk can block any shard. */
 void disk_stall_monitor(struct server *server);

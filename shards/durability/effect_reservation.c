@@ -2,18 +2,31 @@
 #include "shards/durability/effect_reservation.h"
 
 #include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
+
+/* The LSN lies between those of the frames before and the reserved frame's own. */
+static uint64_t reserve_lsn(struct shard *shard, bool may_write, bool is_part) {
+    if (!shard->has_lsns || !may_write)
+        return 0;
+    if (shard->aof != NULL)
+        aof_end_frame(shard);
+    return commit_reserve(shard, is_part);
+}
 
 void effect_reservation_reserve(struct shard *shard, struct effect_reservation *reservation,
                                 const struct request *request) {
-    *reservation = (struct effect_reservation){.aof = aof_reserve(shard, request),
-                                               .repl = repl_log_reserve(shard->repl_log)};
+    uint64_t lsn = reserve_lsn(shard, request_may_write(request), request_is_txn_part(request));
+    *reservation = (struct effect_reservation){
+        .aof = aof_reserve(shard, request), .repl = repl_log_reserve(shard->repl_log), .lsn = lsn};
 }
 
 void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
                                      uint64_t txn_id, const struct shard_set *writers) {
+    uint64_t lsn = reserve_lsn(shard, writers != NULL, true);
     *reservation =
         (struct effect_reservation){.aof = writers ? aof_reserve_part(shard, txn_id, writers) : NULL,
-                                    .repl = repl_log_reserve(shard->repl_log)};
+                                    .repl = repl_log_reserve(shard->repl_log),
+                                    .lsn = lsn};
 }
 
 static void enter(struct shard *shard, struct effect_reservation *reservation, struct repl_chunk *chunk,
@@ -21,17 +34,19 @@ static void enter(struct shard *shard, struct effect_reservation *reservation, s
     reservation->outer = shard->reservation;
     shard->reservation = reservation;
     if (reservation->aof != NULL)
-        aof_enter(shard);
+        aof_end_frame(shard);
     reservation->outer_target = repl_log_enter(shard->repl_log, chunk, phase);
 }
 
 void effect_reservation_enter(struct shard *shard, struct effect_reservation *reservation,
                               enum repl_phase phase) {
+    reservation->noted_in = phase == REPL_PHASE_BEFORE ? NULL : reservation;
     enter(shard, reservation, reservation->repl, phase);
 }
 
 void effect_reservation_enter_txn(struct shard *shard, struct effect_reservation *own,
-                                  const struct effect_reservation *first) {
+                                  struct effect_reservation *first) {
+    own->noted_in = first;
     enter(shard, own, first->repl, REPL_PHASE_COMMAND);
 }
 
@@ -51,7 +66,11 @@ void effect_reservation_append(struct effect_reservation *reservation, struct by
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation) {
     dcheck(shard->reservation != reservation);
     repl_log_close(reservation->repl);
-    return reservation->aof != NULL ? aof_fill(shard, reservation->aof) : 0;
+    bool is_in_aof = reservation->aof != NULL && aof_fill(shard, reservation->aof);
+    uint64_t lsn = reservation->lsn;
+    if (lsn == 0 && reservation->effects != 0)
+        lsn = commit_reserve(shard, false);
+    return lsn != 0 ? commit_fill(shard, lsn, reservation->effects, is_in_aof) : 0;
 }
 
 bool effect_reservation_is_entered(const struct shard *shard) {

@@ -28,9 +28,10 @@ void effect_reservation_enter(struct shard *shard, struct effect_reservation *re
                               enum repl_phase phase);
 
 /* Like effect_reservation_enter, for the command of a transaction. Replicas get all its effects in one piece, from the
- * reservation of its `first` part, which may be another shard's. `own` is all zero on a shard that has no part. */
+ * reservation of its `first` part, which may be another shard's. `own` is all zero on a shard that has no part.
+ * The caller copies first->effects to the other parts that write. */
 void effect_reservation_enter_txn(struct shard *shard, struct effect_reservation *own,
-                                  const struct effect_reservation *first);
+                                  struct effect_reservation *first);
 
 /* Leaves the reservation that was entered last. */
 void effect_reservation_leave(struct shard *shard);

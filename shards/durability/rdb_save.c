@@ -7,6 +7,7 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
+#include "shards/durability/commit.h"
 #include "shards/durability/rdb_save_run.h"
 #include "shards/durability/snapshot.h"
 #include "shards/request/deferred.h"
@@ -195,10 +196,8 @@ void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waite
         struct resp_out out;
         resp_out_init(&out, &deferred->reply, deferred->request.proto);
         resp_ok(&out);
-        if (aof_holds_replies(shard)) {
-            deferred->lsn = aof_read_all_lsn(shard); /* the flush may not be committed to the AOF yet */
-            aof_request_commit_notice(shard, deferred->request.to.coordinator);
-        }
+        deferred->lsn = commit_read_all_lsn(shard); /* the flush may not be committed yet */
+        commit_request_notice(shard, deferred->request.to.coordinator, deferred->lsn);
         deferred_reply(shard, deferred);
     }
 }

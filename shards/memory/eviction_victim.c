@@ -130,6 +130,8 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
     struct exec x = {.engine = engine, .db = victim->db};
     struct key_view kv = {.x = &x, .key = entry_key(victim->entry), .hash = victim->hash, .db = victim->db};
     effect_put_implicit_del(&kv);
+    if (shard->has_lsns)
+        shard->server->hooks->note_eviction(shard, victim->hash);
     exec_event(&kv, EVENT_EVICTED, "evicted");
     exec_ready(&kv);
     engine->stats.evicted++;

@@ -188,7 +188,8 @@ static void propagate_message(const struct exec *x) {
     const struct reply_to *to = &shard->current->to;
     if (!shard->server->gossip) {
         if (x->is_nested || to->part == 0)
-            effect_put_for_replicas(x, (struct effect){.db = x->db, .argc = x->argc, .argv = x->argv});
+            effect_put_for_replicas(
+                x, (struct effect){.db = x->db, .argc = x->argc, .argv = x->argv, .is_incidental = true});
     } else if (x->is_nested ? x->undo == NULL : to->coordinator == shard->index) {
         /* With an undo log, notify_release_held does this. */
         shard->server->hooks->publish_to_cluster(shard->server, x->command, x->argv[1], x->argv[2]);

@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/commit.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
 #include "shards/slots/slot_stats.h"
@@ -108,6 +109,7 @@ void repl_round__resume_writes(struct server *server) {
 static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
     shard->replication->written_round = shard->replication->sealed_round + 1;
+    commit_note_effect(shard, effect->is_incidental ? COMMIT_EFFECT_INCIDENTAL : COMMIT_EFFECT_DATA);
     repl_rewrite(shard->repl_log, &shard->engine, effect);
     if (slot_stats_is_on(shard) && effect->key.ptr != NULL) {
         uint64_t copies = (uint64_t)atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed);
@@ -133,6 +135,7 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
     local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
     local->log.oldest_reader = round->oldest_reader;
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
+    commit_set_replicated(shard, round->is_logging);
     repl_log_seal(&local->log, return_segment, &round->parts[shard->index]);
 }
 

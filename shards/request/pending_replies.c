@@ -1,12 +1,21 @@
-/* pending_replies.c: one queue of pending replies per source shard.
+/* pending_replies.c: one queue of pending replies per source shard and level.
  *
  *   I1  LSNs within a queue almost always ascend, because a shard's replies arrive in order. A deferred reply can be
- *       slightly out of order. Only the head is released, so such a reply may leave late but never early. */
+ *       slightly out of order. Only the head is released, so such a reply may leave late but never early.
+ *   I2  The entries that have a noticed_ms precede those that have none, in ascending order. */
 #include "shards/request/pending_replies.h"
 
 #include "core/base/mem.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
+
+static const char aof_error[] =
+    "-MISCONF Errors writing to the AOF file: the command was executed, but its result "
+    "is not persisted. See the server log\r\n";
+
+static const char replica_error[] =
+    "-UNCONFIRMED The outcome is unknown: the command was executed, but too few replicas have acknowledged "
+    "what it wrote or read (min-replicas-to-ack)\r\n";
 
 void pending_replies_init(struct pending_replies *pending, unsigned shard_count) {
     pending->from = mem_zalloc(shard_count * sizeof *pending->from);
@@ -14,55 +23,109 @@ void pending_replies_init(struct pending_replies *pending, unsigned shard_count)
 
 void pending_replies_deinit(struct pending_replies *pending, unsigned shard_count) {
     for (unsigned i = 0; i < shard_count; i++)
-        mem_free(pending->from[i].ring);
+        for (unsigned level = 0; level < 2; level++)
+            mem_free(pending->from[i].queues[level].ring);
     mem_free(pending->from);
 }
 
-static void pending_replies_grow(struct pending_reply_queue *q) {
+static inline struct pending_reply *entry_at(const struct pending_reply_queue *q, uint64_t index) {
+    return &q->ring[index & (q->cap - 1)];
+}
+
+ATTR_NOINLINE static void pending_replies_grow(struct pending_reply_queue *q) {
     uint32_t cap = q->cap ? q->cap * 2 : 64;
     struct pending_reply *ring = mem_alloc(cap * sizeof *ring);
     for (uint64_t i = q->head; i < q->tail; i++)
-        ring[i & (cap - 1)] = q->ring[i & (q->cap - 1)];
+        ring[i & (cap - 1)] = *entry_at(q, i);
     mem_free(q->ring);
     q->ring = ring;
     q->cap = cap;
 }
 
 void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry) {
-    struct pending_reply_queue *q = &pending->from[from];
+    struct pending_reply_queue *q = &pending->from[from].queues[entry->lsn & LSN_IS_REPLICATED];
     if (q->tail - q->head == q->cap)
         pending_replies_grow(q);
-    q->ring[q->tail++ & (q->cap - 1)] = *entry;
+    *entry_at(q, q->tail++) = *entry;
     entry->conn->in_flight++;
 }
 
-/* Releases the replies up to `lsn`; if `is_failed`, an error takes their place. */
-static void pending_replies_release(struct pending_reply_queue *q, uint64_t lsn, bool is_failed) {
-    static const char error[] =
-        "-MISCONF Errors writing to the AOF file: the command was executed, but its result "
-        "is not persisted. See the server log\r\n";
-    while (q->head != q->tail) {
-        struct pending_reply p = q->ring[q->head & (q->cap - 1)];
-        if (p.lsn > lsn)
-            return;
-        q->head++;
-        if (UNLIKELY(is_failed))
-            reply_order_replace(&p.conn->order, p.position, p.reply_bytes, bytes_cstr(error));
-        if (reply_order_commit(&p.conn->order, p.position, &p.conn->out) && !p.conn->close_asap)
-            conn_schedule_flush(p.conn);
-        reply_check_resume(p.conn);
-        conn_release(p.conn, 1);
+const char *pending_replies_note_unconfirmed(struct shard *shard) {
+    shard->counters.unconfirmed_replies++;
+    return replica_error;
+}
+
+/* Releases the entries before `end`. Unless `error` is NULL, it takes their place. Per-connection work is done once for
+ * consecutive replies. */
+static void release(struct shard *shard, struct pending_source *source, unsigned level, uint64_t end,
+                    const char *error) {
+    struct pending_reply_queue *q = &source->queues[level];
+    uint64_t abandoned = level == LSN_IS_REPLICATED ? source->progress.abandoned : 0;
+    while (q->head < end) {
+        struct conn *conn = entry_at(q, q->head)->conn;
+        uint32_t count = 0;
+        for (const struct pending_reply *p; q->head < end && (p = entry_at(q, q->head))->conn == conn;
+             q->head++, count++) {
+            const char *text = UNLIKELY(p->lsn <= abandoned) ? replica_error : error;
+            if (UNLIKELY(text != NULL) &&
+                reply_order_replace(&conn->order, p->position, p->reply_bytes, bytes_cstr(text)) &&
+                text == replica_error)
+                (void)pending_replies_note_unconfirmed(shard);
+            reply_order_commit(&conn->order, p->position);
+        }
+        if (reply_order_release(&conn->order, &conn->out) && !conn->close_asap)
+            conn_schedule_flush(conn);
+        reply_check_resume(conn);
+        conn_release(conn, count);
     }
 }
 
-void pending_replies_commit(struct shard *shard, unsigned from, uint64_t durable, bool is_lost) {
-    struct pending_reply_queue *q = &shard->pending_replies->from[from];
-    if (durable > q->durable)
-        q->durable = durable;
-    pending_replies_release(q, q->durable, is_lost);
+void pending_replies_commit(struct shard *shard, unsigned from, const struct pending_progress *progress,
+                            bool is_lost) {
+    struct pending_source *source = &shard->pending_replies->from[from];
+    if (progress->abandoned > source->progress.abandoned)
+        source->progress.abandoned = progress->abandoned;
+    for (unsigned level = 0; level < 2; level++) {
+        const struct pending_reply_queue *q = &source->queues[level];
+        uint64_t *committed = &source->progress.committed[level];
+        if (progress->committed[level] > *committed)
+            *committed = progress->committed[level];
+        uint64_t end = q->head;
+        while (end != q->tail && entry_at(q, end)->lsn <= *committed) /* I1 */
+            end++;
+        release(shard, source, level, end, is_lost ? aof_error : NULL);
+    }
 }
 
 void pending_replies_fail_all(struct shard *shard) {
+    for (unsigned from = 0; from < shard->server->shard_count; from++) {
+        struct pending_source *source = &shard->pending_replies->from[from];
+        for (unsigned level = 0; level < 2; level++)
+            release(shard, source, level, source->queues[level].tail, aof_error);
+    }
+}
+
+void pending_replies_expire(struct shard *shard, int64_t now_ms, int64_t timeout_ms) {
+    for (unsigned from = 0; from < shard->server->shard_count; from++) {
+        struct pending_source *source = &shard->pending_replies->from[from];
+        struct pending_reply_queue *q = &source->queues[LSN_IS_REPLICATED];
+        for (uint64_t i = q->tail; i != q->head && entry_at(q, i - 1)->noticed_ms == 0; i--) /* I2 */
+            entry_at(q, i - 1)->noticed_ms = now_ms;
+        uint64_t end = q->head;
+        while (end != q->tail && now_ms - entry_at(q, end)->noticed_ms >= timeout_ms)
+            end++;
+        release(shard, source, LSN_IS_REPLICATED, end, replica_error);
+        if (end != q->tail) /* I1 */
+            pending_replies_commit(shard, from, &source->progress, false);
+    }
+}
+
+uint64_t pending_replies_count(const struct shard *shard) {
+    uint64_t count = 0;
     for (unsigned from = 0; from < shard->server->shard_count; from++)
-        pending_replies_release(&shard->pending_replies->from[from], UINT64_MAX, true);
+        for (unsigned level = 0; level < 2; level++) {
+            const struct pending_reply_queue *q = &shard->pending_replies->from[from].queues[level];
+            count += q->tail - q->head;
+        }
+    return count;
 }

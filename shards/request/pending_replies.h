@@ -1,7 +1,8 @@
-/* pending_replies.h: replies that wait until the AOF frames they depend on are committed (ADR 40).
+/* pending_replies.h: replies that wait until the effects they depend on are committed (commit.h, ADR 40).
  *
- * A reply from shard S carries the LSN in S's AOF that it depends on. The coordinator holds the reply in its position
- * until S reports that this LSN is committed. There is one FIFO queue per source shard.
+ * A reply from shard S carries an LSN of S, or 0. The coordinator holds the reply in its position until S reports that
+ * this LSN is committed. There is one FIFO queue per source shard and level. The limits on a connection's commands in
+ * flight (reply.h) bound them.
  *
  * Owner: the coordinating shard. */
 #pragma once
@@ -13,38 +14,74 @@
 struct shard;
 struct conn;
 
+/* The low bit of an LSN is its level. Clear: the reply waits until the effect is stored. Set: also for the replicas. */
+enum { LSN_IS_REPLICATED = 1 };
+
+/* The LSN to wait for in place of both. */
+static inline uint64_t lsn_later(uint64_t a, uint64_t b) {
+    return (a > b ? a : b) | ((a | b) & LSN_IS_REPLICATED);
+}
+
+/* What a shard reports. No field ever decreases. */
+struct pending_progress {
+    uint64_t committed[2]; /* per level */
+    uint64_t abandoned;    /* up to here, a reply that waits for replicas has an unknown outcome */
+};
+
 struct pending_reply {
     uint64_t lsn;
     struct conn *conn; /* kept alive by its in_flight */
     uint64_t position;
     size_t reply_bytes;
+    int64_t noticed_ms; /* when pending_replies_expire first saw it; 0: it has not */
 };
 
 struct pending_reply_queue {
     struct pending_reply *ring; /* power of two */
     uint32_t cap;
     uint64_t head, tail;
-    uint64_t durable; /* last committed LSN */
+};
+
+struct pending_source {
+    struct pending_progress progress;
+    struct pending_reply_queue queues[2]; /* per level */
 };
 
 struct pending_replies {
-    struct pending_reply_queue *from; /* per shard */
+    struct pending_source *from; /* per shard */
 };
 
 void pending_replies_init(struct pending_replies *pending, unsigned shard_count);
 void pending_replies_deinit(struct pending_replies *pending, unsigned shard_count);
 
-/* True if shard `from` has not yet committed this LSN. */
-static inline int pending_replies_must_hold(const struct pending_replies *pending, unsigned from,
-                                            uint64_t lsn) {
-    return lsn > pending->from[from].durable;
+static inline bool pending_replies_is_abandoned(const struct pending_replies *pending, unsigned from,
+                                                uint64_t lsn) {
+    return (lsn & LSN_IS_REPLICATED) && lsn <= pending->from[from].progress.abandoned;
 }
 
-/* Holds a reply until shard `from` has committed its LSN. Copies the entry. */
+/* True if a reply with this LSN of shard `from` cannot be sent as it is. */
+static inline bool pending_replies_must_hold(const struct pending_replies *pending, unsigned from,
+                                             uint64_t lsn) {
+    return lsn != 0 && (lsn > pending->from[from].progress.committed[lsn & LSN_IS_REPLICATED] ||
+                        pending_replies_is_abandoned(pending, from, lsn));
+}
+
+/* Holds a reply until shard `from` has committed its LSN, which is not abandoned. Copies the entry. */
 void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
 
-/* Releases the replies up to the LSN that shard `from` has committed. If AOF data was lost, they become errors. */
-void pending_replies_commit(struct shard *shard, unsigned from, uint64_t durable, bool is_lost);
+/* Releases the replies that shard `from` has committed. If AOF data was lost, they become errors. */
+void pending_replies_commit(struct shard *shard, unsigned from, const struct pending_progress *progress,
+                            bool is_lost);
 
 /* Answers all held replies with MISCONF. */
 void pending_replies_fail_all(struct shard *shard);
+
+/* Call at each tick, with a monotonic time above 0. The replies that have waited for replicas since a call at least
+ * `timeout_ms` ago become errors. */
+void pending_replies_expire(struct shard *shard, int64_t now_ms, int64_t timeout_ms);
+
+/* Counts, and returns in RESP, the error for a reply that replicas have not acknowledged. */
+const char *pending_replies_note_unconfirmed(struct shard *shard);
+
+/* The number of held replies; one that waits for several shards counts once for each. */
+uint64_t pending_replies_count(const struct shard *shard);

@@ -42,14 +42,40 @@ void reply_group_end(const struct reply_group *group) {
     conn_release(conn, group->count);
 }
 
+/* Makes the reply in `position` wait for `source`. */
+static inline void reply_hold(struct shard *shard, struct conn *conn, uint64_t position, size_t bytes,
+                              struct reply_source source) {
+    pending_replies_add(
+        shard->pending_replies, source.from,
+        &(struct pending_reply){.lsn = source.lsn, .conn = conn, .position = position, .reply_bytes = bytes});
+}
+
+void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t position, struct bytes reply,
+                      struct reply_source source) {
+    struct conn *conn = group->conn;
+    if (UNLIKELY(pending_replies_is_abandoned(shard->pending_replies, source.from, source.lsn))) {
+        reply_group_put(group, position, bytes_cstr(pending_replies_note_unconfirmed(shard)));
+        return;
+    }
+    reply_hold(shard, conn, position, reply.len, source);
+    reply_order_fill(&conn->order, position, buf_span_plain(reply), 1, &conn->out);
+    group->count++;
+    if (reply.len > group->largest)
+        group->largest = reply.len;
+}
+
 void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t position, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count) {
+    for (unsigned i = 0; i < source_count; i++) {
+        if (UNLIKELY(pending_replies_is_abandoned(shard->pending_replies, sources[i].from, sources[i].lsn))) {
+            reply = buf_span_plain(bytes_cstr(pending_replies_note_unconfirmed(shard)));
+            source_count = 0;
+        }
+    }
     uint32_t pending = 0;
     for (unsigned i = 0; i < source_count; i++) {
-        if (sources[i].lsn &&
-            pending_replies_must_hold(shard->pending_replies, sources[i].from, sources[i].lsn)) {
-            pending_replies_add(shard->pending_replies, sources[i].from,
-                                &(struct pending_reply){sources[i].lsn, conn, position, reply.text.len});
+        if (pending_replies_must_hold(shard->pending_replies, sources[i].from, sources[i].lsn)) {
+            reply_hold(shard, conn, position, reply.text.len, sources[i]);
             pending++;
         }
     }

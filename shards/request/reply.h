@@ -13,11 +13,11 @@ enum {
 
 struct shard;
 
-/* Delivers a reply from shard `from` that depends on the given LSN of its AOF (0: none). Copies the bytes. */
+/* Delivers a reply from shard `from` that depends on the given LSN of that shard (0: none). Copies the bytes. */
 void reply_deliver(struct shard *shard, const struct reply_to *to, struct buf_span reply, unsigned from,
                    uint64_t lsn);
 
-/* Consecutive replies to one connection, none of which waits for the AOF. */
+/* Consecutive replies to one connection. */
 struct reply_group {
     struct conn *conn; /* NULL: the group is empty */
     uint32_t count;
@@ -48,6 +48,10 @@ struct reply_source {
     uint64_t lsn;
 };
 
-/* Like reply_deliver, for a reply that depends on the AOFs of several shards. */
+/* Like reply_group_put, for a reply that must be held (pending_replies_must_hold). */
+void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t position, struct bytes reply,
+                      struct reply_source source);
+
+/* Like reply_deliver, for a reply that depends on several shards. */
 void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t position, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count);

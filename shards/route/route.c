@@ -115,7 +115,7 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
     }
-    /* The reply must wait for the AOF: move it from the output buffer to a position. */
+    /* The reply must be held: move it from the output buffer to a position. */
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     buf_put_span(&shard->scratch, buf_span_from(out, before));
     buf_truncate(out, before);

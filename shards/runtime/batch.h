@@ -57,7 +57,7 @@ struct batch {
     struct batch *next_free;
     unsigned from;
     unsigned to;
-    struct commit_member *commit_member; /* set if it holds parts of cross-shard writes and the AOF is on */
+    struct commit_member *commit_member; /* set if it holds parts of cross-shard writes (commit.h) */
     int64_t sent_ns;                     /* monotonic time before the push; 0 without replication */
     uint64_t group;                      /* ID of its multicast; 0: it was sent alone */
     unsigned group_size;                 /* batches in that multicast */

@@ -43,6 +43,7 @@ struct shard_counters {
     uint64_t multicasts;      /* of batches */
     uint64_t txns;
     struct global_stop_stats global_stops[GLOBAL_STOP_CAUSES]; /* the global ones among `txns` */
+    uint64_t unconfirmed_replies; /* errors in place of replies that replicas did not acknowledge */
     uint64_t connections;
     uint64_t rejected_connections;
     uint64_t moved_clients;       /* taken over from other shards */

@@ -23,6 +23,8 @@ struct hooks {
     void (*collect_replication)(struct shard *shard);
     /* See replication_restore. */
     void (*restore_replication)(struct shard *shard, struct bytes state);
+    /* See commit_note_eviction. */
+    void (*note_eviction)(struct shard *shard, uint64_t hash);
     /* See gossip_host_secret and gossip_host_claim_slots. */
     void (*get_cluster_secret)(struct server *server, char *secret_out);
     bool (*claim_slots)(struct server *server, const struct slot_set *slots);

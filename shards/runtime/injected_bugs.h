@@ -46,6 +46,11 @@ enum injected {
     INJECTED_NO_HOLD,              /* 33: an EXEC changes what is admitted with commands in flight */
     INJECTED_NO_GATHER_BARRIER,    /* 34: INFO and DEBUG DIGEST do not wait for lent keys */
     INJECTED_RETRY_AFTER_KILL,     /* 35: a retry starts after its client has been killed */
+    INJECTED_NO_READ_ACK_WAIT,     /* 36: a read does not wait until replicas have what it has seen */
+    INJECTED_ACK_ON_DEMOTION,      /* 37: held replies are sent when the primary becomes a replica */
+    INJECTED_ACK_LATER_ROUND,      /* 38: an acknowledged round also releases the writes of the next */
+    INJECTED_ACK_TOO_FEW,          /* 39: one replica fewer than min-replicas-to-ack is enough */
+    INJECTED_ACK_INHERITED,        /* 40: a promoted replica takes its data for acknowledged */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

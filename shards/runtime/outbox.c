@@ -144,7 +144,7 @@ void outbox_push(struct shard *shard) {
     struct shard_set ordered = outbox->ordered;
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         unordered.words[w] &= ~ordered.words[w];
-    if (shard->aof && !shard_set_is_empty(&outbox->writing))
+    if (shard->has_lsns && !shard_set_is_empty(&outbox->writing))
         outbox_attach_commit_group(outbox);
     outbox->filled = outbox->ordered = outbox->writing = (struct shard_set){{0}};
     outbox->sequence = 0;

@@ -76,3 +76,8 @@ struct bytes *request_share_args(int argc, const struct bytes *argv, const struc
 static inline bool request_may_write(const struct request *r) {
     return command_may_write(r->command) || (r->flags & REQUEST_MAY_WRITE);
 }
+
+/* True for one shard's part of a command that is split. */
+static inline bool request_is_txn_part(const struct request *r) {
+    return (r->flags & REQUEST_IS_PART) && r->to.fanout != NULL;
+}

@@ -104,6 +104,7 @@ struct server {
     _Atomic uint64_t
         unpropagated_slots[KEYHASH_SLOT_COUNT / 64]; /* the same, with a bit for the slot of each key */
     atomic_int good_replicas;      /* for min-replicas-to-write; shard 0 writes it when it changes */
+    atomic_int acking_replicas;    /* the same for min-replicas-to-ack */
     atomic_int stop_signal;        /* signal of the pending shutdown; 0: none */
     atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
     struct shard *actor;           /* the shard that holds all batons; read under any baton */

@@ -29,9 +29,12 @@ struct undo;
 
 /* A request's place in the AOF and the replication log; see effect_reservation.h. */
 struct effect_reservation {
-    struct aof_reservation *aof;      /* NULL: there is no AOF, or the request does not write */
-    struct repl_chunk *repl;          /* NULL: the replication log was off */
-    struct effect_reservation *outer; /* this and the next: what was entered before */
+    struct aof_reservation *aof; /* NULL: there is no AOF, or the request does not write */
+    struct repl_chunk *repl;     /* NULL: the replication log was off */
+    uint64_t lsn;                /* 0: the shard had no LSNs, or the request does not write */
+    uint8_t effects; /* enum commit_effect: what replicas have got outside commit_begin and commit_end */
+    struct effect_reservation *noted_in; /* while entered: whose `effects` are set; may be NULL */
+    struct effect_reservation *outer;    /* this and the next: what was entered before */
     struct repl_target outer_target;
 };
 
@@ -87,6 +90,7 @@ struct shard {
     struct shard_counters counters;
     uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
     struct aof *aof;    /* NULL: appendonly no */
+    bool has_lsns;      /* replies may have to wait (commit.h) */
     struct task_queue tasks;
     uint64_t sampled_bytes; /* the part of its used_memory that is measured once per tick (cron.c) */
 

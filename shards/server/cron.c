@@ -160,7 +160,7 @@ void cron_run(struct shard *shard) {
     if (shard->index != 0 || is_loading)
         return;
     aof_epoch_tick(shard);
-    disk_stall_tick(shard->server);
+    disk_stall_tick(shard->server, shard->server->rewrite->run != NULL);
     tls_context_tick(shard->server->tls, shard->server->config, io_now_ns(shard->io) / NS_PER_MS);
     shutdown_tick(shard);
     rdb_save_tick(shard);

@@ -7,6 +7,7 @@
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/conn_move.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/commit.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"

@@ -1,6 +1,7 @@
 /* server_hooks.c: connects the features to the callbacks of the runtime (hooks.h) and of connections (conn_host). */
 #include "shards/server/server_hooks.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/durability/commit.h"
 
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
@@ -59,6 +60,7 @@ static bool server_end_visit(struct shard *shard) {
 const struct hooks *server_hooks(void) {
     static const struct hooks hooks = {
         .publish_to_cluster = gossip_host_publish,
+        .note_eviction = commit_note_eviction,
         .run_loop_once = event_loop_run_once,
         .get_cluster_secret = gossip_host_secret,
         .follow_slot_task = migration_follow_task,

@@ -466,7 +466,7 @@ static bool server_start_metrics(struct server *server) {
 int server_run(struct server *server) {
     if (!server->config->is_sentinel && recovery_is_needed(server))
         server_prepare_recovery(server);
-    disk_stall_tick(server);
+    disk_stall_tick(server, false);
     unsigned thread_count = server_create_threads(server);
     bool ok = server_wait_started(server) && server_start_metrics(server);
     if (ok)

@@ -3,7 +3,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
-#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/notify.h"
@@ -48,13 +48,6 @@ static const char *batch_get_args(struct shard *shard, const char *at, int *argc
     return at;
 }
 
-/* True if the item's reply can join a reply_group. */
-static bool batch_can_group(const struct shard *shard, const struct batch *batch,
-                            const struct batch_item *item, const struct batch_result *result) {
-    return result->reply_bytes != BATCH_DEFERRED && item->to.fanout == NULL &&
-           !pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn);
-}
-
 /* Limits the reply at offset `begin` if it is large, and spares it further copies unless it has to be merged. */
 ATTR_NOINLINE static void batch_note_large_reply(const struct shard *shard, struct batch *batch,
                                                  const struct batch_item *item, size_t begin) {
@@ -95,12 +88,16 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
         const struct batch_result *result = &batch->results[i];
         struct bytes text = bytes_of(reply, result->reply_bytes == BATCH_DEFERRED ? 0 : result->reply_bytes);
         reply += text.len;
-        if (LIKELY(batch_can_group(shard, batch, item, result))) {
+        if (LIKELY(result->reply_bytes != BATCH_DEFERRED && item->to.fanout == NULL)) {
             if (item->to.conn != group.conn) {
                 reply_group_end(&group);
                 group = (struct reply_group){.conn = item->to.conn};
             }
-            reply_group_put(&group, item->to.position, text);
+            if (LIKELY(!pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn)))
+                reply_group_put(&group, item->to.position, text);
+            else
+                reply_group_hold(shard, &group, item->to.position, text,
+                                 (struct reply_source){batch->to, result->lsn});
         } else if (result->reply_bytes != BATCH_DEFERRED) {
             reply_deliver(shard, &item->to, buf_span_plain(text), batch->to, result->lsn);
         }
@@ -187,7 +184,7 @@ void batch_run(struct shard *shard, struct message *message) {
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &batch->blobs;
     if (batch->commit_member)
-        aof_begin_group(shard, batch->commit_member);
+        commit_begin_group(shard, batch->commit_member);
     repl_log_observe(shard->repl_log, batch->sent_ns);
     if (batch->group != 0)
         repl_log_begin_group(shard->repl_log, batch->group, batch->group_size);
@@ -210,15 +207,29 @@ void batch_run(struct shard *shard, struct message *message) {
         notify_end_batch(shard);
     shard->host.arg_blobs = outer_blobs;
     if (batch->commit_member)
-        aof_end_group(shard);
+        commit_end_group(shard);
     repl_log_end_group(shard->repl_log);
     if (is_local)
         batch_deliver(shard, batch, delivered, batch->count);
     batch_finish(shard, batch);
 }
 
+/* The owner has often committed the batch by now, and always after a visit. Its replies then need not be held. */
+ATTR_NOINLINE static void batch_poll_commit(struct shard *shard, const struct batch *batch) {
+    for (uint32_t i = 0; i < batch->count; i++) {
+        const struct batch_result *result = &batch->results[i];
+        if (result->reply_bytes != BATCH_DEFERRED &&
+            pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn)) {
+            commit_poll(shard, batch->to);
+            return;
+        }
+    }
+}
+
 static void batch_end(struct shard *shard, struct batch *batch) {
     dcheck(batch->from == shard->index);
+    if (UNLIKELY(shard->has_lsns))
+        batch_poll_commit(shard, batch);
     batch_deliver(shard, batch, 0, batch->count);
     batch_recycle(shard, batch);
 }

@@ -9,7 +9,7 @@
 #include "core/exec/lent.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/call/call.h"
-#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/server.h"
@@ -44,13 +44,13 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
     return false;
 }
 
-/* Runs the call in its own AOF frame or that of the iteration, together with the blocked clients that it wakes. */
+/* Runs the call under an LSN of its own or that of the iteration, together with the blocked clients that it wakes. */
 ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, uint64_t *lsn_out) {
     const struct request *r = call->request;
     uint64_t begun = shard->ticks;
     int64_t begun_us = shard->engine.now_us;
-    if (UNLIKELY(shard->aof && request_may_write(r)))
-        aof_begin(shard, r);
+    if (UNLIKELY(shard->has_lsns))
+        commit_begin(shard, r);
     repl_log_next_request(shard->repl_log);
     enum call_result result = call_run(shard, call);
     repl_log_next_request(shard->repl_log);
@@ -61,7 +61,7 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
         shard_advance_clock(shard, begun_us, shard->ticks - begun);
         wait_queue_serve(shard);
     }
-    *lsn_out = UNLIKELY(shard->aof != NULL) ? aof_end(shard, r) : 0;
+    *lsn_out = UNLIKELY(shard->has_lsns) ? commit_end(shard, r) : 0;
     if (UNLIKELY(has_woken))
         wait_queue_send_replies(shard, *lsn_out);
     return result == CALL_DONE;
@@ -103,9 +103,8 @@ ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct requ
     if (execute_check_slot(shard, r, out))
         return execute_now(shard, r, out, lsn_out);
     /* After ASK the client writes to the other node, so the deletion of the key here must survive a crash. */
-    *lsn_out = shard->aof ? aof_read_all_lsn(shard) : 0;
-    if (*lsn_out)
-        aof_request_commit_notice(shard, r->to.coordinator);
+    *lsn_out = commit_read_all_lsn(shard);
+    commit_request_notice(shard, r->to.coordinator, *lsn_out);
     return true;
 }
 

@@ -22,13 +22,14 @@
 #include "core/exec/key_view.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/call/call.h"
-#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
 #include "shards/durability/effect_reservation.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/drain.h"
 #include "shards/request/multi_batch.h"
 #include "shards/request/reply.h"
+#include "shards/request/request_keys.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
@@ -66,7 +67,8 @@ struct txn_global {
     unsigned pending;
     bool is_flushed; /* I5 */
     bool holds_clients;
-    bool has_barriers; /* they have been sent */
+    bool accesses_keys; /* false for the transaction with which a sentinel changes the role */
+    bool has_barriers;  /* they have been sent */
     struct txn_global_part *parts;
     struct buf reply;
     struct drain drain; /* with holds_clients, before the barriers */
@@ -113,7 +115,8 @@ void txn_global_begin(struct shard *shard, const struct request *request) {
     txn->parts = mem_zalloc(txn->part_count * sizeof *txn->parts);
     txn->request = *request;
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
-
+    txn->accesses_keys = request->multi == NULL || request->multi->keys.count != 0 ||
+                         request_has_undeclared_keys(shard, request);
     shard->counters.txns++;
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_enter_gate(shard->server); /* I6 */
@@ -286,15 +289,15 @@ static void txn_global_serve_blocked(struct shard *owner) {
 /* Finishes one shard's reservation and releases its barrier. */
 static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part) {
     mem_use_heap(owner->engine.heap);
-    bool is_logged = part->reservation.aof != NULL;
-    part->lsn = effect_reservation_finish(owner, &part->reservation);
-    if (is_logged)
-        aof_track_write_all(owner, part->lsn);
-    else if (owner->aof != NULL)
-        part->lsn = aof_read_all_lsn(owner);
+    const struct txn_global *txn = part->txn;
+    if (part->reservation.lsn != 0)
+        part->reservation.effects = txn->parts[0].reservation.effects;
+    uint64_t seen = txn->accesses_keys ? commit_read_all_lsn(owner) : 0;
+    uint64_t own = effect_reservation_finish(owner, &part->reservation);
+    commit_track_write_all(owner, own);
+    part->lsn = lsn_later(own, seen);
+    commit_request_notice(owner, txn->coordinator, part->lsn);
     wait_queue_send_replies(owner, part->lsn);
-    if (part->lsn)
-        aof_request_commit_notice(owner, part->txn->coordinator);
     key_locks_leave(&owner->locks, &part->waiter); /* I1 */
 }
 

@@ -18,7 +18,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/call/call.h"
-#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
 #include "shards/durability/effect_reservation.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
@@ -249,6 +249,7 @@ static void txn_gather(const struct shard *shard, struct txn_lend *txn, struct l
 static void txn_return_keys(struct shard *shard, struct txn_lend *txn, struct lent_set *set,
                             bool wants_done) {
     unsigned at = 0;
+    uint8_t effects = txn->lends[0]->reservation.effects;
     for (unsigned i = 0; i < txn->lend_count; i++) {
         struct lend *lend = txn->lends[i];
         for (unsigned k = 0; k < lend->key_count; k++) {
@@ -261,6 +262,8 @@ static void txn_return_keys(struct shard *shard, struct txn_lend *txn, struct le
         buf_init(&set->effects[i].text);
         lend->dirty = set->effects[i].dirty;
         lend->wants_done = wants_done;
+        if (lend->is_write)
+            lend->reservation.effects = effects;
         lend->message.run = txn_return_arrive;
         shard_send(shard, lend->owner, &lend->message);
     }
@@ -352,7 +355,7 @@ static void txn_run(struct shard *shard, struct txn_lend *txn) {
     publish_txn_end(shard, txn->request.publish);
     txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0, false);
     /* Invalidations leave the owners when the keys return, and must reach the client before any later reply. */
-    bool wants_done = result == CALL_DONE && (aof_holds_replies(shard) || conn->can_receive_pushes);
+    bool wants_done = result == CALL_DONE && (shard->has_lsns || conn->can_receive_pushes);
     txn->pending = txn->lend_count; /* with wants_done: owners yet to report their LSN */
     txn->sources = mem_zalloc(txn->lend_count * sizeof *txn->sources);
     txn_return_keys(shard, txn, &set, wants_done);
@@ -394,17 +397,14 @@ static void txn_lend_free(struct lend *lend) {
     mem_free(lend);
 }
 
-/* Completes this part's effects, which those of the clients that it unblocked follow. A read-only part depends on the
- * last writes to its keys. */
+/* Completes this part's effects, which those of the clients that it unblocked follow. The reply also depends on the
+ * earlier writes to its keys. */
 static void txn_finish_effects(struct shard *shard, struct lend *lend) {
-    bool is_logged = lend->reservation.aof != NULL;
-    lend->lsn = effect_reservation_finish(shard, &lend->reservation);
-    for (unsigned i = 0; shard->aof && i < lend->key_count; i++) {
-        uint64_t hash = lend->keys[i].hash;
-        if (is_logged && lend->lsn)
-            aof_track_write(shard, hash, lend->lsn);
-        else if (!is_logged && aof_read_lsn(shard, hash) > lend->lsn)
-            lend->lsn = aof_read_lsn(shard, hash);
+    uint64_t own = lend->lsn = effect_reservation_finish(shard, &lend->reservation);
+    for (unsigned i = 0; shard->has_lsns && i < lend->key_count; i++) {
+        lend->lsn = lsn_later(lend->lsn, commit_read_lsn(shard, lend->keys[i].hash));
+        if (lend->is_write)
+            commit_track_write(shard, lend->keys[i].hash, own);
     }
 }
 
@@ -474,8 +474,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         wait_queue_enqueue(shard, lend->blocked_part);
     }
     if (lend->wants_done) {
-        if (lend->lsn)
-            aof_request_commit_notice(shard, lend->coordinator);
+        commit_request_notice(shard, lend->coordinator, lend->lsn);
         lend->message.run = txn_done_arrive;
         shard_send(shard, lend->coordinator, &lend->message);
     } else {

@@ -8,7 +8,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"
@@ -61,7 +61,7 @@ static void on_probe_ready(struct shard *shard, struct lock_waiter *waiter) {
     bool exists = ks != NULL && keyspace_find(ks, probe->key, probe->hash) != NULL;
     if (exists)
         escalations_remove(shard, r->command->id, probe->key);
-    probe->is_missing = !exists && (shard->aof == NULL || aof_read_lsn(shard, probe->hash) == 0); /* I3 */
+    probe->is_missing = !exists && commit_read_lsn(shard, probe->hash) == 0; /* I3 */
     key_locks_leave(&shard->locks, waiter);
     probe->message.run = on_report;
     shard_send(shard, probe->pop_shard, &probe->message);

@@ -63,7 +63,8 @@ Test(reply_order, replies_are_released_in_request_order) {
                 grew = reply_order_fill(&ro, n, buf_span_plain(model_text(n, scratch)), entry->commits, &out);
             } else if (entry->commits > 0) {
                 entry->commits--;
-                grew = reply_order_commit(&ro, n, &out);
+                reply_order_commit(&ro, n);
+                grew = reply_order_release(&ro, &out);
             }
             head = model_release(head, next, &expected);
             cr_assert(!grew || out.len > before, "seed %llu", (unsigned long long)seed);
@@ -188,7 +189,8 @@ Test(reply_order, a_push_follows_the_reply_of_the_command_that_caused_it) {
     reply_order_replace(&s.ro, 1, 1, BYTES_LIT("E"));
     reply_order_fill_batched(&s.ro, 0, BYTES_LIT("0"), &s.out);
     cr_assert_not(reply_order_push_after(&s.ro, 0, text("x")), "that reply has left");
-    reply_order_commit(&s.ro, 1, &s.out);
+    reply_order_commit(&s.ro, 1);
+    reply_order_release(&s.ro, &s.out);
     scene_end(&s, "0aEbc2");
 }
 

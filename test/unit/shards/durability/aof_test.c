@@ -6,6 +6,7 @@
 #include "persist/aof/segment_reader.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/effect_reservation.h"
 #include "shards/durability/snapshot_pipe.h"
 #include "test/unit/shards/aof_fixture.h"
 
@@ -37,7 +38,7 @@ Test(aof, replies_wait_until_the_write_they_saw_is_durable) {
     cr_assert_eq(lsn_of(&fixture, "PING", NULL, NULL), 0);
     event_loop_run_once(fixture.server->shards[0], false);
     uint64_t later = lsn_of(&fixture, "SET", "b", "2");
-    cr_assert_eq(later, written + 1);
+    cr_assert_gt(later, written);
     cr_assert_eq(lsn_of(&fixture, "GET", "a", NULL), written);
     cr_assert_eq(lsn_of(&fixture, "GET", "b", NULL), later);
     fixture_iterate(&fixture);
@@ -89,16 +90,17 @@ Test(aof, frames_wait_for_an_earlier_reserved_slot) {
     struct shard *shard = fixture.server->shards[0];
     fixture_iterate(&fixture);
     struct shard_set alone = {{1}};
-    struct aof_reservation *reservation = aof_reserve_part(shard, 256, &alone);
+    struct effect_reservation reservation;
+    effect_reservation_reserve_part(shard, &reservation, 256, &alone);
     uint64_t behind = lsn_of(&fixture, "SET", "k", "behind");
     fixture_iterate(&fixture);
     cr_assert_eq(lsn_of(&fixture, "GET", "k", NULL), behind,
                  "it became durable before the earlier reservation was filled");
-    aof_append_reserved(
-        reservation,
+    effect_reservation_append(
+        &reservation,
         BYTES_LIT("*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$6\r\nbefore\r\n"));
-    uint64_t filled = aof_fill(shard, reservation);
-    cr_assert_eq(filled + 1, behind);
+    uint64_t filled = effect_reservation_finish(shard, &reservation);
+    cr_assert(filled != 0 && filled < behind);
     fixture_iterate(&fixture);
     cr_assert_eq(lsn_of(&fixture, "GET", "k", NULL), 0);
     fixture_kill(&fixture);

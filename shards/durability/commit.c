@@ -1,0 +1,416 @@
+/* commit.c: assigns LSNs, combines the conditions, and notifies the shards that hold replies.
+ *
+ * There are two levels, told apart by the low bit of a reply's LSN (pending_replies.h): stored, and also replicated. A
+ * reply gets the lowest level that it needs, so that replicas which do not answer hold up neither messages nor reads of
+ * other keys.
+ *
+ *   I1  `lsn` is even and goes to the next effect. Cuts, and so all limits, are odd and cover both levels below them.
+ *   I2  `committed` only rises and stays below `lsn`. A coordinator in to_notify hears of every rise until its LSN is
+ *       reached.
+ *   I3  A write whose keys are not known raises `floor`, which all later reads wait for. A hash collision in last_write
+ *       can make a read wait unnecessarily, but never makes it skip a required wait.
+ *   I4  `abandoned` is stored before `committed` passes it, and loaded after. Otherwise a coordinator could see an
+ *       abandoned LSN as committed and acknowledge it. */
+#include "shards/durability/commit.h"
+
+#include "core/base/mem.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/aof_state.h"
+#include "shards/request/request_keys.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/server.h"
+
+enum { LAST_WRITES = 32768, ANY_KEY = COMMIT_HASHES_MAX + 1 };
+
+static inline uint64_t lower(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
+}
+
+static inline void raise_to(uint64_t *value, uint64_t at_least) {
+    if (at_least > *value)
+        *value = at_least;
+}
+
+void commit_init(struct commit *commit, unsigned shard_count) {
+    commit->lsn = 2;
+    commit->stored_limit = UINT64_MAX;
+    for (unsigned i = 0; i < COMMIT_CONDITION_COUNT; i++)
+        commit->limits[i] = UINT64_MAX;
+    commit_queue_init(&commit->groups);
+    commit->notify_lsn = mem_zalloc(shard_count * sizeof *commit->notify_lsn);
+}
+
+void commit_deinit(struct commit *commit) {
+    commit_queue_deinit(&commit->groups);
+    mem_free(commit->notify_lsn);
+    mem_free(commit->last_write);
+}
+
+/* ---- LSNs ---- */
+
+uint64_t commit_cut(struct shard *shard) {
+    struct commit *commit = shard->commit;
+    commit->lsn += commit->is_lsn_used ? 2 : 0;
+    commit->is_lsn_used = false;
+    return commit->lsn - 1; /* I1 */
+}
+
+/* Records an effect at `lsn`, and returns that with the level that it needs. */
+static inline uint64_t note_newest(struct commit *commit, uint64_t lsn, bool is_data) {
+    raise_to(&commit->newest[0], lsn);
+    if (is_data)
+        raise_to(&commit->newest[LSN_IS_REPLICATED], lsn | LSN_IS_REPLICATED);
+    return lsn | is_data;
+}
+
+static inline uint64_t use_lsn(struct commit *commit) {
+    commit->is_lsn_used = true;
+    return commit->lsn;
+}
+
+uint64_t commit_reserve(struct shard *shard, bool is_part) {
+    struct commit *commit = shard->commit;
+    (void)commit_cut(shard);
+    uint64_t lsn = use_lsn(commit);
+    (void)commit_cut(shard);
+    if (is_part && lower(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX)
+        commit_queue_add_part(&commit->groups, lsn);
+    return lsn;
+}
+
+/* ---- committing ---- */
+
+/* "This is what shard `from` has committed, and one of your commit groups may have committed." */
+struct commit_notice {
+    struct message message;
+    unsigned from;
+    struct pending_progress progress;
+};
+
+static struct pending_progress load_progress(const struct commit *commit) {
+    struct pending_progress progress;
+    for (unsigned level = 0; level < 2; level++)
+        progress.committed[level] = atomic_load_explicit(&commit->committed[level], memory_order_acquire);
+    progress.abandoned = atomic_load_explicit(&commit->abandoned, memory_order_relaxed); /* I4 */
+    return progress;
+}
+
+/* An AOF that is given up after a failed fsync commits its remaining frames without writing them. */
+static bool is_aof_lost(const struct shard *shard) {
+    return atomic_load_explicit(&shard->server->aof->is_lost, memory_order_relaxed);
+}
+
+void commit_poll(struct shard *shard, unsigned from) {
+    struct pending_progress progress = load_progress(shard->server->shards[from]->commit);
+    if (LIKELY(!is_aof_lost(shard))) /* replies that are on their way must meet the notice */
+        pending_replies_commit(shard, from, &progress, false);
+}
+
+static void update(struct shard *shard, struct shard_set *notify);
+
+static void on_notice(struct shard *shard, struct message *message) {
+    struct commit_notice *notice = CONTAINER_OF(message, struct commit_notice, message);
+    pending_replies_commit(shard, notice->from, &notice->progress, is_aof_lost(shard));
+    mem_free(notice);
+    update(shard, &(struct shard_set){{0}});
+}
+
+static void send_notices(struct shard *shard, const struct shard_set *targets,
+                         const struct pending_progress *progress) {
+    for (unsigned to = shard_set_next(targets, 0); to < SHARDS_MAX; to = shard_set_next(targets, to + 1)) {
+        if (to == shard->index)
+            continue;
+        struct commit_notice *notice = mem_alloc(sizeof *notice);
+        *notice =
+            (struct commit_notice){.message = {.run = on_notice, .run_while_busy = shard_run_while_busy},
+                                   .from = shard->index,
+                                   .progress = *progress};
+        shard_send(shard, to, &notice->message);
+    }
+}
+
+/* Maintains I2. */
+static void advance(struct shard *shard, unsigned level, uint64_t limit, struct shard_set *notify) {
+    struct commit *commit = shard->commit;
+    uint64_t lsn = limit >= commit->lsn ? commit_cut(shard) : limit;
+    if (lsn <= atomic_load_explicit(&commit->committed[level], memory_order_relaxed))
+        return;
+    atomic_store_explicit(&commit->committed[level], lsn, memory_order_release);
+    struct shard_set *waiting = &commit->to_notify[level];
+    for (unsigned c = shard_set_next(waiting, 0); c < SHARDS_MAX; c = shard_set_next(waiting, c + 1)) {
+        shard_set_add(notify, c);
+        if (commit->notify_lsn[c][level] <= lsn)
+            shard_set_remove(waiting, c);
+    }
+}
+
+static void update(struct shard *shard, struct shard_set *notify) {
+    struct commit *commit = shard->commit;
+    const uint64_t *limits = commit->limits;
+    uint64_t stored =
+        commit_queue_limit(&commit->groups, lower(limits[COMMIT_AOF], limits[COMMIT_STREAMS]), notify);
+    advance(shard, 0, stored, notify);
+    raise_to(&stored, atomic_load_explicit(&commit->committed[0], memory_order_relaxed));
+    commit->stored_limit = stored;
+    advance(shard, LSN_IS_REPLICATED, lower(stored, lower(limits[COMMIT_MERGED], limits[COMMIT_REPLICAS])),
+            notify);
+    if (commit->is_quiet)
+        return;
+    struct pending_progress progress = load_progress(commit);
+    send_notices(shard, notify, &progress);
+    pending_replies_commit(shard, shard->index, &progress, is_aof_lost(shard));
+}
+
+static void switch_lsns(struct shard *shard) {
+    struct commit *commit = shard->commit;
+    shard->has_lsns = commit->is_replicated || commit->limits[COMMIT_AOF] != UINT64_MAX ||
+                      commit->limits[COMMIT_REPLICAS] != UINT64_MAX;
+    if (shard->has_lsns)
+        return;
+    commit->is_running = commit->is_part = false;
+    commit->effects = 0;
+    mem_free(commit->last_write);
+    commit->last_write = NULL;
+}
+
+void commit_set_limit(struct shard *shard, enum commit_condition condition, uint64_t lsn) {
+    uint64_t *limit = &shard->commit->limits[condition];
+    if (lsn == *limit)
+        return;
+    bool is_switched = lsn == UINT64_MAX || *limit == UINT64_MAX;
+    *limit = lsn;
+    update(shard, &(struct shard_set){{0}});
+    if (is_switched)
+        switch_lsns(shard);
+}
+
+void commit_set_replicated(struct shard *shard, bool is_on) {
+    if (is_on == shard->commit->is_replicated)
+        return;
+    shard->commit->is_replicated = is_on;
+    if (!is_on) {
+        commit_set_limit(shard, COMMIT_STREAMS, UINT64_MAX);
+        commit_set_limit(shard, COMMIT_MERGED, UINT64_MAX);
+    }
+    switch_lsns(shard);
+}
+
+void commit_abandon(struct shard *shard) {
+    struct commit *commit = shard->commit;
+    bool has_open_reservations = !key_locks_is_empty(&shard->locks);
+    if (commit->limits[COMMIT_REPLICAS] == UINT64_MAX)
+        return;
+    if ((has_open_reservations || commit_last_change(commit) > commit->limits[COMMIT_REPLICAS]) &&
+        !INJECTED(ACK_ON_DEMOTION))
+        atomic_store_explicit(&commit->abandoned, commit_cut(shard), memory_order_relaxed); /* I4 */
+    commit_set_limit(shard, COMMIT_REPLICAS, UINT64_MAX);
+}
+
+void commit_set_quiet(struct shard *shard, bool is_quiet) {
+    shard->commit->is_quiet = is_quiet;
+}
+
+void commit_begin_group(struct shard *shard, struct commit_member *member) {
+    commit_queue_begin(&shard->commit->groups, member);
+}
+
+void commit_end_group(struct shard *shard) {
+    struct shard_set notify = {{0}};
+    commit_queue_end(&shard->commit->groups, &notify);
+    update(shard, &notify); /* a busy script in the batch may have stored the parts already */
+}
+
+/* ---- what a reply waits for ---- */
+
+/* False while the state of the AOF exempts such a reply from waiting until it is stored. */
+static inline bool needs_store(const struct shard *shard, bool is_in_aof) {
+    return shard->aof == NULL || aof_must_wait(shard, is_in_aof) ||
+           (shard->commit->limits[COMMIT_STREAMS] != UINT64_MAX && !aof_is_failing(shard));
+}
+
+/* Returns `lsn` at the level that a read which has seen it must wait for, or 0. */
+static inline uint64_t wait_for_seen(const struct shard *shard, uint64_t lsn) {
+    const struct commit *commit = shard->commit;
+    if ((lsn & LSN_IS_REPLICATED) && lsn > commit->limits[COMMIT_REPLICAS] && !INJECTED(NO_READ_ACK_WAIT))
+        return lsn;
+    bool must_wait = lsn > commit->stored_limit && needs_store(shard, false) && !INJECTED(NO_READ_WAIT);
+    return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
+}
+
+/* The same for the command that has produced it. */
+static inline uint64_t wait_for_own(const struct shard *shard, uint64_t lsn, bool is_in_aof) {
+    const struct commit *commit = shard->commit;
+    if ((lsn & LSN_IS_REPLICATED) &&
+        lsn > lower(commit->limits[COMMIT_MERGED], commit->limits[COMMIT_REPLICAS]))
+        return lsn;
+    bool must_wait = lsn > commit->stored_limit && needs_store(shard, is_in_aof);
+    return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
+}
+
+void commit_track_write(struct shard *shard, uint64_t hash, uint64_t lsn) {
+    struct commit *commit = shard->commit;
+    if (lsn == 0)
+        return;
+    if (UNLIKELY(commit->last_write == NULL))
+        commit->last_write = mem_zalloc(LAST_WRITES * sizeof *commit->last_write);
+    uint64_t *last = &commit->last_write[hash & (LAST_WRITES - 1)];
+    /* No entry is later than the newest LSN, so the common case avoids a load that would miss the cache. */
+    if (LIKELY(lsn >= commit->lsn) &&
+        ((lsn & LSN_IS_REPLICATED) || commit->limits[COMMIT_REPLICAS] == UINT64_MAX))
+        *last = lsn;
+    else
+        *last = *last > lower(commit->stored_limit, commit->limits[COMMIT_REPLICAS]) ? lsn_later(*last, lsn)
+                                                                                     : lsn;
+}
+
+void commit_track_write_all(struct shard *shard, uint64_t lsn) {
+    raise_to(&shard->commit->floor[lsn & LSN_IS_REPLICATED], lsn);
+}
+
+static inline uint64_t wait_for_both(const struct shard *shard, const uint64_t lsns[2]) {
+    return lsn_later(wait_for_seen(shard, lsns[0]), wait_for_seen(shard, lsns[LSN_IS_REPLICATED]));
+}
+
+uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash) {
+    const struct commit *commit = shard->commit;
+    if (commit->newest[0] <= lower(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
+        return 0;
+    uint64_t last = commit->last_write != NULL ? commit->last_write[hash & (LAST_WRITES - 1)] : 0;
+    return lsn_later(wait_for_seen(shard, last), wait_for_both(shard, commit->floor));
+}
+
+uint64_t commit_read_all_lsn(const struct shard *shard) {
+    return wait_for_both(shard, shard->commit->newest);
+}
+
+void commit_request_notice(struct shard *shard, unsigned coordinator, uint64_t lsn) {
+    if (lsn == 0 || coordinator == shard->index)
+        return;
+    shard_set_add(&shard->commit->to_notify[lsn & LSN_IS_REPLICATED], coordinator);
+    raise_to(&shard->commit->notify_lsn[coordinator][lsn & LSN_IS_REPLICATED], lsn);
+}
+
+/* ---- effects ---- */
+
+void commit_note_unkeyed(struct shard *shard, enum commit_effect effect) {
+    struct commit *commit = shard->commit;
+    commit_track_write_all(shard, note_newest(commit, use_lsn(commit), effect == COMMIT_EFFECT_DATA));
+}
+
+void commit_note_effect(struct shard *shard, enum commit_effect effect) {
+    if (LIKELY(shard->commit->is_running))
+        shard->commit->effects |= (uint8_t)effect;
+    else if (shard->reservation != NULL && shard->reservation->noted_in != NULL)
+        shard->reservation->noted_in->effects |= (uint8_t)effect;
+    else
+        commit_note_unkeyed(shard, effect);
+}
+
+void commit_note_eviction(struct shard *shard, uint64_t hash) {
+    struct commit *commit = shard->commit;
+    if (commit->limits[COMMIT_REPLICAS] != UINT64_MAX)
+        commit_track_write(shard, hash, note_newest(commit, use_lsn(commit), true));
+}
+
+uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is_in_aof) {
+    return wait_for_own(shard, note_newest(shard->commit, lsn, effects & COMMIT_EFFECT_DATA), is_in_aof);
+}
+
+/* ---- commands ---- */
+
+static void collect_hashes(struct shard *shard, const struct request *r) {
+    struct commit *commit = shard->commit;
+    if (r->multi == NULL && r->command->scope != SCOPE_ALL && r->command->keyspec_count == 0)
+        commit->hash_count = 0;
+    else if (r->command->scope == SCOPE_ALL || request_has_undeclared_keys(shard, r))
+        commit->hash_count = ANY_KEY;
+    else
+        commit->hash_count = request_key_hashes(shard, r, commit->hashes, COMMIT_HASHES_MAX);
+}
+
+static inline bool has_reserved_lsn(const struct shard *shard) {
+    return shard->reservation != NULL && shard->reservation->lsn != 0;
+}
+
+void commit_begin(struct shard *shard, const struct request *r) {
+    struct commit *commit = shard->commit;
+    commit->is_running = true;
+    commit->is_part = request_is_txn_part(r) && request_may_write(r);
+    if (UNLIKELY(r->multi != NULL)) /* EXEC frees its commands */
+        collect_hashes(shard, r);
+    if (shard->aof != NULL)
+        aof_begin(shard, commit->is_part);
+}
+
+static uint64_t lsn_for_read(const struct shard *shard) {
+    const struct commit *commit = shard->commit;
+    if (commit->hash_count > COMMIT_HASHES_MAX)
+        return commit_read_all_lsn(shard);
+    uint64_t lsn = 0;
+    for (unsigned i = 0; i < commit->hash_count; i++)
+        lsn = lsn_later(lsn, commit_read_lsn(shard, commit->hashes[i]));
+    return lsn;
+}
+
+/* A write without keys, such as FUNCTION LOAD, may show in any reply. */
+static void track_command(struct shard *shard, const struct request *r, uint64_t lsn) {
+    const struct commit *commit = shard->commit;
+    if (commit->hash_count > COMMIT_HASHES_MAX ||
+        (commit->hash_count == 0 && request_may_write(r) && r->command->scope != SCOPE_SUBSCRIBERS)) {
+        commit_track_write_all(shard, lsn);
+        return;
+    }
+    for (unsigned i = 0; i < commit->hash_count; i++)
+        commit_track_write(shard, commit->hashes[i], lsn);
+}
+
+/* Gives the command's effects their LSN. Returns what its reply must wait for because of them, or 0. */
+static inline uint64_t end_effects(struct shard *shard, const struct request *r, bool *is_data_out) {
+    struct commit *commit = shard->commit;
+    bool is_reserved = has_reserved_lsn(shard), is_part = commit->is_part;
+    bool is_logged = shard->aof != NULL && aof_has_new_effects(shard);
+    bool is_in_aof = is_logged && request_may_write(r);
+    uint8_t effects = commit->effects;
+    commit->is_running = commit->is_part = false;
+    commit->effects = 0;
+    /* Of the parts of FLUSHALL, only one has an effect for replicas. */
+    *is_data_out = (effects & COMMIT_EFFECT_DATA) || is_part || (is_in_aof && !commit->is_replicated);
+    uint64_t lsn = 0;
+    if (UNLIKELY(is_reserved))
+        lsn = shard->reservation->lsn;
+    else if (UNLIKELY(is_part))
+        lsn = commit_reserve(shard, true);
+    else if (effects != 0 || is_logged)
+        lsn = use_lsn(commit);
+    if (shard->aof != NULL)
+        aof_end(shard, r);
+    if (lsn == 0)
+        return 0;
+    lsn = note_newest(commit, lsn, *is_data_out);
+    bool is_only_message = !*is_data_out && !is_logged && !is_reserved;
+    if (UNLIKELY(is_only_message) && commit->limits[COMMIT_STREAMS] == UINT64_MAX)
+        return 0;
+    return wait_for_own(shard, lsn, is_in_aof);
+}
+
+uint64_t commit_end(struct shard *shard, const struct request *r) {
+    struct commit *commit = shard->commit;
+    bool is_data, has_begun = commit->is_running;
+    uint64_t own = end_effects(shard, r, &is_data), lsn = own;
+    if (own == 0 && commit->newest[0] <= lower(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
+        return 0;
+    if (LIKELY(r->command->scope == SCOPE_KEY && r->hash != 0 && r->multi == NULL)) {
+        commit->hash_count = 1;
+        commit->hashes[0] = r->hash;
+    } else if (r->multi == NULL) {
+        collect_hashes(shard, r);
+    } else if (!has_begun) {
+        commit->hash_count = ANY_KEY;
+    }
+    if (!is_data || own == 0 || has_reserved_lsn(shard))
+        lsn = lsn_later(own, lsn_for_read(shard));
+    if (own != 0)
+        track_command(shard, r, own);
+    commit_request_notice(shard, r->to.coordinator, lsn);
+    return lsn;
+}
