@@ -5,6 +5,8 @@
  *   I3  owed_bytes is at most the unsent stream. */
 #include "cluster/replication/repl_replica.h"
 
+#include "core/base/time_units.h"
+
 #include <inttypes.h>
 
 enum { KEEPALIVE_MS = 1000 };
@@ -17,7 +19,8 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
                                      .attached_ms = now_ms,
                                      .alive_ms = now_ms,
                                      .keepalive_ms = now_ms,
-                                     .piece_ms = -1};
+                                     .credit_ms = REPL_CREDIT_MS,
+                                     .blocked_ms = -1};
     replica->is_tool =
         peer->is_rdb_only || (!peer->has_psync2 && !peer->is_identified && peer->level == REPL_LEVEL_REDIS_7);
     if (replica->is_tool)
@@ -91,17 +94,16 @@ void repl_replica_refuse(struct repl_replica *replica, const char *reason, struc
     buf_printf(out, "-NOMASTERLINK Can't SYNC: %s\r\n", reason);
 }
 
-static bool is_streaming(const struct repl_replica *replica) {
+bool repl_replica_is_streaming(const struct repl_replica *replica) {
     return replica->state == REPL_STATE_ONLINE && !replica->is_awaiting_ack;
 }
 
 void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
                        struct buf *out) {
-    if (is_streaming(replica) && replica->offset < backlog->end) {
+    if (repl_replica_is_streaming(replica) && replica->offset < backlog->end) {
         int64_t bytes = (int64_t)repl_backlog_read(backlog, replica->offset, REPL_PIECE_BYTES, out);
         replica->offset += bytes;
         replica->owed_bytes -= bytes < replica->owed_bytes ? bytes : replica->owed_bytes; /* I3 */
-        replica->piece_ms = now_ms;
     } else if (replica->state < REPL_STATE_SENDING &&
                now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */
         replica->keepalive_ms = replica->alive_ms = now_ms;
@@ -137,22 +139,44 @@ const char *repl_replica_find_fault(const struct repl_replica *replica, const st
 
 /* ---- pacing ---- */
 
-static bool is_keeping_up(const struct repl_replica *replica, int64_t now_ms) {
-    return is_streaming(replica) && (replica->piece_ms < 0 || now_ms - replica->piece_ms < REPL_PIECE_MS);
+static int64_t credit_at(const struct repl_replica *replica, int64_t now_ms) {
+    int64_t credit_ms = replica->credit_ms - (replica->blocked_ms < 0 ? 0 : now_ms - replica->blocked_ms);
+    return credit_ms > -REPL_CREDIT_MS ? credit_ms : -REPL_CREDIT_MS;
 }
 
-void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_t begun_ms, int64_t now_ms) {
-    if (!is_keeping_up(replica, begun_ms))
+static bool is_keeping_up(const struct repl_replica *replica, int64_t now_ms) {
+    return repl_replica_is_streaming(replica) && credit_at(replica, now_ms) > 0;
+}
+
+void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_t now_ms) {
+    if (!is_keeping_up(replica, now_ms))
         return;
     if (replica->owed_bytes > REPL_OWED_BYTES_MAX) /* INFO and snapshots start rounds that do not wait */
         replica->owed_bytes = REPL_OWED_BYTES_MAX;
     replica->owed_bytes += bytes;
-    if (replica->piece_ms >= 0)
-        replica->piece_ms += now_ms - begun_ms;
 }
 
-void repl_replica_note_sent(struct repl_replica *replica) {
-    replica->piece_ms = -1;
+void repl_replica_note_blocked(struct repl_replica *replica, bool is_blocked, int64_t now_ms) {
+    replica->credit_ms = credit_at(replica, now_ms);
+    replica->blocked_ms = is_blocked ? now_ms : -1;
+    replica->was_blocked |= is_blocked;
+    replica->is_current &= !is_blocked;
+}
+
+void repl_replica_note_sent(struct repl_replica *replica, const struct repl_backlog *backlog) {
+    int64_t bytes = replica->offset - replica->sent_offset, unsent_bytes = backlog->end - replica->offset;
+    if (bytes > REPL_PIECE_BYTES) /* the first piece */
+        bytes = REPL_PIECE_BYTES;
+    replica->credit_ms += bytes / REPL_BYTES_PER_MS;
+    if (repl_replica_is_streaming(replica)) /* so that it makes up an earlier lag under constant load; I3 */
+        replica->owed_bytes =
+            replica->owed_bytes + bytes / 2 < unsent_bytes ? replica->owed_bytes + bytes / 2 : unsent_bytes;
+    if (replica->credit_ms > REPL_CREDIT_MS || !replica->was_blocked)
+        replica->credit_ms = REPL_CREDIT_MS;
+    if (!replica->was_blocked && unsent_bytes < REPL_PIECE_BYTES)
+        replica->is_current = repl_replica_is_streaming(replica);
+    replica->was_blocked = replica->blocked_ms >= 0;
+    replica->sent_offset = replica->offset;
 }
 
 int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_backlog *backlog,
@@ -164,7 +188,7 @@ int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_b
 }
 
 int64_t repl_replica_next_round_ms(const struct repl_replica *replica) {
-    return replica->owed_bytes > REPL_PIECE_BYTES && replica->piece_ms >= 0
-               ? replica->piece_ms + REPL_PIECE_MS
-               : 0;
+    if (replica->owed_bytes <= REPL_OWED_BYTES)
+        return 0;
+    return replica->blocked_ms < 0 ? INT64_MAX / NS_PER_MS : replica->blocked_ms + replica->credit_ms;
 }

@@ -38,8 +38,13 @@ struct repl_replica {
     struct repl_ack ack;
     int64_t alive_ms;     /* last input, or progress of the transfer */
     int64_t keepalive_ms; /* last newline sent */
-    int64_t piece_ms;     /* when the piece that is being sent was produced; -1: none */
-    int64_t owed_bytes;   /* unsent through no fault of the replica; see "pacing" */
+    /* See "pacing". */
+    int64_t owed_bytes;  /* unsent through no fault of the replica */
+    int64_t sent_offset; /* the stream up to here has been handed to the socket */
+    int64_t credit_ms;   /* as of blocked_ms */
+    int64_t blocked_ms;  /* since when its socket is full; -1: it is not */
+    bool was_blocked;    /* during the piece that is being sent */
+    bool is_current;     /* it has caught up, and its socket has not been full since */
 };
 
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
@@ -73,6 +78,9 @@ void repl_replica_refuse(struct repl_replica *replica, const char *reason, struc
 void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
                        struct buf *out);
 
+/* True once it gets the stream. */
+bool repl_replica_is_streaming(const struct repl_replica *replica);
+
 /* True if the backlog must keep the bytes from replica->offset on. */
 bool repl_replica_needs_stream(const struct repl_replica *replica);
 
@@ -85,21 +93,28 @@ const char *repl_replica_find_fault(const struct repl_replica *replica, const st
 
 /* ---- pacing (ADR 50) ----
  *
- * One round can add more to the stream than the output limit allows, and nothing is sent while it is merged. Those
- * bytes are owed to a replica that keeps up: they do not count against its limit, and the next round waits until they
- * are sent. A replica that takes longer than REPL_PIECE_MS for a piece is owed nothing. */
+ * The shards can write faster than a replica reads, and one round can exceed its output limit. Such bytes are owed to a
+ * replica that keeps up: they do not count against its limit, and beyond REPL_OWED_BYTES the next round waits.
+ *
+ * Only the time for which its socket is full counts against a replica. It has a credit of up to REPL_CREDIT_MS, and
+ * earns a millisecond for every REPL_BYTES_PER_MS that it takes. One without credit is owed nothing. */
 
 enum {
     REPL_PIECE_BYTES = 4 << 20, /* at most */
-    REPL_PIECE_MS = 25,
+    REPL_CREDIT_MS = 250,
+    REPL_BYTES_PER_MS = 40 << 10,
+    REPL_OWED_BYTES = 32 << 20,
     REPL_OWED_BYTES_MAX = 256 << 20, /* beside the latest round */
 };
 
-/* A round has added `bytes` to the backlog. Merging it took from `begun_ms` to `now_ms`. */
-void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_t begun_ms, int64_t now_ms);
+/* A round has added `bytes` to the backlog. */
+void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_t now_ms);
+
+/* Says whether its socket is full. */
+void repl_replica_note_blocked(struct repl_replica *replica, bool is_blocked, int64_t now_ms);
 
 /* The last output of repl_replica_poll has been handed to the socket. */
-void repl_replica_note_sent(struct repl_replica *replica);
+void repl_replica_note_sent(struct repl_replica *replica, const struct repl_backlog *backlog);
 
 /* The unsent bytes that count against its output limit. Requires repl_replica_needs_stream. */
 int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_backlog *backlog,

@@ -18,6 +18,7 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
+#include "shards/request/pending_replies.h"
 #include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -152,6 +153,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->tracked_items = shard->tracking->table.items;
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         a->topics[kind] = pubsub_count_home_topics(shard->pubsub, (enum conn_topic_kind)kind);
+    a->held_replies = pending_replies_count(shard);
     a->waiting_clients = conn_suspend_count(shard, SUSPEND_PAUSE) + shard->blocking->count;
     a->timed_clients = shard->blocking->timed_count;
     a->blocking_keys = wait_queue_key_count(shard->wait_queue);
@@ -203,6 +205,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->engine.lazyfreed += a->engine.lazyfreed;
     sum->shard.connections += a->shard.connections;
     sum->shard.rejected_connections += a->shard.rejected_connections;
+    sum->shard.unconfirmed_replies += a->shard.unconfirmed_replies;
     sum->shard.output_limit_closes += a->shard.output_limit_closes;
     sum->shard.evicted_clients += a->shard.evicted_clients;
     sum->shard.query_limit_closes += a->shard.query_limit_closes;
@@ -238,6 +241,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->tracked_items += a->tracked_items;
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         sum->topics[kind] += a->topics[kind];
+    sum->held_replies += a->held_replies;
     sum->waiting_clients += a->waiting_clients;
     sum->timed_clients += a->timed_clients;
     sum->blocking_keys += a->blocking_keys;

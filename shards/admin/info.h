@@ -46,7 +46,8 @@ struct info_shard {
     uint64_t writes;
     uint64_t protocol_errors;
     uint64_t waiting_clients; /* blocked on keys or by CLIENT PAUSE */
-    uint64_t timed_clients;   /* blocked with a timeout */
+    uint64_t held_replies;
+    uint64_t timed_clients; /* blocked with a timeout */
     uint64_t blocking_keys;
     uint64_t blocking_keys_on_nokey; /* keys whose deletion also unblocks a client */
     uint64_t clients;

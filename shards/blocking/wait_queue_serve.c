@@ -217,7 +217,7 @@ static void set_reply_lsn(struct shard *shard, struct blocked_client *w) {
         commit_track_write(shard, hashes[i], w->lsn);
     if (count > WAIT_QUEUE_HASHES)
         commit_track_write_all(shard, w->lsn);
-    commit_request_notice(shard, w->request.to.coordinator, w->lsn);
+    w->lsn = commit_await(shard, &w->request, w->lsn);
 }
 
 static void lock_ready(struct shard *shard, struct lock_waiter *client);

@@ -33,6 +33,7 @@ static inline void raise_to(uint64_t *value, uint64_t at_least) {
 
 void commit_init(struct commit *commit, unsigned shard_count) {
     commit->lsn = 2;
+    commit->alarm_ns = INT64_MAX;
     commit->stored_limit = UINT64_MAX;
     for (unsigned i = 0; i < COMMIT_CONDITION_COUNT; i++)
         commit->limits[i] = UINT64_MAX;
@@ -197,13 +198,16 @@ void commit_set_replicated(struct shard *shard, bool is_on) {
 
 void commit_abandon(struct shard *shard) {
     struct commit *commit = shard->commit;
-    bool has_open_reservations = !key_locks_is_empty(&shard->locks);
     if (commit->limits[COMMIT_REPLICAS] == UINT64_MAX)
         return;
-    if ((has_open_reservations || commit_last_change(commit) > commit->limits[COMMIT_REPLICAS]) &&
-        !INJECTED(ACK_ON_DEMOTION))
+    if (commit->newest[LSN_IS_REPLICATED] > commit->limits[COMMIT_REPLICAS] && !INJECTED(ACK_ON_DEMOTION))
         atomic_store_explicit(&commit->abandoned, commit_cut(shard), memory_order_relaxed); /* I4 */
     commit_set_limit(shard, COMMIT_REPLICAS, UINT64_MAX);
+}
+
+void commit_check_alarm(struct shard *shard, int64_t now_ns) {
+    if (now_ns >= shard->commit->alarm_ns)
+        shard->commit->on_alarm(shard, now_ns);
 }
 
 void commit_set_quiet(struct shard *shard, bool is_quiet) {
@@ -283,11 +287,14 @@ uint64_t commit_read_all_lsn(const struct shard *shard) {
     return wait_for_both(shard, shard->commit->newest);
 }
 
-void commit_request_notice(struct shard *shard, unsigned coordinator, uint64_t lsn) {
-    if (lsn == 0 || coordinator == shard->index)
-        return;
-    shard_set_add(&shard->commit->to_notify[lsn & LSN_IS_REPLICATED], coordinator);
-    raise_to(&shard->commit->notify_lsn[coordinator][lsn & LSN_IS_REPLICATED], lsn);
+uint64_t commit_await(struct shard *shard, const struct request *r, uint64_t lsn) {
+    if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY)) /* a promotion waits for these replies */
+        lsn = wait_for_own(shard, lsn & ~(uint64_t)LSN_IS_REPLICATED, request_may_write(r));
+    if (lsn != 0 && r->to.coordinator != shard->index) {
+        shard_set_add(&shard->commit->to_notify[lsn & LSN_IS_REPLICATED], r->to.coordinator);
+        raise_to(&shard->commit->notify_lsn[r->to.coordinator][lsn & LSN_IS_REPLICATED], lsn);
+    }
+    return lsn;
 }
 
 /* ---- effects ---- */
@@ -411,6 +418,5 @@ uint64_t commit_end(struct shard *shard, const struct request *r) {
         lsn = lsn_later(own, lsn_for_read(shard));
     if (own != 0)
         track_command(shard, r, own);
-    commit_request_notice(shard, r->to.coordinator, lsn);
-    return lsn;
+    return commit_await(shard, r, lsn);
 }

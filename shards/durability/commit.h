@@ -54,6 +54,8 @@ struct commit {
     uint64_t *last_write; /* by key hash; NULL until a write has to wait */
     uint64_t stored_limit;
     uint64_t limits[COMMIT_CONDITION_COUNT];
+    int64_t alarm_ns;
+    void (*on_alarm)(struct shard *shard, int64_t now_ns);
     struct commit_queue groups;
     struct shard_set to_notify[2];
     uint64_t (*notify_lsn)[2]; /* per coordinator: the highest LSN of its held replies */
@@ -88,10 +90,16 @@ static inline uint64_t commit_get_limit(const struct commit *commit, enum commit
     return commit->limits[condition];
 }
 
-/* The LSN of the last change to the data, or 0. */
-static inline uint64_t commit_last_change(const struct commit *commit) {
-    return commit->newest[LSN_IS_REPLICATED];
+/* For a condition that depends on time: has `on_alarm` called before commands run at or after `at_ns` (monotonic;
+ * INT64_MAX: never). There is one alarm, and it stays set. */
+static inline void commit_set_alarm(struct commit *commit, int64_t at_ns,
+                                    void (*on_alarm)(struct shard *shard, int64_t now_ns)) {
+    commit->alarm_ns = at_ns;
+    commit->on_alarm = on_alarm;
 }
+
+/* Call before each iteration and batch of a replicated shard. `now_ns` is a recent time, or 0. */
+void commit_check_alarm(struct shard *shard, int64_t now_ns);
 
 /* Lifts COMMIT_REPLICAS. The replies that it holds become errors. */
 void commit_abandon(struct shard *shard);
@@ -143,8 +151,9 @@ uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash);
 void commit_track_write_all(struct shard *shard, uint64_t lsn);
 uint64_t commit_read_all_lsn(const struct shard *shard);
 
-/* Has `coordinator` notified until `lsn`, which may be 0, is committed. Call before any limit changes. */
-void commit_request_notice(struct shard *shard, unsigned coordinator, uint64_t lsn);
+/* The reply to `request` depends on `lsn`, which may be 0. Has its coordinator notified, and returns the LSN to send
+ * with the reply. Call before any limit changes. */
+uint64_t commit_await(struct shard *shard, const struct request *request, uint64_t lsn) ATTR_MUST_USE;
 
 /* On a coordinator: learns what shard `from` has committed, ahead of its notice, and releases those replies. */
 void commit_poll(struct shard *shard, unsigned from);

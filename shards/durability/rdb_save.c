@@ -196,8 +196,8 @@ void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waite
         struct resp_out out;
         resp_out_init(&out, &deferred->reply, deferred->request.proto);
         resp_ok(&out);
-        deferred->lsn = commit_read_all_lsn(shard); /* the flush may not be committed yet */
-        commit_request_notice(shard, deferred->request.to.coordinator, deferred->lsn);
+        /* The flush may not be committed yet. */
+        deferred->lsn = commit_await(shard, &deferred->request, commit_read_all_lsn(shard));
         deferred_reply(shard, deferred);
     }
 }

@@ -50,9 +50,14 @@ bool write_check_disk(struct shard *shard, uint32_t flags, struct buf *error) {
 
 ATTR_LINK_INLINE bool write_check_has_replicas(const struct shard *shard) {
     const struct config *config = shard->engine.config;
-    return LIKELY(config->min_replicas_to_write == 0) || config->min_replicas_max_lag == 0 ||
-           atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed) >=
-               config->min_replicas_to_write;
+    const struct server *server = shard->server;
+    if (LIKELY((config->min_replicas_to_write | config->min_replicas_to_ack) == 0))
+        return true;
+    return atomic_load_explicit(&server->acking_replicas, memory_order_relaxed) >=
+               config->min_replicas_to_ack &&
+           (config->min_replicas_max_lag == 0 ||
+            atomic_load_explicit(&server->good_replicas, memory_order_relaxed) >=
+                config->min_replicas_to_write);
 }
 
 bool write_check_is_read_only(const struct shard *shard) {

@@ -22,6 +22,7 @@ struct replication {
     bool is_subscribed;     /* to acknowledgements, for WAIT */
     struct buf acks;        /* array of struct repl_ack, one per online replica, while subscribed */
     struct replica_load_part *load_part; /* waits for replication_load; may be NULL */
+    struct repl_commit *commit;
 };
 
 /* A replica on the shard of its connection: conn->repl_link. */
@@ -33,6 +34,7 @@ struct repl_link {
     uint64_t reported_input_bytes;
     bool has_new_ack;
     bool is_sending; /* shard 0 waits until its last output has been handed to the socket */
+    bool is_blocked; /* as last reported: its socket is full */
     bool must_close;
 };
 
@@ -98,6 +100,7 @@ struct repl_primary {
 
     struct shard_set subscribers; /* shards with clients in WAIT */
     bool has_news;                /* for them */
+    struct repl_goals *goals;     /* repl_commit.c */
     int64_t getack_end;           /* offset after the last GETACK */
 };
 
@@ -201,6 +204,9 @@ void repl_wait__publish(struct shard *shard);
 
 /* Appends GETACK to the stream. */
 void repl_wait__request_acks(struct repl_primary *primary);
+
+/* The same, unless one follows the last write already or the stream is another server's. */
+void repl_wait__need_acks(struct repl_primary *primary);
 
 /* On a client's shard: makes `client` wait for all writes that have been answered so far. */
 void repl_wait__begin(struct shard *shard, struct blocked_client *client);

@@ -54,6 +54,7 @@ struct progress {
     bool has_input; /* an acknowledgement, or the newline that a loading replica sends */
     bool has_ack;
     bool has_sent; /* the last output */
+    bool is_blocked;
     bool is_closed;
 };
 
@@ -66,9 +67,10 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
         repl_primary__drop(shard, session, NULL);
         return;
     }
+    repl_replica_note_blocked(&session->replica, progress->is_blocked, repl_now_ms(shard));
     if (progress->has_sent) {
         session->is_sending = false;
-        repl_replica_note_sent(&session->replica);
+        repl_replica_note_sent(&session->replica, &shard->server->primary->backlog);
     }
     if (progress->has_ack)
         session->replica.is_awaiting_ack = false;
@@ -112,11 +114,14 @@ static void report(struct repl_link *link) {
         .has_input = link->has_new_ack || conn->net_in_bytes != link->reported_input_bytes,
         .has_ack = link->has_new_ack,
         .has_sent = link->is_sending && conn->out.len + conn->waiting.bytes + conn->order.stored_bytes == 0,
+        .is_blocked = !io_stream_can_send(&conn->stream) && !io_stream_has_sent(&conn->stream),
     };
+    bool has_changed = progress.is_blocked != link->is_blocked;
+    link->is_blocked = progress.is_blocked;
     link->has_new_ack = false;
     link->reported_input_bytes = conn->net_in_bytes;
     link->is_sending &= !progress.has_sent;
-    if (progress.has_input || progress.has_sent)
+    if (progress.has_input || progress.has_sent || has_changed)
         send_progress(link, progress);
 }
 

@@ -10,6 +10,7 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
+#include "shards/replication/repl_commit.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
 #include "shards/slots/slot_stats.h"
@@ -46,17 +47,17 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
     unsigned count = shard->server->shard_count;
     for (unsigned i = 0; i < count; i++)
         segments[i] = round->parts[i].segment;
-    int64_t begun_ms = repl_now_ms(shard), offset = primary->backlog.end;
+    int64_t offset = primary->backlog.end;
     if (primary->is_active && !repl_merge(&primary->backlog, segments, count))
         repl_primary__deactivate(shard, "the shards' logs are inconsistent; please report this bug");
     for (unsigned i = 0; i < count; i++)
         repl_log_free_segment(segments[i]);
     REPL_EACH_SESSION(session, primary) {
-        repl_replica_note_round(&session->replica, primary->backlog.end - offset, begun_ms,
-                                repl_now_ms(shard));
+        repl_replica_note_round(&session->replica, primary->backlog.end - offset, repl_now_ms(shard));
     }
     primary->merged_round = round->number;
     primary->has_news = true;
+    repl_commit__note_round(shard);
     if (round->on_merged != NULL)
         round->on_merged(shard);
     repl_wake(shard);
@@ -136,6 +137,7 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
     local->log.oldest_reader = round->oldest_reader;
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
     commit_set_replicated(shard, round->is_logging);
+    repl_commit__seal(shard, round->number);
     repl_log_seal(&local->log, return_segment, &round->parts[shard->index]);
 }
 
@@ -153,6 +155,8 @@ static void on_log_report(struct shard *shard, struct message *message) {
     struct repl_primary *primary = shard->server->primary;
     if (report->round > primary->wanted_round) {
         primary->wanted_round = report->round;
+        if (shard->engine.config->min_replicas_to_ack != 0 && report->round > primary->urgent_round)
+            primary->urgent_round = report->round;
         repl_wake(shard);
     }
     mem_free(report);
@@ -160,7 +164,8 @@ static void on_log_report(struct shard *shard, struct message *message) {
 
 void replication_report_log(struct shard *shard) {
     struct replication *local = shard->replication;
-    if (LIKELY(local->log.segment == NULL && local->written_round <= local->sealed_round) ||
+    bool has_new_lsns = repl_commit__check(shard);
+    if (LIKELY(!has_new_lsns && local->log.segment == NULL && local->written_round <= local->sealed_round) ||
         atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
         return;
     if (local->log.bytes > LOG_BYTES_MIN && !local->is_full &&

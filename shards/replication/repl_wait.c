@@ -74,14 +74,18 @@ void repl_wait__request_acks(struct repl_primary *primary) {
     primary->getack_end = primary->backlog.end;
 }
 
+void repl_wait__need_acks(struct repl_primary *primary) {
+    if (primary->getack_end < primary->backlog.write_end && !link_is_empty(&primary->sessions) &&
+        !primary->is_following)
+        repl_wait__request_acks(primary);
+}
+
 void repl_wait__publish(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     const struct shard_set *subscribers = &primary->subscribers;
     if (LIKELY(shard_set_is_empty(subscribers) && primary->drain_round == 0) || primary->is_stopped)
         return;
-    if (primary->getack_end < primary->backlog.write_end && !link_is_empty(&primary->sessions) &&
-        !primary->is_following)
-        repl_wait__request_acks(primary);
+    repl_wait__need_acks(primary);
     if (!primary->has_news)
         return;
     primary->has_news = false;

@@ -12,6 +12,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"
 #include "shards/health/health.h"
+#include "shards/replication/repl_commit.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
@@ -63,6 +64,8 @@ void replica_role__set(struct shard *shard, const char *host, int port) {
     replica->port = port;
     replica->is_obsolete = true;
     atomic_store(&shard->server->is_link_up, false);
+    if (host[0] == '\0')
+        repl_commit__lead(shard);
     publish_role(shard->server);
 }
 

@@ -5,6 +5,7 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/health/health.h"
+#include "shards/replication/repl_commit.h"
 #include "shards/replication/replica_internal.h"
 
 #include <inttypes.h>
@@ -40,6 +41,7 @@ void replication_init(struct shard *shard) {
     link_init_head(&shard->replication->links);
     shard->engine.is_replica =
         shard->server->config->replicaof.count != 0 && !shard->server->config->is_sentinel;
+    repl_commit__init(shard);
     if (shard->index != 0)
         return;
     struct repl_primary *primary = mem_zalloc_aligned(sizeof *primary, CACHE_LINE_BYTES);
@@ -48,10 +50,12 @@ void replication_init(struct shard *shard) {
     primary->previous_id_end = -1;
     primary->final_offset = INT64_MAX;
     shard->server->primary = primary;
+    primary->goals = repl_commit__new_goals(shard);
     init_replica(shard);
 }
 
 void replication_deinit(struct shard *shard) {
+    repl_commit__deinit(shard);
     repl_log_deinit(shard->repl_log);
     buf_deinit(&shard->replication->acks);
     mem_free(shard->replication);
@@ -74,6 +78,7 @@ void replication_run(struct shard *shard) {
         report_health(shard->server);
         repl_sync__stream(shard);
         repl_wait__publish(shard);
+        repl_commit__run(shard);
         if (shard->server->primary->is_active)
             repl_primary__run(shard);
     }
@@ -112,6 +117,7 @@ struct replication_info replication_info(const struct server *server) {
         .is_async_loading = replica->load != NULL && replica_load__is_loading(replica->load) &&
                             !atomic_load(&server->is_loading),
         .counters = primary->counters,
+        .acking_count = primary->is_following ? 0 : atomic_load(&server->acking_replicas),
         .has_backlog = primary->is_active,
         .offset = primary->backlog.end,
         .first_byte = primary->is_active ? primary->backlog.start + 1 : 0,

@@ -26,6 +26,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/repl_commit.h"
 #include "shards/replication/replication.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
@@ -147,6 +148,7 @@ void cron_run(struct shard *shard) {
     }
     cron_stalled(shard);
     aof_fail_held_replies(shard);
+    repl_commit_tick(shard);
     txn_retry_tick(shard);
     features_tick(shard);
     cron_sample_memory(shard);

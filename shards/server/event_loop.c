@@ -24,6 +24,7 @@
 #include "shards/clients/conn_move.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_toggle.h"
+#include "shards/durability/commit.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
@@ -189,6 +190,7 @@ static void event_loop_resume_conns(struct shard *shard) {
 /* Step 2. */
 static void event_loop_run_inbox(struct shard *shard) {
     int64_t received_ns = shard->repl_log->is_on ? io_fresh_ns(shard->io) : 0;
+    commit_check_alarm(shard, received_ns);
     shard_run_inbox(shard);
     repl_log_observe(shard->repl_log, received_ns); /* the timestamp of the local fast path (ADR 50) */
     client_pause_check(shard);

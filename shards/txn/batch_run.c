@@ -183,6 +183,8 @@ void batch_run(struct shard *shard, struct message *message) {
     uint32_t delivered = 0;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &batch->blobs;
+    if (UNLIKELY(shard->has_lsns))
+        commit_check_alarm(shard, batch->sent_ns);
     if (batch->commit_member)
         commit_begin_group(shard, batch->commit_member);
     repl_log_observe(shard->repl_log, batch->sent_ns);

@@ -103,8 +103,7 @@ ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct requ
     if (execute_check_slot(shard, r, out))
         return execute_now(shard, r, out, lsn_out);
     /* After ASK the client writes to the other node, so the deletion of the key here must survive a crash. */
-    *lsn_out = commit_read_all_lsn(shard);
-    commit_request_notice(shard, r->to.coordinator, *lsn_out);
+    *lsn_out = commit_await(shard, r, commit_read_all_lsn(shard));
     return true;
 }
 

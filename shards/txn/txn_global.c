@@ -295,8 +295,7 @@ static void txn_global_finish_part(struct shard *owner, struct txn_global_part *
     uint64_t seen = txn->accesses_keys ? commit_read_all_lsn(owner) : 0;
     uint64_t own = effect_reservation_finish(owner, &part->reservation);
     commit_track_write_all(owner, own);
-    part->lsn = lsn_later(own, seen);
-    commit_request_notice(owner, txn->coordinator, part->lsn);
+    part->lsn = commit_await(owner, &txn->request, lsn_later(own, seen));
     wait_queue_send_replies(owner, part->lsn);
     key_locks_leave(&owner->locks, &part->waiter); /* I1 */
 }

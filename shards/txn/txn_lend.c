@@ -474,7 +474,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         wait_queue_enqueue(shard, lend->blocked_part);
     }
     if (lend->wants_done) {
-        commit_request_notice(shard, lend->coordinator, lend->lsn);
+        lend->lsn = commit_await(shard, &lend->txn->request, lend->lsn);
         lend->message.run = txn_done_arrive;
         shard_send(shard, lend->coordinator, &lend->message);
     } else {

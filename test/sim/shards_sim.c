@@ -18,7 +18,9 @@ enum {
     SHARDS_RARE_ONE_IN = 10,
     SHARDS_ADMIN_ONE_IN = 7,
     SHARDS_NOISE_ONE_IN = 4,
-    SHARDS_REPLICA_ONE_IN = 5
+    SHARDS_REPLICA_ONE_IN = 5,
+    SHARDS_ACKED_ONE_IN = 20,
+    SHARDS_ACKED_STEP_NS = 20000
 };
 
 /* MULTI, scripts, blocking commands and Pub/Sub. Their checks do not allow for crashes. */
@@ -30,10 +32,20 @@ static void add_transaction_workloads(struct harness *h) {
         harness_add_workload(h, &workload_channels, 10);
 }
 
+/* These seeds also have a replica. */
+static bool is_acked(uint64_t seed) {
+    return seed % SHARDS_ACKED_ONE_IN == SHARDS_REPLICA_ONE_IN;
+}
+
 /* Returns false if the workloads must run alone. */
 static bool add_workloads(struct harness *h) {
     if (h->options.is_cluster) {
         harness_add_workload(h, &workload_slots, 60);
+        return false;
+    }
+    if (is_acked(h->seed)) {
+        h->step_ns_max = SHARDS_ACKED_STEP_NS; /* a replica reconnects after a second */
+        harness_add_workload(h, &workload_acked, 30);
         return false;
     }
     if (h->options.is_ticking_fast)
@@ -142,6 +154,9 @@ static uint64_t shards_focus(uint64_t seed) {
         {INJECTED_MOVE_IN_FLIGHT, 20, 3},     {INJECTED_MOVE_LISTED_LATE, 20, 3},
         {INJECTED_KEYLESS_OVERTAKES, 28, 7},  {INJECTED_NO_HOLD, 28, 14},
         {INJECTED_NO_GATHER_BARRIER, 28, 21}, {INJECTED_RETRY_AFTER_KILL, 28, 14},
+        {INJECTED_NO_READ_ACK_WAIT, 20, 5},   {INJECTED_ACK_ON_DEMOTION, 20, 5},
+        {INJECTED_ACK_LATER_ROUND, 20, 5},    {INJECTED_ACK_TOO_FEW, 20, 5},
+        {INJECTED_ACK_INHERITED, 20, 5},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (rows[i].bug == injected_bugs_current())
@@ -164,7 +179,7 @@ static bool shards_one(uint64_t seed) {
     bool is_admin = seed % SHARDS_ADMIN_ONE_IN == 0 && !options.is_cluster;
     bool may_add_noise = !is_admin && add_workloads(&h);
     if (seed % SHARDS_REPLICA_ONE_IN == 0)
-        add_replica(&h, !is_admin);
+        add_replica(&h, !is_admin && !is_acked(seed));
     if (is_admin)
         add_admin_workload(&h);
     if (may_add_noise && rng_below(&rng, SHARDS_NOISE_ONE_IN) == 0)

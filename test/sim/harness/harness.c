@@ -186,6 +186,18 @@ int64_t harness_number(const struct harness *h, const char *key, int64_t missing
     return number;
 }
 
+int64_t harness_replica_number(const struct harness *h, const char *key) {
+    char scratch[NUM_INT_TEXT_MAX];
+    const struct server *server = h->replica.server;
+    const struct keyspace *ks = node_keyspace(&h->replica, 0, bytes_cstr(key));
+    const struct entry *e = keyspace_find(ks, bytes_cstr(key), keyspace_hash(ks, bytes_cstr(key)));
+    int64_t number = 0;
+    if (e == NULL)
+        return server->shards[shard_of_key(server, bytes_cstr(key))]->locks.waiters ? INT64_MAX : 0;
+    must(num_parse_int(str_view(e, scratch), &number));
+    return number;
+}
+
 struct harness_sum {
     uint64_t sum;
     uint64_t db;

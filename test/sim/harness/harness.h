@@ -102,7 +102,7 @@ struct harness {
 extern const struct workload *const harness_workloads[];
 extern const struct workload workload_registers, workload_causal, workload_replica, workload_cache,
     workload_slots, workload_counters, workload_queues, workload_channels, workload_moves, workload_receivers,
-    workload_events, workload_pause, workload_priority;
+    workload_events, workload_pause, workload_priority, workload_acked;
 
 /* ---- running (harness.c) ---- */
 
@@ -157,6 +157,9 @@ bool harness_value(const struct harness *harness, int db, const char *key, struc
 
 /* The same as a number; `missing` if there is none. */
 int64_t harness_number(const struct harness *harness, const char *key, int64_t missing);
+
+/* The same on the replica: 0 if there is none, and INT64_MAX if it may be lent. */
+int64_t harness_replica_number(const struct harness *harness, const char *key);
 
 /* Order-independent hash of all keys without a TTL, with their values and databases. */
 uint64_t harness_digest(const struct harness *harness);

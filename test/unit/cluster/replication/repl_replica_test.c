@@ -46,14 +46,26 @@ Test(repl_replica, a_partial_resync_never_covers_a_command_above_its_level) {
     repl_backlog_clear(&backlog);
 }
 
-/* An online replica, after a round of four pieces that was merged at time 0. */
+/* An online replica, after a round of ten pieces that was merged at time 0. */
 static void begin_owed(struct repl_replica *r, struct repl_backlog *backlog, struct buf *out) {
     static const char block[1 << 16];
     repl_replica_init(r, &(struct repl_peer){0}, true, 0);
     cr_assert(repl_replica_continue(r, backlog, "id", 1, out));
-    while (backlog->end < 4 * REPL_PIECE_BYTES)
+    while (backlog->end < 10 * (int64_t)REPL_PIECE_BYTES)
         repl_backlog_append(backlog, bytes_of(block, sizeof block));
-    repl_replica_note_round(r, backlog->end, 0, 0);
+    repl_replica_note_round(r, backlog->end, 0);
+}
+
+/* Sends a piece, for which the socket is full for `blocked_ms`. Returns the time afterwards. */
+static int64_t send_piece(struct repl_replica *r, struct repl_backlog *backlog, int64_t now_ms,
+                          int64_t blocked_ms) {
+    struct buf out = {0};
+    repl_replica_poll(r, backlog, now_ms, &out);
+    buf_deinit(&out);
+    repl_replica_note_blocked(r, true, now_ms);
+    repl_replica_note_blocked(r, false, now_ms + blocked_ms);
+    repl_replica_note_sent(r, backlog);
+    return now_ms + blocked_ms;
 }
 
 Test(repl_replica, the_next_round_waits_for_a_replica_that_keeps_up) {
@@ -61,27 +73,31 @@ Test(repl_replica, the_next_round_waits_for_a_replica_that_keeps_up) {
     struct repl_replica r;
     struct buf out = {0};
     begin_owed(&r, &backlog, &out);
-    for (int64_t piece = 0, now_ms = 0; piece < 4; piece++, now_ms += REPL_PIECE_MS - 1) {
+    for (int64_t piece = 0, now_ms = 0; piece < 10; piece++) {
+        now_ms += 10 * REPL_CREDIT_MS; /* the primary's own delays do not count */
         cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, now_ms), 0);
-        repl_replica_note_sent(&r);
-        repl_replica_poll(&r, &backlog, now_ms, &out);
-        cr_assert_eq(repl_replica_next_round_ms(&r), piece < 2 ? now_ms + REPL_PIECE_MS : 0);
-        buf_deinit(&out);
+        cr_assert_eq(repl_replica_next_round_ms(&r) > now_ms, piece < 2);
+        now_ms = send_piece(&r, &backlog, now_ms, REPL_PIECE_BYTES / REPL_BYTES_PER_MS);
     }
+    buf_deinit(&out);
     repl_backlog_clear(&backlog);
 }
 
-Test(repl_replica, a_slow_replica_is_owed_nothing_but_merging_is_not_its_time) {
+Test(repl_replica, a_slow_replica_is_owed_nothing_until_it_speeds_up) {
     struct repl_backlog backlog = {0};
     struct repl_replica r;
     struct buf out = {0};
     begin_owed(&r, &backlog, &out);
-    repl_replica_poll(&r, &backlog, 0, &out);
-    repl_replica_note_round(&r, 0, 1, 501);
-    cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, 500 + REPL_PIECE_MS - 1), 0);
-    cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, 500 + REPL_PIECE_MS), 3 * REPL_PIECE_BYTES);
-    repl_replica_note_round(&r, 2 * REPL_PIECE_BYTES, 600, 700);
+    repl_replica_note_blocked(&r, true, 0);
+    cr_assert_eq(repl_replica_next_round_ms(&r), REPL_CREDIT_MS);
+    cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, REPL_CREDIT_MS - 1), 0);
+    cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, REPL_CREDIT_MS), backlog.end);
     cr_assert_eq(repl_replica_next_round_ms(&r), 0);
+    int64_t now_ms = send_piece(&r, &backlog, REPL_CREDIT_MS, 10 * REPL_CREDIT_MS);
+    cr_assert_eq(repl_replica_lag_bytes(&r, &backlog, now_ms), backlog.end - r.offset);
+    for (int piece = 0; piece < 3; piece++)
+        now_ms = send_piece(&r, &backlog, now_ms, 1);
+    cr_assert_lt(repl_replica_lag_bytes(&r, &backlog, now_ms), backlog.end - r.offset);
     buf_deinit(&out);
     repl_backlog_clear(&backlog);
 }

@@ -6,7 +6,7 @@
 #include "test/unit/shards/aof_fixture.h"
 
 /* The simulator sends 4 KiB of a long output per iteration, so a replica reads 400 MB/s. */
-enum { PORT = 6379, SHARDS = 2, STEP_NS = 10000, VALUE_BYTES = 1 << 20, VALUES = 14 };
+enum { PORT = 6379, SHARDS = 2, STEP_NS = 10000, VALUE_BYTES = 1 << 20, VALUES = 44 };
 
 static struct aof_fixture fixture;
 static struct config config;
@@ -55,7 +55,7 @@ static size_t run_for(int64_t ms, int fd) {
     return bytes;
 }
 
-/* Attaches a replica and writes seven times its output limit in one round. */
+/* Attaches a replica and writes more than REPL_OWED_BYTES, far above its output limit, in one round. */
 static int attach_and_write(void) {
     static char value[VALUE_BYTES + 1];
     int fd = connect_and_send("PSYNC ? -1\r\n");
@@ -67,7 +67,7 @@ static int attach_and_write(void) {
 }
 
 Test(repl_round, a_round_above_the_output_limit_reaches_a_replica_that_keeps_up) {
-    cr_assert_gt(run_for(50, attach_and_write()), (size_t)VALUES * VALUE_BYTES);
+    cr_assert_gt(run_for(150, attach_and_write()), (size_t)VALUES * VALUE_BYTES);
     cr_assert_eq(replication_info(fixture.server).replica_count, 1);
 }
 
@@ -79,7 +79,7 @@ Test(repl_round, the_next_round_waits_briefly_for_a_replica_that_stops_reading) 
     RUN(&fixture, 0, "SET", "k", "v");
     (void)run_for(5, -1);
     cr_assert_eq(primary->backlog.end, offset);
-    (void)run_for(REPL_PIECE_MS, -1);
+    (void)run_for(REPL_CREDIT_MS, -1);
     cr_assert_gt(primary->backlog.end, offset);
     cr_assert_eq(replication_info(fixture.server).replica_count, 0);
 }
