@@ -1,52 +1,132 @@
 /* loading.c: runs the event loop during loading.
  *
- * A loading thread polls without sleeping and keeps its baton, so an engine is never visited while it is being
- * filled. A thread at the barrier may sleep and be visited, because its engine is idle. The last thread to arrive
- * wakes the others.
+ * A thread keeps its baton while it fills its engine, and may sleep and be visited only inside its event loop. The last
+ * thread to arrive at the barrier wakes the others.
+ *
+ * Shards that share a CPU take turns (ADR 156):
+ *   I1  A thread that takes a turn ends it before it waits for another thread, and when it has finished loading.
+ *   I2  A thread sets wants_turn before it tries to take the CPU, and one that ends a turn frees the CPU before it
+ *       looks for such a thread. So either the first gets the CPU or the second wakes one that will try.
  *
  * The barrier is reusable: `arrived` is reset before `round` advances, and no thread enters the next round before it
  * sees that. */
 #include "shards/recovery/loading.h"
 
+#include "core/base/time_units.h"
 #include "persist/rdb/rdb_load.h"
 #include "shards/runtime/server.h"
 
+#include <time.h>
 #include <unistd.h>
 
-/* A slice lasts as long as the iteration before it, within these bounds, so that clients cannot starve the load. */
-enum { SLICE_MIN_NS = 250000, SLICE_MAX_NS = 2000000 };
+/* A slice lasts at least as long as the iteration before it, up to SLICE_MAX_NS, so clients cannot starve the load. */
+enum { SLICE_NS = 250000, SLICE_MAX_NS = 2000000, TURN_NS = 4000000 };
 
 void loading_add_progress(struct loading *loading, int64_t bytes) {
     atomic_fetch_add_explicit(&loading->loaded_bytes, (uint64_t)bytes, memory_order_relaxed);
 }
 
-bool loading_is_due(const struct shard *shard) {
-    return io_fresh_ns(shard->io) >= shard->server->loading->slices[shard->index].end_ns;
+static bool is_stopping(const struct shard *shard) {
+    return atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
-/* INFO needs a turn of every shard, and shards that share a CPU would each keep it for milliseconds. A sleep passes it
- * on; unlike sched_yield, it forfeits no time to other processes. */
-static void pass_cpu_on(const struct server *server) {
-    if (server->shard_count > server->cpus.usable)
-        usleep(1);
+/* ---- turns ---- */
+
+/* Shards are pinned round-robin, so those with the same result share a CPU. */
+static unsigned first_on_cpu(const struct shard *shard) {
+    return shard->index % shard->server->cpus.usable;
+}
+
+/* The next shard on the same CPU that waits for a turn, or NULL. */
+static struct shard *find_next_in_turn(const struct shard *shard) {
+    const struct server *server = shard->server;
+    for (unsigned i = shard->index;;) {
+        i = i + server->cpus.usable < server->shard_count ? i + server->cpus.usable : first_on_cpu(shard);
+        if (i == shard->index)
+            return NULL;
+        if (atomic_load(&server->loading->threads[i].wants_turn))
+            return server->shards[i];
+    }
+}
+
+void loading_end_turn(struct shard *shard) {
+    struct loading_thread *threads = shard->server->loading->threads;
+    if (threads[shard->index].turn_end_ns == 0)
+        return;
+    threads[shard->index].turn_end_ns = threads[shard->index].slice_end_ns = 0;
+    atomic_store(&threads[first_on_cpu(shard)].is_cpu_taken, false);
+    struct shard *next = find_next_in_turn(shard); /* I2 */
+    if (next != NULL)
+        io_wake(next->io);
+}
+
+/* Returns when the thread has a turn, or the server is stopping. */
+static void take_turn(struct shard *shard) {
+    struct loading_thread *threads = shard->server->loading->threads, *own = &threads[shard->index];
+    bool is_passing = own->turn_end_ns != 0;
+    if (is_passing && (io_fresh_ns(shard->io) < own->turn_end_ns || find_next_in_turn(shard) == NULL)) {
+        usleep(1); /* lets a woken thread run; unlike sched_yield, it forfeits no time to other processes */
+        return;
+    }
+    atomic_store(&own->wants_turn, true); /* I2 */
+    loading_end_turn(shard);
+    for (; !is_stopping(shard); is_passing = false) {
+        if (!is_passing && !atomic_exchange(&threads[first_on_cpu(shard)].is_cpu_taken, true)) {
+            own->turn_end_ns = io_fresh_ns(shard->io) + TURN_NS;
+            break;
+        }
+        shard_run_loop_once(shard, true);
+    }
+    atomic_store(&own->wants_turn, false);
+}
+
+/* ---- slices ---- */
+
+bool loading_is_due(const struct shard *shard) {
+    const struct loading_thread *own = &shard->server->loading->threads[shard->index];
+    int64_t now_ns = io_fresh_ns(shard->io);
+    return now_ns >= own->slice_end_ns ||
+           (now_ns >= own->earliest_end_ns && sequencer_has_work(&shard->sequencer));
+}
+
+/* Unlike the monotonic clock, it stands still while the thread is preempted. */
+static int64_t thread_cpu_ns(void) {
+    struct timespec t = {0};
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    return (int64_t)t.tv_sec * NS_PER_S + t.tv_nsec;
+}
+
+static uint64_t count_work(const struct shard *shard) {
+    return shard->host.reads + shard->counters.messages;
+}
+
+/* An iteration that has had work is soon followed by another, which submits its sends or takes its results. */
+static void serve_between_slices(struct shard *shard) {
+    struct loading_thread *own = &shard->server->loading->threads[shard->index];
+    uint64_t work = count_work(shard);
+    if (shard->server->shard_count > shard->server->cpus.usable)
+        take_turn(shard);
+    int64_t begun_ns = thread_cpu_ns();
+    shard_run_loop_once(shard, false);
+    int64_t ns = thread_cpu_ns() - begun_ns, now_ns = io_fresh_ns(shard->io);
+    own->earliest_end_ns = now_ns + (ns < SLICE_MAX_NS ? ns : SLICE_MAX_NS);
+    own->slice_end_ns = count_work(shard) != work || ns > SLICE_NS ? own->earliest_end_ns : now_ns + SLICE_NS;
 }
 
 bool loading_process_events(struct shard *shard, bool may_sleep) {
-    if (may_sleep || loading_is_due(shard)) {
-        if (!may_sleep)
-            pass_cpu_on(shard->server);
-        int64_t begun_ns = io_fresh_ns(shard->io);
-        shard_run_loop_once(shard, may_sleep);
-        int64_t now_ns = io_fresh_ns(shard->io), ns = may_sleep ? 0 : now_ns - begun_ns;
-        ns = ns < SLICE_MIN_NS ? SLICE_MIN_NS : ns > SLICE_MAX_NS ? SLICE_MAX_NS : ns;
-        shard->server->loading->slices[shard->index].end_ns = now_ns + ns;
+    if (may_sleep) {
+        loading_end_turn(shard); /* I1 */
+        shard_run_loop_once(shard, true);
+    } else if (loading_is_due(shard)) {
+        serve_between_slices(shard);
     }
-    return !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
+    return !is_stopping(shard);
 }
 
 void loading_barrier(struct shard *shard) {
     struct server *server = shard->server;
     struct loading *loading = server->loading;
+    loading_end_turn(shard); /* I1 */
     unsigned round = atomic_load_explicit(&loading->round, memory_order_acquire);
     if (atomic_fetch_add_explicit(&loading->arrived, 1, memory_order_acq_rel) + 1 < server->shard_count) {
         while (atomic_load_explicit(&loading->round, memory_order_acquire) == round)

@@ -14,6 +14,15 @@
 struct rdb_load_result;
 struct shard;
 
+/* Only the shard's own thread uses the times. */
+struct loading_thread {
+    _Alignas(CACHE_LINE_BYTES) int64_t slice_end_ns;
+    int64_t earliest_end_ns; /* from then on, a message ends the slice */
+    int64_t turn_end_ns;     /* 0: it has no turn */
+    atomic_bool wants_turn;
+    atomic_bool is_cpu_taken; /* for all shards on its CPU, if it is the first of them */
+};
+
 struct loading {
     atomic_uint_fast64_t total_bytes; /* size of the files found so far */
     atomic_uint_fast64_t loaded_bytes;
@@ -26,9 +35,7 @@ struct loading {
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;
-    struct {
-        _Alignas(CACHE_LINE_BYTES) int64_t end_ns; /* only that shard's thread uses it */
-    } slices[SHARDS_MAX];
+    struct loading_thread threads[SHARDS_MAX];
 };
 
 /* Adds to loaded_bytes. Any thread. */
@@ -38,8 +45,12 @@ void loading_add_progress(struct loading *loading, int64_t bytes);
 bool loading_is_due(const struct shard *shard);
 
 /* Runs one event loop iteration if the slice has ended, or one that may block if `may_sleep`, and begins a new slice.
- * Returns false if the server is stopping and the load must abort. */
+ * If shards share a CPU, it also serves clients until it is this one's turn. Returns false if the server is
+ * stopping and the load must abort. */
 bool loading_process_events(struct shard *shard, bool may_sleep);
+
+/* Must follow the last loading_process_events, unless loading_barrier does. */
+void loading_end_turn(struct shard *shard);
 
 /* Serves clients until all shard threads have called it. Writes before the barrier are visible to all after it. */
 void loading_barrier(struct shard *shard);

@@ -17,7 +17,7 @@
 enum {
     RECOVERY_WHY_MAX = 1024,
     /* Verifying a segment is one part in this many of its progress; replaying it is the rest. */
-    RECOVERY_SCAN_SHARE = 32,
+    RECOVERY_SCAN_SHARE = 128,
 };
 
 /* One segment of the current generation. */
