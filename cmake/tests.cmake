@@ -151,6 +151,18 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     endforeach()
 endif()
 
+# The same for test/sim/sync_group.h. The last two bugs need faults that are rare in cluster_sim.
+if(BASALT_YIELD AND NOT BASALT_SANITIZE)
+    foreach(bug RANGE 1 11)
+        add_test(NAME sim/sentinel_injected_${bug} COMMAND sim_sentinel_sim --inject ${bug} 2000)
+        set_tests_properties(sim/sentinel_injected_${bug} PROPERTIES LABELS sim TIMEOUT 600)
+    endforeach()
+    foreach(bug RANGE 1 9)
+        add_test(NAME sim/cluster_injected_${bug} COMMAND sim_cluster_sim --inject ${bug} 2000)
+        set_tests_properties(sim/cluster_injected_${bug} PROPERTIES LABELS sim TIMEOUT 600)
+    endforeach()
+endif()
+
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/stress/*.c)
 foreach(source ${sources})
     test_program(${source} stress 600 ${layers})

@@ -2,7 +2,7 @@
  *
  *   header     "RCmb", length 4, version 2, port 2, type 2, entry count 2, current epoch 8, config epoch 8, offset 8,
  *              sender 40, slots 2048, primary 40, IP 46, extension count 2, unused 30, TLS port 2, bus port 2, flags 2,
- *              cluster state 1, options 1, unused 2
+ *              cluster state 1, options 1, unused 1, has_witness 1 (bit 7)
  *   heartbeat  entries, then extensions
  *   entry      ID 40, ping time 4, pong time 4, IP 46, port 2, bus port 2, flags 2, TLS port 2, unused 2
  *   extension  length 4 (a multiple of 8, with these 8 bytes), type 2, unused 2, data
@@ -15,7 +15,7 @@
 
 #define SIGNATURE "RCmb"
 
-enum { VERSION = 1, ENTRY_BYTES = 104, EXTENSION_HEADER_BYTES = 8 };
+enum { VERSION = 1, ENTRY_BYTES = 104, EXTENSION_HEADER_BYTES = 8, WITNESS_BIT = 0x80 };
 
 _Static_assert(sizeof(struct slot_set) == 2048 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
                "a slot set is copied to and from the wire");
@@ -39,6 +39,10 @@ bool bus_is_name(struct bytes text) {
         if ((uint8_t)text.ptr[i] <= ' ' || text.ptr[i] == ',')
             return false;
     return text.len <= BUS_NAME_CHARS_MAX;
+}
+
+static bool has_free_text(unsigned type) {
+    return type <= BUS_EXT_NODENAME || type == BUS_EXT_WITNESS;
 }
 
 /* ---- decoding ---- */
@@ -134,14 +138,15 @@ bool bus_next_extension(struct bytes *extensions, struct bus_extension *extensio
     struct reader data = {.rest = read_bytes(&r, len - EXTENSION_HEADER_BYTES)};
     *extensions = r.rest;
     /* Valkey uses the secret's type for an IPv4 address, which is shorter. */
-    if (type > BUS_EXT_SECRET || (type == BUS_EXT_SECRET && data.rest.len != BUS_ID_CHARS))
+    if ((type > BUS_EXT_SECRET && type != BUS_EXT_WITNESS) ||
+        (type == BUS_EXT_SECRET && data.rest.len != BUS_ID_CHARS))
         type = BUS_EXT_OTHER;
-    bool is_name = type <= BUS_EXT_NODENAME;
-    struct bytes text = read_text(&data, is_name ? data.rest.len : BUS_ID_CHARS);
+    bool is_name = type <= BUS_EXT_NODENAME, is_text = has_free_text(type);
+    struct bytes text = read_text(&data, is_text ? data.rest.len : BUS_ID_CHARS);
     *extension_out = (struct bus_extension){type, text, type == BUS_EXT_FORGOTTEN ? read_int(&data, 8) : 0};
     if (is_name && !bus_is_name(text)) /* peers allow more in a name than nodes.conf can hold */
         extension_out->type = BUS_EXT_OTHER;
-    return !r.error && len % 8 == 0 && (is_name || type == BUS_EXT_OTHER || (!data.error && bus_is_id(text)));
+    return !r.error && len % 8 == 0 && (is_text || type == BUS_EXT_OTHER || (!data.error && bus_is_id(text)));
 }
 
 static void read_header(struct reader *r, struct bus_packet *p) {
@@ -163,7 +168,7 @@ static void read_header(struct reader *r, struct bus_packet *p) {
     p->flags = read_u16(r);
     p->is_cluster_down = read_int(r, 1) != 0;
     p->options = (uint8_t)read_int(r, 1);
-    read_bytes(r, 2);
+    p->has_witness = read_int(r, 2) & WITNESS_BIT;
     expect(r, strcmp(p->sender, p->primary) != 0, "the sender replicates itself");
 }
 
@@ -233,7 +238,7 @@ void bus_encode_entry(struct buf *out, const struct bus_entry *entry) {
 }
 
 void bus_encode_extension(struct buf *out, struct bus_extension extension) {
-    size_t text_bytes = extension.type <= BUS_EXT_NODENAME ? extension.text.len / 8 * 8 + 8 : BUS_ID_CHARS;
+    size_t text_bytes = has_free_text(extension.type) ? extension.text.len / 8 * 8 + 8 : BUS_ID_CHARS;
     size_t ttl_bytes = extension.type == BUS_EXT_FORGOTTEN ? 8 : 0;
     put_int(out, EXTENSION_HEADER_BYTES + text_bytes + ttl_bytes, 4);
     put_int(out, extension.type, 2);
@@ -262,7 +267,7 @@ static void put_header(struct buf *out, const struct bus_packet *p) {
     put_int(out, p->flags, 2);
     put_int(out, p->is_cluster_down, 1);
     put_int(out, p->options, 1);
-    put_int(out, 0, 2);
+    put_int(out, p->has_witness ? WITNESS_BIT : 0, 2);
 }
 
 void bus_encode(struct buf *out, const struct bus_packet *p) {

@@ -93,6 +93,7 @@ static void run_reset(struct gossip *g, const struct gossip_request *r) {
         memset(&g->lost, 0xff, sizeof g->lost);
     if (me->primary || is_hard)
         gossip_random_id(g, me->shard_id);
+    gossip_ownership_leave_shard(g);
     gossip_node_make_primary(g, me);
     gossip_slots_assign(g, gossip_node_slots(me), NULL);
     SLOT_SET_EACH(slot, &g->open) {

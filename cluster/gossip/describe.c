@@ -1,6 +1,7 @@
 /* describe.c: presents the state to clients, in the shapes of Redis 8.8, and to the shards. */
 #include "cluster/gossip/describe.h"
 
+#include "cluster/gossip/failover.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/nodes_file.h"
 #include "core/base/mem.h"
@@ -52,6 +53,10 @@ void gossip_put_info(const struct gossip *g, struct buf *text) {
     put_counters(text, g->sent, "sent");
     put_counters(text, g->received, "received");
     buf_printf(text, "total_cluster_links_buffer_limit_exceeded:%" PRIu64 "\r\n", g->overflow_count);
+    struct buf why = {0};
+    if (g->myself->witness.needed != 0 && gossip_failover_is_refused(g, &why))
+        buf_printf(text, "cluster_failover_refusal:%.*s\r\n", (int)why.len, why.ptr);
+    buf_deinit(&why);
 }
 
 void gossip_describe_info(struct gossip *g, const struct gossip_request *r) {

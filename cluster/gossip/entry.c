@@ -1,5 +1,6 @@
 /* entry.c: the life cycle, the order of work in a tick and a flush, and the exchange with the data plane. */
 #include "cluster/gossip/failover.h"
+#include "cluster/gossip/fencing.h"
 #include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
@@ -104,6 +105,7 @@ void gossip_tick(struct gossip *g) {
     gossip_health_tick(g);
     gossip_failover_migrate(g);
     gossip_failover_make_way(g);
+    gossip_fencing_tick(g);
     if (!g->is_up)
         gossip_health_evaluate(g);
     if (g->manual.replica && g->manual.has_offset)
@@ -116,8 +118,10 @@ int gossip_tick_ms(const struct gossip *g) {
 
 static void update_role(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
-    struct gossip_role role = {
-        .serial = g->role.serial + 1, .is_replica = primary != NULL, .is_paused = g->manual.replica != NULL};
+    struct gossip_role role = {.serial = g->role.serial + 1,
+                               .is_replica = primary != NULL,
+                               .is_paused = g->manual.replica != NULL,
+                               .orders = g->role.orders};
     if (primary)
         role.primary = primary->address;
     role.port = g->settings.replicates_with_tls ? role.primary.tls_port : role.primary.port;
@@ -140,6 +144,7 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     update_role(g);
     if (progress->role_serial != g->role.serial)
         return;
+    g->myself->witness = progress->witness;
     if (!g->role.is_replica || !progress->is_complete)
         g->replicated_ms = 0;
     else if (progress->link_idle_ms >= 0)

@@ -7,6 +7,7 @@
  * The delays only make it likely that the replica with the most data asks first, and alone. */
 #include "cluster/gossip/failover.h"
 
+#include "cluster/gossip/fencing.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
@@ -62,6 +63,8 @@ static void promote(struct gossip *g, uint64_t epoch) {
     gossip_node_make_primary(g, me);
     gossip_slots_assign(g, gossip_node_slots(old), me);
     gossip_raise_epoch(g, &me->config_epoch, epoch);
+    if (g->election.term != 0)
+        g->role.orders.lead = g->election.term;
     g->replicated_ms = 0;
     g->manual = (struct gossip_manual_failover){0};
     g->election = (struct gossip_election){0};
@@ -110,32 +113,38 @@ static bool has_successor(const struct gossip_node *primary, int64_t offset_min)
     return false;
 }
 
-/* Why this replica must not replace its failed primary, or NULL. One that is unfit but has the data only ranks last,
- * because it cannot know whether its siblings are too stale to stand. */
-static const char *find_obstacle(const struct gossip *g) {
+/* One that is unfit but has the data only ranks last, because it cannot know whether its siblings are too stale to
+ * stand. */
+bool gossip_failover_is_refused(const struct gossip *g, struct buf *why) {
+    const struct gossip_node *primary = g->myself->primary;
     int64_t age_max_ms = g->settings.data_age_max_ms;
-    if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(g->myself->primary, 1)))
-        return "this node has stopped applying its writes";
-    if (age_max_ms != 0 && (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
-        return "the data is incomplete or older than cluster-replica-validity-factor allows";
-    return NULL;
+    if (!primary || primary->slot_count == 0 || !(primary->flags & NODE_FAIL))
+        return false;
+    if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(primary, 1)))
+        BUF_PUT_LIT(why, "this node has stopped applying its writes");
+    else if (age_max_ms != 0 && !gossip_fencing_is_needed(g) &&
+             (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
+        BUF_PUT_LIT(why, "the data is incomplete or older than cluster-replica-validity-factor allows");
+    else
+        return !gossip_fencing_can_succeed(g, why);
+    return true;
 }
 
 static bool is_candidate(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
+    struct buf why = {0};
     if (!primary || primary->slot_count == 0 || g->is_restarting)
         return false;
-    if (g->manual.is_ready)
-        return true;
-    if (!(primary->flags & NODE_FAIL) || (g->myself->flags & NODE_NO_FAILOVER))
+    if (!g->manual.is_ready && (!(primary->flags & NODE_FAIL) || (g->myself->flags & NODE_NO_FAILOVER)))
         return false;
-    const char *obstacle = find_obstacle(g);
-    if (!obstacle)
+    if (g->manual.is_ready ? gossip_fencing_can_succeed(g, &why) : !gossip_failover_is_refused(g, &why))
         return true;
     if (!g->election.is_refusal_logged)
         gossip_log(g, LOGLEVEL_WARNING,
-                   "Not replacing the failed primary: %s. CLUSTER FAILOVER FORCE overrides this.", obstacle);
+                   "Not replacing the %sprimary: %.*s. CLUSTER FAILOVER FORCE overrides this.",
+                   g->manual.is_ready ? "" : "failed ", (int)why.len, why.ptr);
     g->election.is_refusal_logged = true;
+    buf_deinit(&why);
     return false;
 }
 
@@ -146,7 +155,7 @@ static void run_election(struct gossip *g) {
         schedule_election(g);
     if (e->epoch == 0 && !g->manual.is_ready)
         update_rank(g);
-    if (g->now_ms < e->start_ms || g->now_ms - e->start_ms > duration_ms)
+    if (g->now_ms < e->start_ms || g->now_ms - e->start_ms > duration_ms || !gossip_fencing_run(g))
         return;
     if (e->epoch == 0)
         request_votes(g);
@@ -165,7 +174,8 @@ static void on_vote(struct gossip *g, struct gossip_node *voter, uint64_t epoch)
 
 void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
     g->manual = (struct gossip_manual_failover){.deadline_ms = g->now_ms + g->settings.manual_timeout_ms,
-                                                .is_ready = mode == FAILOVER_FORCE};
+                                                .is_ready = mode == FAILOVER_FORCE,
+                                                .is_forced = mode == FAILOVER_FORCE};
     g->election = (struct gossip_election){0};
     if (mode == FAILOVER_TAKEOVER) {
         promote(g, ++g->current_epoch);
@@ -292,8 +302,8 @@ static bool is_spare(const struct gossip *g, unsigned our_count) {
 void gossip_failover_migrate(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
     unsigned count = primary && !(primary->flags & NODE_FAILING) ? count_working_replicas(primary) : 0;
-    bool may_leave =
-        g->settings.allows_migration && g->is_up && count >= 2 && count > g->settings.migration_barrier;
+    bool may_leave = g->settings.allows_migration && g->myself->witness.needed == 0 && g->is_up &&
+                     count >= 2 && count > g->settings.migration_barrier;
     struct gossip_node *target = NULL;
     GOSSIP_EACH_NODE(node, g) {
         if (!may_leave || node->slot_count == 0 ||

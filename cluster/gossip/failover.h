@@ -18,6 +18,9 @@ void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender, con
 /* Advances this node's election and manual failover. O(1) if there is none. */
 void gossip_failover_run(struct gossip *g);
 
+/* True, with the reason appended, if the primary has failed and this replica must not replace it. */
+bool gossip_failover_is_refused(const struct gossip *g, struct buf *why);
+
 /* Moves this replica to a primary that has no working one, if it is the designated spare. O(nodes). */
 void gossip_failover_migrate(struct gossip *g);
 

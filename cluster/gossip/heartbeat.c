@@ -2,6 +2,7 @@
  * failure reports meet before they expire. */
 #include "cluster/gossip/heartbeat.h"
 
+#include "cluster/gossip/fencing.h"
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
 #include "core/base/time_units.h"
@@ -62,6 +63,10 @@ static void add_extensions(struct draft *d) {
         return;
     add_extension(d, BUS_EXT_NODENAME, buf_bytes(&g->myself->nodename), 0);
     add_extension(d, BUS_EXT_SHARD_ID, bytes_cstr(g->myself->shard_id), 0);
+    struct buf witness = {0};
+    gossip_fencing_put(g, d->to, &witness);
+    add_extension(d, BUS_EXT_WITNESS, buf_bytes(&witness), 0);
+    buf_deinit(&witness);
     if (!d->to->is_valkey)
         add_extension(d, BUS_EXT_SECRET, bytes_cstr(g->secret), 0);
     for (size_t i = 0; i < g->bans.len / sizeof *bans; i++)

@@ -9,11 +9,20 @@
 
 #include <inttypes.h>
 
+void gossip_ownership_leave_shard(struct gossip *g) {
+    g->myself->witness = (struct witness_record){0};
+    g->role.orders.group++;
+    g->role.orders.fence = 0;
+    g->version++;
+}
+
 void gossip_ownership_follow(struct gossip *g, struct gossip_node *primary, const char *reason) {
     struct gossip_node *me = g->myself;
     gossip_log(g, LOGLEVEL_NOTICE, "Becoming a replica of %s: %s", primary->id, reason);
-    if (!gossip_node_shares_shard(me, primary))
+    if (!gossip_node_shares_shard(me, primary)) {
         g->replicated_ms = me->offset = 0; /* our data must not win an election there */
+        gossip_ownership_leave_shard(g);
+    }
     SLOT_SET_EACH(slot, &g->open) {
         gossip_slot_open(g, slot, NULL, NULL);
     }

@@ -19,3 +19,6 @@ void gossip_ownership_follow(struct gossip *g, struct gossip_node *primary, cons
 
 /* Takes a new config epoch without an election, unless ours is already the highest. Returns whether it did. */
 bool gossip_ownership_bump_epoch(struct gossip *g);
+
+/* Drops the promises that this node has made in its shard's elections. */
+void gossip_ownership_leave_shard(struct gossip *g);

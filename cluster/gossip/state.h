@@ -44,7 +44,7 @@ struct gossip_node {
     struct hashtable_node by_id;
     char id[BUS_ID_SIZE], shard_id[BUS_ID_SIZE];
     struct bus_address address;
-    bool has_extensions, is_valkey;
+    bool has_extensions, has_witness, is_valkey;
     struct buf hostname, nodename;
     unsigned index; /* in gossip.nodes */
 
@@ -55,6 +55,7 @@ struct gossip_node {
     int64_t promoted_ms; /* when we learned that it is no longer a replica */
     uint64_t seen_epoch; /* the highest current epoch that it has sent */
     int64_t offset;
+    struct witness_record witness; /* only in this node's shard */
 
     struct buf reports;  /* array of struct gossip_failure_report */
     uint64_t vote_epoch; /* of our last election that it voted in */
@@ -72,6 +73,7 @@ struct gossip_ban {
 struct gossip_election {
     int64_t start_ms; /* when votes are requested */
     uint64_t epoch;   /* 0 until then */
+    uint64_t term;    /* with which it fences the primary first; 0: none */
     unsigned rank, votes;
     bool is_refusal_logged;
 };
@@ -82,6 +84,7 @@ struct gossip_manual_failover {
     bool has_offset;             /* the primary has paused */
     int64_t offset;              /* on the replica: where it paused */
     bool is_ready;               /* on the replica: it may request votes */
+    bool is_forced;              /* and needs no proof */
 };
 
 /* An unfit primary's attempts to be replaced. */

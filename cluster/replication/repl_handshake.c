@@ -45,6 +45,10 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");
+    if (options->witness) /* last, for `check` */
+        put_option(h, "witness", options->witness);
+    h->check = options->check;
+    h->ctx = options->ctx;
 
     snprintf(h->id, sizeof h->id, "%s", options->id ? options->id : "?");
     struct resp_out psync = begin_command(&h->psync, options->is_failover ? 4 : 3, "PSYNC");
@@ -134,6 +138,9 @@ static enum repl_event on_option(struct repl_handshake *h, struct bytes line, st
     if (take_prefix(&line, "-NOAUTH "))
         return fail(h, "the primary needs a password; set masterauth", line);
     if (--h->option_replies == 0) {
+        const char *refusal = h->check ? h->check(h->ctx, line) : NULL;
+        if (refusal != NULL)
+            return fail(h, "not following this primary", bytes_cstr(refusal));
         buf_put_bytes(out, buf_bytes(&h->psync));
         h->state = REPL_HANDSHAKE_PSYNC;
     }

@@ -42,6 +42,10 @@ struct repl_handshake_options {
     int64_t offset;
     bool is_uncompressed; /* ask for an RDB file without LZF */
     bool is_failover;     /* ask the peer to become the primary */
+    const char *witness;  /* this node's record, for REPLCONF WITNESS */
+    /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
+    const char *(*check)(void *ctx, struct bytes reply);
+    void *ctx;
 };
 
 struct repl_handshake {
@@ -58,6 +62,8 @@ struct repl_handshake {
     struct buf options, psync; /* requests not sent yet */
     bool has_auth;
     int option_replies;
+    const char *(*check)(void *ctx, struct bytes reply);
+    void *ctx;
     char mark[REPL_ID_CHARS];
 };
 

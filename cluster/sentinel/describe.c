@@ -104,6 +104,7 @@ static void put_primary(struct map *map, const struct sentinel_group *group) {
     put_int(map, "parallel-syncs", group->parallel_syncs);
     put_text(map, "notification-script", group->notification_script);
     put_text(map, "client-reconfig-script", group->reconfig_script);
+    put_text(map, "failover-refusal", group->refusal[0] ? group->refusal : NULL);
 }
 
 static void put_replica(struct map *map, const struct sentinel_report *report) {

@@ -7,14 +7,18 @@
 
 #include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
+#include "cluster/sentinel/fencing.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/replicas.h"
 #include "cluster/sentinel/scripts.h"
 #include "cluster/sentinel/state_file.h"
 
+#include <stdio.h>
+
 static void await_odown(struct sentinel_group *group);
 static void await_votes(struct sentinel_group *group);
 static void select_replica(struct sentinel_group *group);
+static void fence(struct sentinel_group *group);
 static void promote(struct sentinel_group *group);
 static void await_promotion(struct sentinel_group *group);
 static void reconfigure(struct sentinel_group *group);
@@ -27,6 +31,7 @@ static const struct {
     [FAILOVER_NONE] = {"none", NULL, await_odown},
     [FAILOVER_ELECTION] = {"wait_start", "+try-failover", await_votes},
     [FAILOVER_SELECT] = {"select_slave", "+failover-state-select-slave", select_replica},
+    [FAILOVER_FENCE] = {"fence_slaves", "+failover-state-fence-slaves", fence},
     [FAILOVER_PROMOTE] = {"send_slaveof_noone", "+failover-state-send-slaveof-noone", promote},
     [FAILOVER_AWAIT_PROMOTION] = {"wait_promotion", "+failover-state-wait-promotion", await_promotion},
     [FAILOVER_RECONFIGURE] = {"reconf_slaves", "+failover-state-reconf-slaves", reconfigure},
@@ -61,7 +66,7 @@ static void crash_if_asked(const struct sentinel *s, enum sentinel_crash_point p
         s->env->crash(s->ctx);
 }
 
-bool sentinel_failover_start(struct sentinel_group *group, bool is_forced) {
+bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failover_kind kind) {
     struct sentinel *s = group->sentinel;
     struct sentinel_node *node;
     int64_t epoch;
@@ -69,8 +74,10 @@ bool sentinel_failover_start(struct sentinel_group *group, bool is_forced) {
     if (!num_add(s->current_epoch, 1, &epoch))
         return false;
     sentinel_election_observe_epoch(group, epoch);
-    group->failover =
-        (struct sentinel_failover){.epoch = epoch, .started_at = s->now, .is_forced = is_forced};
+    group->failover = (struct sentinel_failover){.epoch = epoch,
+                                                 .started_at = s->now,
+                                                 .is_forced = kind != FAILOVER_AUTOMATIC,
+                                                 .may_lose_writes = kind == FAILOVER_UNPROVEN};
     enter(group, FAILOVER_ELECTION);
     if (!sentinel_election_vote(group, s->id, epoch)) {
         sentinel_event_warning(group->primary, "-failover-abort-not-elected");
@@ -86,7 +93,7 @@ static void await_odown(struct sentinel_group *group) {
     const struct sentinel *s = group->sentinel;
     if (group->odown_at && s->now >= group->candidacy_at && !s->save_failed_at &&
         s->now - group->attempt_at >= 2 * group->failover_timeout_ms)
-        sentinel_failover_start(group, false);
+        sentinel_failover_start(group, FAILOVER_AUTOMATIC);
 }
 
 static void await_votes(struct sentinel_group *group) {
@@ -111,21 +118,60 @@ static bool are_reports_fresh(const struct sentinel_group *group) {
     return true;
 }
 
+static void refuse_after(struct sentinel_group *group, int64_t timeout_ms) {
+    struct buf why = {0};
+    if (phase_age_ms(group) <= timeout_ms)
+        return;
+    sentinel_fencing_explain(group, group->failover.term, &why);
+    snprintf(group->refusal, sizeof group->refusal, "%.*s", (int)why.len, why.ptr);
+    buf_deinit(&why);
+    sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-no-proof",
+                          " #%s. SENTINEL FAILOVER %s FORCE overrides this", group->refusal, group->name);
+    sentinel_group_clear_failover(group);
+}
+
+static void choose(struct sentinel_group *group, struct sentinel_node *replica) {
+    group->failover.promoted = replica;
+    sentinel_event_warning(replica, "+selected-slave");
+    enter(group, FAILOVER_PROMOTE);
+}
+
+/* Fencing stops a primary that may still work, so it begins only if it is likely to give a proof. */
 static void select_replica(struct sentinel_group *group) {
     int64_t wait_ms = group->sentinel->timing.ping_ms;
     if (!are_reports_fresh(group) && phase_age_ms(group) <= wait_ms)
         return;
-    group->failover.promoted = sentinel_replicas_select(group);
-    if (!group->failover.promoted) {
+    bool needs_proof = !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
+    struct sentinel_node *best = sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL);
+    if (best && needs_proof) {
+        group->failover.term = sentinel_fencing_next_term(group);
+        enter(group, FAILOVER_FENCE);
+    } else if (best) {
+        choose(group, best);
+    } else if (needs_proof) {
+        refuse_after(group, 2 * wait_ms);
+    } else {
         abort_after(group, wait_ms, "-failover-abort-no-good-slave");
-        return;
     }
-    sentinel_event_warning(group->failover.promoted, "+selected-slave");
-    enter(group, FAILOVER_PROMOTE);
+}
+
+/* A replica that answers a little later may be the preferred one. */
+static void fence(struct sentinel_group *group) {
+    const struct sentinel_timing *timing = &group->sentinel->timing;
+    bool is_complete = sentinel_fencing_request(group);
+    struct sentinel_node *best = sentinel_replicas_select(group, &group->failover.term);
+    if (best && (is_complete || phase_age_ms(group) > timing->ping_ms))
+        choose(group, best);
+    else if (!best)
+        refuse_after(group, is_complete
+                                ? timing->ping_ms
+                                : sentinel_min(timing->election_timeout_ms, group->failover_timeout_ms));
 }
 
 static void promote(struct sentinel_group *group) {
-    if (sentinel_replica_reconfigure(group->failover.promoted, NULL))
+    struct sentinel_node *promoted = group->failover.promoted;
+    if (group->failover.term ? sentinel_fencing_promote(promoted)
+                             : sentinel_replica_reconfigure(promoted, NULL))
         enter(group, FAILOVER_AWAIT_PROMOTION);
     else
         abort_after(group, group->failover_timeout_ms, "-failover-abort-slave-timeout");
@@ -133,10 +179,14 @@ static void promote(struct sentinel_group *group) {
 
 static void await_promotion(struct sentinel_group *group) {
     struct sentinel_node *promoted = group->failover.promoted, *node;
-    if (!promoted->report.is_primary || promoted->report.received_at < promoted->reconf_at) {
+    uint64_t term = group->failover.term;
+    if (!promoted->report.is_primary || promoted->report.received_at < promoted->reconf_at ||
+        (term != 0 && promoted->report.witness.term != term)) {
         abort_after(group, group->failover_timeout_ms, "-failover-abort-slave-timeout");
         return;
     }
+    if (term != 0)
+        sentinel_replica_complete_change(promoted);
     must(group->failover.epoch > group->config_epoch);
     group->config_epoch = group->failover.epoch;
     sentinel_event_warning(promoted, "+promoted-slave");

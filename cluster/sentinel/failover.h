@@ -3,8 +3,14 @@
 
 #include "cluster/sentinel/state.h"
 
+enum sentinel_failover_kind {
+    FAILOVER_AUTOMATIC,
+    FAILOVER_MANUAL,   /* without an election */
+    FAILOVER_UNPROVEN, /* also without the proof that min-replicas-to-ack calls for */
+};
+
 /* Starts a failover in a new epoch; none may be running. False: no new epoch could be saved. */
-bool sentinel_failover_start(struct sentinel_group *group, bool is_forced);
+bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failover_kind kind);
 
 /* Starts a failover if one is due, and advances a running one as far as possible. Not called in TILT. */
 void sentinel_failover_tick(struct sentinel_group *group);

@@ -16,7 +16,7 @@ void sentinel_group_reset(struct sentinel_group *group);
 /* The primary that belongs to config_epoch: the promoted replica as soon as it has confirmed its role. */
 struct sentinel_node *sentinel_group_current_primary(const struct sentinel_group *group);
 
-/* Makes one of the replicas the primary, and the primary a replica. Ends any failover. Frees no node or link. */
+/* Makes a data node the primary, and any other primary a replica. Ends any failover. Frees no node or link. */
 void sentinel_group_switch(struct sentinel_group *group, struct sentinel_node *replica);
 void sentinel_group_clear_failover(struct sentinel_group *group);
 

@@ -8,7 +8,7 @@
 #include "core/base/time_units.h"
 
 struct fields {
-    struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced;
+    struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, witness;
 };
 
 static const struct {
@@ -24,6 +24,7 @@ static const struct {
     {"slave_priority:", offsetof(struct fields, priority)},
     {"slave_repl_offset:", offsetof(struct fields, offset)},
     {"replica_announced:", offsetof(struct fields, announced)},
+    {"witness:", offsetof(struct fields, witness)},
 };
 
 static struct bytes next_line(struct bytes *text) {
@@ -122,6 +123,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->is_link_up = bytes_is_word(fields.link_status, "up");
     report->link_down_ms = 0;
     report->has_unresolved_replica = false;
+    (void)witness_record_parse(fields.witness, &report->witness);
     read_run_id(node, fields.run_id);
     read_role(node, is_primary);
     if (!is_primary)

@@ -4,6 +4,7 @@
 
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
+#include "cluster/sentinel/fencing.h"
 #include "cluster/sentinel/hello.h"
 #include "cluster/sentinel/info.h"
 #include "cluster/sentinel/link.h"
@@ -30,9 +31,13 @@ static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
 
 static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
     const struct sentinel_group *group = node->group;
-    if (sentinel_info_read(node, reply) && node->role == SENTINEL_REPLICA && !group->sentinel->tilt_at &&
-        group->failover.phase == FAILOVER_NONE)
+    if (!sentinel_info_read(node, reply) || group->sentinel->tilt_at ||
+        group->failover.phase != FAILOVER_NONE)
+        return;
+    if (node->role == SENTINEL_REPLICA)
         sentinel_replica_repair(node);
+    else
+        sentinel_fencing_supervise(node);
 }
 
 static int64_t ping_period_ms(const struct sentinel_group *group) {

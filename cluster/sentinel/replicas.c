@@ -3,6 +3,7 @@
 
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
+#include "cluster/sentinel/fencing.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
 
@@ -16,16 +17,19 @@ enum {
     REPAIR_HELLO_PERIODS = 4, /* time for a newer configuration to reach us before we undo a promotion */
 };
 
-static bool is_eligible(const struct sentinel_node *node) {
+/* With a proof, the age of the data does not matter, and a primary that was made a replica may be promoted again. */
+static bool is_eligible(const struct sentinel_node *node, bool is_proven) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
     int64_t down_at = group->primary->sdown_at;
     int64_t ping_age_max = FRESH_PING_PERIODS * s->timing.ping_ms;
     int64_t info_age_max = down_at ? ping_age_max : FRESH_INFO_PERIODS * s->timing.info_ms;
     int64_t link_down_max = LINK_DOWN_FACTOR * group->down_after_ms + (down_at ? s->now - down_at : 0);
-    return !node->sdown_at && sentinel_node_is_connected(node) && node->report.priority != 0 &&
+    bool is_up = node == group->primary ? is_proven && !node->report.is_primary : !node->sdown_at;
+    return is_up && sentinel_node_is_connected(node) && node->report.priority != 0 &&
            s->now - node->link->ping_ok_at <= ping_age_max &&
-           s->now - node->report.received_at <= info_age_max && node->report.link_down_ms <= link_down_max;
+           s->now - node->report.received_at <= info_age_max &&
+           (is_proven || node->report.link_down_ms <= link_down_max);
 }
 
 static bool is_better(const struct sentinel_node *a, const struct sentinel_node *b) {
@@ -36,11 +40,17 @@ static bool is_better(const struct sentinel_node *a, const struct sentinel_node 
     return strcmp(a->id, b->id) < 0;
 }
 
-struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group) {
+static bool has_proof(const struct sentinel_node *node, uint64_t term) {
+    struct witness_proof proof = sentinel_fencing_prove(node, term);
+    return witness_proof_holds(&proof);
+}
+
+struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term) {
     struct sentinel_node *best = NULL;
-    for (size_t i = 0; i < group->replicas.count; i++) {
-        struct sentinel_node *node = group->replicas.items[i];
-        if (is_eligible(node) && (!best || is_better(node, best)))
+    for (size_t i = 0; i <= group->replicas.count; i++) {
+        struct sentinel_node *node = sentinel_group_node(group, i);
+        if (is_eligible(node, term != NULL) && (!best || is_better(node, best)) &&
+            (!term || has_proof(node, *term)))
             best = node;
     }
     return best;
@@ -48,6 +58,16 @@ struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *grou
 
 bool sentinel_replica_follows(const struct sentinel_node *node, const struct sentinel_node *primary) {
     return !node->report.is_primary && sentinel_address_equal(&node->report.upstream, &primary->address);
+}
+
+void sentinel_replica_complete_change(struct sentinel_node *node) {
+    struct sentinel_link *link = node->link;
+    if (!link->socket)
+        return;
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CONFIG", "REWRITE"));
+    /* Disconnected clients ask a sentinel for the primary again. */
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "normal"));
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "pubsub"));
 }
 
 bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct sentinel_node *primary) {
@@ -61,10 +81,7 @@ bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct senti
         snprintf(port, sizeof port, "%d", primary->address.port);
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("MULTI"));
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("SLAVEOF", host, port));
-    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CONFIG", "REWRITE"));
-    /* Disconnected clients ask a sentinel for the primary again. */
-    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "normal"));
-    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "pubsub"));
+    sentinel_replica_complete_change(node);
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("EXEC"));
     node->reconf_at = s->now;
     node->info_sent_at = 0;
@@ -81,7 +98,9 @@ static bool is_primary_healthy(const struct sentinel_group *group) {
 void sentinel_replica_repair(struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
-    if (sentinel_replica_follows(node, group->primary) || node->sdown_at || !is_primary_healthy(group))
+    /* A replaced primary under min-replicas-to-ack may fail PING until it is a replica. */
+    bool is_down = node->sdown_at && !(node->report.is_primary && node->report.witness.id != 0);
+    if (sentinel_replica_follows(node, group->primary) || is_down || !is_primary_healthy(group))
         return;
     /* The primary itself, known under a second address, must not be made its own replica. */
     if (node->id[0] && strcmp(node->id, group->primary->id) == 0)

@@ -3,14 +3,18 @@
 
 #include "cluster/sentinel/state.h"
 
-/* The eligible replica with the lowest priority, then the highest offset, then the lowest run id; NULL if none. */
-struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group);
+/* The eligible replica with the lowest priority, then the highest offset, then the lowest run id; NULL if none.
+ * With `term`, only replicas that have a proof for it (witness_proof_begin) are considered. */
+struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term);
 
 /* True if the node last reported that it is a replica of `primary`. */
 bool sentinel_replica_follows(const struct sentinel_node *node, const struct sentinel_node *primary);
 
 /* Tells the node to follow `primary`, or to become a primary if that is NULL. False: the link cannot take it now. */
 bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct sentinel_node *primary);
+
+/* Like the end of sentinel_replica_reconfigure, for a node whose role has changed in another way. */
+void sentinel_replica_complete_change(struct sentinel_node *node);
 
 /* Called with a fresh report outside a failover: points a misconfigured replica back at the group's primary. */
 void sentinel_replica_repair(struct sentinel_node *node);

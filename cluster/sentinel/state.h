@@ -5,6 +5,7 @@
 #pragma once
 
 #include "cluster/sentinel/sentinel.h"
+#include "cluster/witness/witness_record.h"
 #include "core/base/rng.h"
 
 #define SENTINEL_DURATION_MAX_MS ((int64_t)1 << 40)
@@ -12,6 +13,7 @@
 
 enum {
     SENTINEL_ID_CHARS = 40,
+    SENTINEL_REFUSAL_SIZE = 512,
     SENTINEL_GROUPS_MAX = 1024, /* SENTINEL MONITOR refuses more */
     SENTINEL_NODES_MAX = 256,   /* replicas, and peers, of one group; further ones are not discovered */
     SENTINEL_RENAMES_MAX = 16,  /* per group; SENTINEL SET refuses more */
@@ -63,6 +65,7 @@ struct sentinel_report {
     int64_t offset;
     bool is_announced;
     bool has_unresolved_replica;
+    struct witness_record witness;
 };
 
 struct sentinel_vote {
@@ -112,6 +115,7 @@ enum sentinel_phase {
     FAILOVER_NONE,
     FAILOVER_ELECTION,
     FAILOVER_SELECT,
+    FAILOVER_FENCE,
     FAILOVER_PROMOTE,
     FAILOVER_AWAIT_PROMOTION,
     FAILOVER_RECONFIGURE,
@@ -123,7 +127,9 @@ struct sentinel_failover {
     int64_t phase_at;
     int64_t epoch;
     bool is_forced;                 /* by SENTINEL FAILOVER: needs no election */
-    struct sentinel_node *promoted; /* one of the group's replicas, from FAILOVER_PROMOTE on */
+    bool may_lose_writes;           /* with FORCE: needs no proof either */
+    uint64_t term;                  /* with which the replicas are fenced; 0: they are not */
+    struct sentinel_node *promoted; /* a data node, from FAILOVER_PROMOTE on */
 };
 
 /* A primary, its replicas and the other sentinels that monitor it. */
@@ -139,6 +145,8 @@ struct sentinel_group {
     int64_t candidacy_at;      /* odown_at plus jitter */
     int64_t attempt_at;        /* the last failover that we started or voted for, plus jitter */
     struct sentinel_failover failover;
+    char refusal
+        [SENTINEL_REFUSAL_SIZE]; /* why the last failover under this primary found no proof; may be empty */
 
     /* SENTINEL SET. */
     unsigned settings_in_file; /* a bit per row; these are saved even with their default value */

@@ -70,6 +70,8 @@ bool write_check_stops_replica(const struct shard *shard) {
 }
 
 bool write_check_is_stale(const struct shard *shard) {
+    if (UNLIKELY(atomic_load_explicit(&shard->server->is_superseded, memory_order_relaxed)))
+        return true;
     return !shard->engine.config->replica_serve_stale_data && atomic_load(&shard->server->is_replica) &&
            (!atomic_load(&shard->server->is_link_up) || write_check_stops_replica(shard));
 }

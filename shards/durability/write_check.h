@@ -38,5 +38,6 @@ const char *write_check_find_late_refusal(const struct shard *shard);
 /* True while an AOF error keeps a replica from applying its primary's writes. */
 bool write_check_stops_replica(const struct shard *shard);
 
-/* True on a replica that must refuse reads too: it gets no writes, and replica-serve-stale-data is no. */
+/* True if reads must be refused too: on a replica that gets no writes, if replica-serve-stale-data is no, and on a
+ * superseded primary. */
 bool write_check_is_stale(const struct shard *shard);

@@ -6,6 +6,7 @@
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
 #include "shards/migration/migration.h"
+#include "shards/replication/repl_witness.h"
 #include "shards/replication/replication.h"
 #include "shards/slots/slots.h"
 
@@ -24,6 +25,7 @@ static void install(struct shard *shard, struct cluster_view *view) {
 
 static void set_role(struct shard *shard, struct gossip_host *host) {
     const struct gossip_role *role = &host->applying.role;
+    repl_witness_obey(shard, &role->orders);
     if (role->serial == host->role_serial)
         return;
     host->was_link_up = false;
@@ -112,8 +114,9 @@ void gossip_host_run(struct shard *shard) {
     if (host->was_link_up && now.link_idle_ms < 0) /* the primary may have died right after the first sync */
         now.link_idle_ms = 0;
     host->was_link_up = false;
-    gossip_report(gossip_host__lock(host), &(struct gossip_progress){host->role_serial, now.offset,
-                                                                     now.is_complete, now.link_idle_ms});
+    struct gossip_progress progress = {host->role_serial, now.offset, now.is_complete, now.link_idle_ms,
+                                       repl_witness_record(shard)};
+    gossip_report(gossip_host__lock(host), &progress);
     resolve_names(host);
     host->applying = host->saved;
     host->saved = (struct gossip_update){0};

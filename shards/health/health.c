@@ -56,6 +56,7 @@ struct health health_check(const struct server *server) {
                        bit(HEALTH_AOF_ERROR, disk_stall_is_active(server->aof_stall)) |
                        bit(HEALTH_SNAPSHOT_ERROR, atomic_load(&server->save->is_failing) ||
                                                       disk_stall_is_active(server->rdb_stall)) |
+                       bit(HEALTH_SUPERSEDED, atomic_load(&server->is_superseded)) |
                        bit(HEALTH_DISK_STUCK, disk_ms >= HEALTH_STUCK_MS) |
                        bit(HEALTH_SCRIPT_STUCK, script_ms >= HEALTH_STUCK_MS);
     /* After `appendonly no`, an error still refuses writes until a running rewrite has been canceled. */
@@ -121,7 +122,7 @@ bool health_admit_ping(struct shard *shard, struct buf *error) {
     struct health health = health_check(shard->server);
     if (LIKELY(!(health.effects & HEALTH_FAILS)))
         return true;
-    if (shard->server->sentinel == NULL)
+    if (shard->server->sentinel == NULL && !atomic_load(&shard->server->is_superseded))
         return write_check_disk(shard, CMD_WRITE, error);
     buf_printf(error, "MISCONF %s", health.text);
     return false;

@@ -1,6 +1,7 @@
 /* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
+#include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/scatter_gather.h"
 
@@ -41,6 +42,8 @@ void cmd_replconf(struct exec *x) {
         resp_ok(x->out); /* discarded, like every reply to a replica */
         return;
     }
+    if (repl_witness__command(x))
+        return;
     struct buf error = {0};
     for (int i = 1; i < x->argc; i += 2) {
         if (!repl_peer_configure(&link->peer, x->argv[i], x->argv[i + 1], &error)) {

@@ -14,6 +14,7 @@
 
 #include "core/base/mem.h"
 #include "shards/durability/commit.h"
+#include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
@@ -324,7 +325,7 @@ static void advance_sent(struct shard *shard) {
 static bool counts(const struct server *server, const struct repl_session *session) {
     const struct repl_replica *replica = &session->replica;
     if (replica->state != REPL_STATE_ONLINE || !replica->is_psync || replica->is_tool ||
-        replica->peer.port == 0)
+        replica->peer.port == 0 || !repl_witness__counts(server, session))
         return false;
     for (const struct repl_session *later = session;
          (later = repl_session_at(server->primary, later->link.next)) != NULL;)
@@ -394,6 +395,9 @@ void repl_commit__run(struct shard *shard) {
     advance_sent(shard);
     if (!goals->is_leading)
         set_acking_replicas(server, INT_MAX); /* keeps a replica's reads on the fast path */
-    else
-        set_acking_replicas(server, is_overdue(shard) ? 0 : count_replicas(server, INT64_MIN));
+    else if (is_overdue(shard))
+        set_acking_replicas(server, 0);
+    else if (!repl_witness__is_regrouping(shard) ||
+             atomic_load(&server->acking_replicas) < shard->engine.config->min_replicas_to_ack)
+        set_acking_replicas(server, count_replicas(server, INT64_MIN));
 }

@@ -92,6 +92,7 @@ struct repl_primary {
     int64_t sync_after_ms[REPL_LEVEL_COUNT]; /* back-off after a failed full sync */
     bool prefers_file[REPL_LEVEL_COUNT];     /* a streamed sync has failed, so the next one uses a file */
     struct repl_versions versions;
+    struct repl_witness *witness;
 
     /* Shutting down. */
     struct repl_round *final_round; /* marks the final save; constant while the shards read it */

@@ -9,6 +9,7 @@
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/health/health.h"
+#include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
 
 #include <ctype.h>
@@ -156,6 +157,7 @@ static void open_link(struct shard *shard) {
             config->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB || config_flushes_before_sync(config),
         .is_failover = replica->failover == REPLICA_FAILOVER_IN_PROGRESS,
     };
+    repl_witness__call(shard, &options);
     repl_handshake_init(&replica->handshake, &options, &out);
     send_data(replica, &out);
     replica->state = REPLICA_LINK_HANDSHAKE;
@@ -356,7 +358,7 @@ static void acknowledge(struct shard *shard, int64_t now_ms) {
         (is_due && replica->state == REPLICA_LINK_UP && is_stuck(shard->server)))
         return;
     if (replica->state == REPLICA_LINK_UP && (track_fsync(shard->server, is_due) || is_due))
-        repl_handshake_put_ack(&out, shard->server->primary->backlog.end, replica->fsynced_offset,
+        repl_handshake_put_ack(&out, repl_witness__ack_offset(shard), replica->fsynced_offset,
                                is_relaying(shard->server));
     else if (is_buffering(replica) && replica->handshake.total_bytes < 0 && is_due)
         repl_handshake_put_ack(&out, -1, -1, false); /* confirms nothing, but starts the stream */
@@ -378,6 +380,8 @@ static const char *find_fault(const struct server *server, int64_t now_ms) {
         return "protocol error in the replication stream";
     if (replica->conn != NULL && replica->conn->close_reason != CONN_OPEN)
         return "closed by CLIENT KILL";
+    if (!witness_may_keep_link(repl_witness__state(server)))
+        return "an election has begun or min-replicas-to-ack has changed";
     if (!replica->stream.is_starved) /* what has arrived is used first */
         return NULL;
     if (replica->is_input_ended)
@@ -427,7 +431,7 @@ void replica_link__run(struct shard *shard, bool may_connect) {
     }
     if (replica->state == REPLICA_LINK_DOWN && may_connect && replica->host[0] != '\0' &&
         !replica->is_stopped && repl_now_ms(shard) >= replica->connect_at_ms &&
-        !atomic_load(&shard->server->is_loading))
+        !atomic_load(&shard->server->is_loading) && witness_may_connect(repl_witness__state(shard->server)))
         open_link(shard);
     outbound_flush(&replica->sockets);
 }

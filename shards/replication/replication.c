@@ -6,6 +6,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/health/health.h"
 #include "shards/replication/repl_commit.h"
+#include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
 
 #include <inttypes.h>
@@ -52,6 +53,7 @@ void replication_init(struct shard *shard) {
     shard->server->primary = primary;
     primary->goals = repl_commit__new_goals(shard);
     init_replica(shard);
+    repl_witness__init(shard->server);
 }
 
 void replication_deinit(struct shard *shard) {
@@ -61,6 +63,7 @@ void replication_deinit(struct shard *shard) {
     mem_free(shard->replication);
     if (shard->index != 0)
         return;
+    repl_witness__deinit(shard->server);
     repl_backlog_clear(&shard->server->primary->backlog);
     mem_free(shard->server->primary);
     replica_link__deinit(shard->server->replica);
@@ -75,6 +78,7 @@ void replication_run(struct shard *shard) {
         replication_load(shard); /* only returns the part */
     if (shard->index == 0) {
         replica_role__run(shard);
+        repl_witness__run(shard);
         report_health(shard->server);
         repl_sync__stream(shard);
         repl_wait__publish(shard);
@@ -100,6 +104,7 @@ void replication_stop(struct shard *shard) {
     outbox_notify(shard);
     while (!link_is_empty(&primary->rounds) || primary->sync_count != 0)
         shard_run_loop_once(shard, true);
+    repl_witness__stop(shard);
     primary->may_save_state = primary->is_active && aof_rewrite_is_aof_loadable(shard->server);
     primary->is_active = false; /* no more rounds; the logs stay on for replication_save_state */
 }
@@ -142,6 +147,7 @@ void replication_describe(const struct server *server, struct buf *text) {
         [REPL_STATE_CLOSING] = "send_bulk",
     };
     unsigned index = 0;
+    repl_witness__describe(server, text);
     if (server->config->min_replicas_to_write != 0 && server->config->min_replicas_max_lag != 0)
         buf_printf(text, "min_slaves_good_slaves:%d\r\n", atomic_load(&server->good_replicas));
     REPL_EACH_SESSION(session, server->primary) {

@@ -184,13 +184,17 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
     return write_check(shard, admission_find_flags(shard, conn, request).of_any & checked, error);
 }
 
-/* Applies replica-serve-stale-data. */
+/* Applies write_check_is_stale. */
 static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
     if (LIKELY(!write_check_is_stale(shard)) ||
         (admission_find_flags(shard, conn, request).of_all & CMD_STALE))
         return true;
-    buf_put_bytes(error, reply_err_text(REPLY_ERR_MASTERDOWN));
+    buf_put_bytes(
+        error,
+        atomic_load(&shard->server->is_superseded)
+            ? BYTES_LIT("MASTERDOWN This primary may lack acknowledged writes and waits to be replaced.")
+            : reply_err_text(REPLY_ERR_MASTERDOWN));
     return false;
 }
 
@@ -209,6 +213,7 @@ ATTR_LINK_INLINE bool admission_allows_fast_path(const struct shard *shard, cons
            conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_monitor &&
            !(conn->follows_redirects && atomic_load_explicit(&server->is_replica, memory_order_relaxed)) &&
            !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
+           !atomic_load_explicit(&server->is_superseded, memory_order_relaxed) &&
            !atomic_load_explicit(&server->save->is_failing, memory_order_relaxed) &&
            !disk_stall_is_any(server) && write_check_has_replicas(shard) &&
            atomic_load_explicit(&server->aof->fault, memory_order_relaxed) == ERR_OK;

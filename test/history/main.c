@@ -1,5 +1,6 @@
 /* main.c: runs workloads against a server and checks the histories for consistency.
  *   history --self-test
+ *   history --recorded < FILE (recorded.h)
  *   history --port 6379 [--load registers] [--seconds 5] [--threads 8] [--seed 1] [--noise]
  *           [--crash | --replica-port 6380]
  *
@@ -8,6 +9,7 @@
  * beside the admin-* workloads, which do that themselves.
  *
  * Exit status: 0 consistent, 1 anomaly (described on stdout), 2 usage error, 3 connection or protocol error. */
+#include "test/history/recorded.h"
 #include "test/history/selftest.h"
 #include "test/history/workload.h"
 #include "test/history/workload_admin.h"
@@ -19,7 +21,8 @@
 static const double FOREVER_S = 1e6;
 
 static int usage(void) {
-    fputs("usage: history --self-test | --port N [--load NAME] [--seconds S] [--threads N] [--seed N] "
+    fputs("usage: history --self-test | --recorded | --port N [--load NAME] [--seconds S] [--threads N] "
+          "[--seed N] "
           "[--noise] "
           "[--crash | --replica-port N, for registers*]\n",
           stderr);
@@ -41,6 +44,7 @@ static bool run_one(const struct workload *workload, const struct workload_optio
 int main(int argc, char **argv) {
     static const struct option names[] = {
         {"self-test", no_argument, NULL, 'T'},
+        {"recorded", no_argument, NULL, 'F'},
         {"port", required_argument, NULL, 'p'},
         {"load", required_argument, NULL, 'l'},
         {"seconds", required_argument, NULL, 's'},
@@ -57,6 +61,7 @@ int main(int argc, char **argv) {
     for (int c; (c = getopt_long(argc, argv, "", names, NULL)) != -1;) {
         switch (c) {
         case 'T': return selftest_run(stdout) ? 0 : 1;
+        case 'F': return recorded_check(stdin, stdout);
         case 'p': options.port = (int)strtol(optarg, NULL, 10); break;
         case 'R': options.replica_port = (int)strtol(optarg, NULL, 10); break;
         case 'l': only = optarg; break;

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Explores inbox.pml: the unmodified model must pass, and every injected bug must be found.
+# Explores inbox.pml and election.pml: an unmodified model must pass, and every injected bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
 # `run.sh long` also explores more pipelines.
 set -eu
@@ -16,12 +16,12 @@ explore() {
     shift 2
     dir=$work/$name
     mkdir "$dir"
-    cp "$here/inbox.pml" "$dir"
+    cp "$here/$model" "$dir"
     verdict=fail
     level=-O0 # a bug is found early, so compiling takes longer than searching
     [ "$expect" = found ] || level=-O1
     detail=
-    if (cd "$dir" && spin -a "$@" inbox.pml && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY -DCOLLAPSE -o pan pan.c) >"$dir/build" 2>&1; then
+    if (cd "$dir" && spin -a "$@" "$model" && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY -DCOLLAPSE -o pan pan.c) >"$dir/build" 2>&1; then
         (cd "$dir" && ./pan -E -m100000 -w24) >"$dir/out" 2>&1 || true
         detail=$(awk '/errors: /{e=$NF} /states, stored/{s=$1} /elapsed/{t=$4} END{print "errors " e ", " s " states, " t " s"}' "$dir/out")
         if [ "$expect" = holds ] && grep -q 'errors: 0' "$dir/out" && ! grep -q 'Search not completed' "$dir/out" &&
@@ -53,6 +53,7 @@ commands() {
     echo "$1" | sed 's/\(.\)\(.\)\(.\)\(.\)\(.\)\(.\)/-DM0=\1 -DM1=\2 -DM2=\3 -DM3=\4 -DM4=\5 -DM5=\6/'
 }
 
+model=inbox.pml
 while read -r name expect shards flags; do
     [ "$expect" = holds ] || flags="$flags -D$name"
     start "$name" "$expect" $(commands "$shards") $flags
@@ -91,6 +92,24 @@ if [ "${1:-}" = long ]; then
     done
     start two_multicasts_asleep holds $(commands 300030) -DSLEEPS
     start two_senders_wake holds $(commands 200030) -DSLEEPS -DWAKES
+fi
+
+model=election.pml
+start one_election holds -DTERMS=2 -DCHANGES=1
+if [ "${1:-}" = long ]; then
+    start two_elections holds
+    start member_leaves holds -DTERMS=2 -DCHANGES=2
+    start member_joins holds -DTERMS=2 -DCHANGES=2 -DMEMBERS=3
+    start two_elections_and_a_change holds -DCHANGES=2
+    for name in NO_FENCE SMALL_QUORUM IGNORE_OFFSET FOLLOW_ANY TERM_AFTER_CRASH VOLATILE_PROMISE; do
+        start $name found -D$name -DTERMS=2
+    done
+    for name in COUNT_STRANGERS CHANGE_UNTOLD; do
+        start $name found -D$name -DTERMS=2 -DCHANGES=2 -DMEMBERS=3
+    done
+    for name in IGNORE_TERM ADOPT_EARLY; do
+        start $name found -D$name
+    done
 fi
 
 wait

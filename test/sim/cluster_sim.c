@@ -2,21 +2,24 @@
  *
  *   sim_cluster_sim [SEEDS [FIRST]]   6 to 9 nodes; a single seed prints their logs
  *   sim_cluster_sim --nodes N         one large cluster with default settings; reports convergence and traffic
+ *   sim_cluster_sim --inject BUG N    succeeds if one of N seeds loses a write with that bug of sync_group.h
  *
  * Faults: delay, connections that silently lose their data, partitions, pauses, kills, unfit nodes, and crashes just
  * before or after a save. Meanwhile an operator moves slots and starts manual failovers.
  *
  * Checked: no node votes twice in an epoch, even across restarts; every saved file loads; after the faults all nodes
- * agree on one owner per slot; a minority stops serving; the best replica is promoted; spare replicas migrate. */
+ * agree on one owner per slot; a minority stops serving; the best replica is promoted; spare replicas migrate.
+ * In every third seed the first shard has min-replicas-to-ack (sync_group.h), and must lose no acknowledged write. */
 #include "cluster/gossip/node.h"
 #include "core/base/mem.h"
+#include "test/sim/sync_group.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 enum {
-    DEFAULT_SEEDS = 10,
+    DEFAULT_SEEDS = 30,
     STEP_MS = 10,
     WHEEL_STEPS = 256,
     TIMEOUT_MS = 2000,
@@ -64,6 +67,8 @@ struct host {
     unsigned side; /* of a partition */
     enum crash crash;
     struct gossip_fitness fitness;
+    struct sync_node *sync; /* NULL: it replicates asynchronously */
+    struct witness_orders orders;
 };
 
 struct world {
@@ -77,6 +82,9 @@ struct world {
     struct host *hosts;
     unsigned count;
     uint64_t packets, bytes, votes;
+    enum sync_bug bug;
+    struct sync_group *sync; /* NULL, or of the hosts with an index of 0, sync_stride and twice that */
+    unsigned sync_stride;
 };
 
 #define EACH_HOST(h, w) for (struct host *h = (w)->hosts; h < (w)->hosts + (w)->count; h++)
@@ -92,6 +100,7 @@ static void expect(const struct world *w, bool condition, const char *what) {
         if (w->is_verbose)
             printf("node %u:\n%.*s", h->index + 1, (int)h->disk.len, h->disk.ptr);
     }
+    sync_print(w->sync);
     printf("seed %" PRIu64 " at %" PRId64 " ms: expected %s\n", w->seed, w->now_ms - START_MS, what);
     exit(1);
 }
@@ -202,7 +211,21 @@ static void receive(struct host *h, const struct segment *s) {
 
 /* ---- nodes ---- */
 
+static struct host *host_of(const struct world *w, const struct gossip_node *node) {
+    return node ? &w->hosts[node->address.bus_port - 1] : NULL;
+}
+
+static void apply_role(struct host *h) {
+    const struct host *primary = host_of(h->world, h->g->myself->primary);
+    witness_obey(sync_witness(h->world->sync, h->sync), &h->orders, &h->g->role.orders);
+    h->orders = h->g->role.orders;
+    h->sync->upstream = primary ? (int)(primary->sync - h->world->sync->nodes) : SYNC_NONE;
+    h->sync->holds_writes = h->g->role.is_paused;
+}
+
 static void save(struct host *h) {
+    if (h->sync)
+        apply_role(h);
     h->saved_version = gossip_version(h->g);
     h->disk.len = 0;
     if (h->world->has_disks)
@@ -228,6 +251,9 @@ static void start(struct host *h) {
     expect(w, gossip_load(h->g, buf_bytes(&h->disk), &error), "the saved file to load");
     gossip_configure(h->g, &w->config);
     h->ticked_ms = w->now_ms - pick(w, 100);
+    h->orders = (struct witness_orders){0};
+    if (h->sync)
+        sync_start(w->sync, h->sync);
     save(h);
     env_log(h, LOGLEVEL_NOTICE, h->g->myself->id);
 }
@@ -237,12 +263,10 @@ static void kill_host(struct host *h) {
     drop_segments(&h->output);
     if (h->g)
         gossip_free(h->g);
+    if (h->sync)
+        sync_stop(h->world->sync, h->sync);
     h->g = NULL;
     h->crash = CRASH_NEVER;
-}
-
-static struct host *host_of(const struct world *w, const struct gossip_node *node) {
-    return node ? &w->hosts[node->address.bus_port - 1] : NULL;
 }
 
 static bool is_writing(const struct host *primary) {
@@ -257,7 +281,12 @@ static void replicate(struct host *h) {
         h->offset = primary->offset - (is_writing(primary) ? (int64_t)h->index * 100 : 0);
     else if (!primary && is_writing(h))
         h->offset++;
-    gossip_report(h->g, &(struct gossip_progress){h->g->role.serial, h->offset, true, is_linked ? 0 : -1});
+    struct gossip_progress progress = {h->g->role.serial, h->offset, true, is_linked ? 0 : -1, {0}};
+    if (h->sync) {
+        progress.offset = h->world->sync->writes[h->sync->tip].offset;
+        progress.witness = sync_publish(h->world->sync, h->sync);
+    }
+    gossip_report(h->g, &progress);
 }
 
 static void run_host(struct host *h) {
@@ -271,7 +300,9 @@ static void run_host(struct host *h) {
     if (is_due) {
         h->ticked_ms = now_ms;
         replicate(h);
-        gossip_report_fitness(h->g, h->fitness);
+        struct gossip_fitness fitness = h->fitness;
+        fitness.is_failing |= h->sync && witness_is_superseded(&h->sync->witness);
+        gossip_report_fitness(h->g, fitness);
         gossip_tick(h->g);
     }
     if (h->g)
@@ -290,9 +321,18 @@ static void run_host(struct host *h) {
     }
 }
 
+static void step_sync(struct world *w) {
+    for (unsigned a = 0; a < SYNC_NODES; a++)
+        w->sync->nodes[a].is_running = w->now_ms >= w->hosts[a * w->sync_stride].paused_until_ms;
+    sync_step(w->sync, w->now_ms);
+    expect(w, !w->sync->has_lost_write || w->bug, "no acknowledged write to be lost");
+}
+
 static void run_for(struct world *w, int64_t duration_ms) {
     for (int64_t end_ms = w->now_ms + duration_ms; w->now_ms < end_ms;) {
         w->now_ms += STEP_MS;
+        if (w->sync)
+            step_sync(w);
         for (struct segment *s; (s = pop_segment(&w->wheel[w->now_ms / STEP_MS % WHEEL_STEPS]));)
             link_push_back(&s->to->host->input, &s->link);
         EACH_HOST(h, w) {
@@ -345,6 +385,8 @@ static bool is_accurate(const struct world *w, const struct gossip_node *node) {
 }
 
 static bool has_converged(const struct world *w) {
+    if (w->sync && w->sync->needed != 0 && !(sync_is_steady(w->sync) && w->sync->acked != 0))
+        return false;
     EACH_HOST(h, w) {
         if (is_in_majority(h) &&
             (!h->g->is_up || h->g->node_count != w->count || h->g->manual.deadline_ms != 0))
@@ -410,6 +452,8 @@ static void destroy(struct world *w) {
 }
 
 static void heal(struct world *w) {
+    if (w->sync)
+        memset(w->sync->is_cut, 0, sizeof w->sync->is_cut);
     EACH_HOST(h, w) {
         h->side = 0;
         h->paused_until_ms = 0;
@@ -486,12 +530,64 @@ static void check_failover(struct world *w, unsigned primaries) {
     heal(w);
 }
 
+/* Replication has its own partitions, so that a primary may work although the cluster has lost it. */
+static void inject_sync_fault(struct world *w) {
+    struct host *h = &w->hosts[pick(w, SYNC_NODES) * w->sync_stride];
+    switch (pick(w, 11)) {
+    case 0: kill_host(h); break;
+    case 1:
+        kill_host(h);
+        start(h);
+        break;
+    case 2: h->crash = (enum crash)(1 + pick(w, CRASH_AFTER_SAVE)); break;
+    case 3: h->paused_until_ms = w->now_ms + pick(w, 4 * TIMEOUT_MS); break;
+    case 4: command(h, COMMAND_CLUSTER_FAILOVER, "failover"); break;
+    case 5:
+    case 6: w->sync->is_cut[pick(w, SYNC_NODES)][pick(w, SYNC_NODES)] = true; break;
+    case 7: h->side = !h->side; break;
+    case 8: EACH_HOST(other, w) { other->side = other->sync && other->sync->upstream == SYNC_NONE;
+        }
+        break;
+    default: heal(w);
+    }
+}
+
+static void run_sync_seed(struct world *w, unsigned primaries) {
+    w->sync = sync_new(w->seed, w->bug);
+    w->sync->now_ms = w->now_ms;
+    w->sync_stride = primaries;
+    for (unsigned i = 0; i < SYNC_NODES; i++) {
+        struct host *h = &w->hosts[i * primaries];
+        h->sync = &w->sync->nodes[i];
+        h->sync->is_supervised = true;
+        h->orders = h->g->role.orders;
+        sync_start(w->sync, h->sync);
+    }
+    settle(w, "a roster");
+    w->delay_steps = 1 + pick(w, 10);
+    for (int i = 0; i < 2 * FAULTS && !w->sync->has_lost_write; i++) {
+        inject_sync_fault(w);
+        run_for(w, pick(w, pick(w, 4) ? 3 * TIMEOUT_MS : 200));
+    }
+    w->delay_steps = 1;
+    heal(w);
+    if (w->sync->is_harsh)
+        run_for(w, 5 * TIMEOUT_MS);
+    else
+        settle(w, "acknowledged writes after the faults");
+}
+
 static void run_seed(struct world *w) {
     unsigned primaries = 3 + pick(w, 2);
-    w->count = 2 * primaries + pick(w, 2);
+    bool is_sync = w->bug || w->seed % 3 == 0;
+    w->count = 2 * primaries + (is_sync ? 1 : pick(w, 2));
     w->has_disks = true;
     w->config.cluster_node_timeout = TIMEOUT_MS;
     create(w, primaries, pick(w, 2));
+    if (is_sync) {
+        run_sync_seed(w, primaries);
+        return;
+    }
     check_failover(w, primaries);
     w->delay_steps = 1 + pick(w, pick(w, 4) ? 10 : 100);
     w->loss_per_mille = pick(w, 30);
@@ -520,19 +616,28 @@ static void run_large(struct world *w) {
 
 int main(int argc, char **argv) {
     bool is_large = argc == 3 && strcmp(argv[1], "--nodes") == 0;
-    uint64_t count = is_large ? 1 : argc > 1 ? strtoull(argv[1], NULL, 10) : DEFAULT_SEEDS;
-    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1, votes = 0;
+    enum sync_bug bug = argc == 4 && strcmp(argv[1], "--inject") == 0
+                            ? (enum sync_bug)strtol(argv[2], NULL, 10)
+                            : SYNC_NO_BUG;
+    uint64_t count = is_large ? 1 : argc > 1 ? strtoull(argv[bug ? 3 : 1], NULL, 10) : DEFAULT_SEEDS;
+    uint64_t first = argc == 3 ? strtoull(argv[2], NULL, 10) : 1, votes = 0;
     for (uint64_t i = 0; i < count; i++) {
         struct world world = {
-            .seed = first + i, .count = (unsigned)first, .is_verbose = count == 1 && !is_large};
+            .seed = first + i, .count = (unsigned)first, .is_verbose = count == 1 && !is_large, .bug = bug};
         expect(&(struct world){.now_ms = START_MS}, !is_large || (first >= 6 && first <= GOSSIP_NODES_MAX),
                "6 to 16384 nodes");
         rng_init(&world.rng, world.seed);
         config_init_defaults(&world.config);
         (is_large ? run_large : run_seed)(&world);
         destroy(&world);
+        bool is_found = world.sync && world.sync->has_lost_write;
+        free(world.sync);
+        if (is_found) {
+            printf("seed %" PRIu64 " loses an acknowledged write\n", world.seed);
+            return 0;
+        }
         votes += world.votes;
     }
     printf("%" PRIu64 " seeds passed, %" PRIu64 " votes cast\n", count, votes);
-    return 0;
+    return bug != SYNC_NO_BUG;
 }

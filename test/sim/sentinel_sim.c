@@ -1,13 +1,16 @@
 /* sentinel_sim.c: real sentinels and modelled data nodes on a simulated network.
  *
  *     sim_sentinel_sim [COUNT [FIRST_SEED]]      with COUNT 1, prints every fault and event
+ *     sim_sentinel_sim --inject BUG COUNT        succeeds if a seed loses a write with that bug of sync_group.h
  *
  * Each seed injects partitions, pauses, kills, connection resets, disk failures and crashes right after a vote.
  * Safety: per epoch, each sentinel votes once, at most one is elected, and all name the same primary.
  * Liveness: once the faults end, all agree on one primary that all replicas follow; when that one is then killed, the
- * replica with the most data replaces it. */
+ * replica with the most data replaces it.
+ * Even seeds run the data nodes with min-replicas-to-ack (sync_group.h), and must lose no acknowledged write. */
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/parse.h"
+#include "test/sim/sync_group.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,7 +24,7 @@ enum {
     ARGS_MAX = 8,
     NONE = -1
 };
-enum { STEP_MS = 20, FAULTS = 30, SETTLE_MS = 300000, STABLE_MS = 3000, DEFAULT_SEEDS = 20 };
+enum { STEP_MS = 20, FAULTS = 30, SETTLE_MS = 300000, STABLE_MS = 3000, DEFAULT_SEEDS = 200 };
 
 /* A host's port is its index plus 1. */
 struct host {
@@ -61,11 +64,14 @@ struct world {
     bool is_cut[HOSTS_MAX][HOSTS_MAX];
     bool has_leader[EPOCHS_MAX];
     int primary_port[EPOCHS_MAX];
+    enum sync_bug bug;
+    struct sync_group *sync; /* NULL: replication is asynchronous */
 };
 
 static void expect(const struct world *w, bool condition, const char *what) {
     if (condition)
         return;
+    sync_print(w->sync);
     printf("seed %" PRIu64 " at %" PRId64 " ms: expected %s\n", w->seed, w->now, what);
     exit(1);
 }
@@ -76,6 +82,10 @@ static int pick(struct world *w, int bound) {
 
 static bool is_running(const struct host *h) {
     return h->is_alive && h->world->now >= h->paused_until;
+}
+
+static struct sync_node *sync_node_of(const struct host *h) {
+    return h->world->sync && h->index < DATA_NODES ? &h->world->sync->nodes[h->index] : NULL;
 }
 
 /* ---- the sentinels' environment ---- */
@@ -167,6 +177,11 @@ static void reply_info(const struct world *w, const struct host *h, struct resp_
     for (int i = 0; i < DATA_NODES; i++)
         if (w->hosts[i].upstream == h->index && is_replicating(w, &w->hosts[i]))
             buf_printf(&text, "slave%d:ip=10.0.0.1,port=%d,state=online\r\n", i, i + 1);
+    if (w->sync) {
+        struct witness_record record = sync_publish(w->sync, sync_node_of(h));
+        BUF_PUT_LIT(&text, "witness:");
+        witness_record_put(&record, &text);
+    }
     resp_bulk(out, buf_bytes(&text));
     buf_deinit(&text);
 }
@@ -181,6 +196,19 @@ static void publish(struct host *h, const struct bytes *argv) {
         resp_bulk_cstr(&out, "message");
         resp_bulk(&out, argv[1]);
         resp_bulk(&out, argv[2]);
+    }
+}
+
+static void serve_replconf(struct host *h, const struct bytes *argv) {
+    struct sync_node *n = sync_node_of(h);
+    struct witness *witness = sync_witness(h->world->sync, n);
+    uint64_t term = 0;
+    n->is_supervised |= !num_parse_uint(argv[2], &term);
+    if (bytes_is_word(argv[1], "fence"))
+        witness_fence(witness, term);
+    if (bytes_is_word(argv[1], "lead") && witness_can_lead(witness, term)) {
+        witness_lead(witness, term);
+        n->upstream = h->upstream = NONE;
     }
 }
 
@@ -199,7 +227,11 @@ static void serve_data(struct conn *c, const struct bytes *argv, struct resp_out
             h->link_up_at = NONE;
         h->upstream = num_parse_int(argv[2], &port) ? (int)port - 1 : NONE;
         reset_conns(h, c);
+        if (sync_node_of(h))
+            sync_node_of(h)->upstream = h->upstream;
     }
+    if (bytes_is_word(argv[0], "replconf"))
+        serve_replconf(h, argv);
     resp_ok(out);
 }
 
@@ -215,7 +247,10 @@ static void serve(struct conn *c) {
             request.argc++;
         if (bytes_is_word(argv[0], "sentinel"))
             request.id = COMMAND_SENTINEL_IS_MASTER_DOWN_BY_ADDR;
-        if (bytes_is_word(argv[0], "ping"))
+        if (bytes_is_word(argv[0], "ping") && sync_node_of(c->to) &&
+            witness_is_superseded(&sync_node_of(c->to)->witness))
+            resp_errorf(&out, "MISCONF superseded");
+        else if (bytes_is_word(argv[0], "ping"))
             RESP_SIMPLE_LIT(&out, "PONG");
         else if (!c->to->sentinel || bytes_is_word(argv[0], "client"))
             serve_data(c, argv, &out);
@@ -261,6 +296,8 @@ static void start_host(struct host *h) {
     h->is_disk_broken = h->crashes_after_vote = false;
     h->run_id = rng_next(&h->world->rng);
     h->link_up_at = NONE;
+    if (sync_node_of(h))
+        sync_start(h->world->sync, sync_node_of(h));
     if (h->index < DATA_NODES)
         return;
     struct config_lines lines = h->disk;
@@ -276,6 +313,10 @@ static void start_host(struct host *h) {
 static void kill_host(struct host *h) {
     if (h->sentinel)
         sentinel_free(h->sentinel);
+    if (sync_node_of(h)) {
+        sync_stop(h->world->sync, sync_node_of(h));
+        sync_node_of(h)->is_supervised = false;
+    }
     h->sentinel = NULL;
     h->is_alive = false;
     reset_conns(h, NULL);
@@ -296,8 +337,19 @@ static void step_sentinel(struct world *w, struct host *h) {
     *known = port;
 }
 
+static void step_sync(struct world *w) {
+    for (int a = 0; a < DATA_NODES; a++) {
+        w->sync->nodes[a].is_running = is_running(&w->hosts[a]);
+        memcpy(w->sync->is_cut[a], w->is_cut[a], sizeof w->sync->is_cut[a]);
+    }
+    sync_step(w->sync, w->now);
+    expect(w, !w->sync->has_lost_write || w->bug, "no acknowledged write to be lost");
+}
+
 static void run_for(struct world *w, int ms) {
     for (int64_t end = w->now + ms; w->now < end; w->now += STEP_MS) {
+        if (w->sync)
+            step_sync(w);
         for (int i = 0; i < w->conn_count; i++)
             if (w->conns[i].from)
                 step_conn(w, &w->conns[i]);
@@ -357,6 +409,24 @@ static void drop_clients(struct host *h) {
     reset_conns(h, NULL);
 }
 
+static void restart(struct host *any) {
+    struct host *h = &any->world->hosts[pick(any->world, DATA_NODES)];
+    kill_host(h);
+    start_host(h);
+}
+
+/* The sentinels lose a primary that goes on working. */
+static void hide_primaries(struct host *any) {
+    struct world *w = any->world;
+    for (int a = 0; a < DATA_NODES; a++)
+        for (int b = DATA_NODES; b < w->host_count; b++)
+            w->is_cut[a][b] = w->is_cut[b][a] = w->hosts[a].upstream == NONE;
+}
+
+static void cut_replication(struct host *any) {
+    any->world->is_cut[pick(any->world, DATA_NODES)][pick(any->world, DATA_NODES)] = true;
+}
+
 static void inject_fault(struct world *w) {
     static const struct {
         const char *name;
@@ -373,6 +443,9 @@ static void inject_fault(struct world *w) {
         {"disk failure", break_disk},
         {"crash after vote", arm_crash},
         {"connection reset", drop_clients},
+        {"restart a data node", restart},
+        {"hide primaries", hide_primaries},
+        {"cut replication", cut_replication},
     };
     int fault = pick(w, COUNT_OF(faults));
     struct host *h = &w->hosts[pick(w, w->host_count)];
@@ -395,7 +468,9 @@ static int agreed_primary(const struct world *w) {
             (int)group->peers.count != w->host_count - DATA_NODES - 1)
             return NONE;
     }
-    return w->hosts[primary].is_alive ? primary : NONE;
+    bool is_writable = !w->sync || !w->hosts[0].is_alive || !w->hosts[1].is_alive || !w->hosts[2].is_alive ||
+                       w->sync->needed == 0 || (sync_is_steady(w->sync) && w->sync->acked != 0);
+    return w->hosts[primary].is_alive && is_writable ? primary : NONE;
 }
 
 static int settle(struct world *w, const char *what) {
@@ -416,10 +491,30 @@ static void add_line(struct host *h, const char *line) {
     config_lines_add(&h->disk, words, count);
 }
 
+static void check_recovery(struct world *w) {
+    if (w->sync && w->sync->is_harsh) {
+        unsigned needed = w->sync->needed;
+        run_for(w, 20000);
+        sync_set_needed(w->sync, 0);
+        settle(w, "convergence without min-replicas-to-ack");
+        sync_set_needed(w->sync, needed);
+        w->sync->is_harsh = false;
+    }
+    int primary = settle(w, "convergence after the faults");
+    int best = primary == DATA_NODES - 1 ? DATA_NODES - 2 : DATA_NODES - 1;
+    kill_host(&w->hosts[primary]);
+    expect(w, settle(w, "a failover") == best || w->sync,
+           "the replica with the highest offset to be promoted");
+    heal(w->hosts);
+    if (w->sync)
+        settle(w, "the old primary to rejoin");
+}
+
 static void run_seed(struct world *w) {
     rng_init(&w->rng, w->seed);
     w->host_count = DATA_NODES + 3 + pick(w, 3);
     w->latency_steps = 1;
+    w->sync = w->bug || w->seed % 2 == 0 ? sync_new(w->seed, w->bug) : NULL;
     const char *monitor = pick(w, 2) ? "monitor m 10.0.0.1 1 1" : "monitor m 10.0.0.1 1 2";
     for (int i = 0; i < w->host_count; i++) {
         w->hosts[i] = (struct host){.world = w, .index = i, .upstream = i ? 0 : NONE};
@@ -438,10 +533,10 @@ static void run_seed(struct world *w) {
     w->latency_steps = 1;
     for (int i = 0; i < w->host_count; i++)
         w->hosts[i].crashes_after_vote = false;
-    int primary = settle(w, "convergence after the faults");
-    int best = primary == DATA_NODES - 1 ? DATA_NODES - 2 : DATA_NODES - 1;
-    kill_host(&w->hosts[primary]);
-    expect(w, settle(w, "a failover") == best, "the replica with the highest offset to be promoted");
+    if (w->bug)
+        run_for(w, 20000);
+    else
+        check_recovery(w);
     for (int i = 0; i < w->host_count; i++) {
         kill_host(&w->hosts[i]);
         config_lines_clear(&w->hosts[i].disk);
@@ -451,14 +546,23 @@ static void run_seed(struct world *w) {
 }
 
 int main(int argc, char **argv) {
-    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : DEFAULT_SEEDS;
-    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
+    enum sync_bug bug = argc == 4 && strcmp(argv[1], "--inject") == 0
+                            ? (enum sync_bug)strtol(argv[2], NULL, 10)
+                            : SYNC_NO_BUG;
+    uint64_t count = argc > 1 ? strtoull(argv[bug ? 3 : 1], NULL, 10) : DEFAULT_SEEDS;
+    uint64_t first = argc == 3 ? strtoull(argv[2], NULL, 10) : 1;
     int elections = 0;
     for (uint64_t i = 0; i < count; i++) {
-        struct world world = {.seed = first + i, .is_verbose = count == 1};
+        struct world world = {.seed = first + i, .is_verbose = count == 1, .bug = bug};
         run_seed(&world);
+        bool is_found = world.sync && world.sync->has_lost_write;
+        free(world.sync);
+        if (is_found) {
+            printf("seed %" PRIu64 " loses an acknowledged write\n", world.seed);
+            return 0;
+        }
         elections += world.elections;
     }
     printf("%" PRIu64 " seeds passed, %d leaders elected\n", count, elections);
-    return 0;
+    return bug != SYNC_NO_BUG;
 }

@@ -1,0 +1,109 @@
+/* fencing.c: the nodes of a shard put their witness records in the heartbeats that they send each other. A candidate
+ * promises a new term itself, and marks its record as a request to do the same. The voters take no part, so they may be
+ * of any make. Safety rests on the proof alone; the other rules here keep candidates from disturbing each other. */
+#include "cluster/gossip/fencing.h"
+
+#include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/node.h"
+
+#include <inttypes.h>
+
+/* The first character of the extension. */
+enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm' };
+
+/* Iterates over the primary and its replicas, if this node is one of those. */
+static const struct gossip_node *next_in_shard(const struct gossip *g, const struct gossip_node *node) {
+    const struct gossip_node *primary = gossip_primary_of(g->myself);
+    if (!node)
+        return primary;
+    return gossip_replica_after(primary, node == primary ? &primary->replicas : &node->sibling);
+}
+
+/* The primary is fenced only when it has paused for a manual failover. */
+static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
+    return !(node->flags & NODE_FAILING) && (node != g->myself->primary || g->manual.is_ready);
+}
+
+bool gossip_fencing_is_needed(const struct gossip *g) {
+    if (g->manual.is_forced)
+        return false;
+    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+        if (node->witness.needed != 0 && (node == g->myself->primary || !(node->flags & NODE_FAILING)))
+            return true;
+    return false;
+}
+
+static struct witness_proof prove(const struct gossip *g, uint64_t term) {
+    struct witness_proof proof = witness_proof_begin(&g->myself->witness, term);
+    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+        if (term != 0 || is_asked(g, node))
+            witness_proof_add(&proof, &node->witness);
+    return proof;
+}
+
+bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why) {
+    struct witness_proof proof = prove(g, 0);
+    if (!gossip_fencing_is_needed(g) || witness_proof_holds(&proof))
+        return true;
+    if (why)
+        witness_proof_explain(&proof, why);
+    return false;
+}
+
+static void fence(struct gossip *g, uint64_t term) {
+    g->version += g->role.orders.fence != term;
+    g->role.orders.fence = term;
+}
+
+bool gossip_fencing_run(struct gossip *g) {
+    struct gossip_election *e = &g->election;
+    struct witness_proof proof = prove(g, e->term);
+    uint64_t latest = 0;
+    if (!gossip_fencing_is_needed(g) || (e->term != 0 && witness_proof_holds(&proof)))
+        return true;
+    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+        if (node->witness.promised != e->term && node->witness.promised > latest)
+            latest = node->witness.promised;
+    if (e->epoch == 0 && (e->term == 0 || !witness_term_is_allowed(e->term, latest))) {
+        e->term =
+            witness_term_after(latest > g->role.orders.fence ? latest : g->role.orders.fence, 1, &g->rng);
+        gossip_log(g, LOGLEVEL_NOTICE, "Fencing the primary with term %" PRIu64, e->term);
+        fence(g, e->term);
+    }
+    return false;
+}
+
+static bool is_requesting(const struct gossip *g) {
+    const struct gossip_node *me = g->myself;
+    return g->election.term != 0 && me->primary && me->witness.promised == g->election.term &&
+           ((me->primary->flags & NODE_FAIL) || g->manual.is_ready) && gossip_fencing_can_succeed(g, NULL);
+}
+
+void gossip_fencing_tick(struct gossip *g) {
+    if (g->election.epoch != 0 || !is_requesting(g))
+        return;
+    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+        if (is_asked(g, node))
+            gossip_heartbeat_send(node->outbound, BUS_PING);
+}
+
+void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, struct buf *text) {
+    if (!to->has_witness || g->myself->witness.id == 0 ||
+        gossip_primary_of(to) != gossip_primary_of(g->myself))
+        return;
+    buf_put_char(text, !is_requesting(g) ? MARK_PLAIN : g->manual.is_ready ? MARK_MANUAL : MARK_AUTOMATIC);
+    witness_record_put(&g->myself->witness, text);
+}
+
+void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text) {
+    const struct gossip_node *me = g->myself;
+    if (!witness_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->witness) ||
+        sender->primary != gossip_primary_of(me))
+        return;
+    bool is_manual = text.ptr[0] == MARK_MANUAL && (me->primary || g->manual.replica == sender);
+    bool is_automatic = text.ptr[0] == MARK_AUTOMATIC && me->primary && (me->primary->flags & NODE_FAILING);
+    if ((!is_manual && !is_automatic) || sender->witness.promised < g->role.orders.fence)
+        return;
+    fence(g, sender->witness.promised);
+    g->election = (struct gossip_election){.is_refusal_logged = g->election.is_refusal_logged};
+}

@@ -1,0 +1,20 @@
+/* fencing.h: the step before a replica asks for votes, under min-replicas-to-ack (ADR 151). */
+#pragma once
+
+#include "cluster/gossip/state.h"
+
+/* True if the nodes of this shard report min-replicas-to-ack, and the election is not forced. */
+bool gossip_fencing_is_needed(const struct gossip *g);
+
+/* False if an election needs a proof and fencing would not give this replica one. Appends why, unless `why` is NULL. */
+bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why);
+
+/* Starts or continues fencing for g->election. True if it has a proof, or needs none. */
+bool gossip_fencing_run(struct gossip *g);
+
+/* Once per tick: repeats a candidate's request. */
+void gossip_fencing_tick(struct gossip *g);
+
+/* Write and read the text of BUS_EXT_WITNESS. Nothing is written for a node that has no use for it. */
+void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, struct buf *text);
+void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text);

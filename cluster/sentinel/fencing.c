@@ -1,0 +1,98 @@
+/* fencing.c: as in replicas.c, replies are ignored and results are read from INFO. A sentinel keeps no state about
+ * rosters: the replicas report them, so one that it has never seen still counts against a proof. */
+#include "cluster/sentinel/fencing.h"
+
+#include "cluster/sentinel/event.h"
+#include "cluster/sentinel/group.h"
+#include "cluster/sentinel/link.h"
+#include "cluster/sentinel/replicas.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+static bool send_order(struct sentinel_node *node, const char *order, const char *argument) {
+    if (!node->link->is_established || !sentinel_link_can_send(node->link))
+        return false;
+    sentinel_link_send(node->link, node, NULL, SENTINEL_ARGS("REPLCONF", order, argument));
+    return true;
+}
+
+static bool send_term(struct sentinel_node *node, const char *order) {
+    char term[NUM_INT_TEXT_MAX + 1];
+    snprintf(term, sizeof term, "%" PRIu64, node->group->failover.term);
+    node->info_sent_at = 0;
+    return send_order(node, order, term);
+}
+
+void sentinel_fencing_supervise(struct sentinel_node *primary) {
+    const struct sentinel_report *report = &primary->report;
+    if (report->is_primary && report->witness.needed != 0 && report->witness.promised == 0)
+        (void)send_order(primary, "SUPERVISE", "yes");
+}
+
+bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
+    for (size_t i = 0; i <= group->replicas.count; i++) {
+        const struct sentinel_node *node = sentinel_group_node(group, i);
+        if (node->report.witness.needed != 0 && (node == group->primary || !node->sdown_at))
+            return true;
+    }
+    return false;
+}
+
+static bool is_reachable(const struct sentinel_node *node) {
+    return !node->sdown_at && node->link->is_established;
+}
+
+/* A working primary has writes that no replica has, so it would support none. */
+static bool is_witness(const struct sentinel_node *node) {
+    return node->role == SENTINEL_REPLICA || !node->report.is_primary;
+}
+
+/* A replica that fails PING because of its disk may still answer INFO. */
+struct witness_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term) {
+    const struct sentinel_group *group = candidate->group;
+    struct witness_proof proof = witness_proof_begin(&candidate->report.witness, term);
+    for (size_t i = 0; i <= group->replicas.count; i++) {
+        const struct sentinel_node *node = sentinel_group_node(group, i);
+        if (is_witness(node) && node->report.received_at >= group->failover.started_at)
+            witness_proof_add(&proof, &node->report.witness);
+    }
+    return proof;
+}
+
+void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term, struct buf *text) {
+    const struct sentinel_node *best = sentinel_replicas_select(group, NULL);
+    if (!best) {
+        BUF_PUT_LIT(text, "no replica is eligible");
+        return;
+    }
+    struct witness_proof proof = sentinel_fencing_prove(best, term);
+    sentinel_put_node_name(best, text);
+    BUF_PUT_LIT(text, " may lack acknowledged writes: ");
+    witness_proof_explain(&proof, text);
+}
+
+uint64_t sentinel_fencing_next_term(const struct sentinel_group *group) {
+    uint64_t latest = 0;
+    for (size_t i = 0; i <= group->replicas.count; i++) {
+        uint64_t promised = sentinel_group_node(group, i)->report.witness.promised;
+        latest = promised > latest ? promised : latest;
+    }
+    return witness_term_after(latest, 1, &group->sentinel->rng);
+}
+
+bool sentinel_fencing_request(const struct sentinel_group *group) {
+    bool is_complete = true;
+    for (size_t i = 0; i <= group->replicas.count; i++) {
+        struct sentinel_node *node = sentinel_group_node(group, i);
+        uint64_t promised = node->report.witness.promised;
+        if (is_witness(node) && promised != 0 && promised != group->failover.term && send_term(node, "FENCE"))
+            is_complete &= !is_reachable(node);
+    }
+    return is_complete;
+}
+
+bool sentinel_fencing_promote(struct sentinel_node *node) {
+    node->reconf_at = node->group->sentinel->now;
+    return send_term(node, "LEAD");
+}

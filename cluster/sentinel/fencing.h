@@ -1,0 +1,25 @@
+/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (ADR 151). */
+#pragma once
+
+#include "cluster/sentinel/state.h"
+
+/* Called with a fresh report of the primary: asks it to keep a roster, if it needs one and has none. */
+void sentinel_fencing_supervise(struct sentinel_node *primary);
+
+/* True if the data nodes report min-replicas-to-ack. */
+bool sentinel_fencing_is_needed(const struct sentinel_group *group);
+
+/* The evidence for promoting this replica, as witness_proof_begin describes it. */
+struct witness_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term);
+
+/* Appends why no eligible replica has a proof. */
+void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term, struct buf *text);
+
+/* A term that follows every promise of the replicas. */
+uint64_t sentinel_fencing_next_term(const struct sentinel_group *group);
+
+/* Asks the replicas that have not promised the failover's term to do so. True if there is none. */
+bool sentinel_fencing_request(const struct sentinel_group *group);
+
+/* Promotes the replica under the failover's term, if its promise still stands. False: the link cannot take it now. */
+bool sentinel_fencing_promote(struct sentinel_node *node);

@@ -1,0 +1,66 @@
+/* witness_record.h: what a data node states about its data, and when such statements prove that a node holds every
+ * acknowledged write (ADR 151). Pure functions.
+ *
+ * A *term* names one primary's time in office. Its high half counts elections and its low half is random, so that no
+ * two electors choose the same. The *roster* lists the primary and the replicas whose acknowledgements it may count. */
+#pragma once
+
+#include "core/base/buf.h"
+#include "core/base/rng.h"
+
+enum {
+    WITNESS_MEMBERS_MAX = 16, /* of a roster; further replicas are not counted */
+    WITNESS_ANONYMOUS = 1, /* the bit in the ID of a member that keeps no record, such as a stock replica */
+};
+
+/* All zeros: no record. */
+struct witness_record {
+    uint64_t id;
+    uint64_t promised; /* it takes no part in acknowledging the writes of an earlier term */
+    /* Its data has every write acknowledged before this version of this term's roster, and ends at this offset. With
+     * term 0 it proves nothing and has no roster. */
+    uint64_t term, version;
+    int64_t offset;
+    unsigned needed; /* min-replicas-to-ack; 0: a failover needs no proof */
+    unsigned count;
+    unsigned settled; /* the first members; the others are joining or leaving, and are not counted */
+    uint64_t members[WITNESS_MEMBERS_MAX];
+};
+
+/* The text is decimal numbers joined by '-': the fields in order, without `count`. Failure writes all zeros. */
+void witness_record_put(const struct witness_record *record, struct buf *text);
+bool witness_record_parse(struct bytes text, struct witness_record *record_out);
+
+/* The member's index, or -1. */
+int witness_record_find(const struct witness_record *record, uint64_t id);
+
+/* A new term, `steps` elections after `term`. */
+uint64_t witness_term_after(uint64_t term, unsigned steps, struct rng *rng);
+bool witness_term_is_later(uint64_t term, uint64_t than);
+
+/* True if a node that has made this promise may take part in `term`. */
+static inline bool witness_term_is_allowed(uint64_t term, uint64_t promised) {
+    return promised == 0 || term == promised || witness_term_is_later(term, promised);
+}
+
+/* How many of `count` members include one of any primary and `needed` replicas. At least 1. */
+static inline unsigned witness_quorum(unsigned count, unsigned needed) {
+    return count > needed ? count - needed : 1;
+}
+
+/* The evidence for one candidate. It is collected by witness_proof_begin and witness_proof_add. */
+struct witness_proof {
+    const struct witness_record *candidate; /* borrowed */
+    uint64_t term;
+    unsigned supporting, ahead; /* a bit per member: it has no more data than the candidate; it has more */
+};
+
+/* Only records that have promised `term` count. With 0 all do, which predicts whether fencing would succeed. */
+struct witness_proof witness_proof_begin(const struct witness_record *candidate, uint64_t term);
+void witness_proof_add(struct witness_proof *proof, const struct witness_record *record);
+
+/* True if the candidate holds every acknowledged write and, unless the term is 0, no earlier term can add one. */
+bool witness_proof_holds(const struct witness_proof *proof);
+
+/* Appends why it does not hold, as a phrase without ',', ':' or '='. */
+void witness_proof_explain(const struct witness_proof *proof, struct buf *text);

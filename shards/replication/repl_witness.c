@@ -1,0 +1,451 @@
+/* repl_witness.c: the facts, the commands and the file of cluster/witness.
+ *
+ * The file has the record and, on a second line, the replication ID and the role that its term is valid for.
+ *
+ *   I1  the file has a term only from a clean stop until the next start. After a crash the data may be older than what
+ *       this node has acknowledged. */
+#include "shards/replication/repl_witness.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/handlers/cmd.h"
+#include "core/os/whole_file.h"
+#include "shards/replication/replica_internal.h"
+#include "shards/request/scatter_gather.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000 };
+
+struct repl_witness {
+    struct witness state;
+    bool is_started, is_supervised;
+    bool owes_ack; /* the last one was withheld */
+    struct witness_orders orders;
+    struct witness_record logged;
+    int64_t regrouping_until_ms; /* 0: the roster has never changed */
+    struct buf call;             /* the text in the handshake */
+    char path[sizeof "witness-65535.state"];
+
+    bool is_saving; /* the background thread owns the next three */
+    struct background_io save;
+    struct witness_record saving;
+    int save_error;
+    int64_t save_at_ms; /* after a failure; otherwise 0 */
+};
+
+void repl_witness__init(struct server *server) {
+    server->primary->witness = mem_zalloc(sizeof(struct repl_witness));
+}
+
+void repl_witness__deinit(struct server *server) {
+    buf_deinit(&server->primary->witness->call);
+    mem_free(server->primary->witness);
+}
+
+const struct witness *repl_witness__state(const struct server *server) {
+    return &server->primary->witness->state;
+}
+
+/* ---- facts ---- */
+
+static uint64_t hash_address(const char *host, int port) {
+    return keyhash_hash(bytes_cstr(host), (uint64_t)port) | 1;
+}
+
+static enum witness_data classify_data(const struct server *server) {
+    const struct replica *replica = server->replica;
+    if (!atomic_load(&server->is_replica))
+        return WITNESS_DATA_INTACT;
+    if (!server->primary->is_active || replica->has_diverged || replica->is_emptied ||
+        replica->stream.error[0] != '\0')
+        return WITNESS_DATA_LOST;
+    return replica->load != NULL ? WITNESS_DATA_SYNCING : WITNESS_DATA_INTACT;
+}
+
+static struct witness_facts gather_facts(const struct shard *shard) {
+    const struct server *server = shard->server;
+    const struct replica *replica = server->replica;
+    return (struct witness_facts){
+        .now_ms = repl_now_ms(shard),
+        .needed = (unsigned)shard->engine.config->min_replicas_to_ack,
+        .absence_ms = (int64_t)shard->engine.config->repl_timeout * MS_PER_S,
+        .is_supervised = server->gossip != NULL || server->primary->witness->is_supervised,
+        .upstream = atomic_load(&server->is_replica) ? hash_address(replica->host, replica->port) : 0,
+        .is_link_up = replica->state == REPLICA_LINK_UP,
+        .data = classify_data(server),
+        .offset = server->primary->backlog.end,
+    };
+}
+
+static struct witness_follower follower_of(const struct repl_session *session) {
+    const struct repl_replica *replica = &session->replica;
+    return (struct witness_follower){
+        .ticket = replica->peer.ticket,
+        .address = hash_address(replica->peer.host, replica->peer.port),
+        .serial = session->conn_id,
+        .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0,
+    };
+}
+
+/* ---- the file ---- */
+
+static void put_position(const char *id, bool is_replica, struct buf *text) {
+    buf_printf(text, "%s %s\n", id, is_replica ? "replica" : "primary");
+}
+
+/* Takes `position`. Returns 0 or an errno value. */
+static int write_file(const char *path, const struct witness_record *record, struct buf *position) {
+    struct buf text = {0};
+    witness_record_put(record, &text);
+    buf_put_char(&text, '\n');
+    buf_put_bytes(&text, buf_bytes(position));
+    int error = whole_file_save_state(path, buf_bytes(&text)) ? 0 : errno;
+    buf_deinit(&text);
+    buf_deinit(position);
+    return error;
+}
+
+static int write_promise(const char *path, const struct witness_record *record) { /* I1 */
+    return write_file(path, &(struct witness_record){.id = record->id, .promised = record->promised},
+                      &(struct buf){0});
+}
+
+static void save_work(struct background_io *op) {
+    struct repl_witness *host = CONTAINER_OF(op, struct repl_witness, save);
+    host->save_error = write_promise(host->path, &host->saving);
+}
+
+static void on_saved(struct shard *shard, struct background_io *op) {
+    struct repl_witness *host = CONTAINER_OF(op, struct repl_witness, save);
+    if (host->save_error == 0)
+        witness_note_saved(&host->state, &host->saving);
+    else if (host->save_at_ms == 0)
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                   "Cannot save %s: %s. Until it can, this node neither acknowledges writes nor votes.",
+                   host->path, err_explain_errno(host->save_error));
+    host->save_at_ms = host->save_error ? repl_now_ms(shard) + SAVE_RETRY_MS : 0;
+    host->is_saving = false;
+    repl_wake(shard);
+}
+
+static void save_if_due(struct shard *shard, struct repl_witness *host) {
+    if (witness_is_saved(&host->state) || host->is_saving || repl_now_ms(shard) < host->save_at_ms ||
+        shard->server->primary->is_stopped)
+        return;
+    host->is_saving = true;
+    host->saving = witness_export(&host->state);
+    host->save = (struct background_io){.work = save_work, .done = on_saved};
+    background_io_submit(shard, &host->save);
+}
+
+/* A restarted primary continues under a new replication ID. */
+static bool is_restored(const struct server *server, const struct witness_record *saved,
+                        struct bytes position) {
+    const struct repl_primary *primary = server->primary;
+    bool is_replica = atomic_load(&server->is_replica);
+    struct buf ours = {0};
+    put_position(is_replica ? server->repl_id : primary->previous_id, is_replica, &ours);
+    bool is_same = primary->is_active && bytes_equal(buf_bytes(&ours), position) &&
+                   saved->offset == (is_replica ? primary->backlog.end : primary->previous_id_end - 1);
+    buf_deinit(&ours);
+    return is_same;
+}
+
+/* A node whose file is lost takes a new ID, so no roster mistakes it for the member that it was. */
+static struct witness_record load_file(struct server *server, const char *path) {
+    struct witness_record saved = {0};
+    struct buf text = {0};
+    bool is_read = whole_file_read(path, &text), is_missing = !is_read && errno == ENOENT;
+    const char *end = is_read && text.len ? memchr(text.ptr, '\n', text.len) : NULL;
+    size_t len = end ? (size_t)(end - text.ptr) : 0;
+    if (!is_missing && !(end && witness_record_parse(bytes_of(text.ptr, len), &saved)))
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s is unreadable or damaged; joining as a new node",
+                   path);
+    if (saved.term != 0 && (write_promise(path, &saved) != 0 || /* I1 */
+                            !is_restored(server, &saved, bytes_of(end + 1, text.len - len - 1))))
+        saved = (struct witness_record){.id = saved.id, .promised = saved.promised};
+    buf_deinit(&text);
+    return saved;
+}
+
+/* Returns the state machine with the current facts. It starts once the data is loaded and the setting is on. */
+static struct witness *update(struct shard *shard) {
+    struct server *server = shard->server;
+    struct repl_witness *host = server->primary->witness;
+    struct witness_facts facts = gather_facts(shard);
+    if (!host->is_started && (facts.needed == 0 || atomic_load(&server->is_loading)))
+        return &host->state;
+    if (!host->is_started) {
+        snprintf(host->path, sizeof host->path, "witness-%u.state",
+                 (uint16_t)config_replication_port(server->config));
+        struct witness_record saved = load_file(server, host->path);
+        witness_init(&host->state, server_random(), &saved, &facts);
+        host->is_started = true;
+    }
+    host->is_supervised &= facts.upstream == 0;
+    witness_update(&host->state, &facts);
+    return &host->state;
+}
+
+void repl_witness__stop(struct shard *shard) {
+    struct server *server = shard->server;
+    struct repl_witness *host = server->primary->witness;
+    while (host->is_saving)
+        shard_run_loop_once(shard, true);
+    struct witness *w = update(shard);
+    struct witness_record record = witness_export(w);
+    struct buf position = {0};
+    if (witness_publish(w).term == 0)
+        return;
+    if (record.offset > server->primary->final_offset)
+        record.offset = server->primary->final_offset;
+    put_position(server->repl_id, atomic_load(&server->is_replica), &position);
+    int error = write_file(host->path, &record, &position);
+    if (error != 0)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Cannot save %s: %s. The next start counts as after a crash.", host->path,
+                   err_explain_errno(error));
+}
+
+/* ---- each event loop iteration ---- */
+
+static void log_changes(struct server *server, struct repl_witness *host) {
+    struct witness_record now = witness_export(&host->state);
+    if (now.promised != host->logged.promised && now.promised != now.term && now.term != 0)
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Acknowledging no writes of terms before %" PRIu64,
+                   now.promised);
+    if ((now.term != host->logged.term || now.version != host->logged.version) && now.term != 0)
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "Term %" PRIu64
+                   ": replicas that count for min-replicas-to-ack: %u; waiting for admission: %u",
+                   now.term, now.settled - 1, now.count - now.settled);
+    host->logged = now;
+}
+
+static void report_superseded(struct server *server, bool is_superseded) {
+    if (atomic_load_explicit(&server->is_superseded, memory_order_relaxed) == is_superseded)
+        return;
+    atomic_store(&server->is_superseded, is_superseded);
+    if (is_superseded)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "This primary may lack acknowledged writes, because it has crashed or been replaced. It "
+                   "serves no data "
+                   "and waits for a failover. To keep it anyway, set min-replicas-to-ack to 0 on all nodes "
+                   "of its group.");
+}
+
+/* One that is far behind goes on until it could resume from the backlog. */
+static bool can_reconnect(const struct server *server, const struct repl_replica *replica) {
+    return replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0 &&
+           server->primary->backlog.end - replica->ack.applied <=
+               (int64_t)server->config->repl_backlog_size / 2;
+}
+
+void repl_witness__run(struct shard *shard) {
+    struct server *server = shard->server;
+    struct repl_witness *host = server->primary->witness;
+    if (LIKELY(!host->is_started && shard->engine.config->min_replicas_to_ack == 0))
+        return;
+    struct witness *w = update(shard);
+    REPL_EACH_SESSION(session, server->primary) {
+        struct witness_follower follower = follower_of(session);
+        if (session->replica.is_tool)
+            continue;
+        witness_see(w, &follower);
+        if (witness_is_outdated(w, &follower) && can_reconnect(server, &session->replica))
+            repl_primary__drop(shard, session, NULL);
+    }
+    struct witness_record now = witness_export(w);
+    if (now.version != host->logged.version || now.term != host->logged.term) {
+        host->regrouping_until_ms = repl_now_ms(shard) + REGROUP_MS;
+        repl_wake(shard);
+    }
+    if (host->owes_ack && witness_may_ack(w)) {
+        host->owes_ack = false;
+        server->replica->stream.is_ack_due = true;
+        repl_wake(shard);
+    }
+    report_superseded(server, witness_is_superseded(w));
+    log_changes(server, host);
+    save_if_due(shard, host);
+}
+
+bool repl_witness__counts(const struct server *server, const struct repl_session *session) {
+    if (!server->primary->witness->is_started)
+        return true;
+    struct witness_follower follower = follower_of(session);
+    return witness_counts(repl_witness__state(server), &follower);
+}
+
+bool repl_witness__is_regrouping(const struct shard *shard) {
+    int64_t until_ms = shard->server->primary->witness->regrouping_until_ms;
+    return until_ms != 0 && repl_now_ms(shard) < until_ms;
+}
+
+void repl_witness__describe(const struct server *server, struct buf *text) {
+    if (!server->primary->witness->is_started && server->config->min_replicas_to_ack == 0)
+        return;
+    struct witness_record record = repl_witness_record(server->shards[0]);
+    if (record.id == 0)
+        return;
+    BUF_PUT_LIT(text, "witness:");
+    witness_record_put(&record, text);
+    buf_printf(text, "\r\nwitness_replicas:%u\r\n", record.settled ? record.settled - 1 : 0);
+}
+
+/* ---- a replica's link ---- */
+
+static const char *check_answer(void *ctx, struct bytes reply) {
+    const size_t prefix = strlen("+primary ");
+    struct witness_record answer = {0};
+    if (reply.len > prefix && reply.ptr[0] == '+')
+        (void)witness_record_parse(bytes_of(reply.ptr + prefix, reply.len - prefix), &answer);
+    return witness_accept(update(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
+}
+
+void repl_witness__call(struct shard *shard, struct repl_handshake_options *options) {
+    struct buf *text = &shard->server->primary->witness->call;
+    struct witness_record record = witness_call(update(shard));
+    if (record.id == 0)
+        return;
+    text->len = 0;
+    witness_record_put(&record, text);
+    buf_put_char(text, '\0');
+    options->witness = text->ptr;
+    options->check = check_answer;
+    options->ctx = shard;
+}
+
+int64_t repl_witness__ack_offset(struct shard *shard) {
+    const struct repl_primary *primary = shard->server->primary;
+    primary->witness->owes_ack = primary->witness->is_started && !witness_may_ack(update(shard));
+    return primary->witness->owes_ack ? -1 : primary->backlog.end;
+}
+
+/* ---- electors ---- */
+
+struct witness_record repl_witness_record(struct shard *shard) {
+    return witness_publish(update(shard));
+}
+
+void repl_witness_obey(struct shard *shard, const struct witness_orders *orders) {
+    struct repl_witness *host = shard->server->primary->witness;
+    if (memcmp(orders, &host->orders, sizeof *orders) == 0)
+        return;
+    struct witness *w = update(shard);
+    if (host->is_started)
+        witness_obey(w, &host->orders, orders);
+    host->orders = *orders;
+    repl_wake(shard);
+}
+
+struct order {
+    const struct order_kind *kind;
+    uint64_t conn_id, term;
+    struct witness_record call;
+};
+
+struct outcome {
+    const char *error; /* static */
+    const char *role;  /* of the answer; NULL: there is none */
+    struct witness_record answer;
+    struct witness_ticket ticket;
+};
+
+struct order_kind {
+    const char *name;
+    enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
+    void (*run)(struct shard *shard, struct witness *w, const struct order *order, struct outcome *outcome);
+};
+
+static void run_witness(struct shard *shard, struct witness *w, const struct order *order,
+                        struct outcome *outcome) {
+    if (!shard->server->primary->witness->is_started)
+        return;
+    outcome->answer = witness_answer(w, &order->call, &outcome->ticket);
+    outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
+}
+
+static void run_supervise(struct shard *shard, ATTR_UNUSED struct witness *w,
+                          ATTR_UNUSED const struct order *order, ATTR_UNUSED struct outcome *outcome) {
+    shard->server->primary->witness->is_supervised = true;
+}
+
+static void run_fence(ATTR_UNUSED struct shard *shard, struct witness *w, const struct order *order,
+                      ATTR_UNUSED struct outcome *outcome) {
+    witness_fence(w, order->term);
+}
+
+static void run_lead(struct shard *shard, struct witness *w, const struct order *order,
+                     struct outcome *outcome) {
+    const struct server *server = shard->server;
+    if (server->gossip != NULL || server->primary->is_stopped ||
+        server->replica->failover != REPLICA_FAILOVER_NONE || !witness_can_lead(w, order->term)) {
+        outcome->error =
+            "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
+        return;
+    }
+    witness_lead(w, order->term);
+    if (atomic_load(&server->is_replica))
+        replica_role__set(shard, "", 0);
+}
+
+static void collect_order(struct shard *shard, const void *input, void *result) {
+    const struct order *order = input;
+    order->kind->run(shard, update(shard), order, result);
+    repl_wake(shard);
+}
+
+static void finish_order(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct order *order = scatter_gather_input(gather);
+    const struct outcome *outcome = scatter_gather_result(gather, 0);
+    const struct conn *conn = shard_find_conn(shard, order->conn_id);
+    if (outcome->ticket.id != 0 && conn != NULL && conn->repl_link != NULL)
+        conn->repl_link->peer.ticket = outcome->ticket;
+    if (outcome->error != NULL) {
+        resp_errorf(out, "%s", outcome->error);
+    } else if (outcome->role != NULL) {
+        buf_printf(out->buf, "+%s ", outcome->role);
+        witness_record_put(&outcome->answer, out->buf);
+        BUF_PUT_LIT(out->buf, "\r\n");
+    } else {
+        resp_ok(out);
+    }
+}
+
+static bool parse_order(struct bytes text, struct order *order) {
+    switch (order->kind->argument) {
+    case TAKES_WORD: return bytes_is_word(text, "yes");
+    case TAKES_TERM: return num_parse_uint(text, &order->term) && order->term != 0;
+    case TAKES_RECORD: return witness_record_parse(text, &order->call);
+    }
+    return false;
+}
+
+bool repl_witness__command(struct exec *x) {
+    static const struct order_kind kinds[] = {
+        {"witness", TAKES_RECORD, run_witness},
+        {"supervise", TAKES_WORD, run_supervise},
+        {"fence", TAKES_TERM, run_fence},
+        {"lead", TAKES_TERM, run_lead},
+    };
+    static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
+                                                  .collect = collect_order,
+                                                  .finish = finish_order,
+                                                  .is_first_only = true,
+                                                  .free_input = mem_free};
+    struct order order = {.conn_id = x->conn->id};
+    for (size_t i = 0; x->argc == 3 && i < COUNT_OF(kinds); i++)
+        if (bytes_is_word(x->argv[1], kinds[i].name))
+            order.kind = &kinds[i];
+    if (order.kind == NULL)
+        return false;
+    if (x->is_nested || !parse_order(x->argv[2], &order))
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+    else
+        scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
+    return true;
+}

@@ -1,0 +1,49 @@
+/* repl_witness.h: runs cluster/witness in the server (ADR 151). Everything belongs to the holder of shard 0's baton.
+ *
+ *   REPLCONF WITNESS record   in a replica's handshake; the reply is "+primary record" or "+replica record"
+ *   REPLCONF SUPERVISE yes    from a sentinel, as are the next two, whose result it reads in INFO's `witness` line
+ *   REPLCONF FENCE term
+ *   REPLCONF LEAD term */
+#pragma once
+
+#include "cluster/witness/witness.h"
+
+struct exec;
+struct repl_handshake_options;
+struct repl_session;
+struct server;
+struct shard;
+
+/* ---- for the cluster bus ---- */
+
+void repl_witness_obey(struct shard *shard, const struct witness_orders *orders);
+struct witness_record repl_witness_record(struct shard *shard);
+
+/* ---- private to this folder ---- */
+
+void repl_witness__init(struct server *server);
+void repl_witness__deinit(struct server *server);
+
+/* On the shard's own thread, before the replicas are served. */
+void repl_witness__run(struct shard *shard);
+
+/* Saves the position of the data, which no longer changes. Runs the event loop. */
+void repl_witness__stop(struct shard *shard);
+
+const struct witness *repl_witness__state(const struct server *server);
+void repl_witness__describe(const struct server *server, struct buf *text);
+
+/* On any shard. Returns false, without a reply, unless this REPLCONF is one of the above. */
+bool repl_witness__command(struct exec *x);
+
+/* Completes the options of a link that is being opened. They stay valid until the next call. */
+void repl_witness__call(struct shard *shard, struct repl_handshake_options *options);
+
+/* The offset that a replica may acknowledge; -1: none. */
+int64_t repl_witness__ack_offset(struct shard *shard);
+
+/* True if this replica's acknowledgements count for min-replicas-to-ack. */
+bool repl_witness__counts(const struct server *server, const struct repl_session *session);
+
+/* True just after a change of the roster, for which the replicas reconnect. Writes should wait rather than fail. */
+bool repl_witness__is_regrouping(const struct shard *shard);

@@ -1,0 +1,220 @@
+"""Elections under min-replicas-to-ack promote only a node that has every acknowledged write. Redis and Valkey have no such setting."""
+
+import contextlib
+
+import pytest
+
+from support import network
+from support.cluster import Node, create_cluster, meet, replicate
+from support.resp import Closed, Error, info_dict
+from support.sentinel import PEER, Deployment
+from support.server import program_under_test
+from support.sync_failover import GROUPS, Setup
+from support.wait import wait_until
+
+SYNC = {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 60000}
+SYNC_LINES = [f"{name} {value}" for name, value in SYNC.items()]
+
+
+@pytest.fixture
+def site():
+    deployment = Deployment()
+    yield deployment
+    deployment.stop()
+
+
+def ask(node, *command):
+    """Repeats a harmless command if a sentinel disconnects the client."""
+    while True:
+        with contextlib.suppress(Closed, ConnectionResetError):
+            return node(*command)
+
+
+def state(node):
+    return info_dict(ask(node, "INFO", "replication"))
+
+
+def increment(primary):
+    """Waits until the primary has the replicas to accept a write."""
+    wait_until(lambda: ask(primary, "SET", "b", 1) == "OK")
+    return primary("INCR", "a")
+
+
+def wait_for_roster(*nodes, replicas=None):
+    wait_until(lambda: all(state(node).get("witness_replicas") == str(replicas or len(nodes) - 1) for node in nodes))
+
+
+def deploy(site, *lines_of_each):
+    """Returns the data nodes and the sentinel."""
+    nodes = [site.add_data(*SYNC_LINES, "shards 2", *lines, program=None) for lines in lines_of_each]
+    sentinel = site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    wait_for_roster(*nodes)
+    return *nodes, sentinel
+
+
+def refusal(sentinel):
+    return wait_until(lambda: sentinel.master().get("failover-refusal"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", GROUPS)
+def test_failovers_between_namespaces_lose_nothing(mode, long, history_program):
+    if not network.is_available():
+        pytest.skip("needs network namespaces")
+    setup = Setup(program_under_test(), str(history_program), timeout_ms=1000)
+    with network.Network() as hosts, hosts.router.entered(), GROUPS[mode](setup, hosts) as group:
+        for fault in ["partition from the electors", "restart", "pause", "partition", "kill"][:int(long)]:
+            outcome = group.fail_over(fault)
+            assert outcome.acknowledged > 0 and (outcome.lost, outcome.anomaly) == (0, "")
+
+
+def test_the_preferred_replica_is_not_promoted_without_the_writes(site):
+    old, preferred, current, _ = deploy(site, [], ["replica-priority 1"], [])
+    assert preferred("CONFIG", "SET", "masterauth", "wrong") == "OK" and preferred("CLIENT", "KILL", "TYPE", "master") == 1
+    wait_until(lambda: state(old)["connected_slaves"] == "1")
+    assert increment(old) == 1
+    old.kill()
+    site.detect_quickly()
+    site.wait_for_primary(current)
+    assert preferred("CONFIG", "SET", "masterauth", "") == "OK"
+    assert increment(current) == 2
+
+
+def test_a_sentinel_refuses_while_a_replica_is_missing_and_can_be_forced(site):
+    """The sentinel forgets the missing replica, but the other one knows of it."""
+    old, missing, left, sentinel = deploy(site, [], [], [])
+    missing.kill()
+    wait_until(lambda: state(old)["connected_slaves"] == "1")
+    assert sentinel("SENTINEL", "RESET", "m") == 1
+    wait_until(lambda: [replica["master-link-status"] for replica in sentinel.members("REPLICAS")] == ["ok"])
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    assert "2 of the 3 nodes in the roster must vouch for the candidate but only 1 can" in refusal(sentinel)
+    assert "-failover-abort-no-proof" in sentinel.log_since_start()
+    assert increment(old) == 1  # nothing was fenced
+    assert sentinel("SENTINEL", "FAILOVER", "m", "now").code == "ERR"
+    assert sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK"
+    site.wait_for_primary(left)
+    assert "failover-refusal" not in sentinel.master()
+
+
+def test_writes_do_not_fail_while_a_replica_joins(site, new_server):
+    primary, replica, _ = deploy(site, [], [])
+    added = new_server(args=SYNC).client()
+    assert increment(primary) == 1 and added("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    with primary.client() as client:
+        wait_until(lambda: int(client("INCR", "a")) and state(added)["witness_replicas"] == "2")
+    wait_for_roster(primary, replica, added)
+
+
+def test_a_stock_replica_counts_but_proves_nothing(site):
+    old, replica = (site.add_data(*SYNC_LINES, program=None) for _ in range(2))
+    site.add_data(program=PEER)
+    sentinel = site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    wait_for_roster(old, replica, replicas=2)
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    assert "may lack acknowledged writes" in refusal(sentinel)
+    replica.kill()
+    assert increment(old) == 1
+
+
+@pytest.mark.parametrize("keeps_files", [True, False], ids=["own-directory", "new-directory"])
+def test_a_primary_that_restarts_empty_is_replaced_and_empties_no_replica(site, keeps_files):
+    old, new, _, _ = deploy(site, [], [], ["replica-priority 200"])
+    assert increment(old) == 1
+    wait_until(lambda: new("GET", "a") == b"1")
+    old.kill()
+    if not keeps_files:
+        (old.data_dir / f"witness-{old.port}.state").unlink()
+    old.start()
+    wait_until(lambda: "it may lack acknowledged writes" in state(new).get("master_link_error", ""))
+    wait_until(lambda: isinstance(old("PING"), Error))
+    assert old("GET", "a").code == "MASTERDOWN" and new("GET", "a") == b"1"
+    site.detect_quickly()
+    wait_until(lambda: ask(old, "GET", "a") == b"1" and state(old)["role"] == "slave", seconds=90)
+
+
+def test_a_group_continues_after_a_clean_restart_of_all_nodes(site):
+    *nodes, _ = deploy(site, *[["appendonly yes"]] * 2)
+    assert increment(nodes[0]) == 1
+    for node in nodes:
+        assert node.terminate() == 0
+    for node in nodes:
+        node.start()
+    assert increment(nodes[0]) == 2
+
+
+@pytest.mark.slow
+def test_a_fence_survives_a_crash_and_the_primary_recovers_from_an_abandoned_election(site):
+    primary, replica, _ = deploy(site, [], [])
+    term = 7 << 32
+    assert replica("REPLCONF", "FENCE", term) == "OK"
+    wait_until(lambda: state(replica)["witness"].split("-")[1] == str(term))
+    assert replica("REPLCONF", "LEAD", term + 1).code == "ERR"
+    replica.kill()
+    replica.start()
+    assert increment(primary) == 1
+    assert int(state(primary)["witness"].split("-")[2]) > term
+
+
+def test_setting_zero_releases_a_group_that_has_no_proof(site):
+    *nodes, _ = deploy(site, [], [])
+    for node in nodes:
+        node.kill()
+    for node in nodes:
+        node.start()
+    wait_until(lambda: isinstance(nodes[0]("PING"), Error))
+    for value in (0, 1):
+        for node in nodes:
+            assert node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK"
+    wait_for_roster(*nodes)
+    assert increment(nodes[0]) == 1
+
+
+def test_stock_sentinels_and_failover_still_work(site):
+    old, new, ours = deploy(site, [], [])
+    assert ours.terminate() == 0
+    site.sentinels.clear()
+    stock = site.add_sentinel(quorum=1, program=PEER)
+    site.wait_for_discovery()
+    assert stock("SENTINEL", "FAILOVER", "m") == "OK"
+    site.wait_for_primary(new)
+    wait_until(lambda: state(old)["role"] == "slave")
+    assert increment(new) == 1
+    ours.stop()
+    assert stock.terminate() == 0
+    assert new("FAILOVER") == "OK"
+    wait_until(lambda: state(old)["role"] == "master")
+    assert increment(old) == 2
+
+
+@pytest.mark.parametrize("argument", ["witness 1-2", "witness 2-0-0-0-0-0-1", "witness 2-0-0-0-0-0-1-4-4", "fence 0", "lead x", "supervise no"])
+def test_malformed_orders_are_refused(client, argument):
+    assert client("REPLCONF", *argument.split()) == "ERR syntax error"
+
+
+@pytest.mark.slow
+def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_server):
+    old, *voters = create_cluster(new_server, primaries=[None, PEER, PEER])
+    first, second = Node(new_server), Node(new_server)
+    meet([old, *voters, first, second])
+    for node in (old, first, second):
+        assert node("CONFIG", "SET", *(word for pair in SYNC.items() for word in pair)) == "OK"
+    for node in (first, second):
+        replicate(node, old)
+    wait_for_roster(old, first, second)
+    wait_until(lambda: all(node.nodes()[first.id].primary == old.id for node in (*voters, old, second)))
+    wait_until(lambda: old("SET", "b", 1) == "OK")
+    assert first("CLUSTER", "FAILOVER") == "OK"
+    wait_until(lambda: old.follows(first) and second.follows(first))
+    wait_until(lambda: first("GET", "b") == b"1")
+
+    for node in (first, second):
+        node.server.kill()
+    for node in (*voters, old):
+        assert node("CONFIG", "SET", "cluster-node-timeout", 1000) == "OK"
+    wait_until(lambda: b"cluster_failover_refusal:2 of the 3 nodes" in old("CLUSTER", "INFO"))
+    assert old("CLUSTER", "FAILOVER", "FORCE") == "OK"
+    wait_until(old.is_primary)
+    assert not any("extension" in node.server.log() for node in voters)
