@@ -68,8 +68,7 @@ def measure_replica(name, program, shards, primary, keys):
         replica.call("REPLICAOF", "127.0.0.1", primary.port)
         wait_for_log(primary, ["succeeded", "Streamed RDB transfer", "RDB transfer terminated"])
         started, before = time.monotonic(), thread_seconds(replica)
-        while replica.info("replication")["master_link_status"] != "up":
-            time.sleep(0.02)
+        wait_for_log(replica, ["succeeded at offset", "Finished with success"])
         used = {thread: value - before.get(thread, 0) for thread, value in thread_seconds(replica).items()}
         result = time.monotonic() - started, *summarize(used)
         check(replica, keys)

@@ -29,9 +29,10 @@
 
 enum {
     GROUP_ENTRIES = 16,
-    RECORD_BYTES_MIN = 3,      /* type, key, value */
-    BATCH_BYTES = 128 << 10,   /* of a single reader */
-    FILLING_BYTES = 256 << 10, /* otherwise of all batches that one thread is filling */
+    RECORD_BYTES_MIN = 3,          /* type, key, value */
+    INDEXED_RECORD_BYTES_MIN = 16, /* stricter, because a client's value can pass for an index */
+    BATCH_BYTES = 128 << 10,       /* of a single reader */
+    FILLING_BYTES = 256 << 10,     /* otherwise of all batches that one thread is filling */
     QUEUED_BYTES_MAX = 16 << 20,
     QUEUED_INPUT_DIVISOR = 32, /* keeps the queues small beside the data */
     QUEUED_THREAD_BYTES = 2 * BATCH_BYTES,
@@ -622,6 +623,7 @@ static void read_head(struct worker *w) {
     l->index = index;
     pthread_mutex_unlock(&l->mutex);
     if (index.count != 0) {
+        l->presize_budget = w->options->bytes / INDEXED_RECORD_BYTES_MIN;
         for (int db = 0; db < db_count; db++)
             expect_keys(l, (uint64_t)db, index.db_keys[db]);
         begin_part(w, 0, index.blocks[0].offset);
