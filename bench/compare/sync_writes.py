@@ -31,7 +31,7 @@ def measure(name, program, mode, seconds):
             if acks:
                 primary.call("CONFIG", "SET", "min-replicas-to-ack", str(acks))
             run = load.run(primary, cpus=[1], connections=50, seconds=seconds, data_bytes=32, commands=[(" ; ".join(commands), 1)])
-    return run["ops_per_second"] * PIPELINE, run["server_cpu_us"] / PIPELINE
+    return run["ops_per_s"] * PIPELINE, run["server_cpu_us"] / PIPELINE
 
 
 def main():
