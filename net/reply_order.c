@@ -146,7 +146,20 @@ void reply_order_commit(struct reply_order *ro, uint64_t position) {
     entry->pending_commits--;
 }
 
-bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error) {
+bool reply_order_extend(struct reply_order *ro, uint64_t position, struct bytes reply) {
+    struct reply_entry *entry = reply_order_entry(ro, position);
+    if (position + 1 != ro->next || entry->pending_commits != 1 || entry->is_muted || entry->has_after)
+        return false;
+    if (entry->small_len == REPLY_ENTRY_IN_LARGE)
+        buf_put_bytes(&entry->large->text, reply);
+    else
+        reply_entry_store(entry, buf_span_plain(reply));
+    ro->stored_bytes += reply.len;
+    return true;
+}
+
+bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, uint32_t count,
+                         struct bytes error) {
     struct reply_entry *entry = reply_order_entry(ro, position);
     must(entry->pending_commits > 0);
     if (entry->is_muted)
@@ -160,8 +173,9 @@ bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply
     } else {
         entry->small_len = (uint8_t)(entry->small_len - reply_bytes);
     }
-    reply_entry_store(entry, buf_span_plain(error));
-    ro->stored_bytes = ro->stored_bytes - reply_bytes + error.len;
+    for (uint32_t i = 0; i < count; i++)
+        reply_entry_store(entry, buf_span_plain(error));
+    ro->stored_bytes = ro->stored_bytes - reply_bytes + count * error.len;
     return true;
 }
 

@@ -108,9 +108,14 @@ static inline void reply_order_fill_batched(struct reply_order *ro, uint64_t pos
 /* Reports one commit for `position`. Call reply_order_release after the last of a series. */
 void reply_order_commit(struct reply_order *ro, uint64_t position);
 
-/* Replaces the reply of a held entry, which was filled with `reply_bytes` of text, by a copy of `error`. Only the first
+/* Copies the reply to one more command into the held entry `position`, so that both leave together. Returns false, and
+ * does nothing, unless it is the last entry, waits for one commit, and no push follows it. */
+bool reply_order_extend(struct reply_order *ro, uint64_t position, struct bytes reply) ATTR_MUST_USE;
+
+/* Replaces the `count` replies of a held entry, which have `reply_bytes` of text, by copies of `error`. Only the first
  * call for an entry has an effect, and none if it is muted; returns whether this one had. */
-bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, struct bytes error);
+bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, uint32_t count,
+                         struct bytes error);
 
 /* Copies a push message. before_last: the last command is blocked, so the push precedes its reply. Returns true if
  * `out` grew. */

@@ -9,6 +9,8 @@
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
 
+enum { EXTENDED_BYTES_MAX = 512 }; /* keeps the limit on positions a limit on memory */
+
 static const char aof_error[] =
     "-MISCONF Errors writing to the AOF file: the command was executed, but its result "
     "is not persisted. See the server log\r\n";
@@ -50,6 +52,21 @@ void pending_replies_add(struct pending_replies *pending, unsigned from, const s
     entry->conn->in_flight++;
 }
 
+bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint64_t lsn, struct conn *conn,
+                            struct bytes reply) {
+    const struct pending_reply_queue *q = &pending->from[from].queues[lsn & LSN_IS_REPLICATED];
+    if (q->head == q->tail)
+        return false;
+    struct pending_reply *last = entry_at(q, q->tail - 1);
+    if (last->conn != conn || last->lsn != lsn || last->noticed_ms != 0 ||
+        last->reply_bytes + reply.len > EXTENDED_BYTES_MAX ||
+        !reply_order_extend(&conn->order, last->position, reply))
+        return false;
+    last->reply_bytes += reply.len;
+    last->count++;
+    return true;
+}
+
 const char *pending_replies_note_unconfirmed(struct shard *shard) {
     shard->counters.unconfirmed_replies++;
     return replica_error;
@@ -68,9 +85,9 @@ static void release(struct shard *shard, struct pending_source *source, unsigned
              q->head++, count++) {
             const char *text = UNLIKELY(p->lsn <= abandoned) ? replica_error : error;
             if (UNLIKELY(text != NULL) &&
-                reply_order_replace(&conn->order, p->position, p->reply_bytes, bytes_cstr(text)) &&
+                reply_order_replace(&conn->order, p->position, p->reply_bytes, p->count, bytes_cstr(text)) &&
                 text == replica_error)
-                (void)pending_replies_note_unconfirmed(shard);
+                shard->counters.unconfirmed_replies += p->count;
             reply_order_commit(&conn->order, p->position);
         }
         if (reply_order_release(&conn->order, &conn->out) && !conn->close_asap)
@@ -125,7 +142,8 @@ uint64_t pending_replies_count(const struct shard *shard) {
     for (unsigned from = 0; from < shard->server->shard_count; from++)
         for (unsigned level = 0; level < 2; level++) {
             const struct pending_reply_queue *q = &shard->pending_replies->from[from].queues[level];
-            count += q->tail - q->head;
+            for (uint64_t i = q->head; i != q->tail; i++)
+                count += entry_at(q, i)->count;
         }
     return count;
 }

@@ -7,6 +7,9 @@
  * Owner: the coordinating shard. */
 #pragma once
 
+#include "core/base/attr.h"
+#include "core/base/bytes.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -33,6 +36,7 @@ struct pending_reply {
     struct conn *conn; /* kept alive by its in_flight */
     uint64_t position;
     size_t reply_bytes;
+    uint32_t count;     /* of replies in the position */
     int64_t noticed_ms; /* when pending_replies_expire first saw it; 0: it has not */
 };
 
@@ -68,6 +72,12 @@ static inline bool pending_replies_must_hold(const struct pending_replies *pendi
 
 /* Holds a reply until shard `from` has committed its LSN, which is not abandoned. Copies the entry. */
 void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
+
+/* The cheap way to hold a pipeline: copies the reply to the connection's next command into the position of the previous
+ * one, if that was the last to be held and has the same LSN of shard `from`. Otherwise returns false. The command has
+ * no position of its own, so it must not cause pushes to the connection. */
+bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint64_t lsn, struct conn *conn,
+                            struct bytes reply) ATTR_MUST_USE;
 
 /* Releases the replies that shard `from` has committed. If AOF data was lost, they become errors. */
 void pending_replies_commit(struct shard *shard, unsigned from, const struct pending_progress *progress,

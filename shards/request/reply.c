@@ -47,7 +47,8 @@ static inline void reply_hold(struct shard *shard, struct conn *conn, uint64_t p
                               struct reply_source source) {
     pending_replies_add(
         shard->pending_replies, source.from,
-        &(struct pending_reply){.lsn = source.lsn, .conn = conn, .position = position, .reply_bytes = bytes});
+        &(struct pending_reply){
+            .lsn = source.lsn, .conn = conn, .position = position, .reply_bytes = bytes, .count = 1});
 }
 
 void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t position, struct bytes reply,

@@ -69,6 +69,13 @@ static void route_reply_scratch(struct shard *shard, struct conn *conn, uint64_t
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
 }
 
+/* Tries to hold the reply in shard->scratch together with the previous one. */
+static inline bool route_extend_held(struct shard *shard, struct conn *conn, uint64_t lsn) {
+    return conn->reply_mode == CONN_REPLY_ON && !conn->can_receive_pushes && shard->scratch.refs == NULL &&
+           pending_replies_extend(shard->pending_replies, shard->index, lsn, conn,
+                                  buf_bytes(&shard->scratch));
+}
+
 /* The SUBSCRIBE family replies with push messages, which CLIENT REPLY does not suppress. */
 static bool route_is_push(const struct command *command) {
     return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
@@ -109,6 +116,8 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
         (void)route_is_muted(conn);
         return;
     }
+    if (lsn != 0 && !is_direct && route_extend_held(shard, conn, lsn))
+        return;
     if (!is_direct) {
         route_reply_scratch(shard, conn, lsn);
         if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)

@@ -126,6 +126,22 @@ def test_after_the_timeout_the_outcome_is_unknown_and_writes_are_refused(new_ser
     assert client("MGET", "a", "refused") == [b"1", None]
 
 
+@pytest.mark.parametrize("is_acknowledged", [True, False])
+def test_each_command_of_a_held_pipeline_gets_one_reply(new_server, is_acknowledged):
+    server, client, raw = start(new_server, shards=1)
+    writer = server.client()
+    writer.send_raw(b"INCR a\r\n" * 300)
+    wait_for_info(client, "replication", "held_replies", 300)
+    if is_acknowledged:
+        release(raw, client)
+        assert [writer.reply() for _ in range(300)] == [*range(1, 301)]
+    else:
+        client("CONFIG", "SET", "min-replicas-to-ack", 0)
+        assert all(is_unconfirmed(writer.reply()) for _ in range(300))
+        assert info(client, "unconfirmed_replies") == "300"
+    assert writer("PING") == "PONG"
+
+
 @SHARD_COUNTS
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_without_replicas_writes_are_refused_and_reads_of_acknowledged_data_continue(new_server, shards, appendonly):

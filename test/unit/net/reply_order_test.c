@@ -186,7 +186,7 @@ Test(reply_order, a_push_follows_the_reply_of_the_command_that_caused_it) {
     reply_order_fill(&s.ro, 2, text("2"), 0, &s.out);
     reply_order_fill(&s.ro, 1, text("1"), 1, &s.out);
     cr_assert(reply_order_push_after(&s.ro, 1, text("c")));
-    reply_order_replace(&s.ro, 1, 1, BYTES_LIT("E"));
+    reply_order_replace(&s.ro, 1, 1, 1, BYTES_LIT("E"));
     reply_order_fill_batched(&s.ro, 0, BYTES_LIT("0"), &s.out);
     cr_assert_not(reply_order_push_after(&s.ro, 0, text("x")), "that reply has left");
     reply_order_commit(&s.ro, 1);
