@@ -288,13 +288,18 @@ uint64_t commit_read_all_lsn(const struct shard *shard) {
 }
 
 uint64_t commit_await(struct shard *shard, const struct request *r, uint64_t lsn) {
-    if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY)) /* a promotion waits for these replies */
+    /* A promotion waits for these replies. Those of a slot import are held: its slots move once replicas have them. */
+    if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY) && shard->engine.is_replica)
         lsn = wait_for_own(shard, lsn & ~(uint64_t)LSN_IS_REPLICATED, request_may_write(r));
     if (lsn != 0 && r->to.coordinator != shard->index) {
         shard_set_add(&shard->commit->to_notify[lsn & LSN_IS_REPLICATED], r->to.coordinator);
         raise_to(&shard->commit->notify_lsn[r->to.coordinator][lsn & LSN_IS_REPLICATED], lsn);
     }
     return lsn;
+}
+
+uint64_t commit_await_all(struct shard *shard, const struct request *r) {
+    return commit_await(shard, r, commit_read_all_lsn(shard));
 }
 
 /* ---- effects ---- */

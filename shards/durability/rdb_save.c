@@ -7,7 +7,6 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
-#include "shards/durability/commit.h"
 #include "shards/durability/rdb_save_run.h"
 #include "shards/durability/snapshot.h"
 #include "shards/request/deferred.h"
@@ -196,8 +195,6 @@ void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waite
         struct resp_out out;
         resp_out_init(&out, &deferred->reply, deferred->request.proto);
         resp_ok(&out);
-        /* The flush may not be committed yet. */
-        deferred->lsn = commit_await(shard, &deferred->request, commit_read_all_lsn(shard));
         deferred_reply(shard, deferred);
     }
 }

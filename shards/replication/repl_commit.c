@@ -37,10 +37,10 @@ struct mark {
 struct repl_commit {
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t awaited[GOAL_COUNT]; /* a round; 0: none (I1) */
     _Alignas(CACHE_LINE_BYTES) struct buf cuts[GOAL_COUNT];
+    const struct repl_goals *goals; /* a copy of the pointer, away from what shard 0 writes */
     uint64_t sealed_cut;
     int64_t open_since_ns; /* of the first record after the last marker; 0: there is none */
     bool is_leading;       /* the server follows no other */
-    bool is_configured;
 };
 
 /* Per server. Any thread reads `reached`; the rest belongs to shard 0. */
@@ -117,7 +117,7 @@ static bool is_stopping(const struct shard *shard) {
  * a message about the next round. */
 static void catch_up(struct shard *shard, enum goal goal, enum commit_condition condition) {
     struct repl_commit *local = shard->replication->commit;
-    const atomic_uint_fast64_t *reached = &shard->server->primary->goals->reached[goal];
+    const atomic_uint_fast64_t *reached = &local->goals->reached[goal];
     struct buf *cuts = &local->cuts[goal];
     uint64_t lsn = 0;
     while (cuts->len != 0) {
@@ -141,7 +141,7 @@ static int64_t merged_deadline_ns(const struct shard *shard) {
     const struct buf *cuts = &local->cuts[GOAL_SENT];
     int64_t since_ns = cuts->len != 0 ? marks_of(cuts)->since_ns : local->open_since_ns;
     bool applies = since_ns != 0 && shard->repl_log->is_on && !is_stopping(shard) &&
-                   atomic_load(&shard->server->primary->goals->reached[GOAL_SENT]) != UINT64_MAX;
+                   atomic_load(&local->goals->reached[GOAL_SENT]) != UINT64_MAX;
     return applies ? since_ns + MERGED_LAG_NS : INT64_MAX;
 }
 
@@ -224,12 +224,12 @@ static void switch_acks(struct shard *shard, bool is_inherited) {
 
 void repl_commit_configure(struct shard *shard) {
     struct repl_commit *local = shard->replication->commit;
-    if (shard->engine.config->is_sentinel)
-        return;
-    switch_acks(shard, !local->is_configured);
-    if (local->is_configured && shard->index == 0)
+    bool is_first = local->goals == NULL;
+    local->goals = shard->server->primary->goals;
+    if (!shard->engine.config->is_sentinel)
+        switch_acks(shard, is_first);
+    if (!is_first && shard->index == 0)
         repl_wake(shard);
-    local->is_configured = true;
 }
 
 /* ---- shard 0: the role ---- */

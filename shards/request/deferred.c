@@ -5,7 +5,7 @@
 #include "shards/request/fanout_clock.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
 struct deferred *deferred_new(struct shard *shard, const struct request *request) {
@@ -47,6 +47,8 @@ static void deferred_deliver(struct shard *shard, struct message *message) {
 static void deferred_end_call(struct shard *shard, struct deferred *p) {
     deferred_pause(p);
     stats_record_deferred(shard, &p->request, &p->reply, p->ticks);
+    if (shard->has_lsns && (p->request.command->flags & (CMD_READONLY | CMD_WRITE)))
+        p->lsn = shard->server->hooks->await_all(shard, &p->request);
     if (p->request.flags & REQUEST_IS_PART)
         fanout_clock_append(&p->part, shard->engine.now_ms, p->ticks, &p->reply);
 }

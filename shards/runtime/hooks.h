@@ -23,7 +23,8 @@ struct hooks {
     void (*collect_replication)(struct shard *shard);
     /* See replication_restore. */
     void (*restore_replication)(struct shard *shard, struct bytes state);
-    /* See commit_note_eviction. */
+    /* See commit_await_all and commit_note_eviction. */
+    uint64_t (*await_all)(struct shard *shard, const struct request *request);
     void (*note_eviction)(struct shard *shard, uint64_t hash);
     /* See gossip_host_secret and gossip_host_claim_slots. */
     void (*get_cluster_secret)(struct server *server, char *secret_out);

@@ -13,6 +13,7 @@
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
+#include "shards/replication/repl_commit.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
 #include "shards/route/route.h"
@@ -209,6 +210,7 @@ static void run_iteration(struct shard *shard) {
     conn_resume_due(shard);
     io_dispatch(shard->io);
     serve_aof(shard);
+    repl_commit_tick(shard);
     outbox_wake(shard);
     conn_flush_all(host, false);
     buf_deinit(&shard->scratch);

@@ -60,6 +60,7 @@ static bool server_end_visit(struct shard *shard) {
 const struct hooks *server_hooks(void) {
     static const struct hooks hooks = {
         .publish_to_cluster = gossip_host_publish,
+        .await_all = commit_await_all,
         .note_eviction = commit_note_eviction,
         .run_loop_once = event_loop_run_once,
         .get_cluster_secret = gossip_host_secret,

@@ -100,10 +100,12 @@ bool execute_check_slot(struct shard *shard, const struct request *r, struct buf
 
 ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct request *r, struct buf *out,
                                           uint64_t *lsn_out) {
+    size_t before = out->len;
     if (execute_check_slot(shard, r, out))
         return execute_now(shard, r, out, lsn_out);
     /* After ASK the client writes to the other node, so the deletion of the key here must survive a crash. */
-    *lsn_out = commit_await(shard, r, commit_read_all_lsn(shard));
+    bool is_ask = out->len - before > 4 && memcmp(out->ptr + before, "-ASK ", 5) == 0;
+    *lsn_out = is_ask ? commit_await_all(shard, r) : 0;
     return true;
 }
 

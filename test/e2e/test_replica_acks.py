@@ -96,6 +96,28 @@ def test_an_acknowledgement_releases_only_the_writes_before_its_offset(new_serve
 
 
 @SHARD_COUNTS
+def test_commands_that_reply_later_or_have_no_keys_wait_too(new_server, shards):
+    server, client, raw = start(new_server, shards, args={"save": "3600 1000000"})
+    client("DEBUG", "POPULATE", 10000 * min(shards, 4))
+    library = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
+    for words, expected in [(("SET", "a", 1), "OK"), (("FUNCTION", "LOAD", library), b"lib"), (("SWAPDB", 0, 1), "OK"),
+                            (("FLUSHALL", "SYNC"), "OK")]:
+        writer, reader = server.client(), server.client()
+        writer.send(*words)
+        wait_until(lambda: info(client, "held_replies") != "0")
+        if words[0] == "SET":
+            reader = send_held(server, client, "KEYS ?")
+        assert writer.is_silent(0.002) and reader.is_silent(0.002)
+        release(raw, client)
+        assert writer.reply() == expected
+
+
+def test_redirections_do_not_wait(new_server):
+    client = new_server(shards=4, args=ARGS | {"cluster-enabled": "yes", "min-replicas-to-ack": 1}).client()
+    assert client("GET", "a").startswith("CLUSTERDOWN")
+
+
+@SHARD_COUNTS
 def test_a_blocked_pop_waits_like_the_push_that_served_it(new_server, shards):
     server, client, raw = start(new_server, shards)
     for line, expected in [("BLPOP a b 0", [b"a", b"x"]), ("BLMOVE a b LEFT LEFT 0", b"x")]:
