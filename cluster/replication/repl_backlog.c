@@ -1,11 +1,26 @@
 /* repl_backlog.c: a queue of blocks that are aligned to stream offsets, so that a division finds any byte.
  *
- *   I1  the first block covers `start`, and the blocks are consecutive. */
+ *   I1  the first block covers `start`, and the blocks are consecutive. One that only held rounds cover may be NULL.
+ *   I2  held rounds end after `start`. One that has been merged stays in the array, without its parts. */
 #include "cluster/replication/repl_backlog.h"
 
 #include "core/base/mem.h"
+#include "core/base/shard_set.h"
 
-enum { BLOCK_BYTES = 64 << 10 };
+/* A held part costs about as much memory as this many bytes of the stream. */
+enum { BLOCK_BYTES = 64 << 10, HELD_PART_BYTES_MIN = 256 };
+
+struct held_round {
+    int64_t start;
+    struct repl_extent extent;
+    struct repl_round_records records;
+};
+
+/* Fills the stream from `offset` on. Ignores what falls outside [backlog->start, end). */
+struct writer {
+    struct repl_backlog *backlog;
+    int64_t offset, end;
+};
 
 static char **blocks_of(const struct repl_backlog *backlog) {
     return (char **)(void *)backlog->blocks.ptr;
@@ -32,32 +47,131 @@ static void free_blocks(struct repl_backlog *backlog, size_t count) {
         buf_consume(&backlog->blocks, count * sizeof(char *));
 }
 
-void repl_backlog_clear(struct repl_backlog *backlog) {
-    free_blocks(backlog, block_count(backlog));
-    buf_deinit(&backlog->blocks);
-    backlog->start = backlog->end;
-    backlog->has_db = false;
+static char *get_block(struct repl_backlog *backlog, int64_t offset) {
+    size_t index = block_index(backlog, offset);
+    while (UNLIKELY(index >= block_count(backlog)))
+        buf_put(&backlog->blocks, &(char *){NULL}, sizeof(char *));
+    char **block = &blocks_of(backlog)[index];
+    if (UNLIKELY(*block == NULL))
+        *block = mem_alloc(BLOCK_BYTES);
+    return *block;
 }
 
-void repl_backlog_append(struct repl_backlog *backlog, struct bytes data) {
-    while (data.len != 0) {
-        size_t index = block_index(backlog, backlog->end);
-        if (index == block_count(backlog)) {
-            char *block = mem_alloc(BLOCK_BYTES);
-            buf_put(&backlog->blocks, &block, sizeof block);
-        }
-        size_t bytes = span_bytes(backlog->end, data.len);
-        memcpy(blocks_of(backlog)[index] + backlog->end % BLOCK_BYTES, data.ptr, bytes);
-        backlog->end += (int64_t)bytes;
-        data = bytes_of(data.ptr + bytes, data.len - bytes);
+static void write_next(void *ctx, struct bytes data) {
+    struct writer *w = ctx;
+    int64_t from = w->offset, at = from > w->backlog->start ? from : w->backlog->start;
+    w->offset += (int64_t)data.len;
+    for (int64_t end = w->offset < w->end ? w->offset : w->end; at < end;) {
+        size_t bytes = span_bytes(at, (size_t)(end - at));
+        memcpy(get_block(w->backlog, at) + at % BLOCK_BYTES, data.ptr + (at - from), bytes);
+        at += (int64_t)bytes;
     }
 }
 
-size_t repl_backlog_read(const struct repl_backlog *backlog, int64_t offset, size_t bytes_max,
-                         struct buf *out) {
+void repl_backlog_append(struct repl_backlog *backlog, struct bytes data) {
+    write_next(&(struct writer){backlog, backlog->end, INT64_MAX}, data);
+    backlog->end += (int64_t)data.len;
+}
+
+/* ---- rounds ---- */
+
+static struct held_round *held_of(const struct repl_backlog *backlog) {
+    return (struct held_round *)(void *)backlog->held.ptr;
+}
+
+static size_t held_count(const struct repl_backlog *backlog) {
+    return backlog->held.len / sizeof(struct held_round);
+}
+
+/* The number of held rounds that end at or before `offset`. */
+static size_t count_held_before(const struct repl_backlog *backlog, int64_t offset) {
+    size_t low = 0;
+    for (size_t high = held_count(backlog); low < high;) {
+        const struct held_round *middle = &held_of(backlog)[low + (high - low) / 2];
+        if (middle->start + middle->extent.bytes <= offset)
+            low += (high - low) / 2 + 1;
+        else
+            high = low + (high - low) / 2;
+    }
+    return low;
+}
+
+static void view_parts(struct repl_round_records round, struct bytes *views) {
+    for (unsigned i = 0; i < round.count; i++)
+        views[i] = buf_bytes(&round.parts[i]);
+}
+
+static void free_parts(struct repl_round_records round) {
+    for (unsigned i = 0; i < round.count; i++)
+        buf_deinit(&round.parts[i]);
+}
+
+static void release_held(struct held_round *held) {
+    free_parts(held->records);
+    mem_free(held->records.parts);
+    held->records = (struct repl_round_records){0};
+}
+
+static void merge_held(struct repl_backlog *backlog, const struct held_round *held) {
+    struct bytes views[SHARDS_MAX];
+    struct writer w = {backlog, held->start, held->start + held->extent.bytes};
+    view_parts(held->records, views);
+    if (repl_merge_into((struct repl_sink){write_next, &w}, views, held->records.count, &held->extent))
+        return;
+    while (w.offset < w.end)
+        write_next(&w, BYTES_LIT("\n"));
+    for (unsigned level = 0; level < REPL_LEVEL_COUNT; level++)
+        backlog->excluded_end[level] = backlog->end;
+}
+
+static void end_round(struct repl_backlog *backlog, const struct repl_extent *extent, unsigned levels) {
+    if (extent->bytes == 0)
+        return;
+    backlog->write_end = backlog->end += extent->bytes;
+    backlog->has_db = extent->db_after != REPL_DB_UNKNOWN;
+    backlog->db = backlog->has_db ? extent->db_after : backlog->db;
+    for (unsigned level = 0; level < REPL_LEVEL_COUNT; level++)
+        if (levels >> level & 1)
+            backlog->level_end[level] = backlog->end;
+}
+
+struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_round_records round) {
+    struct bytes views[SHARDS_MAX];
+    struct writer w = {backlog, backlog->end, INT64_MAX};
+    view_parts(round, views);
+    struct repl_extent extent =
+        repl_merge((struct repl_sink){write_next, &w}, views, round.count, repl_backlog_db(backlog));
+    end_round(backlog, &extent, round.levels);
+    free_parts(round);
+    return extent;
+}
+
+void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records round,
+                       const struct repl_extent *extent) {
+    struct held_round held = {backlog->end, *extent, round};
+    end_round(backlog, extent, round.levels);
+    if (round.count == 0 || extent->bytes < (int64_t)round.count * HELD_PART_BYTES_MIN) {
+        merge_held(backlog, &held);
+        free_parts(round);
+        return;
+    }
+    held.records.parts = mem_alloc(round.count * sizeof *round.parts);
+    memcpy(held.records.parts, round.parts, round.count * sizeof *round.parts);
+    buf_put(&backlog->held, &held, sizeof held);
+}
+
+/* ---- reading and trimming ---- */
+
+size_t repl_backlog_read(struct repl_backlog *backlog, int64_t offset, size_t bytes_max, struct buf *out) {
     must(offset >= backlog->start);
     must(offset <= backlog->end);
     size_t total = (size_t)(backlog->end - offset) < bytes_max ? (size_t)(backlog->end - offset) : bytes_max;
+    for (size_t i = count_held_before(backlog, offset);
+         i < held_count(backlog) && held_of(backlog)[i].start < offset + (int64_t)total; i++) {
+        if (held_of(backlog)[i].records.count != 0)
+            merge_held(backlog, &held_of(backlog)[i]);
+        release_held(&held_of(backlog)[i]);
+    }
     buf_reserve(out, out->len + total);
     for (size_t left = total; left != 0;) {
         size_t bytes = span_bytes(offset, left);
@@ -72,8 +186,21 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset) {
     must(offset <= backlog->end);
     if (offset <= backlog->start)
         return;
-    free_blocks(backlog, block_index(backlog, offset));
+    size_t blocks = block_index(backlog, offset), rounds = count_held_before(backlog, offset); /* I2 */
+    free_blocks(backlog, blocks < block_count(backlog) ? blocks : block_count(backlog));
+    for (size_t i = 0; i < rounds; i++)
+        release_held(&held_of(backlog)[i]);
+    if (rounds != 0)
+        buf_consume(&backlog->held, rounds * sizeof(struct held_round));
     backlog->start = offset;
+}
+
+void repl_backlog_clear(struct repl_backlog *backlog) {
+    repl_backlog_trim(backlog, backlog->end);
+    free_blocks(backlog, block_count(backlog));
+    buf_deinit(&backlog->blocks);
+    buf_deinit(&backlog->held);
+    backlog->has_db = false;
 }
 
 bool repl_backlog_is_compatible(const struct repl_backlog *backlog, int64_t offset, enum repl_level level) {

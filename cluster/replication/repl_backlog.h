@@ -1,13 +1,16 @@
 /* repl_backlog.h: the most recent bytes of the replication stream, stored once for all replicas.
  *
- * An offset is the number of stream bytes before a point, like master_repl_offset. Owner: one thread at a time. */
+ * An offset is the number of stream bytes before a point, like master_repl_offset. A round that no replica needs in the
+ * standard form yet is *held*: it has its offsets, and is merged when one does. Owner: one thread at a time. */
 #pragma once
 
+#include "cluster/replication/repl_merge.h"
 #include "cluster/replication/repl_peer.h"
 
 /* Initially all zero. */
 struct repl_backlog {
     struct buf blocks; /* array of pointers to blocks of equal size */
+    struct buf held;   /* array of the held rounds, oldest first */
     int64_t start;     /* offset of the oldest byte kept */
     int64_t end;
     int64_t write_end;                   /* end of the last transaction; excludes later PINGs and GETACKs */
@@ -26,9 +29,25 @@ void repl_backlog_clear(struct repl_backlog *backlog);
 /* Copies `data` to the end. */
 void repl_backlog_append(struct repl_backlog *backlog, struct bytes data);
 
+/* The records of one round, one buffer per shard that has any. */
+struct repl_round_records {
+    struct buf *parts;
+    unsigned count;
+    unsigned levels; /* as in struct repl_summary */
+};
+
+static inline int repl_backlog_db(const struct repl_backlog *backlog) {
+    return backlog->has_db ? backlog->db : REPL_DB_UNKNOWN;
+}
+
+/* Append a round, and take its buffers. The first merges it. The second holds it, unless it is too small for that to
+ * pay. If a held round turns out not to fit its extent, no replica is compatible with it. */
+struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_round_records round);
+void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records round,
+                       const struct repl_extent *extent);
+
 /* Appends to `out` up to bytes_max bytes from `offset`, which must be in [start, end]. Returns their number. */
-size_t repl_backlog_read(const struct repl_backlog *backlog, int64_t offset, size_t bytes_max,
-                         struct buf *out);
+size_t repl_backlog_read(struct repl_backlog *backlog, int64_t offset, size_t bytes_max, struct buf *out);
 
 /* Drops the bytes before `offset`, which must not exceed `end`. */
 void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset);

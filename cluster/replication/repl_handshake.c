@@ -2,6 +2,7 @@
 #include "cluster/replication/repl_handshake.h"
 
 #include "core/base/num.h"
+#include "core/base/shard_set.h"
 #include "core/resp/resp_write.h"
 
 #include <ctype.h>
@@ -25,15 +26,21 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
     h->option_replies++;
 }
 
+/* Returns false if there is no password. */
+static bool put_auth(const struct repl_handshake_options *options, struct buf *out) {
+    if (options->password.len == 0)
+        return false;
+    struct resp_out auth = begin_command(out, options->user ? 3 : 2, "AUTH");
+    if (options->user)
+        resp_bulk_cstr(&auth, options->user);
+    resp_bulk(&auth, options->password);
+    return true;
+}
+
 void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
                          struct buf *out) {
-    *h = (struct repl_handshake){.has_auth = options->password.len != 0, .total_bytes = -1};
-    if (h->has_auth) {
-        struct resp_out auth = begin_command(&h->options, options->user ? 3 : 2, "AUTH");
-        if (options->user)
-            resp_bulk_cstr(&auth, options->user);
-        resp_bulk(&auth, options->password);
-    }
+    *h = (struct repl_handshake){.total_bytes = -1};
+    h->has_auth = put_auth(options, &h->options);
     char port[NUM_INT_TEXT_MAX];
     snprintf(port, sizeof port, "%d", options->announced_port);
     put_option(h, "listening-port", port);
@@ -45,6 +52,8 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");
+    if (options->wants_streams)
+        put_option(h, "capa", "shard-streams");
     if (options->witness) /* last, for `check` */
         put_option(h, "witness", options->witness);
     h->check = options->check;
@@ -62,6 +71,26 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
 void repl_handshake_deinit(struct repl_handshake *h) {
     buf_deinit(&h->options);
     buf_deinit(&h->psync);
+}
+
+void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct buf *out) {
+    must(h->state == REPL_HANDSHAKE_STREAMS);
+    struct resp_out option = begin_command(out, 3, "REPLCONF");
+    resp_bulk_cstr(&option, "shard-streams");
+    resp_bulk_int(&option, is_used);
+    h->state = REPL_HANDSHAKE_STREAMS_USED;
+}
+
+unsigned repl_handshake_put_stream(const struct repl_handshake *h,
+                                   const struct repl_handshake_options *options, unsigned index,
+                                   struct buf *out) {
+    bool has_auth = put_auth(options, out);
+    struct resp_out request = begin_command(out, 5, "REPLCONF");
+    resp_bulk_cstr(&request, "stream");
+    resp_bulk_cstr(&request, h->token);
+    resp_bulk_cstr(&request, "index");
+    resp_bulk_int(&request, index);
+    return 1U + has_auth;
 }
 
 void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying) {
@@ -132,19 +161,45 @@ static enum repl_event on_auth(struct repl_handshake *h, struct bytes line, ATTR
     return REPL_EVENT_MORE;
 }
 
+/* Reads "count token". */
+static bool take_offer(struct repl_handshake *h, struct bytes text) {
+    const char *space = memchr(text.ptr, ' ', text.len);
+    int64_t count;
+    if (space == NULL || !parse_count(bytes_of(text.ptr, (size_t)(space - text.ptr)), &count) || count == 0 ||
+        count > SHARDS_MAX)
+        return false;
+    skip(&text, (size_t)(space + 1 - text.ptr));
+    h->stream_count = (unsigned)count;
+    return (size_t)snprintf(h->token, sizeof h->token, "%.*s", (int)text.len, text.ptr) < sizeof h->token;
+}
+
+static enum repl_event send_psync(struct repl_handshake *h, struct buf *out) {
+    buf_put_bytes(out, buf_bytes(&h->psync));
+    h->state = REPL_HANDSHAKE_PSYNC;
+    return REPL_EVENT_MORE;
+}
+
+static enum repl_event on_streams_used(struct repl_handshake *h, struct bytes line, struct buf *out) {
+    return line.ptr[0] == '+' ? send_psync(h, out)
+                              : fail(h, "the primary has withdrawn its shard streams", line);
+}
+
 /* A primary may refuse any option. It would also refuse a PSYNC that is pipelined after them. */
 static enum repl_event on_option(struct repl_handshake *h, struct bytes line, struct buf *out) {
     h->is_basalt |= bytes_is_word(line, "+OK basalt");
     if (take_prefix(&line, "-NOAUTH "))
         return fail(h, "the primary needs a password; set masterauth", line);
-    if (--h->option_replies == 0) {
-        const char *refusal = h->check ? h->check(h->ctx, line) : NULL;
-        if (refusal != NULL)
-            return fail(h, "not following this primary", bytes_cstr(refusal));
-        buf_put_bytes(out, buf_bytes(&h->psync));
-        h->state = REPL_HANDSHAKE_PSYNC;
-    }
-    return REPL_EVENT_MORE;
+    if (take_prefix(&line, "+OK shard-streams ") && !take_offer(h, line))
+        return fail(h, "malformed offer of shard streams", line);
+    if (--h->option_replies != 0)
+        return REPL_EVENT_MORE;
+    const char *refusal = h->check ? h->check(h->ctx, line) : NULL;
+    if (refusal != NULL)
+        return fail(h, "not following this primary", bytes_cstr(refusal));
+    if (h->stream_count == 0)
+        return send_psync(h, out);
+    h->state = REPL_HANDSHAKE_STREAMS;
+    return REPL_EVENT_STREAMS;
 }
 
 static enum repl_event on_psync(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
@@ -198,9 +253,9 @@ enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *inpu
     static enum repl_event (*const handlers[])(struct repl_handshake *, struct bytes, struct buf *) = {
         [REPL_HANDSHAKE_PING] = on_ping,      [REPL_HANDSHAKE_AUTH] = on_auth,
         [REPL_HANDSHAKE_OPTIONS] = on_option, [REPL_HANDSHAKE_PSYNC] = on_psync,
-        [REPL_HANDSHAKE_HEADER] = on_header,
+        [REPL_HANDSHAKE_HEADER] = on_header,  [REPL_HANDSHAKE_STREAMS_USED] = on_streams_used,
     };
-    must(h->state != REPL_HANDSHAKE_DONE);
+    must(h->state != REPL_HANDSHAKE_DONE && h->state != REPL_HANDSHAKE_STREAMS);
     while (h->state != REPL_HANDSHAKE_PAYLOAD) {
         size_t limit = input->len < LINE_BYTES_MAX ? input->len : LINE_BYTES_MAX;
         const char *end = limit ? memchr(input->ptr, '\n', limit) : NULL;

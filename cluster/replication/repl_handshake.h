@@ -3,6 +3,9 @@
  *   PING -> [AUTH] -> OPTIONS -> PSYNC -> HEADER -> PAYLOAD -> DONE     full sync
  *                                PSYNC ----------------------> DONE     partial resync
  *
+ * If the primary offers shard streams, OPTIONS is followed by STREAMS, in which the owner connects them, and by one
+ * more option that tells the outcome.
+ *
  * The result does not depend on how the input is split. Owner: one thread at a time. Source: the exchanges of Redis
  * 7.0.15, Redis 8.8.0 and Valkey 9.1.0. */
 #pragma once
@@ -11,12 +14,14 @@
 
 #include <stdint.h>
 
-enum { REPL_ID_CHARS = 40, REPL_ERROR_SIZE = 320 };
+enum { REPL_ID_CHARS = 40, REPL_ERROR_SIZE = 320, REPL_TOKEN_SIZE = 80 };
 
 enum repl_handshake_state {
     REPL_HANDSHAKE_PING,
     REPL_HANDSHAKE_AUTH,
     REPL_HANDSHAKE_OPTIONS,
+    REPL_HANDSHAKE_STREAMS,
+    REPL_HANDSHAKE_STREAMS_USED,
     REPL_HANDSHAKE_PSYNC,
     REPL_HANDSHAKE_HEADER,
     REPL_HANDSHAKE_PAYLOAD,
@@ -25,6 +30,7 @@ enum repl_handshake_state {
 
 enum repl_event {
     REPL_EVENT_MORE,        /* more input is needed */
+    REPL_EVENT_STREAMS,     /* `stream_count` and `token` are set; call repl_handshake_end_streams */
     REPL_EVENT_CONTINUE,    /* partial resync under `id`; the stream follows */
     REPL_EVENT_FULL_SYNC,   /* `id` and `offset` describe the RDB file that follows */
     REPL_EVENT_PAYLOAD,     /* `payload` is its next piece */
@@ -41,6 +47,7 @@ struct repl_handshake_options {
     const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
     int64_t offset;
     bool is_uncompressed; /* ask for an RDB file without LZF */
+    bool wants_streams;   /* ask for shard streams */
     bool is_failover;     /* ask the peer to become the primary */
     const char *witness;  /* this node's record, for REPLCONF WITNESS */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
@@ -54,8 +61,10 @@ struct repl_handshake {
     int64_t offset;
     int64_t total_bytes; /* of the RDB file; -1: unknown, it ends with `mark` */
     int64_t read_bytes;
-    bool is_basalt;       /* the primary has acknowledged `capa basalt` */
-    struct bytes payload; /* a view of the input */
+    bool is_basalt;              /* the primary has acknowledged `capa basalt` */
+    unsigned stream_count;       /* that the primary offers; at most SHARDS_MAX */
+    char token[REPL_TOKEN_SIZE]; /* names this link on the connections of its streams */
+    struct bytes payload;        /* a view of the input */
     char error[REPL_ERROR_SIZE];
 
     /* Private. */
@@ -75,6 +84,15 @@ void repl_handshake_deinit(struct repl_handshake *h);
 /* Advances `input` up to the next event and appends requests to `out`. Pass what remains again, followed by new bytes.
  * Not valid in state DONE or after an error. */
 enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *input, struct buf *out);
+
+/* Ends state STREAMS, in which repl_handshake_read must not be called. `is_used`: all streams are connected. */
+void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct buf *out);
+
+/* Appends the requests that turn a new connection into a stream of this link. Returns the number of replies, each of
+ * which is one line and begins with '+' on success. Uses only the user and password of `options`. */
+unsigned repl_handshake_put_stream(const struct repl_handshake *h,
+                                   const struct repl_handshake_options *options, unsigned index,
+                                   struct buf *out);
 
 /* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told `is_relaying` (repl_ack). */
 void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying);

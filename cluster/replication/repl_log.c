@@ -1,52 +1,83 @@
 /* repl_log.c: chunks, reservations and segments.
  *
- *   I1  `tail` is NULL or the last chunk of `segment`, and never a reservation.
- *   I2  a segment is handed over exactly once: when it is sealed and has no open reservation.
- *   I3  a shard that has entered another shard's reservation touches only its `records` and `position`. */
+ *   I1  `tail` is NULL, the last chunk of `segment`, or its head if it has no chunks. It is never a reservation.
+ *   I2  a chunk moves to the head only together with those that continue its group, and when none of them is open.
+ *   I3  a shard that has entered another shard's reservation touches neither its `link` nor its flags.
+ *   I4  every chunk begins with a position record, so a reader can start at any segment. */
 #include "cluster/replication/repl_log.h"
 
 #include "core/base/mem.h"
-#include "core/resp/resp_write.h"
+
+enum { RESERVE_BYTES_MAX = 4 << 20 };
 
 static struct repl_segment *get_segment(struct repl_log *log) {
     if (log->segment == NULL) {
         log->segment = mem_zalloc(sizeof *log->segment);
         link_init_head(&log->segment->chunks);
+        link_push_back(&log->segments, &log->segment->link);
+        log->tail = &log->segment->head;
     }
     return log->segment;
 }
 
-static struct repl_chunk *add_chunk(struct repl_log *log) {
+static struct repl_chunk *add_chunk(struct repl_log *log, uint64_t lsn_before) {
     struct repl_chunk *chunk = mem_zalloc(sizeof *chunk);
-    chunk->segment = get_segment(log);
-    link_push_back(&chunk->segment->chunks, &chunk->link);
+    chunk->continues_group = log->record.position.writers != 0;
+    chunk->lsn_before = lsn_before;
+    link_push_back(&get_segment(log)->chunks, &chunk->link);
     return chunk;
 }
 
-static struct repl_chunk *get_tail(struct repl_log *log) {
-    if (log->tail == NULL)
-        log->tail = add_chunk(log);
+/* A chunk that follows a reservation is taken as soon as that is, so it needs no LSN. Growing a segment
+ * step by step would copy it, and the last one is a good estimate. */
+ATTR_COLD static struct repl_chunk *begin_tail(struct repl_log *log) {
+    struct repl_segment *segment = get_segment(log);
+    log->tail = link_is_empty(&segment->chunks) ? &segment->head : add_chunk(log, 0);
+    if (log->tail == &segment->head && log->last_bytes <= RESERVE_BYTES_MAX)
+        buf_reserve(&log->tail->records, log->last_bytes + log->last_bytes / 8);
     return log->tail;
 }
 
-void repl_log_deinit(struct repl_log *log) {
-    if (log->segment != NULL)
-        repl_log_free_segment(log->segment);
+static void put_position(struct repl_chunk *chunk, const struct repl_position *position) {
+    const struct repl_position *written = &chunk->written;
+    if (chunk->has_written && written->number == position->number &&
+        written->is_group == position->is_group &&
+        (position->is_group || written->time_ns == position->time_ns))
+        return;
+    repl_record_put_position(&chunk->records, position); /* I4 */
+    chunk->written = *position;
+    chunk->has_written = true;
 }
 
-void repl_log_begin_group(struct repl_log *log, uint64_t group, unsigned group_size) {
+void repl_log_init(struct repl_log *log) {
+    *log = (struct repl_log){.record = {.kind = REPL_RECORD_KEYED, .phase = REPL_PHASE_COMMAND}};
+    link_init_head(&log->segments);
+}
+
+void repl_log_deinit(struct repl_log *log) {
+    struct link *node;
+    while ((node = link_pop_front(&log->segments)) != NULL)
+        repl_log_free_segment(CONTAINER_OF(node, struct repl_segment, link));
+}
+
+void repl_log_begin_group(struct repl_log *log, unsigned writers, uint64_t lsn_before) {
     if (!log->is_on)
         return;
-    log->position.group = group;
-    log->position.group_size = (uint16_t)group_size;
-    log->position.sequence = 0;
-    struct repl_record record = {.position = log->position};
-    buf_put(&get_tail(log)->records, &record, sizeof record);
-    log->bytes += sizeof record;
+    log->record.position.is_group = true;
+    log->record.sequence = 0;
+    if (writers == 0)
+        return;
+    log->tail = add_chunk(log, lsn_before);
+    log->record.position.writers = (uint16_t)writers;
+    put_position(log->tail, &log->record.position); /* even if no command follows: see repl_cut.h */
+    log->bytes += log->tail->records.len;
 }
 
 void repl_log_end_group(struct repl_log *log) {
-    log->position.group = 0;
+    if (log->record.position.writers != 0)
+        log->tail = NULL;
+    log->record.position.is_group = false;
+    log->record.position.writers = 0;
     repl_log_next_request(log);
 }
 
@@ -55,28 +86,25 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
     struct repl_chunk *reservation = log->target.reservation;
     if (log->target.is_reserved && reservation == NULL)
         return;
-    struct buf *records = reservation ? &reservation->records : &get_tail(log)->records; /* I3 */
-    struct repl_record record = {.position = reservation ? reservation->position : log->position,
-                                 .db = db,
-                                 .level = (uint16_t)level,
-                                 .step = log->step};
-    if (reservation == NULL)
-        record.position.phase = REPL_PHASE_COMMAND;
-    size_t start = records->len;
-    (void)buf_room(records, sizeof record);
-    buf_commit(records, sizeof record);
-    struct resp_out out;
-    resp_out_init(&out, records, 2);
-    resp_array(&out, (size_t)argc);
-    for (int i = 0; i < argc; i++)
-        resp_bulk(&out, argv[i]);
-    record.bytes = records->len - start - sizeof record;
-    memcpy(records->ptr + start, &record, sizeof record);
-    log->bytes += records->len - start;
+    struct repl_chunk *chunk = reservation ? reservation : log->tail ? log->tail : begin_tail(log);
+    struct repl_record *record = reservation ? &reservation->record : &log->record; /* I3 */
+    size_t start = chunk->records.len;
+    record->kind = log->record.kind;
+    record->step = log->record.step;
+    record->db = db;
+    record->level = level;
+    put_position(chunk, &record->position);
+    repl_record_put(&chunk->records, record, argc, argv);
+    log->bytes += chunk->records.len - start;
 }
 
+/* Without a tail the next record goes to the head, or to a new chunk. */
 static struct repl_chunk *find_target(const struct repl_log *log) {
-    return log->target.is_reserved ? log->target.reservation : log->tail;
+    if (log->target.is_reserved)
+        return log->target.reservation;
+    if (log->tail != NULL || log->segment == NULL || !link_is_empty(&log->segment->chunks))
+        return log->tail;
+    return &log->segment->head;
 }
 
 size_t repl_log_savepoint(const struct repl_log *log) {
@@ -90,17 +118,24 @@ void repl_log_rollback(struct repl_log *log, size_t savepoint) {
         return;
     must(savepoint <= chunk->records.len);
     chunk->records.len = savepoint;
+    chunk->has_written = false;
 }
 
-struct repl_chunk *repl_log_reserve(struct repl_log *log) {
+struct repl_chunk *repl_log_reserve(struct repl_log *log, bool is_fence, uint64_t lsn_before) {
     if (LIKELY(!log->is_on))
         return NULL;
-    struct repl_chunk *reservation = add_chunk(log);
+    struct repl_chunk *reservation = add_chunk(log, lsn_before);
     log->tail = NULL; /* I1 */
-    reservation->segment->open_reservations++;
+    reservation->is_open = true;
     repl_log_next_request(log);
-    reservation->position = log->position;
+    reservation->record = log->record;
     repl_log_next_request(log);
+    if (is_fence && reservation->record.position.writers != 0) {
+        struct repl_record fence = {.kind = REPL_RECORD_FENCE, .sequence = reservation->record.sequence};
+        put_position(reservation, &reservation->record.position);
+        repl_record_put(&reservation->records, &fence, 0, NULL);
+        log->bytes += reservation->records.len;
+    }
     return reservation;
 }
 
@@ -115,33 +150,106 @@ struct repl_target repl_log_enter(struct repl_log *log, struct repl_chunk *reser
     struct repl_target previous = log->target;
     log->target = (struct repl_target){.is_reserved = true, .reservation = reservation};
     if (reservation != NULL)
-        reservation->position.phase = (uint8_t)phase;
+        reservation->record.phase = phase;
     return previous;
 }
 
-static void hand_over_if_complete(struct repl_segment *segment) {
-    if (segment->open_reservations == 0 && segment->on_complete != NULL) /* I2 */
-        segment->on_complete(segment->ctx, segment);
-}
-
-void repl_log_close(struct repl_chunk *reservation) {
+void repl_log_close(struct repl_log *log, struct repl_chunk *reservation) {
     if (reservation == NULL)
         return;
-    must(reservation->segment->open_reservations > 0);
-    reservation->segment->open_reservations--;
-    hand_over_if_complete(reservation->segment);
+    must(reservation->is_open);
+    reservation->is_open = false;
+    if (repl_log_has_sealed(log) && log->on_closed != NULL)
+        log->on_closed(log->ctx);
 }
 
-void repl_log_seal(struct repl_log *log, void (*on_complete)(void *ctx, struct repl_segment *segment),
-                   void *ctx) {
-    must(log->position.group == 0);
-    struct repl_segment *segment = get_segment(log);
+/* ---- taking ---- */
+
+void repl_log_seal(struct repl_log *log, void *ctx) {
+    must(!log->record.position.is_group);
+    get_segment(log)->ctx = ctx;
     log->segment = NULL;
     log->tail = NULL;
+    log->last_bytes = log->bytes;
     log->bytes = 0;
-    segment->on_complete = on_complete;
-    segment->ctx = ctx;
-    hand_over_if_complete(segment);
+}
+
+static struct repl_segment *oldest_segment(const struct repl_log *log) {
+    return link_is_empty(&log->segments) ? NULL : CONTAINER_OF(log->segments.next, struct repl_segment, link);
+}
+
+static struct repl_chunk *chunk_at(const struct repl_segment *segment, struct link *node) {
+    return node == &segment->chunks ? NULL : CONTAINER_OF(node, struct repl_chunk, link);
+}
+
+/* I2. The chunk that a running request appends to must stay where it is, because of its savepoint. */
+static bool can_move_first(const struct repl_log *log, const struct repl_segment *segment,
+                           bool is_in_request) {
+    const struct repl_chunk *chunk = chunk_at(segment, segment->chunks.next), *next;
+    for (; chunk != NULL && !chunk->is_open; chunk = next) {
+        next = chunk_at(segment, chunk->link.next);
+        if (next == NULL)
+            return !is_in_request || segment != log->segment;
+        if (!next->continues_group)
+            return true;
+    }
+    return false;
+}
+
+static void move_first_group(struct repl_log *log, struct repl_segment *segment) {
+    struct repl_chunk *chunk = chunk_at(segment, segment->chunks.next);
+    do {
+        link_remove(&chunk->link);
+        buf_put_bytes(&segment->head.records, buf_bytes(&chunk->records));
+        if (log->tail == chunk)
+            log->tail = NULL; /* I1 */
+        buf_deinit(&chunk->records);
+        mem_free(chunk);
+        chunk = chunk_at(segment, segment->chunks.next);
+    } while (chunk != NULL && chunk->continues_group);
+    segment->head.has_written = false;
+}
+
+/* The length of the records that precede those of the running request. */
+static size_t bytes_before_request(const struct repl_log *log, const struct repl_segment *segment,
+                                   struct bytes records) {
+    struct repl_cursor cursor = {.rest = records, .record.position = segment->summary.position};
+    size_t bytes = 0;
+    while (repl_cursor_next_command(&cursor) && !repl_record_is_same_request(&cursor.record, &log->record))
+        bytes = records.len - cursor.rest.len;
+    return bytes;
+}
+
+struct bytes repl_log_take_records(struct repl_log *log, bool is_in_request) {
+    struct repl_segment *segment = oldest_segment(log);
+    if (segment == NULL)
+        return BYTES_NONE;
+    while (can_move_first(log, segment, is_in_request))
+        move_first_group(log, segment);
+    const struct buf *head = &segment->head.records;
+    if (head->len == segment->taken_bytes)
+        return BYTES_NONE;
+    struct bytes records = bytes_of(head->ptr + segment->taken_bytes, head->len - segment->taken_bytes);
+    if (UNLIKELY(is_in_request) && log->tail == &segment->head)
+        records.len = bytes_before_request(log, segment, records);
+    segment->taken_bytes += records.len;
+    must(repl_summary_add_records(&segment->summary, records));
+    return records;
+}
+
+struct repl_segment *repl_log_take_segment(struct repl_log *log) {
+    struct repl_segment *segment = oldest_segment(log);
+    if (segment == NULL || segment->ctx == NULL || !link_is_empty(&segment->chunks) ||
+        segment->taken_bytes != segment->head.records.len)
+        return NULL;
+    link_remove(&segment->link);
+    return segment;
+}
+
+uint64_t repl_log_taken_lsn(const struct repl_log *log) {
+    const struct repl_segment *segment = oldest_segment(log);
+    const struct repl_chunk *chunk = segment ? chunk_at(segment, segment->chunks.next) : NULL;
+    return chunk ? chunk->lsn_before : UINT64_MAX;
 }
 
 void repl_log_free_segment(struct repl_segment *segment) {
@@ -151,5 +259,6 @@ void repl_log_free_segment(struct repl_segment *segment) {
         buf_deinit(&chunk->records);
         mem_free(chunk);
     }
+    buf_deinit(&segment->head.records);
     mem_free(segment);
 }

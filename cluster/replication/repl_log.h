@@ -1,52 +1,36 @@
-/* repl_log.h: one shard's contribution to the replication stream, in the order in which requests arrived (ADR 50).
+/* repl_log.h: one shard's replicated effects, in the order in which requests arrived (ADR 50).
  *
- * The log is a list of chunks of records. Commands normally append to the last chunk. A request that runs later than it
- * arrived reserves a chunk of its own, a reservation. Sealing detaches the chunks so far as a segment for repl_merge.h.
+ * Markers divide the log into segments. Commands normally append to the last one. A request that runs later than it
+ * arrived reserves a chunk, a reservation, and what follows waits in further chunks until that is closed. So does a
+ * multicast with cross-shard writes, so that a reader gets it in one piece. The owner takes the complete records from
+ * the front: first as a stream, and then again in whole segments.
  *
  * Owner: the holder of the shard's baton. A reservation may be handed to another shard by message and entered there,
  * but only the shard that reserved it closes it. Every function may be called while the log is off, except
  * repl_log_put. */
 #pragma once
 
-#include "cluster/replication/repl_peer.h"
+#include "cluster/replication/repl_record.h"
 #include "core/base/link.h"
-
-/* Orders the effects that different shards contribute to one transaction. */
-enum repl_phase {
-    REPL_PHASE_BEFORE, /* expired keys are deleted */
-    REPL_PHASE_COMMAND,
-    REPL_PHASE_AFTER, /* blocked clients are served */
-};
-
-struct repl_position {
-    int64_t time_ns;   /* hybrid clock */
-    uint64_t group;    /* ID of the multicast; 0: the request went to this shard alone */
-    uint32_t sequence; /* number of the request in its group or shard; equal numbers are applied atomically */
-    uint16_t group_size; /* shards in the group */
-    uint8_t phase;       /* enum repl_phase */
-};
-
-/* Stored unaligned and followed by one RESP command. */
-struct repl_record {
-    struct repl_position position;
-    size_t bytes; /* of the command; 0: the record only shows that this shard is in the group */
-    int db;
-    uint16_t level; /* enum repl_level that a replica needs */
-    uint16_t step;  /* see repl_log.step */
-};
 
 struct repl_chunk {
     struct link link;
     struct buf records;
-    struct repl_segment *segment;
-    struct repl_position position; /* of a reservation's records */
+    struct repl_position written; /* by the last position record */
+    bool has_written;
+    bool is_open;              /* a reservation that has not been closed */
+    bool continues_group;      /* it must be taken together with the chunk before it */
+    uint64_t lsn_before;       /* see repl_log_reserve */
+    struct repl_record record; /* the template of a reservation's records */
 };
 
 struct repl_segment {
-    struct link chunks;
-    unsigned open_reservations;
-    void (*on_complete)(void *ctx, struct repl_segment *segment); /* NULL until sealed */
-    void *ctx;
+    struct link link;
+    struct repl_chunk head;      /* its complete records; all of them once the segment has been taken */
+    struct link chunks;          /* the others */
+    size_t taken_bytes;          /* of `head`, by repl_log_take_records */
+    struct repl_summary summary; /* of those */
+    void *ctx;                   /* from repl_log_seal; NULL until then */
 };
 
 /* Where commands are appended. All zero: at the end of the log. */
@@ -55,39 +39,42 @@ struct repl_target {
     struct repl_chunk *reservation; /* NULL with is_reserved: nowhere */
 };
 
-/* Initially all zero. */
 struct repl_log {
     bool is_on;
     enum repl_level oldest_reader; /* where an effect has several forms, the one for this level is logged */
-    struct repl_position position;
+    struct repl_record record;     /* the template of the next record; the owner sets `kind` and `step` */
     uint32_t local_sequence;
-    /* Orders the commands of one request that run on several shards at once. Normally 0. */
-    uint16_t step;
     struct repl_target target;
-    struct repl_segment *segment; /* NULL: nothing has happened since the last seal */
+    struct link segments;         /* not taken yet, oldest first */
+    struct repl_segment *segment; /* the last of them; NULL: nothing has happened since the last seal */
     struct repl_chunk *tail;      /* NULL: the next record starts a chunk */
     size_t bytes;                 /* appended since the last seal */
+    size_t last_bytes;            /* the same before that seal */
+    void (*on_closed)(void *ctx); /* a reservation was closed while repl_log_has_sealed; may be NULL */
+    void *ctx;
 };
 
+void repl_log_init(struct repl_log *log);
 void repl_log_deinit(struct repl_log *log);
 
 /* ---- position ---- */
 
-/* Advances the hybrid clock to at least `time_ns`. */
-static inline void repl_log_observe(struct repl_log *log, int64_t time_ns) {
-    if (time_ns > log->position.time_ns)
-        log->position.time_ns = time_ns;
+/* Advances the position to a request that follows multicast `number` and was not sent before `time_ns`. */
+static inline void repl_log_observe(struct repl_log *log, uint64_t number, int64_t time_ns) {
+    struct repl_position *position = &log->record.position;
+    position->number = number > position->number ? number : position->number;
+    position->time_ns = time_ns > position->time_ns ? time_ns : position->time_ns;
 }
 
 /* Separates two requests outside a group. */
 static inline void repl_log_next_request(struct repl_log *log) {
-    if (UNLIKELY(log->is_on) && log->position.group == 0)
-        log->position.sequence = ++log->local_sequence;
+    if (UNLIKELY(log->is_on) && !log->record.position.is_group)
+        log->record.sequence = ++log->local_sequence;
 }
 
-/* Bracket this shard's batch of a multicast, even if it only reads. In between, the caller sets position.sequence for
- * each request. */
-void repl_log_begin_group(struct repl_log *log, uint64_t group, unsigned group_size);
+/* Bracket this shard's batch of the multicast that has just been observed. In between, the caller sets record.sequence
+ * for each request. `writers` is as in struct repl_position, and `lsn_before` is used only with that. */
+void repl_log_begin_group(struct repl_log *log, unsigned writers, uint64_t lsn_before);
 void repl_log_end_group(struct repl_log *log);
 
 /* ---- appending ---- */
@@ -101,8 +88,9 @@ void repl_log_rollback(struct repl_log *log, size_t savepoint);
 
 /* ---- reservations ---- */
 
-/* Gives a reservation at the current position; NULL while the log is off. */
-struct repl_chunk *repl_log_reserve(struct repl_log *log);
+/* Gives a reservation at the current position; NULL while the log is off. `lsn_before` is the last LSN of the effects
+ * before it. With `is_fence` it begins with REPL_RECORD_FENCE. */
+struct repl_chunk *repl_log_reserve(struct repl_log *log, bool is_fence, uint64_t lsn_before);
 
 /* Directs commands to `reservation`, and returns the previous target for repl_log_leave. A NULL reservation discards
  * them: the request arrived before the log was turned on, so every full sync includes its effects. */
@@ -122,13 +110,28 @@ static inline bool repl_log_is_in_reservation(const struct repl_log *log) {
 }
 
 /* Takes the reservation, which may be NULL. */
-void repl_log_close(struct repl_chunk *reservation);
+void repl_log_close(struct repl_log *log, struct repl_chunk *reservation);
 
-/* ---- segments ---- */
+/* ---- taking ---- */
 
-/* Detaches everything so far. `on_complete` takes the segment when its last reservation is closed, possibly at once. */
-void repl_log_seal(struct repl_log *log, void (*on_complete)(void *ctx, struct repl_segment *segment),
-                   void *ctx);
+/* Ends the last segment, which may be empty. `ctx` must not be NULL. */
+void repl_log_seal(struct repl_log *log, void *ctx);
+
+/* True if the oldest segment is sealed. Its records may be taken at any time, and others only between batches. */
+static inline bool repl_log_has_sealed(const struct repl_log *log) {
+    return !link_is_empty(&log->segments) &&
+           (log->segment == NULL || log->segments.next != &log->segment->link);
+}
+
+/* Returns a view of the oldest segment's complete records that have not been returned yet. They are whole requests,
+ * and whole multicasts if those have writers. `is_in_request`: a command is running, and its records are left out. */
+struct bytes repl_log_take_records(struct repl_log *log, bool is_in_request);
+
+/* Gives the oldest segment if it is sealed and all its records have been returned; otherwise NULL. */
+struct repl_segment *repl_log_take_segment(struct repl_log *log);
+
+/* After those two have returned nothing: the `lsn_before` of the first record that is left; UINT64_MAX if none is. */
+uint64_t repl_log_taken_lsn(const struct repl_log *log);
 
 /* Any thread. */
 void repl_log_free_segment(struct repl_segment *segment);

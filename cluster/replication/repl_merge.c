@@ -1,199 +1,204 @@
-/* repl_merge.c: two nested k-way merges: shards by timestamp, and the parts of one group by sequence number.
+/* repl_merge.c: a k-way merge by repl_record_order.
  *
  *   I1  a cursor only moves forward, so each shard's records keep their order.
- *   I2  a cursor with records left is in `by_time`, or parked at a group that other shards have not reached yet.
- *   I3  equal keys go in shard order. Shard 0 logs SWAPDB, which so precedes the pops that it causes elsewhere. */
+ *   I2  equal places go in shard order. Shard 0 logs SWAPDB, which so precedes the pops that it causes elsewhere. */
 #include "cluster/replication/repl_merge.h"
 
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 
-/* Other cores wrote the logs, and the merge reads more of them at once than a CPU's prefetcher can follow. */
-enum { PREFETCH_BYTES = 512 };
+#include <stdio.h>
 
-struct cursor {
-    const struct link *chunks, *chunk;
-    const char *next, *end; /* the rest of the chunk */
-    struct repl_record record;
-    const char *command; /* of `record`; NULL: the segment is exhausted */
-    int64_t key;         /* in its heap */
+#define MULTI_TEXT "*1\r\n$5\r\nMULTI\r\n"
+#define EXEC_TEXT  "*1\r\n$4\r\nEXEC\r\n"
+
+enum {
+    /* Other cores wrote the logs, and the merge reads more of them at once than a CPU's prefetcher can follow. */
+    PREFETCH_BYTES = 512,
+    SELECT_BYTES_MAX = 33,
+    PING_BYTES_MIN = 20, /* with an argument */
+    PADDING_BYTES_MIN = 2 * PING_BYTES_MIN,
 };
 
-struct heap {
-    unsigned count;
-    struct cursor *items[SHARDS_MAX];
+struct source {
+    struct repl_cursor cursor;
+    struct repl_order order; /* of its record */
 };
 
 struct merge {
-    struct repl_backlog *backlog;
-    struct heap by_time, by_sequence;
-    struct cursor *parked[SHARDS_MAX];
-    unsigned parked_count;
+    struct repl_sink sink;
+    struct repl_extent extent;
+    unsigned heap_count;
+    struct source *heap[SHARDS_MAX];
     /* The current request. Its first command is held back until it is known whether MULTI must precede it. */
     size_t command_count;
     struct repl_record first;
-    const char *first_command;
+    const struct source *first_source;
 };
 
-static void cursor_advance(struct cursor *c) {
-    while (c->next == c->end) {
-        c->chunk = c->chunk->next;
-        if (c->chunk == c->chunks) {
-            c->command = NULL;
-            return;
-        }
-        const struct buf *records = &CONTAINER_OF(c->chunk, const struct repl_chunk, link)->records;
-        c->next = records->ptr;
-        c->end = records->len ? records->ptr + records->len : records->ptr;
-    }
-    memcpy(&c->record, c->next, sizeof c->record);
-    c->command = c->next + sizeof c->record;
-    c->next = c->command + c->record.bytes;
-    size_t left = (size_t)(c->end - c->next);
-    prefetch_lines(c->next, left < PREFETCH_BYTES ? left : PREFETCH_BYTES);
+static bool advance(struct source *source) {
+    const struct bytes *rest = &source->cursor.rest;
+    if (!repl_cursor_next_command(&source->cursor))
+        return false;
+    source->order = repl_record_order(&source->cursor.record);
+    prefetch_lines(rest->ptr, rest->len < PREFETCH_BYTES ? rest->len : PREFETCH_BYTES);
+    return true;
 }
 
 /* ---- binary min-heap ---- */
 
-static bool is_before(const struct cursor *a, const struct cursor *b) {
-    return a->key != b->key ? a->key < b->key : a < b; /* I3 */
+static bool is_before(const struct source *a, const struct source *b) {
+    int order = repl_order_compare(a->order, b->order);
+    return order != 0 ? order < 0 : a < b; /* I2 */
 }
 
-static void heap_push(struct heap *heap, struct cursor *c, int64_t key) {
-    unsigned at = heap->count++;
-    c->key = key;
-    for (; at > 0 && is_before(c, heap->items[(at - 1) / 2]); at = (at - 1) / 2)
-        heap->items[at] = heap->items[(at - 1) / 2];
-    heap->items[at] = c;
+static void heap_push(struct merge *m, struct source *source) {
+    unsigned at = m->heap_count++;
+    for (; at > 0 && is_before(source, m->heap[(at - 1) / 2]); at = (at - 1) / 2)
+        m->heap[at] = m->heap[(at - 1) / 2];
+    m->heap[at] = source;
 }
 
-static struct cursor *heap_pop(struct heap *heap) {
-    struct cursor *top = heap->items[0], *last = heap->items[--heap->count];
+static void heap_replace_top(struct merge *m, struct source *source) {
     unsigned at = 0;
-    for (unsigned child = 1; child < heap->count; at = child, child = 2 * at + 1) {
-        child += child + 1 < heap->count && is_before(heap->items[child + 1], heap->items[child]);
-        if (!is_before(heap->items[child], last))
+    for (unsigned child = 1; child < m->heap_count; at = child, child = 2 * at + 1) {
+        child += child + 1 < m->heap_count && is_before(m->heap[child + 1], m->heap[child]);
+        if (!is_before(m->heap[child], source))
             break;
-        heap->items[at] = heap->items[child];
+        m->heap[at] = m->heap[child];
     }
-    heap->items[at] = last;
-    return top;
+    m->heap[at] = source;
 }
 
 /* ---- output ---- */
 
-static void put_select(struct repl_backlog *backlog, int db) {
-    if (LIKELY(backlog->has_db && backlog->db == db))
-        return;
-    char digits[NUM_INT_TEXT_MAX];
-    struct buf text = {0};
-    buf_printf(&text, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%d\r\n", num_from_int(digits, db), db);
-    repl_backlog_append(backlog, buf_bytes(&text));
-    buf_deinit(&text);
-    backlog->db = db;
-    backlog->has_db = true;
+static void put(struct merge *m, struct bytes data) {
+    m->sink.put(m->sink.ctx, data);
+    m->extent.bytes += (int64_t)data.len;
 }
 
-static void put_command(struct repl_backlog *backlog, const struct repl_record *record, const char *command) {
-    put_select(backlog, record->db);
-    repl_backlog_append(backlog, bytes_of(command, record->bytes));
-    backlog->level_end[record->level] = backlog->end;
+static struct bytes format_select(char text[SELECT_BYTES_MAX + 1], int db) {
+    char digits[NUM_INT_TEXT_MAX];
+    return bytes_of(text, (size_t)snprintf(text, SELECT_BYTES_MAX + 1, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%d\r\n",
+                                           num_from_int(digits, db), db));
+}
+
+static void put_select(struct merge *m, int db) {
+    char text[SELECT_BYTES_MAX + 1];
+    if (UNLIKELY(m->extent.db_after != db))
+        put(m, format_select(text, db));
+    m->extent.db_after = db;
+}
+
+static void put_command(struct merge *m, const struct repl_record *record) {
+    put_select(m, record->db);
+    put(m, record->command);
 }
 
 static void end_request(struct merge *m) {
-    if (m->command_count == 0)
-        return;
     if (m->command_count == 1)
-        put_command(m->backlog, &m->first, m->first_command);
-    else
-        repl_backlog_append(m->backlog, BYTES_LIT("*1\r\n$4\r\nEXEC\r\n"));
-    m->backlog->write_end = m->backlog->end;
+        put_command(m, &m->first);
+    else if (m->command_count != 0)
+        put(m, BYTES_LIT(EXEC_TEXT));
     m->command_count = 0;
 }
 
-/* Emits the cursor's record and advances. */
-static void emit(struct merge *m, struct cursor *c) {
-    if (c->record.position.sequence != m->first.position.sequence)
+static void emit(struct merge *m, const struct source *source) {
+    const struct repl_record *record = &source->cursor.record;
+    bool are_parts = record->position.writers != 0 && m->first.position.writers != 0;
+    if ((source != m->first_source && !are_parts) || !repl_record_is_same_request(record, &m->first))
         end_request(m);
     if (m->command_count == 0) {
-        m->first = c->record;
-        m->first_command = c->command;
+        m->first = *record;
+        m->first_source = source;
     } else {
         if (m->command_count == 1) {
             /* Inside MULTI, SELECT would abort the transaction on a replica that has it disabled. */
-            put_select(m->backlog, m->first.db);
-            repl_backlog_append(m->backlog, BYTES_LIT("*1\r\n$5\r\nMULTI\r\n"));
-            put_command(m->backlog, &m->first, m->first_command);
+            put_select(m, m->first.db);
+            put(m, BYTES_LIT(MULTI_TEXT));
+            put_command(m, &m->first);
         }
-        put_command(m->backlog, &c->record, c->command);
+        put_command(m, record);
     }
     m->command_count++;
-    cursor_advance(c);
 }
 
-/* ---- order ---- */
-
-/* Puts the cursor into the heap for its record. `group` is the one being emitted, or 0. */
-static void schedule(struct merge *m, struct cursor *c, uint64_t group) {
-    const struct repl_position *position = &c->record.position;
-    if (c->command == NULL)
-        return;
-    if (group != 0 && position->group == group)
-        heap_push(&m->by_sequence, c,
-                  (int64_t)position->sequence << 24 | position->phase << 16 | c->record.step);
-    else
-        heap_push(&m->by_time, c, position->time_ns);
-}
-
-static void emit_local(struct merge *m, struct cursor *c) {
-    do
-        emit(m, c);
-    while (c->command != NULL && c->record.position.group == 0 && c->record.position.time_ns == c->key);
-    schedule(m, c, 0);
-}
-
-/* Parks the cursor at the empty record that opens its group. True if all participants have now arrived. */
-static bool park(struct merge *m, struct cursor *c) {
-    unsigned arrived = 0;
-    m->parked[m->parked_count++] = c;
-    for (unsigned i = 0; i < m->parked_count; i++)
-        arrived += m->parked[i]->record.position.group == c->record.position.group;
-    return arrived == c->record.position.group_size;
-}
-
-static void emit_group(struct merge *m, uint64_t group) {
-    for (unsigned i = m->parked_count; i-- > 0;) {
-        struct cursor *c = m->parked[i];
-        if (c->record.position.group != group)
-            continue;
-        m->parked[i] = m->parked[--m->parked_count];
-        must(c->record.bytes == 0);
-        cursor_advance(c);
-        schedule(m, c, group);
-    }
-    while (m->by_sequence.count != 0) {
-        struct cursor *c = heap_pop(&m->by_sequence);
-        emit(m, c);
-        schedule(m, c, group);
-    }
-}
-
-bool repl_merge(struct repl_backlog *backlog, struct repl_segment *const *segments, unsigned count) {
-    struct cursor cursors[SHARDS_MAX];
-    struct merge m = {.backlog = backlog};
+struct repl_extent repl_merge(struct repl_sink sink, const struct bytes *records, unsigned count,
+                              int db_before) {
+    struct source sources[SHARDS_MAX];
+    struct merge m = {.sink = sink, .extent = {.db_before = db_before, .db_after = db_before}};
     must(count <= SHARDS_MAX);
     for (unsigned i = 0; i < count; i++) {
-        cursors[i] = (struct cursor){.chunks = &segments[i]->chunks, .chunk = &segments[i]->chunks};
-        cursor_advance(&cursors[i]);
-        schedule(&m, &cursors[i], 0);
+        sources[i] = (struct source){.cursor.rest = records[i]};
+        if (advance(&sources[i]))
+            heap_push(&m, &sources[i]);
     }
-    while (m.by_time.count != 0) {
-        struct cursor *c = heap_pop(&m.by_time);
-        if (c->record.position.group == 0)
-            emit_local(&m, c);
-        else if (park(&m, c))
-            emit_group(&m, c->record.position.group);
-        end_request(&m);
+    while (m.heap_count != 0) {
+        struct source *top = m.heap[0];
+        emit(&m, top);
+        heap_replace_top(&m, advance(top) ? top : m.heap[--m.heap_count]); /* I1 */
     }
-    return m.parked_count == 0; /* I2 */
+    end_request(&m);
+    return m.extent;
+}
+
+/* ---- a size that is fixed in advance ---- */
+
+struct repl_extent repl_merge_estimate(const struct repl_summary *summary, int db_before) {
+    char text[SELECT_BYTES_MAX + 1];
+    if (summary->commands == 0)
+        return (struct repl_extent){0, db_before, db_before};
+    uint64_t bytes =
+        summary->command_bytes + summary->transactions * (sizeof MULTI_TEXT - 1 + sizeof EXEC_TEXT - 1);
+    if (summary->db == REPL_DB_UNKNOWN)
+        bytes += summary->commands * SELECT_BYTES_MAX;
+    else if (summary->db != db_before)
+        bytes += format_select(text, summary->db).len;
+    if (summary->db == REPL_DB_UNKNOWN || summary->has_parts)
+        bytes += PADDING_BYTES_MIN;
+    return (struct repl_extent){(int64_t)bytes, db_before, summary->db};
+}
+
+/* The length of the argument that makes a PING `bytes` long; -1 if there is none. */
+static int64_t ping_argument_bytes(int64_t bytes) {
+    char text[NUM_INT_TEXT_MAX];
+    for (int64_t digits = 1, length; (length = bytes - (PING_BYTES_MIN - 1) - digits) >= 0; digits++)
+        if ((int64_t)num_from_int(text, length) == digits)
+            return length;
+    return -1;
+}
+
+static void put_ping(struct repl_sink sink, int64_t argument_bytes) {
+    char text[256];
+    int length = snprintf(text, sizeof text, "*2\r\n$4\r\nping\r\n$%lld\r\n", (long long)argument_bytes);
+    sink.put(sink.ctx, bytes_of(text, (size_t)length));
+    memset(text, ' ', sizeof text);
+    for (size_t left = (size_t)argument_bytes, piece; left != 0; left -= piece) {
+        piece = left < sizeof text ? left : sizeof text;
+        sink.put(sink.ctx, bytes_of(text, piece));
+    }
+    sink.put(sink.ctx, BYTES_LIT("\r\n"));
+}
+
+/* One PING cannot have every length, because the length of its argument is written in decimal. Two can. */
+bool repl_merge_into(struct repl_sink sink, const struct bytes *records, unsigned count,
+                     const struct repl_extent *extent) {
+    struct repl_extent merged = repl_merge(sink, records, count, extent->db_before);
+    int64_t padding = extent->bytes - merged.bytes;
+    if (extent->db_after != REPL_DB_UNKNOWN && extent->db_after != merged.db_after)
+        return false;
+    if (padding < PADDING_BYTES_MIN)
+        return padding == 0;
+    int64_t first = ping_argument_bytes(padding - PING_BYTES_MIN) < 0;
+    put_ping(sink, first);
+    put_ping(sink, ping_argument_bytes(padding - PING_BYTES_MIN - first));
+    return true;
+}
+
+static void put_in_buf(void *buf, struct bytes data) {
+    buf_put_bytes(buf, data);
+}
+
+struct repl_sink repl_sink_of_buf(struct buf *buf) {
+    return (struct repl_sink){put_in_buf, buf};
 }

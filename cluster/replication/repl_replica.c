@@ -11,6 +11,12 @@
 
 enum { KEEPALIVE_MS = 1000 };
 
+/* In replica->references, unaligned and followed by the command. */
+struct queued_reference {
+    int64_t start, end;
+    size_t bytes;
+};
+
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
                        int64_t now_ms) {
     *replica = (struct repl_replica){.peer = *peer,
@@ -25,6 +31,10 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
         peer->is_rdb_only || (!peer->has_psync2 && !peer->is_identified && peer->level == REPL_LEVEL_REDIS_7);
     if (replica->is_tool)
         replica->peer.level = REPL_LEVEL_BASALT;
+}
+
+void repl_replica_deinit(struct repl_replica *replica) {
+    buf_deinit(&replica->references);
 }
 
 bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
@@ -98,11 +108,57 @@ bool repl_replica_is_streaming(const struct repl_replica *replica) {
     return replica->state == REPL_STATE_ONLINE && !replica->is_awaiting_ack;
 }
 
-void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
+void repl_replica_add_reference(struct repl_replica *replica, int64_t start,
+                                const struct repl_reference *reference) {
+    struct buf *queue = &replica->references;
+    struct queued_reference queued = {start, start + reference->extent.bytes, 0};
+    size_t at = queue->len;
+    must(start >= replica->offset);
+    buf_put(queue, &queued, sizeof queued);
+    repl_reference_put(queue, reference);
+    queued.bytes = queue->len - at - sizeof queued;
+    memcpy(queue->ptr + at, &queued, sizeof queued);
+}
+
+/* Reading may merge a held round, and so find it unusable. */
+static void put_bytes(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
+                      struct buf *out) {
+    size_t before = out->len, room = before < REPL_PIECE_BYTES ? REPL_PIECE_BYTES - before : 0;
+    if (end <= replica->offset)
+        return;
+    size_t wanted = (uint64_t)(end - replica->offset) < room ? (size_t)(end - replica->offset) : room;
+    size_t bytes = repl_backlog_read(backlog, replica->offset, wanted, out);
+    if (repl_replica_can_follow(replica, backlog)) /* I2 */
+        replica->offset += (int64_t)bytes;
+    else
+        out->len = before;
+}
+
+static void put_stream(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
                        struct buf *out) {
-    if (repl_replica_is_streaming(replica) && replica->offset < backlog->end) {
-        int64_t bytes = (int64_t)repl_backlog_read(backlog, replica->offset, REPL_PIECE_BYTES, out);
-        replica->offset += bytes;
+    struct buf *queue = &replica->references;
+    struct queued_reference next;
+    size_t at = 0;
+    for (; at < queue->len; at += sizeof next + next.bytes) {
+        memcpy(&next, queue->ptr + at, sizeof next);
+        put_bytes(replica, backlog, next.start < end ? next.start : end, out);
+        if (replica->offset != next.start || next.end > end)
+            break;
+        buf_put(out, queue->ptr + at + sizeof next, next.bytes);
+        replica->offset = next.end;
+    }
+    if (at == queue->len)
+        put_bytes(replica, backlog, end, out);
+    if (at != 0)
+        buf_consume(queue, at);
+}
+
+void repl_replica_poll(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
+                       int64_t now_ms, struct buf *out) {
+    if (repl_replica_is_streaming(replica)) {
+        int64_t from = replica->offset;
+        put_stream(replica, backlog, end, out);
+        int64_t bytes = replica->offset - from;
         replica->owed_bytes -= bytes < replica->owed_bytes ? bytes : replica->owed_bytes; /* I3 */
     } else if (replica->state < REPL_STATE_SENDING &&
                now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */

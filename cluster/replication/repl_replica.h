@@ -8,6 +8,7 @@
 #pragma once
 
 #include "cluster/replication/repl_backlog.h"
+#include "cluster/replication/repl_reference.h"
 
 enum repl_state {
     REPL_STATE_WAITING, /* for a snapshot to start */
@@ -34,7 +35,8 @@ struct repl_replica {
     bool is_awaiting_ack;  /* the stream is held back until the owner has seen an ACK and clears this */
     bool has_file_failed;  /* its snapshot could not be written to disk */
     int64_t attached_ms;
-    int64_t offset; /* of the next stream byte to send; from SAVING on */
+    int64_t offset;        /* of the next stream byte to send; from SAVING on */
+    struct buf references; /* private: those that have not been sent */
     struct repl_ack ack;
     int64_t alive_ms;     /* last input, or progress of the transfer */
     int64_t keepalive_ms; /* last newline sent */
@@ -49,6 +51,8 @@ struct repl_replica {
 
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
                        int64_t now_ms);
+
+void repl_replica_deinit(struct repl_replica *replica);
 
 /* Tries a partial resync for a replica that has named our replication ID, `id`. `first_byte` is PSYNC's argument, which
  * counts from 1. Returns false, without a change, if a full sync is needed. */
@@ -74,9 +78,13 @@ void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mar
 /* Refuses the sync before the transfer, in a way that makes a stock replica keep its data and retry. */
 void repl_replica_refuse(struct repl_replica *replica, const char *reason, struct buf *out);
 
-/* Produces the next piece of the stream, or a keepalive before the transfer, or nothing. */
-void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
-                       struct buf *out);
+/* The replica has shard streams, and gets this reference instead of the round that starts at offset `start`. */
+void repl_replica_add_reference(struct repl_replica *replica, int64_t start,
+                                const struct repl_reference *reference);
+
+/* Produces the next piece of the stream, not beyond offset `end`; or a keepalive before the transfer, or nothing. */
+void repl_replica_poll(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
+                       int64_t now_ms, struct buf *out);
 
 /* True once it gets the stream. */
 bool repl_replica_is_streaming(const struct repl_replica *replica);

@@ -55,8 +55,22 @@ struct bytes repl_stream_unread(const struct repl_stream *s) {
     return input_from(s, s->routed);
 }
 
-size_t repl_stream_unapplied_bytes(const struct repl_stream *s) {
-    return s->input.len - s->applied;
+struct bytes repl_stream_unapplied(const struct repl_stream *s) {
+    return input_from(s, s->applied);
+}
+
+void repl_stream_insert(struct repl_stream *s, struct bytes data) {
+    struct buf input = {0};
+    must(s->applied == s->routed);
+    buf_reserve(&input, data.len + s->input.len - s->routed);
+    buf_put_bytes(&input, data);
+    buf_put_bytes(&input, repl_stream_unread(s));
+    buf_deinit(&s->input);
+    s->input = input;
+    s->applied = s->answered = s->routed = 0;
+    s->is_starved = false;
+    resp_parser_deinit(&s->parser); /* it may be inside the command that was first */
+    resp_parser_init(&s->parser);
 }
 
 void repl_stream_skip(struct repl_stream *s, size_t count) {
@@ -97,6 +111,22 @@ void repl_stream_parse(struct repl_stream *s, struct conn_window *window) {
         parse_large(s, window);
 }
 
+bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct bytes *fast_args,
+                           struct conn_request *request_out) {
+    size_t used;
+    int argc = resp_parse_fast(data, fast_args, &used);
+    *request_out = (struct conn_request){.argc = argc, .argv = fast_args};
+    if (LIKELY(argc != 0))
+        return used == data.len;
+    if (data.ptr[0] == '*' && resp_parse(parser, &limits, data, &used) == RESP_COMMAND) {
+        *request_out = (struct conn_request){.argc = parser->argc, .argv = parser->argv};
+        return used == data.len && parser->argc != 0;
+    }
+    resp_parser_deinit(parser);
+    resp_parser_init(parser);
+    return false;
+}
+
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
     struct pending_command command = {request->end - s->routed, kind, 0, false, false};
@@ -122,9 +152,10 @@ static struct bytes take_reply(struct bytes *replies) {
     return reply;
 }
 
-/* Returns the error in a reply, or nothing. MISCONF means that the command has run but the AOF lacks it. */
-static struct bytes find_error(struct bytes reply, enum repl_command_kind kind) {
-    if (kind == REPL_COMMAND_EXEC && reply.ptr[0] == '*') {
+/* MISCONF means that the command has run but the AOF lacks it. */
+struct bytes repl_stream_take_error(struct bytes *replies, bool is_exec) {
+    struct bytes reply = take_reply(replies);
+    if (is_exec && reply.ptr[0] == '*') {
         const char *first = (const char *)memchr(reply.ptr, '\n', reply.len) + 1;
         struct bytes elements = bytes_of(first, reply.len - (size_t)(first - reply.ptr));
         while (elements.len != 0 && !resp_reply_is_error(reply))
@@ -134,18 +165,21 @@ static struct bytes find_error(struct bytes reply, enum repl_command_kind kind) 
     return has_failed ? bytes_of(reply.ptr + 1, reply.len - 3) : BYTES_NONE;
 }
 
+void repl_stream_describe(char *text_out, struct bytes name, int64_t offset, struct bytes error) {
+    snprintf(text_out, REPL_ERROR_SIZE, "cannot apply '%.*s' after offset %" PRId64 ": %.*s",
+             (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX), name.ptr, offset,
+             (int)(error.len < REPLY_BYTES_MAX ? error.len : REPLY_BYTES_MAX), error.ptr);
+    for (char *c = text_out; *c != '\0'; c++)
+        *c = isprint((unsigned char)*c) ? *c : '?';
+}
+
 static void describe_failure(struct repl_stream *s, struct bytes error, int64_t offset) {
     struct resp_parser parser;
     size_t used;
     resp_parser_init(&parser);
     enum resp_status status = resp_parse(&parser, &limits, input_from(s, s->answered), &used);
     must(status == RESP_COMMAND);
-    struct bytes name = parser.argv[0];
-    snprintf(s->error, sizeof s->error, "cannot apply '%.*s' after offset %" PRId64 ": %.*s",
-             (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX), name.ptr, offset,
-             (int)(error.len < REPLY_BYTES_MAX ? error.len : REPLY_BYTES_MAX), error.ptr);
-    for (char *c = s->error; *c != '\0'; c++)
-        *c = isprint((unsigned char)*c) ? *c : '?';
+    repl_stream_describe(s->error, parser.argv[0], offset, error);
     resp_parser_deinit(&parser);
 }
 
@@ -156,7 +190,7 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         must(taken < s->pending.len);
         memcpy(&command, s->pending.ptr + taken, sizeof command);
         taken += sizeof command;
-        struct bytes error = find_error(take_reply(&replies), command.kind);
+        struct bytes error = repl_stream_take_error(&replies, command.kind == REPL_COMMAND_EXEC);
         if (error.ptr != NULL) {
             describe_failure(s, error, backlog->end + (int64_t)(s->applied - from));
             if (command.kind == REPL_COMMAND_FATAL || s->may_skip == NULL || !s->may_skip(s->ctx, s->error))

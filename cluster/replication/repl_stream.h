@@ -49,11 +49,14 @@ void repl_stream_feed(struct repl_stream *s, struct bytes data);
 /* A view of the input that has not been routed. */
 struct bytes repl_stream_unread(const struct repl_stream *s);
 
-/* The number of bytes received and not applied. */
-size_t repl_stream_unapplied_bytes(const struct repl_stream *s);
-
 /* Drops bytes that precede the stream: those of the handshake and the RDB file. */
 void repl_stream_skip(struct repl_stream *s, size_t count);
+
+/* Copies `data` to the front of the unread input. No routed command may be pending. Invalidates all views. */
+void repl_stream_insert(struct repl_stream *s, struct bytes data);
+
+/* A view of the input that has not been applied. */
+struct bytes repl_stream_unapplied(const struct repl_stream *s);
 
 /* Fills the window with the first unread commands, if any, without consuming them. */
 void repl_stream_parse(struct repl_stream *s, struct conn_window *window);
@@ -67,3 +70,14 @@ size_t repl_stream_drop(struct repl_stream *s, const struct conn_request *reques
 
 /* Takes the next complete RESP2 replies, and appends what they confirm to the backlog. */
 void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct repl_backlog *backlog);
+
+/* Parses `data`, which must be exactly one command, into views of it. `fast_args` has room for
+ * RESP_PARSE_FAST_ARGS_MAX; a longer command uses the arguments of `parser`. Returns false if it is malformed. */
+bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct bytes *fast_args,
+                           struct conn_request *request_out);
+
+/* Consumes the first of complete RESP2 `replies`. Returns a view of its error, or BYTES_NONE. */
+struct bytes repl_stream_take_error(struct bytes *replies, bool is_exec);
+
+/* Writes the description of a failure, in at most REPL_ERROR_SIZE bytes. */
+void repl_stream_describe(char *text_out, struct bytes name, int64_t offset, struct bytes error);

@@ -13,20 +13,24 @@ static uint64_t reserve_lsn(struct shard *shard, bool may_write, bool is_part) {
     return commit_reserve(shard, is_part);
 }
 
+/* Before the reservation's own LSN. */
+static struct repl_chunk *reserve_chunk(struct shard *shard, bool is_fence) {
+    return shard->repl_log->is_on ? repl_log_reserve(shard->repl_log, is_fence, commit_cut(shard)) : NULL;
+}
+
 void effect_reservation_reserve(struct shard *shard, struct effect_reservation *reservation,
                                 const struct request *request) {
+    struct repl_chunk *chunk = reserve_chunk(shard, false);
     uint64_t lsn = reserve_lsn(shard, request_may_write(request), request_is_txn_part(request));
-    *reservation = (struct effect_reservation){
-        .aof = aof_reserve(shard, request), .repl = repl_log_reserve(shard->repl_log), .lsn = lsn};
+    *reservation = (struct effect_reservation){.aof = aof_reserve(shard, request), .repl = chunk, .lsn = lsn};
 }
 
 void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
                                      uint64_t txn_id, const struct shard_set *writers) {
+    struct repl_chunk *chunk = reserve_chunk(shard, writers != NULL);
     uint64_t lsn = reserve_lsn(shard, writers != NULL, true);
-    *reservation =
-        (struct effect_reservation){.aof = writers ? aof_reserve_part(shard, txn_id, writers) : NULL,
-                                    .repl = repl_log_reserve(shard->repl_log),
-                                    .lsn = lsn};
+    *reservation = (struct effect_reservation){
+        .aof = writers ? aof_reserve_part(shard, txn_id, writers) : NULL, .repl = chunk, .lsn = lsn};
 }
 
 static void enter(struct shard *shard, struct effect_reservation *reservation, struct repl_chunk *chunk,
@@ -65,7 +69,7 @@ void effect_reservation_append(struct effect_reservation *reservation, struct by
 
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation) {
     dcheck(shard->reservation != reservation);
-    repl_log_close(reservation->repl);
+    repl_log_close(shard->repl_log, reservation->repl);
     bool is_in_aof = reservation->aof != NULL && aof_fill(shard, reservation->aof);
     uint64_t lsn = reservation->lsn;
     if (lsn == 0 && reservation->effects != 0)

@@ -42,7 +42,7 @@ void cmd_replconf(struct exec *x) {
         resp_ok(x->out); /* discarded, like every reply to a replica */
         return;
     }
-    if (repl_witness__command(x))
+    if (repl_witness__command(x) || repl_feed__command(x, link))
         return;
     struct buf error = {0};
     for (int i = 1; i < x->argc; i += 2) {
@@ -93,6 +93,7 @@ static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) 
 
     struct repl_session *session = mem_alloc(sizeof *session);
     *session = (struct repl_session){.message.run = repl_primary__attach,
+                                     .feeds = repl_feed__take(link),
                                      .home = shard->index,
                                      .conn_id = conn->id,
                                      .is_failover = x->argc > 3 && bytes_is_word(x->argv[3], "failover"),
@@ -119,8 +120,9 @@ void cmd_psync(struct exec *x) {
 
 static void reply_replica_role(const struct server *server, struct resp_out *out) {
     static const char *const states[] = {
-        [REPLICA_LINK_DOWN] = "connect", [REPLICA_LINK_HANDSHAKE] = "handshake", [REPLICA_LINK_SYNC] = "sync",
-        [REPLICA_LINK_UP] = "connected", [REPLICA_LINK_CLOSING] = "connect",
+        [REPLICA_LINK_DOWN] = "connect",    [REPLICA_LINK_HANDSHAKE] = "handshake",
+        [REPLICA_LINK_SYNC] = "sync",       [REPLICA_LINK_UP] = "connected",
+        [REPLICA_LINK_CLOSING] = "connect", [REPLICA_LINK_TAIL] = "connect",
     };
     const struct replica *replica = server->replica;
     resp_array(out, 5);

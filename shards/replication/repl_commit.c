@@ -300,7 +300,7 @@ static void publish(struct shard *shard, enum goal goal, uint64_t round) {
 
 /* True if writes wait when the merged stream falls behind for this replica. */
 static bool reads_merged_stream(const struct repl_session *session) {
-    return repl_replica_is_streaming(&session->replica);
+    return repl_replica_is_streaming(&session->replica) && !repl_feed__have_taken_over(session);
 }
 
 static void advance_sent(struct shard *shard) {

@@ -7,6 +7,8 @@
 #include "cluster/replication/repl_log.h"
 #include "cluster/replication/repl_version.h"
 #include "core/base/time_units.h"
+#include "shards/replication/repl_feed.h"
+#include "shards/replication/replica_route.h"
 #include "shards/replication/replication.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
@@ -15,6 +17,7 @@
 struct replication {
     struct repl_log log;
     uint64_t sealed_round;  /* the last marker seen */
+    uint64_t taken_round;   /* the last one whose segment has gone to shard 0 */
     uint64_t written_round; /* no command that ran here has effects in a later round */
     bool is_reported;       /* shard 0 knows that the log has records */
     bool is_full;           /* the log is so long that writes are paused */
@@ -23,6 +26,17 @@ struct replication {
     struct buf acks;        /* array of struct repl_ack, one per online replica, while subscribed */
     struct replica_load_part *load_part; /* waits for replication_load; may be NULL */
     struct repl_commit *commit;
+
+    /* Shard streams, as a primary. */
+    struct link feeds;
+    bool has_unsent; /* a feed waits for room in its socket */
+
+    /* Shard streams, as a replica. */
+    struct link streams;       /* struct replica_stream */
+    unsigned stopping_streams; /* of those */
+    struct replica_router router;
+    struct replica_task *task; /* this shard's share of the rounds being applied, while it has to act */
+    struct replica_rounds *coordinated; /* or NULL */
 };
 
 /* A replica on the shard of its connection: conn->repl_link. */
@@ -30,6 +44,7 @@ struct repl_link {
     struct link link;
     struct conn *conn;
     struct repl_peer peer;
+    struct repl_feeds *feeds; /* until PSYNC; may be NULL */
     struct repl_ack ack;
     uint64_t reported_input_bytes;
     bool has_new_ack;
@@ -43,7 +58,8 @@ struct repl_session {
     struct message message; /* brings it there */
     struct link link;
     struct repl_replica replica;
-    unsigned home; /* the shard of its connection */
+    struct repl_feeds *feeds; /* NULL: it gets the standard stream */
+    unsigned home;            /* the shard of its connection */
     uint64_t conn_id;
     char wanted_id[RUN_ID_CHARS +
                    2]; /* PSYNC's arguments; a longer ID is truncated and still differs from ours */
@@ -72,6 +88,7 @@ struct repl_primary {
     bool is_stopped;
     struct repl_backlog backlog;
     struct link sessions;
+    unsigned feed_count; /* sets of feeds that have been started and not closed */
     struct replication_counters counters;
     int64_t last_replica_ms, last_ping_ms;
 
@@ -120,12 +137,15 @@ static inline void repl_wake(struct shard *shard) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
+/* The same for shard `to`. */
+void replication__wake(struct shard *shard, unsigned to);
+
 /* Monotonic. */
 static inline int64_t repl_now_ms(const struct shard *shard) {
     return io_fresh_ns(shard->io) / NS_PER_MS;
 }
 
-/* ---- repl_round.c: shard 0, except repl_round__seal ---- */
+/* ---- repl_round.c: shard 0, unless noted ---- */
 
 /* Broadcasts a marker, after which the logs are on if the primary is active and not following. */
 void repl_round__start(struct shard *shard);
@@ -134,6 +154,15 @@ void repl_round__start_then(struct shard *shard, void (*on_merged)(struct shard 
 /* A round whose marker the caller broadcasts at once; each shard passes it to repl_round__seal. */
 struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct shard *shard));
 void repl_round__seal(struct shard *shard, struct repl_round *round);
+
+/* Before that broadcast: makes the session's feeds, if they wait, start after the round. */
+void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct repl_session *session);
+
+/* On any shard: passes the log's sealed segments to the feeds and to shard 0, as far as they are complete. */
+void repl_round__take_sealed(void *shard);
+
+/* When the next round is due, by io_now_ns; or INT64_MAX. */
+int64_t repl_round__next_ns(const struct shard *shard);
 
 /* On any shard: holds back every client command that could add to the stream, PUBLISH included. Calls nest. */
 void repl_round__pause_writes(struct server *server);
@@ -148,6 +177,12 @@ bool repl_round__merge_rest(struct server *server);
 int64_t repl_restart__stream_limit(struct server *server);
 
 /* ---- repl_primary.c: shard 0 ---- */
+
+/* Frees a session that was never listed, or has been dropped. */
+void repl_primary__free_session(struct repl_session *session);
+
+/* True if the session reads new rounds from the standard stream. */
+bool repl_primary__needs_merge(const struct repl_session *session);
 
 /* The handler of repl_session.message. */
 void repl_primary__attach(struct shard *shard, struct message *message);

@@ -152,6 +152,7 @@ void replication_conn_gone(struct conn *conn) {
     if (link_is_linked(&link->link))
         send_progress(link, (struct progress){.is_closed = true});
     link_remove(&link->link);
+    repl_feed__free(link->feeds);
     mem_free(link);
     conn->repl_link = NULL;
 }

@@ -55,12 +55,23 @@ static void note_reader(struct repl_primary *primary, const struct repl_replica 
         repl_backlog_note_reader(&primary->backlog, is_capped ? REPL_LEVEL_REDIS_8 : replica->peer.level);
 }
 
+void repl_primary__free_session(struct repl_session *session) {
+    repl_feed__free(session->feeds);
+    repl_replica_deinit(&session->replica);
+    buf_deinit(&session->out);
+    mem_free(session);
+}
+
+bool repl_primary__needs_merge(const struct repl_session *session) {
+    return repl_replica_needs_stream(&session->replica) && !repl_feed__carries(session, UINT64_MAX);
+}
+
 void repl_primary__attach(struct shard *shard, struct message *message) {
     struct repl_session *session = CONTAINER_OF(message, struct repl_session, message);
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
     if (primary->is_stopped) {
-        mem_free(session);
+        repl_primary__free_session(session);
         return;
     }
     if (!replica_role__admit(shard, session))
@@ -84,6 +95,8 @@ void repl_primary__attach(struct shard *shard, struct message *message) {
     primary->counters.full_syncs += !is_partial;
     primary->counters.partial_sync_errors += !is_partial && session->wanted_id[0] != '?';
     primary->getack_end = -1;
+    if (is_partial && repl_feed__is_waiting(session))
+        primary->urgent_round = primary->started_round + 1;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replica %s:%d asks for synchronization: %s",
                session->replica.peer.host, session->replica.peer.port,
                is_partial ? "partial resynchronization accepted" : "a full sync is needed");
@@ -99,6 +112,7 @@ void repl_primary__drop(struct shard *shard, struct repl_session *session, const
     session->is_dropped = true;
     primary->has_news = true;
     repl_link__send(shard, session);
+    repl_feed__stop(shard, session);
     repl_sync__free_session(shard, session);
     repl_wake(shard);
 }
@@ -114,7 +128,9 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
     if (limit.hard_bytes != 0 && limit.hard_bytes <= config->repl_backlog_size)
         limit.hard_bytes = config->repl_backlog_size + 1;
     int64_t lag_bytes = repl_replica_lag_bytes(&session->replica, &shard->server->primary->backlog, now_ms);
-    return output_limit_is_over(&limit, (size_t)lag_bytes, now_ms, &session->soft_limit_since_ms);
+    size_t unsent_bytes = repl_feed__unsent_bytes(session);
+    return output_limit_is_over(&limit, unsent_bytes > (size_t)lag_bytes ? unsent_bytes : (size_t)lag_bytes,
+                                now_ms, &session->soft_limit_since_ms);
 }
 
 /* Any other level is raised only for the data: after a command that it lacks, a full sync at the same level will do.
@@ -140,6 +156,8 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
     if (fault == NULL && session->replica.state == REPL_STATE_ONLINE &&
         replica_role__starves(shard->server, &session->replica))
         fault = "this server has stopped applying the writes of its own primary";
+    if (fault == NULL && repl_feed__is_broken(session))
+        fault = "the connection of one of its shard streams was lost";
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
         shard->counters.output_limit_closes++;
         fault = "its unsent stream exceeds client-output-buffer-limit";
@@ -150,10 +168,9 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
     }
     if (session->is_sending) /* I2 */
         return;
-    struct repl_backlog visible = primary->backlog;
-    if (visible.end > repl_restart__stream_limit(shard->server))
-        visible.end = primary->final_offset;
-    repl_replica_poll(&session->replica, &visible, now_ms, &session->out);
+    int64_t end = repl_restart__stream_limit(shard->server);
+    repl_replica_poll(&session->replica, &primary->backlog,
+                      end < primary->backlog.end ? end : primary->backlog.end, now_ms, &session->out);
     primary->counters.output_bytes += session->out.len;
     if (session->out.len != 0)
         repl_link__send(shard, session);
@@ -207,7 +224,7 @@ void repl_primary__run(struct shard *shard) {
     trim_backlog(primary, config);
     count_good_replicas(shard, now_ms);
     repl_sync__start(shard);
-    if (replication_next_ns(shard) <= io_now_ns(shard->io))
+    if (repl_round__next_ns(shard) <= io_now_ns(shard->io))
         repl_round__start(shard);
 }
 

@@ -1,10 +1,9 @@
-/* repl_round.c: collects one log segment from every shard and merges them.
+/* repl_round.c: collects one log segment from every shard, and adds them to the backlog.
  *
  *   I1  markers are broadcast in the order of their numbers, each at one point of the serial order.
  *   I2  rounds are merged in that order, although a later one may be complete first.
  *   I3  between the broadcast and its return a part belongs to its shard; the fields before `pending` are constant.
  *   I4  the logs are turned on and off only at a marker, so all participants of a group log it, or none. */
-#include "cluster/replication/repl_merge.h"
 #include "cluster/replication/repl_rewrite.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
@@ -16,8 +15,11 @@
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
 
-/* The minimum time between rounds bounds what a crash loses. It grows with the cost of a round: 1 ms at 64 shards. */
-enum { ROUND_INTERVAL_NS = 200000, ROUND_INTERVAL_PER_SHARD_NS = 12500 };
+/* The minimum time between rounds grows with their cost. For replicas of the standard stream it bounds what a crash
+ * loses: 1 ms at 64 shards. With shard streams it only delays what readers of the replica see. */
+static const struct interval {
+    int64_t base_ns, per_shard_ns;
+} merged_interval = {200000, 12500}, held_interval = {1000000, 50000};
 
 /* Writes wait when a shard's log exceeds its share. This bounds a round, during whose merge shard 0 serves nobody. */
 enum { LOG_PROCESS_BYTES = 64 << 20, LOG_BYTES_MIN = 2 << 20 };
@@ -34,6 +36,7 @@ struct repl_round {
     uint64_t number;
     bool is_logging; /* after the marker */
     enum repl_level oldest_reader;
+    struct buf new_feeds; /* array of pointers to those that start after the marker */
     unsigned pending;
     void (*on_merged)(struct shard *shard); /* may be NULL */
     struct round_part parts[];
@@ -41,25 +44,64 @@ struct repl_round {
 
 /* ---- shard 0: merging ---- */
 
+/* Otherwise shard 0 does not look at the records. */
+static bool needs_merge(const struct repl_primary *primary) {
+    REPL_EACH_SESSION(session, primary) {
+        if (repl_primary__needs_merge(session))
+            return true;
+    }
+    return primary->has_tap ||
+           repl_backlog_oldest_reader(&primary->backlog, REPL_LEVEL_BASALT) != REPL_LEVEL_BASALT;
+}
+
+/* Takes the segments, one per shard. */
+static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_segment *const *segments) {
+    struct repl_primary *primary = shard->server->primary;
+    struct buf parts[SHARDS_MAX];
+    struct repl_summary sum = {0};
+    struct repl_reference reference;
+    reference.count = 0;
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        struct buf *records = &segments[i]->head.records;
+        if (records->len != 0 && primary->is_active) {
+            reference.parts[reference.count] = (struct repl_reference_part){i, records->len};
+            parts[reference.count++] = *records;
+            buf_init(records);
+            repl_summary_add(&sum, &segments[i]->summary);
+        }
+        repl_log_free_segment(segments[i]);
+    }
+    if (reference.count == 0)
+        return;
+    struct repl_round_records round = {parts, reference.count, sum.levels};
+    int64_t start = primary->backlog.end;
+    if (needs_merge(primary)) {
+        reference.extent = repl_backlog_merge(&primary->backlog, round);
+    } else {
+        reference.extent = repl_merge_estimate(&sum, repl_backlog_db(&primary->backlog));
+        repl_backlog_hold(&primary->backlog, round, &reference.extent);
+    }
+    repl_feed__refer(shard, number, start, &reference);
+}
+
 static void merge_round(struct shard *shard, struct repl_round *round) {
     struct repl_primary *primary = shard->server->primary;
     struct repl_segment *segments[SHARDS_MAX] = {0};
-    unsigned count = shard->server->shard_count;
-    for (unsigned i = 0; i < count; i++)
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
         segments[i] = round->parts[i].segment;
     int64_t offset = primary->backlog.end;
-    if (primary->is_active && !repl_merge(&primary->backlog, segments, count))
-        repl_primary__deactivate(shard, "the shards' logs are inconsistent; please report this bug");
-    for (unsigned i = 0; i < count; i++)
-        repl_log_free_segment(segments[i]);
+    add_to_backlog(shard, round->number, segments);
     REPL_EACH_SESSION(session, primary) {
-        repl_replica_note_round(&session->replica, primary->backlog.end - offset, repl_now_ms(shard));
+        if (!repl_feed__carries(session, round->number))
+            repl_replica_note_round(&session->replica, primary->backlog.end - offset, repl_now_ms(shard));
     }
     primary->merged_round = round->number;
     primary->has_news = true;
     repl_commit__note_round(shard);
     if (round->on_merged != NULL)
         round->on_merged(shard);
+    repl_feed__announce(shard, round->number);
+    buf_deinit(&round->new_feeds);
     repl_wake(shard);
 }
 
@@ -76,23 +118,22 @@ static void on_segment(struct shard *shard, struct message *message) {
     }
 }
 
-static void keep_segment(void *ctx, struct repl_segment *segment) {
-    *(struct repl_segment **)ctx = segment;
-}
-
 bool repl_round__merge_rest(struct server *server) {
     struct repl_segment *segments[SHARDS_MAX] = {0};
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        const struct repl_segment *open = server->shards[i]->repl_log->segment;
-        if (open != NULL && open->open_reservations != 0)
-            return false;
+    unsigned count = 0;
+    for (; count < server->shard_count; count++) {
+        struct repl_log *log = server->shards[count]->repl_log;
+        repl_log_seal(log, server);
+        (void)repl_log_take_records(log, false);
+        if ((segments[count] = repl_log_take_segment(log)) == NULL)
+            break;
     }
-    for (unsigned i = 0; i < server->shard_count; i++)
-        repl_log_seal(server->shards[i]->repl_log, keep_segment, &segments[i]);
-    bool is_merged = repl_merge(&server->primary->backlog, segments, server->shard_count);
-    for (unsigned i = 0; i < server->shard_count; i++)
+    server->primary->is_active = count == server->shard_count;
+    if (server->primary->is_active)
+        add_to_backlog(server->shards[0], 0, segments);
+    for (unsigned i = 0; i < count && !server->primary->is_active; i++)
         repl_log_free_segment(segments[i]);
-    return is_merged;
+    return server->primary->is_active;
 }
 
 /* ---- every shard ---- */
@@ -107,10 +148,18 @@ void repl_round__resume_writes(struct server *server) {
     atomic_fetch_sub(&server->aof->repl_pause_count, 1);
 }
 
+static enum repl_record_kind kind_of(const struct effect *effect) {
+    if (LIKELY(effect->key.ptr != NULL))
+        return REPL_RECORD_KEYED;
+    const struct command *command = command_find(effect->argc, effect->argv);
+    return command != NULL && command->scope == SCOPE_SUBSCRIBERS ? REPL_RECORD_MESSAGE : REPL_RECORD_GLOBAL;
+}
+
 static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
     shard->replication->written_round = shard->replication->sealed_round + 1;
     commit_note_effect(shard, effect->is_incidental ? COMMIT_EFFECT_INCIDENTAL : COMMIT_EFFECT_DATA);
+    shard->repl_log->record.kind = kind_of(effect);
     repl_rewrite(shard->repl_log, &shard->engine, effect);
     if (slot_stats_is_on(shard) && effect->key.ptr != NULL) {
         uint64_t copies = (uint64_t)atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed);
@@ -119,11 +168,43 @@ static void on_effect(void *ctx, const struct effect *effect) {
     }
 }
 
-static void return_segment(void *ctx, struct repl_segment *segment) {
-    struct round_part *part = ctx;
+/* Passes on the complete records of the oldest segment. Returns true if that was all of it. */
+static bool take_oldest(struct shard *shard, bool is_in_request) {
+    struct replication *local = shard->replication;
+    struct bytes records = repl_log_take_records(&local->log, is_in_request);
+    if (records.len != 0)
+        repl_feed__put(shard, local->taken_round + 1, records);
+    struct repl_segment *segment = repl_log_take_segment(&local->log);
+    if (segment == NULL)
+        return false;
+    struct round_part *part = segment->ctx;
+    local->taken_round++;
     part->segment = segment;
     part->message.run = on_segment;
-    shard_send(part->shard, 0, &part->message);
+    shard_send(shard, 0, &part->message);
+    return true;
+}
+
+void repl_round__take_sealed(void *ctx) {
+    struct shard *shard = ctx;
+    while (repl_log_has_sealed(shard->repl_log) && take_oldest(shard, false))
+        continue;
+}
+
+bool replication_flush(struct shard *shard, bool is_in_request) {
+    struct replication *local = shard->replication;
+    if (LIKELY(!local->log.is_on && link_is_empty(&local->feeds)))
+        return false;
+    while (take_oldest(shard, is_in_request))
+        continue;
+    local->has_unsent = !repl_feed__send(shard);
+    uint64_t limit = UINT64_MAX;
+    if (local->log.is_on && !link_is_empty(&local->feeds) &&
+        (limit = repl_log_taken_lsn(&local->log)) == UINT64_MAX)
+        limit = commit_cut(shard);
+    if (limit != commit_get_limit(shard->commit, COMMIT_STREAMS))
+        commit_set_limit(shard, COMMIT_STREAMS, limit);
+    return local->has_unsent;
 }
 
 void repl_round__seal(struct shard *shard, struct repl_round *round) {
@@ -138,7 +219,13 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
     commit_set_replicated(shard, round->is_logging);
     repl_commit__seal(shard, round->number);
-    repl_log_seal(&local->log, return_segment, &round->parts[shard->index]);
+    for (size_t i = 0; i < round->new_feeds.len / sizeof(struct repl_feeds *); i++)
+        repl_feed__adopt(shard, ((struct repl_feeds **)(void *)round->new_feeds.ptr)[i]);
+    if (round->is_logging && round->new_feeds.len != 0 &&
+        commit_get_limit(shard->commit, COMMIT_STREAMS) == UINT64_MAX)
+        commit_set_limit(shard, COMMIT_STREAMS, commit_cut(shard));
+    repl_log_seal(&local->log, &round->parts[shard->index]);
+    repl_round__take_sealed(shard);
 }
 
 static void on_marker(struct shard *shard, struct message *message) {
@@ -199,9 +286,21 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
         round->parts[i] =
             (struct round_part){.message.run = on_marker, .round = round, .shard = server->shards[i]};
     link_push_back(&primary->rounds, &round->link);
-    primary->next_round_ns = io_fresh_ns(shard->io) + ROUND_INTERVAL_NS +
-                             (int64_t)server->shard_count * ROUND_INTERVAL_PER_SHARD_NS;
+    struct interval interval = needs_merge(primary) ? merged_interval : held_interval;
+    primary->next_round_ns =
+        io_fresh_ns(shard->io) + interval.base_ns + server->shard_count * interval.per_shard_ns;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->replica.state == REPL_STATE_ONLINE)
+            repl_round__add_feeds(shard, round, session);
+    }
     return round;
+}
+
+void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct repl_session *session) {
+    if (!repl_feed__is_waiting(session))
+        return;
+    repl_feed__start(shard, session->feeds, round->number);
+    buf_put(&round->new_feeds, &session->feeds, sizeof session->feeds);
 }
 
 void repl_round__start(struct shard *shard) {
@@ -223,7 +322,7 @@ void replication_collect(struct shard *shard) {
         repl_round__start(shard);
 }
 
-int64_t replication_next_ns(const struct shard *shard) {
+int64_t repl_round__next_ns(const struct shard *shard) {
     const struct repl_primary *primary = shard->server->primary;
     if (shard->index != 0 || !primary->is_active || !link_is_empty(&primary->rounds))
         return INT64_MAX;

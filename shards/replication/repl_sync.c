@@ -102,8 +102,7 @@ void repl_sync__free_session(struct shard *shard, struct repl_session *session) 
         return;
     if (session->sync != NULL)
         leave_sync(shard, session);
-    buf_deinit(&session->out);
-    mem_free(session);
+    repl_primary__free_session(session);
 }
 
 /* ---- sending ---- */
@@ -294,17 +293,25 @@ static void on_snapshot_start(struct shard *shard, struct snapshot *snapshot) {
     repl_round__seal(shard, CONTAINER_OF(snapshot, struct repl_sync, pipe.snapshot)->round);
 }
 
+static void begin_round(struct shard *shard, struct repl_sync *sync) {
+    sync->round = repl_round__new(shard, on_merged);
+    REPL_EACH_SESSION(session, shard->server->primary) {
+        if (session->sync == sync)
+            repl_round__add_feeds(shard, sync->round, session);
+    }
+}
+
 static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
     sync->is_streaming = true;
     server_make_id(sync->mark);
-    sync->round = repl_round__new(shard, on_merged);
+    begin_round(shard, sync);
     snapshot_pipe_begin(shard, &sync->pipe, repl_peer_rdb_version(sync->level));
 }
 
 static void on_opened(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     if (sync->result == ERR_OK) {
-        sync->round = repl_round__new(shard, on_merged);
+        begin_round(shard, sync);
         snapshot_begin(shard, &sync->pipe.snapshot);
     } else if (sync->may_stream) {
         begin_streaming(shard, sync);

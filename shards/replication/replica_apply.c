@@ -7,6 +7,8 @@
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/replication/replica_rounds.h"
+#include "shards/replication/replica_streams.h"
 #include "shards/request/reply.h"
 #include "shards/suspend/client_pause.h"
 #include "shards/txn/multi.h"
@@ -15,31 +17,41 @@
 
 enum { ITERATION_COMMANDS_MAX = 1024, REPLIES_KEEP_BYTES = 64 << 10 };
 
-static bool can_evict(const struct config *config) {
+bool replica_apply__can_evict(const struct config *config) {
     return !config->replica_ignore_maxmemory && config->maxmemory != 0;
 }
 
 /* A replica that evicts or is writable is meant to hold other data than its primary, so failures are expected. */
-static bool may_skip_failure(void *ctx, const char *failure) {
-    const struct shard *shard = ctx;
+bool replica_apply__may_skip(struct shard *shard, const char *failure) {
     const struct config *config = shard->engine.config;
     if (config->propagation_error_behavior != PROPAGATION_ERROR_IGNORE && config->replica_read_only &&
-        !can_evict(config))
+        !replica_apply__can_evict(config))
         return false;
-    shard->server->primary->counters.apply_errors++;
     logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, failure,
                       "Skipping a command from the primary");
     return true;
 }
 
+static bool may_skip_failure(void *ctx, const char *failure) {
+    struct shard *shard = ctx;
+    bool may_skip = replica_apply__may_skip(shard, failure);
+    shard->server->primary->counters.apply_errors += may_skip;
+    return may_skip;
+}
+
+struct conn *replica_apply__new_conn(struct shard *shard, struct conn_host *host, uint64_t id) {
+    *host = (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
+    link_init_head(&host->with_output);
+    struct conn *conn = conn_new(host, id);
+    conn->is_primary = conn->is_authenticated = true;
+    return conn;
+}
+
 void replica_apply__begin(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
-    replica->conn_host =
-        (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
-    link_init_head(&replica->conn_host.with_output);
-    struct conn *conn = conn_new(&replica->conn_host, atomic_fetch_add(&server->next_conn_id, 1) + 1);
-    conn->is_primary = conn->is_authenticated = true;
+    struct conn *conn =
+        replica_apply__new_conn(shard, &replica->conn_host, atomic_fetch_add(&server->next_conn_id, 1) + 1);
     conn->db = server->primary->backlog.db;
     snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica->host, replica->port);
     replica->conn = shard->primary_conn = conn;
@@ -58,18 +70,21 @@ void replica_apply__end(struct shard *shard) {
 
 bool replica_apply__is_idle(const struct replica *replica) {
     const struct conn *conn = replica->conn;
-    return conn == NULL || (conn->in_flight == 0 && conn_is_drained(conn));
+    return conn == NULL || (conn->in_flight == 0 && conn_is_drained(conn) && replica->rounds == NULL);
 }
 
 bool replication_has_replies(const struct shard *shard) {
     const struct conn *conn = shard->index == 0 ? shard->server->replica->conn : NULL;
-    return conn != NULL && link_is_linked(&conn->output_link);
+    const struct conn *streamed = shard->replication->task != NULL ? shard->replication->router.conn : NULL;
+    return (conn != NULL && link_is_linked(&conn->output_link)) ||
+           (streamed != NULL && link_is_linked(&streamed->output_link));
 }
 
 void replica_apply__collect(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct repl_backlog *backlog = &shard->server->primary->backlog;
     struct conn *conn = replica->conn;
+    replica_rounds__collect(shard);
     while (conn->waiting.count != 0) {
         struct buf block = out_queue_pop(&conn->waiting);
         repl_stream_confirm(&replica->stream, buf_bytes(&block), backlog);
@@ -85,15 +100,19 @@ void replica_apply__collect(struct shard *shard) {
 bool replica_apply__can_route(struct shard *shard) {
     const struct server *server = shard->server;
     const struct replica *replica = server->replica;
-    return replica->state == REPLICA_LINK_UP && !replica->stream.is_starved && !replica->stream.is_corrupt &&
-           !replica->is_halted && !replica->is_obsolete && reply_has_capacity(replica->conn) &&
-           !repl_sync__needs_fixed_offset(server->primary) && !aof_is_full(shard) &&
-           shard->pause->until_ms == 0 && !write_check_stops_replica(shard);
+    if (replica->conn == NULL || replica->stream.is_starved || replica->stream.is_corrupt ||
+        replica->is_halted || replica->has_lost_round || replica_rounds__are_started(replica->rounds) ||
+        !reply_has_capacity(replica->conn))
+        return false;
+    return replica->state == REPLICA_LINK_TAIL ||
+           (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
+            !repl_sync__needs_fixed_offset(server->primary) && !aof_is_full(shard) &&
+            shard->pause->until_ms == 0 && !write_check_stops_replica(shard));
 }
 
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block
  * the link, or reconfigure this server. */
-static bool is_supported(const struct command *command, int argc) {
+bool replica_apply__is_supported(const struct command *command, int argc) {
     if (command == NULL || !command_arity_ok(command, argc) || (command->flags & CMD_BLOCKING))
         return false;
     return (command->flags & CMD_WRITE) || command_has(command, TRAIT_FROM_PRIMARY);
@@ -111,19 +130,50 @@ static void answer(struct conn *conn, struct bytes reply) {
                            &conn->out);
 }
 
+/* The rounds must follow the commands before them, and a reference without parts says that the streams begin here.
+ * Returns false if the command must wait. */
+static bool take_reference(struct shard *shard, const struct conn_request *request) {
+    struct replica *replica = shard->server->replica;
+    struct conn *conn = replica->conn;
+    struct repl_reference reference;
+    if (!reply_order_is_idle(&conn->order)) {
+        conn->barrier = conn->order.next;
+        return false;
+    }
+    replica_apply__collect(shard);
+    if (replica->stream.error[0] != '\0')
+        return false;
+    replica->stream.is_corrupt =
+        replica->streams == NULL || conn->is_queueing ||
+        shard->server->primary->backlog.end < replica->merged_end ||
+        !repl_reference_parse(request->argc, request->argv, replica_streams__count(replica->streams),
+                              shard->engine.db_count, &reference) ||
+        (reference.count == 0 && reference.extent.bytes != 0);
+    if (replica->stream.is_corrupt || (reference.count != 0 && !replica_rounds__add(shard, &reference)))
+        return false;
+    replica->has_stream_start |= reference.count == 0;
+    (void)repl_stream_drop(&replica->stream, request);
+    return true;
+}
+
 /* Returns false if the command must wait. */
 static bool route_one(struct shard *shard, struct conn_request *request) {
     struct replica *replica = shard->server->replica;
     struct conn *conn = replica->conn;
     enum repl_command_kind kind = REPL_COMMAND_PLAIN;
     if (UNLIKELY(shard->engine.names != NULL))
-        repl_names_resolve(&shard->engine, !replica->handshake.is_basalt, request);
+        repl_names_resolve(&shard->engine,
+                           !replica->handshake.is_basalt && replica->state != REPLICA_LINK_TAIL, request);
+    if (UNLIKELY(!request->is_simple) && repl_reference_matches(request->argc, request->argv))
+        return take_reference(shard, request);
+    if (UNLIKELY(replica->rounds != NULL))
+        return false;
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
         kind = REPL_COMMAND_GETACK;
         answer(conn, BYTES_LIT("+OK\r\n"));
     } else if (request->command != NULL && request->command->id == COMMAND_CLUSTER_SETSLOT) {
         answer(conn, BYTES_LIT("+OK\r\n")); /* from Valkey; as in Redis, a replica tracks no open slots */
-    } else if (!is_supported(request->command, request->argc)) {
+    } else if (!replica_apply__is_supported(request->command, request->argc)) {
         replica->is_halted = shard->engine.config->propagation_error_behavior != PROPAGATION_ERROR_IGNORE;
         multi_mark_aborted(conn);
         answer(conn, BYTES_LIT("-ERR unknown command, or not supported in a replication stream\r\n"));
@@ -141,12 +191,12 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     return true;
 }
 
-void replication_apply(struct shard *shard) {
+static void route_input(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct conn_window *window = &replica->conn_host.window;
     for (int count = 0; count < ITERATION_COMMANDS_MAX && replica_apply__can_route(shard);
          count += window->count) {
-        if (can_evict(shard->engine.config))
+        if (replica_apply__can_evict(shard->engine.config))
             eviction_enforce(shard);
         repl_stream_parse(&replica->stream, window);
         shard->host.on_prefetch(replica->conn, window);
@@ -155,4 +205,9 @@ void replication_apply(struct shard *shard) {
             if (replica->is_halted || !route_one(shard, &window->requests[i]))
                 return;
     }
+}
+
+void replica_apply__run(struct shard *shard) {
+    route_input(shard);
+    replica_rounds__start(shard);
 }

@@ -14,6 +14,7 @@ enum replica_link_state {
     REPLICA_LINK_SYNC, /* receiving or loading an RDB file */
     REPLICA_LINK_UP,
     REPLICA_LINK_CLOSING, /* the socket is closed; routed commands or a load have not finished */
+    REPLICA_LINK_TAIL,    /* no socket: a promotion applies `tail` */
 };
 
 enum replica_failover { REPLICA_FAILOVER_NONE, REPLICA_FAILOVER_WAITING, REPLICA_FAILOVER_IN_PROGRESS };
@@ -38,6 +39,7 @@ struct replica {
     struct outbound_set sockets;
     struct outbound *socket; /* NULL in states DOWN and CLOSING */
     struct resolver resolver;
+    char ip[INET6_ADDRSTRLEN]; /* of the primary on this link */
     struct repl_handshake handshake;
     struct repl_stream stream;
     bool is_obsolete; /* the wanted primary has changed */
@@ -60,6 +62,18 @@ struct replica {
     uint64_t old_data_bytes;    /* used memory when the full sync began */
     bool has_filled_buffer;     /* on this link */
     bool needs_large_buffer;    /* the last link ended soon after that, too far behind to resume */
+
+    /* Shard streams (ADR 149). */
+    struct replica_streams *streams; /* of this link, or NULL */
+    struct replica_rounds *rounds;   /* whose references have been read, until they are applied; or NULL */
+    unsigned last_coordinator;
+    bool has_lost_round;   /* one cannot be applied, so the link must close */
+    bool has_stream_start; /* whatever the streams hold follows the offset, or `merged_end` */
+    int64_t merged_end;    /* of the last rounds that were merged into `stream` */
+    /* Writes that the last link's streams had received beyond the offset, as a standard stream. A primary may have
+     * acknowledged them, but they are no prefix of its order, so only a promotion applies them. */
+    struct buf tail;
+    bool has_own_id; /* a promotion has begun, and no link has been opened since */
 
     /* The primary as a client without a socket. */
     struct conn *conn;
@@ -100,6 +114,9 @@ void replica_link__deinit(struct replica *replica);
 /* Advances the link, and opens one if there is none and `may_connect`. */
 void replica_link__run(struct shard *shard, bool may_connect);
 
+/* Starts applying replica->tail. The link is DOWN again when that has ended. */
+void replica_link__apply_tail(struct shard *shard);
+
 /* Bytes of the stream that wait for a full sync to be loaded. */
 size_t replica_link__buffered_bytes(const struct replica *replica);
 
@@ -115,10 +132,24 @@ void replica_link__report(struct shard *shard, const char *reason);
 void replica_apply__begin(struct shard *shard);
 void replica_apply__end(struct shard *shard);
 
+/* Gives a client without a socket for the primary's commands, and initializes its host. Any shard. */
+struct conn *replica_apply__new_conn(struct shard *shard, struct conn_host *host, uint64_t id);
+
+/* True if a primary may send this command, which may be NULL. Any thread. */
+bool replica_apply__is_supported(const struct command *command, int argc);
+
+bool replica_apply__can_evict(const struct config *config);
+
+/* Logs the failure of a command and returns true if the replica continues after it. Any shard. */
+bool replica_apply__may_skip(struct shard *shard, const char *failure);
+
+/* Routes the commands that the link has received. */
+void replica_apply__run(struct shard *shard);
+
 /* Advances the offset over the commands that have been answered. */
 void replica_apply__collect(struct shard *shard);
 
-/* True if replication_apply would make progress. */
+/* True if replica_apply__run would make progress. */
 bool replica_apply__can_route(struct shard *shard);
 
 /* True if the data is exactly that of the backlog's end. */

@@ -11,6 +11,7 @@
 #include "shards/health/health.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/replication/replica_streams.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -23,6 +24,9 @@ enum {
     BACKOFF_SYNCS = 10, /* the delay may also grow to this multiple of a full sync's duration */
     ACK_MS = 1000,
     READ_AHEAD_BYTES = 4 << 20,
+    /* While a shard of the primary is busy, the others write up to 64 MiB that no round refers to yet. */
+    STREAMS_READ_AHEAD_BYTES = 128 << 20,
+    STREAMS_CONNECT_MS = 3 * MS_PER_S,
     TRANSFER_READ_AHEAD_BYTES = 1 << 20, /* the old data still takes its memory */
     TRANSFER_RECEIVE_BYTES =
         512 << 10, /* or a fast primary fills all receive buffers before a pause applies */
@@ -37,7 +41,9 @@ static bool is_buffering(const struct replica *replica) {
 }
 
 size_t replica_link__buffered_bytes(const struct replica *replica) {
-    return is_buffering(replica) ? repl_stream_unread(&replica->stream).len : 0;
+    size_t bytes = is_buffering(replica) ? repl_stream_unread(&replica->stream).len : 0;
+    bool has_streams = replica->state == REPLICA_LINK_SYNC && replica->streams != NULL;
+    return bytes + (has_streams ? replica_streams__buffered_bytes(replica->streams) : 0);
 }
 
 /* The primary holds the rest of the stream. The default is small, unless that has cost the last link. */
@@ -62,14 +68,19 @@ static bool is_input_full(const struct server *server) {
     return bytes >= (is_buffering(replica) ? buffer_limit(server) : TRANSFER_READ_AHEAD_BYTES);
 }
 
+static void note_buffered(struct replica *replica) {
+    size_t bytes = replica_link__buffered_bytes(replica);
+    if (bytes > replica->buffered_peak_bytes)
+        replica->buffered_peak_bytes = bytes;
+}
+
 static void on_data(void *ctx, struct bytes data) {
     struct shard *shard = ctx;
     struct replica *replica = shard->server->replica;
     repl_stream_feed(&replica->stream, data); /* I1 */
     replica->last_input_ms = repl_now_ms(shard);
     shard->server->primary->counters.input_bytes += data.len;
-    if (replica_link__buffered_bytes(replica) > replica->buffered_peak_bytes)
-        replica->buffered_peak_bytes = replica_link__buffered_bytes(replica);
+    note_buffered(replica);
     if (is_input_full(shard->server)) {
         outbound_set_paused(replica->socket, true);
         replica->has_filled_buffer |= is_buffering(replica);
@@ -95,6 +106,7 @@ void replica_link__init(struct shard *shard) {
 void replica_link__deinit(struct replica *replica) {
     resolver_deinit(&replica->resolver);
     repl_stream_deinit(&replica->stream);
+    buf_deinit(&replica->tail);
 }
 
 bool replica_link__has_failed(const struct replica *replica) {
@@ -123,6 +135,11 @@ static void send_data(struct replica *replica, struct buf *data) {
 
 /* ---- opening and closing ---- */
 
+static struct repl_handshake_options credentials(const struct config *config) {
+    return (struct repl_handshake_options){
+        .user = config->masteruser, .password = bytes_of(config->masterauth.ptr, config->masterauth.len)};
+}
+
 static void open_link(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
@@ -146,8 +163,9 @@ static void open_link(struct shard *shard) {
     }
     struct buf out = {0};
     struct repl_handshake_options options = {
-        .user = config->masteruser,
-        .password = bytes_of(config->masterauth.ptr, config->masterauth.len),
+        .user = credentials(config).user,
+        .password = credentials(config).password,
+        .wants_streams = config->repl_shard_streams,
         .announced_ip = config->replica_announce_ip,
         .announced_port =
             config->replica_announce_port ? config->replica_announce_port : config_replication_port(config),
@@ -160,7 +178,10 @@ static void open_link(struct shard *shard) {
     repl_witness__call(shard, &options);
     repl_handshake_init(&replica->handshake, &options, &out);
     send_data(replica, &out);
+    snprintf(replica->ip, sizeof replica->ip, "%.*s", (int)sizeof replica->ip - 1,
+             ip[0] ? ip : replica->host);
     replica->state = REPLICA_LINK_HANDSHAKE;
+    replica->has_own_id = false;
     replica->is_input_ended = replica->has_filled_buffer = replica->has_failed_sync = false;
     replica->last_input_ms = replica->last_ack_ms = repl_now_ms(shard);
 }
@@ -195,6 +216,9 @@ static void close_link(struct shard *shard, const char *reason) {
         replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
     outbound_close(replica->socket);
     replica->socket = NULL;
+    if (replica->streams != NULL)
+        replica_streams__stop(shard, replica->streams,
+                              replica->has_stream_start && !shard->server->primary->is_stopped);
     set_state(shard, REPLICA_LINK_CLOSING);
     shard->primary_conn = NULL;
     atomic_store(&shard->server->is_link_up, false);
@@ -225,6 +249,18 @@ static void back_off(struct shard *shard) {
                replica->failures, delay_ms / MS_PER_S);
 }
 
+static void free_streams(struct replica *replica) {
+    replica_streams__free(replica->streams);
+    replica->streams = NULL;
+}
+
+static void keep_tail(struct replica *replica, int64_t offset) {
+    struct bytes unapplied = repl_stream_unapplied(&replica->stream);
+    if (offset < replica->merged_end)
+        buf_put(&replica->tail, unapplied.ptr, (size_t)(replica->merged_end - offset));
+    replica_streams__merge_rest(replica->streams, &replica->tail);
+}
+
 /* I2 */
 static void finish_closing(struct shard *shard) {
     struct server *server = shard->server;
@@ -247,6 +283,12 @@ static void finish_closing(struct shard *shard) {
         repl_primary__deactivate(shard, "this server needs a full sync itself");
         server_make_id(server->repl_id);
     }
+    if (replica->has_stream_start && server->primary->is_active)
+        keep_tail(replica, server->primary->backlog.end);
+    if (replica->streams != NULL)
+        free_streams(replica);
+    replica->has_stream_start = replica->has_lost_round = false;
+    replica->merged_end = 0;
     if (replica->conn != NULL)
         replica_apply__end(shard);
     repl_handshake_deinit(&replica->handshake);
@@ -255,7 +297,62 @@ static void finish_closing(struct shard *shard) {
     replica->state = REPLICA_LINK_DOWN;
 }
 
+/* ---- the tail ---- */
+
+void replica_link__apply_tail(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+               "Applying %zu bytes of writes that the last primary had sent beyond offset %" PRId64,
+               replica->tail.len, shard->server->primary->backlog.end);
+    repl_stream_feed(&replica->stream, buf_bytes(&replica->tail));
+    buf_deinit(&replica->tail);
+    replica->state = REPLICA_LINK_TAIL;
+    replica->has_failed_sync = false;
+    replica_apply__begin(shard);
+    repl_wake(shard);
+}
+
+static void maintain_tail(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    if (replica->stream.is_starved || replica->stream.is_corrupt || replica->stream.error[0] != '\0') {
+        replica->state = REPLICA_LINK_CLOSING;
+        shard->primary_conn = NULL;
+    } else if (replica_apply__can_route(shard)) {
+        repl_wake(shard);
+    }
+}
+
 /* ---- synchronizing ---- */
+
+static void open_streams(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    struct repl_handshake_options options = credentials(shard->server->config);
+    replica->sockets.source_ip = shard->server->config->bind_source_addr;
+    replica->streams = replica_streams__open(shard, &replica->handshake, &options, &replica->sockets,
+                                             replica->ip, replica->port);
+    replica->state_since_ms = repl_now_ms(shard);
+}
+
+/* A proxy may send the streams' connections to another server, or a limit refuse them. The link works without them. */
+static void await_streams(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    char reason[REPL_ERROR_SIZE] = "they were not accepted in time";
+    struct buf out = {0};
+    bool has_failed = repl_now_ms(shard) - replica->state_since_ms >= STREAMS_CONNECT_MS ||
+                      replica_streams__find_error(replica->streams, reason);
+    if (has_failed)
+        replica_streams__stop(shard, replica->streams, false);
+    if (has_failed ? !replica_streams__are_stopped(replica->streams)
+                   : !replica_streams__are_ready(replica->streams))
+        return;
+    if (has_failed) {
+        logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, reason,
+                          "Replicating on one connection, because the shard streams have failed");
+        free_streams(replica);
+    }
+    repl_handshake_end_streams(&replica->handshake, !has_failed, &out);
+    send_data(replica, &out);
+}
 
 static void begin_stream(struct shard *shard, const char *how) {
     struct server *server = shard->server;
@@ -276,7 +373,10 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
     const struct repl_handshake *h = &replica->handshake;
+    if (event == REPL_EVENT_CONTINUE || event == REPL_EVENT_FULL_SYNC)
+        buf_deinit(&replica->tail);
     switch (event) {
+    case REPL_EVENT_STREAMS: open_streams(shard); break;
     case REPL_EVENT_CONTINUE:
         replica_role__end_failover(shard, NULL);
         if (strcmp(h->id, server->repl_id) != 0)
@@ -304,8 +404,11 @@ static void handle_event(struct shard *shard, enum repl_event event) {
 
 static void read_handshake(struct shard *shard) {
     struct replica *replica = shard->server->replica;
+    if (replica->socket != NULL && replica->handshake.state == REPL_HANDSHAKE_STREAMS)
+        await_streams(shard);
     while (replica->socket != NULL && replica->handshake.state != REPL_HANDSHAKE_DONE &&
-           !replica->stream.is_starved && !(replica->load != NULL && replica_load__is_full(replica->load))) {
+           replica->handshake.state != REPL_HANDSHAKE_STREAMS && !replica->stream.is_starved &&
+           !(replica->load != NULL && replica_load__is_full(replica->load))) {
         struct bytes input = repl_stream_unread(&replica->stream), rest = input;
         struct buf out = {0};
         handle_event(shard, repl_handshake_read(&replica->handshake, &rest, &out));
@@ -372,7 +475,8 @@ static void acknowledge(struct shard *shard, int64_t now_ms) {
     send_data(replica, &out);
 }
 
-static const char *find_fault(const struct server *server, int64_t now_ms) {
+/* `text` has room for REPL_ERROR_SIZE bytes. */
+static const char *find_fault(const struct server *server, int64_t now_ms, char *text) {
     const struct replica *replica = server->replica;
     if (replica->stream.error[0] != '\0')
         return replica->stream.error;
@@ -382,19 +486,37 @@ static const char *find_fault(const struct server *server, int64_t now_ms) {
         return "closed by CLIENT KILL";
     if (!witness_may_keep_link(repl_witness__state(server)))
         return "an election has begun or min-replicas-to-ack has changed";
-    if (!replica->stream.is_starved) /* what has arrived is used first */
+    if (replica->has_lost_round)
+        return replica_streams__find_error(replica->streams, text) ? text
+                                                                   : "a round does not match its reference";
+    /* What has arrived is used first. */
+    if (replica->handshake.state != REPL_HANDSHAKE_STREAMS &&
+        (!replica->stream.is_starved || replica->rounds != NULL))
         return NULL;
     if (replica->is_input_ended)
         return replica->handshake.state == REPL_HANDSHAKE_PING ? "cannot connect" : "connection lost";
+    if (replica->state == REPLICA_LINK_UP && replica->streams != NULL &&
+        replica_streams__find_error(replica->streams, text))
+        return text;
     return (now_ms - replica->last_input_ms) / MS_PER_S > server->config->repl_timeout
                ? "no data within repl-timeout"
                : NULL;
 }
 
+static void limit_streams(const struct server *server) {
+    struct replica *replica = server->replica;
+    bool is_up = replica->state == REPLICA_LINK_UP;
+    bool has_filled =
+        replica_streams__limit(replica->streams, is_up ? STREAMS_READ_AHEAD_BYTES : buffer_limit(server));
+    replica->has_filled_buffer |= has_filled && !is_up;
+    note_buffered(replica);
+}
+
 static void maintain(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     int64_t now_ms = repl_now_ms(shard);
-    const char *fault = find_fault(shard->server, now_ms);
+    char text[REPL_ERROR_SIZE];
+    const char *fault = find_fault(shard->server, now_ms, text);
     if (fault != NULL) {
         close_link(shard, fault);
         return;
@@ -403,6 +525,8 @@ static void maintain(struct shard *shard) {
         replica->last_input_ms = now_ms; /* the primary is not the one that is late */
     if (replica->stream.is_starved || !is_input_full(shard->server))
         outbound_set_paused(replica->socket, false);
+    if (replica->streams != NULL)
+        limit_streams(shard->server);
     acknowledge(shard, now_ms);
     if (replica_apply__can_route(shard))
         repl_wake(shard);
@@ -422,7 +546,10 @@ void replica_link__run(struct shard *shard, bool may_connect) {
         replica_apply__collect(shard);
     if (replica->socket != NULL)
         maintain(shard);
-    if (replica->state == REPLICA_LINK_CLOSING && replica->load == NULL && replica_apply__is_idle(replica))
+    if (replica->state == REPLICA_LINK_TAIL)
+        maintain_tail(shard);
+    if (replica->state == REPLICA_LINK_CLOSING && replica->load == NULL && replica_apply__is_idle(replica) &&
+        (replica->streams == NULL || replica_streams__are_stopped(replica->streams)))
         finish_closing(shard);
     if (replica->state == REPLICA_LINK_DOWN && replica->is_obsolete) {
         replica->is_obsolete = replica->is_stopped = false;

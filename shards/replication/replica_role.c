@@ -1,7 +1,8 @@
 /* replica_role.c: promotion, demotion and FAILOVER.
  *
  *   demotion    the shards stop expiring and evicting -> a round collects the last writes -> a round turns the logs off
- *   promotion   the link drains -> new ID -> a round turns the logs on -> the shards resume expiring and evicting
+ *   promotion   the link drains -> new ID -> the tail is applied -> a round turns the logs on
+ *               -> the shards resume expiring and evicting
  *   FAILOVER    the target gets the writes so far -> demotion -> it gets the rest, such as expiry -> PSYNC FAILOVER
  *
  * A FAILOVER that is aborted in its first step, the one that can take long, leaves no trace. Later that is a promotion.
@@ -158,8 +159,19 @@ static void on_logs_on(struct shard *shard) {
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
+/* Other replicas may have another tail, so it belongs to the new history. */
 static void promote(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
+    struct replica *replica = shard->server->replica;
+    if (!replica->has_own_id) {
+        replica_role__retire_id(shard);
+        server_make_id(shard->server->repl_id);
+    }
+    replica->has_own_id = replica->tail.len != 0;
+    if (replica->has_own_id) {
+        replica_link__apply_tail(shard);
+        return;
+    }
     shard->server->replica->is_changing = true;
     shard->server->replica->has_diverged = false;
     if (shard->server->replica->is_emptied) {
@@ -168,8 +180,6 @@ static void promote(struct shard *shard) {
         shard->server->replica->is_emptied = false;
         replica_load__resume_persistence(shard);
     }
-    replica_role__retire_id(shard);
-    server_make_id(shard->server->repl_id);
     primary->is_following = primary->backlog.has_db = false;
     primary->last_replica_ms = repl_now_ms(shard);
     repl_round__start_then(shard, on_logs_on);
@@ -275,7 +285,7 @@ bool replica_role__admit(struct shard *shard, struct repl_session *session) {
         buf_printf(&session->out, "-%s\r\n", refusal);
         session->replica.state = REPL_STATE_CLOSING;
         repl_link__send(shard, session);
-        mem_free(session);
+        repl_primary__free_session(session);
         return false;
     }
     if (session->is_failover)
@@ -295,7 +305,8 @@ void replica_role__run(struct shard *shard) {
         return;
     replica_link__run(shard, primary->is_following && !primary->is_stopped &&
                                  replica->failover != REPLICA_FAILOVER_WAITING);
-    if (!replica->is_holding_writes || replica->is_obsolete)
+    if (!replica->is_holding_writes || replica->is_obsolete ||
+        (replica->has_own_id && replica->state != REPLICA_LINK_DOWN))
         return;
     bool must_follow =
         replica->host[0] != '\0' || replica->is_paused || replica->failover != REPLICA_FAILOVER_NONE;

@@ -8,10 +8,26 @@
 #include "shards/replication/repl_commit.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/replication/replica_rounds.h"
+#include "shards/replication/replica_streams.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+
+/* Nothing announces that a feed's socket has room, or that a stream has fallen silent. */
+enum { POLL_NS = NS_PER_MS };
+
+static void on_wake(struct shard *shard, struct message *message) {
+    mem_free(message);
+    repl_wake(shard);
+}
+
+void replication__wake(struct shard *shard, unsigned to) {
+    struct message *message = mem_zalloc(sizeof *message);
+    message->run = on_wake;
+    shard_send(shard, to, message);
+}
 
 static void report_health(struct server *server) {
     bool is_replica = atomic_load(&server->is_replica);
@@ -39,7 +55,13 @@ static void init_replica(struct shard *shard) {
 void replication_init(struct shard *shard) {
     shard->replication = mem_zalloc_aligned(sizeof *shard->replication, CACHE_LINE_BYTES);
     shard->repl_log = &shard->replication->log;
+    repl_log_init(shard->repl_log);
+    shard->repl_log->on_closed = repl_round__take_sealed;
+    shard->repl_log->ctx = shard;
     link_init_head(&shard->replication->links);
+    link_init_head(&shard->replication->feeds);
+    link_init_head(&shard->replication->streams);
+    resp_parser_init(&shard->replication->router.parser);
     shard->engine.is_replica =
         shard->server->config->replicaof.count != 0 && !shard->server->config->is_sentinel;
     repl_commit__init(shard);
@@ -59,6 +81,7 @@ void replication_init(struct shard *shard) {
 void replication_deinit(struct shard *shard) {
     repl_commit__deinit(shard);
     repl_log_deinit(shard->repl_log);
+    replica_route__deinit(&shard->replication->router);
     buf_deinit(&shard->replication->acks);
     mem_free(shard->replication);
     if (shard->index != 0)
@@ -70,7 +93,21 @@ void replication_deinit(struct shard *shard) {
     mem_free(shard->server->replica);
 }
 
+int64_t replication_next_ns(const struct shard *shard) {
+    const struct replication *local = shard->replication;
+    int64_t at_ns = repl_round__next_ns(shard), poll_ns = io_now_ns(shard->io) + POLL_NS;
+    return (local->has_unsent || local->stopping_streams != 0) && poll_ns < at_ns ? poll_ns : at_ns;
+}
+
+void replication_apply(struct shard *shard) {
+    if (UNLIKELY(shard->primary_conn != NULL))
+        replica_apply__run(shard);
+    replica_rounds__run(shard, true);
+}
+
 void replication_run(struct shard *shard) {
+    replica_streams__run(shard);
+    replica_rounds__run(shard, false);
     replication_report_log(shard);
     repl_link__run(shard);
     repl_wait__run(shard);
@@ -102,7 +139,7 @@ void replication_stop(struct shard *shard) {
         shard_run_loop_once(shard, true);
     repl_primary__drop_all(shard, NULL);
     outbox_notify(shard);
-    while (!link_is_empty(&primary->rounds) || primary->sync_count != 0)
+    while (!link_is_empty(&primary->rounds) || primary->sync_count != 0 || primary->feed_count != 0)
         shard_run_loop_once(shard, true);
     repl_witness__stop(shard);
     primary->may_save_state = primary->is_active && aof_rewrite_is_aof_loadable(shard->server);
@@ -194,8 +231,11 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     buf_printf(text, "master_last_io_seconds_ago:%" PRId64 "\r\n", is_up ? idle_s : -1);
     buf_printf(text, "master_sync_in_progress:%d\r\n", replica->state == REPLICA_LINK_SYNC);
     buf_printf(text, "slave_read_repl_offset:%" PRId64 "\r\n",
-               offset + (is_connected ? (int64_t)repl_stream_unapplied_bytes(&replica->stream) : 0));
+               offset + (is_connected ? (int64_t)repl_stream_unapplied(&replica->stream).len : 0));
     buf_printf(text, "slave_repl_offset:%" PRId64 "\r\n", offset);
+    buf_printf(text, "master_streams:%u\r\nmaster_streams_buffered_bytes:%zu\r\n",
+               is_connected && replica->streams ? replica_streams__count(replica->streams) : 0,
+               replica->streams ? replica_streams__buffered_bytes(replica->streams) : 0);
     buf_printf(text, "replica_full_sync_buffer_size:%zu\r\nreplica_full_sync_buffer_peak:%zu\r\n",
                replica_link__buffered_bytes(replica), replica->buffered_peak_bytes);
     if (replica->state == REPLICA_LINK_SYNC)

@@ -1,6 +1,7 @@
 /* replication.h: the server as a primary (ADR 50) and as a replica (ADR 51); the interface for the layers above.
  *
  *   every shard   effects -> repl_log --(repl_round.c)--> shard 0: backlog, replicas (repl_primary.c, repl_sync.c)
+ *   every shard   effects -> repl_log --(repl_feed.c)--> one connection per replica with shard streams (ADR 149)
  *   every shard   replica connections (repl_link.c) <-- output, --> acknowledgements
  *   every shard   clients in WAIT (repl_wait.c) <-- acknowledged offsets */
 #pragma once
@@ -27,6 +28,14 @@ void replication_run(struct shard *shard);
 /* When replication_run is next due, by io_now_ns; INT64_MAX: the next cron tick is soon enough. */
 int64_t replication_next_ns(const struct shard *shard);
 
+/* Hands the log's complete records to the kernel for the replicas with shard streams, and releases the replies that
+ * waited for that. The caller holds the baton. Call between messages, or with `is_in_request` from inside a long
+ * command. Returns true if a socket is full, so that the shard's own thread must try again. */
+bool replication_flush(struct shard *shard, bool is_in_request);
+
+/* Routes commands received from the primary. On the shard's own thread, directly before the outbox is pushed. */
+void replication_apply(struct shard *shard);
+
 /* Tells shard 0 if the log has new records. The caller holds the baton. */
 void replication_report_log(struct shard *shard);
 
@@ -43,9 +52,6 @@ void replication_load(struct shard *shard);
 bool replication_has_replies(const struct shard *shard);
 
 /* ---- shard 0 ---- */
-
-/* Routes commands received from the primary. On the shard's own thread, when client input is processed. */
-void replication_apply(struct shard *shard);
 
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);

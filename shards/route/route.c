@@ -608,26 +608,30 @@ bool route_command(struct conn *conn, const struct conn_request *parsed) {
     return true;
 }
 
-bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
+void route_streamed(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
     const struct command *command = parsed->command;
-    if (!reply_has_capacity(conn))
-        return false;
-    if (!parsed->is_simple && !reply_order_is_idle(&conn->order) &&
-        route_must_wait(shard, conn, parsed, command)) {
-        conn->barrier = conn->order.next;
-        return false;
-    }
     conn->last_command = command->fullname;
     conn->commands++;
     if (multi_should_queue(conn, command)) {
         route_queue(shard, conn, command, parsed);
-        return true;
+        return;
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
     struct request r = route_request_of(conn, parsed);
     r.flags |= REQUEST_FROM_PRIMARY;
     route_send(shard, conn, &r, parsed);
+}
+
+bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
+    if (!reply_has_capacity(conn))
+        return false;
+    if (!parsed->is_simple && !reply_order_is_idle(&conn->order) &&
+        route_must_wait(conn->host->ctx, conn, parsed, parsed->command)) {
+        conn->barrier = conn->order.next;
+        return false;
+    }
+    route_streamed(conn, parsed);
     return true;
 }

@@ -65,3 +65,6 @@ bool route_may_write(struct shard *shard, const struct conn *conn, const struct 
 
 /* Like route_command for a valid command from this server's primary, which is not subject to admission. */
 bool route_replicated(struct conn *conn, const struct conn_request *parsed);
+
+/* The same without ever waiting, for MULTI, EXEC, messages and commands with keys. */
+void route_streamed(struct conn *conn, const struct conn_request *parsed);

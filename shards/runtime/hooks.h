@@ -31,7 +31,8 @@ struct hooks {
     bool (*claim_slots)(struct server *server, const struct slot_set *slots);
     /* See migration_follow_task. */
     void (*follow_slot_task)(struct shard *shard, struct bytes text);
-    /* See route_replicated. */
+    /* See route_replicated and route_streamed. */
+    void (*route_streamed)(struct conn *conn, const struct conn_request *request);
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
     /* See gossip_host_publish. */
     void (*publish_to_cluster)(struct server *server, const struct command *command, struct bytes channel,

@@ -48,7 +48,7 @@ ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
         batch = batch_new(shard->index);
     }
     batch->to = to;
-    batch->group = 0;
+    batch->is_multicast = false;
     batch->message.run = outbox->run_batch;
     batch->message.run_while_busy = outbox->run_batch_while_busy;
     outbox->to[to] = batch;
@@ -121,39 +121,55 @@ static struct message *outbox_take_batch(struct shard *shard, unsigned to, int64
     return &batch->message;
 }
 
-static void outbox_push_ordered(struct shard *shard, const struct shard_set *set) {
+static void outbox_push_ordered(struct shard *shard, const struct shard_set *set,
+                                const struct shard_set *writing) {
     struct message *messages[SHARDS_MAX];
-    uint64_t group = shard_next_txn_id(shard);
-    unsigned group_size = shard_set_count(set);
+    bool is_multicast = shard_set_count(set) > 1;
+    unsigned writers = shard_set_count(writing);
     int64_t now_ns =
         outbox_now_ns(shard); /* later than the single batches, which may hold earlier commands */
     for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
-        shard->outbox.to[to]->group = group;
-        shard->outbox.to[to]->group_size = group_size;
+        shard->outbox.to[to]->is_multicast = is_multicast;
+        shard->outbox.to[to]->writers = writers > 1 && shard_set_has(writing, to) ? writers : 0;
         messages[to] = outbox_take_batch(shard, to, now_ns);
     }
     shard->counters.multicasts++;
     delivery_multicast_requests(shard, set, messages);
 }
 
-void outbox_push(struct shard *shard) {
+/* The caller has copied the sets, and then takes every filled batch. */
+static void outbox_end_batches(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
-    if (shard_set_is_empty(&outbox->filled))
-        return;
-    struct shard_set unordered = outbox->filled;
-    struct shard_set ordered = outbox->ordered;
-    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
-        unordered.words[w] &= ~ordered.words[w];
     if (shard->has_lsns && !shard_set_is_empty(&outbox->writing))
         outbox_attach_commit_group(outbox);
     outbox->filled = outbox->ordered = outbox->writing = (struct shard_set){{0}};
     outbox->sequence = 0;
+}
+
+void outbox_take(struct shard *shard, void (*on_batch)(void *ctx, struct batch *batch), void *ctx) {
+    struct shard_set filled = shard->outbox.filled;
+    outbox_end_batches(shard);
+    for (unsigned to = shard_set_next(&filled, 0); to < SHARDS_MAX; to = shard_set_next(&filled, to + 1)) {
+        struct message *message = outbox_take_batch(shard, to, 0);
+        message->stamp = NULL;
+        on_batch(ctx, CONTAINER_OF(message, struct batch, message));
+    }
+}
+
+void outbox_push(struct shard *shard) {
+    struct outbox *outbox = &shard->outbox;
+    if (shard_set_is_empty(&outbox->filled))
+        return;
+    struct shard_set unordered = outbox->filled, ordered = outbox->ordered, writing = outbox->writing;
+    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
+        unordered.words[w] &= ~ordered.words[w];
+    outbox_end_batches(shard);
     int64_t now_ns = outbox_now_ns(shard);
     for (unsigned to = shard_set_next(&unordered, 0); to < SHARDS_MAX;
          to = shard_set_next(&unordered, to + 1))
         delivery_send(shard, to, outbox_take_batch(shard, to, now_ns));
     if (!shard_set_is_empty(&ordered))
-        outbox_push_ordered(shard, &ordered);
+        outbox_push_ordered(shard, &ordered, &writing);
 }
 
 void outbox_notify(struct shard *shard) {

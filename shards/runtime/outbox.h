@@ -60,6 +60,10 @@ static inline void outbox_order(struct outbox *outbox, unsigned to) {
 /* Pushes all batches. */
 void outbox_push(struct shard *shard);
 
+/* Gives all batches to `on_batch` instead. Their handlers must later be called inside one multicast, and in one order
+ * on all shards if there are several such calls. */
+void outbox_take(struct shard *shard, void (*on_batch)(void *ctx, struct batch *batch), void *ctx);
+
 /* Visits or wakes each sleeping shard that was sent a message. */
 void outbox_notify(struct shard *shard);
 

@@ -14,6 +14,7 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/replication/repl_commit.h"
+#include "shards/replication/replication.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
 #include "shards/route/route.h"
@@ -211,6 +212,7 @@ static void run_iteration(struct shard *shard) {
     io_dispatch(shard->io);
     serve_aof(shard);
     repl_commit_tick(shard);
+    (void)replication_flush(shard, true);
     outbox_wake(shard);
     conn_flush_all(host, false);
     buf_deinit(&shard->scratch);

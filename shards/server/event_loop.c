@@ -191,8 +191,9 @@ static void event_loop_resume_conns(struct shard *shard) {
 static void event_loop_run_inbox(struct shard *shard) {
     int64_t received_ns = shard->repl_log->is_on ? io_fresh_ns(shard->io) : 0;
     commit_check_alarm(shard, received_ns);
+    uint64_t number = shard->repl_log->is_on ? stamp_clock_read(&shard->server->stamp_clock) : 0;
     shard_run_inbox(shard);
-    repl_log_observe(shard->repl_log, received_ns); /* the timestamp of the local fast path (ADR 50) */
+    repl_log_observe(shard->repl_log, number, received_ns); /* the position of the local fast path (ADR 50) */
     client_pause_check(shard);
     blocking_tick(shard);
     accept_open_pending(shard);
@@ -208,10 +209,9 @@ static void event_loop_run_input(struct shard *shard) {
     conn_move_before_dispatch(shard);
     io_dispatch(shard->io);
     conn_move_after_dispatch(shard);
-    if (UNLIKELY(shard->primary_conn != NULL))
-        replication_apply(shard);
     if (shard->migration->tasks != NULL)
         migration_apply(shard);
+    replication_apply(shard);
     monitor_flush(shard);
 }
 
@@ -258,6 +258,7 @@ static void event_loop_flush(struct shard *shard) {
         aof_flush(shard);
         aof_toggle_try_close(shard);
     }
+    (void)replication_flush(shard, false);
     eviction_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);

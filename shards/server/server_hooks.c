@@ -53,8 +53,10 @@ static bool server_end_visit(struct shard *shard) {
     eviction_publish_change(shard);
     if (shard->aof)
         aof_write(shard);
+    bool has_unsent = replication_flush(shard, false);
     replication_report_log(shard);
-    return aof_needs_flush(shard) || replication_has_replies(shard) || migration_has_replies(shard);
+    return has_unsent || aof_needs_flush(shard) || replication_has_replies(shard) ||
+           migration_has_replies(shard);
 }
 
 const struct hooks *server_hooks(void) {
@@ -67,6 +69,7 @@ const struct hooks *server_hooks(void) {
         .follow_slot_task = migration_follow_task,
         .claim_slots = gossip_host_claim_slots,
         .route_replicated = route_replicated,
+        .route_streamed = route_streamed,
         .put_repl_position = replication_put_position,
         .collect_replication = replication_collect,
         .restore_replication = replication_restore,

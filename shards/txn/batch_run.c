@@ -123,8 +123,8 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
     const struct batch_item *item = &batch->items[at];
     struct batch_result *result = &batch->results[at];
     result->reply_bytes = BATCH_DEFERRED;
-    if (UNLIKELY(shard->repl_log->position.group != 0))
-        shard->repl_log->position.sequence = item->to.sequence;
+    if (UNLIKELY(shard->repl_log->record.position.is_group))
+        shard->repl_log->record.sequence = item->to.sequence;
     if (UNLIKELY(item->kind == BATCH_CALLBACK)) {
         item->callback->run(shard, item->callback);
         return;
@@ -185,11 +185,11 @@ void batch_run(struct shard *shard, struct message *message) {
     shard->host.arg_blobs = &batch->blobs;
     if (UNLIKELY(shard->has_lsns))
         commit_check_alarm(shard, batch->sent_ns);
+    repl_log_observe(shard->repl_log, message->number, batch->sent_ns);
+    if (batch->is_multicast && UNLIKELY(shard->repl_log->is_on))
+        repl_log_begin_group(shard->repl_log, batch->writers, batch->writers ? commit_cut(shard) : 0);
     if (batch->commit_member)
         commit_begin_group(shard, batch->commit_member);
-    repl_log_observe(shard->repl_log, batch->sent_ns);
-    if (batch->group != 0)
-        repl_log_begin_group(shard->repl_log, batch->group, batch->group_size);
     bool has_events = shard->engine.ops.on_event != NULL;
     if (UNLIKELY(has_events))
         notify_begin_batch(shard);
@@ -275,7 +275,7 @@ bool batch_run_while_busy(struct shard *shard, struct message *message, const st
         return true;
     }
     if (!batch_refuse(shard, batch, 0, busy->error) || batch->commit_member ||
-        (batch->group != 0 && batch->sent_ns != 0))
+        (batch->is_multicast && batch->writers != 0))
         return false;
     batch_finish(shard, batch);
     return true;

@@ -118,7 +118,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
                                    .db = &db,
                                    .proto = x->conn ? x->conn->proto : x->out->proto};
         size_t before = x->out->buf->len;
-        shard->repl_log->step = item->position < UINT16_MAX ? (uint16_t)item->position : UINT16_MAX;
+        shard->repl_log->record.step = item->position < UINT16_MAX ? (uint16_t)item->position : UINT16_MAX;
         uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
         is_last_denied = UNLIKELY(request.user) && !exec_is_allowed(x, &call);
         if (item->is_copy)
@@ -133,7 +133,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         if (x->conn && x->conn->acl_user_id != user_before) /* AUTH or ACL SETUSER: applies to the rest */
             request.user = x->conn->acl_user_id;
     }
-    shard->repl_log->step = 0;
+    shard->repl_log->record.step = 0;
     shard->host.arg_blobs = outer_blobs;
     shard->current = outer;
     if (UNLIKELY(x->out->errors != 0))

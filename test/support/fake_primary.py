@@ -66,7 +66,7 @@ class FakePrimary:
 
 
 class CuttingProxy:
-    """While `is_cutting`, closes the connection inside some of the pieces that the primary sends."""
+    """While `is_cutting`, closes each connection inside some of the pieces that the primary sends."""
 
     def __init__(self, port, rng):
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -77,9 +77,11 @@ class CuttingProxy:
     def _serve(self):
         with contextlib.suppress(OSError):
             while True:
-                with self.listener.accept()[0] as replica, socket.create_connection(("127.0.0.1", self.target)) as primary:
-                    with contextlib.suppress(OSError):
-                        self._forward(replica, primary)
+                threading.Thread(target=self._connect, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def _connect(self, replica):
+        with contextlib.suppress(OSError), replica, socket.create_connection(("127.0.0.1", self.target)) as primary:
+            self._forward(replica, primary)
 
     def _forward(self, replica, primary):
         budget = self.rng.randrange(500, 12000)  # more than a handshake, after which a replica would wait a second

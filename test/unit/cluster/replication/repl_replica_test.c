@@ -18,13 +18,13 @@ Test(repl_replica, a_full_sync_sends_keepalives_then_the_file_then_the_stream) {
     cr_assert(!backlog.has_db);
     repl_backlog_append(&backlog, BYTES_LIT("new"));
     cr_assert_null(repl_replica_find_fault(&r, &backlog, 90000, 5000));
-    repl_replica_poll(&r, &backlog, 90000, &out);
+    repl_replica_poll(&r, &backlog, backlog.end, 90000, &out);
     repl_replica_begin_transfer(&r, "id", 9, 90000, &out);
-    repl_replica_poll(&r, &backlog, 92000, &out);
+    repl_replica_poll(&r, &backlog, backlog.end, 92000, &out);
     expect_output(&out, "\n+FULLRESYNC id 3\r\n$9\r\n");
     repl_replica_end_transfer(&r);
-    repl_replica_poll(&r, &backlog, 93000, &out);
-    repl_replica_poll(&r, &backlog, 95000, &out);
+    repl_replica_poll(&r, &backlog, backlog.end, 93000, &out);
+    repl_replica_poll(&r, &backlog, backlog.end, 95000, &out);
     expect_output(&out, "new");
     cr_assert_null(repl_replica_find_fault(&r, &backlog, 95000, 5000));
     cr_assert_not_null(repl_replica_find_fault(&r, &backlog, 97000, 5000));
@@ -41,7 +41,7 @@ Test(repl_replica, a_partial_resync_never_covers_a_command_above_its_level) {
     repl_replica_init(&r, &(struct repl_peer){.level = REPL_LEVEL_VALKEY_9}, true, 0);
     cr_assert(!repl_replica_continue(&r, &backlog, "id", 4, &out));
     cr_assert(repl_replica_continue(&r, &backlog, "id", 5, &out));
-    repl_replica_poll(&r, &backlog, 0, &out);
+    repl_replica_poll(&r, &backlog, backlog.end, 0, &out);
     expect_output(&out, "+CONTINUE\r\nold");
     repl_backlog_clear(&backlog);
 }
@@ -60,7 +60,7 @@ static void begin_owed(struct repl_replica *r, struct repl_backlog *backlog, str
 static int64_t send_piece(struct repl_replica *r, struct repl_backlog *backlog, int64_t now_ms,
                           int64_t blocked_ms) {
     struct buf out = {0};
-    repl_replica_poll(r, backlog, now_ms, &out);
+    repl_replica_poll(r, backlog, backlog->end, now_ms, &out);
     buf_deinit(&out);
     repl_replica_note_blocked(r, true, now_ms);
     repl_replica_note_blocked(r, false, now_ms + blocked_ms);

@@ -37,6 +37,7 @@ static void stage_begin(struct stage *s) {
     s->shard->stats = &s->stats;
     s->shard->commandlog = &s->commandlog;
     commandlog_init(&s->commandlog);
+    repl_log_init(&s->repl_log);
     s->shard->repl_log = &s->repl_log;
     s->shard->monitor = &s->monitor;
     s->shard->current = &s->request;

@@ -1,0 +1,58 @@
+/* repl_cut.c: one pass over the multicasts with writers, which all shards have in the order of their numbers. */
+#include "cluster/replication/repl_cut.h"
+
+#include "cluster/replication/repl_record.h"
+#include "core/base/shard_set.h"
+
+struct source {
+    struct repl_cursor cursor;
+    bool is_at_group;  /* the record begins a multicast with writers; false: the sequence has ended */
+    size_t kept_bytes; /* before that record */
+};
+
+static void advance(struct source *source, struct bytes all) {
+    const struct repl_position *position = &source->cursor.record.position;
+    uint64_t passed = position->number;
+    bool has_passed = source->is_at_group;
+    do {
+        source->kept_bytes = all.len - source->cursor.rest.len;
+        source->is_at_group = repl_cursor_next(&source->cursor);
+    } while (source->is_at_group && (position->writers == 0 || (has_passed && position->number == passed)));
+}
+
+/* The earliest multicast that any sequence is at; NULL if all have ended. */
+static const struct repl_position *find_earliest(const struct source *sources, unsigned count) {
+    const struct repl_position *earliest = NULL;
+    for (const struct source *s = sources; s < sources + count; s++)
+        if (s->is_at_group && (earliest == NULL || s->cursor.record.position.number < earliest->number))
+            earliest = &s->cursor.record.position;
+    return earliest;
+}
+
+static bool is_at(const struct source *source, const struct repl_position *group) {
+    return source->is_at_group && source->cursor.record.position.number == group->number;
+}
+
+void repl_cut(struct bytes *records, unsigned count) {
+    struct source sources[SHARDS_MAX];
+    const struct repl_position *earliest;
+    must(count <= SHARDS_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        sources[i] = (struct source){.cursor.rest = records[i]};
+        advance(&sources[i], records[i]);
+    }
+    while ((earliest = find_earliest(sources, count)) != NULL) {
+        struct repl_position group = *earliest;
+        unsigned present = 0;
+        for (unsigned i = 0; i < count; i++)
+            present += is_at(&sources[i], &group);
+        for (unsigned i = 0; i < count; i++) {
+            if (is_at(&sources[i], &group) && present == group.writers)
+                advance(&sources[i], records[i]);
+            else if (is_at(&sources[i], &group))
+                sources[i].is_at_group = false;
+        }
+    }
+    for (unsigned i = 0; i < count; i++)
+        records[i].len = sources[i].kept_bytes;
+}

@@ -1,0 +1,109 @@
+/* repl_frames.c: payloads are received straight into one buffer, and count as records once their frame is verified. */
+#include "cluster/replication/repl_frames.h"
+
+#include "core/base/crc64.h"
+
+enum { KEEP_BYTES = 256 << 10 };
+
+uint64_t repl_frames_id(struct bytes token, unsigned index) {
+    return crc64_feed(0, token.ptr, token.len) + index;
+}
+
+void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to) {
+    segment_put_frame(to, writer->id, &(struct segment_frame){.kind = SEGMENT_EFFECTS, .seq = ++writer->seq},
+                      records);
+}
+
+void repl_frames_deinit(struct repl_frame_reader *reader) {
+    buf_deinit(&reader->records);
+}
+
+static struct bytes view(const struct repl_frame_reader *reader, size_t from, size_t end) {
+    return from == end ? BYTES_LIT("") : bytes_of(reader->records.ptr + from, end - from);
+}
+
+/* Returns the number of bytes used. */
+static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
+    struct segment_frame frame;
+    size_t before = reader->line_bytes, room = sizeof reader->line - before, line_bytes;
+    size_t used = data.len < room ? data.len : room;
+    memcpy(reader->line + before, data.ptr, used);
+    reader->line_bytes += used;
+    enum segment_parse_result result =
+        segment_parse_frame(bytes_of(reader->line, reader->line_bytes), &frame, &line_bytes);
+    if (result == SEGMENT_MORE)
+        return used;
+    if (result == SEGMENT_BAD || frame.kind != SEGMENT_EFFECTS) {
+        reader->error = "a frame is malformed";
+        return used;
+    }
+    if (frame.seq != ++reader->seq)
+        reader->error = frame.seq < reader->seq ? "a frame is repeated" : "a frame is missing";
+    reader->line_bytes = line_bytes;
+    reader->has_line = true;
+    reader->missing_bytes = frame.payload_bytes;
+    return line_bytes - before;
+}
+
+static size_t read_payload(struct repl_frame_reader *reader, struct bytes data) {
+    size_t used = data.len < reader->missing_bytes ? data.len : (size_t)reader->missing_bytes;
+    buf_put(&reader->records, data.ptr, used);
+    reader->missing_bytes -= used;
+    return used;
+}
+
+static void end_frame(struct repl_frame_reader *reader) {
+    if (segment_verify(reader->id, bytes_of(reader->line, reader->line_bytes),
+                       view(reader, reader->verified, reader->records.len)))
+        reader->verified = reader->records.len;
+    else
+        reader->error = "a frame is damaged, or belongs to another stream";
+    reader->has_line = false;
+    reader->line_bytes = 0;
+}
+
+void repl_frames_feed(struct repl_frame_reader *reader, struct bytes data) {
+    if (reader->taken > reader->records.len / 2) { /* moving the rest more often would take quadratic time */
+        buf_consume(&reader->records, reader->taken);
+        reader->verified -= reader->taken;
+        reader->taken = 0;
+    }
+    while (data.len != 0 && reader->error == NULL) {
+        size_t used = reader->has_line ? read_payload(reader, data) : read_line(reader, data);
+        data = bytes_of(data.ptr + used, data.len - used);
+        if (reader->has_line && reader->missing_bytes == 0 && reader->error == NULL)
+            end_frame(reader);
+    }
+}
+
+struct bytes repl_frames_records(const struct repl_frame_reader *reader) {
+    return view(reader, reader->taken, reader->verified);
+}
+
+size_t repl_frames_buffered_bytes(const struct repl_frame_reader *reader) {
+    return reader->records.len - reader->taken;
+}
+
+/* Records that fill most of the buffer leave with it, and the rest is copied instead. */
+struct buf repl_frames_take(struct repl_frame_reader *reader, size_t bytes) {
+    struct buf part = {0};
+    must(bytes <= reader->verified - reader->taken);
+    if (reader->taken == 0 && bytes > reader->records.cap / 2) {
+        struct buf rest = {0};
+        buf_reserve(&rest, reader->records.cap < KEEP_BYTES ? reader->records.cap : KEEP_BYTES);
+        buf_put_bytes(&rest, view(reader, bytes, reader->records.len));
+        part = reader->records;
+        part.len = bytes;
+        reader->records = rest;
+        reader->verified -= bytes;
+        return part;
+    }
+    buf_reserve(&part, bytes);
+    buf_put_bytes(&part, view(reader, reader->taken, reader->taken + bytes));
+    reader->taken += bytes;
+    if (reader->taken == reader->records.len) {
+        buf_clear(&reader->records, KEEP_BYTES);
+        reader->taken = reader->verified = 0;
+    }
+    return part;
+}

@@ -1,0 +1,48 @@
+/* repl_frames.h: the framing of a shard stream (docs/internals/FORMATS.md, "Shard streams").
+ *
+ * The frames are those of an AOF segment. They are numbered, and their checksums are seeded with the stream's ID, so
+ * a damaged, repeated, missing or foreign frame is detected. Owner: one thread at a time. */
+#pragma once
+
+#include "persist/aof/segment.h"
+
+/* The ID of a link's `index`-th stream. `token` is the one that the primary has given to the link. */
+uint64_t repl_frames_id(struct bytes token, unsigned index);
+
+/* Set `id` and leave the rest zero. */
+struct repl_frame_writer {
+    uint64_t id;
+    uint64_t seq; /* of the last frame */
+};
+
+/* Appends a frame with a copy of whole records. */
+void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
+
+/* Set `id` and leave the rest zero. */
+struct repl_frame_reader {
+    uint64_t id;
+    const char *error; /* a string constant; not NULL: no more input is accepted */
+
+    /* Private. */
+    uint64_t seq;
+    struct buf records;     /* the payloads */
+    size_t taken, verified; /* positions in `records`, ascending */
+    char line[SEGMENT_LINE_MAX];
+    size_t line_bytes;
+    bool has_line;
+    uint64_t missing_bytes; /* of the payload after the line */
+};
+
+void repl_frames_deinit(struct repl_frame_reader *reader);
+
+/* Copies received bytes. Invalidates the view of the records. */
+void repl_frames_feed(struct repl_frame_reader *reader, struct bytes data);
+
+/* A view of the records of complete frames that have not been taken. */
+struct bytes repl_frames_records(const struct repl_frame_reader *reader);
+
+/* The number of bytes that have not been taken, including those of an incomplete frame. */
+size_t repl_frames_buffered_bytes(const struct repl_frame_reader *reader);
+
+/* Gives the first `bytes` of those records. */
+struct buf repl_frames_take(struct repl_frame_reader *reader, size_t bytes);

@@ -1,0 +1,31 @@
+/* repl_reference.h: the command that stands for a round on the link to a replica with shard streams (ADR 149).
+ *
+ *   REPLCONF ROUND bytes db-before db-after [stream record-bytes ...]
+ *
+ * The round consists of the next record-bytes of each listed stream. The offset advances by `bytes`, and not by the
+ * length of this command. Thread: any. */
+#pragma once
+
+#include "cluster/replication/repl_merge.h"
+#include "core/base/shard_set.h"
+
+struct repl_reference_part {
+    unsigned stream;
+    size_t bytes; /* not 0 */
+};
+
+struct repl_reference {
+    struct repl_extent extent;
+    unsigned count;
+    struct repl_reference_part parts[SHARDS_MAX];
+};
+
+/* Appends the command. */
+void repl_reference_put(struct buf *to, const struct repl_reference *reference);
+
+/* True if a command is a reference. */
+bool repl_reference_matches(int argc, const struct bytes *argv);
+
+/* Parses such arguments. Returns false if they are malformed, or exceed one of the two counts. */
+bool repl_reference_parse(int argc, const struct bytes *argv, unsigned stream_count, int db_count,
+                          struct repl_reference *reference_out) ATTR_MUST_USE;

@@ -1,0 +1,325 @@
+/* repl_feed.c: collects a replica's stream connections, and writes to them from whichever thread holds the baton.
+ *
+ *   I1  until the feeds are started, one shard owns all of them. From the marker until its close message returns, each
+ *       feed belongs to its shard, which may also read the constant fields of the set and use its atomics.
+ *   I2  shard 0 sends both the marker and the close messages, so they arrive in that order.
+ *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full. */
+#include "shards/replication/repl_feed.h"
+
+#include "cluster/replication/repl_frames.h"
+#include "cluster/replication/repl_handshake.h"
+#include "core/base/mem.h"
+#include "core/handlers/cmd.h"
+#include "core/io/io_sender.h"
+#include "shards/replication/repl_internal.h"
+#include "shards/runtime/delivery.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { KEEP_BYTES = 256 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
+
+struct repl_feed {
+    _Alignas(CACHE_LINE_BYTES) struct link link;
+    struct message message; /* closes it */
+    struct repl_feeds *set;
+    struct io_sender *sender; /* NULL: not connected yet, or broken */
+    struct repl_frame_writer frames;
+    struct buf out;
+    size_t sent_bytes; /* of `out` */
+    size_t reported_bytes;
+};
+
+struct repl_feeds {
+    char token[REPL_TOKEN_SIZE]; /* the link's shard and connection ID, in hexadecimal, and a secret */
+    unsigned count;
+    unsigned open_count; /* connected; after the start: not closed */
+    bool is_confirmed;
+    uint64_t first_round; /* they carry the later ones; 0: not started */
+    int64_t first_offset; /* where that round has ended; -1: not known yet */
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
+    atomic_bool is_broken;
+    struct repl_feed feeds[];
+};
+
+/* ---- connecting ---- */
+
+/* A stream's connection, on its way to the shard of its link. */
+struct arrival {
+    struct message message;
+    struct shard *shard;
+    struct io_sender *sender;
+    char token[REPL_TOKEN_SIZE];
+    unsigned home;
+    uint64_t conn_id;
+    int64_t index;
+};
+
+static void offer(struct exec *x, struct repl_link *link) {
+    const struct shard *shard = x->host;
+    unsigned count = shard->server->shard_count;
+    char secret[RUN_ID_CHARS + 1] = "";
+    repl_feed__free(link->feeds);
+    link->feeds = NULL;
+    if (!x->engine->config->repl_shard_streams || link_is_linked(&link->link)) {
+        resp_ok(x->out);
+        return;
+    }
+    struct repl_feeds *set = link->feeds =
+        mem_zalloc_aligned(sizeof *set + count * sizeof set->feeds[0], CACHE_LINE_BYTES);
+    server_make_id(secret);
+    set->count = count;
+    set->first_offset = -1;
+    snprintf(set->token, sizeof set->token, "%0*x%0*" PRIx64 "%s", SHARD_DIGITS, shard->index, ID_DIGITS,
+             link->conn->id, secret);
+    char text[2 * REPL_TOKEN_SIZE];
+    int length = snprintf(text, sizeof text, "OK shard-streams %u %s", count, set->token);
+    resp_simple(x->out, bytes_of(text, (size_t)length));
+}
+
+static void confirm(struct exec *x, struct repl_link *link) {
+    struct repl_feeds *set = link->feeds;
+    bool is_used = bytes_is_word(x->argv[2], "1");
+    if (is_used && (set == NULL || set->open_count != set->count)) {
+        resp_errorf(x->out, "ERR not all shard streams are connected");
+        return;
+    }
+    if (set != NULL)
+        set->is_confirmed = is_used;
+    resp_ok(x->out);
+}
+
+static bool send_line(struct io_sender *sender, struct bytes line) {
+    size_t sent;
+    return io_sender_send(sender, line, &sent) == ERR_OK && sent == line.len && io_sender_is_flushed(sender);
+}
+
+static void on_arrival(struct shard *shard, struct message *message) {
+    struct arrival *arrival = CONTAINER_OF(message, struct arrival, message);
+    const struct conn *conn = shard_find_conn(shard, arrival->conn_id);
+    struct repl_feeds *set = conn != NULL && conn->repl_link != NULL ? conn->repl_link->feeds : NULL;
+    unsigned char difference = 0; /* the time must not depend on the secret */
+    for (size_t i = 0; set != NULL && i < sizeof set->token; i++)
+        difference |= (unsigned char)(set->token[i] ^ arrival->token[i]);
+    bool is_wanted = set != NULL && difference == 0 && arrival->index >= 0 && arrival->index < set->count &&
+                     set->feeds[arrival->index].sender == NULL;
+    struct bytes reply =
+        is_wanted ? BYTES_LIT("+OK\r\n") : BYTES_LIT("-ERR no link waits for this stream\r\n");
+    if (send_line(arrival->sender, reply) && is_wanted) {
+        set->feeds[arrival->index] =
+            (struct repl_feed){.set = set,
+                               .sender = arrival->sender,
+                               .frames.id = repl_frames_id(bytes_cstr(set->token), (unsigned)arrival->index)};
+        set->open_count++;
+    } else {
+        io_sender_close(arrival->sender);
+    }
+    mem_free(arrival);
+}
+
+static void on_sender(void *ctx, struct io_sender *sender) {
+    struct arrival *arrival = ctx;
+    arrival->sender = sender;
+    if (sender != NULL && !atomic_load(&arrival->shard->server->is_stopping)) {
+        shard_send(arrival->shard, arrival->home, &arrival->message);
+        return;
+    }
+    if (sender != NULL)
+        io_sender_close(sender);
+    mem_free(arrival);
+}
+
+/* REPLCONF STREAM token INDEX index */
+static void join(struct exec *x, const struct repl_link *link) {
+    struct shard *shard = x->host;
+    struct arrival arrival = {.message = {.run = on_arrival, .run_while_busy = shard_run_while_busy},
+                              .shard = shard};
+    if (x->argv[2].len < sizeof arrival.token)
+        memcpy(arrival.token, x->argv[2].ptr, x->argv[2].len);
+    if (sscanf(arrival.token, "%4x%16" SCNx64, &arrival.home, &arrival.conn_id) != 2 ||
+        arrival.home >= shard->server->shard_count || !num_parse_int(x->argv[4], &arrival.index) ||
+        x->is_nested || link_is_linked(&link->link)) {
+        resp_errorf(x->out, "ERR no link waits for this stream");
+        return;
+    }
+    struct arrival *copy = mem_alloc(sizeof *copy);
+    *copy = arrival;
+    resp_ok(x->out); /* discarded */
+    conn_hand_over(x->conn, on_sender, copy);
+}
+
+bool repl_feed__command(struct exec *x, struct repl_link *link) {
+    if (x->argc == 3 && bytes_is_word(x->argv[1], "capa") && bytes_is_word(x->argv[2], "shard-streams"))
+        offer(x, link);
+    else if (x->argc == 3 && bytes_is_word(x->argv[1], "shard-streams"))
+        confirm(x, link);
+    else if (x->argc == 5 && bytes_is_word(x->argv[1], "stream") && bytes_is_word(x->argv[3], "index"))
+        join(x, link);
+    else
+        return false;
+    return true;
+}
+
+void repl_feed__free(struct repl_feeds *feeds) {
+    for (unsigned i = 0; feeds != NULL && i < feeds->count; i++)
+        if (feeds->feeds[i].sender != NULL)
+            io_sender_close(feeds->feeds[i].sender);
+    mem_free(feeds);
+}
+
+struct repl_feeds *repl_feed__take(struct repl_link *link) {
+    struct repl_feeds *set = link->feeds;
+    link->feeds = NULL;
+    if (set != NULL && set->is_confirmed && link->peer.level == REPL_LEVEL_BASALT && link->peer.has_psync2 &&
+        !link->peer.is_rdb_only && link->peer.filter == REPL_FILTER_NONE)
+        return set;
+    repl_feed__free(set);
+    return NULL;
+}
+
+/* ---- every shard ---- */
+
+void repl_feed__adopt(struct shard *shard, struct repl_feeds *feeds) {
+    link_push_back(&shard->replication->feeds, &feeds->feeds[shard->index].link);
+}
+
+void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) {
+    struct link *feeds = &shard->replication->feeds;
+    for (struct link *node = feeds->next; node != feeds; node = node->next) {
+        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+        if (feed->sender != NULL && number > feed->set->first_round)
+            repl_frames_put(&feed->frames, records, &feed->out);
+    }
+}
+
+static void close_sender(struct repl_feed *feed) {
+    if (feed->sender != NULL)
+        io_sender_close(feed->sender);
+    feed->sender = NULL;
+    buf_deinit(&feed->out);
+    feed->sent_bytes = 0;
+}
+
+static bool is_sent(const struct repl_feed *feed) {
+    return feed->sender == NULL || (feed->out.len == 0 && io_sender_is_flushed(feed->sender));
+}
+
+static void send_some(struct shard *shard, struct repl_feed *feed) {
+    struct bytes rest = feed->out.len != 0
+                            ? bytes_of(feed->out.ptr + feed->sent_bytes, feed->out.len - feed->sent_bytes)
+                            : BYTES_NONE;
+    size_t sent;
+    if (io_sender_send(feed->sender, rest, &sent) != ERR_OK) {
+        close_sender(feed);
+        atomic_store(&feed->set->is_broken, true);
+        replication__wake(shard, 0);
+    } else if (sent == rest.len) {
+        buf_clear(&feed->out, KEEP_BYTES > 2 * rest.len ? KEEP_BYTES : 2 * rest.len);
+        feed->sent_bytes = 0;
+    } else if ((feed->sent_bytes += sent) > feed->out.len / 2) { /* more often would take quadratic time */
+        buf_consume(&feed->out, feed->sent_bytes);
+        feed->sent_bytes = 0;
+    }
+    size_t unsent = feed->out.len - feed->sent_bytes;
+    if (unsent != feed->reported_bytes) /* I3 */
+        atomic_fetch_add_explicit(&feed->set->unsent_bytes, unsent - feed->reported_bytes,
+                                  memory_order_relaxed);
+    feed->reported_bytes = unsent;
+}
+
+bool repl_feed__send(struct shard *shard) {
+    struct link *feeds = &shard->replication->feeds;
+    bool is_all_sent = true;
+    for (struct link *node = feeds->next; node != feeds; node = node->next) {
+        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+        if (!is_sent(feed))
+            send_some(shard, feed);
+        is_all_sent &= is_sent(feed);
+    }
+    return is_all_sent;
+}
+
+static void on_closed(struct shard *shard, struct message *message) {
+    struct repl_feeds *set = CONTAINER_OF(message, struct repl_feed, message)->set;
+    if (--set->open_count != 0)
+        return;
+    mem_free(set);
+    shard->server->primary->feed_count--;
+    repl_wake(shard);
+}
+
+static void on_close(struct shard *shard, struct message *message) {
+    struct repl_feed *feed = CONTAINER_OF(message, struct repl_feed, message);
+    link_remove(&feed->link);
+    close_sender(feed);
+    feed->message.run = on_closed;
+    shard_send(shard, 0, &feed->message);
+}
+
+/* ---- shard 0 ---- */
+
+bool repl_feed__is_waiting(const struct repl_session *session) {
+    return session->feeds != NULL && session->feeds->first_round == 0;
+}
+
+bool repl_feed__carries(const struct repl_session *session, uint64_t number) {
+    return session->feeds != NULL && session->feeds->first_round != 0 && number > session->feeds->first_round;
+}
+
+bool repl_feed__have_taken_over(const struct repl_session *session) {
+    const struct repl_feeds *set = session->feeds;
+    return set != NULL && set->first_offset >= 0 && session->replica.sent_offset >= set->first_offset;
+}
+
+void repl_feed__start(struct shard *shard, struct repl_feeds *feeds, uint64_t number) {
+    feeds->first_round = number;
+    shard->server->primary->feed_count++;
+}
+
+void repl_feed__refer(struct shard *shard, uint64_t number, int64_t start,
+                      const struct repl_reference *reference) {
+    struct repl_primary *primary = shard->server->primary;
+    REPL_EACH_SESSION(session, primary) {
+        if (!repl_feed__carries(session, number) || !repl_replica_needs_stream(&session->replica))
+            continue;
+        repl_replica_add_reference(&session->replica, start, reference);
+        for (unsigned i = 0; i < reference->count; i++)
+            primary->counters.output_bytes += reference->parts[i].bytes;
+    }
+}
+
+/* A relay's feeds mix the records of several shards, so what they hold beyond the last reference is of no use. */
+void repl_feed__announce(struct shard *shard, uint64_t number) {
+    struct repl_primary *primary = shard->server->primary;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->feeds == NULL || session->feeds->first_round != number || primary->is_following ||
+            !repl_replica_needs_stream(&session->replica))
+            continue;
+        session->feeds->first_offset = primary->backlog.end;
+        struct repl_reference empty = {.extent = {0, REPL_DB_UNKNOWN, REPL_DB_UNKNOWN}};
+        repl_replica_add_reference(&session->replica, primary->backlog.end, &empty);
+    }
+}
+
+size_t repl_feed__unsent_bytes(const struct repl_session *session) {
+    return session->feeds ? atomic_load_explicit(&session->feeds->unsent_bytes, memory_order_relaxed) : 0;
+}
+
+bool repl_feed__is_broken(const struct repl_session *session) {
+    return session->feeds != NULL && atomic_load(&session->feeds->is_broken);
+}
+
+void repl_feed__stop(struct shard *shard, struct repl_session *session) {
+    struct repl_feeds *set = session->feeds;
+    struct message *messages[SHARDS_MAX];
+    session->feeds = NULL;
+    if (set == NULL || set->first_round == 0) {
+        repl_feed__free(set);
+        return;
+    }
+    for (unsigned i = 0; i < set->count; i++) {
+        messages[i] = &set->feeds[i].message;
+        messages[i]->run = on_close;
+    }
+    delivery_broadcast(shard, messages); /* I2 */
+}

@@ -1,0 +1,441 @@
+/* replica_rounds.c: the steps that apply rounds.
+ *
+ *   I1  the rounds belong to shard 0, then to the coordinator, and then to shard 0 again. During a step each host owns
+ *       its task and its parts, and may read what was set before the step.
+ *   I2  no record is taken from a stream until all have been checked, and then all are applied.
+ *   I3  every shard runs its batches in the order of their places, so transactions lock keys in one order.
+ *   I4  a host ends the last step only when all its batches have returned, so the rounds outlive the multicast. */
+#include "shards/replication/replica_rounds.h"
+
+#include "core/base/mem.h"
+#include "shards/replication/repl_feed.h"
+#include "shards/replication/replica_internal.h"
+#include "shards/replication/replica_route.h"
+#include "shards/replication/replica_streams.h"
+#include "shards/runtime/batch.h"
+#include "shards/runtime/delivery.h"
+
+#include <stdlib.h>
+
+/* Readers wait while their shard applies, so a replica that is behind takes only this much at once. */
+enum { SHARD_BYTES_MAX = 256 << 10, ROUNDS_MAX = 256 };
+
+enum step { STEP_NEW, STEP_CHECK, STEP_ROUTE, STEP_APPLY, STEP_DONE };
+
+struct round {
+    struct repl_extent extent;
+    unsigned first_part, part_count;
+    unsigned levels;
+};
+
+/* The records of one stream in one round. */
+struct part {
+    struct replica_stream *stream;
+    unsigned round;
+    unsigned host;
+    size_t bytes;
+    size_t end; /* in the records of its stream */
+    struct repl_summary summary;
+    struct buf records;
+};
+
+/* One shard's share. */
+struct replica_task {
+    _Alignas(CACHE_LINE_BYTES) struct message message;
+    struct replica_rounds *rounds;
+    struct buf parts; /* array of indexes, ascending; empty: the shard is no host */
+    size_t checked;   /* of those */
+    enum replica_check check;
+    struct buf batches; /* array of struct replica_batch, by destination */
+    struct shard_set destinations;
+    struct replica_outcome outcome;
+};
+
+struct replica_rounds {
+    struct message message;
+    enum step step;
+    bool is_started, has_returned; /* shard 0 only */
+    const struct conn *like;       /* its ID and address are constant */
+    int64_t offset, bytes;
+    uint64_t number;      /* for the feeds of this server's own replicas */
+    bool may_run_at_once; /* there is one shard and one stream */
+    struct buf rounds, parts;
+    size_t stream_bytes[SHARDS_MAX];
+    struct shard_set hosts;
+    unsigned coordinator;
+    unsigned pending;
+    enum replica_check check;
+    struct buf merged; /* with REPLICA_CHECK_SERIAL */
+    struct replica_task tasks[];
+};
+
+#define ITEMS(type, array)      ((type *)(void *)(array).ptr)
+#define ITEM_COUNT(type, array) ((unsigned)((array).len / sizeof(type)))
+#define EACH_SHARD(index, set)                                                                               \
+    for (unsigned index = shard_set_next(set, 0); index < SHARDS_MAX; index = shard_set_next(set, index + 1))
+
+static struct part *part_of(const struct replica_task *task, size_t at) {
+    return &ITEMS(struct part, task->rounds->parts)[ITEMS(unsigned, task->parts)[at]];
+}
+
+/* ---- the hosts ---- */
+
+static void on_task_returned(struct shard *shard, struct message *message) {
+    if (--CONTAINER_OF(message, struct replica_task, message)->rounds->pending == 0)
+        repl_wake(shard);
+}
+
+static void return_task(struct shard *shard, struct replica_task *task) {
+    shard->replication->task = NULL;
+    task->message.run = on_task_returned;
+    if (task->rounds->coordinator == shard->index)
+        task->rounds->pending--;
+    else
+        shard_send(shard, task->rounds->coordinator, &task->message);
+}
+
+/* Returns false while it waits for records. */
+static bool check_parts(struct shard *shard, struct replica_task *task) {
+    for (; task->checked < ITEM_COUNT(unsigned, task->parts); task->checked++) {
+        struct part *part = part_of(task, task->checked);
+        struct bytes records = repl_frames_records(&part->stream->frames);
+        part->stream->wanted_bytes = part->end;
+        if (records.len < part->end && !part->stream->has_ended)
+            return false;
+        enum replica_check check =
+            records.len < part->end
+                ? REPLICA_CHECK_INCOMPLETE
+                : replica_route__check(shard, bytes_of(records.ptr + part->end - part->bytes, part->bytes),
+                                       &part->summary);
+        task->check = check > task->check ? check : task->check;
+        if (check == REPLICA_CHECK_MALFORMED)
+            replica_streams__fail(part->stream, "a record is malformed");
+        if (check > REPLICA_CHECK_SERIAL)
+            break;
+    }
+    return true;
+}
+
+static int compare_destinations(const void *a, const void *b) {
+    unsigned x = ((const struct replica_batch *)a)->to, y = ((const struct replica_batch *)b)->to;
+    return (x > y) - (x < y);
+}
+
+static void route_parts(struct shard *shard, struct replica_task *task) {
+    const struct replica_rounds *rounds = task->rounds;
+    for (unsigned at = 0; at < ITEM_COUNT(unsigned, task->parts); at++) {
+        struct part *part = part_of(task, at);
+        struct replica_place place = {.round = part->round, .part = ITEMS(unsigned, task->parts)[at]};
+        part->records = repl_frames_take(&part->stream->frames, part->bytes); /* I2 */
+        part->stream->wanted_bytes = 0;
+        if (rounds->check == REPLICA_CHECK_PARALLEL)
+            replica_route__run(shard, rounds->like, buf_bytes(&part->records), place,
+                               rounds->may_run_at_once ? NULL : &task->batches, &task->outcome);
+    }
+    struct replica_batch *batches = ITEMS(struct replica_batch, task->batches);
+    unsigned count = ITEM_COUNT(struct replica_batch, task->batches);
+    if (count > 1)
+        qsort(batches, count, sizeof *batches, compare_destinations);
+    for (unsigned i = 0; i < count; i++)
+        shard_set_add(&task->destinations, batches[i].to);
+}
+
+/* Appends the batches that `from` has for shard `to`. Those for others may be in use or freed. */
+static void add_batches(struct buf *out, const struct replica_task *from, unsigned to) {
+    const struct replica_batch *batches = ITEMS(const struct replica_batch, from->batches);
+    unsigned low = 0, count = ITEM_COUNT(struct replica_batch, from->batches);
+    for (unsigned high = count; low < high;) {
+        unsigned middle = low + (high - low) / 2;
+        if (batches[middle].to < to)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    for (; low < count && batches[low].to == to; low++)
+        buf_put(out, &batches[low], sizeof *batches);
+}
+
+static void on_task(struct shard *shard, struct message *message) {
+    shard->replication->task = CONTAINER_OF(message, struct replica_task, message);
+    repl_wake(shard);
+}
+
+static void on_apply(struct shard *shard, struct message *message) {
+    struct replica_task *task = CONTAINER_OF(message, struct replica_task, message);
+    const struct replica_rounds *rounds = task->rounds;
+    struct buf list = {0};
+    EACH_SHARD(host, &rounds->hosts) {
+        if (shard_set_has(&rounds->tasks[host].destinations, shard->index))
+            add_batches(&list, &rounds->tasks[host], shard->index);
+    }
+    for (unsigned at = 0; at < ITEM_COUNT(unsigned, task->parts); at++)
+        repl_feed__put(shard, rounds->number, buf_bytes(&part_of(task, at)->records));
+    if (task->parts.len != 0)
+        on_task(shard, message);
+    struct replica_batch *batches = ITEMS(struct replica_batch, list);
+    unsigned count = ITEM_COUNT(struct replica_batch, list);
+    if (count > 1)
+        qsort(batches, count, sizeof *batches, replica_route__compare); /* I3 */
+    for (unsigned i = 0; i < count; i++) /* I4: `task` may be gone after the last one */
+        batches[i].batch->message.run(shard, &batches[i].batch->message);
+    buf_deinit(&list);
+}
+
+/* Returns true if the task has ended its step. */
+static bool run_task(struct shard *shard, struct replica_task *task, bool may_route) {
+    enum step step = task->rounds->step;
+    if (step == STEP_ROUTE && may_route)
+        route_parts(shard, task);
+    else if (step == STEP_ROUTE)
+        repl_wake(shard);
+    bool has_ended = step == STEP_CHECK ? check_parts(shard, task)
+                     : step == STEP_ROUTE
+                         ? may_route
+                         : replica_route__finish(shard, task->rounds->offset, &task->outcome);
+    if (has_ended)
+        return_task(shard, task);
+    return has_ended;
+}
+
+/* ---- the coordinator ---- */
+
+static void begin_step(struct shard *shard, struct replica_rounds *rounds, enum step step) {
+    rounds->step = step;
+    rounds->pending = shard_set_count(&rounds->hosts);
+    EACH_SHARD(host, &rounds->hosts) {
+        rounds->tasks[host].message.run = on_task;
+        if (host == shard->index)
+            shard->replication->task = &rounds->tasks[host];
+        else
+            shard_send(shard, host, &rounds->tasks[host].message);
+    }
+}
+
+/* The destinations are woken, because a visit would make this thread do the work of all. */
+static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
+    struct message *messages[SHARDS_MAX];
+    struct shard_set all = rounds->hosts;
+    rounds->step = STEP_APPLY;
+    rounds->pending = shard_set_count(&rounds->hosts);
+    EACH_SHARD(host, &rounds->hosts) {
+        shard_set_add_all(&all, &rounds->tasks[host].destinations);
+    }
+    EACH_SHARD(to, &all) {
+        rounds->tasks[to].rounds = rounds;
+        messages[to] = &rounds->tasks[to].message;
+        messages[to]->run = on_apply;
+    }
+    if (rounds->may_run_at_once) {
+        on_apply(shard, messages[0]);
+        return;
+    }
+    delivery_multicast(shard, &all, messages);
+    shard_set_add_all(&shard->outbox.to_wake, &all);
+}
+
+/* The announced size must be one that a merge can have. */
+static bool check_round(const struct replica_rounds *rounds, struct round *round) {
+    struct repl_summary sum = {0};
+    for (unsigned i = 0; i < round->part_count; i++)
+        repl_summary_add(&sum, &ITEMS(struct part, rounds->parts)[round->first_part + i].summary);
+    round->levels = sum.levels;
+    return round->extent.bytes >= (int64_t)sum.command_bytes &&
+           round->extent.bytes <= repl_merge_estimate(&sum, round->extent.db_before).bytes;
+}
+
+static void combine_checks(struct replica_rounds *rounds) {
+    EACH_SHARD(host, &rounds->hosts) {
+        rounds->check = rounds->tasks[host].check > rounds->check ? rounds->tasks[host].check : rounds->check;
+    }
+    for (unsigned i = 0; i < ITEM_COUNT(struct round, rounds->rounds); i++)
+        if (rounds->check <= REPLICA_CHECK_SERIAL &&
+            !check_round(rounds, &ITEMS(struct round, rounds->rounds)[i]))
+            rounds->check = REPLICA_CHECK_MALFORMED;
+}
+
+static void merge_rounds(struct replica_rounds *rounds) {
+    struct bytes records[SHARDS_MAX];
+    for (unsigned r = 0; r < ITEM_COUNT(struct round, rounds->rounds); r++) {
+        const struct round *round = &ITEMS(struct round, rounds->rounds)[r];
+        for (unsigned i = 0; i < round->part_count; i++)
+            records[i] = buf_bytes(&ITEMS(struct part, rounds->parts)[round->first_part + i].records);
+        if (!repl_merge_into(repl_sink_of_buf(&rounds->merged), records, round->part_count, &round->extent))
+            rounds->check = REPLICA_CHECK_MALFORMED;
+    }
+}
+
+static void on_returned(struct shard *shard, struct message *message) {
+    CONTAINER_OF(message, struct replica_rounds, message)->has_returned = true;
+    repl_wake(shard);
+}
+
+static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
+    if (rounds->step == STEP_CHECK)
+        combine_checks(rounds);
+    if (rounds->step == STEP_NEW || (rounds->step == STEP_CHECK && rounds->check <= REPLICA_CHECK_SERIAL)) {
+        begin_step(shard, rounds, rounds->step + 1);
+        return;
+    }
+    if (rounds->step == STEP_ROUTE && rounds->check == REPLICA_CHECK_PARALLEL) {
+        begin_applying(shard, rounds);
+        return;
+    }
+    if (rounds->step == STEP_ROUTE)
+        merge_rounds(rounds);
+    rounds->step = STEP_DONE;
+    shard->replication->coordinated = NULL;
+    rounds->message.run = on_returned;
+    if (shard->index == 0)
+        rounds->has_returned = true;
+    else
+        shard_send(shard, 0, &rounds->message);
+}
+
+void replica_rounds__run(struct shard *shard, bool may_route) {
+    const struct replication *local = shard->replication;
+    for (;;) {
+        if (local->coordinated != NULL && local->coordinated->pending == 0)
+            coordinate(shard, local->coordinated);
+        else if (local->task == NULL || !run_task(shard, local->task, may_route))
+            return;
+    }
+}
+
+/* ---- shard 0 ---- */
+
+bool replica_rounds__add(struct shard *shard, const struct repl_reference *reference) {
+    struct replica *replica = shard->server->replica;
+    unsigned shard_count = shard->server->shard_count;
+    struct replica_rounds *rounds = replica->rounds;
+    if (rounds == NULL)
+        rounds = replica->rounds =
+            mem_zalloc_aligned(sizeof *rounds + shard_count * sizeof rounds->tasks[0], CACHE_LINE_BYTES);
+    unsigned number = ITEM_COUNT(struct round, rounds->rounds),
+             first = ITEM_COUNT(struct part, rounds->parts);
+    if (number == ROUNDS_MAX || rounds->bytes >= (int64_t)shard_count * SHARD_BYTES_MAX)
+        return false;
+    buf_put(&rounds->rounds, &(struct round){reference->extent, first, reference->count, 0},
+            sizeof(struct round));
+    rounds->bytes += reference->extent.bytes;
+    for (unsigned i = 0; i < reference->count; i++) {
+        const struct repl_reference_part *from = &reference->parts[i];
+        struct part part = {.stream = replica_streams__get(replica->streams, from->stream),
+                            .round = number,
+                            .host = from->stream % shard_count,
+                            .bytes = from->bytes,
+                            .end = rounds->stream_bytes[from->stream] += from->bytes};
+        buf_put(&rounds->parts, &part, sizeof part);
+        buf_put(&rounds->tasks[part.host].parts, &(unsigned){first + i}, sizeof(unsigned));
+        rounds->tasks[part.host].rounds = rounds;
+        shard_set_add(&rounds->hosts, part.host);
+    }
+    return true;
+}
+
+static void on_started(struct shard *shard, struct message *message) {
+    shard->replication->coordinated = CONTAINER_OF(message, struct replica_rounds, message);
+    repl_wake(shard);
+}
+
+bool replica_rounds__are_started(const struct replica_rounds *rounds) {
+    return rounds != NULL && rounds->is_started;
+}
+
+void replica_rounds__start(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->replica;
+    struct replica_rounds *rounds = replica->rounds;
+    if (rounds == NULL || rounds->is_started)
+        return;
+    rounds->is_started = true;
+    rounds->like = replica->conn;
+    rounds->offset = server->primary->backlog.end;
+    rounds->number = server->primary->started_round + 1;
+    rounds->may_run_at_once =
+        server->shard_count == 1 && replica_streams__count(replica->streams) == 1 &&
+        rounds->parts.len / sizeof(struct part) == rounds->rounds.len / sizeof(struct round);
+    rounds->coordinator = shard_set_next(&rounds->hosts, replica->last_coordinator + 1);
+    if (rounds->coordinator >= SHARDS_MAX)
+        rounds->coordinator = shard_set_next(&rounds->hosts, 0);
+    replica->last_coordinator = rounds->coordinator;
+    rounds->message.run = on_started;
+    if (rounds->coordinator == 0)
+        shard->replication->coordinated = rounds;
+    else
+        shard_send(shard, rounds->coordinator, &rounds->message);
+}
+
+/* Moves a round to the backlog. A replica of this server finds each part in the feed of the shard that was its host. */
+static void keep_round(struct shard *shard, const struct replica_rounds *rounds, const struct round *round) {
+    struct repl_backlog *backlog = &shard->server->primary->backlog;
+    struct buf records[SHARDS_MAX];
+    struct repl_reference reference;
+    reference.extent = round->extent;
+    reference.count = round->part_count;
+    for (unsigned i = 0; i < round->part_count; i++) {
+        struct part *part = &ITEMS(struct part, rounds->parts)[round->first_part + i];
+        reference.parts[i] = (struct repl_reference_part){part->host, part->bytes};
+        records[i] = part->records;
+        buf_init(&part->records);
+    }
+    repl_feed__refer(shard, rounds->number, backlog->end, &reference);
+    repl_backlog_hold(backlog, (struct repl_round_records){records, round->part_count, round->levels},
+                      &round->extent);
+}
+
+static void keep_applied(struct shard *shard, const struct replica_rounds *rounds) {
+    struct replica *replica = shard->server->replica;
+    struct repl_primary *primary = shard->server->primary;
+    struct replica_outcome all = {0};
+    EACH_SHARD(host, &rounds->hosts) {
+        const struct replica_outcome *outcome = &rounds->tasks[host].outcome;
+        primary->counters.apply_errors += outcome->skipped;
+        all.has_renamed |= outcome->has_renamed;
+        all.has_store |= outcome->has_store;
+        if (outcome->error[0] != '\0')
+            memcpy(replica->stream.error, outcome->error, sizeof outcome->error);
+    }
+    if (replica->stream.error[0] != '\0')
+        return;
+    for (unsigned i = 0; i < ITEM_COUNT(struct round, rounds->rounds); i++)
+        keep_round(shard, rounds, &ITEMS(struct round, rounds->rounds)[i]);
+    if (all.has_renamed)
+        primary->backlog.level_end[REPL_LEVEL_BASALT] = primary->backlog.end;
+    if (all.has_store)
+        primary->backlog.store_end = primary->backlog.end;
+    replica->conn->db = primary->backlog.db;
+}
+
+static void free_rounds(struct replica_rounds *rounds) {
+    EACH_SHARD(host, &rounds->hosts) {
+        buf_deinit(&rounds->tasks[host].parts);
+        buf_deinit(&rounds->tasks[host].batches);
+    }
+    for (unsigned i = 0; i < ITEM_COUNT(struct part, rounds->parts); i++)
+        buf_deinit(&ITEMS(struct part, rounds->parts)[i].records);
+    buf_deinit(&rounds->parts);
+    buf_deinit(&rounds->rounds);
+    buf_deinit(&rounds->merged);
+    mem_free(rounds);
+}
+
+void replica_rounds__collect(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    struct replica_rounds *rounds = replica->rounds;
+    if (rounds == NULL || !rounds->has_returned)
+        return;
+    replica->rounds = NULL;
+    if (rounds->check == REPLICA_CHECK_PARALLEL) {
+        keep_applied(shard, rounds);
+    } else if (rounds->check == REPLICA_CHECK_SERIAL) {
+        repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));
+        replica->merged_end = rounds->offset + rounds->bytes;
+    } else {
+        replica->has_lost_round = true;
+        replica->has_failed_sync |= rounds->check == REPLICA_CHECK_MALFORMED;
+        replica->has_stream_start &= rounds->check == REPLICA_CHECK_INCOMPLETE;
+    }
+    for (unsigned i = 0; i < ITEM_COUNT(struct part, rounds->parts); i++)
+        shard->server->primary->counters.input_bytes += ITEMS(struct part, rounds->parts)[i].bytes;
+    free_rounds(rounds);
+}
