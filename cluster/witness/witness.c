@@ -30,8 +30,10 @@ static void drop_term(struct witness *w) {
     w->self = (struct witness_record){.id = w->self.id, .promised = w->self.promised};
 }
 
+/* Every ID has 19 digits, so that the sizes of messages do not depend on it. */
 static void forget(struct witness *w) {
-    w->self = (struct witness_record){.id = (rng_next(&w->rng) | 2) & ~(uint64_t)WITNESS_ANONYMOUS};
+    uint64_t id = rng_next(&w->rng) >> 2 | UINT64_C(1) << 62;
+    w->self = (struct witness_record){.id = id & ~(uint64_t)WITNESS_ANONYMOUS};
     w->offer = (struct witness_record){0};
     w->fenced_until_ms = w->superseded_until_ms = 0;
 }

@@ -109,6 +109,10 @@ void witness_proof_explain(const struct witness_proof *proof, struct buf *text) 
     unsigned anonymous = 0;
     for (unsigned i = 0; i < c->count; i++)
         anonymous += c->members[i] & WITNESS_ANONYMOUS;
+    if (c->id == 0) {
+        BUF_PUT_LIT(text, "the candidate is not Basalt or lacks min-replicas-to-ack");
+        return;
+    }
     if (c->term == 0) {
         BUF_PUT_LIT(text, "the candidate has not caught up with a primary since it started or lost its data");
         return;

@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000 };
 
@@ -36,8 +37,13 @@ struct repl_witness {
     int64_t save_at_ms; /* after a failure; otherwise 0 */
 };
 
+/* A server that runs without the setting leaves its group's elections, and must not find old promises later. */
 void repl_witness__init(struct server *server) {
-    server->primary->witness = mem_zalloc(sizeof(struct repl_witness));
+    struct repl_witness *host = server->primary->witness = mem_zalloc(sizeof *host);
+    snprintf(host->path, sizeof host->path, "witness-%u.state",
+             (uint16_t)config_replication_port(server->config));
+    if (server->config->min_replicas_to_ack == 0 && server->sim == NULL)
+        (void)unlink(host->path);
 }
 
 void repl_witness__deinit(struct server *server) {
@@ -179,8 +185,6 @@ static struct witness *update(struct shard *shard) {
     if (!host->is_started && (facts.needed == 0 || atomic_load(&server->is_loading)))
         return &host->state;
     if (!host->is_started) {
-        snprintf(host->path, sizeof host->path, "witness-%u.state",
-                 (uint16_t)config_replication_port(server->config));
         struct witness_record saved = load_file(server, host->path);
         witness_init(&host->state, server_random(), &saved, &facts);
         host->is_started = true;

@@ -172,6 +172,32 @@ def test_setting_zero_releases_a_group_that_has_no_proof(site):
     assert increment(nodes[0]) == 1
 
 
+def test_promises_from_before_a_run_without_the_setting_are_forgotten(site):
+    *nodes, _ = deploy(site, [], [])
+    for node in nodes:
+        node.kill()
+    for node in nodes:
+        node.file.write_text(node.file.read_text() + "min-replicas-to-ack 0\n")
+        node.start()
+    for node in nodes:
+        assert node("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+    wait_for_roster(*nodes)
+    assert increment(nodes[0]) == 1
+
+
+def test_a_chained_replica_is_no_member_and_follows_through_a_failover(site, new_server):
+    old, new, sentinel = deploy(site, [], [])
+    chained = new_server(args=SYNC | {"replicaof": ["127.0.0.1", new.port], "replica-priority": 0}).client()
+    assert increment(old) == 1
+    wait_until(lambda: chained("GET", "a") == b"1")
+    assert (state(old)["witness_replicas"], state(chained)["witness_replicas"]) == ("1", "0")
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    site.wait_for_primary(new)
+    wait_for_roster(old, new, chained)
+    assert increment(new) == 2
+    wait_until(lambda: chained("GET", "a") == b"2")
+
+
 def test_stock_sentinels_and_failover_still_work(site):
     old, new, ours = deploy(site, [], [])
     assert ours.terminate() == 0
