@@ -1,9 +1,13 @@
 """min-replicas-to-ack, which Redis and Valkey lack: replies wait until replicas hold what they show."""
 
+import itertools
+import random
+from concurrent.futures import ThreadPoolExecutor, wait
+
 import pytest
 
 from support.placement import keys_of
-from support.replication import DEBUG, RawReplica, info, start_replica, wait_for_replicas
+from support.replication import DEBUG, WRITES as RANDOM_WRITES, RawReplica, Workload, info, start_replica, wait_for_replicas
 from support.resp import Closed
 from support.server import program_under_test
 from support.wait import wait_for_info, wait_until
@@ -278,3 +282,28 @@ def test_failover_and_administration_under_load_leave_no_outcome_unknown(new_ser
         assert all(isinstance(reply, int) or reply.startswith("READONLY") for reply in replies), lines
     wait_for_info(replica, "replication", "role", "master")
     assert int(replica("GET", keys[0])) == 80 + sum(isinstance(reply, int) for reply in replies[::len(keys)])
+
+
+def run_workload(client, seed, pipelines):
+    workload = Workload(random.Random(seed), RANDOM_WRITES)
+    for _ in range(pipelines):
+        workload.run_pipeline(client)
+
+
+@SHARD_COUNTS
+def test_no_reply_to_a_random_workload_waits_for_ever(new_server, shards, seed, long):
+    """The replica is Redis 8.8."""
+    server = new_server(shards=shards, args=ARGS)
+    client = server.client()
+    replica = start_replica(new_server, server)
+    wait_for_replicas(client)
+    client("CONFIG", "SET", "min-replicas-to-ack", 1)
+    with ThreadPoolExecutor() as pool:
+        runs = [pool.submit(run_workload, server.client(), seed + i, int(15 * long)) for i in range(3)]
+        for appendonly in itertools.cycle(("yes", "no")):
+            client("CONFIG", "SET", "appendonly", appendonly)
+            if not wait(runs, timeout=0.05).not_done:
+                break
+    assert [run.result() for run in runs] == [None] * 3 and info(client, "unconfirmed_replies") == "0"
+    wait_for_replicas(client)
+    assert info(replica, "unexpected_error_replies") == "0"

@@ -104,7 +104,7 @@ def test_a_healthy_replica_is_not_dropped_under_large_writes(new_server, shards,
     """As with a Redis 8.8 primary, under the default limits."""
     server, _ = start_pair(new_server, shards)
     subprocess.run(["redis-benchmark", "-p", str(server.port), "-q", "-t", "set", "-c", "32", "-P", "16", "-d", "65536",
-                    "-r", "100", "-n", str(8192 * long)], check=True, capture_output=True)
+                    "-r", "100", "-n", str(int(8192 * long))], check=True, capture_output=True)
     client = server.client()
     wait_for_replicas(client)
     assert info(client, "sync_full") == "1" and "Disconnecting replica" not in server.log()

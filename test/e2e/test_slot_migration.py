@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -198,6 +199,20 @@ def test_a_replica_that_syncs_during_an_import_hides_and_deletes_its_keys(new_se
     dest.server.kill()
     assert replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
     wait_until(lambda: stored_keys(replica) == 0)
+
+
+def test_under_min_replicas_to_ack_slots_move_once_a_replica_has_their_keys(new_server):
+    source, dest, _, replica = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000})
+    wait_until(lambda: source("SET", "{b}", 1) == dest("SET", "{a}", 1) == "OK")
+    replica.server.process.send_signal(signal.SIGSTOP)
+    try:
+        start(dest)
+        wait_until(lambda: info(dest, "held_replies") != "0")
+        assert status(dest)["state"] != "completed"
+    finally:
+        replica.server.process.send_signal(signal.SIGCONT)
+    wait_for_state(dest, "completed")
+    assert stored_keys(replica) == 2
 
 
 @pytest.mark.parametrize("peer", [None, *REDIS_8])
