@@ -117,7 +117,8 @@ static void reply_check(struct reply_run *run) {
 
 static void reply_receive(struct reply_run *run, struct test_message *e) {
     if (e->durable) {
-        pending_replies_commit(run->shard, e->from, e->durable, false);
+        pending_replies_commit(run->shard, e->from,
+                               &(struct pending_progress){.committed = {e->durable, e->durable}}, false);
     } else {
         memset(run->depends_on[e->number % OUTSTANDING], 0, sizeof run->depends_on[0]);
         memcpy(run->depends_on[e->number % OUTSTANDING], e->sources, e->owner_count * sizeof e->sources[0]);
