@@ -31,4 +31,4 @@ set_target_properties(basalt-model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_B
 target_include_directories(basalt-model PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(basalt-model PRIVATE bench_model shards_server basalt_flags)
 target_link_options(basalt-model PRIVATE -no-pie -Wl,--wrap=io_sim__open,--wrap=listener_open_tcp
-                    -Wl,--wrap=io_stream_send_now,--wrap=io_stream_sendv_now)
+                    -Wl,--wrap=io_sim_connect,--wrap=io_stream_send_now,--wrap=io_stream_sendv_now)

@@ -123,7 +123,7 @@ static void on_replies(struct peer *peer, struct bytes data, int64_t now) {
         send_request(client, now);
 }
 
-static void start_requests(int64_t now) {
+void clients_begin(int64_t now) {
     for (uint64_t i = 0; i < run.settings->shards * run.settings->connections; i++)
         send_request(&run.clients[i], now);
 }
@@ -132,7 +132,7 @@ static void on_limit_set(struct peer *peer, struct bytes data, int64_t now) {
     (void)peer;
     must(bytes_equal(data, BYTES_LIT("+OK\r\n")));
     run.phase = PHASE_WARM_UP;
-    start_requests(now);
+    clients_begin(now);
 }
 
 /* Skips "+FULLRESYNC ...\r\n$LENGTH\r\n" and the snapshot, then counts commands. */
@@ -147,7 +147,7 @@ static void on_replica_data(struct peer *peer, struct bytes data, int64_t now) {
         if (newline == NULL || (size_t)(end - newline) < skipped)
             return;
         run.is_replica_online = true;
-        start_requests(now);
+        clients_begin(now);
         data = bytes_of(newline + skipped, (size_t)(end - newline) - skipped);
     }
     reply_feed(&run.stream, data.ptr, data.len, &run.replicated);
@@ -195,10 +195,10 @@ void clients_start(const struct settings *s, const struct server *server,
     run.admin.on_data = on_limit_set;
     if (s->is_cache_full)
         kernel_connect(&run.admin, server->config->port);
-    if (!s->has_replica) {
-        start_requests(0);
+    if (!s->has_replica && !s->has_basalt_replica)
+        clients_begin(0);
+    if (!s->has_replica)
         return;
-    }
     run.replica.on_data = on_replica_data;
     kernel_connect(&run.replica, server->config->port);
     buf_printf(&run.replica.request, "PSYNC ? -1\r\n");

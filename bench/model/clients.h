@@ -19,3 +19,6 @@ struct clients_progress {
  * suspended; the machine then stops. Borrows its arguments for the rest of the program. */
 void clients_start(const struct settings *settings, const struct server *server,
                    void (*on_mark)(const struct clients_progress *progress));
+
+/* Sends the first requests. The caller does this only for has_basalt_replica, with the machine suspended. */
+void clients_begin(int64_t now);

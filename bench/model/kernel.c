@@ -30,6 +30,8 @@ struct kernel_io {
     struct core *core;
     struct io_reaped reaped;
     struct link streams;
+    struct io_listener *listener; /* the first, for connections from a modelled server */
+    bool may_accept;
     struct buf sends;     /* of struct io_stream *, in the order of submission */
     struct link file_ops; /* they complete together, at files_done */
     int64_t files_done;
@@ -40,6 +42,7 @@ struct kernel_io {
 static struct {
     struct peer *peers[PEERS_MAX];
     unsigned peer_count;
+    struct kernel_io *ios[MACHINE_CORES_MAX];
     unsigned io_count;
     uint64_t send_count;
     const struct io_fs_ops *disk;
@@ -77,14 +80,55 @@ void kernel_deliver(struct peer *peer, int64_t arrives) {
     machine_wake(k->core, arrives);
 }
 
+/* ---- connections between modelled servers ---- */
+
+struct end {
+    struct peer peer;
+    struct end *other;
+};
+
+static void pass_on(struct peer *peer, struct bytes data, int64_t now) {
+    struct peer *to = &CONTAINER_OF(peer, struct end, peer)->other->peer;
+    buf_put_bytes(&to->request, data);
+    kernel_deliver(to, earlier(to->arrives, now + DELAY_ROUND_TRIP / 2));
+}
+
+int __wrap_io_sim_connect(struct io_sim *sim, int port) {
+    (void)sim;
+    struct suspension suspension = machine_suspend();
+    struct end *ends = mem_zalloc(2 * sizeof *ends);
+    for (unsigned i = 0; i < 2; i++) {
+        ends[i] = (struct end){{.on_data = pass_on}, &ends[1 - i]};
+        kernel_connect(&ends[i].peer, i == 0 ? port : 0);
+    }
+    for (struct kernel_io **k = kernel.ios; k < kernel.ios + kernel.io_count; k++) {
+        if ((*k)->listener == NULL || (*k)->listener->fd != LISTENER_FD_BASE + port)
+            continue;
+        (*k)->may_accept = (*k)->is_woken = true;
+        machine_wake((*k)->core, suspension.core->now);
+    }
+    machine_resume(suspension);
+    return PEER_FD_BASE + (int)kernel.peer_count - 1;
+}
+
+static void accept_waiting(struct kernel_io *k, struct io_listener *listener) {
+    for (unsigned i = 0; i < kernel.peer_count; i++) {
+        struct peer *peer = kernel.peers[i];
+        if (peer->is_accepted || LISTENER_FD_BASE + peer->port != listener->fd)
+            continue;
+        peer->is_accepted = true;
+        io_reaped__accepted(&k->reaped, listener, PEER_FD_BASE + (int)i);
+    }
+}
+
 uint64_t kernel_send_count(void) {
     return kernel.send_count;
 }
 
 /* ---- sending and polling ---- */
 
-static void transmit(struct core *core, const struct io_stream *stream, const struct iovec *pieces,
-                     size_t count) {
+static void transmit(struct core *core, int fd, const struct iovec *pieces, size_t count) {
+    struct peer *peer = kernel.peers[fd - PEER_FD_BASE];
     machine_spend(core, SPENT_KERNEL, COST_SEND);
     kernel.send_count++;
     for (const struct iovec *piece = pieces; piece < pieces + count; piece++) {
@@ -93,7 +137,7 @@ static void transmit(struct core *core, const struct io_stream *stream, const st
         machine_spend(core, SPENT_KERNEL, COST_SEND_BYTE * (int64_t)piece->iov_len);
         machine_sync(core, 0);
         struct suspension suspension = machine_suspend();
-        peer_of(stream)->on_data(peer_of(stream), bytes_of(piece->iov_base, piece->iov_len), core->now);
+        peer->on_data(peer, bytes_of(piece->iov_base, piece->iov_len), core->now);
         machine_resume(suspension);
     }
 }
@@ -107,7 +151,7 @@ static void submit_sends(struct kernel_io *k) {
         struct io_stream *stream;
         memcpy(&stream, k->sends.ptr + at, sizeof stream);
         struct iovec piece = piece_of(stream->sending);
-        transmit(k->core, stream, &piece, 1);
+        transmit(k->core, stream->fd, &piece, 1);
     }
     k->sends.len = 0;
 }
@@ -116,7 +160,7 @@ size_t __wrap_io_stream_sendv_now(struct io *io, struct io_stream *stream, struc
                                   size_t count) {
     size_t bytes = 0;
     machine_spend(kernel_of(io)->core, SPENT_KERNEL, COST_ENTER);
-    transmit(kernel_of(io)->core, stream, pieces, count);
+    transmit(kernel_of(io)->core, stream->fd, pieces, count);
     for (size_t i = 0; i < count; i++)
         bytes += pieces[i].iov_len;
     return bytes;
@@ -125,6 +169,14 @@ size_t __wrap_io_stream_sendv_now(struct io *io, struct io_stream *stream, struc
 size_t __wrap_io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes data) {
     struct iovec piece = piece_of(data);
     return __wrap_io_stream_sendv_now(io, stream, &piece, 1);
+}
+
+static enum err sender_write(struct io_sender *sender, struct bytes data, size_t *sent_out) {
+    struct iovec piece = piece_of(data);
+    machine_spend(machine.running, SPENT_KERNEL, COST_ENTER);
+    transmit(machine.running, sender->fd, &piece, 1);
+    *sent_out = data.len;
+    return ERR_OK;
 }
 
 static void receive(struct kernel_io *k, struct io_stream *stream) {
@@ -150,6 +202,9 @@ static void reap(struct kernel_io *k) {
         io_reaped__file(&k->reaped, CONTAINER_OF(node, struct io_file_op, link));
     if (link_is_empty(&k->file_ops))
         k->files_done = NEVER;
+    if (k->may_accept)
+        accept_waiting(k, k->listener);
+    k->may_accept = false;
     k->next_arrival = NEVER;
     for (struct link *node = k->streams.next; node != &k->streams; node = node->next) {
         struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
@@ -236,13 +291,9 @@ enum err __wrap_listener_open_tcp(struct listener *listener, const char *address
 }
 
 static enum err kernel_listener_start(struct io *io, struct io_listener *listener) {
-    for (unsigned i = 0; i < kernel.peer_count; i++) {
-        struct peer *peer = kernel.peers[i];
-        if (peer->is_accepted || LISTENER_FD_BASE + peer->port != listener->fd)
-            continue;
-        peer->is_accepted = true;
-        io_reaped__accepted(&kernel_of(io)->reaped, listener, PEER_FD_BASE + (int)i);
-    }
+    struct kernel_io *k = kernel_of(io);
+    k->listener = k->listener ? k->listener : listener;
+    accept_waiting(k, listener);
     return ERR_OK;
 }
 
@@ -313,6 +364,7 @@ void kernel_init(struct io_sim *sim) {
 }
 
 /* The server never stops in a run, so nothing is closed. */
+static const struct io_sender_ops sender_ops = {.write = sender_write};
 static const struct io_ops kernel_ops = {
     .name = "sim",
     .poll = kernel_poll,
@@ -328,12 +380,14 @@ static const struct io_ops kernel_ops = {
     .stream_detach = kernel_stream_detach,
     .stream_close = kernel_stream_close,
     .file_submit = kernel_file_submit,
+    .sender = &sender_ops,
 };
 
 enum err __wrap_io_sim__open(const struct io_options *options, struct io **io_out) {
     (void)options;
     struct kernel_io *k = mem_zalloc_aligned(sizeof *k, CACHE_LINE_BYTES);
     io__init(&k->base, &kernel_ops);
+    kernel.ios[kernel.io_count] = k;
     k->core = &machine.cores[kernel.io_count++];
     k->next_arrival = k->files_done = NEVER;
     link_init_head(&k->streams);

@@ -8,6 +8,7 @@
 #include "core/io/io_sim.h"
 #include "shards/clients/listeners.h"
 #include "shards/recovery/recovery.h"
+#include "shards/replication/replica_internal.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/server/event_loop.h"
@@ -23,9 +24,10 @@ struct totals {
     struct clients_progress progress;
     int64_t spent[SPENT_COUNT];
     uint64_t transfers, sends, messages, visits, wakes, evicted;
+    int64_t replica_spent;
 };
 
-static struct server *server;
+static struct server *server, *replica;
 static enum injected injected;
 
 enum injected injected_bugs_current(void) {
@@ -48,7 +50,7 @@ static void apply_args(struct config *config, int argc, char **argv) {
         fail(buf_bytes(&error));
 }
 
-static void configure(struct config *config, const struct settings *s) {
+static void configure(struct config *config, const struct settings *s, bool is_replica) {
     struct buf line = {0};
     buf_printf(&line, "-- --shards %u --bind 127.0.0.1 --maxclients 100000 --loglevel warning",
                (unsigned)s->shards);
@@ -61,6 +63,8 @@ static void configure(struct config *config, const struct settings *s) {
         buf_printf(&line, " --appendonly yes --appendfsync everysec --auto-aof-rewrite-percentage 0");
     if (s->has_replica)
         buf_printf(&line, " --repl-diskless-sync no");
+    if (is_replica)
+        buf_printf(&line, " --port 6380 --replicaof 127.0.0.1 6379");
     buf_put_char(&line, '\0');
     char *argv[32], *rest = line.ptr;
     int argc = 0;
@@ -74,23 +78,29 @@ static void configure(struct config *config, const struct settings *s) {
 static void run_shard(void *ctx) {
     struct shard *shard = ctx;
     mem_use_heap(shard->engine.heap);
+    while (replica != NULL && shard == replica->shards[0] && !replica->replica->has_stream_start)
+        event_loop_run_once(shard, true);
+    if (replica != NULL && shard == replica->shards[0]) {
+        struct suspension suspension = machine_suspend();
+        clients_begin(suspension.core->now);
+        machine_resume(suspension);
+    }
     for (;;)
         event_loop_run_once(shard, true);
 }
 
 /* Does what server_run and the shards' threads do before they serve. */
-static void open_server(struct config *config) {
+static struct server *open_server(struct config *config, struct io_sim *sim) {
     char why[256] = "";
-    server = server_new(config, "basalt-model", why, sizeof why);
-    if (server == NULL || !logger_open(&server->logger, config))
+    struct server *opened = server_new(config, "basalt-model", why, sizeof why);
+    if (opened == NULL || !logger_open(&opened->logger, config))
         fail(bytes_cstr(why));
-    server->logger.fd = STDERR_FILENO;
-    server->backend = IO_SIM;
-    server->sim = io_sim_new(&(struct io_sim_options){0});
-    server->ticks_per_us = 1000;
-    kernel_init(server->sim);
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        struct shard *shard = server->shards[i];
+    opened->logger.fd = STDERR_FILENO;
+    opened->backend = IO_SIM;
+    opened->sim = sim;
+    opened->ticks_per_us = 1000;
+    for (unsigned i = 0; i < opened->shard_count; i++) {
+        struct shard *shard = opened->shards[i];
         shard->thread = (pthread_t)(uintptr_t)machine_add(run_shard, shard);
         shard_set_heap(shard, heap_new());
         server_set_up_shard(shard);
@@ -98,9 +108,23 @@ static void open_server(struct config *config) {
         shard->is_open = true;
     }
     if (config->appendonly) {
-        server->recovery = recovery_new(server);
-        must(recovery_run_single_thread(server->recovery));
+        opened->recovery = recovery_new(opened);
+        must(recovery_run_single_thread(opened->recovery));
     }
+    return opened;
+}
+
+/* Both are empty and get the same history, so the link starts without a full sync. */
+static void open_replica(const struct settings *s) {
+    static const char id[] = "0123456789012345678901234567890123456789";
+    static struct config config;
+    if (s->has_aof)
+        fail(BYTES_LIT("--basalt-replica cannot be combined with --aof"));
+    configure(&config, s, true);
+    replica = open_server(&config, server->sim);
+    replica_role__adopt_history(server, id, 0, 0);
+    replica_role__adopt_history(replica, id, 0, 0);
+    server->primary->last_replica_ms = repl_now_ms(server->shards[0]);
 }
 
 /* ---- the report ---- */
@@ -117,6 +141,11 @@ static void on_mark(const struct clients_progress *progress) {
         t->visits += shard->counters.visits;
         t->wakes += shard->counters.wakes;
         t->evicted += shard->engine.stats.evicted;
+    }
+    for (unsigned i = 0; replica != NULL && i < replica->shard_count; i++) {
+        t->progress.replicated += replica->shards[i]->engine.stats.dirty;
+        for (int on = 0; on < SPENT_COUNT; on++)
+            t->replica_spent += machine.cores[server->shard_count + i].spent[on];
     }
     if (mark_count == 1)
         profile_clear();
@@ -149,6 +178,7 @@ static void report(const struct settings *s) {
         {"wakes_per_op", CHANGE(wakes) / operations},
         {"evictions_per_op", CHANGE(evicted) / operations},
         {"replicated_per_op", CHANGE(progress.replicated) / operations},
+        {"replica_busy_percent", CHANGE(replica_spent) * percent},
         {"duration_ms", us / 1000},
     };
     printf(s->is_json ? "{\"modelled\": true, \"shards\": %u" : "modelled: shards=%u", (unsigned)s->shards);
@@ -163,10 +193,14 @@ int main(int argc, char **argv) {
     static struct settings settings;
     settings_read(&settings, argc, argv);
     injected = settings.is_unordered ? INJECTED_NO_STAMP : INJECTED_NOTHING;
-    configure(&config, &settings);
+    configure(&config, &settings, false);
     machine.transfer = (int64_t)settings.transfer_ns * NS;
     cache_init();
-    open_server(&config);
+    struct io_sim *sim = io_sim_new(&(struct io_sim_options){0});
+    kernel_init(sim);
+    server = open_server(&config, sim);
+    if (settings.has_basalt_replica)
+        open_replica(&settings);
     clients_start(&settings, server, on_mark);
     must(listeners_open(server));
     machine_run();

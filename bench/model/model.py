@@ -32,7 +32,8 @@ WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75
     "64 connections, full cache": ("--connections 64 --full-cache --keys 1000000", POINTS),
     "64 connections, full cache of 4 million keys": ("--connections 64 --full-cache --keys 8000000", [1, 64]),
     "64 connections, AOF everysec": ("--connections 64 --aof", POINTS),
-    "64 connections, a replica": ("--connections 64 --replica --operations 2000000", POINTS),
+    "64 connections, a stock replica": ("--connections 64 --replica --operations 2000000", POINTS),
+    "64 connections, a Basalt replica": ("--connections 64 --basalt-replica --operations 4000000", POINTS),
 }
 # Moving connections (ADR 89). With affinity each client uses the keys of one shard; with one tag all use the same shard.
 # A shard takes one connection per tick, so fast ticks and a long warm-up let the moves finish before the measurement.
@@ -55,7 +56,7 @@ def run(program, arguments):
     result = json.loads(done.stdout)
     if "--full-cache" in arguments and not 0.4 < result["evictions_per_op"] < 0.8:
         raise SystemExit(f"{' '.join(argv)}: about half of the writes should evict a key: {result}")
-    if "--replica" in arguments:  # a rate that the stream does not keep up with cannot last
+    if "-replica" in arguments:  # a rate that the stream does not keep up with cannot last
         result["million_ops_per_s"] *= min(1, result["replicated_per_op"])
     return result
 

@@ -31,7 +31,8 @@ static const struct option options[] = {
     {"--affinity", OPTION_FLAG, AT(has_affinity), "each client uses the keys of one shard, on the main port"},
     {"--full-cache", OPTION_FLAG, AT(is_cache_full), "allkeys-lru, with memory for half of the keys"},
     {"--aof", OPTION_FLAG, AT(has_aof), "appendfsync everysec"},
-    {"--replica", OPTION_FLAG, AT(has_replica), "attach a replica that keeps up with any stream"},
+    {"--replica", OPTION_FLAG, AT(has_replica), "attach a replica that keeps up with any standard stream"},
+    {"--basalt-replica", OPTION_FLAG, AT(has_basalt_replica), "attach a modelled server with as many cores"},
     {"--unordered", OPTION_FLAG, AT(is_unordered), "no order between the commands of a pipeline"},
     {"--operations", OPTION_NUMBER, AT(operations), "to measure (10 requests per client, at least 100000)"},
     {"--seed", OPTION_NUMBER, AT(seed), "(1)"},
@@ -42,7 +43,7 @@ static const struct option options[] = {
 ATTR_NORETURN static void usage(void) {
     fputs("usage: basalt-model [OPTION...] [-- --DIRECTIVE VALUE...]\n", stderr);
     for (size_t i = 0; i < COUNT_OF(options); i++)
-        fprintf(stderr, "  %-14s %-5s %s\n", options[i].name,
+        fprintf(stderr, "  %-16s %-5s %s\n", options[i].name,
                 (const char *[]){"N", "", "TEXT"}[options[i].kind], options[i].help);
     exit(2);
 }
@@ -78,8 +79,8 @@ void settings_read(struct settings *s, int argc, char **argv) {
         i += read_option(s, argv + i);
     s->server_argc = argc - i;
     s->server_argv = argv + i;
-    if (s->shards == 0 || s->shards > MACHINE_CORES_MAX || s->connections == 0 || s->pipeline == 0 ||
-        s->keys < 20 * s->shards || s->keys > UINT32_MAX)
+    if (s->shards == 0 || s->shards * (1U + s->has_basalt_replica) > MACHINE_CORES_MAX ||
+        s->connections == 0 || s->pipeline == 0 || s->keys < 20 * s->shards || s->keys > UINT32_MAX)
         usage();
     uint64_t rounds = OPERATIONS_ROUNDS * s->shards * s->connections * s->pipeline;
     if (s->operations == 0)

@@ -20,6 +20,7 @@ struct settings {
     bool is_cache_full;
     bool has_aof;
     bool has_replica;
+    bool has_basalt_replica;
     bool is_unordered;
     bool is_json;
     /* The server's directives, in the form of its own command line. */

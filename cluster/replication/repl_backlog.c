@@ -97,6 +97,7 @@ static size_t count_held_before(const struct repl_backlog *backlog, int64_t offs
 }
 
 static void view_parts(struct repl_round_records round, struct bytes *views) {
+    views[0] = BYTES_NONE;
     for (unsigned i = 0; i < round.count; i++)
         views[i] = buf_bytes(&round.parts[i]);
 }
