@@ -65,9 +65,10 @@ static int cut_compare(const void *a, const void *b) {
 }
 
 static struct cut_index cut_index_of(const struct aof_cut_tail *tail) {
-    struct cut_index index = {mem_alloc((tail->part_count + 1) * sizeof *index.entries), tail->part_count};
+    struct cut_index index = {mem_alloc((tail->part_count + 1) * sizeof *index.entries), 0};
     for (size_t i = 0; i < tail->part_count; i++)
-        index.entries[i] = (struct cut_entry){tail->parts[i].txn_id, tail->parts[i].seq};
+        if (!tail->parts[i].is_begin)
+            index.entries[index.count++] = (struct cut_entry){tail->parts[i].txn_id, tail->parts[i].seq};
     qsort(index.entries, index.count, sizeof *index.entries, cut_compare);
     return index;
 }
@@ -124,6 +125,7 @@ static void cut_add_part(struct aof_cut_tail *tail, const struct segment_reader 
         .seq = r->frame.seq,
         .txn_id = r->frame.txn_id,
         .participants = r->frame.participants,
+        .is_begin = r->frame.kind == SEGMENT_BEGIN,
     };
 }
 
@@ -143,7 +145,7 @@ static enum err cut_read_tail(struct segment_reader *r, const struct segment_sca
         if ((!r->frame.is_always && !keeps_all) ||
             (r->frame.kind == SEGMENT_MARKER && r->frame.settled > epoch))
             return ERR_OK;
-        if (r->frame.kind == SEGMENT_PART)
+        if (r->frame.kind == SEGMENT_PART || r->frame.kind == SEGMENT_BEGIN)
             cut_add_part(tail, r);
         tail->end = r->next;
         tail->seq = r->frame.seq;

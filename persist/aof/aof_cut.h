@@ -8,7 +8,7 @@
  *      written under appendfsync always, because those were acknowledged individually. A single segment is the
  *      serial order and is kept whole, as are all segments if all are complete (tail_table.h) or if they are a copy.
  *      But a marker which calls a missing one settled ends its segment: it was written after the copy had begun;
- *   3. of these, only the frames before the first transaction part whose other parts are not all kept.
+ *   3. of these, only the frames before the first part or beginning of a transaction whose parts are not all kept.
  *
  * After a crash the cut drops no durable write. In a copy of the live files it drops none that was acknowledged before
  * the copy began (ADR 136).
@@ -23,6 +23,7 @@ struct aof_cut_part {
     uint64_t seq; /* of its frame */
     uint64_t txn_id;
     struct shard_set participants;
+    bool is_begin; /* SEGMENT_BEGIN: it needs all parts, but is none itself */
 };
 
 /* One segment's frames after the last common marker. */

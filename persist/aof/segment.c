@@ -6,6 +6,7 @@
  *
  *   #e SEQ BYTES KNOWN SUM                          effects
  *   #t SEQ BYTES KNOWN TXN PARTICIPANTS SUM         part of a transaction
+ *   #b SEQ BYTES KNOWN TXN PARTICIPANTS SUM         beginning of a transaction of several frames
  *   #m SEQ BYTES KNOWN EPOCH SETTLED SUM            epoch marker
  *   #m SEQ BYTES KNOWN EPOCH SETTLED TIME SUM       epoch marker, with aof-timestamp-enabled
  *
@@ -80,7 +81,8 @@ void segment_put_header(struct buf *to, const struct segment_header *header) {
 
 void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
                        struct bytes payload) {
-    static const char letters[] = {[SEGMENT_EFFECTS] = 'e', [SEGMENT_PART] = 't', [SEGMENT_MARKER] = 'm'};
+    static const char letters[] = {
+        [SEGMENT_EFFECTS] = 'e', [SEGMENT_PART] = 't', [SEGMENT_MARKER] = 'm', [SEGMENT_BEGIN] = 'b'};
     char *line = buf_room(to, SEGMENT_LINE_MAX + payload.len);
     char *at = line;
     *at++ = '#';
@@ -91,6 +93,7 @@ void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment
     at = segment_write_hex(at, frame->known);
     switch (frame->kind) {
     case SEGMENT_EFFECTS: break;
+    case SEGMENT_BEGIN:
     case SEGMENT_PART:
         at = segment_write_hex(at, frame->txn_id);
         at = segment_write_set(at, &frame->participants);
@@ -194,6 +197,7 @@ static bool segment_read_kind(struct segment_cursor *c, struct segment_frame *f)
     switch (f->is_always ? letter - 'A' + 'a' : letter) {
     case 'e': f->kind = SEGMENT_EFFECTS; break;
     case 't': f->kind = SEGMENT_PART; break;
+    case 'b': f->kind = SEGMENT_BEGIN; break;
     case 'm': f->kind = SEGMENT_MARKER; break;
     default: return false;
     }
@@ -214,12 +218,12 @@ enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_
         !segment_read_hex(&c, &f.payload_bytes) || !segment_read_hex(&c, &f.known))
         return SEGMENT_BAD;
     bool ok = true;
-    if (f.kind == SEGMENT_PART)
+    if (f.kind == SEGMENT_PART || f.kind == SEGMENT_BEGIN)
         ok = segment_read_hex(&c, &f.txn_id) && segment_read_set(&c, &f.participants);
     if (f.kind == SEGMENT_MARKER)
         ok = segment_read_hex(&c, &f.epoch) && segment_read_hex(&c, &f.settled) && f.payload_bytes == 0 &&
              (c.at == c.end || (segment_read_hex(&c, &f.time_ms) && f.time_ms != 0));
-    if (!ok || c.at != c.end)
+    if (!ok || c.at != c.end || (f.kind == SEGMENT_BEGIN && f.payload_bytes != 0))
         return SEGMENT_BAD;
     *frame_out = f;
     return SEGMENT_LINE;

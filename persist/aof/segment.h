@@ -32,6 +32,7 @@ enum segment_kind {
     SEGMENT_EFFECTS, /* the writes of one event loop iteration */
     SEGMENT_PART,    /* this shard's part of a cross-shard transaction; may be empty */
     SEGMENT_MARKER,  /* an epoch marker; no payload */
+    SEGMENT_BEGIN, /* the frames from here to this shard's part also belong to that transaction; no payload */
 };
 
 struct segment_frame {
@@ -40,8 +41,8 @@ struct segment_frame {
     uint64_t seq;
     uint64_t payload_bytes;
     uint64_t known;
-    uint64_t txn_id;               /* SEGMENT_PART */
-    struct shard_set participants; /* SEGMENT_PART */
+    uint64_t txn_id;               /* SEGMENT_PART, SEGMENT_BEGIN */
+    struct shard_set participants; /* SEGMENT_PART, SEGMENT_BEGIN */
     uint64_t epoch;                /* SEGMENT_MARKER */
     uint64_t settled;              /* SEGMENT_MARKER: an epoch that was durable on all shards */
     uint64_t time_ms;              /* SEGMENT_MARKER: Unix time; 0: not recorded */

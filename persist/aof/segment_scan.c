@@ -42,6 +42,7 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
         s->acknowledged = f->known;
     switch (f->kind) {
     case SEGMENT_EFFECTS: break;
+    case SEGMENT_BEGIN:
     case SEGMENT_PART:
         if (!shard_set_has(&f->participants, r->header.shard) ||
             shard_set_next(&f->participants, r->header.shard_count) != SHARDS_MAX)

@@ -231,6 +231,17 @@ void aof_end(struct shard *shard, const struct request *r) {
         mark_effects_seen(aof);
 }
 
+void aof_append_bracket(struct shard *shard, enum segment_kind kind, uint64_t txn_id,
+                        const struct shard_set *participants) {
+    struct aof *aof = shard->aof;
+    struct segment_frame frame = txn_part_frame(aof, txn_id, participants);
+    frame.kind = kind;
+    aof__end_frame(aof);
+    (void)commit_reserve(shard, true);
+    append_frame(aof, &frame, BYTES_NONE);
+    mark_dirty(aof);
+}
+
 /* ---- epoch markers ---- */
 
 void aof__put_marker(struct aof *aof, uint64_t epoch, uint64_t settled) {

@@ -66,6 +66,13 @@ void aof_append_reserved(struct aof_reservation *reservation, struct bytes effec
 /* Takes `reservation` and marks it complete. Returns true if it holds effects. */
 bool aof_fill(struct shard *shard, struct aof_reservation *reservation);
 
+/* ---- transactions of many requests ---- */
+
+/* Appends SEGMENT_BEGIN or an empty SEGMENT_PART, which bracket requests that recovery keeps on all participants or on
+ * none. Call both in one multicast and commit group. */
+void aof_append_bracket(struct shard *shard, enum segment_kind kind, uint64_t txn_id,
+                        const struct shard_set *participants);
+
 /* ---- epoch markers ---- */
 
 /* Appends an epoch marker and switches to policy `sync`. `settled` is an epoch that is durable on all shards. The

@@ -74,6 +74,7 @@ uint64_t commit_reserve(struct shard *shard, bool is_part) {
     (void)commit_cut(shard);
     uint64_t lsn = use_lsn(commit);
     (void)commit_cut(shard);
+    is_part &= shard->aof != NULL || !INJECTED(NO_STREAM_GROUP);
     if (is_part && lower(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX)
         commit_queue_add_part(&commit->groups, lsn);
     return lsn;

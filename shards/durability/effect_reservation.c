@@ -3,6 +3,7 @@
 
 #include "shards/durability/aof.h"
 #include "shards/durability/commit.h"
+#include "shards/runtime/injected_bugs.h"
 
 /* The LSN lies between those of the frames before and the reserved frame's own. */
 static uint64_t reserve_lsn(struct shard *shard, bool may_write, bool is_part) {
@@ -27,7 +28,7 @@ void effect_reservation_reserve(struct shard *shard, struct effect_reservation *
 
 void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
                                      uint64_t txn_id, const struct shard_set *writers) {
-    struct repl_chunk *chunk = reserve_chunk(shard, writers != NULL);
+    struct repl_chunk *chunk = reserve_chunk(shard, writers != NULL && !INJECTED(NO_FENCE));
     uint64_t lsn = reserve_lsn(shard, writers != NULL, true);
     *reservation = (struct effect_reservation){
         .aof = writers ? aof_reserve_part(shard, txn_id, writers) : NULL, .repl = chunk, .lsn = lsn};

@@ -12,6 +12,7 @@
 #include "shards/replication/repl_commit.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
 
@@ -202,6 +203,8 @@ bool replication_flush(struct shard *shard, bool is_in_request) {
     if (local->log.is_on && !link_is_empty(&local->feeds) &&
         (limit = repl_log_taken_lsn(&local->log)) == UINT64_MAX)
         limit = commit_cut(shard);
+    if (INJECTED(REPLY_BEFORE_STREAM))
+        limit = UINT64_MAX;
     if (limit != commit_get_limit(shard->commit, COMMIT_STREAMS))
         commit_set_limit(shard, COMMIT_STREAMS, limit);
     return local->has_unsent;

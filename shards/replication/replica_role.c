@@ -17,6 +17,7 @@
 #include "shards/replication/replica_internal.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/runtime/injected_bugs.h"
 
 #include <stdio.h>
 #include <strings.h>
@@ -163,7 +164,9 @@ static void on_logs_on(struct shard *shard) {
 static void promote(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     struct replica *replica = shard->server->replica;
-    if (!replica->has_own_id) {
+    if (INJECTED(NO_TAIL))
+        buf_deinit(&replica->tail);
+    if (INJECTED(TAIL_UNDER_OLD_ID) ? replica->tail.len == 0 : !replica->has_own_id) {
         replica_role__retire_id(shard);
         server_make_id(shard->server->repl_id);
     }

@@ -4,16 +4,21 @@
  *       its task and its parts, and may read what was set before the step.
  *   I2  no record is taken from a stream until all have been checked, and then all are applied.
  *   I3  every shard runs its batches in the order of their places, so transactions lock keys in one order.
- *   I4  a host ends the last step only when all its batches have returned, so the rounds outlive the multicast. */
+ *   I4  a host ends the last step only when all its batches have returned, so the rounds outlive the multicast.
+ *   I5  the parts of a primary's transaction are separate commands here. So the multicast is one AOF transaction,
+ *       and one commit group. */
 #include "shards/replication/replica_rounds.h"
 
 #include "core/base/mem.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
 #include "shards/replication/repl_feed.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/replication/replica_route.h"
 #include "shards/replication/replica_streams.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/delivery.h"
+#include "shards/runtime/injected_bugs.h"
 
 #include <stdlib.h>
 
@@ -49,6 +54,7 @@ struct replica_task {
     struct buf batches; /* array of struct replica_batch, by destination */
     struct shard_set destinations;
     struct replica_outcome outcome;
+    struct commit_member *commit_member; /* NULL: there is no AOF, or the shard has no batches */
 };
 
 struct replica_rounds {
@@ -62,6 +68,8 @@ struct replica_rounds {
     struct buf rounds, parts;
     size_t stream_bytes[SHARDS_MAX];
     struct shard_set hosts;
+    struct shard_set destinations; /* of all batches */
+    uint64_t txn_id;
     unsigned coordinator;
     unsigned pending;
     enum replica_check check;
@@ -160,6 +168,25 @@ static void on_task(struct shard *shard, struct message *message) {
     repl_wake(shard);
 }
 
+/* I5. The rounds may be gone after the last batch (I4). */
+static void run_batches(struct shard *shard, const struct replica_task *task,
+                        const struct replica_batch *batches, unsigned count) {
+    struct commit_member *member = task->commit_member;
+    struct shard_set participants = task->rounds->destinations;
+    uint64_t txn_id = task->rounds->txn_id;
+    bool is_logged = count != 0 && shard->aof != NULL && !INJECTED(NO_ROUND_TXN);
+    if (member != NULL)
+        commit_begin_group(shard, member);
+    if (is_logged)
+        aof_append_bracket(shard, SEGMENT_BEGIN, txn_id, &participants);
+    for (unsigned i = 0; i < count; i++)
+        batches[i].batch->message.run(shard, &batches[i].batch->message);
+    if (is_logged)
+        aof_append_bracket(shard, SEGMENT_PART, txn_id, &participants);
+    if (member != NULL)
+        commit_end_group(shard);
+}
+
 static void on_apply(struct shard *shard, struct message *message) {
     struct replica_task *task = CONTAINER_OF(message, struct replica_task, message);
     const struct replica_rounds *rounds = task->rounds;
@@ -174,10 +201,9 @@ static void on_apply(struct shard *shard, struct message *message) {
         on_task(shard, message);
     struct replica_batch *batches = ITEMS(struct replica_batch, list);
     unsigned count = ITEM_COUNT(struct replica_batch, list);
-    if (count > 1)
+    if (count > 1 && !INJECTED(UNSORTED_BATCHES))
         qsort(batches, count, sizeof *batches, replica_route__compare); /* I3 */
-    for (unsigned i = 0; i < count; i++) /* I4: `task` may be gone after the last one */
-        batches[i].batch->message.run(shard, &batches[i].batch->message);
+    run_batches(shard, task, batches, count);
     buf_deinit(&list);
 }
 
@@ -211,6 +237,18 @@ static void begin_step(struct shard *shard, struct replica_rounds *rounds, enum 
     }
 }
 
+/* I5 */
+static void prepare_txn(struct shard *shard, struct replica_rounds *rounds) {
+    rounds->txn_id = shard_next_txn_id(shard);
+    if (!shard->has_lsns || shard_set_is_empty(&rounds->destinations) || INJECTED(NO_ROUND_GROUP))
+        return;
+    struct commit_group *group = commit_group_new(&rounds->destinations);
+    unsigned rank = 0;
+    EACH_SHARD(to, &rounds->destinations) {
+        rounds->tasks[to].commit_member = commit_group_member(group, rank++);
+    }
+}
+
 /* The destinations are woken, because a visit would make this thread do the work of all. */
 static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
     struct message *messages[SHARDS_MAX];
@@ -218,8 +256,10 @@ static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
     rounds->step = STEP_APPLY;
     rounds->pending = shard_set_count(&rounds->hosts);
     EACH_SHARD(host, &rounds->hosts) {
-        shard_set_add_all(&all, &rounds->tasks[host].destinations);
+        shard_set_add_all(&rounds->destinations, &rounds->tasks[host].destinations);
     }
+    shard_set_add_all(&all, &rounds->destinations);
+    prepare_txn(shard, rounds);
     EACH_SHARD(to, &all) {
         rounds->tasks[to].rounds = rounds;
         messages[to] = &rounds->tasks[to].message;

@@ -17,6 +17,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/runtime/batch.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/stats/monitor.h"
 
 enum { KEEP_BYTES = 256 << 10, KEEP_REPLIES = 16384 };
@@ -234,6 +235,7 @@ void replica_route__run(struct shard *shard, const struct conn *like, struct byt
         bool is_joined_to_next = has_next && is_joined(&reader, &record);
         bool is_published = record.kind == REPL_RECORD_MESSAGE ||
                             (is_joined_to_next && !is_joined_to_last && has_message(reader)); /* I2 */
+        is_published &= !INJECTED(NO_MESSAGE_SLICE);
         add_command(&pass, record.command,
                     (struct step){.order = repl_record_order(&record),
                                   .db = record.db,

@@ -10,6 +10,7 @@
 #include "cluster/replication/repl_merge.h"
 #include "core/base/mem.h"
 #include "shards/replication/repl_internal.h"
+#include "shards/runtime/injected_bugs.h"
 
 #include <stdio.h>
 
@@ -250,7 +251,8 @@ void replica_streams__merge_rest(const struct replica_streams *set, struct buf *
     struct bytes records[SHARDS_MAX];
     for (unsigned i = 0; i < set->count; i++)
         records[i] = repl_frames_records(&set->streams[i].frames);
-    repl_cut(records, set->count);
+    if (!INJECTED(NO_CUT))
+        repl_cut(records, set->count);
     (void)repl_merge(repl_sink_of_buf(out), records, set->count, REPL_DB_UNKNOWN);
 }
 

@@ -140,8 +140,6 @@ static void outbox_push_ordered(struct shard *shard, const struct shard_set *set
 /* The caller has copied the sets, and then takes every filled batch. */
 static void outbox_end_batches(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
-    if (shard->has_lsns && !shard_set_is_empty(&outbox->writing))
-        outbox_attach_commit_group(outbox);
     outbox->filled = outbox->ordered = outbox->writing = (struct shard_set){{0}};
     outbox->sequence = 0;
 }
@@ -163,6 +161,8 @@ void outbox_push(struct shard *shard) {
     struct shard_set unordered = outbox->filled, ordered = outbox->ordered, writing = outbox->writing;
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         unordered.words[w] &= ~ordered.words[w];
+    if (shard->has_lsns && !shard_set_is_empty(&writing))
+        outbox_attach_commit_group(outbox);
     outbox_end_batches(shard);
     int64_t now_ns = outbox_now_ns(shard);
     for (unsigned to = shard_set_next(&unordered, 0); to < SHARDS_MAX;

@@ -61,7 +61,7 @@ static inline void outbox_order(struct outbox *outbox, unsigned to) {
 void outbox_push(struct shard *shard);
 
 /* Gives all batches to `on_batch` instead. Their handlers must later be called inside one multicast, and in one order
- * on all shards if there are several such calls. */
+ * on all shards if there are several such calls. They have no commit group: the caller provides one. */
 void outbox_take(struct shard *shard, void (*on_batch)(void *ctx, struct batch *batch), void *ctx);
 
 /* Visits or wakes each sleeping shard that was sent a message. */
