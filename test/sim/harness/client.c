@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { CLIENT_LEAVE_STEPS = 60 };
+enum { CLIENT_LEAVE_STEPS = 60, CLIENT_AWAIT_STEPS = 1000000 };
 
 void client_put(struct client *c, int argc, const char *const *argv) {
     buf_printf(&c->to_send, "*%d\r\n", argc);
@@ -119,7 +119,9 @@ void client_drop(struct client *c) {
 
 static void client_connect(struct client *c) {
     bool is_on_replica = c->workload->first_replica_role != 0 && c->role >= c->workload->first_replica_role;
-    c->fd = io_sim_connect(c->harness->sim, is_on_replica ? NODE_REPLICA_PORT : NODE_PORT);
+    c->fd = io_sim_connect(c->harness->sim, c->port         ? c->port
+                                            : is_on_replica ? NODE_REPLICA_PORT
+                                                            : NODE_PORT);
     if (c->fd < 0 || !c->workload->on_connect)
         return;
     c->is_in_setup = true;
@@ -247,6 +249,24 @@ void client_step(struct client *c) {
     }
     if (c->steps_to_disconnect && --c->steps_to_disconnect == 0)
         client_drop(c);
+}
+
+struct client client_of_port(struct harness *h, int port) {
+    static const struct workload driver = {.name = "driver"};
+    return (struct client){
+        .harness = h, .workload = &driver, .port = port, .fd = io_sim_connect(h->sim, port)};
+}
+
+bool client_await(struct client *c) {
+    for (unsigned i = 0; i < CLIENT_AWAIT_STEPS && c->got < c->due && !c->harness->has_failed; i++) {
+        client_send(c);
+        harness_step_server(c->harness);
+        if (!client_read(c))
+            break;
+    }
+    if (c->got < c->due)
+        harness_fail(c->harness, "port %d does not answer", c->port);
+    return !c->harness->has_failed;
 }
 
 void client_free(struct client *c) {

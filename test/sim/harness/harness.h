@@ -54,6 +54,7 @@ struct client {
     void *own;
     unsigned number; /* index in harness.clients */
     unsigned role;   /* index within the workload */
+    int port;        /* 0: that of its role */
     int fd;          /* -1: not connected */
     bool is_in_setup;
     bool is_refused;
@@ -182,6 +183,12 @@ struct bytes client_reply(const struct client *client, unsigned n);
 struct bytes client_replies(const struct client *client);
 
 unsigned client_pick(struct client *client, unsigned bound);
+
+/* A client outside any workload, for the driver of a run. End it with client_drop and client_free. */
+struct client client_of_port(struct harness *harness, int port);
+
+/* Steps only the servers until such a client has all its replies. Fails the run and returns false otherwise. */
+bool client_await(struct client *client);
 
 void client_step(struct client *client);
 void client_drop(struct client *client);

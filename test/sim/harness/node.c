@@ -63,7 +63,7 @@ static void node_configure(struct config *config, const struct node_options *opt
     must(config_put(config, CONFIG_save, BYTES_LIT(""), &error)); /* saving needs real threads and files */
     if (options->is_replica) {
         struct buf address = {0};
-        buf_printf(&address, "127.0.0.1 %d", NODE_PORT);
+        buf_printf(&address, "127.0.0.1 %d", options->is_chained ? NODE_REPLICA_PORT : NODE_PORT);
         must(config_put(config, CONFIG_replicaof, buf_bytes(&address), &error));
         buf_deinit(&address);
     }
@@ -80,8 +80,7 @@ static void node_listen(struct node *node) {
     struct listener *listener = &server->listeners->items[server->listeners->count++];
     *listener = (struct listener){.ctx = server->shards[0]};
     listener->io.on_accept = accept_on_connection;
-    listener->io.fd = node->listen_fd =
-        io_sim_listen(node->sim, node->config.replicaof.count ? NODE_REPLICA_PORT : NODE_PORT);
+    listener->io.fd = node->listen_fd = io_sim_listen(node->sim, node->port);
     must(io_listener_start(server->shards[0]->io, &listener->io) == ERR_OK);
     server->listeners->polled_count++;
 }
@@ -102,6 +101,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
                const struct node_options *options) {
     char why[256] = "";
     *node = (struct node){.sim = sim, .sched = sched};
+    node->port = options->is_other ? NODE_OTHER_PORT : options->is_replica ? NODE_REPLICA_PORT : NODE_PORT;
     node_configure(&node->config, options);
     sched_use(sched);
     node->server = server_new(&node->config, "sim", why, sizeof why);
@@ -128,7 +128,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
 static bool node_is_asleep(const struct node *node) {
     for (unsigned i = 0; i < node->sched->count; i++) {
         const struct sched_task *task = &node->sched->tasks[i];
-        if (!task->is_asleep || CONTAINER_OF(task->io, struct sim_io, base)->is_awake)
+        if (task->coro != NULL && (!task->is_asleep || CONTAINER_OF(task->io, struct sim_io, base)->is_awake))
             return false;
     }
     return true;
@@ -239,10 +239,11 @@ void node_kill(struct node *node, bool is_power_cut) {
     crashed_servers = record;
     if (is_power_cut)
         io_sim_power_cut(node->sim, 0);
-    for (unsigned i = 0; i < node->server->shard_count; i++)
+    for (unsigned i = 0; i < node->server->shard_count; i++) {
         io_sim_kill(node->server->shards[i]->io, is_power_cut);
+        sched_remove(node->sched, &node->server->shards[i]->thread);
+    }
     io_sim_close_fd(node->sim, node->listen_fd);
-    sched_drop(node->sched);
     node->server = NULL;
     node->is_up = false;
 }

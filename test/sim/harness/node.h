@@ -5,12 +5,14 @@
 #include "shards/runtime/server.h"
 #include "test/sim/harness/sched.h"
 
-enum { NODE_PORT = 7000, NODE_REPLICA_PORT };
+enum { NODE_PORT = 7000, NODE_REPLICA_PORT, NODE_OTHER_PORT };
 
 struct node_options {
     unsigned shards;
     bool is_visiting_on;
     bool is_replica; /* of the server on NODE_PORT */
+    bool is_other;   /* a second replica, on NODE_OTHER_PORT */
+    bool is_chained; /* it replicates the first replica instead */
     bool is_cluster; /* cluster-enabled, without a bus: the workload installs the views */
     bool has_aof;
     enum appendfsync appendfsync;
@@ -22,6 +24,7 @@ struct node {
     struct sched *sched;
     struct config config;
     struct server *server;
+    int port;
     int listen_fd;
     bool is_up;
 };

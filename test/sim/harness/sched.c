@@ -43,8 +43,24 @@ void sched_add(struct sched *sched, const struct io *io, pthread_t *thread, void
 
 void sched_drop(struct sched *sched) {
     for (unsigned i = 0; i < sched->count; i++)
-        coro_free(sched->tasks[i].coro);
+        if (sched->tasks[i].coro != NULL)
+            coro_free(sched->tasks[i].coro);
     sched->count = 0;
+}
+
+void sched_remove(struct sched *sched, const pthread_t *thread) {
+    for (unsigned i = 0; i < sched->count; i++) {
+        if (sched->tasks[i].thread != thread)
+            continue;
+        coro_free(sched->tasks[i].coro);
+        sched->tasks[i] = (struct sched_task){0}; /* the others stay: yield_thread is their address */
+    }
+    while (sched->count != 0 && sched->tasks[sched->count - 1].coro == NULL)
+        sched->count--;
+}
+
+static bool sched_is_done(const struct sched_task *task) {
+    return task->coro == NULL || coro_is_done(task->coro);
 }
 
 static void sched_run(struct sched_task *task) {
@@ -63,7 +79,7 @@ static struct sched_task *sched_choose_awake(struct sched *sched, bool *are_any_
     *are_any_out = false;
     for (unsigned i = 0; i < sched->count; i++) {
         struct sched_task *task = &sched->tasks[i];
-        if (task->is_asleep || coro_is_done(task->coro))
+        if (task->is_asleep || sched_is_done(task))
             continue;
         *are_any_out = true;
         if (task->stalled_until <= sched->step && rng_below(&sched->rng, ++seen) == 0)
@@ -76,7 +92,7 @@ static struct sched_task *sched_choose_awake(struct sched *sched, bool *are_any_
 static struct sched_task *sched_choose_by_io(struct sched *sched) {
     const struct io *io = io_sim_step(sched->sim);
     for (unsigned i = 0; io && i < sched->count; i++)
-        if (sched->tasks[i].io == io && !coro_is_done(sched->tasks[i].coro))
+        if (sched->tasks[i].io == io && !sched_is_done(&sched->tasks[i]))
             return &sched->tasks[i];
     return NULL;
 }
@@ -88,7 +104,7 @@ bool sched_step(struct sched *sched) {
     if (sched->has_exited)
         return false;
     for (unsigned i = 0; i < sched->count; i++)
-        is_done = is_done && coro_is_done(sched->tasks[i].coro);
+        is_done = is_done && sched_is_done(&sched->tasks[i]);
     if (is_done)
         return false;
     struct sched_task *task = sched_choose_awake(sched, &are_any_awake);

@@ -15,7 +15,7 @@ enum { SCHED_TASKS_MAX = 16 };
 struct coro;
 
 struct sched_task {
-    struct coro *coro;
+    struct coro *coro; /* NULL: the task has been removed */
     const struct io *io;
     pthread_t *thread;
     bool is_asleep;         /* waiting for an io event */
@@ -46,6 +46,9 @@ bool sched_step(struct sched *sched);
 
 /* Frees all tasks without unwinding them. */
 void sched_drop(struct sched *sched);
+
+/* The same for the task that was added with `thread`, if there is one. */
+void sched_remove(struct sched *sched, const pthread_t *thread);
 
 /* Selects the scheduler that the yield hooks use; NULL for none. */
 void sched_use(struct sched *sched);

@@ -1,0 +1,252 @@
+/* replica_sim.c: a primary with one or two replicas on shard streams (ADR 149), under the ledger workload.
+ *
+ * Single streams stall or break at random points, and the primary is killed at a random step. Then the replica with the
+ * higher offset is promoted, and the other continues from it. In other runs the replica has an AOF, and is killed or
+ * loses power. See seeds.h for usage. */
+#include "core/io/io_backend.h"
+#include "core/io/io_sim_internal.h"
+#include "shards/replication/replica_internal.h"
+#include "shards/runtime/injected_bugs.h"
+#include "test/sim/harness/seeds.h"
+#include "test/sim/harness/workload_ledger.h"
+
+enum { AOF_ONE_IN = 4, RUN_STEPS_MAX = 12000, STALL_STEPS = 1500, WAIT_STEPS_MAX = 1000000 };
+
+struct run {
+    struct harness h;
+    struct node other;
+    struct node_options replica_options, other_options;
+    struct ledger *ledger;
+    bool is_cut; /* a stream has been */
+};
+
+#define STEP_UNTIL(run, condition)                                                                           \
+    for (unsigned steps = 0; !(run)->h.has_failed && !(condition); steps++)                                  \
+    steps < WAIT_STEPS_MAX ? (void)harness_step_server(&(run)->h)                                            \
+                           : harness_fail(&(run)->h, "never: %s", #condition)
+
+static bool one_in(struct run *run, unsigned n) {
+    return rng_below(&run->h.rng, n) == 0;
+}
+
+static const struct replica *link_of(const struct node *node) {
+    return node->server->replica;
+}
+
+static int64_t offset_of(const struct node *node) {
+    return node->server->primary->backlog.end;
+}
+
+/* Appends the reply to `out`, which may be NULL. */
+static void ask(struct run *run, const struct node *node, const char *command, struct buf *out) {
+    struct client c = client_of_port(&run->h, node->port);
+    client_command(&c, "%s", command);
+    if (client_await(&c) && client_reply(&c, 0).ptr[0] == '-')
+        harness_fail(&run->h, "%s: %.*s", command, (int)client_replies(&c).len, client_replies(&c).ptr);
+    if (out != NULL)
+        buf_put_bytes(out, client_replies(&c));
+    client_drop(&c);
+    client_free(&c);
+}
+
+static struct node_options draw_replica(struct run *run) {
+    return (struct node_options){.shards = 1 + (unsigned)rng_below(&run->h.rng, 4),
+                                 .is_visiting_on = !one_in(run, 4),
+                                 .is_replica = true};
+}
+
+static void add_other(struct run *run) {
+    struct harness *h = &run->h;
+    run->other_options = draw_replica(run);
+    run->other_options.is_other = true;
+    run->other_options.is_chained = one_in(run, 2);
+    must(node_open(&run->other, h->sim, &h->sched, &run->other_options));
+    replica_role__adopt_history(run->other.server, h->node.server->repl_id, 0, 0);
+    STEP_UNTIL(run, link_of(&run->other)->state == REPLICA_LINK_UP);
+}
+
+static void set_up(struct run *run, bool has_aof) {
+    struct harness *h = &run->h;
+    struct buf push = {0};
+    run->replica_options = draw_replica(run);
+    run->replica_options.has_aof = has_aof;
+    run->replica_options.appendfsync = one_in(run, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC;
+    harness_add_replica(h, &run->replica_options);
+    STEP_UNTIL(run, link_of(&h->replica)->has_stream_start);
+    if (!has_aof && one_in(run, 2))
+        add_other(run);
+    buf_printf(&push, "RPUSH tok%s a b c%c", h->keys[0], '\0');
+    ask(run, &h->node, push.ptr, NULL);
+    buf_deinit(&push);
+    STEP_UNTIL(run, h->node.server->primary->backlog.write_end > 0);
+    int64_t offset = offset_of(&h->node);
+    STEP_UNTIL(run,
+               offset_of(&h->replica) >= offset && (!run->other.is_up || offset_of(&run->other) >= offset));
+    if (has_aof)
+        ask(run, &h->node, "WAITAOF 0 1 0", NULL);
+    /* Commands without keys are applied as a pipeline, of which an AOF need not keep a prefix. */
+    struct ledger_options options = {.has_keyless = !has_aof && one_in(run, 3),
+                                     .has_other = run->other.is_up};
+    options.has_flushall = options.has_keyless && one_in(run, 2);
+    run->ledger = workload_ledger_add(h, &options);
+}
+
+/* A stream delivers nothing more. The primary may notice it at its next write. */
+static void cut_stream(struct run *run) {
+    const struct server *server = run->h.node.server;
+    struct io *io = server->shards[rng_below(&run->h.rng, server->shard_count)]->io;
+    const struct link *senders = &CONTAINER_OF(io, struct sim_io, base)->senders;
+    if (link_is_empty(senders))
+        return;
+    struct io_sender *sender =
+        CONTAINER_OF(one_in(run, 2) ? senders->next : senders->prev, struct io_sender, link);
+    io_sim_partition(run->h.sim, sender->fd, true);
+    if (!one_in(run, 4))
+        sender->error = ERR_CLOSED;
+    run->is_cut = true;
+}
+
+static void run_clients(struct run *run, bool may_cut) {
+    for (uint64_t steps = rng_below(&run->h.rng, RUN_STEPS_MAX); steps > 0 && !run->h.has_failed; steps--) {
+        harness_step(&run->h);
+        if (may_cut && one_in(run, RUN_STEPS_MAX / 4))
+            cut_stream(run);
+    }
+}
+
+/* Stops one thread for good. The others must not promise anything that depends on it. */
+static void run_without_shard(struct run *run, const struct node *node) {
+    struct harness *h = &run->h;
+    const struct shard *shard = node->server->shards[rng_below(&h->rng, node->server->shard_count)];
+    for (struct sched_task *task = h->sched.tasks; task < h->sched.tasks + h->sched.count; task++)
+        if (task->thread == &shard->thread)
+            task->stalled_until = UINT64_MAX;
+    for (unsigned steps = 0; steps < STALL_STEPS && !h->has_failed; steps++)
+        harness_step(h);
+}
+
+static void drop_clients(struct run *run) {
+    for (unsigned i = 0; i < run->h.client_count; i++)
+        client_drop(&run->h.clients[i]);
+}
+
+/* ---- the replica fails ---- */
+
+static void crash_replica(struct run *run) {
+    struct harness *h = &run->h;
+    struct node_options options = run->replica_options;
+    bool is_power_cut = one_in(run, 3);
+    node_kill(&h->replica, is_power_cut);
+    node_kill(&h->node, false);
+    drop_clients(run);
+    options.is_replica = false;
+    if (!harness_restart(h, &options))
+        return;
+    bool may_lose = is_power_cut && options.appendfsync != APPENDFSYNC_ALWAYS;
+    workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_PREFIX : LEDGER_SEEN_PREFIX);
+}
+
+/* ---- the primary fails ---- */
+
+static bool has_full_socket(const struct server *server) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (server->shards[i]->replication->has_unsent)
+            return true;
+    return false;
+}
+
+static void promote(struct run *run, const struct node *node, enum ledger_promise promise) {
+    bool is_down = link_of(node)->state == REPLICA_LINK_DOWN;
+    int64_t offset = offset_of(node);
+    ask(run, node, "REPLICAOF NO ONE", NULL);
+    if (is_down && node->server->primary->previous_id_end != offset + 1)
+        harness_fail(&run->h,
+                     "the old replication ID covers writes that other replicas may have in another order");
+    workload_ledger_check(&run->h, run->ledger, node->port, promise);
+}
+
+/* A full sync would fail, because it needs real threads and files. */
+static void follow(struct run *run, const struct node *node, const struct node *primary) {
+    struct buf ours = {0}, theirs = {0};
+    if (!run->other_options.is_chained)
+        ask(run, node, primary == &run->other ? "REPLICAOF 127.0.0.1 7002" : "REPLICAOF 127.0.0.1 7001",
+            NULL);
+    ask(run, primary, "MSET a 1 b 2 c 3", NULL);
+    ask(run, primary, "WAIT 1 0", NULL);
+    STEP_UNTIL(run, strcmp(node->server->repl_id, primary->server->repl_id) == 0 &&
+                        offset_of(node) == offset_of(primary) && node_is_quiet(node));
+    ask(run, primary, "DEBUG DIGEST", &theirs);
+    ask(run, node, "DEBUG DIGEST", &ours);
+    if (!bytes_equal(buf_bytes(&ours), buf_bytes(&theirs)))
+        harness_fail(&run->h, "the other replica differs from the promoted one");
+    buf_deinit(&ours);
+    buf_deinit(&theirs);
+}
+
+static void fail_over(struct run *run) {
+    struct harness *h = &run->h;
+    const struct node *first = &h->replica, *second = &run->other;
+    bool is_sibling = second->is_up && !run->other_options.is_chained;
+    bool is_complete = !run->is_cut && !has_full_socket(h->node.server);
+    is_complete &= !is_sibling || link_of(second)->has_stream_start;
+    node_kill(&h->node, false);
+    for (unsigned i = 0; i < h->client_count; i++)
+        if (h->clients[i].port == NODE_PORT)
+            h->clients[i].ops_left = 0;
+    for (uint64_t steps = rng_below(&h->rng, RUN_STEPS_MAX / 10); steps > 0; steps--)
+        harness_step(h);
+    drop_clients(run);
+    if (is_sibling || one_in(run, 2))
+        STEP_UNTIL(run, link_of(first)->state == REPLICA_LINK_DOWN &&
+                            (!is_sibling || link_of(second)->state == REPLICA_LINK_DOWN));
+    if (is_sibling && offset_of(second) > offset_of(first)) {
+        first = &run->other;
+        second = &h->replica;
+    }
+    promote(run, first, is_complete ? LEDGER_ACKNOWLEDGED : LEDGER_WHOLE);
+    if (second->is_up && !h->has_failed)
+        follow(run, second, first);
+}
+
+static void tear_down(struct run *run) {
+    struct node *nodes[] = {&run->h.node, &run->h.replica, &run->other};
+    for (size_t i = 0; i < COUNT_OF(nodes); i++) {
+        if (nodes[i]->is_up)
+            node_request_stop(nodes[i]);
+        nodes[i]->is_up = false;
+    }
+    STEP_UNTIL(run, !harness_step_server(&run->h));
+    for (size_t i = 0; i < COUNT_OF(nodes) && !run->h.has_failed; i++)
+        if (nodes[i]->server != NULL)
+            node_close(nodes[i]);
+    if (!run->h.has_failed)
+        harness_close(&run->h);
+}
+
+static bool replica_one(uint64_t seed) {
+    if (injected_bugs_current() == INJECTED_NO_ROUND_TXN ||
+        injected_bugs_current() == INJECTED_NO_ROUND_GROUP)
+        seed *= AOF_ONE_IN;
+    struct run run = {0};
+    struct rng rng;
+    bool has_aof = seed % AOF_ONE_IN == 0;
+    rng_init(&rng, seed ^ 0x4e911ca);
+    struct node_options options = {.shards = 1 + (unsigned)rng_below(&rng, 5),
+                                   .is_visiting_on = rng_below(&rng, 4) != 0};
+    must(harness_open(&run.h, seed, &options));
+    set_up(&run, has_aof);
+    run_clients(&run, !has_aof && one_in(&run, 3));
+    if (one_in(&run, 2))
+        run_without_shard(&run, has_aof ? &run.h.replica : &run.h.node);
+    if (!run.h.has_failed)
+        (has_aof ? crash_replica : fail_over)(&run);
+    if (!run.h.has_failed)
+        tear_down(&run);
+    return !run.h.has_failed;
+}
+
+int main(int argc, char **argv) {
+    return seeds_main(
+        argc, argv,
+        &(struct seeds_options){.one = replica_one, .count = 200, .per_child = 25, .leaks = true});
+}
