@@ -50,11 +50,16 @@
  *   W2  A visitor skips the CAS of P4 and V3 if `waking` is set.
  *   W3  After each return from the kernel the owner clears `waking`, then does a full fence and T1.
  *
+ * Place in the replication stream (KEYS; repl_record_order):
+ *   K1  A shard's position is the highest number of the messages it has run, and of the clock as read before T1.
+ *   K2  The key of a multicast's command is twice its number. That of any other is twice the position, plus one.
+ * Keys never fall along a shard's order, a pipeline or real time. What orders equal keys is not modelled (ADR 50).
+ *
  * Spin is sequentially consistent, so it does not verify the fences; ADR 80 justifies them.
  *
  * Owners sleep only with -DSLEEPS. Without it the search covers more pipelines, and loses no order of execution: a
- * visit is a receive, which an owner that is awake may do at any time. Every other macro tested with #ifdef injects a
- * bug; run.sh checks that each is detected. */
+ * visit is a receive, which an owner that is awake may do at any time. Every macro tested with #ifdef that is not
+ * named here injects a bug; run.sh checks that each is detected. */
 #define AWAKE  0
 #define ASLEEP 1
 #define HELD   2
@@ -143,7 +148,34 @@ inline forget(c) {
     x = 0
 }
 
+#ifdef KEYS
+byte position[2];
+byte key[NC];      /* 0: not run yet */
+byte key_min[NC];  /* the highest key of the commands that had finished when it was read */
+byte finished_key;
+byte group;        /* number of the running multicast, or 0 */
+
+#define MAX(a, b) ((a) > (b) -> (a) : (b))
+
+inline observe(s, n, is_part) {
+    assert(!(is_part) || n > position[s]);
+    position[s] = MAX(position[s], n); /* K1 */
+    group = (is_part -> n : 0)
+}
+
+inline check_key(s, c) {
+    assert(key[c] == 0 || key[c] == 2 * group);
+    key[c] = (group -> 2 * group : 2 * position[s] + 1); /* K2 */
+    assert(key[c] >= key_min[c]);
+    assert(key[c & 6] == 0 || key[c | 1] == 0 || key[c & 6] <= key[c | 1]);
+    if :: (done[c] | (1 << s)) == mask[c] -> finished_key = MAX(finished_key, key[c]) :: else fi
+}
+#endif
+
 inline execute(s, c) {
+#ifdef KEYS
+    check_key(s, c);
+#endif
     assert(holder[s] == me + 1);
     assert(!(done[c] & (1 << s)));
     extend(RAN(s), after[c] | (1 << c));
@@ -230,6 +262,9 @@ inline run_messages(s) {
         :: w != NQ && number[AT(s, w)] <= h && (t == NQ || number[AT(s, w)] <= number[AT(s, t)]) -> i = w
         :: else -> if :: t != NQ && number[AT(s, t)] <= h -> i = t :: else -> break fi
         fi;
+#ifdef KEYS
+        observe(s, number[AT(s, i)], part[AT(s, i)]);
+#endif
         c = (what[AT(s, i)] >> 2) * 2;
         if :: what[AT(s, i)] & 1 -> execute(s, c) :: else fi;
         c++;
@@ -246,6 +281,9 @@ inline run_messages(s) {
         od;
         what[AT(s, i)] = 0; number[AT(s, i)] = 0; part[AT(s, i)] = 0
     od;
+#ifdef KEYS
+    group = 0;
+#endif
     c = 0; h = 0; i = 0; t = 0; w = 0
 }
 
@@ -400,6 +438,9 @@ inline reap() {
     d_step {
         c = 2 * me + nx;
         extend(FINISHED, after[c] | (1 << c));
+#ifdef KEYS
+        key_min[c] = finished_key; key_min[c + got - 1] = finished_key;
+#endif
         c = 0
     }
 }
@@ -438,7 +479,7 @@ inline sleep() {
 }
 
 proctype owner(byte me) {
-    byte c, d, h, i, t, w, x, nx, got, b0, b1;
+    byte c, d, h, i, t, w, x, nx, got, b0, b1, seen;
     bool left, must_wake;
 
     do
@@ -451,8 +492,17 @@ proctype owner(byte me) {
             if :: MORE -> reap() :: HAS_WORK(me) fi
 #endif
         };
+#if defined(KEYS) && !defined(KEY_WITHOUT_CLOCK)
+        seen = clock;
+#endif
         receive(me);
         atomic {
+#ifdef KEYS
+#ifdef KEY_CLOCK_READ_LATE
+            seen = clock;
+#endif
+            observe(me, seen, false); seen = 0;
+#endif
 #ifdef REAP_LATE
             if :: MORE -> reap() :: skip fi;
 #endif

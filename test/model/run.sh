@@ -1,5 +1,5 @@
 #!/bin/sh
-# Explores inbox.pml and election.pml: an unmodified model must pass, and every injected bug must be found.
+# Explores inbox.pml, streams.pml and election.pml: an unmodified model must pass, and every injected bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
 # `run.sh long` also explores more pipelines.
 set -eu
@@ -63,6 +63,9 @@ multicasts holds 300030
 reuse holds 100033
 sleeps holds 200030 -DSLEEPS
 wakes holds 000032 -DSLEEPS -DWAKES
+keys holds 102030 -DKEYS
+KEY_WITHOUT_CLOCK found 102030 -DKEYS
+KEY_CLOCK_READ_LATE found 102030 -DKEYS
 NUMBER_BEFORE_PUSH found 300030
 READY_BEFORE_PUSH found 300030
 READY_IS_OPEN found 300030
@@ -90,8 +93,23 @@ if [ "${1:-}" = long ]; then
     for shards in 211230 121212 122112 212112 301212 302112 301230; do
         start "pipelines_$shards" holds $(commands $shards)
     done
+    for shards in 122130 211230 300033; do
+        start "keys_$shards" holds $(commands $shards) -DKEYS
+    done
     start two_multicasts_asleep holds $(commands 300030) -DSLEEPS
     start two_senders_wake holds $(commands 200030) -DSLEEPS -DWAKES
+fi
+
+# In streams.pml a digit is a set of three shards.
+model=streams.pml
+start streams holds $(commands 316470)
+for name in REPLY_BEFORE_SEND SEND_PAST_RESERVATION NO_COMMIT_GROUP NO_GROUP_CHAIN NO_CUT KEEP_AFTER_DROP; do
+    start $name found -D$name $(commands 316470)
+done
+if [ "${1:-}" = long ]; then
+    for shards in 365120 172530 563710; do
+        start "streams_$shards" holds $(commands $shards)
+    done
 fi
 
 model=election.pml
