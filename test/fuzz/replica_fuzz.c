@@ -3,6 +3,7 @@
  * is skipped for FS. Its arguments also go to the primary's REPLCONF parser. */
 #include "cluster/replication/repl_peer.h"
 #include "cluster/replication/repl_stream.h"
+#include "core/base/shard_set.h"
 #include "core/command/command_names.h"
 
 struct rig {
@@ -18,6 +19,12 @@ static void step_handshake(struct rig *rig) {
     enum repl_event event = repl_handshake_read(&rig->handshake, &rest, &rig->requests);
     if (event == REPL_EVENT_PAYLOAD)
         buf_put_bytes(&rig->result, rig->handshake.payload);
+    if (event == REPL_EVENT_STREAMS) {
+        must(rig->handshake.stream_count - 1 < SHARDS_MAX && strlen(rig->handshake.token) < REPL_TOKEN_SIZE);
+        (void)repl_handshake_put_stream(&rig->handshake, &(struct repl_handshake_options){0}, 0,
+                                        &rig->requests);
+        repl_handshake_end_streams(&rig->handshake, true, &rig->requests);
+    }
     repl_stream_skip(&rig->stream, input.len - rest.len);
     rig->stream.is_starved = event == REPL_EVENT_MORE;
     rig->stream.is_corrupt = event == REPL_EVENT_ERROR;
@@ -55,7 +62,9 @@ static void step_stream(struct rig *rig) {
 
 static struct buf run(const uint8_t *data, size_t size, size_t piece) {
     struct rig rig = {0};
-    repl_handshake_init(&rig.handshake, &(struct repl_handshake_options){.id = "id"}, &rig.requests);
+    repl_handshake_init(&rig.handshake,
+                        &(struct repl_handshake_options){.id = "id", .wants_streams = size % 2},
+                        &rig.requests);
     repl_stream_init(&rig.stream);
     rig.stream.may_skip = may_skip;
     for (size_t at = 0; at < size; at += piece) {
