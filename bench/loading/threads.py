@@ -5,7 +5,7 @@
 
 Each server loads a file that it has saved, from the page cache. With A:B, A shards save it and B load it. At start-up the CPU
 time is that of each thread until the server is ready. For a replica it is the time since the last byte of the transfer, which
-covers verifying and loading the file. "Busiest" is the highest time of any thread over the mean of the shards."""
+covers verifying and loading the file. The two "full sync" rows cover each side from REPLICAOF on. "Busiest" is the highest time of any thread over the mean of the shards."""
 
 import os
 import pathlib
@@ -62,15 +62,22 @@ def measure_start(name, program, shards, directory, keys):
         return result
 
 
+def measure_since(server, started, before):
+    used = {thread: value - before.get(thread, 0) for thread, value in thread_seconds(server).items()}
+    return time.monotonic() - started, *summarize(used)
+
+
 def measure_replica(name, program, shards, primary, keys):
     with start(name, program, shards) as replica:
         replica.wait_ready()
+        began, primary_idle, replica_idle = time.monotonic(), thread_seconds(primary), thread_seconds(replica)
         replica.call("REPLICAOF", "127.0.0.1", primary.port)
         wait_for_log(primary, ["succeeded", "Streamed RDB transfer", "RDB transfer terminated"])
         started, before = time.monotonic(), thread_seconds(replica)
         wait_for_log(replica, ["succeeded at offset", "Finished with success"])
-        used = {thread: value - before.get(thread, 0) for thread, value in thread_seconds(replica).items()}
-        result = time.monotonic() - started, *summarize(used)
+        result = {"replica": measure_since(replica, started, before),
+                  "full sync, primary": measure_since(primary, began, primary_idle),
+                  "full sync, replica": measure_since(replica, began, replica_idle)}
         check(replica, keys)
         return result
 
@@ -85,7 +92,7 @@ def measure(name, program, savers, loaders, options):
                 client.call("SAVE")
             replica = measure_replica(name, program, loaders, server, options.keys)
         starts = [measure_start(name, program, loaders, directory, options.keys) for _ in range(ROUNDS)]
-    return {"start-up": list(map(statistics.median, zip(*starts))), "replica": replica}
+    return {"start-up": list(map(statistics.median, zip(*starts))), **replica}
 
 
 def main():
@@ -100,7 +107,8 @@ def main():
             counts = [int(count) for count in shards.split(":")]
             label = f"{name}, {' to '.join(map(str, counts))} shard{'s' if counts[-1] > 1 else ''}" if program.is_basalt else name
             for kind, (seconds, cpu, ratio) in measure(name, program, counts[0], counts[-1], options).items():
-                rows.append([label, kind, f"{seconds:.2f}", f"{cpu:.2f}", f"{ratio:.2f}" if counts[-1] > 1 else ""])
+                threads = counts[0] if kind.endswith("primary") else counts[-1]
+                rows.append([label, kind, f"{seconds:.2f}", f"{cpu:.2f}", f"{ratio:.2f}" if threads > 1 else ""])
     report.publish_table("loading_threads", ["server", "load", "time, s", "CPU, s", "busiest"], rows, programs, options)
 
 

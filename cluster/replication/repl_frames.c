@@ -14,12 +14,39 @@ void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, str
                       records);
 }
 
+void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, struct bytes data,
+                            struct buf *to) {
+    for (size_t at = 0; at < data.len; at += REPL_BLOCK_BYTES_MAX) {
+        struct segment_frame frame = {
+            .kind = SEGMENT_PART, .seq = ++writer->block_seq, .txn_id = offset + at, .participants = {{1}}};
+        size_t bytes = data.len - at < REPL_BLOCK_BYTES_MAX ? data.len - at : REPL_BLOCK_BYTES_MAX;
+        segment_put_frame(to, writer->id, &frame, bytes_of(data.ptr + at, bytes));
+    }
+}
+
+/* Not linear, so that errors do not cancel each other. */
+static uint64_t scramble(uint64_t offset) {
+    uint64_t crc = crc64_feed(0, &offset, sizeof offset);
+    return crc * (crc >> 32 | 1);
+}
+
+uint64_t repl_frames_range_sum(uint64_t offset, uint64_t bytes) {
+    return scramble(offset + bytes) - scramble(offset);
+}
+
 void repl_frames_deinit(struct repl_frame_reader *reader) {
+    buf_deinit(&reader->block);
     buf_deinit(&reader->records);
 }
 
 static struct bytes view(const struct repl_frame_reader *reader, size_t from, size_t end) {
     return from == end ? BYTES_LIT("") : bytes_of(reader->records.ptr + from, end - from);
+}
+
+static bool is_valid_block(const struct repl_frame_reader *reader, const struct segment_frame *frame) {
+    return frame->kind == SEGMENT_PART && reader->on_block != NULL && reader->seq == 0 &&
+           frame->payload_bytes != 0 && frame->payload_bytes <= REPL_BLOCK_BYTES_MAX &&
+           frame->txn_id <= INT64_MAX / 2;
 }
 
 /* Returns the number of bytes used. */
@@ -33,12 +60,18 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
         segment_parse_frame(bytes_of(reader->line, reader->line_bytes), &frame, &line_bytes);
     if (result == SEGMENT_MORE)
         return used;
-    if (result == SEGMENT_BAD || frame.kind != SEGMENT_EFFECTS) {
+    if (result == SEGMENT_BAD || (frame.kind != SEGMENT_EFFECTS && !is_valid_block(reader, &frame))) {
         reader->error = "a frame is malformed";
         return used;
     }
-    if (frame.seq != ++reader->seq)
-        reader->error = frame.seq < reader->seq ? "a frame is repeated" : "a frame is missing";
+    reader->is_block = frame.kind == SEGMENT_PART;
+    if (reader->is_block) {
+        reader->block_offset = frame.txn_id;
+        buf_reserve(&reader->block, frame.payload_bytes);
+    }
+    uint64_t seq = reader->is_block ? ++reader->block_seq : ++reader->seq;
+    if (frame.seq != seq)
+        reader->error = frame.seq < seq ? "a frame is repeated" : "a frame is missing";
     reader->line_bytes = line_bytes;
     reader->has_line = true;
     reader->missing_bytes = frame.payload_bytes;
@@ -47,17 +80,22 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
 
 static size_t read_payload(struct repl_frame_reader *reader, struct bytes data) {
     size_t used = data.len < reader->missing_bytes ? data.len : (size_t)reader->missing_bytes;
-    buf_put(&reader->records, data.ptr, used);
+    buf_put(reader->is_block ? &reader->block : &reader->records, data.ptr, used);
     reader->missing_bytes -= used;
     return used;
 }
 
 static void end_frame(struct repl_frame_reader *reader) {
-    if (segment_verify(reader->id, bytes_of(reader->line, reader->line_bytes),
-                       view(reader, reader->verified, reader->records.len)))
-        reader->verified = reader->records.len;
-    else
+    struct bytes payload =
+        reader->is_block ? buf_bytes(&reader->block) : view(reader, reader->verified, reader->records.len);
+    if (!segment_verify(reader->id, bytes_of(reader->line, reader->line_bytes), payload)) {
         reader->error = "a frame is damaged, or belongs to another stream";
+    } else if (reader->is_block) {
+        reader->on_block(reader->ctx, reader->block_offset, reader->block);
+        buf_init(&reader->block);
+    } else {
+        reader->verified = reader->records.len;
+    }
     reader->has_line = false;
     reader->line_bytes = 0;
 }

@@ -6,25 +6,40 @@
 
 #include "persist/aof/segment.h"
 
+enum { REPL_BLOCK_BYTES_MAX = 128 << 10 };
+
 /* The ID of a link's `index`-th stream. `token` is the one that the primary has given to the link. */
 uint64_t repl_frames_id(struct bytes token, unsigned index);
 
 /* Set `id` and leave the rest zero. */
 struct repl_frame_writer {
     uint64_t id;
-    uint64_t seq; /* of the last frame */
+    uint64_t seq, block_seq; /* of the last frames */
 };
 
 /* Appends a frame with a copy of whole records. */
 void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
 
+/* Appends frames with a copy of the part of a snapshot that begins at `offset`. They must be sent before any records. */
+void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, struct bytes data,
+                            struct buf *to);
+
+/* The sum over ranges that cover another one exactly once is that range's value; otherwise it almost certainly is not. */
+uint64_t repl_frames_range_sum(uint64_t offset, uint64_t bytes);
+
 /* Set `id` and leave the rest zero. */
 struct repl_frame_reader {
     uint64_t id;
     const char *error; /* a string constant; not NULL: no more input is accepted */
+    /* Optional. Takes a verified block of 1 to REPL_BLOCK_BYTES_MAX bytes. Without it, a block is an error. */
+    void (*on_block)(void *ctx, uint64_t offset, struct buf data);
+    void *ctx;
 
     /* Private. */
-    uint64_t seq;
+    uint64_t seq, block_seq;
+    bool is_block; /* the current frame */
+    uint64_t block_offset;
+    struct buf block;
     struct buf records;     /* the payloads */
     size_t taken, verified; /* positions in `records`, ascending */
     char line[SEGMENT_LINE_MAX];

@@ -39,7 +39,8 @@ static bool put_auth(const struct repl_handshake_options *options, struct buf *o
 
 void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
                          struct buf *out) {
-    *h = (struct repl_handshake){.total_bytes = -1};
+    *h = (struct repl_handshake){.total_bytes = -1,
+                                 .wants_blocks = options->wants_streams && options->wants_blocks};
     h->has_auth = put_auth(options, &h->options);
     char port[NUM_INT_TEXT_MAX];
     snprintf(port, sizeof port, "%d", options->announced_port);
@@ -77,7 +78,8 @@ void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct b
     must(h->state == REPL_HANDSHAKE_STREAMS);
     struct resp_out option = begin_command(out, 3, "REPLCONF");
     resp_bulk_cstr(&option, "shard-streams");
-    resp_bulk_int(&option, is_used);
+    h->wants_blocks &= is_used;
+    resp_bulk_int(&option, is_used + h->wants_blocks);
     h->state = REPL_HANDSHAKE_STREAMS_USED;
 }
 
@@ -161,14 +163,20 @@ static enum repl_event on_auth(struct repl_handshake *h, struct bytes line, ATTR
     return REPL_EVENT_MORE;
 }
 
+/* Takes a number and the space after it. */
+static bool take_count(struct bytes *text, int64_t *count_out) {
+    const char *space = memchr(text->ptr, ' ', text->len);
+    if (space == NULL || !parse_count(bytes_of(text->ptr, (size_t)(space - text->ptr)), count_out))
+        return false;
+    skip(text, (size_t)(space + 1 - text->ptr));
+    return true;
+}
+
 /* Reads "count token". */
 static bool take_offer(struct repl_handshake *h, struct bytes text) {
-    const char *space = memchr(text.ptr, ' ', text.len);
     int64_t count;
-    if (space == NULL || !parse_count(bytes_of(text.ptr, (size_t)(space - text.ptr)), &count) || count == 0 ||
-        count > SHARDS_MAX)
+    if (!take_count(&text, &count) || count == 0 || count > SHARDS_MAX)
         return false;
-    skip(&text, (size_t)(space + 1 - text.ptr));
     h->stream_count = (unsigned)count;
     return (size_t)snprintf(h->token, sizeof h->token, "%.*s", (int)text.len, text.ptr) < sizeof h->token;
 }
@@ -196,6 +204,7 @@ static enum repl_event on_option(struct repl_handshake *h, struct bytes line, st
     const char *refusal = h->check ? h->check(h->ctx, line) : NULL;
     if (refusal != NULL)
         return fail(h, "not following this primary", bytes_cstr(refusal));
+    h->wants_blocks &= h->stream_count != 0;
     if (h->stream_count == 0)
         return send_psync(h, out);
     h->state = REPL_HANDSHAKE_STREAMS;
@@ -216,8 +225,25 @@ static enum repl_event on_psync(struct repl_handshake *h, struct bytes line, ATT
     return fail(h, "unexpected reply to PSYNC", line);
 }
 
+/* Reads "$offset bytes total". */
+static enum repl_event on_block_range(struct repl_handshake *h, struct bytes line) {
+    struct bytes rest = line;
+    if (!take_prefix(&rest, "$") || !take_count(&rest, &h->block_offset) ||
+        !take_count(&rest, &h->block_bytes) || !parse_count(rest, &h->total_bytes) ||
+        h->block_offset + h->block_bytes >= h->total_bytes)
+        return fail(h, "expected the range of the RDB file's blocks", line);
+    h->read_bytes = h->block_bytes;
+    h->state = REPL_HANDSHAKE_PAYLOAD;
+    return REPL_EVENT_MORE;
+}
+
 static enum repl_event on_header(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
     struct bytes mark = line, size = line;
+    if (h->has_blocks)
+        return on_block_range(h, line);
+    h->has_blocks = h->wants_blocks && bytes_is_word(line, "$BLOCKS");
+    if (h->has_blocks)
+        return REPL_EVENT_MORE;
     if (take_prefix(&mark, "$EOF:") && mark.len == sizeof h->mark)
         memcpy(h->mark, mark.ptr, mark.len);
     else if (!take_prefix(&size, "$") || !parse_count(size, &h->total_bytes))

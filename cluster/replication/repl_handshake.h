@@ -4,7 +4,8 @@
  *                                PSYNC ----------------------> DONE     partial resync
  *
  * If the primary offers shard streams, OPTIONS is followed by STREAMS, in which the owner connects them, and by one
- * more option that tells the outcome.
+ * more option that tells the outcome. If the streams carry the blocks of the file, HEADER has two lines, and the payload
+ * is the rest of the file.
  *
  * The result does not depend on how the input is split. Owner: one thread at a time. Source: the exchanges of Redis
  * 7.0.15, Redis 8.8.0 and Valkey 9.1.0. */
@@ -48,6 +49,7 @@ struct repl_handshake_options {
     int64_t offset;
     bool is_uncompressed; /* ask for an RDB file without LZF */
     bool wants_streams;   /* ask for shard streams */
+    bool wants_blocks;    /* let them carry the blocks of the RDB file */
     bool is_failover;     /* ask the peer to become the primary */
     const char *witness;  /* this node's record, for REPLCONF WITNESS */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
@@ -60,9 +62,13 @@ struct repl_handshake {
     char id[REPL_ID_CHARS + 1];
     int64_t offset;
     int64_t total_bytes; /* of the RDB file; -1: unknown, it ends with `mark` */
-    int64_t read_bytes;
-    bool is_basalt;              /* the primary has acknowledged `capa basalt` */
-    unsigned stream_count;       /* that the primary offers; at most SHARDS_MAX */
+    int64_t read_bytes;  /* includes `block_bytes` */
+    bool wants_blocks;   /* as in the options, unless the link has no streams */
+    bool has_blocks;     /* the primary has said that the streams carry them */
+    int64_t block_offset,
+        block_bytes;       /* the range that they fill and the payload skips; set at the end of HEADER */
+    bool is_basalt;        /* the primary has acknowledged `capa basalt` */
+    unsigned stream_count; /* that the primary offers; at most SHARDS_MAX */
     char token[REPL_TOKEN_SIZE]; /* names this link on the connections of its streams */
     struct bytes payload;        /* a view of the input */
     char error[REPL_ERROR_SIZE];

@@ -97,6 +97,21 @@ void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mar
     buf_put_bytes(out, bytes_cstr(mark));
 }
 
+void repl_replica_begin_block_transfer(struct repl_replica *replica, const char *id, int64_t now_ms,
+                                       struct buf *out) {
+    begin_sending(replica, id, now_ms, out);
+    replica->awaits_blocks = true;
+    BUF_PUT_LIT(out, "$BLOCKS\r\n");
+}
+
+void repl_replica_end_block_transfer(struct repl_replica *replica, uint64_t offset, uint64_t bytes,
+                                     struct bytes rest, struct buf *out) {
+    repl_replica_end_transfer(replica);
+    replica->awaits_blocks = false;
+    buf_printf(out, "$%" PRIu64 " %" PRIu64 " %" PRIu64 "\r\n", offset, bytes, bytes + rest.len);
+    buf_put_bytes(out, rest);
+}
+
 /* After -ERR a replica would fall back to SYNC. */
 void repl_replica_refuse(struct repl_replica *replica, const char *reason, struct buf *out) {
     must(replica->state < REPL_STATE_SENDING);
@@ -160,7 +175,7 @@ void repl_replica_poll(struct repl_replica *replica, struct repl_backlog *backlo
         put_stream(replica, backlog, end, out);
         int64_t bytes = replica->offset - from;
         replica->owed_bytes -= bytes < replica->owed_bytes ? bytes : replica->owed_bytes; /* I3 */
-    } else if (replica->state < REPL_STATE_SENDING &&
+    } else if ((replica->state < REPL_STATE_SENDING || replica->awaits_blocks) &&
                now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */
         replica->keepalive_ms = replica->alive_ms = now_ms;
         buf_put_char(out, '\n');

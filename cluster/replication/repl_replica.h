@@ -33,6 +33,7 @@ struct repl_replica {
     bool is_level_assumed; /* it may be newer than peer.level (repl_version.h) */
     bool may_raise_level;  /* a full sync may check that */
     bool is_awaiting_ack;  /* the stream is held back until the owner has seen an ACK and clears this */
+    bool awaits_blocks;    /* the link is idle while the shard streams carry the snapshot */
     bool has_file_failed;  /* its snapshot could not be written to disk */
     int64_t attached_ms;
     int64_t offset;        /* of the next stream byte to send; from SAVING on */
@@ -74,6 +75,12 @@ void repl_replica_end_transfer(struct repl_replica *replica);
 void repl_replica_begin_eof_transfer(struct repl_replica *replica, const char *id, const char *mark,
                                      int64_t now_ms, struct buf *out);
 void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mark, struct buf *out);
+
+/* For a file whose blocks travel on the shard streams. They fill `bytes` from `offset` on; `rest` is all around them. */
+void repl_replica_begin_block_transfer(struct repl_replica *replica, const char *id, int64_t now_ms,
+                                       struct buf *out);
+void repl_replica_end_block_transfer(struct repl_replica *replica, uint64_t offset, uint64_t bytes,
+                                     struct bytes rest, struct buf *out);
 
 /* Refuses the sync before the transfer, in a way that makes a stock replica keep its data and retry. */
 void repl_replica_refuse(struct repl_replica *replica, const char *reason, struct buf *out);

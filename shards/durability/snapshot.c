@@ -198,6 +198,8 @@ static void part_end(struct snapshot_part *part) {
     part_throttle(part, false);
     snapshot_budget_end_share(shard, &part->share);
     atomic_fetch_add_explicit(&part->snapshot->peak_bytes, part->peak_bytes, memory_order_relaxed);
+    if (part->snapshot->on_part_end != NULL)
+        part->snapshot->on_part_end(shard);
     part->message.run = part_on_done;
     shard_send(shard, 0, &part->message);
 }

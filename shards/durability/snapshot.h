@@ -68,7 +68,9 @@ struct snapshot {
      * snapshot_frame_write, on success, and snapshot_frame_deinit. */
     void (*on_end)(struct shard *shard, struct snapshot *snapshot);
 
-    /* Set by snapshot_pipe_begin; NULL for a file. */
+    /* Optional; called on each shard when all its blocks have been written or dropped. */
+    void (*on_part_end)(struct shard *shard);
+    /* NULL for a file. Otherwise borrows each block until it calls op->on_done, as snapshot_pipe.h does. */
     void (*send_block)(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op);
 
     struct snapshot_part *parts; /* one per shard */

@@ -3,14 +3,18 @@
  *   I1  until the feeds are started, one shard owns all of them. From the marker until its close message returns, each
  *       feed belongs to its shard, which may also read the constant fields of the set and use its atomics.
  *   I2  shard 0 sends both the marker and the close messages, so they arrive in that order.
- *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full. */
+ *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full or records are held.
+ *   I4  a feed's blocks precede its records, so a replica that has no room for records still gets the whole snapshot.
+ *       Until the blocks are sent, `out` has nothing else. */
 #include "shards/replication/repl_feed.h"
 
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_handshake.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/handlers/cmd.h"
 #include "core/io/io_sender.h"
+#include "shards/durability/snapshot.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
 
@@ -18,6 +22,8 @@
 #include <stdio.h>
 
 enum { KEEP_BYTES = 256 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
+
+enum feed_phase { FEED_RECORDS, FEED_BLOCKS, FEED_LAST_BLOCKS };
 
 struct repl_feed {
     _Alignas(CACHE_LINE_BYTES) struct link link;
@@ -28,17 +34,20 @@ struct repl_feed {
     struct buf out;
     size_t sent_bytes; /* of `out` */
     size_t reported_bytes;
+    enum feed_phase phase;
+    struct buf held;    /* frames of records; I4 */
+    int64_t stalled_ms; /* since when the socket has taken none of the blocks; 0: it has */
 };
 
 struct repl_feeds {
     char token[REPL_TOKEN_SIZE]; /* the link's shard and connection ID, in hexadecimal, and a secret */
     unsigned count;
     unsigned open_count; /* connected; after the start: not closed */
-    bool is_confirmed;
+    bool is_confirmed, accepts_blocks, has_blocks;
     uint64_t first_round; /* they carry the later ones; 0: not started */
     int64_t first_offset; /* where that round has ended; -1: not known yet */
     _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
-    atomic_bool is_broken;
+    _Atomic(const char *) fault;
     struct repl_feed feeds[];
 };
 
@@ -79,13 +88,16 @@ static void offer(struct exec *x, struct repl_link *link) {
 
 static void confirm(struct exec *x, struct repl_link *link) {
     struct repl_feeds *set = link->feeds;
-    bool is_used = bytes_is_word(x->argv[2], "1");
+    bool accepts_blocks = bytes_is_word(x->argv[2], "2");
+    bool is_used = accepts_blocks || bytes_is_word(x->argv[2], "1");
     if (is_used && (set == NULL || set->open_count != set->count)) {
         resp_errorf(x->out, "ERR not all shard streams are connected");
         return;
     }
-    if (set != NULL)
+    if (set != NULL) {
         set->is_confirmed = is_used;
+        set->accepts_blocks = accepts_blocks;
+    }
     resp_ok(x->out);
 }
 
@@ -180,7 +192,9 @@ struct repl_feeds *repl_feed__take(struct repl_link *link) {
 /* ---- every shard ---- */
 
 void repl_feed__adopt(struct shard *shard, struct repl_feeds *feeds) {
-    link_push_back(&shard->replication->feeds, &feeds->feeds[shard->index].link);
+    struct repl_feed *feed = &feeds->feeds[shard->index];
+    feed->phase = feeds->has_blocks ? FEED_BLOCKS : FEED_RECORDS;
+    link_push_back(&shard->replication->feeds, &feed->link);
 }
 
 void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) {
@@ -188,7 +202,7 @@ void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) 
     for (struct link *node = feeds->next; node != feeds; node = node->next) {
         struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
         if (feed->sender != NULL && number > feed->set->first_round)
-            repl_frames_put(&feed->frames, records, &feed->out);
+            repl_frames_put(&feed->frames, records, feed->phase == FEED_RECORDS ? &feed->out : &feed->held);
     }
 }
 
@@ -197,7 +211,15 @@ static void close_sender(struct repl_feed *feed) {
         io_sender_close(feed->sender);
     feed->sender = NULL;
     buf_deinit(&feed->out);
+    buf_deinit(&feed->held);
     feed->sent_bytes = 0;
+    feed->phase = FEED_RECORDS;
+}
+
+static void fail(struct shard *shard, struct repl_feed *feed, const char *reason) {
+    close_sender(feed);
+    atomic_store(&feed->set->fault, reason);
+    replication__wake(shard, 0);
 }
 
 static bool is_sent(const struct repl_feed *feed) {
@@ -208,11 +230,9 @@ static void send_some(struct shard *shard, struct repl_feed *feed) {
     struct bytes rest = feed->out.len != 0
                             ? bytes_of(feed->out.ptr + feed->sent_bytes, feed->out.len - feed->sent_bytes)
                             : BYTES_NONE;
-    size_t sent;
+    size_t sent = 0;
     if (io_sender_send(feed->sender, rest, &sent) != ERR_OK) {
-        close_sender(feed);
-        atomic_store(&feed->set->is_broken, true);
-        replication__wake(shard, 0);
+        fail(shard, feed, "the connection of one of its shard streams was lost");
     } else if (sent == rest.len) {
         buf_clear(&feed->out, KEEP_BYTES > 2 * rest.len ? KEEP_BYTES : 2 * rest.len);
         feed->sent_bytes = 0;
@@ -220,7 +240,9 @@ static void send_some(struct shard *shard, struct repl_feed *feed) {
         buf_consume(&feed->out, feed->sent_bytes);
         feed->sent_bytes = 0;
     }
-    size_t unsent = feed->out.len - feed->sent_bytes;
+    if (feed->phase != FEED_RECORDS && (sent != 0 || rest.len == 0))
+        feed->stalled_ms = 0;
+    size_t unsent = feed->phase == FEED_RECORDS ? feed->out.len - feed->sent_bytes : feed->held.len;
     if (unsent != feed->reported_bytes) /* I3 */
         atomic_fetch_add_explicit(&feed->set->unsent_bytes, unsent - feed->reported_bytes,
                                   memory_order_relaxed);
@@ -229,12 +251,12 @@ static void send_some(struct shard *shard, struct repl_feed *feed) {
 
 bool repl_feed__send(struct shard *shard) {
     struct link *feeds = &shard->replication->feeds;
-    bool is_all_sent = true;
+    bool is_all_sent = link_is_empty(&shard->replication->blocks);
     for (struct link *node = feeds->next; node != feeds; node = node->next) {
         struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
         if (!is_sent(feed))
             send_some(shard, feed);
-        is_all_sent &= is_sent(feed);
+        is_all_sent &= is_sent(feed) && feed->phase != FEED_LAST_BLOCKS;
     }
     return is_all_sent;
 }
@@ -256,7 +278,82 @@ static void on_close(struct shard *shard, struct message *message) {
     shard_send(shard, 0, &feed->message);
 }
 
+/* ---- the blocks of a snapshot ---- */
+
+void repl_feed__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op) {
+    shard->replication->snapshot = snapshot;
+    link_push_back(&shard->replication->blocks, &op->link);
+    repl_wake(shard);
+}
+
+void repl_feed__end_blocks(struct shard *shard) {
+    struct link *feeds = &shard->replication->feeds;
+    for (struct link *node = feeds->next; node != feeds; node = node->next) {
+        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+        if (feed->phase == FEED_BLOCKS)
+            feed->phase = FEED_LAST_BLOCKS;
+    }
+    repl_wake(shard);
+}
+
+/* Returns false if the feed has no room for another block. */
+static bool send_blocks(struct shard *shard, struct repl_feed *feed) {
+    int64_t now_ms = repl_now_ms(shard);
+    send_some(shard, feed);
+    if (feed->phase == FEED_LAST_BLOCKS && feed->out.len == 0) { /* I4 */
+        buf_deinit(&feed->out);
+        feed->out = feed->held;
+        buf_init(&feed->held);
+        feed->phase = FEED_RECORDS;
+        repl_wake(shard);
+    } else if (feed->stalled_ms == 0) {
+        feed->stalled_ms = now_ms;
+    } else if ((now_ms - feed->stalled_ms) / MS_PER_S > shard->engine.config->repl_timeout) {
+        fail(shard, feed, "it has not read its snapshot within repl-timeout");
+    }
+    return feed->phase != FEED_BLOCKS || feed->out.len == 0;
+}
+
+static void put_block(struct shard *shard, const struct io_file_op *op) {
+    struct link *feeds = &shard->replication->feeds;
+    for (struct link *node = feeds->next; node != feeds; node = node->next) {
+        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+        if (feed->phase == FEED_BLOCKS)
+            repl_frames_put_blocks(&feed->frames, op->offset, op->data, &feed->out);
+    }
+}
+
+void repl_feed__run(struct shard *shard) {
+    struct replication *local = shard->replication;
+    for (;;) {
+        bool has_room = true;
+        for (struct link *node = local->feeds.next; node != &local->feeds; node = node->next) {
+            struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+            if (UNLIKELY(feed->phase != FEED_RECORDS))
+                has_room &= send_blocks(shard, feed);
+        }
+        if (LIKELY(link_is_empty(&local->blocks)))
+            return;
+        bool has_failed = atomic_load(&local->snapshot->fault) != ERR_OK;
+        if (!has_room && !has_failed)
+            return;
+        struct io_file_op *op = CONTAINER_OF(link_pop_front(&local->blocks), struct io_file_op, link);
+        if (!has_failed)
+            put_block(shard, op);
+        op->on_done(op, ERR_OK, op->data.len);
+        repl_wake(shard);
+    }
+}
+
 /* ---- shard 0 ---- */
+
+bool repl_feed__accept_blocks(const struct repl_session *session) {
+    return repl_feed__is_waiting(session) && session->feeds->accepts_blocks;
+}
+
+void repl_feed__expect_blocks(struct repl_feeds *feeds) {
+    feeds->has_blocks = true;
+}
 
 bool repl_feed__is_waiting(const struct repl_session *session) {
     return session->feeds != NULL && session->feeds->first_round == 0;
@@ -305,8 +402,8 @@ size_t repl_feed__unsent_bytes(const struct repl_session *session) {
     return session->feeds ? atomic_load_explicit(&session->feeds->unsent_bytes, memory_order_relaxed) : 0;
 }
 
-bool repl_feed__is_broken(const struct repl_session *session) {
-    return session->feeds != NULL && atomic_load(&session->feeds->is_broken);
+const char *repl_feed__find_fault(const struct repl_session *session) {
+    return session->feeds != NULL ? atomic_load(&session->feeds->fault) : NULL;
 }
 
 void repl_feed__stop(struct shard *shard, struct repl_session *session) {

@@ -8,11 +8,13 @@
 #include "core/base/link.h"
 
 struct exec;
+struct io_file_op;
 struct repl_feeds;
 struct repl_link;
 struct repl_round;
 struct repl_session;
 struct shard;
+struct snapshot;
 
 /* ---- the shard of the link ---- */
 
@@ -36,6 +38,12 @@ bool repl_feed__carries(const struct repl_session *session, uint64_t number);
 /* True if the session has been sent all that precedes its feeds. */
 bool repl_feed__have_taken_over(const struct repl_session *session);
 
+/* True if the session's feeds have not started, and its replica accepts the blocks of a snapshot on them. */
+bool repl_feed__accept_blocks(const struct repl_session *session);
+
+/* Makes such feeds begin with the blocks of the snapshot at whose marker they start (ADR 152). */
+void repl_feed__expect_blocks(struct repl_feeds *feeds);
+
 /* Marks the feeds as started. Every shard must pass them to repl_feed__adopt at the marker of round `number`. */
 void repl_feed__start(struct shard *shard, struct repl_feeds *feeds, uint64_t number);
 
@@ -46,9 +54,9 @@ void repl_feed__refer(struct shard *shard, uint64_t number, int64_t start,
 /* Round `number` has been added to the backlog. Tells the replicas whose feeds begin after it. */
 void repl_feed__announce(struct shard *shard, uint64_t number);
 
-/* The bytes that wait for room in the session's sockets, and whether one of those has failed. */
+/* The bytes that wait for room in the session's sockets, and why one of those has failed, or NULL. */
 size_t repl_feed__unsent_bytes(const struct repl_session *session);
-bool repl_feed__is_broken(const struct repl_session *session);
+const char *repl_feed__find_fault(const struct repl_session *session);
 
 /* Takes the feeds of a dropped session, if it has any. primary->feed_count falls when all shards have closed them. */
 void repl_feed__stop(struct shard *shard, struct repl_session *session);
@@ -59,6 +67,13 @@ void repl_feed__adopt(struct shard *shard, struct repl_feeds *feeds);
 
 /* Copies whole records of round `number` to the feeds that carry it. */
 void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records);
+
+/* For snapshot.send_block and snapshot.on_part_end. Between its start and the latter, a feed holds its records back. */
+void repl_feed__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op);
+void repl_feed__end_blocks(struct shard *shard);
+
+/* Sends blocks at the pace of the slowest feed. On the shard's own thread. */
+void repl_feed__run(struct shard *shard);
 
 /* Hands what has been put to the kernel. Returns false if a socket is full, so that the call must be repeated. */
 bool repl_feed__send(struct shard *shard);

@@ -29,7 +29,9 @@ struct replication {
 
     /* Shard streams, as a primary. */
     struct link feeds;
-    bool has_unsent; /* a feed waits for room in its socket */
+    struct link blocks;              /* io_file_ops of the snapshot that wait for room in the feeds */
+    const struct snapshot *snapshot; /* that they belong to */
+    bool has_unsent;                 /* a feed waits for room in its socket */
 
     /* Shard streams, as a replica. */
     struct link streams;       /* struct replica_stream */

@@ -156,8 +156,8 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
     if (fault == NULL && session->replica.state == REPL_STATE_ONLINE &&
         replica_role__starves(shard->server, &session->replica))
         fault = "this server has stopped applying the writes of its own primary";
-    if (fault == NULL && repl_feed__is_broken(session))
-        fault = "the connection of one of its shard streams was lost";
+    if (fault == NULL)
+        fault = repl_feed__find_fault(session);
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
         shard->counters.output_limit_closes++;
         fault = "its unsent stream exceeds client-output-buffer-limit";

@@ -4,6 +4,7 @@
  * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
  * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
  * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
+ * If all replicas of a streamed snapshot accept that, each shard sends its own blocks on its feeds (ADR 152).
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
@@ -31,6 +32,9 @@ struct repl_sync {
     enum err result;
     bool is_for_tools;
     bool may_stream, is_streaming;
+    bool uses_feeds; /* for the blocks; the link then gets only the `rest` */
+    struct buf rest; /* the header and the trailer */
+    uint64_t header_bytes;
     char mark[RUN_ID_CHARS + 1]; /* ends the stream */
     bool has_offset;             /* its round has been merged */
     unsigned session_count;
@@ -74,6 +78,7 @@ static void close_file(struct background_io *io) {
 static void on_closed(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     snapshot_frame_deinit(&sync->pipe.snapshot.frame);
+    buf_deinit(&sync->rest);
     mem_free(sync);
     shard->server->primary->sync_count--;
 }
@@ -212,6 +217,12 @@ static void on_finished(struct shard *shard, struct background_io *io) {
             leave_sync(shard, session);
         } else if (sync->result != ERR_OK) {
             refuse(shard, sync, session);
+        } else if (sync->uses_feeds) {
+            uint64_t bytes = sync->pipe.snapshot.frame.end - sync->header_bytes;
+            primary->counters.output_bytes += bytes;
+            repl_replica_end_block_transfer(&session->replica, sync->header_bytes, bytes,
+                                            buf_bytes(&sync->rest), &session->out);
+            end_transfer(shard, session);
         } else if (sync->is_streaming) {
             repl_replica_end_eof_transfer(&session->replica, sync->mark, &session->out);
             end_transfer(shard, session);
@@ -240,10 +251,7 @@ static bool has_room(struct shard *shard, const struct repl_sync *sync) {
     return !is_any_full;
 }
 
-void repl_sync__stream(struct shard *shard) {
-    struct repl_sync *sync = shard->server->primary->sync;
-    if (LIKELY(sync == NULL) || !sync->is_streaming || !sync->has_offset)
-        return;
+static void read_pipe(struct shard *shard, struct repl_sync *sync) {
     struct buf piece = {0};
     while ((has_room(shard, sync) || sync->pipe.snapshot.left == 0 ||
             atomic_load(&sync->pipe.snapshot.fault) != ERR_OK) &&
@@ -255,6 +263,22 @@ void repl_sync__stream(struct shard *shard) {
         piece.len = 0;
     }
     buf_deinit(&piece);
+}
+
+static void put_rest(struct repl_sync *sync) {
+    snapshot_frame_put_header(&sync->pipe.snapshot.frame, &sync->rest);
+    sync->header_bytes = sync->rest.len;
+    snapshot_frame_put_trailer(&sync->pipe.snapshot.frame, &sync->rest);
+}
+
+void repl_sync__stream(struct shard *shard) {
+    struct repl_sync *sync = shard->server->primary->sync;
+    if (LIKELY(sync == NULL) || !sync->is_streaming || !sync->has_offset)
+        return;
+    if (!sync->uses_feeds)
+        read_pipe(shard, sync);
+    else if (sync->pipe.snapshot.left == 0 && atomic_load(&sync->pipe.snapshot.fault) == ERR_OK)
+        put_rest(sync);
     sync->result = (enum err)atomic_load(&sync->pipe.snapshot.fault);
     if (sync->pipe.snapshot.left == 0)
         on_finished(shard, &sync->io);
@@ -283,7 +307,10 @@ static void on_merged(struct shard *shard) {
         if (session->sync != primary->sync)
             continue;
         repl_replica_begin_snapshot(&session->replica, &primary->backlog); /* I1 */
-        if (session->sync->is_streaming)
+        if (session->sync->uses_feeds)
+            repl_replica_begin_block_transfer(&session->replica, shard->server->repl_id, repl_now_ms(shard),
+                                              &session->out);
+        else if (session->sync->is_streaming)
             repl_replica_begin_eof_transfer(&session->replica, shard->server->repl_id, session->sync->mark,
                                             repl_now_ms(shard), &session->out);
     }
@@ -296,16 +323,30 @@ static void on_snapshot_start(struct shard *shard, struct snapshot *snapshot) {
 static void begin_round(struct shard *shard, struct repl_sync *sync) {
     sync->round = repl_round__new(shard, on_merged);
     REPL_EACH_SESSION(session, shard->server->primary) {
+        if (session->sync == sync && sync->uses_feeds)
+            repl_feed__expect_blocks(session->feeds);
         if (session->sync == sync)
             repl_round__add_feeds(shard, sync->round, session);
     }
 }
 
 static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
-    sync->is_streaming = true;
-    server_make_id(sync->mark);
+    struct snapshot *snapshot = &sync->pipe.snapshot;
+    sync->is_streaming = sync->uses_feeds = true;
+    REPL_EACH_SESSION(session, shard->server->primary) {
+        sync->uses_feeds &= session->sync != sync || repl_feed__accept_blocks(session);
+    }
     begin_round(shard, sync);
-    snapshot_pipe_begin(shard, &sync->pipe, repl_peer_rdb_version(sync->level));
+    if (sync->uses_feeds) {
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
+        snapshot->send_block = repl_feed__add_block;
+        snapshot->on_part_end = repl_feed__end_blocks;
+        snapshot_begin(shard, snapshot);
+        snapshot->frame.version = repl_peer_rdb_version(sync->level);
+    } else {
+        server_make_id(sync->mark);
+        snapshot_pipe_begin(shard, &sync->pipe, repl_peer_rdb_version(sync->level));
+    }
 }
 
 static void on_opened(struct shard *shard, struct background_io *io) {

@@ -10,7 +10,7 @@
 
 #include <stdio.h>
 
-enum { SYNC_EVERY_BYTES = 32 << 20, VERSION_WITH_AUX = 7 };
+enum { VERSION_WITH_AUX = 7 };
 
 static void check_io(struct replica_file *file, const char *what, const char *path, enum err e) {
     if (e == ERR_OK)
@@ -19,7 +19,7 @@ static void check_io(struct replica_file *file, const char *what, const char *pa
     snprintf(file->why, sizeof file->why, "%.200s: %s", path, err_explain(e));
 }
 
-static void check_write(struct replica_file *file, enum err e) {
+void replica_file__check_write(struct replica_file *file, enum err e) {
     check_io(file, "cannot write a temporary file", file->names.dir, e);
 }
 
@@ -40,17 +40,26 @@ void replica_file__open(struct replica_file *file) {
         file->fd = fd;
     if (e == ERR_OK && !file->is_kept)
         e = io_fs_unlink(io_fs_real(), file->names.temporary);
-    check_write(file, e);
+    replica_file__check_write(file, e);
 }
 
 void replica_file__append(struct replica_file *file, struct bytes data) {
-    enum err e = io_fs_write(io_fs_real(), file->fd, data, file->bytes);
+    enum err e = ERR_OK;
+    if (file->gap_bytes != 0 && file->bytes + data.len > file->gap_offset) {
+        size_t before = file->gap_offset - file->bytes;
+        e = io_fs_write(io_fs_real(), file->fd, bytes_of(data.ptr, before), file->bytes);
+        data = bytes_of(data.ptr + before, data.len - before);
+        file->synced_bytes = file->bytes = file->gap_offset + file->gap_bytes;
+        file->gap_bytes = 0;
+    }
+    if (e == ERR_OK)
+        e = io_fs_write(io_fs_real(), file->fd, data, file->bytes);
     file->bytes += data.len;
-    if (e == ERR_OK && file->is_kept && file->bytes - file->synced_bytes >= SYNC_EVERY_BYTES) {
+    if (e == ERR_OK && file->is_kept && file->bytes - file->synced_bytes >= REPLICA_FILE_SYNC_BYTES) {
         file->synced_bytes = file->bytes;
         e = io_fs_fsync(io_fs_real(), file->fd);
     }
-    check_write(file, e);
+    replica_file__check_write(file, e);
 }
 
 /* The fields replace the end marker; those that come last in a file count. CRC64 is linear, so the last byte of its
@@ -78,7 +87,7 @@ void replica_file__seal(struct replica_file *file, const struct rdb_load_result 
         e = put_position(file, checked, id, offset, db);
     if (file->is_kept && e == ERR_OK)
         e = io_fs_fsync(io_fs_real(), file->fd);
-    check_write(file, e);
+    replica_file__check_write(file, e);
 }
 
 void replica_file__close(struct replica_file *file, bool is_loaded) {

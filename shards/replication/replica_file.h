@@ -11,12 +11,15 @@
 #include "persist/rdb/rdb_load.h"
 #include "shards/durability/snapshot_path.h"
 
+enum { REPLICA_FILE_SYNC_BYTES = 32 << 20 }; /* a file that is kept is flushed at this interval */
+
 struct replica_file {
-    int fd;                     /* -1: not open */
-    uint64_t bytes;             /* its size */
-    bool is_kept;               /* it is to become dbfilename; after close: it has */
-    const char *what;           /* has failed; NULL: nothing */
-    char why[RDB_FILE_WHY_MAX]; /* with the remedy */
+    int fd;                         /* -1: not open */
+    uint64_t bytes;                 /* its size */
+    bool is_kept;                   /* it is to become dbfilename; after close: it has */
+    const char *what;               /* has failed; NULL: nothing */
+    char why[RDB_FILE_WHY_MAX];     /* with the remedy */
+    uint64_t gap_offset, gap_bytes; /* set by the user: a range that others write, and appending skips */
 
     /* Private. */
     uint64_t synced_bytes;
@@ -28,6 +31,9 @@ void replica_file__init(struct replica_file *file, const struct server *server, 
 
 void replica_file__open(struct replica_file *file);
 void replica_file__append(struct replica_file *file, struct bytes data);
+
+/* Notes the result of a write by others. Does not block. */
+void replica_file__check_write(struct replica_file *file, enum err e);
 
 /* If the file is to be kept, adds its position in the primary's stream and makes it durable. */
 void replica_file__seal(struct replica_file *file, const struct rdb_load_result *checked, const char *id,

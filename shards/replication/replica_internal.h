@@ -175,3 +175,6 @@ void replica_load__resume_persistence(struct shard *shard);
 
 /* True while the shards are decoding the file. */
 bool replica_load__is_loading(const struct replica_load *load);
+
+/* True while the file lacks blocks that the shard streams carry. */
+bool replica_load__awaits_blocks(const struct replica_load *load);

@@ -166,6 +166,8 @@ static void open_link(struct shard *shard) {
         .user = credentials(config).user,
         .password = credentials(config).password,
         .wants_streams = config->repl_shard_streams,
+        /* The simulator's file operations cannot reach the received file, which is a real one. */
+        .wants_blocks = config->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED && server->sim == NULL,
         .announced_ip = config->replica_announce_ip,
         .announced_port =
             config->replica_announce_port ? config->replica_announce_port : config_replication_port(config),
@@ -489,6 +491,9 @@ static const char *find_fault(const struct server *server, int64_t now_ms, char 
     if (replica->has_lost_round)
         return replica_streams__find_error(replica->streams, text) ? text
                                                                    : "a round does not match its reference";
+    if (replica->load != NULL && replica_load__awaits_blocks(replica->load) &&
+        replica_streams__find_error(replica->streams, text))
+        return text;
     /* What has arrived is used first. */
     if (replica->handshake.state != REPL_HANDSHAKE_STREAMS &&
         (!replica->stream.is_starved || replica->rounds != NULL))

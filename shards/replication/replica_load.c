@@ -4,7 +4,8 @@
  *
  * The file is stored in `dir` and verified, the old data is freed, and the file is loaded into new engines. With
  * repl-diskless-load it is loaded as it arrives: the reader on shard 0 runs the event loop until the link has appended
- * more. With swapdb, and for a small file, the old data stays until the swap.
+ * more. With swapdb, and for a small file, the old data stays until the swap. If the shard streams carry the
+ * file's blocks (replica_blocks.h), the link has only its header and trailer.
  *
  *   I1  no data changes before the file's structure and checksum are verified, unless repl-diskless-load is flushdb.
  *   I2  the swap is one point of the serial order: a barrier (barrier.h). No admitted command follows the flush.
@@ -15,6 +16,7 @@
  *   I5  if the load fails after the flush, the files keep the old data. */
 #include "core/base/heap.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_writer.h"
 #include "persist/rdb/rdb_load.h"
@@ -23,6 +25,7 @@
 #include "shards/recovery/loading.h"
 #include "shards/replication/replica_file.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/replication/replica_streams.h"
 #include "shards/request/drain.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/delivery.h"
@@ -67,7 +70,11 @@ struct replica_load {
     struct buf received, writing;
     size_t taken_bytes; /* of `writing`, by the reader of a diskless load */
     bool is_diskless;
-    struct replica_file file; /* not opened by a diskless load */
+    struct replica_file file;      /* not opened by a diskless load */
+    struct replica_blocks *blocks; /* not NULL while the hosts of the streams may write to `file` */
+    bool has_all_blocks;
+    uint64_t block_bytes; /* written, as last seen */
+    int64_t block_ms;     /* when that last grew, or was not expected to */
     struct rdb_loader *loader;
     struct engine *engines[SHARDS_MAX];
     struct function_store functions;
@@ -331,6 +338,8 @@ void replica_load__begin(struct shard *shard) {
         load->parts[i].load = load;
     replica_file__init(&load->file, shard->server, load->config);
     function_store_init(&load->functions, load->config->redis_version);
+    if (server->replica->handshake.wants_blocks) /* the setting may have changed since the handshake */
+        load->config->repl_diskless_load = REPL_DISKLESS_LOAD_DISABLED;
     if (load->config->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
         start_exclusive_step(shard, load, STEP_COUNT_KEYS);
 }
@@ -437,8 +446,55 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
         run_loader(shard, load, STEP_LOAD);
 }
 
+bool replica_load__awaits_blocks(const struct replica_load *load) {
+    return load->server->replica->handshake.has_blocks && !load->has_all_blocks;
+}
+
+static void lend_file(struct shard *shard, struct replica_load *load) {
+    load->blocks = replica_streams__snapshot(load->server->replica->streams);
+    replica_blocks__begin(load->blocks, load->file.fd, load->file.is_kept);
+    for (unsigned i = 0; i < load->server->shard_count; i++)
+        replication__wake(shard, i);
+}
+
+static void await_blocks(struct shard *shard, struct replica_load *load) {
+    struct repl_handshake *h = &load->server->replica->handshake;
+    if (load->blocks == NULL)
+        lend_file(shard, load);
+    bool has_range = h->state > REPL_HANDSHAKE_HEADER;
+    if (has_range)
+        atomic_store(&load->blocks->is_awaited, true);
+    uint64_t bytes = atomic_load(&load->blocks->bytes);
+    if (!has_range || load->block_ms == 0 || bytes != load->block_bytes ||
+        replica_blocks__is_writing(load->blocks))
+        load->block_ms = repl_now_ms(shard);
+    load->block_bytes = bytes;
+    if (!has_range)
+        h->read_bytes = (int64_t)bytes;
+    bool is_complete = has_range && bytes >= (uint64_t)h->block_bytes && replica_blocks__end(load->blocks);
+    replica_file__check_write(&load->file, (enum err)atomic_load(&load->blocks->fault));
+    if (load->file.what != NULL) {
+        fail(shard, load, load->file.what, load->file.why);
+    } else if (is_complete) {
+        load->file.gap_offset = (uint64_t)h->block_offset;
+        load->file.gap_bytes = (uint64_t)h->block_bytes;
+        load->has_all_blocks = atomic_load(&load->blocks->sum) ==
+                               repl_frames_range_sum(load->file.gap_offset, load->file.gap_bytes);
+        load->blocks = NULL;
+        load->server->primary->counters.input_bytes += bytes;
+        if (!load->has_all_blocks)
+            fail(shard, load, "the RDB file is corrupt", "its blocks overlap or lie outside their range");
+    } else if ((repl_now_ms(shard) - load->block_ms) / MS_PER_S > load->config->repl_timeout) {
+        fail(shard, load, "the RDB file is incomplete", "no block within repl-timeout");
+    }
+}
+
 static void after_write(struct shard *shard, struct replica_load *load) {
     bool is_complete = load->server->replica->handshake.state == REPL_HANDSHAKE_DONE;
+    if (replica_load__awaits_blocks(load))
+        await_blocks(shard, load);
+    if (replica_load__awaits_blocks(load))
+        return;
     if (load->is_diskless) {
         if (is_complete || !is_small(load))
             begin_loading(shard, load);
@@ -515,8 +571,9 @@ static enum replica_load_result finish(struct replica_load *load) {
 
 /* A complete file is loaded without the link. Once the old data is gone, it is also loaded for another role. */
 static bool is_abandoned(const struct replica *replica) {
-    return replica->state == REPLICA_LINK_CLOSING && (replica->handshake.state != REPL_HANDSHAKE_DONE ||
-                                                      (replica->is_obsolete && !replica->load->must_flush));
+    return replica->state == REPLICA_LINK_CLOSING &&
+           (replica->handshake.state != REPL_HANDSHAKE_DONE || replica_load__awaits_blocks(replica->load) ||
+            (replica->is_obsolete && !replica->load->must_flush));
 }
 
 enum replica_load_result replica_load__run(struct shard *shard) {
@@ -536,7 +593,8 @@ enum replica_load_result replica_load__run(struct shard *shard) {
     if (load->step <= STEP_SEAL && load->file.what != NULL)
         fail(shard, load, load->file.what, load->file.why);
     if (load->step <= STEP_SEAL && atomic_load(&load->is_canceled)) {
-        end_loading(shard, load);
+        if (load->blocks == NULL || replica_blocks__end(load->blocks))
+            end_loading(shard, load);
         return REPLICA_LOAD_PENDING;
     }
     switch (load->step) {

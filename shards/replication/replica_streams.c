@@ -33,6 +33,7 @@ struct replica_streams {
     _Atomic(struct replica_stream *) failed; /* the first that has ended */
     atomic_uint_fast64_t blocks_max;
     atomic_bool has_filled;
+    struct replica_blocks snapshot;
     _Alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
     struct replica_stream streams[];
 };
@@ -82,7 +83,7 @@ static void update_pause(struct replica_stream *stream) {
     if (is_full && !atomic_load_explicit(&set->has_filled, memory_order_relaxed))
         atomic_store_explicit(&set->has_filled, true, memory_order_relaxed);
     atomic_store_explicit(&stream->buffered_bytes, bytes, memory_order_relaxed);
-    outbound_set_paused(stream->socket, is_full);
+    outbound_set_paused(stream->socket, is_full || replica_blocks__is_full(&stream->snapshot));
 }
 
 static void on_data(void *ctx, struct bytes data) {
@@ -95,6 +96,8 @@ static void on_data(void *ctx, struct bytes data) {
         replica_streams__fail(stream, stream->frames.error);
     stream->last_input_ms = io_now_ns(stream->host->io) / NS_PER_MS;
     update_pause(stream);
+    if (stream->frames.seq == 0) /* or a fast primary fills all receive buffers before a pause applies */
+        outbound_limit_receive(stream->socket, 2 * REPL_BLOCK_BYTES_MAX);
 }
 
 static void on_end(void *ctx) {
@@ -131,6 +134,8 @@ static void on_stopped(struct shard *shard, struct message *message) {
 static void run_stream(struct shard *shard, struct replica_stream *stream) {
     if (stream->request.len != 0)
         connect_stream(stream);
+    if (!replica_blocks__write(&stream->snapshot))
+        replica_streams__fail(stream, "a block arrived after the end of the snapshot");
     check_time(stream, io_now_ns(shard->io) / NS_PER_MS);
     if (stream->socket != NULL && stream->has_ended) {
         outbound_close(stream->socket);
@@ -140,7 +145,7 @@ static void run_stream(struct shard *shard, struct replica_stream *stream) {
     if (stream->socket != NULL)
         update_pause(stream);
     outbound_flush(&stream->sockets);
-    if (stream->stop_ms != 0 && link_is_empty(&stream->sockets.all)) {
+    if (stream->stop_ms != 0 && link_is_empty(&stream->sockets.all) && stream->snapshot.writing_count == 0) {
         link_remove(&stream->link);
         shard->replication->stopping_streams--;
         stream->stop.run = on_stopped;
@@ -190,6 +195,9 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
         stream->set = set;
         stream->host = shard->server->shards[i % shard->server->shard_count];
         stream->frames.id = repl_frames_id(bytes_cstr(handshake->token), i);
+        stream->frames.on_block = handshake->wants_blocks ? replica_blocks__add : NULL;
+        stream->frames.ctx = &stream->snapshot;
+        replica_blocks__init_queue(&stream->snapshot, &set->snapshot, stream->host);
         stream->sockets = (struct outbound_set){.io = stream->host->io,
                                                 .sim = like->sim,
                                                 .ops = &ops,
@@ -232,6 +240,10 @@ size_t replica_streams__buffered_bytes(const struct replica_streams *set) {
     return bytes;
 }
 
+struct replica_blocks *replica_streams__snapshot(struct replica_streams *set) {
+    return &set->snapshot;
+}
+
 void replica_streams__stop(struct shard *shard, struct replica_streams *set, bool must_drain) {
     if (set->is_stopping)
         return;
@@ -258,7 +270,9 @@ void replica_streams__merge_rest(const struct replica_streams *set, struct buf *
 
 void replica_streams__free(struct replica_streams *set) {
     must(replica_streams__are_stopped(set));
-    for (unsigned i = 0; i < set->count; i++)
+    for (unsigned i = 0; i < set->count; i++) {
         repl_frames_deinit(&set->streams[i].frames);
+        replica_blocks__deinit_queue(&set->streams[i].snapshot);
+    }
     mem_free(set);
 }

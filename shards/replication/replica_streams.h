@@ -7,6 +7,7 @@
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_handshake.h"
 #include "net/outbound.h"
+#include "shards/replication/replica_blocks.h"
 #include "shards/runtime/message.h"
 
 #include <stdatomic.h>
@@ -25,6 +26,7 @@ struct replica_stream {
     struct link link;
     struct replica_streams *set;
     struct shard *host;
+    struct replica_block_queue snapshot;
     struct outbound_set sockets;
     struct outbound *socket;
     struct buf request;
@@ -54,6 +56,9 @@ bool replica_streams__find_error(const struct replica_streams *set, char *text_o
 bool replica_streams__limit(struct replica_streams *set, uint64_t bytes);
 
 size_t replica_streams__buffered_bytes(const struct replica_streams *set);
+
+/* Where the hosts write the blocks of a snapshot. Valid as long as the set. */
+struct replica_blocks *replica_streams__snapshot(struct replica_streams *set);
 
 /* Starts closing; only the first call counts. With `must_drain` the hosts first receive what is on its way. */
 void replica_streams__stop(struct shard *shard, struct replica_streams *set, bool must_drain);

@@ -60,6 +60,7 @@ void replication_init(struct shard *shard) {
     shard->repl_log->ctx = shard;
     link_init_head(&shard->replication->links);
     link_init_head(&shard->replication->feeds);
+    link_init_head(&shard->replication->blocks);
     link_init_head(&shard->replication->streams);
     resp_parser_init(&shard->replication->router.parser);
     shard->engine.is_replica =
@@ -109,6 +110,7 @@ void replication_run(struct shard *shard) {
     replica_streams__run(shard);
     replica_rounds__run(shard, false);
     replication_report_log(shard);
+    repl_feed__run(shard);
     repl_link__run(shard);
     repl_wait__run(shard);
     if (UNLIKELY(shard->replication->load_part != NULL) && atomic_load(&shard->server->is_stopping))

@@ -1,0 +1,191 @@
+"""The full sync between Basalt servers, in which each shard sends its blocks on its own stream (ADR 152)."""
+
+import contextlib
+import re
+import select
+import signal
+import socket
+import threading
+
+import pytest
+from test_replica import catch_up, follow, node  # noqa: F401
+from test_replica_sync import files, restart, wait_for_failures
+
+from support.failpoints import failpoint_program
+from support.replication import DEBUG, info
+from support.wait import wait_for_info, wait_until
+
+PER_SHARD = "each shard sends its part"
+KEYS = 3000
+
+
+class Proxy:
+    """Passes what the primary sends through `change(number, data)`. Connection 0 is the link; None ends a connection."""
+
+    def __init__(self, port, change):
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port, self.target, self.change = self.listener.getsockname()[1], port, change
+        self.bytes = []
+        threading.Thread(target=self._serve, daemon=True).start()
+
+    def _serve(self):
+        with contextlib.suppress(OSError):
+            while True:
+                replica = self.listener.accept()[0]
+                self.bytes.append(0)
+                threading.Thread(target=self._forward, args=(replica, len(self.bytes) - 1), daemon=True).start()
+
+    def _forward(self, replica, number):
+        with contextlib.suppress(OSError), replica, socket.create_connection(("127.0.0.1", self.target)) as primary:
+            while data := (source := select.select([replica, primary], [], [])[0][0]).recv(1 << 20):
+                if source is replica:
+                    primary.sendall(data)
+                    continue
+                self.bytes[number] += len(data)
+                if (data := self.change(number, data)) is None:
+                    return
+                replica.sendall(data)
+
+    def close(self):
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+
+def new_primary(node, shards=4, keys=KEYS, **args):
+    primary = node(shards=shards, repl_diskless_sync="yes", rdbcompression="no", **args)
+    assert primary("DEBUG", "POPULATE", keys, "key", 1000) == "OK"
+    return primary
+
+
+def new_replica(node, *program, **args):
+    replica = node(*program, save="900 1", **args)
+    assert replica.pipeline("SET a old", "SAVE") == ["OK", "OK"]
+    return replica
+
+
+def per_shard_syncs(primary):
+    return primary.server.log().count(PER_SHARD)
+
+
+def begin_slow_sync(primary, replica):
+    assert primary("CONFIG", "SET", "rdb-key-save-delay", 2000) == "OK"
+    assert replica("REPLICAOF", "127.0.0.1", primary.server.port) == "OK"
+    wait_until(lambda: per_shard_syncs(primary) == 1 and info(replica, "master_sync_in_progress") == "1")
+
+
+def finish_sync(primary, *replicas):
+    assert primary("CONFIG", "SET", "rdb-key-save-delay", 0) == "OK"
+    catch_up(primary, *replicas)
+    for replica in replicas:
+        assert replica("DEBUG", "DIGEST") == primary("DEBUG", "DIGEST")
+
+
+def assert_old_data(replica):
+    wait_until(lambda: files(replica) == ["dump.rdb"])
+    assert replica.do("KEYS *") == [b"a"]
+
+
+@pytest.mark.parametrize("shards, replica_shards", [(1, 4), (4, 16), (16, 3)])
+def test_the_streams_share_the_snapshot_and_the_replica_keeps_it(node, shards, replica_shards):
+    primary, replica = new_primary(node, shards), new_replica(node, shards=replica_shards)
+    primary("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 7 end)")
+    with contextlib.closing(Proxy(primary.server.port, lambda _, data: data)) as proxy:
+        replica("REPLICAOF", "127.0.0.1", proxy.port)
+        finish_sync(primary, replica)
+    link, *streams = proxy.bytes
+    assert link < 10_000 and len(streams) == shards and min(streams) > KEYS * 1000 / shards / 2
+    replica = restart(replica)
+    assert (replica("DBSIZE"), replica("FCALL", "f", 0)) == (KEYS, 7)
+
+
+@pytest.mark.parametrize("shards", [1, 4, 16])
+def test_writes_beyond_the_replicas_buffer_do_not_hold_up_the_snapshot(node, shards):
+    primary, replica = new_primary(node, shards, keys=10000), node(replica_full_sync_buffer_limit=1)
+    primary("RPUSH", "large", *[b"x" * 10000] * 300)
+    begin_slow_sync(primary, replica)
+    primary.pipeline(*[f"APPEND key:{i} {'y' * 4000}" for i in range(1000)], "MSET a 1 b 2 c 3", "LPOP large")
+    finish_sync(primary, replica)
+    assert info(primary, "sync_full") == "1"
+
+
+@pytest.mark.parametrize("mode, count", [("disabled", 1), ("swapdb", 0)])
+def test_replicas_share_a_snapshot_which_uses_the_links_if_one_loads_it_without_a_file(node, mode, count):
+    primary = new_primary(node, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
+    replicas = node(shards=2), node(shards=5, repl_diskless_load=mode)
+    for replica in replicas:
+        replica("REPLICAOF", "127.0.0.1", primary.server.port)
+    finish_sync(primary, *replicas)
+    assert (primary.server.log().count("Starting a snapshot"), per_shard_syncs(primary)) == (1, count)
+
+
+def test_a_chained_replica_gets_its_snapshot_per_shard(node):
+    primary, middle, last = new_primary(node), node(repl_diskless_sync="yes"), node(shards=2)
+    begin_slow_sync(follow(middle, primary), last)
+    primary.pipeline(*[f"APPEND key:{i} y" for i in range(KEYS)])
+    middle("CONFIG", "SET", "rdb-key-save-delay", 0)
+    finish_sync(primary, middle, last)
+    assert info(middle, "sync_full") == "1"
+
+
+def test_the_blocks_travel_over_tls(new_server):
+    args = DEBUG | {"tls-replication": "yes", "repl-diskless-sync-delay": 0, "rdbcompression": "no"}
+    servers = [new_server(tls=True, shards=shards, args=args) for shards in (4, 3)]
+    primary, replica = (server.client() for server in servers)
+    primary("DEBUG", "POPULATE", 20000, "key", 1000)
+    replica("REPLICAOF", "127.0.0.1", servers[0].tls_port)
+    finish_sync(primary, replica)
+    assert PER_SHARD in servers[0].log()
+
+
+def test_the_death_of_the_primary_leaves_the_old_data(node):
+    primary, replica = new_primary(node, keys=30000), new_replica(node)
+    begin_slow_sync(primary, replica)
+    wait_until(lambda: int(info(replica, "master_sync_read_bytes")) > 0)
+    primary.server.kill()
+    wait_for_info(replica, "replication", "master_sync_in_progress", 0)
+    assert_old_data(replica)
+
+
+@pytest.mark.parametrize("ending, reason", [(signal.SIGKILL, "lost"), (signal.SIGSTOP, "has not read its snapshot")], ids=["dies", "hangs"])
+def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot(node, ending, reason):
+    primary = new_primary(node, shards=2, keys=60000, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
+    victim, survivor = node(), node()
+    victim("REPLICAOF", "127.0.0.1", primary.server.port)
+    begin_slow_sync(primary, survivor)
+    victim.server.process.send_signal(ending)
+    primary("CONFIG", "SET", "rdb-key-save-delay", 0, "repl-timeout", 2)
+    wait_until(lambda: reason in primary.server.log())
+    primary("CONFIG", "SET", "repl-timeout", 60, "repl-diskless-sync-delay", 0)
+    victim.server.kill()
+    finish_sync(primary, survivor)
+
+
+def test_a_full_disk_keeps_the_old_data_and_the_sync_is_repeated(node):
+    primary, replica = new_primary(node), new_replica(node, failpoint_program())
+    replica("DEBUG", "FAILPOINT", "snapshot_write", "enospc")
+    replica("REPLICAOF", "127.0.0.1", primary.server.port)
+    wait_for_failures(replica, 1)
+    assert "No space left on device; free some space" in replica.server.log()
+    assert_old_data(replica)
+    replica("DEBUG", "FAILPOINT", "snapshot_write", "off")
+    finish_sync(primary, replica)
+
+
+def change_range(offset, size):
+    def replace(match):
+        return b"$%d %d %d\r\n" % (int(match[1]) + offset, int(match[2]) + size, int(match[3]) + size)
+    return lambda number, data: re.sub(rb"\$(\d+) (\d+) (\d+)\r\n", replace, data) if number == 0 else data
+
+
+@pytest.mark.parametrize("change, reason", [
+    (change_range(1, 0), "outside their range"), (change_range(0, -1), "outside their range"),
+    (change_range(1 << 40, 0), "expected the range"), (change_range(0, 1), "no block within repl-timeout"),
+    (lambda number, data: None if number == 2 and len(data) > 100 else data, "connection lost"),
+    (lambda number, data: data.replace(b"key:1", b"key:2") if number == 2 else data, "a frame is damaged")],
+    ids=["moved", "beyond the end", "malformed", "missing", "cut", "damaged"])
+def test_blocks_that_do_not_fill_their_range_leave_the_old_data(node, change, reason):
+    primary, replica = new_primary(node, rdbchecksum="no"), new_replica(node, repl_timeout=2 if "timeout" in reason else 60)
+    with contextlib.closing(Proxy(primary.server.port, lambda number, data: change(number, data) if number <= 4 else None)) as proxy:
+        replica("REPLICAOF", "127.0.0.1", proxy.port)
+        wait_until(lambda: reason in replica.server.log())
+        assert_old_data(replica)
