@@ -20,11 +20,11 @@ struct repl_frame_writer {
 /* Appends a frame with a copy of whole records. */
 void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
 
-/* Appends frames with a copy of the part of a snapshot that begins at `offset`. They must be sent before any records. */
+/* Appends frames with a copy of the part of a snapshot that begins at `offset`. They must precede all records. */
 void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, struct bytes data,
                             struct buf *to);
 
-/* The sum over ranges that cover another one exactly once is that range's value; otherwise it almost certainly is not. */
+/* The sum over ranges that cover another one exactly once is that range's value; otherwise almost never. */
 uint64_t repl_frames_range_sum(uint64_t offset, uint64_t bytes);
 
 /* Set `id` and leave the rest zero. */

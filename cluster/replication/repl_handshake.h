@@ -4,8 +4,8 @@
  *                                PSYNC ----------------------> DONE     partial resync
  *
  * If the primary offers shard streams, OPTIONS is followed by STREAMS, in which the owner connects them, and by one
- * more option that tells the outcome. If the streams carry the blocks of the file, HEADER has two lines, and the payload
- * is the rest of the file.
+ * more option that tells the outcome. If the streams carry the blocks of the file, HEADER has two lines, and the
+ * payload is the rest of the file.
  *
  * The result does not depend on how the input is split. Owner: one thread at a time. Source: the exchanges of Redis
  * 7.0.15, Redis 8.8.0 and Valkey 9.1.0. */

@@ -76,7 +76,7 @@ void repl_replica_begin_eof_transfer(struct repl_replica *replica, const char *i
                                      int64_t now_ms, struct buf *out);
 void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mark, struct buf *out);
 
-/* For a file whose blocks travel on the shard streams. They fill `bytes` from `offset` on; `rest` is all around them. */
+/* For a file whose blocks travel on the shard streams. They fill `bytes` from `offset` on; `rest` surrounds them. */
 void repl_replica_begin_block_transfer(struct repl_replica *replica, const char *id, int64_t now_ms,
                                        struct buf *out);
 void repl_replica_end_block_transfer(struct repl_replica *replica, uint64_t offset, uint64_t bytes,

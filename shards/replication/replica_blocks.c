@@ -2,7 +2,7 @@
  *
  *   I1  `fd` and `is_durable` are constant once `state` has left NO_FILE.
  *   I2  a host counts itself in `users` before it reads `state`, and shard 0 sets `state` before it reads `users`. So
- *       the file does not change after replica_blocks__end has returned true, and what is verified is what is loaded. */
+ *       the file does not change after replica_blocks__end has returned true: what is verified is loaded. */
 #include "shards/replication/replica_blocks.h"
 
 #include "core/base/mem.h"

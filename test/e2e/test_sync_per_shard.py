@@ -8,7 +8,7 @@ import socket
 import threading
 
 import pytest
-from test_replica import catch_up, follow, node  # noqa: F401
+from test_replica import catch_up, connect, follow, node  # noqa: F401
 from test_replica_sync import files, restart, wait_for_failures
 
 from support.failpoints import failpoint_program
@@ -158,6 +158,29 @@ def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snap
     primary("CONFIG", "SET", "repl-timeout", 60, "repl-diskless-sync-delay", 0)
     victim.server.kill()
     finish_sync(primary, survivor)
+
+
+def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(node):
+    primary, replica = new_primary(node, shards=1, keys=40000, snapshot_buffer_limit="4mb"), node()
+    begin_slow_sync(primary, replica)
+    replica.server.process.send_signal(signal.SIGSTOP)
+    assert primary("EVAL", "for i = 0, 39999 do redis.call('SET', 'key:' .. i, i) end", 0) is None
+    wait_until(lambda: "the next attempt uses a file" in primary.server.log())
+    replica.server.process.send_signal(signal.SIGCONT)
+    finish_sync(primary, replica)
+    assert per_shard_syncs(primary) == 1
+
+
+@pytest.mark.parametrize("ending", ["primary", "replica", "promotion"])
+def test_a_shutdown_or_promotion_ends_the_transfer(node, ending):
+    primary, replica = new_primary(node, keys=30000), new_replica(node)
+    begin_slow_sync(primary, replica)
+    wait_until(lambda: int(info(replica, "master_sync_read_bytes")) > 0)
+    if ending == "promotion":
+        assert replica("REPLICAOF", "NO", "ONE") == "OK"
+    else:
+        assert (primary if ending == "primary" else replica).server.terminate() == 0
+    assert_old_data(connect(replica.server.start()) if ending == "replica" else replica)
 
 
 def test_a_full_disk_keeps_the_old_data_and_the_sync_is_repeated(node):
