@@ -64,8 +64,8 @@ reuse holds 100033
 sleeps holds 200030 -DSLEEPS
 wakes holds 000032 -DSLEEPS -DWAKES
 keys holds 102030 -DKEYS
-KEY_WITHOUT_CLOCK found 102030 -DKEYS
-KEY_CLOCK_READ_LATE found 102030 -DKEYS
+KEY_WITHOUT_CLOCK found 210030 -DKEYS
+KEY_CLOCK_READ_LATE found 210030 -DKEYS
 NUMBER_BEFORE_PUSH found 300030
 READY_BEFORE_PUSH found 300030
 READY_IS_OPEN found 300030
@@ -93,9 +93,7 @@ if [ "${1:-}" = long ]; then
     for shards in 211230 121212 122112 212112 301212 302112 301230; do
         start "pipelines_$shards" holds $(commands $shards)
     done
-    for shards in 122130 211230 300033; do
-        start "keys_$shards" holds $(commands $shards) -DKEYS
-    done
+    start keys_in_a_pipeline holds $(commands 210030) -DKEYS
     start two_multicasts_asleep holds $(commands 300030) -DSLEEPS
     start two_senders_wake holds $(commands 200030) -DSLEEPS -DWAKES
 fi
