@@ -257,3 +257,19 @@ Test(aof_cut, reports_dropped_acknowledged_frames) {
     cr_assert_eq(bad, 0);
     cr_assert(strstr(why, "acknowledged") != NULL, "%s", why);
 }
+
+Test(aof_cut, a_beginning_needs_all_parts_including_its_own) {
+    static const struct segment_frame whole[] = {
+        {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = 1},
+        {.kind = SEGMENT_BEGIN, .is_always = true, .seq = 2, .txn_id = 256, .participants = {{3}}},
+        {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = 3},
+        {.kind = SEGMENT_PART, .is_always = true, .seq = 4, .txn_id = 256, .participants = {{3}}},
+    };
+    for (unsigned count = 1; count <= COUNT_OF(whole); count++) {
+        uint64_t kept[2], wanted = count == COUNT_OF(whole) ? count : 1;
+        unsigned bad;
+        char why[512];
+        cr_assert_eq(cut_two(whole, COUNT_OF(whole), whole, count, kept, &bad, why, sizeof why), ERR_OK);
+        cr_assert(kept[0] == wanted && kept[1] == wanted);
+    }
+}
