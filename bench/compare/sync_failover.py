@@ -36,7 +36,7 @@ def run_group(mode, name, setup, faults):
 def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--failovers", type=int, default=300, help="per server and mode")
-    parser.add_argument("--groups", type=int, default=6, help="per server and mode")
+    parser.add_argument("--groups", type=int, default=4, help="per server and mode")
     parser.add_argument("--mode", action="append", choices=GROUPS, help="default: both")
     parser.add_argument("--timeout", type=int, default=1500, help="down-after-milliseconds and cluster-node-timeout")
     parser.add_argument("--wait", action="store_true", help="count a write as acknowledged only if WAIT 1 confirms it")
