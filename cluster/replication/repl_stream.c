@@ -2,7 +2,9 @@
 #include "cluster/replication/repl_stream.h"
 
 #include "cluster/replication/repl_names.h"
+#include "cluster/replication/repl_reference.h"
 #include "cluster/replication/repl_relay.h"
+#include "core/base/num.h"
 #include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
 
@@ -109,6 +111,47 @@ void repl_stream_parse(struct repl_stream *s, struct conn_window *window) {
     }
     if (window->count == 0)
         parse_large(s, window);
+}
+
+/* Moves the first command of `rest` to `parser`, and returns its bytes; they are empty if it is not complete. */
+static struct bytes take_command(struct resp_parser *parser, struct bytes *rest) {
+    size_t used;
+    if (rest->len == 0 || resp_parse(parser, &limits, *rest, &used) != RESP_COMMAND || parser->argc == 0)
+        return BYTES_NONE;
+    struct bytes command = bytes_of(rest->ptr, used);
+    *rest = bytes_of(rest->ptr + used, rest->len - used);
+    return command;
+}
+
+int64_t repl_stream_received_bytes(const struct repl_stream *s) {
+    struct resp_parser parser;
+    struct repl_reference reference;
+    int64_t bytes = (int64_t)repl_stream_unapplied(s).len;
+    resp_parser_init(&parser);
+    for (struct bytes rest = repl_stream_unread(s), command;
+         (command = take_command(&parser, &rest)).len != 0;)
+        if (repl_reference_matches(parser.argc, parser.argv) &&
+            repl_reference_parse(parser.argc, parser.argv, SHARDS_MAX, INT32_MAX, &reference))
+            bytes += reference.extent.bytes - (int64_t)command.len;
+    resp_parser_deinit(&parser);
+    return bytes;
+}
+
+void repl_stream_remove_db(struct buf *commands, int db) {
+    struct resp_parser parser;
+    struct buf kept = {0};
+    int64_t selected = -1;
+    resp_parser_init(&parser);
+    for (struct bytes rest = buf_bytes(commands), text; (text = take_command(&parser, &rest)).len != 0;) {
+        const struct command *command = command_find(parser.argc, parser.argv);
+        if (command != NULL && command->id == COMMAND_SELECT && parser.argc == 2)
+            (void)num_parse_int(parser.argv[1], &selected);
+        if (selected != db || (command != NULL && command->keyspec_count == 0))
+            buf_put_bytes(&kept, text);
+    }
+    resp_parser_deinit(&parser);
+    buf_deinit(commands);
+    *commands = kept;
 }
 
 bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct bytes *fast_args,

@@ -76,6 +76,13 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
 bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct bytes *fast_args,
                            struct conn_request *request_out);
 
+/* The bytes by which the offset will have advanced once all complete commands of the input are applied. A reference
+ * counts as its round. Parses the unread input. */
+int64_t repl_stream_received_bytes(const struct repl_stream *s);
+
+/* Removes the commands with keys that run in `db` from `commands`, a standard stream that begins with a SELECT. */
+void repl_stream_remove_db(struct buf *commands, int db);
+
 /* Consumes the first of complete RESP2 `replies`. Returns a view of its error, or BYTES_NONE. */
 struct bytes repl_stream_take_error(struct bytes *replies, bool is_exec);
 

@@ -66,7 +66,7 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("total.allocated", info->used_bytes);
     PUT_INT("startup.allocated", info->server->base_bytes);
     PUT_INT("replication.backlog", (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
-    PUT_INT("clients.slaves", (uint64_t)replication.lagging_bytes);
+    PUT_INT("clients.slaves", (uint64_t)(replication.lagging_bytes + replication.unsent_bytes));
     PUT_INT("clients.normal", info->sum.client_bytes);
     PUT_INT("cluster.links", gossip_host_link_stats(shard->server).bytes);
     PUT_INT("aof.buffer", info->sum.aof_buffered_bytes);

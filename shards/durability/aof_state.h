@@ -32,6 +32,7 @@ struct aof_shared {
     atomic_uint_fast64_t fingerprint; /* of the segments in use (aof_dir.h) */
     atomic_uint full_count;           /* sources of backpressure; writes wait while it is not 0 */
     atomic_uint repl_pause_count;     /* those of them for which PUBLISH and PFCOUNT wait too */
+    atomic_bool holds_reads;          /* one of those is a promotion that has writes left to apply */
     atomic_uint closing_count;        /* shards that have yet to close an AOF being disabled */
     int64_t next_marker_ns;           /* earliest time of the next marker under appendfsync always */
 };

@@ -14,6 +14,7 @@
 #include "core/base/time_units.h"
 #include "core/handlers/cmd.h"
 #include "core/io/io_sender.h"
+#include "net/conn_user.h"
 #include "shards/durability/snapshot.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
@@ -41,6 +42,7 @@ struct repl_feed {
 
 struct repl_feeds {
     char token[REPL_TOKEN_SIZE]; /* the link's shard and connection ID, in hexadecimal, and a secret */
+    uint32_t user_id; /* of the link; the token alone is not enough, since the slow log may show it */
     unsigned count;
     unsigned open_count; /* connected; after the start: not closed */
     bool is_confirmed, accepts_blocks, has_blocks;
@@ -61,6 +63,7 @@ struct arrival {
     char token[REPL_TOKEN_SIZE];
     unsigned home;
     uint64_t conn_id;
+    uint32_t user_id;
     int64_t index;
 };
 
@@ -77,6 +80,7 @@ static void offer(struct exec *x, struct repl_link *link) {
     struct repl_feeds *set = link->feeds =
         mem_zalloc_aligned(sizeof *set + count * sizeof set->feeds[0], CACHE_LINE_BYTES);
     server_make_id(secret);
+    set->user_id = conn_user_get_id(link->conn);
     set->count = count;
     set->first_offset = -1;
     snprintf(set->token, sizeof set->token, "%0*x%0*" PRIx64 "%s", SHARD_DIGITS, shard->index, ID_DIGITS,
@@ -113,7 +117,8 @@ static void on_arrival(struct shard *shard, struct message *message) {
     unsigned char difference = 0; /* the time must not depend on the secret */
     for (size_t i = 0; set != NULL && i < sizeof set->token; i++)
         difference |= (unsigned char)(set->token[i] ^ arrival->token[i]);
-    bool is_wanted = set != NULL && difference == 0 && arrival->index >= 0 && arrival->index < set->count &&
+    bool is_wanted = set != NULL && difference == 0 && arrival->user_id == set->user_id &&
+                     arrival->index >= 0 && arrival->index < set->count &&
                      set->feeds[arrival->index].sender == NULL;
     struct bytes reply =
         is_wanted ? BYTES_LIT("+OK\r\n") : BYTES_LIT("-ERR no link waits for this stream\r\n");
@@ -145,7 +150,8 @@ static void on_sender(void *ctx, struct io_sender *sender) {
 static void join(struct exec *x, const struct repl_link *link) {
     struct shard *shard = x->host;
     struct arrival arrival = {.message = {.run = on_arrival, .run_while_busy = shard_run_while_busy},
-                              .shard = shard};
+                              .shard = shard,
+                              .user_id = conn_user_get_id(x->conn)};
     if (x->argv[2].len < sizeof arrival.token)
         memcpy(arrival.token, x->argv[2].ptr, x->argv[2].len);
     if (sscanf(arrival.token, "%4x%16" SCNx64, &arrival.home, &arrival.conn_id) != 2 ||

@@ -243,7 +243,7 @@ static bool has_replica_behind(const struct repl_primary *primary, int64_t offse
 bool replication_begin_drain(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     must(primary->drain_round == 0);
-    if (!has_replica_behind(primary, INT64_MAX))
+    if (!has_replica_behind(primary, INT64_MAX) && replica_apply__is_idle(shard->server->replica))
         return false;
     repl_round__pause_writes(shard->server);
     primary->drain_round = primary->started_round + 2;
@@ -254,7 +254,8 @@ bool replication_begin_drain(struct shard *shard) {
 bool replication_is_drained(const struct server *server) {
     const struct repl_primary *primary = server->primary;
     bool is_merged = primary->merged_round >= primary->drain_round;
-    return !has_replica_behind(primary, is_merged ? primary->backlog.write_end : INT64_MAX);
+    return replica_apply__is_idle(server->replica) &&
+           !has_replica_behind(primary, is_merged ? primary->backlog.write_end : INT64_MAX);
 }
 
 void replication_end_drain(struct server *server) {

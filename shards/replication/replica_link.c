@@ -314,6 +314,13 @@ void replica_link__apply_tail(struct shard *shard) {
     repl_wake(shard);
 }
 
+/* A promotion must not bring back what a client of a writable replica has flushed. */
+void replication_note_flush(struct shard *shard, int db) {
+    if (shard->index == 0 && shard->server->replica->tail.len != 0 &&
+        (shard->current == NULL || shard->current->command->id != COMMAND_SWAPDB))
+        repl_stream_remove_db(&shard->server->replica->tail, db);
+}
+
 static void maintain_tail(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     if (replica->stream.is_starved || replica->stream.is_corrupt || replica->stream.error[0] != '\0') {
@@ -375,11 +382,10 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
     const struct repl_handshake *h = &replica->handshake;
-    if (event == REPL_EVENT_CONTINUE || event == REPL_EVENT_FULL_SYNC)
-        buf_deinit(&replica->tail);
     switch (event) {
     case REPL_EVENT_STREAMS: open_streams(shard); break;
     case REPL_EVENT_CONTINUE:
+        buf_deinit(&replica->tail);
         replica_role__end_failover(shard, NULL);
         if (strcmp(h->id, server->repl_id) != 0)
             replica_role__retire_id(shard);

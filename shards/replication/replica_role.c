@@ -8,7 +8,8 @@
  * A FAILOVER that is aborted in its first step, the one that can take long, leaves no trace. Later that is a promotion.
  *
  *   I1  the backlog has one source at a time: the shards' logs or, while primary->is_following, the link.
- *   I2  client writes wait from the command until the role is reached, so none falls between the two sources. */
+ *   I2  client writes wait from the command until the role is reached, so none falls between the two sources.
+ *   I3  reads wait too if there may be a tail, so a server that calls itself a primary shows every acknowledged write. */
 #include "core/base/mem.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"
@@ -34,6 +35,7 @@ static void release_writes(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct link *node;
     replica->is_holding_writes = false;
+    atomic_store(&shard->server->aof->holds_reads, false);
     repl_round__resume_writes(shard->server);
     while ((node = link_pop_front(&replica->callers)) != NULL) {
         struct deferred *caller = CONTAINER_OF(node, struct deferred, link);
@@ -66,6 +68,8 @@ void replica_role__set(struct shard *shard, const char *host, int port) {
     replica->port = port;
     replica->is_obsolete = true;
     atomic_store(&shard->server->is_link_up, false);
+    if (host[0] == '\0' && (replica->streams != NULL || replica->tail.len != 0))
+        atomic_store(&shard->server->aof->holds_reads, true); /* I3 */
     if (host[0] == '\0')
         repl_commit__lead(shard);
     publish_role(shard->server);
@@ -83,6 +87,7 @@ void replica_role__adopt_history(struct server *server, const char *id, int64_t 
     repl_backlog_clear(&primary->backlog);
     primary->backlog = (struct repl_backlog){.start = offset, .end = offset, .write_end = offset, .db = db};
     server->replica->has_diverged = server->replica->is_emptied = false;
+    buf_deinit(&server->replica->tail);
     primary->is_active = true;
     primary->previous_id_end = -1;
     primary->versions = (struct repl_versions){0};
@@ -170,6 +175,8 @@ static void promote(struct shard *shard) {
         replica_role__retire_id(shard);
         server_make_id(shard->server->repl_id);
     }
+    if (!primary->is_active) /* the data that it follows is gone */
+        buf_deinit(&replica->tail);
     replica->has_own_id = replica->tail.len != 0;
     if (replica->has_own_id) {
         replica_link__apply_tail(shard);

@@ -381,6 +381,10 @@ bool replica_rounds__are_started(const struct replica_rounds *rounds) {
     return rounds != NULL && rounds->is_started;
 }
 
+int64_t replica_rounds__bytes(const struct replica_rounds *rounds) {
+    return rounds != NULL ? rounds->bytes : 0;
+}
+
 void replica_rounds__start(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;

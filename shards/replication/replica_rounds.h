@@ -24,6 +24,9 @@ void replica_rounds__start(struct shard *shard);
 
 bool replica_rounds__are_started(const struct replica_rounds *rounds);
 
+/* By how much they will advance the offset. Accepts NULL. */
+int64_t replica_rounds__bytes(const struct replica_rounds *rounds);
+
 /* If replica->rounds have ended, frees them and advances the offset, or leaves their commands or their error in
  * replica->stream, or sets replica->has_lost_round. */
 void replica_rounds__collect(struct shard *shard);

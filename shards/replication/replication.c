@@ -171,12 +171,29 @@ struct replication_info replication_info(const struct server *server) {
         info.lagging_bytes = info.backlog_bytes - (int64_t)server->config->repl_backlog_size;
     REPL_EACH_SESSION(session, primary) {
         info.replica_count++;
+        info.unsent_bytes += (int64_t)repl_feed__unsent_bytes(session);
     }
     return info;
 }
 
 void replication_reset_counters(struct server *server) {
     server->primary->counters = (struct replication_counters){0};
+}
+
+/* These are not in slaveN, because some clients parse that by position. */
+static void describe_links(const struct server *server, struct buf *text) {
+    unsigned index = 0;
+    REPL_EACH_SESSION(session, server->primary) {
+        const struct repl_replica *r = &session->replica;
+        int64_t end = server->primary->backlog.end;
+        bool has_offset = repl_replica_needs_stream(r);
+        int64_t held = r->ack.applied >= 0 ? r->ack.applied : r->offset;
+        buf_printf(text,
+                   "repl_link%u:ip=%s,port=%d,streams=%u,lag_bytes=%" PRId64 ",unsent_bytes=%" PRId64 "\r\n",
+                   index++, r->peer.host, r->peer.port, session->feeds != NULL ? server->shard_count : 0,
+                   has_offset && held < end ? end - held : 0,
+                   (has_offset ? end - r->offset : 0) + (int64_t)repl_feed__unsent_bytes(session));
+    }
 }
 
 void replication_describe(const struct server *server, struct buf *text) {
@@ -197,6 +214,7 @@ void replication_describe(const struct server *server, struct buf *text) {
                    r->peer.host, r->peer.port, states[r->state], r->ack.applied < 0 ? 0 : r->ack.applied,
                    lag_s);
     }
+    describe_links(server, text);
 }
 
 static void describe_sync(const struct repl_handshake *h, int64_t idle_s, struct buf *text) {
@@ -218,6 +236,12 @@ static void describe_error(const char *error, struct buf *text) {
     BUF_PUT_LIT(text, "\r\n");
 }
 
+static int64_t received_bytes(const struct replica *replica) {
+    return replica->streams == NULL
+               ? (int64_t)repl_stream_unapplied(&replica->stream).len
+               : replica_rounds__bytes(replica->rounds) + repl_stream_received_bytes(&replica->stream);
+}
+
 void replication_describe_link(const struct server *server, struct buf *text) {
     const struct replica *replica = server->replica;
     const struct config *config = server->config;
@@ -233,11 +257,12 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     buf_printf(text, "master_last_io_seconds_ago:%" PRId64 "\r\n", is_up ? idle_s : -1);
     buf_printf(text, "master_sync_in_progress:%d\r\n", replica->state == REPLICA_LINK_SYNC);
     buf_printf(text, "slave_read_repl_offset:%" PRId64 "\r\n",
-               offset + (is_connected ? (int64_t)repl_stream_unapplied(&replica->stream).len : 0));
+               offset + (is_connected ? received_bytes(replica) : 0));
     buf_printf(text, "slave_repl_offset:%" PRId64 "\r\n", offset);
     buf_printf(text, "master_streams:%u\r\nmaster_streams_buffered_bytes:%zu\r\n",
                is_connected && replica->streams ? replica_streams__count(replica->streams) : 0,
                replica->streams ? replica_streams__buffered_bytes(replica->streams) : 0);
+    buf_printf(text, "repl_tail_bytes:%zu\r\n", replica->tail.len);
     buf_printf(text, "replica_full_sync_buffer_size:%zu\r\nreplica_full_sync_buffer_peak:%zu\r\n",
                replica_link__buffered_bytes(replica), replica->buffered_peak_bytes);
     if (replica->state == REPLICA_LINK_SYNC)

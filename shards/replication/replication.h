@@ -51,15 +51,19 @@ void replication_load(struct shard *shard);
 /* True if a visitor has delivered replies to the primary's commands, so that the shard's own thread must run. */
 bool replication_has_replies(const struct shard *shard);
 
+/* A database was emptied: engine_ops.on_db_replaced. The caller holds the baton. */
+void replication_note_flush(struct shard *shard, int db);
+
 /* ---- shard 0 ---- */
 
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
 
-/* Pauses writes so that the replicas can catch up. Returns false, and does nothing, if none is online. */
+/* Pauses writes so that the replicas can catch up. Returns false, and does nothing, if none is online and this server is
+ * not applying writes of its own primary. */
 bool replication_begin_drain(struct shard *shard);
 
-/* True when every online replica has acknowledged every write. */
+/* True when every online replica has acknowledged every write, and the data matches the offset. */
 bool replication_is_drained(const struct server *server);
 
 /* Makes the final snapshot, which starts now, record its position in the stream. Writes must be paused. */
@@ -115,12 +119,13 @@ struct replication_info {
     int64_t first_byte;    /* of the backlog, counted from 1; 0 without one */
     int64_t backlog_bytes; /* includes lagging_bytes */
     int64_t lagging_bytes; /* kept beyond repl-backlog-size for replicas that are behind */
+    int64_t unsent_bytes;  /* of shard streams whose sockets are full; not part of backlog_bytes */
 };
 
 struct replication_info replication_info(const struct server *server);
 void replication_reset_counters(struct server *server);
 
-/* Appends INFO's lines min_slaves_good_slaves and slaveN. */
+/* Appends INFO's lines min_slaves_good_slaves, slaveN and repl_linkN. */
 void replication_describe(const struct server *server, struct buf *text);
 
 /* On a replica, appends INFO's lines from master_host to replica_announced. */

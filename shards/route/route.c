@@ -298,7 +298,9 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
     bool may_write = multi_executed(conn, parsed->command) ? route_may_write(shard, conn, parsed)
                                                            : command_may_write(parsed->command);
     if (!may_write && atomic_load(&shard->server->aof->repl_pause_count) != 0)
-        may_write = (parsed->command->flags & CMD_MAY_REPLICATE) != 0;
+        may_write = (parsed->command->flags & CMD_MAY_REPLICATE) ||
+                    (atomic_load(&shard->server->aof->holds_reads) &&
+                     (multi_flags(conn, parsed->command) & CMD_READONLY));
     /* Read-only scripts that kept overlapping would never let the writes resume. */
     if (parsed->command->group == GROUP_SCRIPTING && !(parsed->command->flags & CMD_ALLOW_BUSY))
         may_write |= health_delay_since_ms(shard->server) != 0;

@@ -9,6 +9,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/replication.h"
 #include "shards/request/incremental.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/inbox.h"
@@ -23,6 +24,7 @@ static void shard_on_db_replaced(void *ctx, int db) {
     watch_note_replaced(ctx, db);
     tracking_note_flush(ctx);
     migration_note_flush(ctx);
+    replication_note_flush(ctx, db);
 }
 
 static bool shard_may_replay_differ(void *ctx, const struct exec *x) {

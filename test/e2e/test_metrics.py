@@ -150,6 +150,10 @@ def test_a_replica_is_ready_once_it_has_synced(new_server):
     link = f'redis_master_link_up{{master_host="127.0.0.1",master_port="{primary.port}"}}'
     wait_until(lambda: scrape(replica)[link] == 1)
     wait_until(lambda: f'redis_connected_slave_lag_seconds{{slave_ip="127.0.0.1",slave_port="{replica.port}",slave_state="online"}}' in scrape(primary))
+    labels = f'{{slave_ip="127.0.0.1",slave_port="{replica.port}"}}'
+    assert scrape(primary)["basalt_connected_slave_streams" + labels] == primary.shards
+    assert scrape(replica)[link.replace("redis_master_link_up", "basalt_master_streams")] == primary.shards
+    wait_until(lambda: scrape(primary)["basalt_connected_slave_lag_bytes" + labels] == 0)
     primary.kill()
     wait_until(lambda: scrape(replica)[link] == 0)
     wait_for_readiness(replica, 200, "ready")

@@ -61,11 +61,11 @@ def growth(client, args):
     return int(info(client, "master_repl_offset")) - before
 
 
-def measure(server, table):
-    """Returns the rows whose growth is not the size of their command."""
+def measure(server, table, padding=0):
+    """Returns the rows whose growth is not the size of their command, plus at most `padding`."""
     client = server.client()
     sizes = ((args, growth(client, args), len(encode(*sent))) for args, sent in rows(table, ""))
-    return {b" ".join(args).decode(): size - expected for args, size, expected in sizes if size != expected}
+    return {b" ".join(args).decode(): size - expected for args, size, expected in sizes if not 0 <= size - expected <= padding}
 
 
 @pytest.mark.skipif(not REDIS_8, reason="needs Redis 8.8")
@@ -79,14 +79,15 @@ def test_the_table_has_the_sizes_of_redis(new_server):
 
 @pytest.mark.parametrize("shards, peer", [*zip([4, 1, 16], PEERS), (4, None)])
 def test_replicas_get_the_command_and_compute_the_same_result(new_server, shards, peer):
-    """Only a replica that may lack an option gets the result."""
+    """Only a replica that may lack an option gets the result. With shard streams, the offset allows for a MULTI and a SELECT."""
+    padding = 0 if peer else 128
     server = new_server(shards=shards, args=ARGS | {"repl-redis8-version": "8.8"})
     client = server.client()
     fill(client)
     replica = start_replica(new_server, server, peer)
     wait_for_replicas(client)
-    assert measure(server, COMMANDS) == {}
-    assert len(measure(server, NEWER_COMMANDS)) == (0 if peer in (None, REDIS_8) else 6)
+    assert measure(server, COMMANDS, padding) == {}
+    assert len(measure(server, NEWER_COMMANDS, padding)) == (0 if peer in (None, REDIS_8) else 6)
     wait_for_replicas(client)
     assert_equal_data(client, replica)
     assert info(client, "sync_full") == "1"
