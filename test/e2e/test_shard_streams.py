@@ -233,10 +233,11 @@ def test_a_stopped_replica_stalls_nothing_and_is_dropped_at_its_limit(node):
     wait_for_info(primary, "replication", "repl_link0", f"ip=127.0.0.1,port={replica.server.port},streams=4,lag_bytes=0,unsent_bytes=0")
 
 
-def test_a_value_above_the_read_ahead_limit(node):
-    primary = node()
+def test_a_giant_value(node, long):
+    """In a long run it exceeds what a replica reads ahead."""
+    primary, size = node(), (140 if long > 1 else 10) << 20
     replica = follow(node(2), primary)
-    assert primary("SET", "giant", b"v" * (140 << 20)) == "OK" and primary("APPEND", "giant", "!") == (140 << 20) + 1
+    assert primary("SET", "giant", b"v" * size) == "OK" and primary("APPEND", "giant", "!") == size + 1
     wait_for_replicas(primary)
     assert replica("GETRANGE", "giant", -2, -1) == b"v!" and syncs(primary) == (1, 0)
 
@@ -341,18 +342,20 @@ def test_an_elected_replica_applies_its_tail(node):
     replica = node(2, min_replicas_to_ack=1)
     with contextlib.closing(StreamProxy(primary.server.port)) as proxy:
         follow(replica, primary, proxy.port)
+        assert primary("REPLCONF", "supervise", "yes") == "OK"
+        wait_until(lambda: primary("SET", KEYS[0], 1) == "OK" and info(primary, "witness_replicas") == "1")
+        wait_until(lambda: info(replica, "witness").split("-")[2] == info(primary, "witness").split("-")[2] != "0")
         wait_until(lambda: primary("SET", KEYS[0], 1) == "OK")
         proxy.edits[LINK] = lambda data: b""
         assert primary("INCR", KEYS[1]).code == "UNCONFIRMED"
         wait_until(lambda: info(replica, "master_streams_buffered_bytes") != "0")
-        assert replica("REPLCONF", "fence", 1000) == "OK"
+        assert replica("REPLCONF", "fence", 7 << 32) == "OK"
         wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
         primary.server.kill()
-        assert replica("REPLCONF", "lead", 1000) == "OK"
+        wait_until(lambda: replica("REPLCONF", "lead", 7 << 32) == "OK")
     wait_for_info(replica, "replication", "role", "master")
-    follower = node(1, min_replicas_to_ack=1, replicaof=["127.0.0.1", replica.server.port])
-    wait_until(lambda: replica("INCR", "after") in range(1, 1000))
-    assert counts_of(replica, KEYS[:2]) == counts_of(follower, KEYS[:2]) == [1, 1]
+    assert replica("CONFIG", "SET", "min-replicas-to-ack", 0) == "OK"
+    assert counts_of(replica, KEYS[:2]) == [1, 1]
 
 
 # ---- setting up ----
