@@ -11,6 +11,7 @@ import time
 import pytest
 
 from support import cluster, tls
+from support.matrix import BACKENDS
 from support.placement import client_on, keys_of, shard_of
 from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, WRITES, RawReplica, Workload, assert_equal_data, info, wait_for_replicas
 from support.resp import Error, encode
@@ -32,11 +33,13 @@ def connect(server):
 
 
 @pytest.fixture
-def node(new_server):
-    """Starts a server, by default Basalt, and returns a connection with the attribute `server`."""
+def node(new_server, seed):
+    """Starts a server, by default Basalt, and returns a connection with the attribute `server`. The backends vary with the seed."""
+    rng = random.Random(seed)
+
     def start(shards=4, program=None, tls=False, **args):
         args = ARGS | {name.replace("_", "-"): value for name, value in args.items()}
-        return connect(new_server(program=program, shards=shards, tls=tls, args=args))
+        return connect(new_server(program=program, shards=shards, backend=rng.choice(BACKENDS), tls=tls, args=args))
     return start
 
 
@@ -553,6 +556,23 @@ def test_a_clean_restart_with_another_shard_count_resumes(node, side, persistenc
     write(pair[0], seed + 2, 5)
     assert_same(*pair)
     assert syncs(pair[0]) == (side, 1)
+
+
+def test_a_replica_that_is_stopped_under_load_saves_its_offset(node, long):
+    primary, replica = node(repl_backlog_size="256mb"), node(4, save="3600 1")
+    argv = ["redis-benchmark", "-p", str(primary.server.port), "-q", "-c", "2", "-P", "64", "-r", "1000", "-l", "INCR", "key__rand_int__"]
+    for turn in range(1, 1 + int(2 * long)):
+        follow(replica, primary)
+        with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as load:
+            try:
+                start = int(info(replica, "master_repl_offset"))
+                wait_until(lambda: int(info(replica, "master_repl_offset")) > start + 20000)
+                assert replica.server.terminate() == 0
+            finally:
+                load.kill()
+        replica = follow(connect(replica.server.start(args={"replicaof": ["127.0.0.1", 1]})), primary)
+        assert_same(primary, replica)
+        assert syncs(primary) == (1, turn)
 
 
 def test_chains_failover_and_demotion(node, seed):
