@@ -371,9 +371,8 @@ static bool tracking_free_step(struct shard *shard, struct task *task, int64_t d
 
 void tracking_note_flush(struct shard *shard) {
     struct tracking *t = shard->tracking;
-    const struct request *r = shard->current;
     uint64_t now = shard->engine.stats.commands + shard->iteration + 1; /* a full sync is not a command */
-    if (t->flushed_at == now || (r != NULL && r->command->id == COMMAND_SWAPDB))
+    if (t->flushed_at == now)
         return;
     t->flushed_at = now; /* FLUSHALL empties one database after the other */
     if (t->table.keys.count) {

@@ -316,8 +316,7 @@ void replica_link__apply_tail(struct shard *shard) {
 
 /* A promotion must not bring back what a client of a writable replica has flushed. */
 void replication_note_flush(struct shard *shard, int db) {
-    if (shard->index == 0 && shard->server->replica->tail.len != 0 &&
-        (shard->current == NULL || shard->current->command->id != COMMAND_SWAPDB))
+    if (shard->index == 0 && shard->server->replica->tail.len != 0)
         repl_stream_remove_db(&shard->server->replica->tail, db);
 }
 

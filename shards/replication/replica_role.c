@@ -9,7 +9,7 @@
  *
  *   I1  the backlog has one source at a time: the shards' logs or, while primary->is_following, the link.
  *   I2  client writes wait from the command until the role is reached, so none falls between the two sources.
- *   I3  reads wait too if there may be a tail, so a server that calls itself a primary shows every acknowledged write. */
+ *   I3  reads wait too if there may be a tail, so a server that reports the primary role shows all that it has. */
 #include "core/base/mem.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"

@@ -59,8 +59,8 @@ void replication_note_flush(struct shard *shard, int db);
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
 
-/* Pauses writes so that the replicas can catch up. Returns false, and does nothing, if none is online and this server is
- * not applying writes of its own primary. */
+/* Pauses writes so that the replicas can catch up. Returns false, and does nothing, if none is online and this server
+ * is not applying writes of its own primary. */
 bool replication_begin_drain(struct shard *shard);
 
 /* True when every online replica has acknowledged every write, and the data matches the offset. */

@@ -22,8 +22,11 @@
 static void shard_on_db_replaced(void *ctx, int db) {
     wait_queue_note_replaced(ctx, db);
     watch_note_replaced(ctx, db);
-    tracking_note_flush(ctx);
     migration_note_flush(ctx);
+    const struct request *r = ((const struct shard *)ctx)->current;
+    if (r != NULL && r->command->id == COMMAND_SWAPDB)
+        return;
+    tracking_note_flush(ctx);
     replication_note_flush(ctx, db);
 }
 

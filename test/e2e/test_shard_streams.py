@@ -561,8 +561,8 @@ def test_a_clean_restart_with_another_shard_count_resumes(node, side, persistenc
 def test_a_replica_that_is_stopped_under_load_saves_its_offset(node, long):
     primary, replica = node(repl_backlog_size="256mb"), node(4, save="3600 1")
     argv = ["redis-benchmark", "-p", str(primary.server.port), "-q", "-c", "2", "-P", "64", "-r", "1000", "-l", "INCR", "key__rand_int__"]
+    follow(replica, primary)
     for turn in range(1, 1 + int(2 * long)):
-        follow(replica, primary)
         with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as load:
             try:
                 start = int(info(replica, "master_repl_offset"))
