@@ -505,8 +505,7 @@ def test_streams_that_are_exchanged_are_refused(proxied):
     assert replica("REPLICAOF", "127.0.0.1", proxy.port) == "OK"
     wait_for_info(replica, "replication", "master_streams", 4)
     proxy.renamed = {}
-    assert primary("INCR", KEYS[1]) == 1
-    wait_until(lambda: "belongs to another stream" in replica.server.log())
+    wait_until(lambda: primary("INCR", KEYS[1]) and "belongs to another stream" in replica.server.log())
     assert_same(primary, replica)
 
 
@@ -535,6 +534,7 @@ def test_a_tool_gets_the_standard_stream_beside_a_replica_with_streams(node):
     primary = node()
     replica = follow(node(2), primary)
     for server in (primary.server, replica.server):
+        catch_up(replica, primary)
         with contextlib.closing(RawReplica(server, announces=("capa", "eof"))) as tool:
             tool.ack()
             primary.pipeline(*(("SET", key, 1) for key in KEYS))

@@ -55,7 +55,7 @@ class StreamProxy:
     def _forward(self, name, primary, replica):
         with primary.makefile("rb") as file:
             while data := file.read1(65536) if name == LINK else file.readline():
-                if name != LINK and data.startswith(b"#e "):
+                if name != LINK and data.startswith((b"#e ", b"#t ")):
                     data += file.read(int(data.split()[2], 16))
                 replica.sendall(self.edits.get(name, bytes)(data))
 
