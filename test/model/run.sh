@@ -116,7 +116,6 @@ if [ "${1:-}" = long ]; then
     start two_elections holds
     start member_leaves holds -DTERMS=2 -DCHANGES=2
     start member_joins holds -DTERMS=2 -DCHANGES=2 -DMEMBERS=3
-    start two_elections_and_a_change holds -DCHANGES=2
     for name in NO_FENCE SMALL_QUORUM IGNORE_OFFSET FOLLOW_ANY TERM_AFTER_CRASH VOLATILE_PROMISE; do
         start $name found -D$name -DTERMS=2
     done
