@@ -9,10 +9,16 @@
 
 enum { STREAMS_MAX = 4, ARGS_MAX = 16, ID = 7 };
 
-/* Gives the records that a reader accepts. */
+static void on_block(void *ctx, ATTR_UNUSED uint64_t offset, struct buf data) {
+    must(data.len != 0 && data.len <= REPL_BLOCK_BYTES_MAX);
+    buf_put_bytes(ctx, buf_bytes(&data));
+    buf_deinit(&data);
+}
+
+/* Gives the blocks and records that a reader accepts. */
 static struct buf read_frames(struct bytes input, size_t piece) {
-    struct repl_frame_reader reader = {.id = ID};
     struct buf all = {0};
+    struct repl_frame_reader reader = {.id = ID, .on_block = on_block, .ctx = &all};
     for (size_t at = 0; at < input.len; at += piece) {
         repl_frames_feed(&reader, bytes_of(input.ptr + at, input.len - at < piece ? input.len - at : piece));
         struct buf part = repl_frames_take(&reader, repl_frames_records(&reader).len / 2);
@@ -27,7 +33,10 @@ static struct buf read_frames(struct bytes input, size_t piece) {
 static void check_frames(struct bytes input) {
     struct repl_frame_writer writer = {.id = ID};
     struct buf wire = {0};
-    repl_frames_put(&writer, input, &wire);
+    if (input.len % 2 != 0 && input.len <= REPL_BLOCK_BYTES_MAX)
+        repl_frames_put_blocks(&writer, input.len, input, &wire);
+    else
+        repl_frames_put(&writer, input, &wire);
     size_t frame_bytes = wire.len;
     buf_put_bytes(&wire, input);
     struct buf whole = read_frames(buf_bytes(&wire), wire.len);
