@@ -4,12 +4,14 @@
     bench/replication/replication.py --server 'Redis 8.8=/path/to/redis-server' --server basalt
 
 A full sync lasts from REPLICAOF until a new replica's link is up; the primary is idle. Memory growth is the peak RSS of the
-primary's main process above its RSS before the first sync, so it omits Redis's forked child. The SETs (50 connections,
-pipeline 16) go to a second pair; their generator shares the replica's CPU. The delay from a write's reply to its
-arrival at a replica is the time in which a crash loses it. Rounds alternate between the servers."""
+primary's main process above its RSS before the first sync, so it omits Redis's forked child. The SETs (50 connections)
+go to a second pair; their generator shares the replica's CPU. The delay from a write's reply to its arrival in the
+standard stream is the time in which a crash loses it there. Rounds alternate between the servers. For Basalt, a pair with
+--shards shards each also reports the CPU time of its busiest thread over the mean of its shards, at pipeline 16."""
 
 import collections
 import contextlib
+import os
 import pathlib
 import random
 import socket
@@ -21,8 +23,11 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, load, report  # noqa: E402
+from loading import threads  # noqa: E402
 
 GROWTH = "Primary's memory growth, %"
+ROLES = "primary", "replica"
+SET = [("SET __key__ __data__", 1)]
 SO_TIMESTAMPNS = 35
 
 
@@ -75,12 +80,31 @@ def measure_sets(name, program, options, results):
         catch_up(primary, replica)
         load.fill(primary, **shape)
         catch_up(primary, replica)
-        before = primary.cpu_seconds(), replica.cpu_seconds()
-        load.run(primary, requests=options.sets, connections=50, pipeline=16, commands=[("SET __key__ __data__", 1)], **shape)
-        catch_up(primary, replica)
-        for role, server, seconds in zip(("primary", "replica"), (primary, replica), before):
-            results[f"CPU per SET on the {role}, µs"][name].append((server.cpu_seconds() - seconds) / options.sets * 1e6)
+        for pipeline, sets in (16, options.sets), (1, options.sets // 8):
+            before = primary.cpu_seconds(), replica.cpu_seconds()
+            load.run(primary, requests=sets, connections=50, pipeline=pipeline, commands=SET, **shape)
+            catch_up(primary, replica)
+            for role, server, seconds in zip(ROLES, (primary, replica), before):
+                label = f"CPU per SET on the {role}, pipeline {pipeline}, µs"
+                results[label][name].append((server.cpu_seconds() - seconds) / sets * 1e6)
         assert primary.info("stats")["sync_full"] == "1"
+
+
+def measure_balance(name, program, visiting, options, results):
+    settings = {"shards": options.shards, "cpus": list(range(min(options.shards, os.cpu_count()))),
+                "options": ["--repl-diskless-sync-delay", "0", "--visiting", visiting]}
+    with launch.Server(name, program, **settings) as primary, launch.Server(name, program, **settings) as replica:
+        for server in primary, replica:
+            server.wait_ready()
+        replica.call("REPLICAOF", "127.0.0.1", primary.port)
+        catch_up(primary, replica)
+        before = threads.thread_seconds(primary), threads.thread_seconds(replica)
+        load.run(primary, requests=options.sets, connections=4 * options.shards, pipeline=16, commands=SET, cpus=[1],
+                 keys=options.set_keys, key_bytes=16, data_bytes=options.value_bytes)
+        catch_up(primary, replica)
+        for role, server, idle in zip(ROLES, (primary, replica), before):
+            used = {thread: seconds - idle.get(thread, 0) for thread, seconds in threads.thread_seconds(server).items()}
+            results[f"Busiest thread on the {role}, visiting {visiting}"][name].append(threads.summarize(used)[1])
 
 
 def receive(sock):
@@ -117,6 +141,7 @@ def main():
     parser.add_argument("--sets", type=int, default=1000000)
     parser.add_argument("--set-keys", type=int, default=100000)
     parser.add_argument("--value-bytes", type=int, default=32)
+    parser.add_argument("--shards", type=int, default=16, help="for the busiest thread; 0 skips it")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     programs = launch.parse(options.server)
@@ -126,10 +151,14 @@ def main():
     for name, program in list(programs.items()) * options.rounds:
         measure_sets(name, program, options, results)
         measure_delay(name, program, results)
+        for visiting in ("yes", "no") if program.is_basalt and options.shards else ():
+            measure_balance(name, program, visiting, options, results)
     rows = []
     for label, samples in sorted(results.items()):
-        values = [(max if label == GROWTH else statistics.median)(samples[name]) for name in programs]
-        rows.append([label, *(f"{value:.2f}" for value in values), "" if label == GROWTH or values[0] <= 0 else f"{values[-1] / values[0]:.2f}"])
+        values = [(max if label == GROWTH else statistics.median)(samples[name]) if samples[name] else None for name in programs]
+        has_ratio = label != GROWTH and None not in values and values[0] > 0
+        rows.append([label, *("" if value is None else f"{value:.2f}" for value in values),
+                     f"{values[-1] / values[0]:.2f}" if has_ratio else ""])
     report.publish_table("replication", ["measurement", *programs, "last / first"], rows, programs, options)
 
 
