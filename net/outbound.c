@@ -18,6 +18,7 @@ struct outbound {
     struct link link;
     void *ctx;
     bool is_closing;
+    int low_water_bytes;
     struct buf queued;
     struct buf sending; /* borrowed by the io until it can send again */
     struct sockaddr_storage local;
@@ -104,7 +105,7 @@ static int open_socket(const char *source_ip, const char *ip, int port, struct s
 static struct outbound *start_stream(struct outbound_set *set, int fd, const struct sockaddr_storage *local,
                                      void *ctx) {
     struct outbound *conn = mem_alloc(sizeof *conn);
-    *conn = (struct outbound){.set = set, .ctx = ctx, .local = *local};
+    *conn = (struct outbound){.set = set, .ctx = ctx, .low_water_bytes = 1, .local = *local};
     if (io_stream_start(set->io, &conn->stream, &stream_ops, fd) != ERR_OK) {
         mem_free(conn);
         return NULL;
@@ -182,6 +183,12 @@ void outbound_set_paused(struct outbound *conn, bool is_paused) {
 
 void outbound_limit_receive(struct outbound *conn, size_t bytes) {
     io_stream_plan_receive(&conn->stream, NULL, bytes);
+}
+
+void outbound_set_low_water(struct outbound *conn, int bytes) {
+    if (bytes != conn->low_water_bytes)
+        io_stream_set_low_water(conn->set->io, &conn->stream, bytes);
+    conn->low_water_bytes = bytes;
 }
 
 /* The handshake gives the first sample of the round-trip time. */

@@ -58,5 +58,8 @@ void outbound_set_paused(struct outbound *conn, bool is_paused);
 /* Asks that the next receive takes at most `bytes`, like io_stream_plan_receive. Call only at the end of on_data. */
 void outbound_limit_receive(struct outbound *conn, size_t bytes);
 
+/* Like io_stream_set_low_water; costs nothing unless `bytes` has changed. */
+void outbound_set_low_water(struct outbound *conn, int bytes);
+
 /* False if the TCP handshake has not completed, also after the connection has ended. */
 bool outbound_was_connected(const struct outbound *conn);

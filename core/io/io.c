@@ -190,6 +190,11 @@ void io_stream_enable_nagle(struct io *io, const struct io_stream *stream) {
         (void)setsockopt(stream->fd, IPPROTO_TCP, TCP_NODELAY, &(int){0}, sizeof(int));
 }
 
+void io_stream_set_low_water(struct io *io, const struct io_stream *stream, int bytes) {
+    if (io->ops->has_sockets)
+        (void)setsockopt(stream->fd, SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof bytes);
+}
+
 void io_stream_pause(struct io *io, struct io_stream *stream) {
     dcheck(stream->backend == io); /* I1 */
     if (stream->flags & (IO_STREAM_PAUSED | IO_STREAM_CLOSING))

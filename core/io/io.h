@@ -170,6 +170,10 @@ void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes);
 /* Turns Nagle's algorithm on. Does nothing unless the stream is a real TCP socket. */
 void io_stream_enable_nagle(struct io *io, const struct io_stream *stream);
 
+/* Lets input wait in the kernel until there are `bytes` of it, or it has ended; 1 is the default. A hint, which only a
+ * real TCP socket follows. */
+void io_stream_set_low_water(struct io *io, const struct io_stream *stream, int bytes);
+
 /* True if io_stream_send is allowed: the stream is usable, has no send in flight and has not sent in this iteration. */
 bool io_stream_can_send(const struct io_stream *stream);
 

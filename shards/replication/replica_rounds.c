@@ -134,8 +134,7 @@ static void route_parts(struct shard *shard, struct replica_task *task) {
     for (unsigned at = 0; at < ITEM_COUNT(unsigned, task->parts); at++) {
         struct part *part = part_of(task, at);
         struct replica_place place = {.round = part->round, .part = ITEMS(unsigned, task->parts)[at]};
-        part->records = repl_frames_take(&part->stream->frames, part->bytes); /* I2 */
-        part->stream->wanted_bytes = 0;
+        part->records = replica_streams__take(part->stream, part->bytes); /* I2 */
         if (rounds->check == REPLICA_CHECK_PARALLEL)
             replica_route__run(shard, rounds->like, buf_bytes(&part->records), place,
                                rounds->may_run_at_once ? NULL : &task->batches, &task->outcome);

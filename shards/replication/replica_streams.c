@@ -20,6 +20,8 @@ enum {
      * cut off has nothing on its way for long. */
     DRAIN_QUIET_MS = 20,
     DRAIN_MS_MAX = 1000,
+    LOW_WATER_BYTES = 32 << 10,
+    LOW_WATER_MS = 20,
 };
 
 struct replica_streams {
@@ -126,6 +128,19 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
         replica_streams__fail(stream, "closed");
 }
 
+/* While rounds keep coming, records are of no use before their reference, so each frame need not wake the shard. */
+static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
+    bool may_wait = stream->taken_ms != 0 && now_ms - stream->taken_ms < LOW_WATER_MS &&
+                    stream->stop_ms == 0 && repl_frames_records(&stream->frames).len >= stream->wanted_bytes;
+    outbound_set_low_water(stream->socket, may_wait ? LOW_WATER_BYTES : 1);
+}
+
+struct buf replica_streams__take(struct replica_stream *stream, size_t bytes) {
+    stream->wanted_bytes = 0;
+    stream->taken_ms = io_now_ns(stream->host->io) / NS_PER_MS;
+    return repl_frames_take(&stream->frames, bytes);
+}
+
 static void on_stopped(struct shard *shard, struct message *message) {
     CONTAINER_OF(message, struct replica_stream, stop)->set->open_count--;
     repl_wake(shard);
@@ -142,8 +157,10 @@ static void run_stream(struct shard *shard, struct replica_stream *stream) {
         stream->socket = NULL;
         repl_wake(shard); /* a round may wait for it */
     }
-    if (stream->socket != NULL)
+    if (stream->socket != NULL) {
         update_pause(stream);
+        update_low_water(stream, io_now_ns(shard->io) / NS_PER_MS);
+    }
     outbound_flush(&stream->sockets);
     if (stream->stop_ms != 0 && link_is_empty(&stream->sockets.all) && stream->snapshot.writing_count == 0) {
         link_remove(&stream->link);

@@ -33,7 +33,7 @@ struct replica_stream {
     unsigned replies_left;
     char line[REPL_ERROR_SIZE / 2]; /* the reply so far; then why the stream has ended */
     size_t line_bytes;
-    int64_t last_input_ms, stop_ms;
+    int64_t last_input_ms, taken_ms, stop_ms;
     atomic_size_t buffered_bytes; /* also read by shard 0 */
 };
 
@@ -75,6 +75,9 @@ void replica_streams__free(struct replica_streams *set);
 /* ---- any shard ---- */
 
 struct replica_stream *replica_streams__get(struct replica_streams *set, unsigned index);
+
+/* Gives the first records of one of the shard's streams, and resets wanted_bytes. On its own thread. */
+struct buf replica_streams__take(struct replica_stream *stream, size_t bytes);
 
 /* Ends one of the shard's streams because of its contents. */
 void replica_streams__fail(struct replica_stream *stream, const char *reason);

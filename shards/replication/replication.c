@@ -107,8 +107,8 @@ void replication_apply(struct shard *shard) {
 }
 
 void replication_run(struct shard *shard) {
-    replica_streams__run(shard);
     replica_rounds__run(shard, false);
+    replica_streams__run(shard); /* for the records that those wait for */
     replication_report_log(shard);
     repl_feed__run(shard);
     repl_link__run(shard);
