@@ -39,13 +39,14 @@ static void run_remove(struct sentinel_group *group, const struct sentinel_reque
 
 static void run_failover(struct sentinel_group *group, const struct sentinel_request *r) {
     bool may_lose_writes = r->argc == 4 && bytes_is_word(r->argv[3], "force");
+    enum sentinel_failover_kind kind = may_lose_writes ? FAILOVER_UNPROVEN : FAILOVER_MANUAL;
     if (r->argc > 3 && !may_lose_writes)
         resp_err(r->out, REPLY_ERR_SYNTAX);
-    else if (group->failover.phase != FAILOVER_NONE)
+    else if (!sentinel_failover_may_start(group, kind))
         resp_errorf(r->out, "INPROG Failover already in progress");
     else if (!sentinel_replicas_select(group, NULL))
         resp_errorf(r->out, "NOGOODSLAVE No suitable replica to promote");
-    else if (!sentinel_failover_start(group, may_lose_writes ? FAILOVER_UNPROVEN : FAILOVER_MANUAL))
+    else if (!sentinel_failover_start(group, kind))
         resp_errorf(r->out, "ERR Failed to save a new epoch in the config file; see the log");
     else
         resp_ok(r->out);

@@ -66,11 +66,17 @@ static void crash_if_asked(const struct sentinel *s, enum sentinel_crash_point p
         s->env->crash(s->ctx);
 }
 
+bool sentinel_failover_may_start(const struct sentinel_group *group, enum sentinel_failover_kind kind) {
+    const struct sentinel_failover *running = &group->failover;
+    return running->phase == FAILOVER_NONE ||
+           (kind == FAILOVER_UNPROVEN && !running->may_lose_writes && running->phase < FAILOVER_PROMOTE);
+}
+
 bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failover_kind kind) {
     struct sentinel *s = group->sentinel;
     struct sentinel_node *node;
     int64_t epoch;
-    must(group->failover.phase == FAILOVER_NONE);
+    must(sentinel_failover_may_start(group, kind));
     if (!num_add(s->current_epoch, 1, &epoch))
         return false;
     sentinel_election_observe_epoch(group, epoch);

@@ -9,7 +9,10 @@ enum sentinel_failover_kind {
     FAILOVER_UNPROVEN, /* also without the proof that min-replicas-to-ack calls for */
 };
 
-/* Starts a failover in a new epoch; none may be running. False: no new epoch could be saved. */
+/* True if no failover is running, or if FAILOVER_UNPROVEN can replace one that has not chosen a replica. */
+bool sentinel_failover_may_start(const struct sentinel_group *group, enum sentinel_failover_kind kind);
+
+/* Starts a failover in a new epoch; sentinel_failover_may_start must hold. False: no new epoch could be saved. */
 bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failover_kind kind);
 
 /* Starts a failover if one is due, and advances a running one as far as possible. Not called in TILT. */

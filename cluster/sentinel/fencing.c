@@ -1,19 +1,29 @@
-/* fencing.c: as in replicas.c, replies are ignored and results are read from INFO. A sentinel keeps no state about
+/* fencing.c: as in replicas.c, results are read from INFO, not from replies. A sentinel keeps no state about
  * rosters: the replicas report them, so one that it has never seen still counts against a proof. */
 #include "cluster/sentinel/fencing.h"
 
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
+#include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/replicas.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+static const char replconf_remedy[] = "min-replicas-to-ack needs +replconf for the sentinel's ACL user";
+
+static void on_order_reply(struct sentinel_node *node, struct bytes reply) {
+    bool is_denied = sentinel_parse_prefix(&reply, "-NOPERM");
+    if (is_denied && !node->is_replconf_denied)
+        sentinel_event_detail(node, LOGLEVEL_WARNING, "-replconf-denied", " #%s", replconf_remedy);
+    node->is_replconf_denied = is_denied;
+}
+
 static bool send_order(struct sentinel_node *node, const char *order, const char *argument) {
     if (!node->link->is_established || !sentinel_link_can_send(node->link))
         return false;
-    sentinel_link_send(node->link, node, NULL, SENTINEL_ARGS("REPLCONF", order, argument));
+    sentinel_link_send(node->link, node, on_order_reply, SENTINEL_ARGS("REPLCONF", order, argument));
     return true;
 }
 
@@ -70,6 +80,11 @@ void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term,
     sentinel_put_node_name(best, text);
     BUF_PUT_LIT(text, " may lack acknowledged writes: ");
     witness_proof_explain(&proof, text);
+    bool is_denied = false;
+    for (size_t i = 0; i <= group->replicas.count; i++)
+        is_denied |= sentinel_group_node(group, i)->is_replconf_denied;
+    if (is_denied)
+        buf_printf(text, "; %s", replconf_remedy);
 }
 
 uint64_t sentinel_fencing_next_term(const struct sentinel_group *group) {

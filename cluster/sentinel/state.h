@@ -95,6 +95,7 @@ struct sentinel_node {
     int64_t info_sent_at;
     int64_t rebooted_at; /* 0 once it has answered PONG again */
     bool is_script_kill_sent;
+    bool is_replconf_denied; /* the last REPLCONF got NOPERM */
     enum sentinel_reconf reconf;
     int64_t reconf_at; /* when it was last sent SLAVEOF */
 

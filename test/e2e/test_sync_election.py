@@ -98,6 +98,36 @@ def test_a_sentinel_refuses_while_a_replica_is_missing_and_can_be_forced(site):
     assert "failover-refusal" not in sentinel.master()
 
 
+def test_force_replaces_a_failover_that_is_waiting_for_a_proof(site):
+    """Attempts repeat while the primary is down, so the remedy must not depend on arriving between two of them."""
+    old, missing, left, sentinel = deploy(site, [], [], [])
+    missing.kill()
+    old.kill()
+    orders = [["SENTINEL", "FAILOVER", "m", *option] for option in ([], [], ["FORCE"])]
+    wait_until(lambda: sum("disconnected" in replica["flags"] for replica in sentinel.members("REPLICAS")) == 1)
+    with sentinel.client() as client:
+        assert client.pipeline(*orders) == ["OK", "INPROG Failover already in progress", "OK"]
+    site.wait_for_primary(left)
+
+
+def test_a_sentinel_names_the_permission_that_it_lacks(site):
+    """The ACL user that is enough for a Redis 8.8 sentinel has no REPLCONF."""
+    user = ("user watch on >w allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info "
+            "+client|setname +client|kill +script|kill")
+    nodes = [site.add_data(*SYNC_LINES, user, program=None) for _ in range(2)]
+    sentinel = site.add_sentinel("sentinel auth-user m watch", "sentinel auth-pass m w", quorum=1)
+    site.wait_for_discovery()
+    wait_until(lambda: "-replconf-denied" in sentinel.log_since_start())
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    assert "needs +replconf" in refusal(sentinel)
+    for node in nodes:
+        assert node("ACL", "SETUSER", "watch", "+replconf") == "OK"
+    wait_for_roster(*nodes)
+    assert sentinel.log_since_start().count("-replconf-denied") == 1
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    site.wait_for_primary(nodes[1])
+
+
 def test_writes_do_not_fail_while_a_replica_joins(site, new_server):
     primary, replica, _ = deploy(site, [], [])
     added = new_server(args=SYNC).client()
