@@ -124,7 +124,7 @@ void witness_proof_explain(const struct witness_proof *proof, struct buf *text) 
     buf_printf(text, "%u of the %u nodes in the roster must vouch for the candidate but only %d can",
                witness_quorum(c->count, c->needed), c->count, __builtin_popcount(proof->supporting));
     if (proof->ahead != 0)
-        buf_printf(text, "; with more data than it %d", __builtin_popcount(proof->ahead));
+        buf_printf(text, "; nodes with more data than the candidate: %d", __builtin_popcount(proof->ahead));
     if (anonymous != 0)
-        buf_printf(text, "; not Basalt or without min-replicas-to-ack %u", anonymous);
+        buf_printf(text, "; nodes that are not Basalt or lack min-replicas-to-ack: %u", anonymous);
 }

@@ -367,8 +367,10 @@ struct order_kind {
 
 static void run_witness(struct shard *shard, struct witness *w, const struct order *order,
                         struct outcome *outcome) {
-    if (!shard->server->primary->witness->is_started)
+    if (!shard->server->primary->witness->is_started) {
+        outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
         return;
+    }
     outcome->answer = witness_answer(w, &order->call, &outcome->ticket);
     outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
 }

@@ -128,6 +128,17 @@ def test_a_sentinel_names_the_permission_that_it_lacks(site):
     site.wait_for_primary(nodes[1])
 
 
+@pytest.mark.parametrize("order", [(1, 2, 0), (0, 1, 2)], ids=["replicas-first", "primary-first"])
+def test_the_setting_can_be_turned_on_in_any_order(site, order):
+    nodes = [site.add_data("shards 2", program=None) for _ in range(3)]
+    site.add_sentinel(quorum=1)
+    for index in order:
+        resyncs = nodes[0].info()["sync_partial_ok"]
+        assert nodes[index]("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+        wait_until(lambda: index == 0 or nodes[0].info()["sync_partial_ok"] != resyncs)
+    wait_for_roster(*nodes)
+
+
 def test_writes_do_not_fail_while_a_replica_joins(site, new_server):
     primary, replica, _ = deploy(site, [], [])
     added = new_server(args=SYNC).client()
