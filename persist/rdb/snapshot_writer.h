@@ -22,7 +22,8 @@ struct snapshot_writer_options {
     uint64_t (*reserve)(void *ctx, uint64_t bytes);
     /* Called on the shard's own thread when a write or fsync completes; `fault` may be set. */
     void (*on_written)(void *ctx);
-    /* Optional; replaces the file. Borrows a write until it calls op->on_done, which it may do in offset order. */
+    /* Optional; replaces the file. Borrows a write until it calls op->on_done, which it may do in offset order. It may
+     * change op->offset and op->data. */
     void (*send)(void *ctx, struct io_file_op *op);
     void *ctx;
     struct evict_rules access; /* eviction policy and clock at the snapshot point */

@@ -22,7 +22,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { KEEP_BYTES = 256 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
+enum { KEEP_BYTES = 256 << 10, PIECE_BYTES = 4 * REPL_BLOCK_BYTES_MAX, ID_DIGITS = 16, SHARD_DIGITS = 4 };
 
 enum feed_phase { FEED_RECORDS, FEED_BLOCKS, FEED_LAST_BLOCKS };
 
@@ -320,13 +320,17 @@ static bool send_blocks(struct shard *shard, struct repl_feed *feed) {
     return feed->phase != FEED_BLOCKS || feed->out.len == 0;
 }
 
-static void put_block(struct shard *shard, const struct io_file_op *op) {
+/* Removes a piece from the start of `op`, so that a large element is not copied whole to each feed. */
+static void put_piece(struct shard *shard, struct io_file_op *op) {
     struct link *feeds = &shard->replication->feeds;
+    struct bytes piece = bytes_of(op->data.ptr, op->data.len < PIECE_BYTES ? op->data.len : PIECE_BYTES);
     for (struct link *node = feeds->next; node != feeds; node = node->next) {
         struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
         if (feed->phase == FEED_BLOCKS)
-            repl_frames_put_blocks(&feed->frames, op->offset, op->data, &feed->out);
+            repl_frames_put_blocks(&feed->frames, op->offset, piece, &feed->out);
     }
+    op->offset += piece.len;
+    op->data = bytes_of(piece.ptr + piece.len, op->data.len - piece.len);
 }
 
 void repl_feed__run(struct shard *shard) {
@@ -343,10 +347,13 @@ void repl_feed__run(struct shard *shard) {
         bool has_failed = atomic_load(&local->snapshot->fault) != ERR_OK;
         if (!has_room && !has_failed)
             return;
-        struct io_file_op *op = CONTAINER_OF(link_pop_front(&local->blocks), struct io_file_op, link);
+        struct io_file_op *op = CONTAINER_OF(local->blocks.next, struct io_file_op, link);
         if (!has_failed)
-            put_block(shard, op);
-        op->on_done(op, ERR_OK, op->data.len);
+            put_piece(shard, op);
+        if (!has_failed && op->data.len != 0)
+            continue;
+        link_remove(&op->link);
+        op->on_done(op, ERR_OK, 0);
         repl_wake(shard);
     }
 }

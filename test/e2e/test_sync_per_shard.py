@@ -12,6 +12,7 @@ from test_replica import catch_up, connect, follow, node  # noqa: F401
 from test_replica_sync import files, restart, wait_for_failures
 
 from support.failpoints import failpoint_program
+from support.memory import growth_below
 from support.replication import DEBUG, info
 from support.wait import wait_for_info, wait_until
 
@@ -116,6 +117,19 @@ def test_replicas_share_a_snapshot_which_uses_the_links_if_one_loads_it_without_
         replica("REPLICAOF", "127.0.0.1", primary.server.port)
     finish_sync(primary, *replicas)
     assert (primary.server.log().count("Starting a snapshot"), per_shard_syncs(primary)) == (1, count)
+
+
+def test_a_large_element_is_not_copied_for_each_replica(node):
+    """The snapshot holds one copy, and each stream only a piece of it."""
+    primary = new_primary(node, shards=1, keys=1, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
+    assert primary("RPUSH", "large", bytes(32 << 20)) == 1
+    replicas = node(shards=1), node(shards=2)
+    with growth_below(primary.server, 56 << 20):
+        for replica in replicas:
+            replica("REPLICAOF", "127.0.0.1", primary.server.port)
+        catch_up(primary, *replicas)
+    finish_sync(primary, *replicas)
+    assert per_shard_syncs(primary) == 1
 
 
 def test_a_chained_replica_gets_its_snapshot_per_shard(node):
