@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/memory/output_limit.h"
+#include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
 
 #include <strings.h>
@@ -186,6 +187,8 @@ static void trim_backlog(struct repl_primary *primary, const struct config *conf
     }
     if (primary->has_tap && primary->tap_offset < keep_from)
         keep_from = primary->tap_offset;
+    if (repl_witness__kept_offset(primary->witness) < keep_from)
+        keep_from = repl_witness__kept_offset(primary->witness);
     repl_backlog_trim(&primary->backlog, keep_from);
 }
 

@@ -30,6 +30,12 @@ struct repl_witness {
     struct buf call;             /* the text in the handshake */
     char path[sizeof "witness-65535.state"];
 
+    /* While replicas reconnect to learn the roster, the backlog keeps what they need for a partial resync. */
+    struct {
+        int64_t offset, until_ms;
+        unsigned replica_count; /* before they were dropped; 0: nothing is kept */
+    } kept;
+
     bool is_saving; /* the background thread owns the next three */
     struct background_io save;
     struct witness_record saving;
@@ -160,8 +166,9 @@ static bool is_restored(const struct server *server, const struct witness_record
     return is_same;
 }
 
-/* A node whose file is lost takes a new ID, so no roster mistakes it for the member that it was. */
-static struct witness_record load_file(struct server *server, const char *path) {
+/* A node whose file is lost takes a new ID, so no roster mistakes it for the member that it was.
+ * `is_stale_out`: the file still has a term. */
+static struct witness_record load_file(struct server *server, const char *path, bool *is_stale_out) {
     struct witness_record saved = {0};
     struct buf text = {0};
     bool is_read = whole_file_read(path, &text), is_missing = !is_read && errno == ENOENT;
@@ -170,8 +177,9 @@ static struct witness_record load_file(struct server *server, const char *path) 
     if (!is_missing && !(end && witness_record_parse(bytes_of(text.ptr, len), &saved)))
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s is unreadable or damaged; joining as a new node",
                    path);
-    if (saved.term != 0 && (write_promise(path, &saved) != 0 || /* I1 */
-                            !is_restored(server, &saved, bytes_of(end + 1, text.len - len - 1))))
+    *is_stale_out = saved.term != 0 && write_promise(path, &saved) != 0; /* I1 */
+    if (saved.term != 0 &&
+        (*is_stale_out || !is_restored(server, &saved, bytes_of(end + 1, text.len - len - 1))))
         saved = (struct witness_record){.id = saved.id, .promised = saved.promised};
     buf_deinit(&text);
     return saved;
@@ -185,8 +193,11 @@ static struct witness *update(struct shard *shard) {
     if (!host->is_started && (facts.needed == 0 || atomic_load(&server->is_loading)))
         return &host->state;
     if (!host->is_started) {
-        struct witness_record saved = load_file(server, host->path);
+        bool is_stale;
+        struct witness_record saved = load_file(server, host->path, &is_stale);
         witness_init(&host->state, server_random(), &saved, &facts);
+        if (is_stale) /* it acknowledges nothing until the file has been replaced */
+            witness_note_saved(&host->state, &(struct witness_record){0});
         host->is_started = true;
     }
     host->is_supervised &= facts.upstream == 0;
@@ -248,6 +259,37 @@ static bool can_reconnect(const struct server *server, const struct repl_replica
                (int64_t)server->config->repl_backlog_size / 2;
 }
 
+static unsigned count_replicas(const struct server *server) {
+    unsigned count = 0;
+    REPL_EACH_SESSION(session, server->primary) {
+        count += !session->replica.is_tool;
+    }
+    return count;
+}
+
+static void make_reconnect(struct shard *shard, struct repl_witness *host, struct repl_session *session) {
+    if (host->kept.replica_count == 0) {
+        host->kept.replica_count = count_replicas(shard->server);
+        host->kept.offset = INT64_MAX;
+    }
+    if (session->replica.ack.applied < host->kept.offset)
+        host->kept.offset = session->replica.ack.applied;
+    host->kept.until_ms = repl_now_ms(shard) + (int64_t)shard->engine.config->repl_timeout * MS_PER_S;
+    repl_primary__drop(shard, session, NULL);
+}
+
+/* The limits are those for a replica that is connected but stalls. */
+static bool must_keep(const struct shard *shard, const struct repl_witness *host) {
+    const struct server *server = shard->server;
+    uint64_t bytes_max = shard->engine.config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    return count_replicas(server) < host->kept.replica_count && repl_now_ms(shard) < host->kept.until_ms &&
+           (bytes_max == 0 || (uint64_t)(server->primary->backlog.end - host->kept.offset) <= bytes_max);
+}
+
+int64_t repl_witness__kept_offset(const struct repl_witness *host) {
+    return host->kept.replica_count != 0 ? host->kept.offset : INT64_MAX;
+}
+
 void repl_witness__run(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_witness *host = server->primary->witness;
@@ -260,8 +302,10 @@ void repl_witness__run(struct shard *shard) {
             continue;
         witness_see(w, &follower);
         if (witness_is_outdated(w, &follower) && can_reconnect(server, &session->replica))
-            repl_primary__drop(shard, session, NULL);
+            make_reconnect(shard, host, session);
     }
+    if (host->kept.replica_count != 0 && !must_keep(shard, host))
+        host->kept.replica_count = 0;
     struct witness_record now = witness_export(w);
     if (now.version != host->logged.version || now.term != host->logged.term) {
         host->regrouping_until_ms = repl_now_ms(shard) + REGROUP_MS;

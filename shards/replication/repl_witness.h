@@ -11,6 +11,7 @@
 struct exec;
 struct repl_handshake_options;
 struct repl_session;
+struct repl_witness;
 struct server;
 struct shard;
 
@@ -44,6 +45,9 @@ int64_t repl_witness__ack_offset(struct shard *shard);
 
 /* True if this replica's acknowledgements count for min-replicas-to-ack. */
 bool repl_witness__counts(const struct server *server, const struct repl_session *session);
+
+/* The offset from which the backlog must be kept for replicas that reconnect to learn the roster, or INT64_MAX. */
+int64_t repl_witness__kept_offset(const struct repl_witness *host);
 
 /* True just after a change of the roster, for which the replicas reconnect. Writes should wait rather than fail. */
 bool repl_witness__is_regrouping(const struct shard *shard);

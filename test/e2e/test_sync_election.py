@@ -1,11 +1,13 @@
 """Elections under min-replicas-to-ack promote only a node that has every acknowledged write. Redis and Valkey have no such setting."""
 
 import contextlib
+import signal
 
 import pytest
 
 from support import network
 from support.cluster import Node, create_cluster, meet, replicate
+from support.mounts import mounted
 from support.resp import Closed, Error, info_dict
 from support.sentinel import PEER, Deployment
 from support.server import program_under_test
@@ -146,6 +148,37 @@ def test_writes_do_not_fail_while_a_replica_joins(site, new_server):
     with primary.client() as client:
         wait_until(lambda: int(client("INCR", "a")) and state(added)["witness_replicas"] == "2")
     wait_for_roster(primary, replica, added)
+
+
+def test_a_change_of_the_roster_causes_no_full_sync_however_small_the_backlog(site):
+    primary, _, slow, _ = deploy(site, ["repl-backlog-size 16kb"], [], [])
+    with primary.client() as client:
+        wait_until(lambda: client("SET", "a", 1) == "OK")
+        assert client("WAIT", 2, 0) == 2
+    slow.process.send_signal(signal.SIGSTOP)
+    try:
+        wait_for_roster(primary, site.add_data(*SYNC_LINES, program=None), replicas=3)
+        wait_until(lambda: state(primary)["connected_slaves"] == "2")
+        for _ in range(8):
+            wait_until(lambda: primary("SET", "large", "x" * 500000) == "OK")
+    finally:
+        slow.process.send_signal(signal.SIGCONT)
+    wait_for_roster(*site.data)
+    assert primary.info()["sync_full"] == "3"
+
+
+def test_a_crashed_replica_proves_nothing_even_if_its_file_was_read_only_at_the_start(site):
+    """Its RDB file is still that of the clean stop, and lacks a write that it has acknowledged since."""
+    primary, replica, _ = deploy(site, [], ["save 3600 1"])
+    assert increment(primary) == 1 and replica.terminate() == 0
+    file = replica.data_dir / f"witness-{replica.port}.state"
+    with mounted("--bind", "-o", "ro", file, file):
+        replica.start()
+        wait_until(lambda: state(replica)["master_link_status"] == "up")
+    assert increment(primary) == 2
+    for node in (primary, replica):
+        node.kill()
+    assert replica.start()("GET", "a") == b"1" and state(replica)["witness_replicas"] == "0"
 
 
 def test_a_stock_replica_counts_but_proves_nothing(site):
