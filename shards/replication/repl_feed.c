@@ -5,7 +5,8 @@
  *   I2  shard 0 sends both the marker and the close messages, so they arrive in that order.
  *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full or records are held.
  *   I4  a feed's blocks precede its records, so a replica that has no room for records still gets the whole snapshot.
- *       Until the blocks are sent, `out` has nothing else. */
+ *       Until the blocks are sent, `out` has nothing else.
+ *   I5  a feed that has a sender counts towards maxclients. */
 #include "shards/replication/repl_feed.h"
 
 #include "cluster/replication/repl_frames.h"
@@ -41,6 +42,7 @@ struct repl_feed {
 };
 
 struct repl_feeds {
+    struct server *server;
     char token[REPL_TOKEN_SIZE]; /* the link's shard and connection ID, in hexadecimal, and a secret */
     uint32_t user_id; /* of the link; the token alone is not enough, since the slow log may show it */
     unsigned count;
@@ -80,6 +82,7 @@ static void offer(struct exec *x, struct repl_link *link) {
     struct repl_feeds *set = link->feeds =
         mem_zalloc_aligned(sizeof *set + count * sizeof set->feeds[0], CACHE_LINE_BYTES);
     server_make_id(secret);
+    set->server = shard->server;
     set->user_id = conn_user_get_id(link->conn);
     set->count = count;
     set->first_offset = -1;
@@ -128,6 +131,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
                                .sender = arrival->sender,
                                .frames.id = repl_frames_id(bytes_cstr(set->token), (unsigned)arrival->index)};
         set->open_count++;
+        atomic_fetch_add(&set->server->conn_count, 1); /* I5; it was admitted as a client */
     } else {
         io_sender_close(arrival->sender);
     }
@@ -178,10 +182,21 @@ bool repl_feed__command(struct exec *x, struct repl_link *link) {
     return true;
 }
 
+static void close_sender(struct repl_feed *feed) {
+    if (feed->sender != NULL) {
+        io_sender_close(feed->sender);
+        atomic_fetch_sub(&feed->set->server->conn_count, 1); /* I5 */
+    }
+    feed->sender = NULL;
+    buf_deinit(&feed->out);
+    buf_deinit(&feed->held);
+    feed->sent_bytes = 0;
+    feed->phase = FEED_RECORDS;
+}
+
 void repl_feed__free(struct repl_feeds *feeds) {
     for (unsigned i = 0; feeds != NULL && i < feeds->count; i++)
-        if (feeds->feeds[i].sender != NULL)
-            io_sender_close(feeds->feeds[i].sender);
+        close_sender(&feeds->feeds[i]);
     mem_free(feeds);
 }
 
@@ -210,16 +225,6 @@ void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) 
         if (feed->sender != NULL && number > feed->set->first_round)
             repl_frames_put(&feed->frames, records, feed->phase == FEED_RECORDS ? &feed->out : &feed->held);
     }
-}
-
-static void close_sender(struct repl_feed *feed) {
-    if (feed->sender != NULL)
-        io_sender_close(feed->sender);
-    feed->sender = NULL;
-    buf_deinit(&feed->out);
-    buf_deinit(&feed->held);
-    feed->sent_bytes = 0;
-    feed->phase = FEED_RECORDS;
 }
 
 static void fail(struct shard *shard, struct repl_feed *feed, const char *reason) {

@@ -152,8 +152,16 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
     if (replica->stream.is_corrupt || (reference.count != 0 && !replica_rounds__add(shard, &reference)))
         return false;
     replica->has_stream_start |= reference.count == 0;
+    buf_deinit(&replica->tail);
     (void)repl_stream_drop(&replica->stream, request);
     return true;
+}
+
+/* The tail follows the data as it was when its link ended. So it outlasts a partial resync until that changes the data,
+ * in case the primary dies first. */
+static bool outdates_tail(const struct command *command, enum repl_command_kind kind) {
+    return kind != REPL_COMMAND_QUEUED && kind != REPL_COMMAND_GETACK &&
+           (command == NULL || command->group != GROUP_CONNECTION); /* PING and SELECT */
 }
 
 /* Returns false if the command must wait. */
@@ -187,6 +195,8 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     }
     if (conn->is_queueing)
         kind = REPL_COMMAND_QUEUED;
+    if (UNLIKELY(replica->tail.len != 0) && outdates_tail(request->command, kind))
+        buf_deinit(&replica->tail);
     repl_stream_note_routed(&replica->stream, request, replica->is_halted ? REPL_COMMAND_FATAL : kind);
     return true;
 }

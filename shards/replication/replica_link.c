@@ -384,10 +384,11 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     switch (event) {
     case REPL_EVENT_STREAMS: open_streams(shard); break;
     case REPL_EVENT_CONTINUE:
-        buf_deinit(&replica->tail);
         replica_role__end_failover(shard, NULL);
-        if (strcmp(h->id, server->repl_id) != 0)
+        if (strcmp(h->id, server->repl_id) != 0) {
+            buf_deinit(&replica->tail);
             replica_role__retire_id(shard);
+        }
         memcpy(server->repl_id, h->id, sizeof h->id);
         begin_stream(shard, "Partial resynchronization");
         break;

@@ -123,6 +123,9 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
     int64_t quiet_ms = now_ms - stream->last_input_ms;
     if (quiet_ms / MS_PER_S > stream->host->engine.config->repl_timeout)
         replica_streams__fail(stream, "no data within repl-timeout");
+    if (quiet_ms >= DRAIN_MS_MAX &&
+        atomic_load(&stream->set->failed) != NULL) /* the link waits for the round */
+        replica_streams__fail(stream, "closed");
     if (stream->stop_ms != 0 &&
         (!stream->set->must_drain || quiet_ms >= DRAIN_QUIET_MS || now_ms - stream->stop_ms >= DRAIN_MS_MAX))
         replica_streams__fail(stream, "closed");

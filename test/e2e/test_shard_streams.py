@@ -5,6 +5,7 @@ import itertools
 import random
 import re
 import signal
+import socket
 import subprocess
 import time
 
@@ -295,6 +296,24 @@ def test_the_tail_lasts_as_long_as_the_old_data(proxied, node, is_complete):
     assert counts_of(replica, [*KEYS, "other"]) == ([0, 0, 0, 0, 1] if is_complete else [2, 2, 2, 2, 0])
 
 
+@pytest.mark.parametrize("gap", [encode("ping") + encode("SELECT", 0) + encode("MULTI") + encode("INCR", KEYS[0]),
+                                 b"".join(encode("INCR", key) for key in KEYS)], ids=["no write", "all writes"])
+def test_the_tail_lasts_until_a_partial_resync_changes_the_data(proxied, gap):
+    """The primary dies after +CONTINUE and `gap`. Redis 8.8 would have applied the writes before the first link ended."""
+    primary, proxy, replica = proxied
+    leave_tail(primary, proxy, follow(replica, primary, proxy.port))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        assert replica("REPLICAOF", *listener.getsockname()) == "OK"
+        listener.settimeout(60)
+        with listener.accept()[0] as link, link.makefile("rb") as requests:
+            while (name := [requests.readline() for _ in range(2 * int(requests.readline()[1:]))][1].strip().upper()) != b"PSYNC":
+                link.sendall(b"+PONG\r\n" if name == b"PING" else b"+OK\r\n")
+            link.sendall(b"+CONTINUE %s\r\n" % info(replica, "master_replid").encode() + gap)
+            wait_for_info(replica, "replication", "master_link_status", "up")
+    promote(replica)
+    assert counts_of(replica, KEYS) == [2] * 4
+
+
 def test_a_promoted_replica_holds_no_torn_transaction(proxied):
     primary, proxy, replica = proxied
     follow(replica, primary, proxy.port)
@@ -417,6 +436,22 @@ def test_a_stream_needs_the_token_and_the_user_of_its_link(node):
     assert link.server.clients[-1].is_closed()
 
 
+def test_streams_count_towards_maxclients(node):
+    """Otherwise a user with +replconf could hold a descriptor per shard for each of its connections."""
+    link = node(4)
+
+    def join(token, index):
+        with contextlib.suppress(OSError, EOFError), contextlib.closing(link.server.client()) as client:
+            return client("REPLCONF", "stream", token, "index", index) == "OK"
+
+    assert link("CONFIG", "SET", "maxclients", 3) == "OK"
+    for _ in range(2):  # a new offer closes the streams of the last
+        token = offer(link)
+        wait_until(lambda: join(token, 0))
+        wait_until(lambda: join(token, 1))
+        assert not join(token, 2)
+
+
 def test_ordinary_clients_cannot_misuse_the_options(node):
     client = node(2)
     token = offer(link := client.server.client())
@@ -468,6 +503,18 @@ def test_a_broken_connection_leads_to_a_partial_resync(proxied, name, seed):
         wait_until(lambda: syncs(primary) == (1, turn))
         wait_for_streams(replica, primary)
     assert_same(primary, replica)
+
+
+def test_a_broken_stream_ends_the_link_while_a_round_waits_for_another(proxied):
+    primary, proxy, replica = proxied
+    assert replica("CONFIG", "SET", "repl-timeout", 3600) == "OK"
+    follow(replica, primary, proxy.port)
+    proxy.edit_once(1, lambda frame: b"")
+    assert primary("INCR", KEYS[1]) == 1
+    wait_for_info(replica, "replication", "slave_read_repl_offset", info(primary, "master_repl_offset"))
+    proxy.cut(2)
+    assert_same(primary, replica)
+    assert syncs(primary) == (1, 1)
 
 
 def edit_reference(position, value):
