@@ -250,6 +250,19 @@ void repl_replica_note_sent(struct repl_replica *replica, const struct repl_back
     replica->sent_offset = replica->offset;
 }
 
+bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
+                             int64_t now_ms) {
+    int64_t credit_ms = replica->feeds_due_ms != 0 ? replica->feeds_due_ms - now_ms : REPL_CREDIT_MS;
+    if (credit_ms < -REPL_CREDIT_MS)
+        credit_ms = -REPL_CREDIT_MS;
+    credit_ms += (int64_t)(drained_bytes / REPL_BYTES_PER_MS - replica->feeds_earned_ms);
+    replica->feeds_earned_ms = drained_bytes / REPL_BYTES_PER_MS;
+    bool is_behind = unsent_bytes > REPL_OWED_BYTES && repl_replica_is_streaming(replica);
+    replica->feeds_due_ms =
+        is_behind ? now_ms + (credit_ms < REPL_CREDIT_MS ? credit_ms : REPL_CREDIT_MS) : 0;
+    return is_behind && credit_ms > 0;
+}
+
 int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_backlog *backlog,
                                int64_t now_ms) {
     if (!is_keeping_up(replica, now_ms))

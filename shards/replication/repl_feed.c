@@ -51,6 +51,7 @@ struct repl_feeds {
     uint64_t first_round; /* they carry the later ones; 0: not started */
     int64_t first_offset; /* where that round has ended; -1: not known yet */
     _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
+    atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */
     _Atomic(const char *) fault;
     struct repl_feed feeds[];
 };
@@ -237,6 +238,20 @@ static bool is_sent(const struct repl_feed *feed) {
     return feed->sender == NULL || (feed->out.len == 0 && io_sender_is_flushed(feed->sender));
 }
 
+/* I3. Shard 0 is woken when writes must begin or cease to wait. */
+static void report(struct shard *shard, struct repl_feed *feed, size_t sent) {
+    size_t unsent = feed->phase == FEED_RECORDS ? feed->out.len - feed->sent_bytes : feed->held.len;
+    size_t change = unsent - feed->reported_bytes; /* may wrap */
+    if (feed->reported_bytes != 0 && sent != 0)
+        atomic_fetch_add_explicit(&feed->set->drained_bytes, sent, memory_order_relaxed);
+    feed->reported_bytes = unsent;
+    if (LIKELY(change == 0))
+        return;
+    size_t before = atomic_fetch_add_explicit(&feed->set->unsent_bytes, change, memory_order_relaxed);
+    if ((before > REPL_OWED_BYTES) != (before + change > REPL_OWED_BYTES))
+        replication__wake(shard, 0);
+}
+
 static void send_some(struct shard *shard, struct repl_feed *feed) {
     struct bytes rest = feed->out.len != 0
                             ? bytes_of(feed->out.ptr + feed->sent_bytes, feed->out.len - feed->sent_bytes)
@@ -253,11 +268,7 @@ static void send_some(struct shard *shard, struct repl_feed *feed) {
     }
     if (feed->phase != FEED_RECORDS && (sent != 0 || rest.len == 0))
         feed->stalled_ms = 0;
-    size_t unsent = feed->phase == FEED_RECORDS ? feed->out.len - feed->sent_bytes : feed->held.len;
-    if (unsent != feed->reported_bytes) /* I3 */
-        atomic_fetch_add_explicit(&feed->set->unsent_bytes, unsent - feed->reported_bytes,
-                                  memory_order_relaxed);
-    feed->reported_bytes = unsent;
+    report(shard, feed, sent);
 }
 
 bool repl_feed__send(struct shard *shard) {
@@ -422,6 +433,23 @@ size_t repl_feed__unsent_bytes(const struct repl_session *session) {
 
 const char *repl_feed__find_fault(const struct repl_session *session) {
     return session->feeds != NULL ? atomic_load(&session->feeds->fault) : NULL;
+}
+
+void repl_feed__pace(struct shard *shard) {
+    struct repl_primary *primary = shard->server->primary;
+    bool must_wait = false;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->feeds == NULL || primary->is_following)
+            continue;
+        uint64_t drained = atomic_load_explicit(&session->feeds->drained_bytes, memory_order_relaxed);
+        must_wait |= repl_replica_note_feeds(&session->replica, repl_feed__unsent_bytes(session), drained,
+                                             repl_now_ms(shard));
+    }
+    if (must_wait && !primary->is_pacing)
+        repl_round__pause_writes(shard->server);
+    else if (!must_wait && primary->is_pacing)
+        repl_round__resume_writes(shard->server);
+    primary->is_pacing = must_wait;
 }
 
 void repl_feed__stop(struct shard *shard, struct repl_session *session) {

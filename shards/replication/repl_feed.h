@@ -58,6 +58,9 @@ void repl_feed__announce(struct shard *shard, uint64_t number);
 size_t repl_feed__unsent_bytes(const struct repl_session *session);
 const char *repl_feed__find_fault(const struct repl_session *session);
 
+/* Makes writes wait while the feeds of a replica that keeps up are behind (repl_replica_note_feeds). */
+void repl_feed__pace(struct shard *shard);
+
 /* Takes the feeds of a dropped session, if it has any. primary->feed_count falls when all shards have closed them. */
 void repl_feed__stop(struct shard *shard, struct repl_session *session);
 

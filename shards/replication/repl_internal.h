@@ -120,6 +120,7 @@ struct repl_primary {
 
     struct shard_set subscribers; /* shards with clients in WAIT */
     bool has_news;                /* for them */
+    bool is_pacing;               /* writes wait for a replica's feeds */
     struct repl_goals *goals;     /* repl_commit.c */
     int64_t getack_end;           /* offset after the last GETACK */
 };

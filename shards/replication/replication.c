@@ -97,7 +97,9 @@ void replication_deinit(struct shard *shard) {
 int64_t replication_next_ns(const struct shard *shard) {
     const struct replication *local = shard->replication;
     int64_t at_ns = repl_round__next_ns(shard), poll_ns = io_now_ns(shard->io) + POLL_NS;
-    return (local->has_unsent || local->stopping_streams != 0) && poll_ns < at_ns ? poll_ns : at_ns;
+    bool is_pacing = shard->index == 0 && shard->server->primary->is_pacing;
+    return (local->has_unsent || local->stopping_streams != 0 || is_pacing) && poll_ns < at_ns ? poll_ns
+                                                                                               : at_ns;
 }
 
 void replication_apply(struct shard *shard) {
@@ -124,6 +126,7 @@ void replication_run(struct shard *shard) {
         repl_commit__run(shard);
         if (shard->server->primary->is_active)
             repl_primary__run(shard);
+        repl_feed__pace(shard);
     }
     outbox_notify(shard);
 }

@@ -101,3 +101,18 @@ Test(repl_replica, a_slow_replica_is_owed_nothing_until_it_speeds_up) {
     buf_deinit(&out);
     repl_backlog_clear(&backlog);
 }
+
+Test(repl_replica, writes_wait_for_shard_streams_only_while_they_keep_up) {
+    enum { BEHIND = REPL_OWED_BYTES + 1, STEP_MS = 100, STEP_BYTES = STEP_MS * REPL_BYTES_PER_MS };
+    struct repl_replica r = {.state = REPL_STATE_ONLINE};
+    int64_t now_ms = 5000;
+    uint64_t drained = 0;
+    for (int i = 0; i < 10; i++)
+        cr_assert(repl_replica_note_feeds(&r, BEHIND, drained += STEP_BYTES, now_ms += STEP_MS));
+    for (int i = 1; i < 100; i++) {
+        bool must_wait = repl_replica_note_feeds(&r, BEHIND, drained += STEP_BYTES / 2, now_ms += STEP_MS);
+        cr_assert_eq(must_wait, i * STEP_MS / 2 < REPL_CREDIT_MS);
+    }
+    cr_assert(repl_replica_note_feeds(&r, BEHIND, drained += REPL_OWED_BYTES, now_ms));
+    cr_assert(!repl_replica_note_feeds(&r, REPL_OWED_BYTES, drained, now_ms));
+}
