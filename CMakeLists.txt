@@ -73,7 +73,7 @@ add_layer(shards/blocking     USES ${feature} ${durability})
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl)
 add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${durability} shards/recovery
-                                   shards/blocking shards/txn)
+                                   shards/blocking shards/txn shards/acl)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
 add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication shards/txn

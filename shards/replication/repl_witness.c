@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
+#include "shards/acl/acl_enforce.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/scatter_gather.h"
 
@@ -475,6 +476,19 @@ static bool parse_order(struct bytes text, struct order *order) {
     return false;
 }
 
+/* Every replica may use REPLCONF, but an elector's orders are as strong as a promotion. */
+static bool may_promote(const struct exec *x) {
+    static const enum command_id ids[] = {COMMAND_REPLICAOF, COMMAND_SLAVEOF};
+    for (size_t i = 0; i < COUNT_OF(ids); i++) {
+        const struct command *command = command_get(ids[i]);
+        struct bytes argv[] = {bytes_cstr(command->fullname), BYTES_LIT("NO"), BYTES_LIT("ONE")};
+        struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command, COUNT_OF(argv), argv, x->db};
+        if (!acl_enforce_would_deny(x->host, x->conn, &request))
+            return true;
+    }
+    return false;
+}
+
 bool repl_witness__command(struct exec *x) {
     static const struct order_kind kinds[] = {
         {"witness", TAKES_RECORD, run_witness},
@@ -495,6 +509,9 @@ bool repl_witness__command(struct exec *x) {
         return false;
     if (x->is_nested || !parse_order(x->argv[2], &order))
         resp_err(x->out, REPLY_ERR_SYNTAX);
+    else if (order.kind->run != run_witness && !may_promote(x))
+        resp_errorf(x->out, "NOPERM REPLCONF %s also needs the permission to run REPLICAOF",
+                    order.kind->name);
     else
         scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
     return true;

@@ -130,6 +130,15 @@ def test_a_sentinel_names_the_permission_that_it_lacks(site):
     site.wait_for_primary(nodes[1])
 
 
+def test_the_user_of_a_replica_cannot_give_the_orders_of_a_sentinel(site):
+    """As in Redis 8.8, +replconf does not let a user change a node's role."""
+    node = site.add_data(*SYNC_LINES, "user copy on >c +psync +replconf +ping", program=None)
+    with node.client() as client:
+        assert client("AUTH", "copy", "c") == "OK"
+        for order in ("supervise", "yes"), ("fence", 9), ("lead", 9):
+            assert "needs the permission to run REPLICAOF" in client("REPLCONF", *order)
+
+
 @pytest.mark.parametrize("order", [(1, 2, 0), (0, 1, 2)], ids=["replicas-first", "primary-first"])
 def test_the_setting_can_be_turned_on_in_any_order(site, order):
     nodes = [site.add_data("shards 2", program=None) for _ in range(3)]
