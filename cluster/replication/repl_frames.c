@@ -3,15 +3,20 @@
 
 #include "core/base/crc64.h"
 
-enum { KEEP_BYTES = 256 << 10 };
+enum { KEEP_BYTES = 256 << 10, TRUSTED_BYTES = 64 << 20 };
 
 uint64_t repl_frames_id(struct bytes token, unsigned index) {
     return crc64_feed(0, token.ptr, token.len) + index;
 }
 
+void repl_frames_put_line(struct repl_frame_writer *writer, struct bytes records, struct buf *to) {
+    segment_put_line(to, writer->id, &(struct segment_frame){.kind = SEGMENT_EFFECTS, .seq = ++writer->seq},
+                     records);
+}
+
 void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to) {
-    segment_put_frame(to, writer->id, &(struct segment_frame){.kind = SEGMENT_EFFECTS, .seq = ++writer->seq},
-                      records);
+    repl_frames_put_line(writer, records, to);
+    buf_put_bytes(to, records);
 }
 
 void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, struct bytes data,
@@ -78,7 +83,11 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
     return line_bytes - before;
 }
 
+/* Growing step by step would copy a large payload several times. The announced length is trusted only so far. */
 static size_t read_payload(struct repl_frame_reader *reader, struct bytes data) {
+    if (!reader->is_block && data.len > reader->records.cap - reader->records.len)
+        (void)buf_room(&reader->records,
+                       reader->missing_bytes < TRUSTED_BYTES ? reader->missing_bytes : TRUSTED_BYTES);
     size_t used = data.len < reader->missing_bytes ? data.len : (size_t)reader->missing_bytes;
     buf_put(reader->is_block ? &reader->block : &reader->records, data.ptr, used);
     reader->missing_bytes -= used;

@@ -20,6 +20,9 @@ struct repl_frame_writer {
 /* Appends a frame with a copy of whole records. */
 void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
 
+/* The same without the records, which the caller sends next. */
+void repl_frames_put_line(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
+
 /* Appends frames with a copy of the part of a snapshot that begins at `offset`. They must precede all records. */
 void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, struct bytes data,
                             struct buf *to);

@@ -8,7 +8,7 @@
 
 #include "core/base/mem.h"
 
-enum { RESERVE_BYTES_MAX = 4 << 20 };
+enum { RESERVE_BYTES_MAX = 64 << 20, SLACK_BYTES_MIN = 4096 };
 
 static struct repl_segment *get_segment(struct repl_log *log) {
     if (log->segment == NULL) {
@@ -242,6 +242,12 @@ struct repl_segment *repl_log_take_segment(struct repl_log *log) {
     if (segment == NULL || segment->ctx == NULL || !link_is_empty(&segment->chunks) ||
         segment->taken_bytes != segment->head.records.len)
         return NULL;
+    struct buf *records = &segment->head.records;
+    if (records->len != 0 &&
+        records->cap > 2 * records->len + SLACK_BYTES_MIN) { /* the backlog may hold it */
+        records->ptr = mem_realloc(records->ptr, records->len);
+        records->cap = records->len;
+    }
     link_remove(&segment->link);
     return segment;
 }

@@ -79,11 +79,11 @@ void segment_put_header(struct buf *to, const struct segment_header *header) {
     segment_end_line(to, line, at, header->id, BYTES_NONE);
 }
 
-void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
-                       struct bytes payload) {
+void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
+                      struct bytes payload) {
     static const char letters[] = {
         [SEGMENT_EFFECTS] = 'e', [SEGMENT_PART] = 't', [SEGMENT_MARKER] = 'm', [SEGMENT_BEGIN] = 'b'};
-    char *line = buf_room(to, SEGMENT_LINE_MAX + payload.len);
+    char *line = buf_room(to, SEGMENT_LINE_MAX);
     char *at = line;
     *at++ = '#';
     *at++ = (char)(letters[frame->kind] - (frame->is_always ? 'a' - 'A' : 0));
@@ -106,6 +106,12 @@ void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment
         break;
     }
     segment_end_line(to, line, at, segment_id, payload);
+}
+
+void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
+                       struct bytes payload) {
+    (void)buf_room(to, SEGMENT_LINE_MAX + payload.len);
+    segment_put_line(to, segment_id, frame, payload);
     buf_put_bytes(to, payload);
 }
 

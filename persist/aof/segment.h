@@ -58,6 +58,10 @@ bool segment_parse_header(struct bytes data, struct segment_header *header_out, 
 void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
                        struct bytes payload);
 
+/* The same without the payload, which must follow. */
+void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
+                      struct bytes payload);
+
 enum segment_parse_result {
     SEGMENT_LINE, /* well-formed; segment_verify checks the checksum */
     SEGMENT_MORE, /* the line is incomplete */

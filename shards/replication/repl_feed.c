@@ -23,7 +23,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { KEEP_BYTES = 256 << 10, PIECE_BYTES = 4 * REPL_BLOCK_BYTES_MAX, ID_DIGITS = 16, SHARD_DIGITS = 4 };
+enum {
+    KEEP_BYTES = 256 << 10,
+    LARGE_BYTES = 128 << 10,
+    PIECE_BYTES = 4 * REPL_BLOCK_BYTES_MAX,
+    ID_DIGITS = 16,
+    SHARD_DIGITS = 4
+};
 
 enum feed_phase { FEED_RECORDS, FEED_BLOCKS, FEED_LAST_BLOCKS };
 
@@ -219,15 +225,6 @@ void repl_feed__adopt(struct shard *shard, struct repl_feeds *feeds) {
     link_push_back(&shard->replication->feeds, &feed->link);
 }
 
-void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) {
-    struct link *feeds = &shard->replication->feeds;
-    for (struct link *node = feeds->next; node != feeds; node = node->next) {
-        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
-        if (feed->sender != NULL && number > feed->set->first_round)
-            repl_frames_put(&feed->frames, records, feed->phase == FEED_RECORDS ? &feed->out : &feed->held);
-    }
-}
-
 static void fail(struct shard *shard, struct repl_feed *feed, const char *reason) {
     close_sender(feed);
     atomic_store(&feed->set->fault, reason);
@@ -269,6 +266,31 @@ static void send_some(struct shard *shard, struct repl_feed *feed) {
     if (feed->phase != FEED_RECORDS && (sent != 0 || rest.len == 0))
         feed->stalled_ms = 0;
     report(shard, feed, sent);
+}
+
+/* Large records go to the socket without a copy, as far as it takes them. A failure shows in the next send_some. */
+static void put_large(struct shard *shard, struct repl_feed *feed, struct bytes records) {
+    size_t sent = 0;
+    repl_frames_put_line(&feed->frames, records, &feed->out);
+    send_some(shard, feed);
+    if (feed->sender == NULL)
+        return;
+    if (feed->out.len == 0 && io_sender_send(feed->sender, records, &sent) != ERR_OK)
+        sent = 0;
+    buf_put(&feed->out, records.ptr + sent, records.len - sent);
+}
+
+void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) {
+    struct link *feeds = &shard->replication->feeds;
+    for (struct link *node = feeds->next; node != feeds; node = node->next) {
+        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+        if (feed->sender == NULL || number <= feed->set->first_round)
+            continue;
+        if (feed->phase == FEED_RECORDS && records.len >= LARGE_BYTES)
+            put_large(shard, feed, records);
+        else
+            repl_frames_put(&feed->frames, records, feed->phase == FEED_RECORDS ? &feed->out : &feed->held);
+    }
 }
 
 bool repl_feed__send(struct shard *shard) {
