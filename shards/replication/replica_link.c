@@ -514,12 +514,15 @@ static const char *find_fault(const struct server *server, int64_t now_ms, char 
                : NULL;
 }
 
-static void limit_streams(const struct server *server) {
-    struct replica *replica = server->replica;
+/* A replica that is behind leaves the rest with its primary, as on the link. */
+static void limit_streams(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
     bool is_up = replica->state == REPLICA_LINK_UP;
-    bool has_filled =
-        replica_streams__limit(replica->streams, is_up ? STREAMS_READ_AHEAD_BYTES : buffer_limit(server));
-    replica->has_filled_buffer |= has_filled && !is_up;
+    bool is_current = replica->has_stream_start && replica->stream.is_starved && replica->rounds == NULL;
+    uint64_t bytes = !is_up       ? buffer_limit(shard->server)
+                     : is_current ? STREAMS_READ_AHEAD_BYTES
+                                  : 2 * READ_AHEAD_BYTES;
+    replica->has_filled_buffer |= replica_streams__limit(shard, replica->streams, bytes) && !is_up;
     note_buffered(replica);
 }
 
@@ -537,7 +540,7 @@ static void maintain(struct shard *shard) {
     if (replica->stream.is_starved || !is_input_full(shard->server))
         outbound_set_paused(replica->socket, false);
     if (replica->streams != NULL)
-        limit_streams(shard->server);
+        limit_streams(shard);
     acknowledge(shard, now_ms);
     if (replica_apply__can_route(shard))
         repl_wake(shard);

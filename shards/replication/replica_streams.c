@@ -246,9 +246,13 @@ bool replica_streams__find_error(const struct replica_streams *set, char *text_o
     return failed != NULL;
 }
 
-bool replica_streams__limit(struct replica_streams *set, uint64_t bytes) {
-    if (bytes / BLOCK_BYTES != atomic_load_explicit(&set->blocks_max, memory_order_relaxed))
-        atomic_store_explicit(&set->blocks_max, bytes / BLOCK_BYTES, memory_order_relaxed);
+bool replica_streams__limit(struct shard *shard, struct replica_streams *set, uint64_t bytes) {
+    uint64_t before = atomic_load_explicit(&set->blocks_max, memory_order_relaxed);
+    if (bytes / BLOCK_BYTES != before)
+        atomic_store(&set->blocks_max, bytes / BLOCK_BYTES);
+    bool may_resume = bytes / BLOCK_BYTES > before && atomic_load(&set->blocks) >= before;
+    for (unsigned i = 0; may_resume && i < set->count && i < shard->server->shard_count; i++)
+        replication__wake(shard, i);
     return atomic_load_explicit(&set->has_filled, memory_order_relaxed) &&
            atomic_exchange(&set->has_filled, false);
 }

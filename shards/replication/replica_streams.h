@@ -53,7 +53,7 @@ bool replica_streams__are_ready(const struct replica_streams *set);
 bool replica_streams__find_error(const struct replica_streams *set, char *text_out);
 
 /* Sets how much all streams together may receive ahead. Returns true if that has paused one since the last call. */
-bool replica_streams__limit(struct replica_streams *set, uint64_t bytes);
+bool replica_streams__limit(struct shard *shard, struct replica_streams *set, uint64_t bytes);
 
 size_t replica_streams__buffered_bytes(const struct replica_streams *set);
 
