@@ -179,6 +179,8 @@ static bool take_oldest(struct shard *shard, bool is_in_request) {
     if (segment == NULL)
         return false;
     struct round_part *part = segment->ctx;
+    local->has_unsent =
+        !repl_feed__send(shard); /* a long command may follow, and replicas would wait for it */
     local->taken_round++;
     part->segment = segment;
     part->message.run = on_segment;
