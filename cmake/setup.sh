@@ -15,7 +15,7 @@ libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua
 build="gcc $tools $libraries"
 test="git clang clang-format-19 clang-tidy libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
-      python3-redis python3-celery python3-rq ruby-sidekiq"
+      python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
 
 case "${1:-build}" in
 build) wanted=$build ;;

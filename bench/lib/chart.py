@@ -67,3 +67,25 @@ def lines(name, title, x_label, y_label, series):
     axes.grid(axis="y", alpha=0.3)
     axes.legend()
     save(figure, name)
+
+
+def sorted_ratios(name, title, y_label, points, path=None):
+    """Draws a thin bar from 1 to each ratio, lowest first, on a logarithmic axis. `points` is a list of (ratio, group)."""
+    figure = Figure(figsize=(9, 4), layout="constrained")
+    axes = figure.subplots()
+    ranked = list(enumerate(sorted(points), 1))
+    for group, color in zip(sorted({group for _, group in points}), ("#8fb8d6", COLORS["basalt"])):
+        ranks, ratios = zip(*((rank, ratio) for rank, (ratio, other) in ranked if other == group))
+        axes.bar(ranks, [ratio - 1 for ratio in ratios], 1, bottom=1, color=color, label=group)
+    axes.set(yscale="log", xlabel="Workloads, sorted", ylabel=f"{y_label}\n(lower is better)", xmargin=0.01)
+    low, high = min(1, min(points)[0]) / 1.1, max(1, max(points)[0]) * 1.1
+    ticks = [tick for tick in (0.001, 0.01, 0.03, 0.1, 0.2, 0.3, 0.5, 0.7, 1, 1.5, 2, 3, 5, 10) if low <= tick <= high]
+    axes.set_yticks(ticks, [f"{tick:g}" for tick in ticks])
+    axes.set_ylim(low, high)
+    axes.minorticks_off()
+    axes.axhline(1, color="black", linewidth=0.8)
+    axes.grid(axis="y", alpha=0.3)
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.legend(loc="lower right", frameon=False)
+    figure.suptitle(title, fontweight="bold")
+    save(figure, name, path)

@@ -45,12 +45,12 @@ class Client:
                 return None
             data = self.file.read(int(text) + 2)
             return data[:-2].decode("utf-8", "replace")
-        if kind in (b"*", b"~"):
-            return [self._reply() for _ in range(int(text))]
+        if kind in (b"*", b"~", b"%"):
+            return [self._reply() for _ in range(int(text) * (2 if kind == b"%" else 1))]
         return text
 
 
-def info(client, section):
-    """An INFO section as a dict of strings."""
-    lines = (client.call("INFO", section) or "").splitlines()
+def info(client, *sections):
+    """INFO sections as one dict of strings."""
+    lines = (client.call("INFO", *sections) or "").splitlines()
     return dict(line.split(":", 1) for line in lines if ":" in line)
