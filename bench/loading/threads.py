@@ -5,7 +5,7 @@
 
 Each server loads a file that it has saved, from the page cache. With A:B, A shards save it and B load it. At start-up the CPU
 time is that of each thread until the server is ready. For a replica it is the time since the last byte of the transfer, which
-covers verifying and loading the file. The two "full sync" rows cover each side from REPLICAOF on. "Busiest" is the highest time of any thread over the mean of the shards."""
+covers verifying and loading the file. The rows that name a side cover a whole full sync. "Busiest" is the highest time of any thread over the mean of the shards."""
 
 import os
 import pathlib
@@ -35,9 +35,9 @@ def summarize(seconds):
     return sum(seconds.values()), max(seconds.values()) / statistics.mean(shards) if shards else 1
 
 
-def start(name, program, shards, directory=None):
+def start(name, program, shards, directory=None, extra=()):
     return launch.Server(name, program, directory=directory, shards=shards, cpus=list(range(min(shards, os.cpu_count()))),
-                         options=OPTIONS)
+                         options=[*OPTIONS, *extra])
 
 
 def check(server, keys):
@@ -45,9 +45,9 @@ def check(server, keys):
         raise SystemExit(f"{server.name} has not loaded {keys} keys")
 
 
-def wait_for_log(server, texts):
+def wait_for_log(server, texts, offset=0):
     """Polls the log instead of INFO, which would cost the shard that answers it CPU time."""
-    while not any(text in server.log() for text in texts):
+    while not any(text in server.log()[offset:] for text in texts):
         if server.process.poll() is not None:
             raise SystemExit(server.log())
         time.sleep(0.002)
@@ -67,12 +67,13 @@ def measure_since(server, started, before):
     return time.monotonic() - started, *summarize(used)
 
 
-def measure_replica(name, program, shards, primary, keys):
-    with start(name, program, shards) as replica:
+def measure_replica(name, program, shards, primary, keys, load):
+    with start(name, program, shards, extra=["--repl-diskless-load", load]) as replica:
         replica.wait_ready()
         began, primary_idle, replica_idle = time.monotonic(), thread_seconds(primary), thread_seconds(replica)
+        logged = len(primary.log())
         replica.call("REPLICAOF", "127.0.0.1", primary.port)
-        wait_for_log(primary, ["succeeded", "Streamed RDB transfer", "RDB transfer terminated"])
+        wait_for_log(primary, ["succeeded", "Streamed RDB transfer", "RDB transfer terminated"], logged)
         started, before = time.monotonic(), thread_seconds(replica)
         wait_for_log(replica, ["succeeded at offset", "Finished with success"])
         result = {"replica": measure_since(replica, started, before),
@@ -90,7 +91,12 @@ def measure(name, program, savers, loaders, options):
             with Client(server.port, timeout=600) as client:
                 client.call("DEBUG", "POPULATE", options.keys, "key", options.value_bytes)
                 client.call("SAVE")
-            replica = measure_replica(name, program, loaders, server, options.keys)
+            replica = measure_replica(name, program, loaders, server, options.keys, "disabled")
+            for streamed, load in [("yes", "on-empty-db"), ("no", "disabled")]:
+                server.call("CONFIG", "SET", "repl-diskless-sync", streamed)
+                label = "repl-diskless-sync no" if streamed == "no" else f"repl-diskless-load {load}"
+                result = measure_replica(name, program, loaders, server, options.keys, load)
+                replica |= {f"{label}, {side}": result[f"full sync, {side}"] for side in ("primary", "replica")}
         starts = [measure_start(name, program, loaders, directory, options.keys) for _ in range(ROUNDS)]
     return {"start-up": list(map(statistics.median, zip(*starts))), **replica}
 

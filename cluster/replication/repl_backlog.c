@@ -1,7 +1,7 @@
 /* repl_backlog.c: a queue of blocks that are aligned to stream offsets, so that a division finds any byte.
  *
  *   I1  the first block covers `start`, and the blocks are consecutive. One that only held rounds cover may be NULL.
- *   I2  held rounds end after `start`. One that has been merged stays in the array, without its parts. */
+ *   I2  held rounds end after `start`. One that has been merged stays in the array, without its records. */
 #include "cluster/replication/repl_backlog.h"
 
 #include "core/base/mem.h"
@@ -11,9 +11,8 @@
 enum { BLOCK_BYTES = 64 << 10, HELD_PART_BYTES_MIN = 256 };
 
 struct held_round {
-    int64_t start;
-    struct repl_extent extent;
-    struct repl_round_records records;
+    int64_t start, end;
+    struct repl_held_round *round; /* NULL: merged */
 };
 
 /* Fills the stream from `offset` on. Ignores what falls outside [backlog->start, end). */
@@ -88,7 +87,7 @@ static size_t count_held_before(const struct repl_backlog *backlog, int64_t offs
     size_t low = 0;
     for (size_t high = held_count(backlog); low < high;) {
         const struct held_round *middle = &held_of(backlog)[low + (high - low) / 2];
-        if (middle->start + middle->extent.bytes <= offset)
+        if (middle->end <= offset)
             low += (high - low) / 2 + 1;
         else
             high = low + (high - low) / 2;
@@ -107,22 +106,35 @@ static void free_parts(struct repl_round_records round) {
         buf_deinit(&round.parts[i]);
 }
 
-static void release_held(struct held_round *held) {
-    free_parts(held->records);
-    mem_free(held->records.parts);
-    held->records = (struct repl_round_records){0};
+static void release_round(struct repl_held_round *round) {
+    if (round == NULL || --round->use_count != 0)
+        return;
+    for (unsigned i = 0; i < round->count; i++)
+        buf_deinit(&round->parts[i].records);
+    mem_free(round);
 }
 
-static void merge_held(struct repl_backlog *backlog, const struct held_round *held) {
-    struct bytes views[SHARDS_MAX];
-    struct writer w = {backlog, held->start, held->start + held->extent.bytes};
-    view_parts(held->records, views);
-    if (repl_merge_into((struct repl_sink){write_next, &w}, views, held->records.count, &held->extent))
+static void merge_views(struct repl_backlog *backlog, int64_t start, const struct repl_extent *extent,
+                        const struct bytes *views, unsigned count) {
+    struct writer w = {backlog, start, start + extent->bytes};
+    if (repl_merge_into((struct repl_sink){write_next, &w}, views, count, extent))
         return;
     while (w.offset < w.end)
         write_next(&w, BYTES_LIT("\n"));
     for (unsigned level = 0; level < REPL_LEVEL_COUNT; level++)
         backlog->excluded_end[level] = backlog->end;
+}
+
+static void merge_held(struct repl_backlog *backlog, struct held_round *held) {
+    struct bytes views[SHARDS_MAX];
+    if (held->round == NULL)
+        return;
+    views[0] = BYTES_NONE;
+    for (unsigned i = 0; i < held->round->count; i++)
+        views[i] = buf_bytes(&held->round->parts[i].records);
+    merge_views(backlog, held->start, &held->round->extent, views, held->round->count);
+    release_round(held->round);
+    held->round = NULL;
 }
 
 static void end_round(struct repl_backlog *backlog, const struct repl_extent *extent, unsigned levels) {
@@ -148,17 +160,43 @@ struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_
 }
 
 void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records round,
-                       const struct repl_extent *extent) {
-    struct held_round held = {backlog->end, *extent, round};
+                       const struct repl_reference *reference) {
+    const struct repl_extent *extent = &reference->extent;
+    int64_t start = backlog->end;
     end_round(backlog, extent, round.levels);
     if (round.count == 0 || extent->bytes < (int64_t)round.count * HELD_PART_BYTES_MIN) {
-        merge_held(backlog, &held);
+        struct bytes views[SHARDS_MAX];
+        view_parts(round, views);
+        merge_views(backlog, start, extent, views, round.count);
         free_parts(round);
         return;
     }
-    held.records.parts = mem_alloc(round.count * sizeof *round.parts);
-    memcpy(held.records.parts, round.parts, round.count * sizeof *round.parts);
-    buf_put(&backlog->held, &held, sizeof held);
+    struct repl_held_round *held = mem_alloc(sizeof *held + round.count * sizeof held->parts[0]);
+    *held = (struct repl_held_round){.start = start, .extent = *extent, .use_count = 1, .count = round.count};
+    for (unsigned i = 0; i < round.count; i++)
+        held->parts[i] = (struct repl_held_part){reference->parts[i].stream, round.parts[i]};
+    buf_put(&backlog->held, &(struct held_round){start, backlog->end, held}, sizeof(struct held_round));
+}
+
+struct repl_loan repl_backlog_lend(struct repl_backlog *backlog, int64_t offset) {
+    struct repl_loan loan = {0};
+    for (size_t i = count_held_before(backlog, offset); i < held_count(backlog); i++) {
+        struct repl_held_round *round = held_of(backlog)[i].round;
+        if (round == NULL || round->start < offset)
+            continue;
+        if (loan.rounds == NULL)
+            loan.rounds = mem_alloc((held_count(backlog) - i) * sizeof(struct repl_held_round *));
+        round->use_count++;
+        loan.rounds[loan.count++] = round;
+    }
+    return loan;
+}
+
+void repl_backlog_return(struct repl_loan *loan) {
+    for (size_t i = 0; i < loan->count; i++)
+        release_round(loan->rounds[i]);
+    mem_free(loan->rounds);
+    *loan = (struct repl_loan){0};
 }
 
 /* ---- reading and trimming ---- */
@@ -168,11 +206,8 @@ size_t repl_backlog_read(struct repl_backlog *backlog, int64_t offset, size_t by
     must(offset <= backlog->end);
     size_t total = (size_t)(backlog->end - offset) < bytes_max ? (size_t)(backlog->end - offset) : bytes_max;
     for (size_t i = count_held_before(backlog, offset);
-         i < held_count(backlog) && held_of(backlog)[i].start < offset + (int64_t)total; i++) {
-        if (held_of(backlog)[i].records.count != 0)
-            merge_held(backlog, &held_of(backlog)[i]);
-        release_held(&held_of(backlog)[i]);
-    }
+         i < held_count(backlog) && held_of(backlog)[i].start < offset + (int64_t)total; i++)
+        merge_held(backlog, &held_of(backlog)[i]);
     buf_reserve(out, out->len + total);
     for (size_t left = total; left != 0;) {
         size_t bytes = span_bytes(offset, left);
@@ -190,7 +225,7 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset) {
     size_t blocks = block_index(backlog, offset), rounds = count_held_before(backlog, offset); /* I2 */
     free_blocks(backlog, blocks < block_count(backlog) ? blocks : block_count(backlog));
     for (size_t i = 0; i < rounds; i++)
-        release_held(&held_of(backlog)[i]);
+        release_round(held_of(backlog)[i].round);
     if (rounds != 0)
         buf_consume(&backlog->held, rounds * sizeof(struct held_round));
     backlog->start = offset;

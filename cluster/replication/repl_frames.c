@@ -19,11 +19,13 @@ void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, str
     buf_put_bytes(to, records);
 }
 
-void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, struct bytes data,
-                            struct buf *to) {
+void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, uint64_t block_end,
+                            struct bytes data, struct buf *to) {
     for (size_t at = 0; at < data.len; at += REPL_BLOCK_BYTES_MAX) {
-        struct segment_frame frame = {
-            .kind = SEGMENT_PART, .seq = ++writer->block_seq, .txn_id = offset + at, .participants = {{1}}};
+        struct segment_frame frame = {.kind = SEGMENT_PART,
+                                      .seq = ++writer->block_seq,
+                                      .txn_id = offset + at,
+                                      .participants = {{block_end}}};
         size_t bytes = data.len - at < REPL_BLOCK_BYTES_MAX ? data.len - at : REPL_BLOCK_BYTES_MAX;
         segment_put_frame(to, writer->id, &frame, bytes_of(data.ptr + at, bytes));
     }
@@ -51,7 +53,9 @@ static struct bytes view(const struct repl_frame_reader *reader, size_t from, si
 static bool is_valid_block(const struct repl_frame_reader *reader, const struct segment_frame *frame) {
     return frame->kind == SEGMENT_PART && reader->on_block != NULL && reader->seq == 0 &&
            frame->payload_bytes != 0 && frame->payload_bytes <= REPL_BLOCK_BYTES_MAX &&
-           frame->txn_id <= INT64_MAX / 2;
+           frame->txn_id <= INT64_MAX / 2 &&
+           frame->participants.words[0] >= frame->txn_id + frame->payload_bytes &&
+           frame->participants.words[0] <= INT64_MAX;
 }
 
 /* Returns the number of bytes used. */
@@ -72,6 +76,7 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
     reader->is_block = frame.kind == SEGMENT_PART;
     if (reader->is_block) {
         reader->block_offset = frame.txn_id;
+        reader->block_end = frame.participants.words[0];
         buf_reserve(&reader->block, frame.payload_bytes);
     }
     uint64_t seq = reader->is_block ? ++reader->block_seq : ++reader->seq;
@@ -100,7 +105,7 @@ static void end_frame(struct repl_frame_reader *reader) {
     if (!segment_verify(reader->id, bytes_of(reader->line, reader->line_bytes), payload)) {
         reader->error = "a frame is damaged, or belongs to another stream";
     } else if (reader->is_block) {
-        reader->on_block(reader->ctx, reader->block_offset, reader->block);
+        reader->on_block(reader->ctx, reader->block_offset, reader->block_end, reader->block);
         buf_init(&reader->block);
     } else {
         reader->verified = reader->records.len;

@@ -23,9 +23,10 @@ void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, str
 /* The same without the records, which the caller sends next. */
 void repl_frames_put_line(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
 
-/* Appends frames with a copy of the part of a snapshot that begins at `offset`. They must precede all records. */
-void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, struct bytes data,
-                            struct buf *to);
+/* Appends frames with a copy of the part of a snapshot that begins at `offset`, in a block that ends at `block_end`.
+ * They must precede all records. */
+void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, uint64_t block_end,
+                            struct bytes data, struct buf *to);
 
 /* The sum over ranges that cover another one exactly once is that range's value; otherwise almost never. */
 uint64_t repl_frames_range_sum(uint64_t offset, uint64_t bytes);
@@ -34,14 +35,14 @@ uint64_t repl_frames_range_sum(uint64_t offset, uint64_t bytes);
 struct repl_frame_reader {
     uint64_t id;
     const char *error; /* a string constant; not NULL: no more input is accepted */
-    /* Optional. Takes a verified block of 1 to REPL_BLOCK_BYTES_MAX bytes. Without it, a block is an error. */
-    void (*on_block)(void *ctx, uint64_t offset, struct buf data);
+    /* Optional. Takes 1 to REPL_BLOCK_BYTES_MAX verified bytes of a block. Without it, a block is an error. */
+    void (*on_block)(void *ctx, uint64_t offset, uint64_t block_end, struct buf data);
     void *ctx;
 
     /* Private. */
     uint64_t seq, block_seq;
     bool is_block; /* the current frame */
-    uint64_t block_offset;
+    uint64_t block_offset, block_end;
     struct buf block;
     struct buf records;     /* the payloads */
     size_t taken, verified; /* positions in `records`, ascending */

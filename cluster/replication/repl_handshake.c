@@ -39,8 +39,7 @@ static bool put_auth(const struct repl_handshake_options *options, struct buf *o
 
 void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
                          struct buf *out) {
-    *h = (struct repl_handshake){.total_bytes = -1,
-                                 .wants_blocks = options->wants_streams && options->wants_blocks};
+    *h = (struct repl_handshake){.total_bytes = -1, .streams = options->streams};
     h->has_auth = put_auth(options, &h->options);
     char port[NUM_INT_TEXT_MAX];
     snprintf(port, sizeof port, "%d", options->announced_port);
@@ -53,7 +52,7 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");
-    if (options->wants_streams)
+    if (options->streams != REPL_STREAMS_UNUSED)
         put_option(h, "capa", "shard-streams");
     if (options->witness) /* last, for `check` */
         put_option(h, "witness", options->witness);
@@ -78,8 +77,8 @@ void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct b
     must(h->state == REPL_HANDSHAKE_STREAMS);
     struct resp_out option = begin_command(out, 3, "REPLCONF");
     resp_bulk_cstr(&option, "shard-streams");
-    h->wants_blocks &= is_used;
-    resp_bulk_int(&option, is_used + h->wants_blocks);
+    h->streams = is_used ? h->streams : REPL_STREAMS_UNUSED;
+    resp_bulk_int(&option, h->streams);
     h->state = REPL_HANDSHAKE_STREAMS_USED;
 }
 
@@ -204,9 +203,10 @@ static enum repl_event on_option(struct repl_handshake *h, struct bytes line, st
     const char *refusal = h->check ? h->check(h->ctx, line) : NULL;
     if (refusal != NULL)
         return fail(h, "not following this primary", bytes_cstr(refusal));
-    h->wants_blocks &= h->stream_count != 0;
-    if (h->stream_count == 0)
+    if (h->stream_count == 0 || h->streams == REPL_STREAMS_UNUSED) {
+        h->streams = REPL_STREAMS_UNUSED;
         return send_psync(h, out);
+    }
     h->state = REPL_HANDSHAKE_STREAMS;
     return REPL_EVENT_STREAMS;
 }
@@ -241,7 +241,7 @@ static enum repl_event on_header(struct repl_handshake *h, struct bytes line, AT
     struct bytes mark = line, size = line;
     if (h->has_blocks)
         return on_block_range(h, line);
-    h->has_blocks = h->wants_blocks && bytes_is_word(line, "$BLOCKS");
+    h->has_blocks = h->streams >= REPL_STREAMS_STORE_BLOCKS && bytes_is_word(line, "$BLOCKS");
     if (h->has_blocks)
         return REPL_EVENT_MORE;
     if (take_prefix(&mark, "$EOF:") && mark.len == sizeof h->mark)

@@ -29,6 +29,14 @@ enum repl_handshake_state {
     REPL_HANDSHAKE_DONE,
 };
 
+/* The argument of REPLCONF SHARD-STREAMS. */
+enum repl_streams_use {
+    REPL_STREAMS_UNUSED,
+    REPL_STREAMS_RECORDS,
+    REPL_STREAMS_STORE_BLOCKS,  /* also those of the RDB file; each stream is read independently */
+    REPL_STREAMS_DECODE_BLOCKS, /* a stream may not be read until a block of another is complete */
+};
+
 enum repl_event {
     REPL_EVENT_MORE,        /* more input is needed */
     REPL_EVENT_STREAMS,     /* `stream_count` and `token` are set; call repl_handshake_end_streams */
@@ -47,11 +55,10 @@ struct repl_handshake_options {
     int announced_port;
     const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
     int64_t offset;
-    bool is_uncompressed; /* ask for an RDB file without LZF */
-    bool wants_streams;   /* ask for shard streams */
-    bool wants_blocks;    /* let them carry the blocks of the RDB file */
-    bool is_failover;     /* ask the peer to become the primary */
-    const char *witness;  /* this node's record, for REPLCONF WITNESS */
+    bool is_uncompressed;          /* ask for an RDB file without LZF */
+    enum repl_streams_use streams; /* to ask for */
+    bool is_failover;              /* ask the peer to become the primary */
+    const char *witness;           /* this node's record, for REPLCONF WITNESS */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
     const char *(*check)(void *ctx, struct bytes reply);
     void *ctx;
@@ -61,10 +68,10 @@ struct repl_handshake {
     enum repl_handshake_state state;
     char id[REPL_ID_CHARS + 1];
     int64_t offset;
-    int64_t total_bytes; /* of the RDB file; -1: unknown, it ends with `mark` */
-    int64_t read_bytes;  /* includes `block_bytes` */
-    bool wants_blocks;   /* as in the options, unless the link has no streams */
-    bool has_blocks;     /* the primary has said that the streams carry them */
+    int64_t total_bytes;           /* of the RDB file; -1: unknown, it ends with `mark` */
+    int64_t read_bytes;            /* includes `block_bytes` */
+    enum repl_streams_use streams; /* as in the options, unless the link has no streams */
+    bool has_blocks;               /* the primary has said that they carry the blocks of the file */
     int64_t block_offset,
         block_bytes;       /* the range that they fill and the payload skips; set at the end of HEADER */
     bool is_basalt;        /* the primary has acknowledged `capa basalt` */

@@ -9,7 +9,7 @@
 
 #include <inttypes.h>
 
-enum { KEEPALIVE_MS = 1000 };
+enum { KEEPALIVE_MS = 1000, GAP_PIECE_BYTES = 256 << 10 };
 
 /* In replica->references, unaligned and followed by the command. */
 struct queued_reference {
@@ -35,6 +35,7 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
 
 void repl_replica_deinit(struct repl_replica *replica) {
     buf_deinit(&replica->references);
+    repl_backlog_return(&replica->gap);
 }
 
 bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
@@ -149,6 +150,27 @@ static void put_bytes(struct repl_replica *replica, struct repl_backlog *backlog
         out->len = before;
 }
 
+/* Returns false if some of the gap is left. */
+static bool put_gap(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
+                    struct buf *out) {
+    struct repl_reference reference;
+    for (; replica->gap_referred < replica->gap.count; replica->gap_referred++) {
+        const struct repl_held_round *round = replica->gap.rounds[replica->gap_referred];
+        put_bytes(replica, backlog, round->start < end ? round->start : end, out);
+        if (replica->offset != round->start || round->start + round->extent.bytes > end ||
+            out->len >= GAP_PIECE_BYTES)
+            return false;
+        reference.extent = round->extent;
+        reference.count = round->count;
+        for (unsigned i = 0; i < round->count; i++)
+            reference.parts[i] =
+                (struct repl_reference_part){round->parts[i].stream, round->parts[i].records.len};
+        repl_reference_put(out, &reference);
+        replica->offset += round->extent.bytes;
+    }
+    return true;
+}
+
 static void put_stream(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
                        struct buf *out) {
     struct buf *queue = &replica->references;
@@ -172,7 +194,8 @@ void repl_replica_poll(struct repl_replica *replica, struct repl_backlog *backlo
                        int64_t now_ms, struct buf *out) {
     if (repl_replica_is_streaming(replica)) {
         int64_t from = replica->offset;
-        put_stream(replica, backlog, end, out);
+        if (put_gap(replica, backlog, end, out))
+            put_stream(replica, backlog, end, out);
         int64_t bytes = replica->offset - from;
         replica->owed_bytes -= bytes < replica->owed_bytes ? bytes : replica->owed_bytes; /* I3 */
     } else if ((replica->state < REPL_STATE_SENDING || replica->awaits_blocks) &&
@@ -255,12 +278,23 @@ bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes
     int64_t credit_ms = replica->feeds_due_ms != 0 ? replica->feeds_due_ms - now_ms : REPL_CREDIT_MS;
     if (credit_ms < -REPL_CREDIT_MS)
         credit_ms = -REPL_CREDIT_MS;
-    credit_ms += (int64_t)(drained_bytes / REPL_BYTES_PER_MS - replica->feeds_earned_ms);
-    replica->feeds_earned_ms = drained_bytes / REPL_BYTES_PER_MS;
+    uint64_t half_bytes = drained_bytes / 2 - replica->feeds_drained_bytes / 2,
+             *allowed = &replica->feeds_allowed_bytes;
+    credit_ms +=
+        (int64_t)(drained_bytes / REPL_BYTES_PER_MS - replica->feeds_drained_bytes / REPL_BYTES_PER_MS);
+    replica->feeds_drained_bytes = drained_bytes;
+    if (credit_ms <= 0 || !repl_replica_is_streaming(replica))
+        *allowed = unsent_bytes;
+    else if (replica->gap.count != 0) /* which is sent first, and is not part of unsent_bytes */
+        *allowed = (*allowed > REPL_OWED_BYTES ? *allowed : REPL_OWED_BYTES) + half_bytes;
+    else
+        *allowed = *allowed <= half_bytes                 ? 0
+                   : *allowed - half_bytes < unsent_bytes ? *allowed - half_bytes
+                                                          : unsent_bytes;
     bool is_behind = unsent_bytes > REPL_OWED_BYTES && repl_replica_is_streaming(replica);
     replica->feeds_due_ms =
         is_behind ? now_ms + (credit_ms < REPL_CREDIT_MS ? credit_ms : REPL_CREDIT_MS) : 0;
-    return is_behind && credit_ms > 0;
+    return is_behind && unsent_bytes > *allowed;
 }
 
 int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_backlog *backlog,

@@ -38,18 +38,22 @@ struct repl_replica {
     int64_t attached_ms;
     int64_t offset;        /* of the next stream byte to send; from SAVING on */
     struct buf references; /* private: those that have not been sent */
+    /* Set by the owner: rounds between `offset` and those references that the shard streams also carry. */
+    struct repl_loan gap;
+    size_t gap_referred; /* how many of them have been sent as references */
     struct repl_ack ack;
     int64_t alive_ms;     /* last input, or progress of the transfer */
     int64_t keepalive_ms; /* last newline sent */
     /* See "pacing". */
-    int64_t owed_bytes;       /* unsent through no fault of the replica */
-    int64_t sent_offset;      /* the stream up to here has been handed to the socket */
-    int64_t credit_ms;        /* as of blocked_ms */
-    int64_t blocked_ms;       /* since when its socket is full; -1: it is not */
-    bool was_blocked;         /* during the piece that is being sent */
-    bool is_current;          /* it has caught up, and its socket has not been full since */
-    int64_t feeds_due_ms;     /* when the credit of its shard streams ends; 0: they are not behind */
-    uint64_t feeds_earned_ms; /* in total */
+    int64_t owed_bytes;           /* unsent through no fault of the replica */
+    int64_t sent_offset;          /* the stream up to here has been handed to the socket */
+    int64_t credit_ms;            /* as of blocked_ms */
+    int64_t blocked_ms;           /* since when its socket is full; -1: it is not */
+    bool was_blocked;             /* during the piece that is being sent */
+    bool is_current;              /* it has caught up, and its socket has not been full since */
+    int64_t feeds_due_ms;         /* when the credit of its shard streams ends; 0: they are not behind */
+    uint64_t feeds_drained_bytes; /* in total */
+    uint64_t feeds_allowed_bytes; /* unsent, before writes wait */
 };
 
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
@@ -135,7 +139,7 @@ void repl_replica_note_sent(struct repl_replica *replica, const struct repl_back
 
 /* For a replica with shard streams: `unsent_bytes` wait for room in their sockets, and `drained_bytes` have waited and
  * been sent so far. Beyond REPL_OWED_BYTES they use up a credit of their own. Returns true while that lasts: writes
- * must wait. Delaying the next round would make it large, and the replica reads nothing while it applies one. */
+ * must wait, except that they go at half the replica's rate while it makes up an earlier lag. Delaying the next round would make it large, and the replica reads nothing while it applies one. */
 bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
                              int64_t now_ms);
 

@@ -154,6 +154,51 @@ void repl_stream_remove_db(struct buf *commands, int db) {
     *commands = kept;
 }
 
+/* A position before a write in a standard stream. */
+struct write_cursor {
+    struct resp_parser parser;
+    struct bytes write, rest;   /* the first is empty at the end */
+    struct bytes select, multi; /* the commands that are in force; empty: none */
+};
+
+static void next_write(struct write_cursor *c) {
+    while ((c->write = take_command(&c->parser, &c->rest)).len != 0) {
+        struct bytes name = c->parser.argv[0];
+        if (bytes_is_word(name, "select"))
+            c->select = c->write;
+        else if (bytes_is_word(name, "multi") || bytes_is_word(name, "exec"))
+            c->multi = bytes_is_word(name, "multi") ? c->write : BYTES_NONE;
+        else if (!bytes_is_word(name, "ping"))
+            return;
+    }
+}
+
+/* Equal commands have the same keys, and so come from the same shard. `commands` has a prefix of each shard's writes,
+ * so the first match is the right one. */
+void repl_stream_subtract(struct buf *commands, struct bytes applied) {
+    struct write_cursor own = {.rest = buf_bytes(commands)}, other = {.rest = applied};
+    struct buf kept = {0};
+    bool has_changed = false;
+    resp_parser_init(&own.parser);
+    resp_parser_init(&other.parser);
+    next_write(&own);
+    for (next_write(&other); own.write.len != 0 && other.write.len != 0; next_write(&other)) {
+        if (!bytes_equal(own.write, other.write))
+            continue;
+        next_write(&own);
+        has_changed = true;
+    }
+    const struct bytes pieces[] = {own.select, own.multi, own.write, own.rest};
+    for (size_t i = 0; has_changed && own.write.len != 0 && i < COUNT_OF(pieces); i++)
+        buf_put_bytes(&kept, pieces[i]);
+    if (has_changed || own.write.len == 0) {
+        buf_deinit(commands);
+        *commands = kept;
+    }
+    resp_parser_deinit(&own.parser);
+    resp_parser_deinit(&other.parser);
+}
+
 bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct bytes *fast_args,
                            struct conn_request *request_out) {
     size_t used;

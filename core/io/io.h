@@ -239,6 +239,7 @@ enum io_file_kind {
     IO_FILE_WRITE,       /* write all bytes at offset; partial writes are continued by the backend */
     IO_FILE_FSYNC,       /* fdatasync */
     IO_FILE_WRITE_FSYNC, /* write, then fdatasync if it succeeded; one completion */
+    IO_FILE_READ, /* fill the writable memory of `data` from offset; less only at the end of the file */
 };
 
 /* Each queue has its own thread, so the AOF never waits behind a snapshot. */

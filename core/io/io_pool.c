@@ -55,6 +55,11 @@ static enum err write_all(struct io_file_op *op) {
 }
 
 static void perform(struct io_file_op *op) {
+    if (op->kind == IO_FILE_READ) {
+        op->result = io_fs_read(io_fs_real(), op->fd, (char *)(uintptr_t)op->data.ptr, op->data.len,
+                                op->offset, &op->done_bytes);
+        return;
+    }
     if (op->kind != IO_FILE_FSYNC)
         op->result = write_all(op);
     if (op->kind != IO_FILE_WRITE && op->result == ERR_OK) {

@@ -494,6 +494,11 @@ void io_sim_disk__power_cut(struct io_sim *sim, unsigned node) {
 
 void io_sim_disk__perform(struct io_sim *sim, struct io_file_op *op) {
     struct sim_handle *handle = handle_of(sim, op->fd);
+    if (handle && op->kind == IO_FILE_READ) {
+        op->result = sim_read(io_sim_fs(sim, 0), op->fd, (char *)(uintptr_t)op->data.ptr, op->data.len,
+                              op->offset, &op->done_bytes);
+        return;
+    }
     if (!handle || (op->kind != IO_FILE_FSYNC && !handle->can_write)) {
         op->result = ERR_IO;
         return;
@@ -518,7 +523,7 @@ bool io_sim_disk__is_on_node(const struct io_sim *sim, int fd, unsigned node) {
 
 void io_sim_disk__interrupt(struct io_sim *sim, struct io_file_op *op) {
     const struct sim_handle *handle = handle_of(sim, op->fd);
-    if (op->kind == IO_FILE_FSYNC || !handle->can_write)
+    if (op->kind == IO_FILE_FSYNC || op->kind == IO_FILE_READ || !handle->can_write)
         return;
     size_t part = (size_t)rng_below(&sim->rng, op->data.len + 1);
     size_t written;

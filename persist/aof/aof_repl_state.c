@@ -42,8 +42,10 @@ enum err aof_repl_state_write(const struct manifest_location *location, struct b
     e = io_fs_write(location->fs, fd, state, 0);
     if (e == ERR_OK)
         e = io_fs_write(location->fs, fd, bytes_of(&crc, sizeof crc), state.len);
+    if (e == ERR_OK)
+        e = io_fs_fsync(location->fs, fd);
     io_fs_close(location->fs, fd);
-    return e;
+    return e == ERR_OK ? io_fs_sync_dir(location->fs, location->dir) : e;
 }
 
 void aof_repl_state_take(const struct manifest_location *location, struct buf *state_out) {

@@ -1,7 +1,7 @@
 /* aof_repl_state.h: the file beside the AOF in which a clean shutdown leaves the replication state.
  *
- * Its checksum covers the IDs and sizes of the newest segments, so it is valid only for exactly that AOF. Losing it
- * costs a full sync and nothing else. The caller holds the directory's lock, and no segment is open. Calls block. */
+ * Its checksum covers the IDs and sizes of the newest segments, so it is valid only for exactly that AOF.
+ * The caller holds the directory's lock, and no segment is open. Calls block. */
 #pragma once
 
 #include "persist/aof/manifest.h"

@@ -1,7 +1,8 @@
 /* rdb_load.c: distributes RDB records to threads and turns them into keyspace entries.
  *
  * The input has three parts: a head, the blocks of the index, and a tail. Without an index the first two are empty.
- * Thread 0 reads the head, then all threads read blocks, then thread 0 reads the tail.
+ * Thread 0 reads the head, then all threads read blocks, then thread 0 reads the tail. If the blocks of a stream
+ * arrive apart, the head follows them.
  *
  *   I1  The index is proved, not trusted. The parts adjoin, and each must end between two records, so by induction each
  *       starts where a sequential reader would start one. A key must follow a SELECTDB of its own part, and an item
@@ -24,6 +25,7 @@
 #include "persist/rdb/snapshot_writer.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -79,14 +81,16 @@ struct rdb_loader {
 
     /* Written by thread 0 while no other thread reads the input, and before the records that depend on them. */
     struct rdb_index index;
-    uint64_t *db_keys;       /* per database: expected keys + 1; set once */
-    uint64_t presize_budget; /* keys */
-    uint64_t items_end;      /* on_item has seen those up to this offset */
-    bool has_repl_id;        /* expired keys are loaded, so that replicas get their deletion */
+    uint64_t blocks_offset, blocks_end; /* the range of all blocks */
+    uint64_t items_end;                 /* on_item has seen those up to this offset */
+    bool has_repl_id;                   /* expired keys are loaded, so that replicas get their deletion */
 
-    pthread_mutex_t mutex;  /* guards the next five */
-    unsigned reading_count; /* threads that have not finished their blocks */
-    uint64_t sum;           /* XOR of snapshot_sum_of_block over what has been read by those that have */
+    atomic_uint_fast64_t *db_keys; /* per database: expected keys + 1; set once, under the mutex */
+
+    pthread_mutex_t mutex;   /* guards the next six */
+    uint64_t presize_budget; /* keys */
+    unsigned reading_count;  /* threads that have not finished their blocks */
+    uint64_t sum;            /* XOR of snapshot_sum_of_block over what has been read by those that have */
     bool is_read;
     struct rdb_load_result result;
     struct rdb_loader *retry;
@@ -111,6 +115,7 @@ struct worker {
     } group[GROUP_ENTRIES];
 
     struct rdb_file_reader file;
+    bool reads_arrivals;
     uint64_t sum;           /* XOR of snapshot_sum_of_block over the parts that it has read */
     uint64_t counted_at;    /* offset up to which `file` is in done_bytes, or left to other threads */
     struct batch **filling; /* per thread; each may be NULL */
@@ -242,7 +247,10 @@ static bool on_turn(struct pace *pace) {
 static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     struct worker *w = ctx;
     const struct rdb_source *source = &w->options->source;
-    return poll_host(w, false) ? source->read(source->ctx, to, len, offset, read_out) : ERR_CANCELED;
+    if (!poll_host(w, false))
+        return ERR_CANCELED;
+    return w->reads_arrivals ? w->options->read_block(w->options->ctx, w->thread, to, len, offset, read_out)
+                             : source->read(source->ctx, to, len, offset, read_out);
 }
 
 /* I3. May return early. */
@@ -527,9 +535,13 @@ static bool forward(struct worker *w, struct record *record, unsigned thread) {
 }
 
 static void expect_keys(struct rdb_loader *l, uint64_t db, uint64_t keys) {
-    keys = keys < l->presize_budget ? keys : l->presize_budget;
-    l->presize_budget -= keys;
-    l->db_keys[db] = keys + 1;
+    pthread_mutex_lock(&l->mutex);
+    if (l->db_keys[db] == 0) {
+        keys = keys < l->presize_budget ? keys : l->presize_budget;
+        l->presize_budget -= keys;
+        l->db_keys[db] = keys + 1;
+    }
+    pthread_mutex_unlock(&l->mutex);
 }
 
 static bool read_entry(struct worker *w) {
@@ -605,7 +617,7 @@ static void begin_part(struct worker *w, uint64_t from, uint64_t limit) {
 /* I1: checks that a part has ended where the index says, with `item`, and adds its checksum. */
 static bool end_part(struct worker *w, enum rdb_item item) {
     if (item != RDB_ITEM_BAD || !w->file.is_at_limit)
-        return fail(w, ERR_CORRUPT, "the index does not match the file");
+        return fail(w, ERR_CORRUPT, "a block does not end between two keys");
     rdb_window_update_checksum(&w->file.window);
     w->sum ^= snapshot_sum_of_block(w->file.window.crc, w->counted_at);
     return load_batches(w);
@@ -613,7 +625,16 @@ static bool end_part(struct worker *w, enum rdb_item item) {
 
 /* ---- the parts ---- */
 
-static void read_head(struct worker *w) {
+static bool read_head(struct worker *w) {
+    w->file.version = 0;
+    begin_part(w, 0, w->loader->blocks_offset);
+    if (!end_part(w, read_items(w)))
+        return false;
+    w->loader->result.version = w->file.version;
+    return true;
+}
+
+static void read_index(struct worker *w) {
     struct rdb_loader *l = w->loader;
     struct rdb_index index = {0};
     int db_count = w->options->config->databases;
@@ -626,24 +647,52 @@ static void read_head(struct worker *w) {
         l->presize_budget = w->options->bytes / INDEXED_RECORD_BYTES_MIN;
         for (int db = 0; db < db_count; db++)
             expect_keys(l, (uint64_t)db, index.db_keys[db]);
-        begin_part(w, 0, index.blocks[0].offset);
+        l->blocks_offset = index.blocks[0].offset;
+        l->blocks_end = index.blocks[index.count - 1].end;
         set_batch_sizes(w, true);
-        if (!end_part(w, read_items(w)))
+        if (!read_head(w))
             return;
-        l->result.version = w->file.version;
     }
     advance_all(l, STAGE_BLOCKS);
 }
 
+static bool read_block(struct worker *w, uint64_t offset, uint64_t end) {
+    if (offset == 0)
+        return fail(w, ERR_CORRUPT, "a block overlaps the header");
+    begin_part(w, offset, end);
+    return end_part(w, read_entries(w));
+}
+
+static bool read_arrivals(struct worker *w) {
+    uint64_t offset = 0, end = 0;
+    w->file.version = RDB_VERSION_NEWEST;
+    w->reads_arrivals = true;
+    for (enum rdb_arrival next = RDB_NOT_ARRIVED; next != RDB_ALL_ARRIVED;) {
+        if (!load_batches(w))
+            return false;
+        next = w->options->next_block(w->options->ctx, w->thread, &offset, &end);
+        if (next == RDB_ARRIVED && !read_block(w, offset, end))
+            return false;
+        if (next == RDB_NOT_ARRIVED)
+            wait_for_news(w);
+    }
+    w->reads_arrivals = false;
+    if (w->thread != 0)
+        return true;
+    w->loader->blocks_offset = offset;
+    w->loader->blocks_end = end;
+    return read_head(w);
+}
+
 static bool read_blocks(struct worker *w) {
     struct rdb_loader *l = w->loader;
-    w->file.version = l->result.version;
+    if (w->options->next_block != NULL && !read_arrivals(w))
+        return false;
     for (size_t i = 0; i < l->index.count; i++) {
         const struct rdb_index_block *block = &l->index.blocks[i];
-        if (rdb_index_reader_of(&l->index, block, w->options->thread_count) != w->thread)
-            continue;
-        begin_part(w, block->offset, block->end);
-        if (!end_part(w, read_entries(w)))
+        w->file.version = l->result.version;
+        if (rdb_index_reader_of(&l->index, block, w->options->thread_count) == w->thread &&
+            !read_block(w, block->offset, block->end))
             return false;
     }
     if (!send_batches(w))
@@ -660,9 +709,8 @@ static bool read_blocks(struct worker *w) {
 static void read_tail(struct worker *w) {
     struct rdb_loader *l = w->loader;
     struct rdb_file_reader *f = &w->file;
-    uint64_t from = l->index.count != 0 ? l->index.blocks[l->index.count - 1].end : 0;
-    begin_part(w, from, w->options->is_stream ? RDB_WINDOW_NO_LIMIT : w->options->bytes);
-    f->window.crc = snapshot_sum_to_crc(l->sum, from);
+    begin_part(w, l->blocks_end, w->options->is_stream ? RDB_WINDOW_NO_LIMIT : w->options->bytes);
+    f->window.crc = snapshot_sum_to_crc(l->sum, l->blocks_end);
     if (read_items(w) != RDB_ITEM_END)
         (void)fail_reader(w);
     if (!send_batches(w))
@@ -692,9 +740,9 @@ static uint64_t run_attempt(struct rdb_loader *l, unsigned thread) {
     w.file.is_strict = options->config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
     w.file.pace = &w.pace;
     if (thread == 0)
-        read_head(&w);
+        read_index(&w);
     if (load_until(&w, STAGE_BLOCKS)) {
-        set_batch_sizes(&w, l->index.count != 0);
+        set_batch_sizes(&w, l->index.count != 0 || options->next_block != NULL);
         if (read_blocks(&w) && thread == 0 && load_until(&w, STAGE_TAIL))
             read_tail(&w);
         (void)load_until(&w, STAGE_READ);

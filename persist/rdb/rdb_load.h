@@ -4,6 +4,8 @@
  * reads the rest, which otherwise is everything. A thread decodes the keys of its own engines and passes the others to
  * their threads. Engine k belongs to thread k % thread_count.
  *
+ * The blocks of a stream may likewise arrive on all threads, apart from the rest.
+ *
  * The result never depends on the index. If the input fails to load with it, the engines are emptied and it is read
  * again without. */
 #pragma once
@@ -12,6 +14,8 @@
 #include "core/rdb/rdb_file_reader.h"
 
 struct rdb_loader;
+
+enum rdb_arrival { RDB_ARRIVED, RDB_NOT_ARRIVED, RDB_ALL_ARRIVED };
 
 struct rdb_load_options {
     struct rdb_source source; /* a file is read by all threads at any offset, a stream by thread 0 in order */
@@ -31,6 +35,12 @@ struct rdb_load_options {
      * condition variable. */
     bool (*poll)(void *ctx, unsigned thread, bool may_sleep);
     void (*wake)(void *ctx, unsigned thread);
+    /* Optional, for a stream; `source` then skips the blocks, which are of this server's RDB version. Gives the range of
+     * the thread's next block, or, to thread 0 with RDB_ALL_ARRIVED, that of all. Arrivals must end a sleeping `poll`. */
+    enum rdb_arrival (*next_block)(void *ctx, unsigned thread, uint64_t *offset_out, uint64_t *end_out);
+    /* Reads that block in order, like `source`. */
+    enum err (*read_block)(void *ctx, unsigned thread, void *to, size_t len, uint64_t offset,
+                           size_t *read_out);
     /* Optional; called by any thread. The calls add up to the input's size, in step with decoding it. `bytes` is
      * negative when the load starts again. */
     void (*on_progress)(void *ctx, int64_t bytes);

@@ -50,7 +50,8 @@ struct snapshot_block {
     struct snapshot_writer *writer;
     struct buf data;
     uint64_t crc;
-    uint64_t offset; /* or NO_OFFSET */
+    uint64_t offset;      /* or NO_OFFSET */
+    uint64_t later_bytes; /* of its record, if it is a chunk */
     bool is_scan_chunk;
 };
 
@@ -148,6 +149,7 @@ static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, u
     block->crc = fill->crc;
     block->offset = offset;
     block->is_scan_chunk = fill == &w->scan.fill && offset != NO_OFFSET;
+    block->later_bytes = block->is_scan_chunk ? w->scan.record.bytes - block->data.len : 0;
     w->scan_chunks += block->is_scan_chunk;
     fill->buf = empty;
     fill_reset(fill);
@@ -433,7 +435,7 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
         };
         w->in_flight++;
         if (w->options.send != NULL) {
-            w->options.send(w->options.ctx, &block->op);
+            w->options.send(w->options.ctx, &block->op, block->offset + block->data.len + block->later_bytes);
             continue;
         }
         w->unsynced_bytes += block->data.len;

@@ -23,8 +23,8 @@ struct snapshot_writer_options {
     /* Called on the shard's own thread when a write or fsync completes; `fault` may be set. */
     void (*on_written)(void *ctx);
     /* Optional; replaces the file. Borrows a write until it calls op->on_done, which it may do in offset order. It may
-     * change op->offset and op->data. */
-    void (*send)(void *ctx, struct io_file_op *op);
+     * change op->offset and op->data. A large record's block takes several writes; it ends at offset `block_end`. */
+    void (*send)(void *ctx, struct io_file_op *op, uint64_t block_end);
     void *ctx;
     struct evict_rules access; /* eviction policy and clock at the snapshot point */
     enum rdb_target target;

@@ -129,6 +129,7 @@ static void on_writer_latency(struct aof_writer *writer, enum io_file_kind kind,
         latency_record(aof->shard, LATENCY_AOF_FSYNC_ALWAYS, ms);
         fsync_delay_end(&aof->fsync_delay, io_now_ns(aof->shard->io), ns);
         break;
+    case IO_FILE_READ: break;
     case IO_FILE_FSYNC: latency_record(aof->shard, LATENCY_AOF_FSYNC, ms); break;
     }
 }

@@ -272,9 +272,9 @@ static uint64_t part_reserve(void *ctx, uint64_t bytes) {
     return atomic_fetch_add_explicit(&part->snapshot->end, bytes, memory_order_relaxed);
 }
 
-static void part_send(void *ctx, struct io_file_op *op) {
+static void part_send(void *ctx, struct io_file_op *op, uint64_t block_end) {
     struct snapshot_part *part = ctx;
-    part->snapshot->send_block(part->shard, part->snapshot, op);
+    part->snapshot->send_block(part->shard, part->snapshot, op, block_end);
 }
 
 static void part_put_resizedb(struct snapshot_part *part) {

@@ -71,7 +71,8 @@ struct snapshot {
     /* Optional; called on each shard when all its blocks have been written or dropped. */
     void (*on_part_end)(struct shard *shard);
     /* NULL for a file. Otherwise borrows each block until it calls op->on_done, as snapshot_pipe.h does. */
-    void (*send_block)(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op);
+    void (*send_block)(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
+                       uint64_t block_end);
 
     struct snapshot_part *parts; /* one per shard */
     unsigned left;               /* shards that have not finished; owned by shard 0 */

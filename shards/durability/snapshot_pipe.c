@@ -43,7 +43,8 @@ static void on_arrived(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-static void send_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op) {
+static void send_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
+                       ATTR_UNUSED uint64_t block_end) {
     struct pipe_block *block = mem_alloc(sizeof *block);
     *block = (struct pipe_block){.message.run = on_arrived,
                                  .pipe = CONTAINER_OF(snapshot, struct snapshot_pipe, snapshot),

@@ -5,6 +5,7 @@
  * they wait for each other (ADR 137). These iterations touch no keys, because admission rejects such commands. */
 #pragma once
 
+#include "core/base/buf.h"
 #include "shards/runtime/server.h"
 
 #include <stdatomic.h>
@@ -35,6 +36,7 @@ struct loading {
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;
+    struct buf repl_tail; /* a replica's (ADR 149); freed when the load ends */
     struct loading_thread threads[SHARDS_MAX];
 };
 

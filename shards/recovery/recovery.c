@@ -66,6 +66,7 @@ void recovery_free(struct recovery *r) {
     recovery__rdb_close(r);
     manifest_deinit(&r->manifest);
     buf_deinit(&r->repl_state);
+    buf_deinit(&r->server->loading->repl_tail);
     config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
@@ -401,6 +402,7 @@ static void recovery_finish(struct recovery *r) {
     if (r->is_startup)
         server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
     buf_deinit(&r->repl_state);
+    buf_deinit(&r->server->loading->repl_tail);
     atomic_store(&server->is_loading, false);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " keys, %" PRIu64 " effects, %.1f MB)",

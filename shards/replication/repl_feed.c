@@ -4,63 +4,18 @@
  *       feed belongs to its shard, which may also read the constant fields of the set and use its atomics.
  *   I2  shard 0 sends both the marker and the close messages, so they arrive in that order.
  *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full or records are held.
- *   I4  a feed's blocks precede its records, so a replica that has no room for records still gets the whole snapshot.
- *       Until the blocks are sent, `out` has nothing else.
- *   I5  a feed that has a sender counts towards maxclients. */
-#include "shards/replication/repl_feed.h"
-
-#include "cluster/replication/repl_frames.h"
+ *   I4  a feed that has a sender counts towards maxclients. */
 #include "cluster/replication/repl_handshake.h"
 #include "core/base/mem.h"
-#include "core/base/time_units.h"
 #include "core/handlers/cmd.h"
-#include "core/io/io_sender.h"
 #include "net/conn_user.h"
-#include "shards/durability/snapshot.h"
-#include "shards/replication/repl_internal.h"
+#include "shards/replication/repl_feed_internal.h"
 #include "shards/runtime/delivery.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-enum {
-    KEEP_BYTES = 256 << 10,
-    LARGE_BYTES = 128 << 10,
-    PIECE_BYTES = 4 * REPL_BLOCK_BYTES_MAX,
-    ID_DIGITS = 16,
-    SHARD_DIGITS = 4
-};
-
-enum feed_phase { FEED_RECORDS, FEED_BLOCKS, FEED_LAST_BLOCKS };
-
-struct repl_feed {
-    _Alignas(CACHE_LINE_BYTES) struct link link;
-    struct message message; /* closes it */
-    struct repl_feeds *set;
-    struct io_sender *sender; /* NULL: not connected yet, or broken */
-    struct repl_frame_writer frames;
-    struct buf out;
-    size_t sent_bytes; /* of `out` */
-    size_t reported_bytes;
-    enum feed_phase phase;
-    struct buf held;    /* frames of records; I4 */
-    int64_t stalled_ms; /* since when the socket has taken none of the blocks; 0: it has */
-};
-
-struct repl_feeds {
-    struct server *server;
-    char token[REPL_TOKEN_SIZE]; /* the link's shard and connection ID, in hexadecimal, and a secret */
-    uint32_t user_id; /* of the link; the token alone is not enough, since the slow log may show it */
-    unsigned count;
-    unsigned open_count; /* connected; after the start: not closed */
-    bool is_confirmed, accepts_blocks, has_blocks;
-    uint64_t first_round; /* they carry the later ones; 0: not started */
-    int64_t first_offset; /* where that round has ended; -1: not known yet */
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
-    atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */
-    _Atomic(const char *) fault;
-    struct repl_feed feeds[];
-};
+enum { KEEP_BYTES = 256 << 10, LARGE_BYTES = 128 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
 
 /* ---- connecting ---- */
 
@@ -102,16 +57,15 @@ static void offer(struct exec *x, struct repl_link *link) {
 
 static void confirm(struct exec *x, struct repl_link *link) {
     struct repl_feeds *set = link->feeds;
-    bool accepts_blocks = bytes_is_word(x->argv[2], "2");
-    bool is_used = accepts_blocks || bytes_is_word(x->argv[2], "1");
-    if (is_used && (set == NULL || set->open_count != set->count)) {
+    int64_t use = REPL_STREAMS_UNUSED;
+    if (!num_parse_int(x->argv[2], &use) || use < 0 || use > REPL_STREAMS_DECODE_BLOCKS)
+        use = REPL_STREAMS_UNUSED;
+    if (use != REPL_STREAMS_UNUSED && (set == NULL || set->open_count != set->count)) {
         resp_errorf(x->out, "ERR not all shard streams are connected");
         return;
     }
-    if (set != NULL) {
-        set->is_confirmed = is_used;
-        set->accepts_blocks = accepts_blocks;
-    }
+    if (set != NULL)
+        set->use = (enum repl_streams_use)use;
     resp_ok(x->out);
 }
 
@@ -138,7 +92,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
                                .sender = arrival->sender,
                                .frames.id = repl_frames_id(bytes_cstr(set->token), (unsigned)arrival->index)};
         set->open_count++;
-        atomic_fetch_add(&set->server->conn_count, 1); /* I5; it was admitted as a client */
+        atomic_fetch_add(&set->server->conn_count, 1); /* I4; it was admitted as a client */
     } else {
         io_sender_close(arrival->sender);
     }
@@ -192,7 +146,7 @@ bool repl_feed__command(struct exec *x, struct repl_link *link) {
 static void close_sender(struct repl_feed *feed) {
     if (feed->sender != NULL) {
         io_sender_close(feed->sender);
-        atomic_fetch_sub(&feed->set->server->conn_count, 1); /* I5 */
+        atomic_fetch_sub(&feed->set->server->conn_count, 1); /* I4 */
     }
     feed->sender = NULL;
     buf_deinit(&feed->out);
@@ -210,8 +164,8 @@ void repl_feed__free(struct repl_feeds *feeds) {
 struct repl_feeds *repl_feed__take(struct repl_link *link) {
     struct repl_feeds *set = link->feeds;
     link->feeds = NULL;
-    if (set != NULL && set->is_confirmed && link->peer.level == REPL_LEVEL_BASALT && link->peer.has_psync2 &&
-        !link->peer.is_rdb_only && link->peer.filter == REPL_FILTER_NONE)
+    if (set != NULL && set->use != REPL_STREAMS_UNUSED && link->peer.level == REPL_LEVEL_BASALT &&
+        link->peer.has_psync2 && !link->peer.is_rdb_only && link->peer.filter == REPL_FILTER_NONE)
         return set;
     repl_feed__free(set);
     return NULL;
@@ -221,11 +175,11 @@ struct repl_feeds *repl_feed__take(struct repl_link *link) {
 
 void repl_feed__adopt(struct shard *shard, struct repl_feeds *feeds) {
     struct repl_feed *feed = &feeds->feeds[shard->index];
-    feed->phase = feeds->has_blocks ? FEED_BLOCKS : FEED_RECORDS;
+    repl_prelude__begin(shard, feed);
     link_push_back(&shard->replication->feeds, &feed->link);
 }
 
-static void fail(struct shard *shard, struct repl_feed *feed, const char *reason) {
+void repl_feed__fail(struct shard *shard, struct repl_feed *feed, const char *reason) {
     close_sender(feed);
     atomic_store(&feed->set->fault, reason);
     replication__wake(shard, 0);
@@ -249,13 +203,13 @@ static void report(struct shard *shard, struct repl_feed *feed, size_t sent) {
         replication__wake(shard, 0);
 }
 
-static void send_some(struct shard *shard, struct repl_feed *feed) {
+void repl_feed__send_some(struct shard *shard, struct repl_feed *feed) {
     struct bytes rest = feed->out.len != 0
                             ? bytes_of(feed->out.ptr + feed->sent_bytes, feed->out.len - feed->sent_bytes)
                             : BYTES_NONE;
     size_t sent = 0;
     if (io_sender_send(feed->sender, rest, &sent) != ERR_OK) {
-        fail(shard, feed, "the connection of one of its shard streams was lost");
+        repl_feed__fail(shard, feed, "the connection of one of its shard streams was lost");
     } else if (sent == rest.len) {
         buf_clear(&feed->out, KEEP_BYTES > 2 * rest.len ? KEEP_BYTES : 2 * rest.len);
         feed->sent_bytes = 0;
@@ -268,11 +222,11 @@ static void send_some(struct shard *shard, struct repl_feed *feed) {
     report(shard, feed, sent);
 }
 
-/* Large records go to the socket without a copy, as far as it takes them. A failure shows in the next send_some. */
+/* Large records go to the socket without a copy, as far as it takes them. A failure shows in the next send. */
 static void put_large(struct shard *shard, struct repl_feed *feed, struct bytes records) {
     size_t sent = 0;
     repl_frames_put_line(&feed->frames, records, &feed->out);
-    send_some(shard, feed);
+    repl_feed__send_some(shard, feed);
     if (feed->sender == NULL)
         return;
     if (feed->out.len == 0 && io_sender_send(feed->sender, records, &sent) != ERR_OK)
@@ -299,8 +253,8 @@ bool repl_feed__send(struct shard *shard) {
     for (struct link *node = feeds->next; node != feeds; node = node->next) {
         struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
         if (!is_sent(feed))
-            send_some(shard, feed);
-        is_all_sent &= is_sent(feed) && feed->phase != FEED_LAST_BLOCKS;
+            repl_feed__send_some(shard, feed);
+        is_all_sent &= is_sent(feed) && feed->phase != FEED_ENDING;
     }
     return is_all_sent;
 }
@@ -316,94 +270,32 @@ static void on_closed(struct shard *shard, struct message *message) {
 
 static void on_close(struct shard *shard, struct message *message) {
     struct repl_feed *feed = CONTAINER_OF(message, struct repl_feed, message);
-    link_remove(&feed->link);
     close_sender(feed);
-    feed->message.run = on_closed;
-    shard_send(shard, 0, &feed->message);
-}
-
-/* ---- the blocks of a snapshot ---- */
-
-void repl_feed__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op) {
-    shard->replication->snapshot = snapshot;
-    link_push_back(&shard->replication->blocks, &op->link);
+    feed->is_closed = true;
     repl_wake(shard);
-}
-
-void repl_feed__end_blocks(struct shard *shard) {
-    struct link *feeds = &shard->replication->feeds;
-    for (struct link *node = feeds->next; node != feeds; node = node->next) {
-        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
-        if (feed->phase == FEED_BLOCKS)
-            feed->phase = FEED_LAST_BLOCKS;
-    }
-    repl_wake(shard);
-}
-
-/* Returns false if the feed has no room for another block. */
-static bool send_blocks(struct shard *shard, struct repl_feed *feed) {
-    int64_t now_ms = repl_now_ms(shard);
-    send_some(shard, feed);
-    if (feed->phase == FEED_LAST_BLOCKS && feed->out.len == 0) { /* I4 */
-        buf_deinit(&feed->out);
-        feed->out = feed->held;
-        buf_init(&feed->held);
-        feed->phase = FEED_RECORDS;
-        repl_wake(shard);
-    } else if (feed->stalled_ms == 0) {
-        feed->stalled_ms = now_ms;
-    } else if ((now_ms - feed->stalled_ms) / MS_PER_S > shard->engine.config->repl_timeout) {
-        fail(shard, feed, "it has not read its snapshot within repl-timeout");
-    }
-    return feed->phase != FEED_BLOCKS || feed->out.len == 0;
-}
-
-/* Removes a piece from the start of `op`, so that a large element is not copied whole to each feed. */
-static void put_piece(struct shard *shard, struct io_file_op *op) {
-    struct link *feeds = &shard->replication->feeds;
-    struct bytes piece = bytes_of(op->data.ptr, op->data.len < PIECE_BYTES ? op->data.len : PIECE_BYTES);
-    for (struct link *node = feeds->next; node != feeds; node = node->next) {
-        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
-        if (feed->phase == FEED_BLOCKS)
-            repl_frames_put_blocks(&feed->frames, op->offset, piece, &feed->out);
-    }
-    op->offset += piece.len;
-    op->data = bytes_of(piece.ptr + piece.len, op->data.len - piece.len);
 }
 
 void repl_feed__run(struct shard *shard) {
-    struct replication *local = shard->replication;
-    for (;;) {
-        bool has_room = true;
-        for (struct link *node = local->feeds.next; node != &local->feeds; node = node->next) {
-            struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
-            if (UNLIKELY(feed->phase != FEED_RECORDS))
-                has_room &= send_blocks(shard, feed);
-        }
-        if (LIKELY(link_is_empty(&local->blocks)))
-            return;
-        bool has_failed = atomic_load(&local->snapshot->fault) != ERR_OK;
-        if (!has_room && !has_failed)
-            return;
-        struct io_file_op *op = CONTAINER_OF(local->blocks.next, struct io_file_op, link);
-        if (!has_failed)
-            put_piece(shard, op);
-        if (!has_failed && op->data.len != 0)
+    struct link *feeds = &shard->replication->feeds;
+    for (struct link *node = feeds->next, *next; node != feeds; node = next) {
+        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+        next = node->next;
+        if (UNLIKELY(feed->phase != FEED_RECORDS || feed->has_loan))
+            repl_prelude__run(shard, feed);
+        if (LIKELY(!feed->is_closed) || feed->has_loan)
             continue;
-        link_remove(&op->link);
-        op->on_done(op, ERR_OK, 0);
-        repl_wake(shard);
+        link_remove(&feed->link);
+        feed->message.run = on_closed;
+        shard_send(shard, 0, &feed->message);
     }
+    if (UNLIKELY(!link_is_empty(&shard->replication->blocks)))
+        repl_prelude__send_blocks(shard);
 }
 
 /* ---- shard 0 ---- */
 
-bool repl_feed__accept_blocks(const struct repl_session *session) {
-    return repl_feed__is_waiting(session) && session->feeds->accepts_blocks;
-}
-
-void repl_feed__expect_blocks(struct repl_feeds *feeds) {
-    feeds->has_blocks = true;
+enum repl_streams_use repl_feed__use(const struct repl_session *session) {
+    return session->feeds != NULL ? session->feeds->use : REPL_STREAMS_UNUSED;
 }
 
 bool repl_feed__is_waiting(const struct repl_session *session) {
@@ -419,8 +311,10 @@ bool repl_feed__have_taken_over(const struct repl_session *session) {
     return set != NULL && set->first_offset >= 0 && session->replica.sent_offset >= set->first_offset;
 }
 
-void repl_feed__start(struct shard *shard, struct repl_feeds *feeds, uint64_t number) {
-    feeds->first_round = number;
+void repl_feed__start(struct shard *shard, struct repl_session *session, uint64_t number) {
+    session->feeds->first_round = number;
+    if (session->replica.state == REPL_STATE_ONLINE)
+        repl_prelude__lend_gap(shard, session);
     shard->server->primary->feed_count++;
 }
 

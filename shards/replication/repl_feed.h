@@ -4,17 +4,16 @@
  * marker of a round. From then on that replica gets a reference on its link in place of each round. */
 #pragma once
 
+#include "cluster/replication/repl_handshake.h"
 #include "cluster/replication/repl_reference.h"
 #include "core/base/link.h"
 
 struct exec;
-struct io_file_op;
 struct repl_feeds;
 struct repl_link;
 struct repl_round;
 struct repl_session;
 struct shard;
-struct snapshot;
 
 /* ---- the shard of the link ---- */
 
@@ -38,14 +37,11 @@ bool repl_feed__carries(const struct repl_session *session, uint64_t number);
 /* True if the session has been sent all that precedes its feeds. */
 bool repl_feed__have_taken_over(const struct repl_session *session);
 
-/* True if the session's feeds have not started, and its replica accepts the blocks of a snapshot on them. */
-bool repl_feed__accept_blocks(const struct repl_session *session);
+/* What the session's replica accepts on its streams. */
+enum repl_streams_use repl_feed__use(const struct repl_session *session);
 
-/* Makes such feeds begin with the blocks of the snapshot at whose marker they start (ADR 152). */
-void repl_feed__expect_blocks(struct repl_feeds *feeds);
-
-/* Marks the feeds as started. Every shard must pass them to repl_feed__adopt at the marker of round `number`. */
-void repl_feed__start(struct shard *shard, struct repl_feeds *feeds, uint64_t number);
+/* Marks the session's feeds as started. Every shard must pass them to repl_feed__adopt at the marker of round `number`. */
+void repl_feed__start(struct shard *shard, struct repl_session *session, uint64_t number);
 
 /* Gives a reference to each session whose feeds carry round `number`, which begins at offset `start`. */
 void repl_feed__refer(struct shard *shard, uint64_t number, int64_t start,
@@ -71,11 +67,7 @@ void repl_feed__adopt(struct shard *shard, struct repl_feeds *feeds);
 /* Copies whole records of round `number` to the feeds that carry it. */
 void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records);
 
-/* For snapshot.send_block and snapshot.on_part_end. Between its start and the latter, a feed holds its records back. */
-void repl_feed__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op);
-void repl_feed__end_blocks(struct shard *shard);
-
-/* Sends blocks at the pace of the slowest feed. On the shard's own thread. */
+/* Sends preludes (repl_prelude.h), and releases closed feeds. On the shard's own thread. */
 void repl_feed__run(struct shard *shard);
 
 /* Hands what has been put to the kernel. Returns false if a socket is full, so that the call must be repeated. */

@@ -29,7 +29,8 @@ struct replication {
 
     /* Shard streams, as a primary. */
     struct link feeds;
-    struct link blocks;              /* io_file_ops of the snapshot that wait for room in the feeds */
+    struct link blocks;              /* writes of the snapshot that wait for room in the feeds */
+    uint64_t block_offset;           /* of the write that must be next, to continue its block; 0: any */
     const struct snapshot *snapshot; /* that they belong to */
     bool has_unsent;                 /* a feed waits for room in its socket */
 
@@ -69,7 +70,9 @@ struct repl_session {
     bool is_failover;
     struct buf out;  /* not yet sent to `home` */
     bool is_sending; /* see struct repl_link */
-    bool is_dropped; /* no longer listed; freed when its read completes */
+    bool
+        is_dropped; /* no longer listed; freed when its read completes and its feeds have returned their loan */
+    bool has_lent; /* its feeds may read replica.gap or the file of `sync` (repl_prelude.h) */
     int64_t soft_limit_since_ms;
 
     struct repl_sync *sync; /* the full sync that it takes part in, or NULL */
@@ -225,7 +228,10 @@ void repl_sync__read(struct shard *shard, struct repl_session *session);
 /* The replica has closed its connection. Delays the next full sync if it may have rejected this one. */
 void repl_sync__note_closed(struct shard *shard, const struct repl_session *session);
 
-/* Frees a dropped session, as soon as no read refers to it. */
+/* The session's feeds have returned their loan. */
+void repl_sync__note_returned(struct shard *shard, struct repl_session *session);
+
+/* Frees a dropped session, as soon as no read or loan refers to it. */
 void repl_sync__free_session(struct shard *shard, struct repl_session *session);
 
 /* ---- repl_link.c ---- */

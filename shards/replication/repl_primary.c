@@ -96,8 +96,10 @@ void repl_primary__attach(struct shard *shard, struct message *message) {
     primary->counters.full_syncs += !is_partial;
     primary->counters.partial_sync_errors += !is_partial && session->wanted_id[0] != '?';
     primary->getack_end = -1;
-    if (is_partial && repl_feed__is_waiting(session))
-        primary->urgent_round = primary->started_round + 1;
+    if (is_partial && repl_feed__is_waiting(session)) {
+        primary->urgent_round = primary->started_round + 1; /* in case of a drain */
+        replication_collect(shard);
+    }
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replica %s:%d asks for synchronization: %s",
                session->replica.peer.host, session->replica.peer.port,
                is_partial ? "partial resynchronization accepted" : "a full sync is needed");
@@ -167,6 +169,8 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
         repl_primary__drop(shard, session, fault);
         return;
     }
+    if (!session->has_lent && session->replica.gap_referred >= session->replica.gap.count)
+        repl_backlog_return(&session->replica.gap);
     if (session->is_sending) /* I2 */
         return;
     int64_t end = repl_restart__stream_limit(shard->server);
@@ -182,8 +186,11 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
 static void trim_backlog(struct repl_primary *primary, const struct config *config) {
     int64_t keep_from = primary->backlog.end - (int64_t)config->repl_backlog_size;
     REPL_EACH_SESSION(session, primary) {
-        if (repl_replica_needs_stream(&session->replica) && session->replica.offset < keep_from)
-            keep_from = session->replica.offset; /* I1 */
+        const struct repl_replica *replica = &session->replica;
+        if (repl_replica_needs_stream(replica) && replica->offset < keep_from)
+            keep_from = replica->offset; /* I1 */
+        if (replica->gap.count != 0 && replica->gap.rounds[0]->start < keep_from)
+            keep_from = replica->gap.rounds[0]->start; /* so that its memory is accounted for */
     }
     if (primary->has_tap && primary->tap_offset < keep_from)
         keep_from = primary->tap_offset;
@@ -242,11 +249,15 @@ static bool has_replica_behind(const struct repl_primary *primary, int64_t offse
     return false;
 }
 
+static bool is_link_drained(const struct replica *replica) {
+    return replica_apply__is_idle(replica) && !replica->has_stream_start;
+}
+
 /* A shard may admit writes until it sees the first marker, and they may arrive after it. The second collects them. */
 bool replication_begin_drain(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     must(primary->drain_round == 0);
-    if (!has_replica_behind(primary, INT64_MAX) && replica_apply__is_idle(shard->server->replica))
+    if (!has_replica_behind(primary, INT64_MAX) && is_link_drained(shard->server->replica))
         return false;
     repl_round__pause_writes(shard->server);
     primary->drain_round = primary->started_round + 2;
@@ -257,7 +268,7 @@ bool replication_begin_drain(struct shard *shard) {
 bool replication_is_drained(const struct server *server) {
     const struct repl_primary *primary = server->primary;
     bool is_merged = primary->merged_round >= primary->drain_round;
-    return replica_apply__is_idle(server->replica) &&
+    return is_link_drained(server->replica) &&
            !has_replica_behind(primary, is_merged ? primary->backlog.write_end : INT64_MAX);
 }
 

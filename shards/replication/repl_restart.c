@@ -1,6 +1,7 @@
 /* repl_restart.c: carries the position in the stream across a clean restart.
  *
  * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
+ * A replica's tail goes with it.
  *
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
@@ -14,22 +15,32 @@
 
 #include <inttypes.h>
 
-/* Saved with the AOF, and followed by the backlog's bytes. */
+/* Saved with the AOF, and followed by the bytes of the tail and of the backlog. */
 struct saved_state {
     int64_t format; /* sizeof(struct saved_state) */
     char id[RUN_ID_CHARS];
     int64_t start;
     int64_t db;
+    uint64_t tail_bytes;
     int64_t level_end[REPL_LEVEL_COUNT], excluded_end[REPL_LEVEL_COUNT];
 };
 
 /* ---- the final RDB file ---- */
 
-static void put_field(struct snapshot_frame *frame, const char *name, int64_t value) {
-    char text[NUM_INT_TEXT_MAX];
+static void put_field(struct snapshot_frame *frame, const char *name, struct bytes value) {
     struct rdb_writer w;
     rdb_writer_init(&w, &frame->late_info, false);
-    rdb_file_put_aux(&w, name, bytes_of(text, num_from_int(text, value)));
+    rdb_file_put_aux(&w, name, value);
+}
+
+static void put_number(struct snapshot_frame *frame, const char *name, int64_t value) {
+    char text[NUM_INT_TEXT_MAX];
+    put_field(frame, name, bytes_of(text, num_from_int(text, value)));
+}
+
+static void put_tail(struct shard *shard, struct snapshot *snapshot) {
+    if (shard->index == 0 && shard->server->replica->tail.len != 0)
+        put_field(&snapshot->frame, "basalt-repl-tail", buf_bytes(&shard->server->replica->tail));
 }
 
 static void on_final_marker(struct shard *shard, struct snapshot *snapshot) {
@@ -43,8 +54,8 @@ static void on_final_round_merged(struct shard *shard) {
         return;
     primary->final_offset = primary->backlog.end;
     struct snapshot_frame *frame = &shard->server->save->run->snapshot.frame;
-    put_field(frame, "repl-offset", primary->backlog.end);
-    put_field(frame, "repl-stream-db", primary->backlog.db);
+    put_number(frame, "repl-offset", primary->backlog.end);
+    put_number(frame, "repl-stream-db", primary->backlog.db);
 }
 
 void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info) {
@@ -57,10 +68,9 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
     info->repl_id = server->repl_id;
     info->stream_db = primary->backlog.db;
     info->repl_offset = primary->is_following ? primary->backlog.end : -1; /* -1: the trailer has it */
-    if (primary->is_following)
-        return;
-    primary->final_round = repl_round__new(shard, on_final_round_merged);
-    snapshot->on_snapshot_point = on_final_marker;
+    snapshot->on_snapshot_point = primary->is_following ? put_tail : on_final_marker;
+    if (!primary->is_following)
+        primary->final_round = repl_round__new(shard, on_final_round_merged);
 }
 
 int64_t repl_restart__stream_limit(struct server *server) {
@@ -80,19 +90,22 @@ void replication_save_state(struct server *server) {
         atomic_load(&server->has_unpropagated_writes) || !repl_round__merge_rest(server)) /* I1 */
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config->repl_backlog_size);
-    struct saved_state state = {.format = sizeof state, .start = backlog->start, .db = backlog->db};
+    struct bytes tail = buf_bytes(&server->replica->tail);
+    struct saved_state state = {
+        .format = sizeof state, .start = backlog->start, .db = backlog->db, .tail_bytes = tail.len};
     memcpy(state.id, server->repl_id, sizeof state.id);
     memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
     memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);
     struct buf data = {0};
     buf_put(&data, &state, sizeof state);
+    buf_put_bytes(&data, tail);
     (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, &data);
     struct manifest_location location = {io_fs_real(), config->appenddirname, config->appendfilename};
     enum err e = aof_repl_state_write(&location, buf_bytes(&data));
     if (e != ERR_OK)
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Cannot save the replication offset (%s): a full sync will follow the restart",
-                   err_explain(e));
+                   "Cannot save the replication offset (%s): a full sync will follow the restart%s",
+                   err_explain(e), tail.len != 0 ? ", and a promotion would lack the last writes" : "");
     buf_deinit(&data);
 }
 
@@ -111,29 +124,42 @@ static bool adopt_state(struct server *server, struct bytes data) {
     if (data.len < sizeof state)
         return false;
     memcpy(&state, data.ptr, sizeof state);
-    if (state.format != sizeof state || !adopt(server, state.id, state.start, state.db))
+    data = bytes_of(data.ptr + sizeof state, data.len - sizeof state);
+    if (state.format != sizeof state || state.tail_bytes > data.len ||
+        !adopt(server, state.id, state.start, state.db))
         return false;
-    repl_backlog_append(backlog, bytes_of(data.ptr + sizeof state, data.len - sizeof state));
+    buf_put(&server->replica->tail, data.ptr, state.tail_bytes);
+    repl_backlog_append(backlog, bytes_of(data.ptr + state.tail_bytes, data.len - state.tail_bytes));
     backlog->write_end = backlog->end;
     memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
     memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
     return true;
 }
 
+static bool adopt_fields(struct server *server, const struct loading *saved) {
+    if (!saved->has_repl_offset || !adopt(server, saved->repl_id, saved->repl_offset, saved->repl_db))
+        return false;
+    buf_put_bytes(&server->replica->tail, buf_bytes(&saved->repl_tail));
+    return true;
+}
+
 void replication_restore(struct shard *shard, struct bytes state) {
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
-    const struct loading *saved = server->loading;
-    if (!adopt_state(server, state) &&
-        !(saved->has_repl_offset && adopt(server, saved->repl_id, saved->repl_offset, saved->repl_db)))
+    if (!adopt_state(server, state) && !adopt_fields(server, server->loading))
         return;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
                primary->backlog.end);
+    server->replica->tail_offset = primary->backlog.end;
+    primary->last_replica_ms = repl_now_ms(shard);
     if (primary->is_following)
         return;
+    if (server->replica->tail.len != 0) {
+        replica_role__promote_restored(shard);
+        return;
+    }
     replica_role__retire_id(shard); /* I2 */
     server_make_id(server->repl_id);
-    primary->last_replica_ms = repl_now_ms(shard);
     repl_round__start(shard);
     primary->first_round = primary->started_round;
     outbox_notify(shard);

@@ -80,7 +80,7 @@ static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_seg
         reference.extent = repl_backlog_merge(&primary->backlog, round);
     } else {
         reference.extent = repl_merge_estimate(&sum, repl_backlog_db(&primary->backlog));
-        repl_backlog_hold(&primary->backlog, round, &reference.extent);
+        repl_backlog_hold(&primary->backlog, round, &reference);
     }
     repl_feed__refer(shard, number, start, &reference);
 }
@@ -304,7 +304,7 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
 void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct repl_session *session) {
     if (!repl_feed__is_waiting(session))
         return;
-    repl_feed__start(shard, session->feeds, round->number);
+    repl_feed__start(shard, session, round->number);
     buf_put(&round->new_feeds, &session->feeds, sizeof session->feeds);
 }
 

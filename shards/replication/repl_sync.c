@@ -4,7 +4,7 @@
  * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
  * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
  * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
- * If all replicas of a streamed snapshot accept that, each shard sends its own blocks on its feeds (ADR 152).
+ * To replicas that accept it, each shard sends its own blocks on its feeds (ADR 152).
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
@@ -15,6 +15,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
+#include "shards/replication/repl_prelude.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/script_store/function_store.h"
 
@@ -35,6 +36,8 @@ struct repl_sync {
     bool uses_feeds; /* for the blocks; the link then gets only the `rest` */
     struct buf rest; /* the header and the trailer */
     uint64_t header_bytes;
+    struct rdb_index index; /* of the file, if it uses feeds */
+    int db_count;
     char mark[RUN_ID_CHARS + 1]; /* ends the stream */
     bool has_offset;             /* its round has been merged */
     unsigned session_count;
@@ -54,10 +57,30 @@ static void open_file(struct background_io *io) {
     }
 }
 
+static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
+    const struct repl_sync *sync = ctx;
+    return io_fs_read(sync->fs, sync->pipe.snapshot.fd, to, len, offset, read_out);
+}
+
+static void read_rest(struct repl_sync *sync, uint64_t from, uint64_t end) {
+    size_t bytes = 0;
+    if (sync->result == ERR_OK)
+        sync->result = read_source(sync, buf_room(&sync->rest, end - from), end - from, from, &bytes);
+    if (sync->result == ERR_OK && bytes != end - from)
+        sync->result = ERR_IO;
+    sync->rest.len += bytes;
+}
+
 static void finish_file(struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
+    struct snapshot_frame *frame = &sync->pipe.snapshot.frame;
     if (sync->result == ERR_OK)
-        sync->result = snapshot_frame_write(&sync->pipe.snapshot.frame, sync->fs, sync->pipe.snapshot.fd);
+        sync->result = snapshot_frame_write(frame, sync->fs, sync->pipe.snapshot.fd);
+    if (sync->result != ERR_OK || !sync->uses_feeds)
+        return;
+    read_rest(sync, 0, sync->header_bytes);
+    read_rest(sync, frame->end, frame->bytes);
+    rdb_index_read((struct rdb_source){read_source, sync}, frame->bytes, sync->db_count, &sync->index);
 }
 
 static void read_file(struct background_io *io) {
@@ -79,6 +102,7 @@ static void on_closed(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     snapshot_frame_deinit(&sync->pipe.snapshot.frame);
     buf_deinit(&sync->rest);
+    rdb_index_deinit(&sync->index);
     mem_free(sync);
     shard->server->primary->sync_count--;
 }
@@ -103,7 +127,7 @@ static void leave_sync(struct shard *shard, struct repl_session *session) {
 }
 
 void repl_sync__free_session(struct shard *shard, struct repl_session *session) {
-    if (session->is_reading)
+    if (session->is_reading || session->has_lent)
         return;
     if (session->sync != NULL)
         leave_sync(shard, session);
@@ -117,6 +141,24 @@ static void end_transfer(struct shard *shard, struct repl_session *session) {
     shard->server->primary->getack_end = -1;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Synchronization with replica %s:%d succeeded",
                session->replica.peer.host, session->replica.peer.port);
+}
+
+static void end_block_transfer(struct shard *shard, struct repl_session *session) {
+    const struct repl_sync *sync = session->sync;
+    uint64_t bytes = sync->pipe.snapshot.frame.end - sync->header_bytes;
+    shard->server->primary->counters.output_bytes += bytes;
+    repl_replica_end_block_transfer(&session->replica, sync->header_bytes, bytes, buf_bytes(&sync->rest),
+                                    &session->out);
+    end_transfer(shard, session);
+}
+
+void repl_sync__note_returned(struct shard *shard, struct repl_session *session) {
+    session->has_lent = false;
+    if (session->is_dropped)
+        repl_sync__free_session(shard, session);
+    else if (session->sync != NULL && repl_feed__find_fault(session) == NULL)
+        end_block_transfer(shard, session);
+    repl_wake(shard);
 }
 
 static void on_read(struct shard *shard, struct background_io *io) {
@@ -143,7 +185,7 @@ static void on_read(struct shard *shard, struct background_io *io) {
 }
 
 void repl_sync__read(struct shard *shard, struct repl_session *session) {
-    if (session->sync->is_streaming)
+    if (session->sync->is_streaming || session->sync->uses_feeds)
         return;
     session->is_reading = true;
     buf_reserve(&session->read_data, READ_BYTES);
@@ -217,12 +259,15 @@ static void on_finished(struct shard *shard, struct background_io *io) {
             leave_sync(shard, session);
         } else if (sync->result != ERR_OK) {
             refuse(shard, sync, session);
+        } else if (sync->uses_feeds && sync->is_streaming) {
+            end_block_transfer(shard, session);
         } else if (sync->uses_feeds) {
-            uint64_t bytes = sync->pipe.snapshot.frame.end - sync->header_bytes;
-            primary->counters.output_bytes += bytes;
-            repl_replica_end_block_transfer(&session->replica, sync->header_bytes, bytes,
-                                            buf_bytes(&sync->rest), &session->out);
-            end_transfer(shard, session);
+            const struct snapshot *snapshot = &sync->pipe.snapshot;
+            repl_replica_begin_block_transfer(&session->replica, server->repl_id, repl_now_ms(shard),
+                                              &session->out);
+            repl_prelude__lend_file(shard, session,
+                                    &(struct repl_prelude_file){snapshot->fd, sync->header_bytes,
+                                                                snapshot->frame.end, &sync->index});
         } else if (sync->is_streaming) {
             repl_replica_end_eof_transfer(&session->replica, sync->mark, &session->out);
             end_transfer(shard, session);
@@ -267,7 +312,6 @@ static void read_pipe(struct shard *shard, struct repl_sync *sync) {
 
 static void put_rest(struct repl_sync *sync) {
     snapshot_frame_put_header(&sync->pipe.snapshot.frame, &sync->rest);
-    sync->header_bytes = sync->rest.len;
     snapshot_frame_put_trailer(&sync->pipe.snapshot.frame, &sync->rest);
 }
 
@@ -307,7 +351,7 @@ static void on_merged(struct shard *shard) {
         if (session->sync != primary->sync)
             continue;
         repl_replica_begin_snapshot(&session->replica, &primary->backlog); /* I1 */
-        if (session->sync->uses_feeds)
+        if (session->sync->is_streaming && session->sync->uses_feeds)
             repl_replica_begin_block_transfer(&session->replica, shard->server->repl_id, repl_now_ms(shard),
                                               &session->out);
         else if (session->sync->is_streaming)
@@ -324,24 +368,27 @@ static void begin_round(struct shard *shard, struct repl_sync *sync) {
     sync->round = repl_round__new(shard, on_merged);
     REPL_EACH_SESSION(session, shard->server->primary) {
         if (session->sync == sync && sync->uses_feeds)
-            repl_feed__expect_blocks(session->feeds);
+            repl_prelude__expect_blocks(session->feeds, sync->is_streaming);
         if (session->sync == sync)
             repl_round__add_feeds(shard, sync->round, session);
     }
 }
 
+static void begin_snapshot(struct shard *shard, struct repl_sync *sync) {
+    if (sync->uses_feeds)
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
+    snapshot_begin(shard, &sync->pipe.snapshot);
+    sync->header_bytes = sync->pipe.snapshot.frame.end;
+}
+
 static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
     struct snapshot *snapshot = &sync->pipe.snapshot;
-    sync->is_streaming = sync->uses_feeds = true;
-    REPL_EACH_SESSION(session, shard->server->primary) {
-        sync->uses_feeds &= session->sync != sync || repl_feed__accept_blocks(session);
-    }
+    sync->is_streaming = true;
     begin_round(shard, sync);
     if (sync->uses_feeds) {
-        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
-        snapshot->send_block = repl_feed__add_block;
-        snapshot->on_part_end = repl_feed__end_blocks;
-        snapshot_begin(shard, snapshot);
+        snapshot->send_block = repl_prelude__add_block;
+        snapshot->on_part_end = repl_prelude__end_blocks;
+        begin_snapshot(shard, sync);
         snapshot->frame.version = repl_peer_rdb_version(sync->level);
     } else {
         server_make_id(sync->mark);
@@ -353,7 +400,7 @@ static void on_opened(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     if (sync->result == ERR_OK) {
         begin_round(shard, sync);
-        snapshot_begin(shard, &sync->pipe.snapshot);
+        begin_snapshot(shard, sync);
     } else if (sync->may_stream) {
         begin_streaming(shard, sync);
     } else {
@@ -363,9 +410,15 @@ static void on_opened(struct shard *shard, struct background_io *io) {
 
 /* ---- starting ---- */
 
-static bool can_join(const struct repl_replica *replica, const struct repl_replica *first) {
-    return replica->state == REPL_STATE_WAITING && replica->peer.level == first->peer.level &&
-           replica->peer.has_eof == first->peer.has_eof && replica->is_tool == first->is_tool;
+static bool accepts_blocks(const struct repl_session *session) {
+    return repl_feed__is_waiting(session) && repl_feed__use(session) >= REPL_STREAMS_STORE_BLOCKS;
+}
+
+static bool can_join(const struct repl_session *session, const struct repl_session *first) {
+    const struct repl_replica *a = &session->replica, *b = &first->replica;
+    return a->state == REPL_STATE_WAITING && a->peer.level == b->peer.level &&
+           a->peer.has_eof == b->peer.has_eof && a->is_tool == b->is_tool &&
+           accepts_blocks(session) == accepts_blocks(first);
 }
 
 static bool should_stream(const struct server *server, const struct repl_replica *replica) {
@@ -374,14 +427,15 @@ static bool should_stream(const struct server *server, const struct repl_replica
            (!prefers_file || replica->has_file_failed);
 }
 
-static bool is_due(struct shard *shard, const struct repl_replica *first) {
+static bool is_due(struct shard *shard, const struct repl_session *leader) {
+    const struct repl_replica *first = &leader->replica;
     const struct server *server = shard->server;
     int count = 0, enough = server->config->repl_diskless_sync_max_replicas;
     if (first->state != REPL_STATE_WAITING ||
         repl_now_ms(shard) < server->primary->sync_after_ms[first->peer.level])
         return false;
     REPL_EACH_SESSION(session, server->primary) {
-        count += can_join(&session->replica, first);
+        count += can_join(session, leader);
     }
     return !should_stream(server, first) || (enough != 0 && count >= enough) ||
            (repl_now_ms(shard) - first->attached_ms) / MS_PER_S >= server->config->repl_diskless_sync_delay;
@@ -411,11 +465,28 @@ static void send_filtered(struct shard *shard, struct repl_session *session) {
     repl_wake(shard);
 }
 
-static void begin_sync(struct shard *shard, const struct repl_replica *first) {
+/* Two replicas that decode a streamed snapshot could each wait for a shard that the other holds up. */
+static void add_sessions(struct server *server, struct repl_sync *sync, const struct repl_session *leader) {
+    bool has_decoder = false;
+    REPL_EACH_SESSION(session, server->primary) {
+        bool is_decoder = sync->may_stream && repl_feed__use(session) == REPL_STREAMS_DECODE_BLOCKS;
+        if (!can_join(session, leader) || (is_decoder && has_decoder))
+            continue;
+        has_decoder |= is_decoder;
+        sync->pipe.snapshot.is_uncompressed &= session->replica.peer.is_uncompressed;
+        session->sync = sync;
+        sync->session_count++;
+    }
+}
+
+static void begin_sync(struct shard *shard, const struct repl_session *leader) {
+    const struct repl_replica *first = &leader->replica;
     struct server *server = shard->server;
     struct repl_sync *sync = mem_zalloc(sizeof *sync);
     enum repl_level level = sync->level = first->peer.level;
     sync->is_for_tools = first->is_tool;
+    sync->uses_feeds = accepts_blocks(leader);
+    sync->db_count = server->config->databases;
     sync->may_stream = server->config->repl_diskless_sync && first->peer.has_eof;
     sync->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     sync->pipe.snapshot.server = server;
@@ -430,13 +501,7 @@ static void begin_sync(struct shard *shard, const struct repl_replica *first) {
     sync->pipe.snapshot.has_checksum = server->config->rdbchecksum;
     sync->pipe.snapshot.on_snapshot_point = on_snapshot_start;
     sync->pipe.snapshot.on_end = on_snapshot_end;
-    REPL_EACH_SESSION(session, server->primary) {
-        if (can_join(&session->replica, first)) {
-            sync->pipe.snapshot.is_uncompressed &= session->replica.peer.is_uncompressed;
-            session->sync = sync;
-            sync->session_count++;
-        }
-    }
+    add_sessions(server, sync, leader);
     server->primary->sync = sync;
     server->primary->sync_count++;
     server->save->sync_snapshot = &sync->pipe.snapshot;
@@ -469,10 +534,10 @@ void repl_sync__start(struct shard *shard) {
     if (!repl_sync__can_start(server))
         return;
     REPL_EACH_SESSION(session, primary) {
-        if (is_due(shard, &session->replica)) {
+        if (is_due(shard, session)) {
             primary->is_sync_due = !replica_apply__is_idle(server->replica);
             if (!primary->is_sync_due)
-                begin_sync(shard, &session->replica);
+                begin_sync(shard, session);
             return;
         }
     }

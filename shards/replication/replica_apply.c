@@ -80,6 +80,15 @@ bool replication_has_replies(const struct shard *shard) {
            (streamed != NULL && link_is_linked(&streamed->output_link));
 }
 
+/* A partial resync brings the tail's writes again, among others. The primary may die before it has brought them all. */
+static void shorten_tail(struct replica *replica, struct repl_backlog *backlog) {
+    struct buf applied = {0};
+    (void)repl_backlog_read(backlog, replica->tail_offset, SIZE_MAX, &applied);
+    repl_stream_subtract(&replica->tail, buf_bytes(&applied));
+    replica->tail_offset = backlog->end;
+    buf_deinit(&applied);
+}
+
 void replica_apply__collect(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct repl_backlog *backlog = &shard->server->primary->backlog;
@@ -95,6 +104,8 @@ void replica_apply__collect(struct shard *shard) {
     link_remove(&conn->output_link);
     backlog->db = conn->db; /* read only while idle */
     replica->conn_host.now_ms = shard->host.now_ms;
+    if (UNLIKELY(replica->tail.len != 0) && replica->tail_offset != backlog->end)
+        shorten_tail(replica, backlog);
 }
 
 bool replica_apply__can_route(struct shard *shard) {
@@ -130,7 +141,8 @@ static void answer(struct conn *conn, struct bytes reply) {
                            &conn->out);
 }
 
-/* The rounds must follow the commands before them, and a reference without parts says that the streams begin here.
+/* The rounds must follow the commands before them, and a reference without parts says that the streams have all
+ * later writes.
  * Returns false if the command must wait. */
 static bool take_reference(struct shard *shard, const struct conn_request *request) {
     struct replica *replica = shard->server->replica;
@@ -149,19 +161,15 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
         !repl_reference_parse(request->argc, request->argv, replica_streams__count(replica->streams),
                               shard->engine.db_count, &reference) ||
         (reference.count == 0 && reference.extent.bytes != 0);
-    if (replica->stream.is_corrupt || (reference.count != 0 && !replica_rounds__add(shard, &reference)))
+    if (replica->stream.is_corrupt ||
+        (reference.count != 0 ? !replica_rounds__add(shard, &reference) : replica->rounds != NULL))
         return false;
-    replica->has_stream_start |= reference.count == 0;
-    buf_deinit(&replica->tail);
+    if (reference.count == 0) {
+        replica->has_stream_start = true;
+        buf_deinit(&replica->tail);
+    }
     (void)repl_stream_drop(&replica->stream, request);
     return true;
-}
-
-/* The tail follows the data as it was when its link ended. So it outlasts a partial resync until that changes the data,
- * in case the primary dies first. */
-static bool outdates_tail(const struct command *command, enum repl_command_kind kind) {
-    return kind != REPL_COMMAND_QUEUED && kind != REPL_COMMAND_GETACK &&
-           (command == NULL || command->group != GROUP_CONNECTION); /* PING and SELECT */
 }
 
 /* Returns false if the command must wait. */
@@ -195,8 +203,6 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     }
     if (conn->is_queueing)
         kind = REPL_COMMAND_QUEUED;
-    if (UNLIKELY(replica->tail.len != 0) && outdates_tail(request->command, kind))
-        buf_deinit(&replica->tail);
     repl_stream_note_routed(&replica->stream, request, replica->is_halted ? REPL_COMMAND_FATAL : kind);
     return true;
 }

@@ -16,6 +16,7 @@ struct block {
     struct io_file_op op;
     struct replica_block_queue *queue;
     struct buf data;
+    uint64_t end; /* of the whole block */
 };
 
 void replica_blocks__begin(struct replica_blocks *blocks, int fd, bool is_durable) {
@@ -38,6 +39,7 @@ void replica_blocks__init_queue(struct replica_block_queue *queue, struct replic
                                 struct shard *host) {
     *queue = (struct replica_block_queue){.blocks = blocks, .host = host};
     link_init_head(&queue->waiting);
+    link_init_head(&queue->kept);
 }
 
 static void free_block(struct block *block) {
@@ -48,8 +50,14 @@ static void free_block(struct block *block) {
 
 void replica_blocks__deinit_queue(struct replica_block_queue *queue) {
     must(queue->writing_count == 0);
-    for (struct link *node; (node = link_pop_front(&queue->waiting)) != NULL;)
+    for (struct link *node;
+         (node = link_pop_front(&queue->waiting)) != NULL || (node = link_pop_front(&queue->kept)) != NULL;)
         free_block(CONTAINER_OF(node, struct block, link));
+}
+
+static void count_block(struct replica_blocks *blocks, const struct block *block) {
+    atomic_fetch_add(&blocks->sum, repl_frames_range_sum(block->op.offset, block->data.len));
+    atomic_fetch_add(&blocks->bytes, block->data.len);
 }
 
 static void end_use(struct replica_block_queue *queue) {
@@ -66,27 +74,28 @@ static void on_written(struct io_file_op *op, enum err result, ATTR_UNUSED size_
     int none = ERR_OK;
     if (result != ERR_OK)
         atomic_compare_exchange_strong(&blocks->fault, &none, (int)result);
-    atomic_fetch_add(&blocks->sum, repl_frames_range_sum(op->offset, block->data.len));
-    atomic_fetch_add(&blocks->bytes, block->data.len);
+    count_block(blocks, block);
     free_block(block);
     queue->writing_count--;
     end_use(queue);
     repl_wake(queue->host);
 }
 
-void replica_blocks__add(void *ctx, uint64_t offset, struct buf data) {
+void replica_blocks__add(void *ctx, uint64_t offset, uint64_t block_end, struct buf data) {
     struct replica_block_queue *queue = ctx;
     struct block *block = mem_alloc(sizeof *block);
     *block = (struct block){
         .op = {.queue = IO_QUEUE_SNAPSHOT, .offset = offset, .data = buf_bytes(&data), .on_done = on_written},
         .queue = queue,
-        .data = data};
+        .data = data,
+        .end = block_end};
     queue->bytes += data.len;
     link_push_back(&queue->waiting, &block->link);
 }
 
 bool replica_blocks__is_full(const struct replica_block_queue *queue) {
-    return queue->bytes > REPL_BLOCK_BYTES_MAX;
+    return queue->bytes > REPL_BLOCK_BYTES_MAX &&
+           (link_is_empty(&queue->kept) || atomic_load(&queue->blocks->bytes) >= REPLICA_BLOCKS_SMALL_BYTES);
 }
 
 /* Whoever writes across a multiple of the interval flushes the file, so the hosts share that work too. */
@@ -99,6 +108,12 @@ static void submit(struct replica_block_queue *queue, struct io_file_op *op) {
     io_file_submit(queue->host->io, op);
 }
 
+static void keep(struct replica_block_queue *queue, struct block *block) {
+    link_push_back(&queue->kept, &block->link);
+    count_block(queue->blocks, block);
+    end_use(queue);
+}
+
 bool replica_blocks__write(struct replica_block_queue *queue) {
     while (!link_is_empty(&queue->waiting) && atomic_load(&queue->blocks->state) != NO_FILE) {
         atomic_fetch_add(&queue->blocks->users, 1);
@@ -106,7 +121,39 @@ bool replica_blocks__write(struct replica_block_queue *queue) {
             end_use(queue);
             return false;
         }
-        submit(queue, &CONTAINER_OF(link_pop_front(&queue->waiting), struct block, link)->op);
+        struct block *block = CONTAINER_OF(link_pop_front(&queue->waiting), struct block, link);
+        if (queue->blocks->fd >= 0)
+            submit(queue, &block->op);
+        else
+            keep(queue, block);
     }
     return true;
+}
+
+bool replica_blocks__have_ended(const struct replica_block_queue *queue) {
+    return atomic_load(&queue->blocks->state) == ENDED;
+}
+
+bool replica_blocks__peek(const struct replica_block_queue *queue, uint64_t *offset_out, uint64_t *end_out) {
+    if (link_is_empty(&queue->kept))
+        return false;
+    const struct block *block = CONTAINER_OF(queue->kept.next, struct block, link);
+    *offset_out = block->op.offset;
+    *end_out = block->end;
+    return true;
+}
+
+size_t replica_blocks__take(struct replica_block_queue *queue, void *to, size_t len) {
+    struct block *block = CONTAINER_OF(queue->kept.next, struct block, link);
+    struct bytes *rest = &block->op.data;
+    size_t count = len < rest->len ? len : rest->len;
+    memcpy(to, rest->ptr, count);
+    *rest = bytes_of(rest->ptr + count, rest->len - count);
+    block->op.offset += count;
+    if (rest->len == 0) {
+        link_remove(&block->link);
+        free_block(block);
+        repl_wake(queue->host); /* the stream may be paused */
+    }
+    return count;
 }

@@ -1,6 +1,7 @@
-/* replica_blocks.h: writes the snapshot blocks that arrive on shard streams to the file of a full sync (ADR 152).
+/* replica_blocks.h: the blocks of a snapshot that arrive on shard streams, in pieces (ADR 152).
  *
- * Each host writes the blocks of its streams through its own snapshot I/O thread. Shard 0 lends them the file. */
+ * Each host writes the blocks of its streams through its own snapshot I/O thread. Shard 0 lends them the file.
+ * Without a file, each host keeps its pieces until it decodes them. */
 #pragma once
 
 #include "cluster/replication/repl_frames.h"
@@ -11,9 +12,12 @@
 
 struct shard;
 
+/* Without a file, no stream is paused before this much has arrived, so a smaller snapshot can arrive whole. */
+enum { REPLICA_BLOCKS_SMALL_BYTES = 1 << 20 };
+
 /* Shared by the streams of one link. All zero at first. */
 struct replica_blocks {
-    atomic_uint_fast64_t bytes; /* written so far */
+    atomic_uint_fast64_t bytes; /* written or kept so far */
     atomic_uint_fast64_t sum;   /* of repl_frames_range_sum over those blocks */
     atomic_int fault;           /* enum err: the first failed write */
     atomic_bool is_awaited;     /* set by shard 0, which is then woken after each write */
@@ -32,13 +36,13 @@ struct replica_block_queue {
     /* Private. */
     struct replica_blocks *blocks;
     struct shard *host;
-    struct link waiting;
-    size_t bytes; /* waiting or being written */
+    struct link waiting, kept;
+    size_t bytes; /* in those, or being written */
 };
 
 /* ---- shard 0 ---- */
 
-/* Lends the file until replica_blocks__end succeeds. `is_durable`: flush it as it grows. Then wake the hosts. */
+/* Lends the file, or none if `fd` is -1, until replica_blocks__end succeeds. `is_durable`: flush it as it grows. Then wake the hosts. */
 void replica_blocks__begin(struct replica_blocks *blocks, int fd, bool is_durable);
 
 /* Starts no more writes. Returns false while one is in flight; shard 0 is woken after it. */
@@ -55,10 +59,21 @@ void replica_blocks__init_queue(struct replica_block_queue *queue, struct replic
 void replica_blocks__deinit_queue(struct replica_block_queue *queue);
 
 /* For repl_frame_reader.on_block, with the queue as `ctx`. It only buffers. */
-void replica_blocks__add(void *ctx, uint64_t offset, struct buf data);
+void replica_blocks__add(void *ctx, uint64_t offset, uint64_t block_end, struct buf data);
 
 /* True if the stream must not be read for now. */
 bool replica_blocks__is_full(const struct replica_block_queue *queue);
 
 /* Starts the writes, if the file is there. Returns false for a block after the end. On the host's own thread. */
 bool replica_blocks__write(struct replica_block_queue *queue);
+
+/* ---- a stream, without a file; on the host's own thread ---- */
+
+/* True if no more pieces will be kept. */
+bool replica_blocks__have_ended(const struct replica_block_queue *queue);
+
+/* Gives the offset of the first kept byte and the end of its block. Returns false if there is none. */
+bool replica_blocks__peek(const struct replica_block_queue *queue, uint64_t *offset_out, uint64_t *end_out);
+
+/* Moves up to `len` bytes from the first kept piece, which must exist, and returns their number. */
+size_t replica_blocks__take(struct replica_block_queue *queue, void *to, size_t len);

@@ -73,7 +73,8 @@ struct replica {
     /* Writes that the last link's streams had received beyond the offset, as a standard stream. A primary may have
      * acknowledged them, but they are no prefix of its order, so only a promotion applies them. */
     struct buf tail;
-    bool has_own_id; /* a promotion has begun, and no link has been opened since */
+    int64_t tail_offset; /* the stream up to here has been subtracted from it */
+    bool has_own_id;     /* a promotion has begun, and no link has been opened since */
 
     /* The primary as a client without a socket. */
     struct conn *conn;
@@ -103,6 +104,9 @@ void replica_role__retire_id(struct shard *shard);
 
 /* Declares that the data is that of this point in a stream, and starts an empty backlog there. */
 void replica_role__adopt_history(struct server *server, const char *id, int64_t offset, int db);
+
+/* For a former replica that starts as a primary, with a tail. Runs the event loop until the promotion is complete. */
+void replica_role__promote_restored(struct shard *shard);
 
 void replica_role__run(struct shard *shard);
 

@@ -8,6 +8,7 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
+#include "shards/durability/rdb_save.h"
 #include "shards/health/health.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
@@ -140,6 +141,15 @@ static struct repl_handshake_options credentials(const struct config *config) {
         .user = config->masteruser, .password = bytes_of(config->masterauth.ptr, config->masterauth.len)};
 }
 
+static enum repl_streams_use choose_streams(const struct server *server) {
+    if (!server->config->repl_shard_streams)
+        return REPL_STREAMS_UNUSED;
+    if (server->sim != NULL) /* its file operations cannot reach the received file, which is a real one */
+        return REPL_STREAMS_RECORDS;
+    return server->config->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED ? REPL_STREAMS_STORE_BLOCKS
+                                                                             : REPL_STREAMS_DECODE_BLOCKS;
+}
+
 static void open_link(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
@@ -165,9 +175,7 @@ static void open_link(struct shard *shard) {
     struct repl_handshake_options options = {
         .user = credentials(config).user,
         .password = credentials(config).password,
-        .wants_streams = config->repl_shard_streams,
-        /* The simulator's file operations cannot reach the received file, which is a real one. */
-        .wants_blocks = config->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED && server->sim == NULL,
+        .streams = choose_streams(server),
         .announced_ip = config->replica_announce_ip,
         .announced_port =
             config->replica_announce_port ? config->replica_announce_port : config_replication_port(config),
@@ -219,8 +227,7 @@ static void close_link(struct shard *shard, const char *reason) {
     outbound_close(replica->socket);
     replica->socket = NULL;
     if (replica->streams != NULL)
-        replica_streams__stop(shard, replica->streams,
-                              replica->has_stream_start && !shard->server->primary->is_stopped);
+        replica_streams__stop(shard, replica->streams, replica->has_stream_start);
     set_state(shard, REPLICA_LINK_CLOSING);
     shard->primary_conn = NULL;
     atomic_store(&shard->server->is_link_up, false);
@@ -261,6 +268,7 @@ static void keep_tail(struct replica *replica, int64_t offset) {
     if (offset < replica->merged_end)
         buf_put(&replica->tail, unapplied.ptr, (size_t)(replica->merged_end - offset));
     replica_streams__merge_rest(replica->streams, &replica->tail);
+    replica->tail_offset = offset;
 }
 
 /* I2 */
@@ -284,6 +292,7 @@ static void finish_closing(struct shard *shard) {
     if (has_failed || replica->stream.is_corrupt) { /* I3 */
         repl_primary__deactivate(shard, "this server needs a full sync itself");
         server_make_id(server->repl_id);
+        buf_deinit(&replica->tail);
     }
     if (replica->has_stream_start && server->primary->is_active)
         keep_tail(replica, server->primary->backlog.end);
@@ -548,7 +557,9 @@ static void maintain(struct shard *shard) {
 
 void replica_link__run(struct shard *shard, bool may_connect) {
     struct replica *replica = shard->server->replica;
-    if (replica->is_obsolete)
+    /* A final save needs the tail. */
+    bool is_draining = shard->server->primary->drain_round != 0 || !rdb_save_can_stop(shard->server);
+    if (replica->is_obsolete || (is_draining && replica->has_stream_start))
         close_link(shard, NULL);
     read_handshake(shard);
     enum replica_load_result result = replica->load ? replica_load__run(shard) : REPLICA_LOAD_PENDING;
@@ -570,7 +581,7 @@ void replica_link__run(struct shard *shard, bool may_connect) {
         replica->connect_at_ms = replica->failures = 0;
         replica->error[0] = '\0';
     }
-    if (replica->state == REPLICA_LINK_DOWN && may_connect && replica->host[0] != '\0' &&
+    if (replica->state == REPLICA_LINK_DOWN && may_connect && !is_draining && replica->host[0] != '\0' &&
         !replica->is_stopped && repl_now_ms(shard) >= replica->connect_at_ms &&
         !atomic_load(&shard->server->is_loading) && witness_may_connect(repl_witness__state(shard->server)))
         open_link(shard);

@@ -3,8 +3,8 @@
  *   receive -> check -> seal -> drain -> flush -> load -> swap -> close
  *
  * The file is stored in `dir` and verified, the old data is freed, and the file is loaded into new engines. With
- * repl-diskless-load it is loaded as it arrives: the reader on shard 0 runs the event loop until the link has appended
- * more. With swapdb, and for a small file, the old data stays until the swap. If the shard streams carry the
+ * repl-diskless-load it is loaded as it arrives: a reader runs the event loop until there is more.
+ * With swapdb, and for a small file, the old data stays until the swap. If the shard streams carry the
  * file's blocks (replica_blocks.h), the link has only its header and trailer.
  *
  *   I1  no data changes before the file's structure and checksum are verified, unless repl-diskless-load is flushdb.
@@ -34,7 +34,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { BUFFER_BYTES_MAX = 1 << 20, TRUSTED_STREAM_BYTES = 64 << 20, PROGRESS_MS = 5000, FREE_EFFORT = 16384 };
+enum {
+    BUFFER_BYTES_MAX = REPLICA_BLOCKS_SMALL_BYTES,
+    TRUSTED_STREAM_BYTES = 64 << 20,
+    PROGRESS_MS = 5000,
+    FREE_EFFORT = 16384
+};
 
 enum load_step {
     STEP_COUNT_KEYS,
@@ -52,6 +57,7 @@ struct replica_load_part {
     struct message message; /* starts STEP_CHECK or STEP_LOAD on the shard and reports its end */
     struct replica_load *load;
     struct engine engine; /* the new data */
+    unsigned stream;      /* of the block that it is decoding, in a diskless load */
     bool has_keys;        /* the old data is not empty */
 };
 
@@ -70,8 +76,9 @@ struct replica_load {
     struct buf received, writing;
     size_t taken_bytes; /* of `writing`, by the reader of a diskless load */
     bool is_diskless;
-    struct replica_file file;      /* not opened by a diskless load */
-    struct replica_blocks *blocks; /* not NULL while the hosts of the streams may write to `file` */
+    struct replica_file file;        /* not opened by a diskless load */
+    struct replica_blocks *blocks;   /* not NULL while the hosts of the streams may write to `file` */
+    struct replica_streams *streams; /* of the link, which outlives the load */
     bool has_all_blocks;
     uint64_t block_bytes; /* written, as last seen */
     int64_t block_ms;     /* when that last grew, or was not expected to */
@@ -185,6 +192,47 @@ static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, siz
             return ERR_CANCELED;
         *read_out += count;
         load->taken_bytes += count;
+    }
+    return ERR_OK;
+}
+
+/* The shard's streams take turns. */
+static enum rdb_arrival next_block(void *ctx, unsigned index, uint64_t *offset_out, uint64_t *end_out) {
+    struct replica_load *load = ctx;
+    unsigned count = replica_streams__count(load->streams), step = load->server->shard_count;
+    unsigned *stream = &load->parts[index].stream;
+    for (unsigned turn = index; turn < count; turn += step) {
+        *stream = *stream + step < count ? *stream + step : index;
+        if (replica_blocks__peek(&replica_streams__get(load->streams, *stream)->snapshot, offset_out,
+                                 end_out))
+            return RDB_ARRIVED;
+    }
+    if (index >= count)
+        return RDB_ALL_ARRIVED;
+    if (!replica_blocks__have_ended(&replica_streams__get(load->streams, index)->snapshot))
+        return RDB_NOT_ARRIVED;
+    if (index == 0) {
+        const struct repl_handshake *h = &load->server->replica->handshake;
+        *offset_out = (uint64_t)h->block_offset;
+        *end_out = (uint64_t)(h->block_offset + h->block_bytes);
+    }
+    return RDB_ALL_ARRIVED;
+}
+
+static enum err read_block(void *ctx, unsigned index, void *to, size_t len, uint64_t offset,
+                           size_t *read_out) {
+    struct replica_load *load = ctx;
+    struct replica_block_queue *queue =
+        &replica_streams__get(load->streams, load->parts[index].stream)->snapshot;
+    uint64_t at, end;
+    for (*read_out = 0; *read_out < len;) {
+        bool has_piece = replica_blocks__peek(queue, &at, &end);
+        if (has_piece ? at != offset + *read_out : replica_blocks__have_ended(queue))
+            break;
+        if (has_piece)
+            *read_out += replica_blocks__take(queue, (char *)to + *read_out, len - *read_out);
+        else if (!poll_shard(load, index, true))
+            return ERR_CANCELED;
     }
     return ERR_OK;
 }
@@ -313,6 +361,8 @@ static void new_loader(struct replica_load *load, enum load_step step) {
         .on_progress = step == STEP_LOAD ? add_progress : NULL,
         .poll = poll_shard,
         .wake = wake_shard,
+        .next_block = load->is_diskless && load->server->replica->handshake.has_blocks ? next_block : NULL,
+        .read_block = read_block,
         .on_item = step == STEP_LOAD ? on_loaded_item : on_item,
     });
 }
@@ -334,11 +384,15 @@ void replica_load__begin(struct shard *shard) {
     load->server = server;
     load->config = config_clone(server->config);
     load->parts = mem_zalloc(server->shard_count * sizeof *load->parts);
-    for (unsigned i = 0; i < server->shard_count; i++)
+    for (unsigned i = 0; i < server->shard_count; i++) {
         load->parts[i].load = load;
+        load->parts[i].stream = i;
+    }
+    load->streams = server->replica->streams;
     replica_file__init(&load->file, shard->server, load->config);
     function_store_init(&load->functions, load->config->redis_version);
-    if (server->replica->handshake.wants_blocks) /* the setting may have changed since the handshake */
+    if (server->replica->handshake.streams ==
+        REPL_STREAMS_STORE_BLOCKS) /* the setting may have changed since */
         load->config->repl_diskless_load = REPL_DISKLESS_LOAD_DISABLED;
     if (load->config->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
         start_exclusive_step(shard, load, STEP_COUNT_KEYS);
@@ -450,11 +504,15 @@ bool replica_load__awaits_blocks(const struct replica_load *load) {
     return load->server->replica->handshake.has_blocks && !load->has_all_blocks;
 }
 
-static void lend_file(struct shard *shard, struct replica_load *load) {
-    load->blocks = replica_streams__snapshot(load->server->replica->streams);
-    replica_blocks__begin(load->blocks, load->file.fd, load->file.is_kept);
-    for (unsigned i = 0; i < load->server->shard_count; i++)
+static void wake_hosts(struct shard *shard) {
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
         replication__wake(shard, i);
+}
+
+static void lend_file(struct shard *shard, struct replica_load *load) {
+    load->blocks = replica_streams__snapshot(load->streams);
+    replica_blocks__begin(load->blocks, load->file.fd, load->file.is_kept);
+    wake_hosts(shard);
 }
 
 static void await_blocks(struct shard *shard, struct replica_load *load) {
@@ -462,8 +520,7 @@ static void await_blocks(struct shard *shard, struct replica_load *load) {
     if (load->blocks == NULL)
         lend_file(shard, load);
     bool has_range = h->state > REPL_HANDSHAKE_HEADER;
-    if (has_range)
-        atomic_store(&load->blocks->is_awaited, true);
+    atomic_store(&load->blocks->is_awaited, has_range || (load->is_diskless && load->step == STEP_RECEIVE));
     uint64_t bytes = atomic_load(&load->blocks->bytes);
     if (!has_range || load->block_ms == 0 || bytes != load->block_bytes ||
         replica_blocks__is_writing(load->blocks))
@@ -481,6 +538,7 @@ static void await_blocks(struct shard *shard, struct replica_load *load) {
         load->has_all_blocks = atomic_load(&load->blocks->sum) ==
                                repl_frames_range_sum(load->file.gap_offset, load->file.gap_bytes);
         load->blocks = NULL;
+        wake_hosts(shard);
         load->server->primary->counters.input_bytes += bytes;
         if (!load->has_all_blocks)
             fail(shard, load, "the RDB file is corrupt", "its blocks overlap or lie outside their range");
@@ -491,13 +549,12 @@ static void await_blocks(struct shard *shard, struct replica_load *load) {
 
 static void after_write(struct shard *shard, struct replica_load *load) {
     bool is_complete = load->server->replica->handshake.state == REPL_HANDSHAKE_DONE;
-    if (replica_load__awaits_blocks(load))
-        await_blocks(shard, load);
-    if (replica_load__awaits_blocks(load))
-        return;
+    bool awaits_blocks = replica_load__awaits_blocks(load);
     if (load->is_diskless) {
-        if (is_complete || !is_small(load))
+        if ((is_complete && !awaits_blocks) || !is_small(load))
             begin_loading(shard, load);
+    } else if (awaits_blocks) {
+        return;
     } else if (load->received.len != 0) {
         swap_buffers(load);
         submit(shard, load, STEP_RECEIVE, write_file);
@@ -588,6 +645,10 @@ enum replica_load_result replica_load__run(struct shard *shard) {
                    "Full sync: %" PRId64 " bytes received, %" PRIu64 " loaded",
                    server->replica->handshake.read_bytes, loaded);
     }
+    bool is_receiving =
+        load->is_diskless || (load->step == STEP_RECEIVE && load->pending == 0 && load->file.what == NULL);
+    if (is_receiving && replica_load__awaits_blocks(load) && !atomic_load(&load->is_canceled))
+        await_blocks(shard, load);
     if (load->pending != 0) /* I4 */
         return REPLICA_LOAD_PENDING;
     if (load->step <= STEP_SEAL && load->file.what != NULL)

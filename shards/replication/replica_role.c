@@ -196,6 +196,15 @@ static void promote(struct shard *shard) {
     primary->first_round = primary->started_round;
 }
 
+/* The tail must see keys as a replica does, whatever their TTL. No primary is wanted, so the promotion follows. */
+void replica_role__promote_restored(struct shard *shard) {
+    hold_writes(shard);
+    demote(shard);
+    outbox_notify(shard);
+    while (shard->server->replica->is_holding_writes)
+        shard_run_loop_once(shard, true);
+}
+
 /* ---- FAILOVER ---- */
 
 void replica_role__begin_failover(struct shard *shard) {

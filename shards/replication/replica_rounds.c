@@ -423,7 +423,7 @@ static void keep_round(struct shard *shard, const struct replica_rounds *rounds,
     }
     repl_feed__refer(shard, rounds->number, backlog->end, &reference);
     repl_backlog_hold(backlog, (struct repl_round_records){records, round->part_count, round->levels},
-                      &round->extent);
+                      &reference);
 }
 
 static void keep_applied(struct shard *shard, const struct replica_rounds *rounds) {

@@ -18,6 +18,7 @@ struct shard;
 /* Belongs to the holder of its host's baton. */
 struct replica_stream {
     _Alignas(CACHE_LINE_BYTES) struct repl_frame_reader frames;
+    struct replica_block_queue snapshot;
     size_t wanted_bytes; /* of records; it is not paused while it has fewer. Set by the user. */
     bool has_ended;      /* nothing more will arrive */
 
@@ -26,7 +27,6 @@ struct replica_stream {
     struct link link;
     struct replica_streams *set;
     struct shard *host;
-    struct replica_block_queue snapshot;
     struct outbound_set sockets;
     struct outbound *socket;
     struct buf request;

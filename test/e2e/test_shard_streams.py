@@ -296,9 +296,10 @@ def test_the_tail_lasts_as_long_as_the_old_data(proxied, node, is_complete):
     assert counts_of(replica, [*KEYS, "other"]) == ([0, 0, 0, 0, 1] if is_complete else [2, 2, 2, 2, 0])
 
 
-@pytest.mark.parametrize("gap", [encode("ping") + encode("SELECT", 0) + encode("MULTI") + encode("INCR", KEYS[0]),
-                                 b"".join(encode("INCR", key) for key in KEYS)], ids=["no write", "all writes"])
-def test_the_tail_lasts_until_a_partial_resync_changes_the_data(proxied, gap):
+@pytest.mark.parametrize("gap, counts", [
+    (["ping", "SELECT 0", "MULTI", f"INCR {KEYS[0]}"], [2, 2, 2, 2]), ([f"INCR {key}" for key in KEYS], [2, 2, 2, 2]),
+    ([f"INCR {KEYS[0]}", f"INCR {KEYS[0]}", "SET other 1", f"INCR {KEYS[1]}"], [3, 2, 2, 2])], ids=["no write", "all writes", "some writes"])
+def test_a_partial_resync_takes_from_the_tail_only_what_it_brings(proxied, gap, counts):
     """The primary dies after +CONTINUE and `gap`. Redis 8.8 would have applied the writes before the first link ended."""
     primary, proxy, replica = proxied
     leave_tail(primary, proxy, follow(replica, primary, proxy.port))
@@ -308,10 +309,38 @@ def test_the_tail_lasts_until_a_partial_resync_changes_the_data(proxied, gap):
         with listener.accept()[0] as link, link.makefile("rb") as requests:
             while (name := [requests.readline() for _ in range(2 * int(requests.readline()[1:]))][1].strip().upper()) != b"PSYNC":
                 link.sendall(b"+PONG\r\n" if name == b"PING" else b"+OK\r\n")
-            link.sendall(b"+CONTINUE %s\r\n" % info(replica, "master_replid").encode() + gap)
+            link.sendall(b"+CONTINUE %s\r\n" % info(replica, "master_replid").encode() + b"".join(encode(*line.split()) for line in gap))
             wait_for_info(replica, "replication", "master_link_status", "up")
     promote(replica)
-    assert counts_of(replica, KEYS) == [2] * 4
+    assert counts_of(replica, KEYS) == counts
+
+
+@pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"save": "900 1"}], ids=["aof", "rdb"])
+@pytest.mark.parametrize("role", ["primary", "replica"])
+@pytest.mark.parametrize("is_link_up", [False, True])
+def test_the_tail_survives_a_clean_restart(proxied, node, persistence, role, is_link_up):
+    """As the last writes do on a Redis 8.8 replica. A key in the tail that has expired meanwhile stays expired."""
+    primary, proxy, _ = proxied
+    replica = follow(node(3, **persistence), primary, proxy.port)
+    wait_for_info(replica, "persistence", "aof_rewrite_in_progress", 0)
+    assert primary("DEBUG", "SET-ACTIVE-EXPIRE", 0) == "OK"
+    assert primary.pipeline("SET brief 1 PX 300", "WAIT 1 0") == ["OK", 1]
+    proxy.edits[LINK] = lambda data: b""
+    is_alive = primary.pipeline("INCR brief", *(("INCR", key) for key in KEYS))[0] == 2
+    wait_until(lambda: int(info(replica, "master_streams_buffered_bytes")) >= 4 * 70 and primary("PTTL", "brief") < 0)
+    if not is_link_up:
+        primary.server.kill()
+        wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
+    assert replica.server.terminate() == 0
+    if role == "replica":
+        replica = connect(replica.server.start(shards=2, args={"replicaof": ["127.0.0.1", 1]}))
+        assert counts_of(replica, KEYS) == [0] * 4
+        promote(replica)
+    else:
+        replica = connect(replica.server.start(shards=2))
+    assert counts_of(replica, [*KEYS, "brief"]) == [1, 1, 1, 1, 0 if is_alive else 1]
+    assert replica.server.terminate() == 0
+    assert counts_of(connect(replica.server.start(args={"replicaof": ["no", "one"]})), KEYS) == [1] * 4
 
 
 def test_a_promoted_replica_holds_no_torn_transaction(proxied):
@@ -503,6 +532,47 @@ def test_a_broken_connection_leads_to_a_partial_resync(proxied, name, seed):
         wait_until(lambda: syncs(primary) == (1, turn))
         wait_for_streams(replica, primary)
     assert_same(primary, replica)
+
+
+def leave_gap(primary, proxy, replica, seed):
+    """Cuts the link for about 8 MB of writes, of which the first are in the tail. With a seed, some are random."""
+    proxy.edits[LINK] = lambda data: b"" if b"ROUND" in data else data
+    assert [primary("INCR", key) for key in KEYS] == [1] * 4
+    wait_until(lambda: int(info(replica, "master_streams_buffered_bytes")) >= 4 * 70)
+    assert primary("ACL", "SETUSER", "default", "-psync") == "OK"
+    proxy.cut(LINK)
+    wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
+    for turn in range(8):
+        primary.pipeline(*(("SET", f"large{turn}:{i}", b"v" * 10000) for i in range(100)))
+        if seed is not None:
+            write(primary, seed + turn, 1)
+    proxy.edits.clear()
+
+
+@pytest.mark.parametrize("is_chained", [False, True])
+def test_the_streams_share_the_gap_of_a_partial_resync(proxied, node, is_chained, seed):
+    primary, proxy, replica = proxied
+    last = follow(node(2), follow(replica, primary, proxy.port)) if is_chained else follow(replica, primary, proxy.port)
+    leave_gap(primary, proxy, replica, seed)
+    sizes = dict.fromkeys([LINK, *range(4)], 0)
+    for name in sizes:
+        proxy.edits[name] = lambda data, name=name: sizes.update({name: sizes[name] + len(data)}) or data
+    assert primary("ACL", "SETUSER", "default", "+psync") == "OK"
+    assert_same(primary, replica, last)
+    assert syncs(primary) == (1, 1) and info(replica, "repl_tail_bytes") == "0"
+    assert sizes.pop(LINK) < 1_000_000 < min(sizes.values())
+
+
+def test_a_primary_that_dies_in_the_middle_of_the_gap_loses_no_write_of_the_tail(proxied, seed):
+    primary, proxy, replica = proxied
+    leave_gap(primary, proxy, follow(replica, primary, proxy.port), None)
+    offset, limit, frames = info(replica, "master_repl_offset"), seed % 3 + 1, itertools.count()
+    proxy.edits[3] = lambda frame: frame if not frame.startswith(b"#e") or next(frames) < limit else b""
+    assert primary("ACL", "SETUSER", "default", "+psync") == "OK"
+    wait_until(lambda: syncs(primary) == (1, 1) and info(replica, "master_repl_offset") != offset)
+    primary.server.kill()
+    promote(replica)
+    assert counts_of(replica, KEYS) == [1] * 4
 
 
 def test_a_broken_stream_ends_the_link_while_a_round_waits_for_another(proxied):

@@ -18,6 +18,7 @@ from support.wait import wait_for_info, wait_until
 
 PER_SHARD = "each shard sends its part"
 KEYS = 3000
+DECODES = {"repl_diskless_load": "swapdb"}
 
 
 class Proxy:
@@ -52,8 +53,8 @@ class Proxy:
         self.listener.close()
 
 
-def new_primary(node, shards=4, keys=KEYS, **args):
-    primary = node(shards=shards, repl_diskless_sync="yes", rdbcompression="no", **args)
+def new_primary(node, shards=4, keys=KEYS, streamed="yes", **args):
+    primary = node(shards=shards, repl_diskless_sync=streamed, rdbcompression="no", **args)
     assert primary("DEBUG", "POPULATE", keys, "key", 1000) == "OK"
     return primary
 
@@ -71,7 +72,9 @@ def per_shard_syncs(primary):
 def begin_slow_sync(primary, replica):
     assert primary("CONFIG", "SET", "rdb-key-save-delay", 2000) == "OK"
     assert replica("REPLICAOF", "127.0.0.1", primary.server.port) == "OK"
-    wait_until(lambda: per_shard_syncs(primary) == 1 and info(replica, "master_sync_in_progress") == "1")
+    wait_until(lambda: per_shard_syncs(primary) == 1)
+    if primary("CONFIG", "GET", "repl-diskless-sync")[1] == b"yes":
+        wait_for_info(replica, "replication", "master_sync_in_progress", 1)
 
 
 def finish_sync(primary, *replicas):
@@ -82,7 +85,7 @@ def finish_sync(primary, *replicas):
 
 
 def assert_old_data(replica):
-    wait_until(lambda: files(replica) == ["dump.rdb"])
+    wait_until(lambda: files(replica) == ["dump.rdb"] and info(replica, "loading") == "0")
     assert replica.do("KEYS *") == [b"a"]
 
 
@@ -99,9 +102,36 @@ def test_the_streams_share_the_snapshot_and_the_replica_keeps_it(node, shards, r
     assert (replica("DBSIZE"), replica("FCALL", "f", 0)) == (KEYS, 7)
 
 
-@pytest.mark.parametrize("shards", [1, 4, 16])
-def test_writes_beyond_the_replicas_buffer_do_not_hold_up_the_snapshot(node, shards):
-    primary, replica = new_primary(node, shards, keys=10000), node(replica_full_sync_buffer_limit=1)
+@pytest.mark.parametrize("streamed, mode, shards, replica_shards", [("no", "disabled", 4, 3), ("no", "swapdb", 16, 3), ("yes", "swapdb", 4, 16),
+                                                                    ("yes", "flushdb", 4, 1), ("yes", "on-empty-db", 16, 4)])
+def test_the_streams_share_the_snapshot_whichever_side_uses_a_file(node, streamed, mode, shards, replica_shards):
+    primary, replica = new_primary(node, shards, streamed=streamed), node(shards=replica_shards, repl_diskless_load=mode)
+    primary("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 7 end)")
+    primary.pipeline("SELECT 3", ("RPUSH", "large", *[b"x" * 10000] * 300), "HSETEX fields EX 1000 FIELDS 1 a b", "SELECT 0")
+    with contextlib.closing(Proxy(primary.server.port, lambda _, data: data)) as proxy:
+        replica("REPLICAOF", "127.0.0.1", proxy.port)
+        finish_sync(primary, replica)
+    link, *streams = proxy.bytes
+    assert link < 10_000 and len(streams) == shards and min(streams) > KEYS * 1000 / shards / 2
+    assert replica("FCALL", "f", 0) != 0 and (mode == "disabled" or files(replica) == [])
+
+
+@pytest.mark.parametrize("streamed, mode", [("no", "disabled"), ("no", "flushdb"), ("yes", "flushdb")])
+@pytest.mark.parametrize("keys", [0, 3, 500])
+def test_a_small_snapshot_on_one_stream_is_loaded_beside_the_old_data(node, streamed, mode, keys):
+    primary, replica = new_primary(node, 1, keys, streamed), new_replica(node, repl_diskless_load=mode)
+    replica("REPLICAOF", "127.0.0.1", primary.server.port)
+    while info(replica, "master_link_status") != "up":
+        assert replica("DBSIZE") in (1, keys)
+    finish_sync(primary, replica)
+    assert per_shard_syncs(primary) == 1
+
+
+@pytest.mark.parametrize("shards, streamed, mode", [(1, "yes", "disabled"), (4, "yes", "disabled"), (16, "yes", "disabled"),
+                                                    (4, "no", "disabled"), (1, "yes", "swapdb"), (16, "yes", "swapdb")])
+def test_writes_beyond_the_replicas_buffer_do_not_hold_up_the_snapshot(node, shards, streamed, mode):
+    primary = new_primary(node, shards, 10000, streamed)
+    replica = node(replica_full_sync_buffer_limit=1, repl_diskless_load=mode)
     primary("RPUSH", "large", *[b"x" * 10000] * 300)
     begin_slow_sync(primary, replica)
     primary.pipeline(*[f"APPEND key:{i} {'y' * 4000}" for i in range(1000)], "MSET a 1 b 2 c 3", "LPOP large")
@@ -109,14 +139,31 @@ def test_writes_beyond_the_replicas_buffer_do_not_hold_up_the_snapshot(node, sha
     assert info(primary, "sync_full") == "1"
 
 
-@pytest.mark.parametrize("mode, count", [("disabled", 1), ("swapdb", 0)])
-def test_replicas_share_a_snapshot_which_uses_the_links_if_one_loads_it_without_a_file(node, mode, count):
-    primary = new_primary(node, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
-    replicas = node(shards=2), node(shards=5, repl_diskless_load=mode)
+@pytest.mark.parametrize("first, second, counts", [({}, {}, (1, 1)), ({}, DECODES, (1, 1)), (DECODES, DECODES, (2, 2)),
+                                                   ({}, {"repl_shard_streams": "no"}, (2, 1))])
+def test_replicas_share_a_snapshot_unless_both_decode_it_or_one_has_no_streams(node, first, second, counts):
+    primary = new_primary(node, repl_diskless_sync_delay=3600)
+    replicas = node(shards=2, **first), node(shards=5, **second)
     for replica in replicas:
         replica("REPLICAOF", "127.0.0.1", primary.server.port)
+    wait_for_info(primary, "replication", "connected_slaves", 2)
+    assert primary("CONFIG", "SET", "repl-diskless-sync-delay", 0) == "OK"
     finish_sync(primary, *replicas)
-    assert (primary.server.log().count("Starting a snapshot"), per_shard_syncs(primary)) == (1, count)
+    assert (primary.server.log().count("Starting a snapshot"), per_shard_syncs(primary)) == counts
+
+
+def test_a_replica_that_hangs_does_not_hold_up_the_one_that_shares_its_file(node):
+    primary = new_primary(node, shards=2, keys=60000, streamed="no", rdb_key_save_delay=100000)
+    victim, survivor = node(), node(**DECODES)
+    assert primary("BGSAVE") == "Background saving started"  # both wait for its end
+    for replica in victim, survivor:
+        replica("REPLICAOF", "127.0.0.1", primary.server.port)
+    wait_for_info(primary, "replication", "connected_slaves", 2)
+    victim.server.process.send_signal(signal.SIGSTOP)
+    finish_sync(primary, survivor)
+    assert "state=send_bulk" in primary("INFO", "replication").decode() and per_shard_syncs(primary) == 1
+    assert primary.server.terminate() == 0
+    victim.server.kill()
 
 
 def test_a_large_element_is_not_copied_for_each_replica(node):
@@ -151,10 +198,11 @@ def test_the_blocks_travel_over_tls(new_server):
     assert PER_SHARD in servers[0].log()
 
 
-def test_the_death_of_the_primary_leaves_the_old_data(node):
-    primary, replica = new_primary(node, keys=30000), new_replica(node)
+@pytest.mark.parametrize("mode", ["disabled", "swapdb"])
+def test_the_death_of_the_primary_leaves_the_old_data(node, mode):
+    primary, replica = new_primary(node, keys=30000), new_replica(node, repl_diskless_load=mode)
     begin_slow_sync(primary, replica)
-    wait_until(lambda: int(info(replica, "master_sync_read_bytes")) > 0)
+    wait_until(lambda: int(info(replica, "master_sync_read_bytes")) > 1 << 20)
     primary.server.kill()
     wait_for_info(replica, "replication", "master_sync_in_progress", 0)
     assert_old_data(replica)
@@ -182,14 +230,15 @@ def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(nod
     wait_until(lambda: "the next attempt uses a file" in primary.server.log())
     replica.server.process.send_signal(signal.SIGCONT)
     finish_sync(primary, replica)
-    assert per_shard_syncs(primary) == 1
+    assert per_shard_syncs(primary) == 2
 
 
-@pytest.mark.parametrize("ending", ["primary", "replica", "promotion"])
-def test_a_shutdown_or_promotion_ends_the_transfer(node, ending):
-    primary, replica = new_primary(node, keys=30000), new_replica(node)
+@pytest.mark.parametrize("ending, mode", [("primary", "disabled"), ("replica", "disabled"), ("promotion", "disabled"), ("primary", "swapdb"),
+                                          ("replica", "swapdb")])
+def test_a_shutdown_or_promotion_ends_the_transfer(node, ending, mode):
+    primary, replica = new_primary(node, keys=30000), new_replica(node, repl_diskless_load=mode)
     begin_slow_sync(primary, replica)
-    wait_until(lambda: int(info(replica, "master_sync_read_bytes")) > 0)
+    wait_until(lambda: int(info(replica, "master_sync_read_bytes")) > 1 << 20)
     if ending == "promotion":
         assert replica("REPLICAOF", "NO", "ONE") == "OK"
     else:
@@ -220,8 +269,10 @@ def change_range(offset, size):
     (lambda number, data: None if number == 2 and len(data) > 100 else data, "connection lost"),
     (lambda number, data: data.replace(b"key:1", b"key:2") if number == 2 else data, "a frame is damaged")],
     ids=["moved", "beyond the end", "malformed", "missing", "cut", "damaged"])
-def test_blocks_that_do_not_fill_their_range_leave_the_old_data(node, change, reason):
-    primary, replica = new_primary(node, rdbchecksum="no"), new_replica(node, repl_timeout=2 if "timeout" in reason else 60)
+@pytest.mark.parametrize("mode", ["disabled", "swapdb"])
+def test_blocks_that_do_not_fill_their_range_leave_the_old_data(node, change, reason, mode):
+    primary = new_primary(node, rdbchecksum="no")
+    replica = new_replica(node, repl_timeout=2 if "timeout" in reason else 60, repl_diskless_load=mode)
     with contextlib.closing(Proxy(primary.server.port, lambda number, data: change(number, data) if number <= 4 else None)) as proxy:
         replica("REPLICAOF", "127.0.0.1", proxy.port)
         wait_until(lambda: reason in replica.server.log())

@@ -3,7 +3,8 @@
  * bytes are split. The input is also read as it is. */
 #include "cluster/replication/repl_frames.h"
 
-static void on_block(void *ctx, uint64_t offset, struct buf data) {
+static void on_block(void *ctx, uint64_t offset, uint64_t block_end, struct buf data) {
+    must(offset + data.len <= block_end);
     must(data.len != 0 && data.len <= REPL_BLOCK_BYTES_MAX && offset <= INT64_MAX - data.len);
     *(uint64_t *)ctx += repl_frames_range_sum(offset, data.len);
     buf_deinit(&data);
@@ -35,7 +36,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
                                       .seq = seqs[data[at] % 3] +=
                                       data[at + 1] % 8 ? 1 : data[at + 1] / 8 % 3,
                                       .txn_id = (uint64_t)data[at + 2] << (data[at + 2] % 64),
-                                      .participants = {{1}}};
+                                      .participants = {{((uint64_t)1 << data[at] / 4) + data[at + 2]}}};
         size_t bytes = data[at + 3] < 254 ? data[at + 3] : sizeof zeros + data[at + 3] - 255;
         segment_put_frame(&stream, 0, &frame, bytes_of(zeros, bytes));
     }

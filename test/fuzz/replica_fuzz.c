@@ -17,7 +17,7 @@ struct rig {
 static void step_handshake(struct rig *rig) {
     struct bytes input = repl_stream_unread(&rig->stream), rest = input;
     enum repl_event event = repl_handshake_read(&rig->handshake, &rest, &rig->requests);
-    rig->handshake.wants_blocks = true; /* as if the streams were connected */
+    rig->handshake.streams = REPL_STREAMS_STORE_BLOCKS; /* as if the streams were connected */
     if (event == REPL_EVENT_PAYLOAD)
         buf_put_bytes(&rig->result, rig->handshake.payload);
     if (event == REPL_EVENT_STREAMS) {
@@ -64,7 +64,8 @@ static void step_stream(struct rig *rig) {
 static struct buf run(const uint8_t *data, size_t size, size_t piece) {
     struct rig rig = {0};
     repl_handshake_init(&rig.handshake,
-                        &(struct repl_handshake_options){.id = "id", .wants_streams = size % 2},
+                        &(struct repl_handshake_options){
+                            .id = "id", .streams = size % 2 ? REPL_STREAMS_RECORDS : REPL_STREAMS_UNUSED},
                         &rig.requests);
     repl_stream_init(&rig.stream);
     rig.stream.may_skip = may_skip;

@@ -9,7 +9,8 @@
 
 enum { STREAMS_MAX = 4, ARGS_MAX = 16, ID = 7 };
 
-static void on_block(void *ctx, ATTR_UNUSED uint64_t offset, struct buf data) {
+static void on_block(void *ctx, ATTR_UNUSED uint64_t offset, ATTR_UNUSED uint64_t block_end,
+                     struct buf data) {
     must(data.len != 0 && data.len <= REPL_BLOCK_BYTES_MAX);
     buf_put_bytes(ctx, buf_bytes(&data));
     buf_deinit(&data);
@@ -34,7 +35,7 @@ static void check_frames(struct bytes input) {
     struct repl_frame_writer writer = {.id = ID};
     struct buf wire = {0};
     if (input.len % 2 != 0 && input.len <= REPL_BLOCK_BYTES_MAX)
-        repl_frames_put_blocks(&writer, input.len, input, &wire);
+        repl_frames_put_blocks(&writer, input.len, 2 * input.len, input, &wire);
     else
         repl_frames_put(&writer, input, &wire);
     size_t frame_bytes = wire.len;

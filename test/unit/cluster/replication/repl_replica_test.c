@@ -116,3 +116,17 @@ Test(repl_replica, writes_wait_for_shard_streams_only_while_they_keep_up) {
     cr_assert(repl_replica_note_feeds(&r, BEHIND, drained += REPL_OWED_BYTES, now_ms));
     cr_assert(!repl_replica_note_feeds(&r, REPL_OWED_BYTES, drained, now_ms));
 }
+
+Test(repl_replica, writes_go_at_half_the_rate_of_shard_streams_that_make_up_a_lag) {
+    enum { STEP_BYTES = 1 << 20 };
+    struct repl_replica r = {.state = REPL_STATE_SENDING};
+    uint64_t unsent = 4 * REPL_OWED_BYTES, drained = 0, written = 0;
+    cr_assert(!repl_replica_note_feeds(&r, unsent, drained, 5000));
+    r.state = REPL_STATE_ONLINE;
+    for (int64_t now_ms = 5001; drained < 4 * REPL_OWED_BYTES; now_ms++) {
+        bool must_wait = repl_replica_note_feeds(&r, unsent, drained += STEP_BYTES, now_ms);
+        written += must_wait ? 0 : STEP_BYTES;
+        unsent = 4 * REPL_OWED_BYTES + written - drained;
+    }
+    cr_assert(written > drained / 3 && written < 2 * drained / 3, "%zu", (size_t)written);
+}

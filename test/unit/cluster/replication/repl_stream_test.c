@@ -37,3 +37,33 @@ Test(repl_stream, nothing_counts_after_an_error) {
     expect("-ERR no\r\n+OK\r\n", 0, "cannot apply 'x' after offset 0: ERR no");
     expect(":1\r\n+OK\r\n+QUEUED\r\n*1\r\n-ERR no\r\n+OK\r\n", 1, "cannot apply 'x' after offset 11: ERR no");
 }
+
+/* Each letter is a command: a digit selects, and brackets are MULTI and EXEC. */
+static struct buf stream_of(const char *letters) {
+    struct buf stream = {0};
+    for (const char *c = letters; *c != '\0'; c++) {
+        if (*c >= '0' && *c <= '9')
+            buf_printf(&stream, "*2\r\n$6\r\nSELECT\r\n$1\r\n%c\r\n", *c);
+        else if (*c == '[' || *c == ']')
+            buf_put_bytes(&stream, bytes_cstr(*c == '[' ? "*1\r\n$5\r\nMULTI\r\n" : "*1\r\n$4\r\nEXEC\r\n"));
+        else
+            buf_printf(&stream, "*2\r\n$4\r\nINCR\r\n$1\r\n%c\r\n", *c);
+    }
+    return stream;
+}
+
+Test(repl_stream, subtracting_removes_each_applied_write_once) {
+    static const char *const cases[][3] = {
+        {"0ab", "xy", "0ab"},     {"0aab", "xa", "0ab"},     {"0a1bc", "a1xb", "1c"},
+        {"0a[bc]", "a", "0[bc]"}, {"0[ab]c", "x[ab]", "0c"}, {"0ab", "aabb", ""},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct buf tail = stream_of(cases[i][0]), applied = stream_of(cases[i][1]),
+                   rest = stream_of(cases[i][2]);
+        repl_stream_subtract(&tail, buf_bytes(&applied));
+        cr_assert(bytes_equal(buf_bytes(&tail), buf_bytes(&rest)), "%s - %s", cases[i][0], cases[i][1]);
+        buf_deinit(&tail);
+        buf_deinit(&applied);
+        buf_deinit(&rest);
+    }
+}

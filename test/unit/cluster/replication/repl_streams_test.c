@@ -235,7 +235,8 @@ static void hold(struct repl_backlog *backlog, int64_t bytes) {
     for (unsigned i = 0; i < HELD_COMMANDS; i++)
         put_request(&log, "a");
     buf_put_bytes(&part, repl_log_take_records(&log, false));
-    repl_backlog_hold(backlog, (struct repl_round_records){&part, 1, 1}, &(struct repl_extent){bytes, 0, 0});
+    repl_backlog_hold(backlog, (struct repl_round_records){&part, 1, 1},
+                      &(struct repl_reference){.extent = {bytes, 0, 0}});
     repl_log_deinit(&log);
 }
 
@@ -261,4 +262,23 @@ Test(repl_backlog, nobody_resumes_in_a_round_that_does_not_fit_its_extent) {
     cr_assert_not(repl_backlog_is_compatible(&backlog, 0, REPL_LEVEL_BASALT));
     buf_deinit(&out);
     repl_backlog_clear(&backlog);
+}
+
+Test(repl_backlog, lent_rounds_outlive_a_merge_and_the_backlog) {
+    struct repl_backlog backlog = {.has_db = true};
+    struct buf out = {0};
+    for (int i = 0; i < 4; i++)
+        hold(&backlog, HELD_COMMANDS * COMMAND_BYTES);
+    (void)repl_backlog_read(&backlog, backlog.end - 1, 1, &out);
+    struct repl_loan loan = repl_backlog_lend(&backlog, 1);
+    (void)repl_backlog_read(&backlog, 0, 2 * HELD_COMMANDS * COMMAND_BYTES, &out);
+    repl_backlog_clear(&backlog);
+    cr_assert(loan.count == 2 && loan.rounds[0]->start == HELD_COMMANDS * COMMAND_BYTES);
+    for (size_t i = 0; i < loan.count; i++) {
+        struct repl_summary summary = {0};
+        cr_assert(repl_summary_add_records(&summary, buf_bytes(&loan.rounds[i]->parts[0].records)));
+        cr_assert_eq(summary.commands, HELD_COMMANDS);
+    }
+    repl_backlog_return(&loan);
+    buf_deinit(&out);
 }

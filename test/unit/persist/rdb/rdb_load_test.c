@@ -21,6 +21,8 @@ struct host {
     uint64_t step_max[THREADS];
     uint64_t cancel_at; /* progress */
     bool is_stream, is_check;
+    struct rdb_index arriving; /* if not empty: its blocks arrive apart from the rest */
+    size_t next[THREADS];
     unsigned item_count;
     struct rdb_load_result result;
     uint64_t contents; /* a hash of the engines' databases, keys and TTLs */
@@ -33,6 +35,21 @@ static enum err read_file(void *ctx, void *to, size_t len, uint64_t offset, size
     *read_out = len < host->file.len - offset ? len : (size_t)(host->file.len - offset);
     memcpy(to, host->file.ptr + offset, *read_out);
     return ERR_OK;
+}
+
+static enum rdb_arrival next_block(void *ctx, unsigned thread, uint64_t *offset_out, uint64_t *end_out) {
+    struct host *host = ctx;
+    const struct rdb_index *index = &host->arriving;
+    size_t turn = host->next[thread]++, at = turn / 2 * THREADS + thread;
+    bool is_end = at >= index->count;
+    *offset_out = index->blocks[is_end ? 0 : at].offset;
+    *end_out = index->blocks[is_end ? index->count - 1 : at].end;
+    return turn % 2 == 0 ? RDB_NOT_ARRIVED : is_end ? RDB_ALL_ARRIVED : RDB_ARRIVED;
+}
+
+static enum err read_block(void *ctx, ATTR_UNUSED unsigned thread, void *to, size_t len, uint64_t offset,
+                           size_t *read_out) {
+    return read_file(ctx, to, len, offset, read_out);
 }
 
 static void on_progress(void *ctx, int64_t bytes) {
@@ -104,19 +121,22 @@ static enum err load(struct host *host) {
     config_init_defaults(&config);
     for (unsigned k = 0; k < THREADS; k++)
         engine_init(pointers[k] = &engines[k], &config, 1, k, THREADS, NULL);
-    host->loader = rdb_load_new(&(struct rdb_load_options){.source = {read_file, host},
-                                                           .is_stream = host->is_stream,
-                                                           .bytes = host->file.len,
-                                                           .config = &config,
-                                                           .engines = host->is_check ? NULL : pointers,
-                                                           .keeps_expired = true,
-                                                           .engine_count = THREADS,
-                                                           .thread_count = THREADS,
-                                                           .ctx = host,
-                                                           .poll = poll,
-                                                           .wake = wake,
-                                                           .on_progress = on_progress,
-                                                           .on_item = on_item});
+    host->loader =
+        rdb_load_new(&(struct rdb_load_options){.source = {read_file, host},
+                                                .is_stream = host->is_stream,
+                                                .bytes = host->file.len,
+                                                .config = &config,
+                                                .engines = host->is_check ? NULL : pointers,
+                                                .keeps_expired = true,
+                                                .engine_count = THREADS,
+                                                .thread_count = THREADS,
+                                                .ctx = host,
+                                                .poll = poll,
+                                                .wake = wake,
+                                                .next_block = host->arriving.count ? next_block : NULL,
+                                                .read_block = read_block,
+                                                .on_progress = on_progress,
+                                                .on_item = on_item});
     cr_assert_eq(pthread_create(&second, NULL, run_second, host), 0);
     rdb_load_run(host->loader, 0);
     pthread_join(second, NULL);
@@ -218,6 +238,27 @@ Test(rdb_load, a_wrong_index_changes_nothing_but_the_speed) {
     }
     cr_assert_gt(second_attempts, small_bytes);
     buf_deinit(&plain.file);
+}
+
+Test(rdb_load, blocks_that_arrive_apart_load_like_the_whole_stream_or_fail) {
+    size_t small_bytes;
+    struct buf file = file_with_index(0, &small_bytes);
+    struct host plain = {.file = file, .cancel_at = UINT64_MAX, .is_stream = true};
+    cr_assert_eq(load(&plain), ERR_OK);
+    for (int fault = 0; fault < 5; fault++) {
+        struct host host = {.file = file, .cancel_at = UINT64_MAX, .is_stream = true};
+        rdb_index_read((struct rdb_source){read_file, &host}, file.len, 16, &host.arriving);
+        struct rdb_index_block *blocks = host.arriving.blocks;
+        if (fault == 1 || fault == 2)
+            blocks[fault - 1].offset = 0;
+        blocks[1].end -= fault == 3;
+        blocks[2].offset += fault == 4 ? 2 : 0; /* after its SELECTDB */
+        cr_assert_eq(load(&host), fault ? ERR_CORRUPT : ERR_OK, "%d: %s", fault, host.result.why);
+        cr_assert(fault || (host.contents == plain.contents && host.item_count == plain.item_count &&
+                            host.result.is_checksum_valid && host.result.end == file.len));
+        rdb_index_deinit(&host.arriving);
+    }
+    buf_deinit(&file);
 }
 
 Test(rdb_load, damage_in_any_part_of_an_indexed_file_is_noticed) {
