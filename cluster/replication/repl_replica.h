@@ -139,7 +139,8 @@ void repl_replica_note_sent(struct repl_replica *replica, const struct repl_back
 
 /* For a replica with shard streams: `unsent_bytes` wait for room in their sockets, and `drained_bytes` have waited and
  * been sent so far. Beyond REPL_OWED_BYTES they use up a credit of their own. Returns true while that lasts: writes
- * must wait, except that they go at half the replica's rate while it makes up an earlier lag. Delaying the next round would make it large, and the replica reads nothing while it applies one. */
+ * must wait, except that they go at half the replica's rate while it makes up an earlier lag. Delaying the next round
+ * would make it large, and the replica reads nothing while it applies one. */
 bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
                              int64_t now_ms);
 

@@ -25,7 +25,6 @@
 #include "persist/rdb/snapshot_writer.h"
 
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -85,7 +84,7 @@ struct rdb_loader {
     uint64_t items_end;                 /* on_item has seen those up to this offset */
     bool has_repl_id;                   /* expired keys are loaded, so that replicas get their deletion */
 
-    atomic_uint_fast64_t *db_keys; /* per database: expected keys + 1; set once, under the mutex */
+    uint64_t *db_keys; /* per database: expected keys + 1; set once, under the mutex */
 
     pthread_mutex_t mutex;   /* guards the next six */
     uint64_t presize_budget; /* keys */
@@ -116,6 +115,7 @@ struct worker {
 
     struct rdb_file_reader file;
     bool reads_arrivals;
+    uint64_t sized_db;      /* 1 + the database of the last key */
     uint64_t sum;           /* XOR of snapshot_sum_of_block over the parts that it has read */
     uint64_t counted_at;    /* offset up to which `file` is in done_bytes, or left to other threads */
     struct batch **filling; /* per thread; each may be NULL */
@@ -551,8 +551,9 @@ static bool read_entry(struct worker *w) {
     if (w->options->engines == NULL)
         return rdb_file_skip_value(f) || fail_reader(w);
     const struct engine *own = w->options->engines[w->thread];
-    if (UNLIKELY(w->loader->db_keys[f->db] == 0)) /* only without an index */
+    if (UNLIKELY(w->sized_db != f->db + 1)) /* has no effect with an index */
         expect_keys(w->loader, f->db, f->db_keys);
+    w->sized_db = f->db + 1;
     if (f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < own->now_ms && !w->options->keeps_expired) {
         w->expired++;
         if (!w->loader->has_repl_id)

@@ -35,8 +35,9 @@ struct rdb_load_options {
      * condition variable. */
     bool (*poll)(void *ctx, unsigned thread, bool may_sleep);
     void (*wake)(void *ctx, unsigned thread);
-    /* Optional, for a stream; `source` then skips the blocks, which are of this server's RDB version. Gives the range of
-     * the thread's next block, or, to thread 0 with RDB_ALL_ARRIVED, that of all. Arrivals must end a sleeping `poll`. */
+    /* Optional, for a stream; `source` then skips the blocks, which are of this server's RDB version. Gives the range
+     * of the thread's next block, or, to thread 0 with RDB_ALL_ARRIVED, that of all. Arrivals must end a sleeping
+     * `poll`. */
     enum rdb_arrival (*next_block)(void *ctx, unsigned thread, uint64_t *offset_out, uint64_t *end_out);
     /* Reads that block in order, like `source`. */
     enum err (*read_block)(void *ctx, unsigned thread, void *to, size_t len, uint64_t offset,

@@ -10,6 +10,7 @@
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
 #include "shards/replication/repl_feed_internal.h"
+#include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
 
 #include <inttypes.h>

@@ -40,7 +40,8 @@ bool repl_feed__have_taken_over(const struct repl_session *session);
 /* What the session's replica accepts on its streams. */
 enum repl_streams_use repl_feed__use(const struct repl_session *session);
 
-/* Marks the session's feeds as started. Every shard must pass them to repl_feed__adopt at the marker of round `number`. */
+/* Marks the session's feeds as started. Every shard must pass them to repl_feed__adopt at the marker of round
+ * `number`. */
 void repl_feed__start(struct shard *shard, struct repl_session *session, uint64_t number);
 
 /* Gives a reference to each session whose feeds carry round `number`, which begins at offset `start`. */

@@ -1,10 +1,18 @@
 /* repl_feed_internal.h: what repl_feed.c and repl_prelude.c share. Their comments state who owns it. */
 #pragma once
 
+#include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_frames.h"
+#include "cluster/replication/repl_handshake.h"
+#include "core/io/io.h"
 #include "core/io/io_sender.h"
-#include "shards/replication/repl_internal.h"
-#include "shards/replication/repl_prelude.h"
+#include "shards/runtime/message.h"
+
+#include <stdatomic.h>
+
+struct repl_prelude_file;
+struct repl_session;
+struct server;
 
 enum feed_phase {
     FEED_RECORDS,
@@ -55,7 +63,7 @@ struct repl_feeds {
     struct repl_session *lender; /* of `gap` or `file` */
     unsigned borrower_count;
     struct repl_loan gap;
-    struct repl_prelude_file file;
+    const struct repl_prelude_file *file;
 
     _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
     atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */

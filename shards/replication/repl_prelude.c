@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "shards/durability/snapshot.h"
 #include "shards/replication/repl_feed_internal.h"
+#include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
 
 enum {
@@ -129,9 +130,9 @@ static void on_file(struct shard *shard, struct message *message) {
     feed->has_loan = true;
     if (feed->phase == FEED_AWAITING_FILE)
         feed->phase = FEED_FILE;
-    if (feed->set->file.index->count == 0 && shard->index == 0) {
-        feed->offset = feed->set->file.offset;
-        feed->block_end = feed->set->file.end;
+    if (feed->set->file->index.count == 0 && shard->index == 0) {
+        feed->offset = feed->set->file->offset;
+        feed->block_end = feed->set->file->end;
     }
     repl_wake(shard);
 }
@@ -140,7 +141,7 @@ void repl_prelude__lend_file(struct shard *shard, struct repl_session *session,
                              const struct repl_prelude_file *file) {
     struct repl_feeds *set = session->feeds;
     struct message *messages[SHARDS_MAX];
-    set->file = *file;
+    set->file = file;
     lend(session);
     for (unsigned i = 0; i < set->count; i++) {
         messages[i] = &set->feeds[i].loan;
@@ -160,7 +161,7 @@ static void on_read(struct io_file_op *op, enum err result, size_t bytes) {
 
 /* Frames the piece that has been read, and starts reading the next. */
 static void put_file(struct shard *shard, struct repl_feed *feed) {
-    const struct rdb_index *index = feed->set->file.index;
+    const struct rdb_index *index = &feed->set->file->index;
     repl_frames_put_blocks(&feed->frames, feed->offset, feed->block_end, buf_bytes(&feed->piece), &feed->out);
     feed->offset += feed->piece.len;
     feed->piece.len = 0;
@@ -179,7 +180,7 @@ static void put_file(struct shard *shard, struct repl_feed *feed) {
     feed->is_reading = true;
     feed->read = (struct io_file_op){.kind = IO_FILE_READ,
                                      .queue = IO_QUEUE_SNAPSHOT,
-                                     .fd = feed->set->file.fd,
+                                     .fd = feed->set->file->fd,
                                      .offset = feed->offset,
                                      .data = bytes_of(buf_room(&feed->piece, bytes), bytes),
                                      .on_done = on_read};

@@ -14,17 +14,17 @@ struct snapshot;
 
 struct repl_prelude_file {
     int fd;
-    uint64_t offset, end;          /* of all blocks */
-    const struct rdb_index *index; /* if it is empty, they count as one block */
+    uint64_t offset, end;   /* of all blocks */
+    struct rdb_index index; /* if it is empty, they count as one block */
 };
 
 /* ---- shard 0 ---- */
 
-/* Makes feeds begin with the blocks of the snapshot at whose marker they start. Unless that `is_streamed`, they wait for
- * its file. */
+/* Makes feeds begin with the blocks of the snapshot at whose marker they start. Unless that `is_streamed`, they wait
+ * for its file. */
 void repl_prelude__expect_blocks(struct repl_feeds *feeds, bool is_streamed);
 
-/* Copies `file`, and borrows what it refers to. */
+/* Borrows `file` until the loan ends. */
 void repl_prelude__lend_file(struct shard *shard, struct repl_session *session,
                              const struct repl_prelude_file *file);
 

@@ -33,10 +33,9 @@ struct repl_sync {
     enum err result;
     bool is_for_tools;
     bool may_stream, is_streaming;
-    bool uses_feeds; /* for the blocks; the link then gets only the `rest` */
-    struct buf rest; /* the header and the trailer */
-    uint64_t header_bytes;
-    struct rdb_index index; /* of the file, if it uses feeds */
+    bool uses_feeds;                 /* for the blocks; the link then gets only the `rest` */
+    struct buf rest;                 /* the header and the trailer */
+    struct repl_prelude_file blocks; /* their range; the other fields only for a file */
     int db_count;
     char mark[RUN_ID_CHARS + 1]; /* ends the stream */
     bool has_offset;             /* its round has been merged */
@@ -78,9 +77,11 @@ static void finish_file(struct background_io *io) {
         sync->result = snapshot_frame_write(frame, sync->fs, sync->pipe.snapshot.fd);
     if (sync->result != ERR_OK || !sync->uses_feeds)
         return;
-    read_rest(sync, 0, sync->header_bytes);
+    sync->blocks.fd = sync->pipe.snapshot.fd;
+    sync->blocks.end = frame->end;
+    read_rest(sync, 0, sync->blocks.offset);
     read_rest(sync, frame->end, frame->bytes);
-    rdb_index_read((struct rdb_source){read_source, sync}, frame->bytes, sync->db_count, &sync->index);
+    rdb_index_read((struct rdb_source){read_source, sync}, frame->bytes, sync->db_count, &sync->blocks.index);
 }
 
 static void read_file(struct background_io *io) {
@@ -102,7 +103,7 @@ static void on_closed(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     snapshot_frame_deinit(&sync->pipe.snapshot.frame);
     buf_deinit(&sync->rest);
-    rdb_index_deinit(&sync->index);
+    rdb_index_deinit(&sync->blocks.index);
     mem_free(sync);
     shard->server->primary->sync_count--;
 }
@@ -145,9 +146,9 @@ static void end_transfer(struct shard *shard, struct repl_session *session) {
 
 static void end_block_transfer(struct shard *shard, struct repl_session *session) {
     const struct repl_sync *sync = session->sync;
-    uint64_t bytes = sync->pipe.snapshot.frame.end - sync->header_bytes;
+    uint64_t bytes = sync->pipe.snapshot.frame.end - sync->blocks.offset;
     shard->server->primary->counters.output_bytes += bytes;
-    repl_replica_end_block_transfer(&session->replica, sync->header_bytes, bytes, buf_bytes(&sync->rest),
+    repl_replica_end_block_transfer(&session->replica, sync->blocks.offset, bytes, buf_bytes(&sync->rest),
                                     &session->out);
     end_transfer(shard, session);
 }
@@ -262,12 +263,9 @@ static void on_finished(struct shard *shard, struct background_io *io) {
         } else if (sync->uses_feeds && sync->is_streaming) {
             end_block_transfer(shard, session);
         } else if (sync->uses_feeds) {
-            const struct snapshot *snapshot = &sync->pipe.snapshot;
             repl_replica_begin_block_transfer(&session->replica, server->repl_id, repl_now_ms(shard),
                                               &session->out);
-            repl_prelude__lend_file(shard, session,
-                                    &(struct repl_prelude_file){snapshot->fd, sync->header_bytes,
-                                                                snapshot->frame.end, &sync->index});
+            repl_prelude__lend_file(shard, session, &sync->blocks);
         } else if (sync->is_streaming) {
             repl_replica_end_eof_transfer(&session->replica, sync->mark, &session->out);
             end_transfer(shard, session);
@@ -378,7 +376,7 @@ static void begin_snapshot(struct shard *shard, struct repl_sync *sync) {
     if (sync->uses_feeds)
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
     snapshot_begin(shard, &sync->pipe.snapshot);
-    sync->header_bytes = sync->pipe.snapshot.frame.end;
+    sync->blocks.offset = sync->pipe.snapshot.frame.end;
 }
 
 static void begin_streaming(struct shard *shard, struct repl_sync *sync) {

@@ -42,7 +42,8 @@ struct replica_block_queue {
 
 /* ---- shard 0 ---- */
 
-/* Lends the file, or none if `fd` is -1, until replica_blocks__end succeeds. `is_durable`: flush it as it grows. Then wake the hosts. */
+/* Lends the file, or none if `fd` is -1, until replica_blocks__end succeeds. `is_durable`: flush it as it grows. Then
+ * wake the hosts. */
 void replica_blocks__begin(struct replica_blocks *blocks, int fd, bool is_durable);
 
 /* Starts no more writes. Returns false while one is in flight; shard 0 is woken after it. */
