@@ -134,11 +134,11 @@ endif()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 12 15 16 17) # these take seconds to find
-    foreach(bug RANGE 1 50)
+    foreach(bug RANGE 1 53)
         set(program shards_sim)
-        if(bug GREATER 5 AND bug LESS 10)
+        if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52)
             set(program crash_sim)
-        elseif(bug GREATER 40)
+        elseif(bug GREATER 40 AND bug LESS 51)
             set(program replica_sim)
         endif()
         if(bug EQUAL 10 OR bug EQUAL 11) # only the history checker knows the order in which clients blocked

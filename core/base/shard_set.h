@@ -60,3 +60,7 @@ static inline unsigned shard_set_next(const struct shard_set *set, unsigned from
     }
     return SHARDS_MAX;
 }
+
+/* Loops over the members in ascending order, in a new variable `index`. */
+#define SHARD_SET_FOR_EACH(index, set)                                                                       \
+    for (unsigned index = shard_set_next(set, 0); index < SHARDS_MAX; index = shard_set_next(set, index + 1))

@@ -227,7 +227,7 @@ struct exec {
     /* Inputs, set by the caller. */
     struct exec_part *part; /* non-NULL for one shard's part of a SCOPE_SPLIT or SCOPE_ALL command */
     struct lent_set *lent;  /* if non-NULL, keys are looked up here instead of in `engine` */
-    /* In a global transaction, the engines of all shards by shard index; otherwise NULL. */
+    /* In a global transaction, the engines by shard index, with NULL for a shard that it has not stopped. Else NULL. */
     struct engine *const *engines;
     /* Undo log of a script or EXEC that may have to be rolled back and restarted; otherwise NULL. */
     struct undo *undo;

@@ -28,6 +28,14 @@ struct lua_string_head {
     uint8_t reserved_word; /* 0: an ordinary name */
 };
 
+/* The start of CallInfo. */
+struct lua_call_head {
+    void *function, *top, *previous, *next;
+    void *continuation[3];
+    int transfer;
+    short result_count; /* that the caller takes, or LUA_MULTRET */
+};
+
 /* Metamethods. The arithmetic ones are in the order of LUA_OPADD and its successors. */
 enum lua_event { EVENT_LEN = 4, EVENT_EQ = 5, EVENT_ADD = 6, EVENT_UNM = 18, EVENT_LT = 20, EVENT_LE = 21 };
 

@@ -6,6 +6,7 @@
 #include "core/base/num.h"
 #include "core/base/sha1.h"
 #include "core/command/command_names.h"
+#include "core/script/lua_internals.h"
 #include "core/script/script_lua.h"
 
 #include <math.h>
@@ -115,6 +116,15 @@ static const char *rejection_reason(const struct script_run *run, const struct c
     return NULL;
 }
 
+/* True if the running C function was called by a statement, which takes none of its results. */
+static bool is_result_discarded(lua_State *L) {
+    lua_Debug at;
+    short wanted = LUA_MULTRET;
+    if (lua_getstack(L, 0, &at))
+        memcpy(&wanted, (const char *)at.i_ci + offsetof(struct lua_call_head, result_count), sizeof wanted);
+    return wanted == 0;
+}
+
 static int call_command(lua_State *L, bool raises) {
     struct script_vm *vm = script_lua_vm(L);
     struct script_run *run = vm->run;
@@ -133,7 +143,7 @@ static int call_command(lua_State *L, bool raises) {
 
     buf_clear(&vm->reply, REPLY_KEEP_BYTES);
     if (UNLIKELY(!vm->host.call(vm->host.ctx, run, command, argc, vm->argv, &vm->reply)))
-        return script_lua_stop(L, SCRIPT_NEEDS_RETRY);
+        return run->may_skip && is_result_discarded(L) ? 0 : script_lua_stop(L, SCRIPT_NEEDS_RETRY);
     if (UNLIKELY(run->is_due)) {
         run->is_due = false;
         if (vm->host.must_stop(vm->host.ctx, run))

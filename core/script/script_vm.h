@@ -48,7 +48,8 @@ struct script_run {
     uint8_t proto;
     uint8_t repl; /* enum effect_sink: set by redis.set_repl */
     bool has_written;
-    bool is_due; /* set by the host after slow commands: call must_stop now */
+    bool is_due;   /* set by the host after slow commands: call must_stop now */
+    bool may_skip; /* set by the host when a call returns false: continue if the script discards the reply */
     enum script_stop stop;
 };
 
@@ -57,7 +58,7 @@ struct script_host {
     uint64_t *random; /* state of math.random, which may outlive the VM; NULL: the VM has its own */
     /* Runs a command whose name, arity and script permission were checked. Appends exactly one reply in
      * run->proto and updates run->db. Returns false, having done nothing, if it needs another shard; the run
-     * then aborts with SCRIPT_NEEDS_RETRY. */
+     * then aborts with SCRIPT_NEEDS_RETRY, unless it skips the command. */
     bool (*call)(void *ctx, struct script_run *run, const struct command *command, int argc,
                  const struct bytes *argv, struct buf *reply);
     /* The ACL check of redis.acl_check_cmd. */

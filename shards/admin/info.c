@@ -191,6 +191,10 @@ static void info_add_global_stops(struct info_shard *sum, const struct info_shar
         sum->all_global_stops.count += stops->count;
         sum->all_global_stops.ticks += stops->ticks;
     }
+    sum->shard.partial_stops.count += a->shard.partial_stops.count;
+    sum->shard.partial_stops.ticks += a->shard.partial_stops.ticks;
+    sum->shard.partial_stop_shards += a->shard.partial_stop_shards;
+    sum->shard.rollbacks += a->shard.rollbacks;
 }
 
 static void info_add_counters(struct info_shard *sum, const struct info_shard *a) {

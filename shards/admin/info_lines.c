@@ -58,10 +58,10 @@ void info_put_shards(const struct info *info, struct buf *text) {
                    ",iterations=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
                    ",visits=%" PRIu64 ",wakes=%" PRIu64 ",multicasts=%" PRIu64 ",txns=%" PRIu64
                    ",locked_key_count=%" PRIu64 ",waiters=%" PRIu64 ",moved_clients=%" PRIu64
-                   ",cpu=%d,node=%u\r\n",
+                   ",stops=%" PRIu64 ",cpu=%d,node=%u\r\n",
                    s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.iterations, a->shard.messages,
                    a->shard.batches, a->shard.hops, a->shard.visits, a->shard.wakes, a->shard.multicasts,
-                   a->shard.txns, a->locked_keys, a->waiters, a->shard.moved_clients,
+                   a->shard.txns, a->locked_keys, a->waiters, a->shard.moved_clients, a->shard.stops,
                    info->server->cpus.cpus[s].id, info->server->cpus.cpus[s].node);
     }
 }

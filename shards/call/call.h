@@ -11,7 +11,7 @@
 /* Where a handler finds its keys. All zero: in the shard's own databases. */
 struct call_keys {
     struct lent_set *lent;         /* lent keys, or one key of this shard (lent.h) */
-    struct engine *const *engines; /* of all shards, in a global transaction */
+    struct engine *const *engines; /* in a global transaction; see struct exec */
 };
 
 /* The times of a blocked command that runs again; see struct exec_block. */
@@ -37,7 +37,7 @@ enum call_result {
     CALL_RETRY,    /* it changed nothing and needs more shards (txn_retry.h) */
 };
 
-/* Runs an admitted request. The caller holds the shard's baton, and with keys.engines all batons.
+/* Runs an admitted request. The caller holds the shard's baton, and with keys.engines their batons.
  *
  * A call without `outer` is timed from shard->ticks, which it advances, so that a pipeline needs one clock read per
  * command. Set that to cycles_now() first if other work has come in between. */

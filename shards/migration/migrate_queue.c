@@ -113,7 +113,7 @@ static void on_changed(struct key_pause *pause, const struct shard *shard, int d
         return;
     const struct keyspace *ks = engine_find_db(&shard->engine, db);
     const struct entry *e = ks == NULL ? NULL : keyspace_find(ks, name, hash);
-    if (e == NULL || entry_type(e) != VALUE_HASH || !key->has_field_ttls || shard->server->actor != NULL)
+    if (e == NULL || entry_type(e) != VALUE_HASH || !key->has_field_ttls || shard->stop != NULL)
         key->is_modified = true;
 }
 

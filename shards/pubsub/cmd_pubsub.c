@@ -202,7 +202,7 @@ static uint64_t publish_nested(const struct exec *x) {
     const struct server *server = ((const struct shard *)x->host)->server;
     struct shard_set later_subscribers = {{0}};
     uint64_t count = 0;
-    if (x->engines != NULL) {
+    if (shard_stops_all(x->host)) {
         for (unsigned i = 0; i < server->shard_count; i++)
             count += pubsub_deliver(server->shards[i], pubsub_kind(x->command), x->argv[1], x->argv[2]);
     } else if (x->undo != NULL) {

@@ -236,7 +236,7 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
          to = shard_set_next(&subscribed, to + 1)) {
         if (to == shard->index)
             continue;
-        if (shard->pubsub->is_global && !INJECTED(GLOBAL_EVENTS_QUEUE))
+        if (shard_is_held_with(shard, to) && !INJECTED(GLOBAL_EVENTS_QUEUE))
             notify_deliver(shard->server->shards[to], event);
         else
             must_send |= notify_collect(shard, to, header, event->key, event->fields);

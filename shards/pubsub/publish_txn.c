@@ -99,6 +99,8 @@ bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publi
 
 static bool can_reach(const struct exec *x, unsigned shard) {
     const struct publish_txn *txn = ((const struct shard *)x->host)->current->publish;
+    if (x->engines != NULL)
+        return x->engines[shard] != NULL;
     return (x->lent == NULL && shard == x->engine->shard_index) ||
            (txn != NULL && shard_set_has(&txn->shards, shard));
 }
@@ -124,11 +126,18 @@ void publish_txn_send(const struct exec *x, const struct command *command, struc
     struct shard *shard = x->host;
     struct publish_txn *txn = shard->current->publish;
     struct shard_set subscribed = {{0}};
-    if (txn != NULL)
+    if (txn != NULL || x->engines != NULL)
         (void)pubsub_find_shards(shard, command, channel, &subscribed);
-    for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX; i = shard_set_next(&subscribed, i + 1))
-        if (i != shard->index && shard_set_has(&txn->shards, i))
+    shard_set_remove(&subscribed, shard->index);
+    for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX;
+         i = shard_set_next(&subscribed, i + 1)) {
+        if (!can_reach(x, i))
+            continue;
+        if (x->engines != NULL)
+            (void)pubsub_deliver(shard->server->shards[i], pubsub_kind(command), channel, payload);
+        else
             notify_collect_message(shard, i, pubsub_kind(command), channel, payload);
+    }
     if (can_reach(x, shard->index))
         (void)pubsub_deliver(shard, pubsub_kind(command), channel, payload);
 }

@@ -7,7 +7,8 @@
  *   run      when all have granted it, the runner runs the request and sends its messages
  *   deliver  each shard delivers the messages and unlocks
  *
- * A runner that owns the keys serves its own subscribers directly, under the request's locks. The object is in
+ * A runner that owns the keys serves its own subscribers directly, under the request's locks. A global transaction
+ * does the same on the shards that it has stopped, and needs no object. The object is in
  * request.publish. It belongs to the coordinator until publish_txn_lock, and then to the runner. */
 #pragma once
 

@@ -44,7 +44,6 @@ struct pubsub {
     struct pubsub_change announced;
     struct pubsub_change view_changed;
     struct publish_part *finished; /* keeps its lock until the waiting connections have run; may be NULL */
-    bool is_global; /* a global transaction holds all batons, so events are delivered directly */
     /* Between notify_begin_batch and notify_end_batch. */
     bool is_collecting;
     struct shard_set collected_for;

@@ -209,7 +209,7 @@ static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key
         shard_set_add(&shards, tracking_table_reader_shard(key->readers[i]));
     for (unsigned to = shard_set_next(&shards, 0); to < SHARDS_MAX; to = shard_set_next(&shards, to + 1)) {
         struct tracking_change *c = tracking_change_new(key, cause, to);
-        if (to == shard->index || shard->pubsub->is_global)
+        if (to == shard->index || shard_is_held_with(shard, to))
             tracking_change_arrive(shard->server->shards[to], &c->message);
         else
             shard_send(shard, to, &c->message);

@@ -30,7 +30,7 @@ static bool needs_no_replicas(const struct exec *x, int64_t replicas) {
 
 static int64_t count_without_blocking(const struct exec *x, bool needs_fsync) {
     const struct shard *shard = x->host;
-    bool has_all_batons = x->engines != NULL || shard->server->shard_count == 1;
+    bool has_all_batons = shard_stops_all(shard) || shard->server->shard_count == 1;
     return has_all_batons ? repl_wait__count_now(shard->server, needs_fsync) : 0;
 }
 

@@ -13,7 +13,7 @@
 #include "core/exec/lent.h"
 #include "core/value/entry_undo.h"
 #include "shards/runtime/injected_bugs.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 
@@ -32,10 +32,26 @@ struct undo_position {
     uint64_t dirty;
 };
 
+static struct shard_set undo_owners(const struct exec *x) {
+    const struct shard *shard = x->host;
+    struct shard_set owners = {{0}};
+    if (x->engines != NULL)
+        return shard->stop->shards;
+    if (x->lent == NULL)
+        shard_set_add(&owners, shard->index);
+    return owners;
+}
+
+static struct shard *undo_shard(const struct exec *x, unsigned index) {
+    struct shard *shard = x->host;
+    return index == shard->index ? shard : shard->server->shards[index];
+}
+
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     struct shard *shard = x->host;
     *undo = (struct undo){.x = x,
                           .subject = subject,
+                          .owners = undo_owners(x),
                           .reply_bytes = x->out->buf->len,
                           .monitor_bytes = shard->monitor->lines.len};
     x->undo = undo;
@@ -43,14 +59,17 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     shard->stats->journal = &undo->stats_journal;
     undo->before = x->engine->stats;
     undo->repl_savepoint = repl_log_savepoint(shard->repl_log);
-    unsigned owners = x->lent ? x->lent->owner_count : 1;
-    undo->positions = mem_alloc(owners * sizeof *undo->positions);
-    if (!x->lent)
-        undo->positions[0] =
-            (struct undo_position){x->engine->effects.len, x->engine->effects_db, x->engine->stats.dirty};
-    for (unsigned i = 0; x->lent && i < owners; i++) {
+    unsigned count = x->lent ? x->lent->owner_count : shard_set_count(&undo->owners);
+    struct undo_position *position = undo->positions = mem_alloc(count * sizeof *undo->positions);
+    SHARD_SET_FOR_EACH (i, &undo->owners) {
+        struct shard *owner = undo_shard(x, i);
+        const struct engine *e = &owner->engine;
+        *position++ = (struct undo_position){e->effects.len, e->effects_db, e->stats.dirty};
+        owner->undo = undo;
+    }
+    for (unsigned i = 0; x->lent && i < count; i++) {
         const struct lent_effects *e = &x->lent->effects[i];
-        undo->positions[i] = (struct undo_position){e->text.len, e->db, e->dirty};
+        *position++ = (struct undo_position){e->text.len, e->db, e->dirty};
     }
 }
 
@@ -80,7 +99,8 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
 }
 
 static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
-    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = ref->db};
+    struct exec x = {
+        .engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent, .db = ref->db};
     struct key_view kv;
     /* An expired key must be restored too, because a rollback discards its DEL effect. */
     if (!key_open_no_effects(&x, ref->name, &kv))
@@ -108,7 +128,7 @@ bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
 
 /* All keys are deleted first, because a large value may have been renamed to any of them. */
 static void undo_restore_keys(struct undo *undo) {
-    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent};
+    struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
     struct key_view kv;
     for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
         const struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
@@ -131,8 +151,8 @@ static void undo_restore_keys(struct undo *undo) {
 }
 
 void undo_shift_effects(struct undo *undo, size_t bytes) {
-    if (undo->x->lent != NULL)
-        return; /* its effects are not in the shard's buffer */
+    if (undo->x->lent != NULL || undo->x->engines != NULL)
+        return; /* its effects follow no others in the shard's buffer */
     must(undo->positions[0].len >= bytes);
     undo->positions[0].len -= bytes;
     if (undo->positions[0].len == 0)
@@ -167,12 +187,19 @@ void undo_rollback(struct undo *undo) {
         undo_restore_keys(undo);
     undo->messages.len = 0; /* including events caused by the rollback */
     repl_log_rollback(((struct shard *)x->host)->repl_log, undo->repl_savepoint);
-    if (!x->lent) { /* I2 */
-        x->engine->effects.len = undo->positions[0].len;
-        x->engine->effects_db = undo->positions[0].db;
-        x->engine->stats.dirty = undo->positions[0].dirty;
-        return;
+    const struct undo_position *position = undo->positions;
+    SHARD_SET_FOR_EACH (i, &undo->owners) { /* I2 */
+        struct engine *engine = &undo_shard(x, i)->engine;
+        if (x->engines == NULL || !INJECTED(KEEP_STOP_EFFECTS)) {
+            engine->effects.len = position->len;
+            engine->effects_db = position->db;
+        }
+        engine->stats.dirty = position++->dirty;
     }
+    if (x->engines != NULL)
+        mem_use_heap(x->engine->heap); /* opening a key has selected its owner's heap */
+    if (!x->lent)
+        return;
     for (unsigned i = 0; i < x->lent->key_count; i++)
         x->lent->keys[i].uses = (struct lent_uses){0};
     for (unsigned i = 0; i < x->lent->owner_count; i++) {
@@ -185,6 +212,8 @@ void undo_rollback(struct undo *undo) {
 void undo_end(struct undo *undo) {
     struct shard *shard = undo->x->host;
     shard->undo = NULL;
+    SHARD_SET_FOR_EACH (i, &undo->owners)
+        undo_shard(undo->x, i)->undo = NULL;
     shard->stats->journal = NULL;
     commandlog_add_held(shard);
     buf_deinit(&undo->stats_journal);

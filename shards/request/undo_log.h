@@ -21,11 +21,15 @@ struct undo {
     uint64_t subject;      /* identifies the scripts in escalations.h */
     struct hashtable keys; /* the saved values */
     size_t bytes;
-    bool has_refused; /* undo_save_keys has returned false */
-    /* Shards whose subscribers a message could not reach. If there are any, the result must be discarded. */
-    struct shard_set missed_subscribers;
+    bool has_refused;                    /* undo_save_keys has returned false */
+    bool has_missed_keys;                /* a command could not run here */
+    bool has_diverged;                   /* a reply was guessed (nested_call.h), or a script cut short */
+    bool needs_all_shards;               /* whatever its keys are */
+    struct shard_set shards;             /* the owners of the keys that it has used or missed */
+    struct shard_set missed_subscribers; /* shards whose subscribers a message could not reach */
     /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */
     struct buf messages;
+    struct shard_set owners;         /* the shards on whose engines it works; none with lent keys */
     struct undo_position *positions; /* per owner: the end of its effects at the start */
     struct buf stats_journal;        /* journal of command statistics (stats.h) */
     struct engine_stats before;
@@ -34,10 +38,16 @@ struct undo {
     size_t monitor_bytes;
 };
 
-/* Starts an undo log before the first write or reply, and sets x->undo. Borrows `x` until undo_end. */
+/* Starts an undo log before the first write or reply, and sets x->undo, and shard->undo on each shard whose
+ * engine it can change. Borrows `x` until undo_end. */
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject);
 
-/* Saves the values of keys that are about to be written. Returns false if the command must run in a global transaction
+/* True once the result must be discarded. The script may still continue, to show what else it needs. */
+static inline bool undo_has_failed(const struct undo *undo) {
+    return undo->has_missed_keys || !shard_set_is_empty(&undo->missed_subscribers);
+}
+
+/* Saves the values of keys that are about to be written. Returns false if the command must stop all shards
  * instead: the copies exceed UNDO_BYTES_MAX. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
 

@@ -10,7 +10,7 @@ static enum plan_method choose_method(const struct plan_needs *n) {
     if (n->shard_count == 1)
         return PLAN_ONE_SHARD;
     bool fits_owner = !n->has_other_owners && (!n->conn || n->owner == n->coordinator);
-    /* A rollback restores neither the connection's state nor the watches on other shards. */
+    /* A rollback restores neither the connection's state nor the watches of lent keys. */
     if (n->all_shards || (n->may_retry && (n->conn || (n->watches && !fits_owner))))
         return PLAN_GLOBAL;
     if (fits_owner && shard_set_count(&n->subscribers) == shard_set_has(&n->subscribers, n->owner))
@@ -23,10 +23,15 @@ static enum plan_method choose_method(const struct plan_needs *n) {
     return fits_owner ? PLAN_PUBLISHING : PLAN_LEND;
 }
 
+bool plan_stops_all(const struct plan_needs *n) {
+    return n->all_shards || n->conn || !n->may_retry;
+}
+
 struct plan plan_choose(const struct plan_needs *n) {
     enum plan_method method = choose_method(n);
     /* The event of a later command does not wait for the subscribers' lock. */
     bool may_be_overtaken =
         (method == PLAN_PUBLISHING || method == PLAN_LEND) && mixes_messages_and_events(n);
-    return (struct plan){method, n->conn || may_be_overtaken || (n->may_retry && method != PLAN_GLOBAL)};
+    bool may_fail = n->may_retry && (method != PLAN_GLOBAL || !plan_stops_all(n));
+    return (struct plan){method, n->conn || may_be_overtaken || may_fail};
 }

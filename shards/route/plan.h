@@ -16,7 +16,7 @@ enum plan_method {
     PLAN_ONE_PHASE, /* each command of EXEC on its own shard (txn_one_phase.h) */
     PLAN_PUBLISHING, /* on the owner of all its keys, with other shards' subscribers locked (txn_publishing.h) */
     PLAN_LEND,       /* on the coordinator, with lent keys and any subscribers locked (txn_lend.h) */
-    PLAN_GLOBAL,     /* with all shards stopped (txn_global.h) */
+    PLAN_GLOBAL,     /* with its shards, or all, stopped (txn_global.h) */
 };
 
 struct plan_needs {
@@ -42,3 +42,6 @@ struct plan {
 };
 
 struct plan plan_choose(const struct plan_needs *needs);
+
+/* With PLAN_GLOBAL: true if all shards must stop, false if it is an attempt on those that it is known to need. */
+bool plan_stops_all(const struct plan_needs *needs);

@@ -31,6 +31,7 @@ struct planned {
     struct request *request;
     struct plan_needs needs;
     struct command_keys keys; /* of a single command; those of EXEC are in its batch */
+    struct shard_set shards;  /* that a failed attempt has used or missed */
     int pop_key;              /* with PLAN_POP: the key to try */
 };
 
@@ -151,6 +152,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         has_missing_script |= script.is_missing;
         has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
+    needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN); /* it holds the clients of all */
     needs->all_shards |=
         has_migrate && subject != 0; /* MIGRATE would take a rollback for a concurrent write */
     add_exec_keys(shard, needs, r);
@@ -170,6 +172,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
 static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
     p->request = r;
     p->pop_key = -1;
+    p->shards = (struct shard_set){{0}};
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
                                    .owner = shard->index,
@@ -183,6 +186,19 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
 }
 
 /* ---- starting ---- */
+
+static void start_global(struct shard *shard, const struct planned *p) {
+    const struct request *r = p->request;
+    struct shard_set shards = plan_stops_all(&p->needs) ? server_all_shards(shard->server) : p->shards;
+    shard_set_add_all(&shards, &p->needs.subscribers);
+    for (int k = 0; k < p->keys.count; k++)
+        shard_set_add(&shards, shard_of_key(shard->server, r->argv[p->keys.index[k]]));
+    for (unsigned k = 0; r->multi != NULL && k < r->multi->keys.count; k++)
+        shard_set_add(&shards, r->multi->keys.items[k].owner);
+    if (r->slot_check != 0) /* it may be that of a channel */
+        shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
+    txn_global_begin(shard, r, &shards);
+}
 
 /* Sends the request in this iteration's multicast. Its reply position is open. This may free its multi_batch. */
 static void start(struct shard *shard, struct planned *p, enum plan_method method) {
@@ -200,7 +216,7 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
         break;
     case PLAN_PUBLISHING: txn_publishing_begin(shard, r, p->needs.owner); break;
     case PLAN_LEND: txn_lend_begin(shard, r); break;
-    case PLAN_GLOBAL: txn_global_begin(shard, r); break;
+    case PLAN_GLOBAL: start_global(shard, p); break;
     }
 }
 
@@ -229,9 +245,10 @@ void route_retry_due(struct shard *shard) {
         find_needs(shard, r, &p);
         p.needs.split = PLAN_ONE_SHARD;
         shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
+        p.shards = retry->shards;
         route_note_ordered(shard, r->to.conn);
         /* Even with one shard: a handler that has asked for a global transaction would otherwise ask again. */
-        start(shard, &p, retry->needs_all_shards ? PLAN_GLOBAL : plan_choose(&p.needs).method);
+        start(shard, &p, shard_set_is_empty(&p.shards) ? plan_choose(&p.needs).method : PLAN_GLOBAL);
         command_keys_deinit(&p.keys);
         txn_retry_free(retry);
     }

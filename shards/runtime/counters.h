@@ -42,8 +42,13 @@ struct shard_counters {
     uint64_t command_ticks;   /* of these, in commands */
     uint64_t multicasts;      /* of batches */
     uint64_t txns;
-    struct global_stop_stats global_stops[GLOBAL_STOP_CAUSES]; /* the global ones among `txns` */
-    uint64_t unconfirmed_replies; /* errors in place of replies that replicas did not acknowledge */
+    struct global_stop_stats
+        global_stops[GLOBAL_STOP_CAUSES];   /* those among `txns` that stopped all shards */
+    struct global_stop_stats partial_stops; /* those that stopped some */
+    uint64_t partial_stop_shards;           /* the shards that these stopped, summed */
+    uint64_t stops;                         /* of this shard, of either kind */
+    uint64_t rollbacks;                     /* failed attempts of scripts and EXEC */
+    uint64_t unconfirmed_replies;           /* errors in place of replies that replicas did not acknowledge */
     uint64_t connections;
     uint64_t rejected_connections;
     uint64_t moved_clients;       /* taken over from other shards */

@@ -78,8 +78,6 @@ void delivery_end_request(struct message *message) {
 }
 
 void delivery_broadcast(struct shard *from, struct message *const *messages) {
-    struct shard_set all = {{0}};
-    for (unsigned i = 0; i < from->server->shard_count; i++)
-        shard_set_add(&all, i);
+    struct shard_set all = server_all_shards(from->server);
     delivery_multicast(from, &all, messages);
 }

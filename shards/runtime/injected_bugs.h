@@ -61,6 +61,9 @@ enum injected {
     INJECTED_NO_ROUND_TXN,         /* 48: a replica's AOF does not keep a round together */
     INJECTED_NO_ROUND_GROUP,       /* 49: a replica shows a round before all its shards have stored it */
     INJECTED_NO_MESSAGE_SLICE,     /* 50: a replica does not order the messages of different streams */
+    INJECTED_NO_BACK_OFF,          /* 51: two coordinators wait for each other's baton */
+    INJECTED_KEEP_STOP_EFFECTS, /* 52: the rollback of a global transaction leaves its effects in the AOF */
+    INJECTED_IGNORE_SKIPPED,    /* 53: an attempt that has skipped a command succeeds */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

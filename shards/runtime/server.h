@@ -105,11 +105,10 @@ struct server {
     atomic_bool has_unpropagated_writes;
     _Atomic uint64_t
         unpropagated_slots[KEYHASH_SLOT_COUNT / 64]; /* the same, with a bit for the slot of each key */
-    atomic_int good_replicas;      /* for min-replicas-to-write; shard 0 writes it when it changes */
-    atomic_int acking_replicas;    /* the same for min-replicas-to-ack */
-    atomic_int stop_signal;        /* signal of the pending shutdown; 0: none */
-    atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
-    struct shard *actor;           /* the shard that holds all batons; read under any baton */
+    atomic_int good_replicas;   /* for min-replicas-to-write; shard 0 writes it when it changes */
+    atomic_int acking_replicas; /* the same for min-replicas-to-ack */
+    atomic_int stop_signal;     /* signal of the pending shutdown; 0: none */
+    struct shard *actor;        /* the shard that holds all batons; read under any baton */
     atomic_bool is_visiting_on;
     pthread_mutex_t start_mutex; /* guards the next three: start-up only */
     pthread_cond_t start_changed;
@@ -142,6 +141,13 @@ static inline void server_note_unpropagated_write(struct server *server, unsigne
         atomic_store(&server->has_unpropagated_writes, true);
     if (!(atomic_load(&server->unpropagated_slots[slot / 64]) >> slot % 64 & 1))
         atomic_fetch_or(&server->unpropagated_slots[slot / 64], UINT64_C(1) << slot % 64);
+}
+
+static inline struct shard_set server_all_shards(const struct server *server) {
+    struct shard_set all = {{0}};
+    for (unsigned i = 0; i < server->shard_count; i++)
+        shard_set_add(&all, i);
+    return all;
 }
 
 /* One shard's equal part of a budget for the whole process, but at least `bytes_min`. */

@@ -38,6 +38,13 @@ struct effect_reservation {
     struct repl_target outer_target;
 };
 
+/* The shards that a global transaction stops (txn_global.h). Constant. */
+struct shard_stop {
+    struct shard_set shards;
+    unsigned coordinator; /* runs it, and need not be one of them */
+    bool is_partial;      /* there are other shards, so it may have to be rolled back */
+};
+
 struct shard {
     /* Any thread. Every sender reads the first cache line, so nothing in it changes while the shard runs. */
     struct inbox *inbox;
@@ -46,8 +53,9 @@ struct shard {
     struct io *io; /* io_wake only */
     bool is_open;  /* io may be woken; under server->start_mutex */
     struct baton baton;
-    atomic_bool wants_owner;              /* a visitor left work for the shard's own thread */
-    atomic_bool is_waking;                /* its thread was woken for slow work: do not visit */
+    atomic_bool wants_owner;        /* a visitor left work for the shard's own thread */
+    atomic_bool is_waking;          /* its thread was woken for slow work: do not visit */
+    atomic_uint_fast64_t wanted_by; /* ticket of the global transaction that waits for the baton; 0: none */
     atomic_uint_fast64_t published_dirty; /* engine.stats.dirty as of the last tick */
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
@@ -72,10 +80,13 @@ struct shard {
     const struct lock_waiter *holder;
     struct effect_reservation *reservation; /* the one that is entered, or NULL */
     struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
-    struct shard_set retry_subscribers;     /* between a rollback and txn_retry: what the retry needs */
-    struct link retries;                    /* requests to start again (txn_retry.h) */
-    struct link postponed_retries;          /* those that wait for the end of a pause */
-    const struct request *current;          /* the request that is running, for handlers that answer later */
+    const struct shard_stop *stop;          /* of the global transaction that holds the baton, or NULL */
+    struct shard_set
+        retry_subscribers; /* this and the next, between a rollback and txn_retry: what the retry needs */
+    struct shard_set retry_shards;
+    struct link retries;           /* requests to start again (txn_retry.h) */
+    struct link postponed_retries; /* those that wait for the end of a pause */
+    const struct request *current; /* the request that is running, for handlers that answer later */
 
     struct push_cause cause; /* of work that is done for a command which is not `current`; else all zero */
     int change_observers;    /* see shard_observe_changes */
@@ -129,6 +140,17 @@ static inline void shard_assert_baton(const struct shard *shard) {
 static inline void shard_assert_own_thread(const struct shard *shard) {
     dcheck(baton_is_mine(&shard->baton));
     dcheck(baton_is_own_thread(&shard->baton));
+}
+
+/* True inside a global transaction that holds the batons of both shards. */
+static inline bool shard_is_held_with(const struct shard *shard, unsigned other) {
+    return shard->stop != NULL &&
+           (other == shard->stop->coordinator || shard_set_has(&shard->stop->shards, other));
+}
+
+/* True inside a global transaction that has stopped every shard. */
+static inline bool shard_stops_all(const struct shard *shard) {
+    return shard->stop != NULL && !shard->stop->is_partial;
 }
 
 /* Gives a shard that is not running yet a heap, which it borrows. Without one it allocates from mimalloc. */

@@ -8,8 +8,8 @@
  * The write and the kill both compare-and-swap the whole word, so a script is never killed after writing, and a kill
  * never hits the next script.
  *
- * A script in a global transaction holds all batons. It periodically yields to the other shards (txn_global_yield),
- * which cannot access keys but can receive SCRIPT KILL. */
+ * A script in a global transaction holds its shards' batons. It periodically yields to them (txn_global_yield),
+ * so that they, without accessing keys, can receive SCRIPT KILL. */
 #include "shards/scripting/script_busy.h"
 
 #include "cluster/replication/repl_log.h"
@@ -59,10 +59,10 @@ static void busy_refuse_arrive(struct shard *shard, struct message *message) {
 }
 
 /* Rejects the requests already waiting for key locks. Later ones are rejected in lock_wait_begin. */
-static void busy_refuse_waiting(struct shard *shard, bool is_global) {
+static void busy_refuse_waiting(struct shard *shard) {
     struct server *server = shard->server;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        if (is_global || i == shard->index) {
+        if (i == shard->index || shard_is_held_with(shard, i)) {
             lock_wait_refuse_all(server->shards[i]);
             continue;
         }
@@ -93,17 +93,22 @@ static void busy_announce(struct shard *shard, const struct script_run *run, int
         "using the %s command. Script name is: %.*s.",
         (long long)elapsed_ms, run->is_function ? "FUNCTION KILL" : "SCRIPT KILL", (int)run->name.len,
         run->name.ptr);
-    busy_refuse_waiting(shard, run->x->engines != NULL);
+    busy_refuse_waiting(shard);
 }
 
 struct yield_timer {
-    const struct io *io;
+    struct shard *shard;
     int64_t until_ns;
 };
 
+/* The yield lasts longer if another script has meanwhile started on the thread of a stopped shard. */
 static bool yield_is_over(const void *ctx) {
     const struct yield_timer *yield_timer = ctx;
-    return io_fresh_ns(yield_timer->io) >= yield_timer->until_ns;
+    struct shard *shard = yield_timer->shard;
+    int64_t late_ns = io_fresh_ns(shard->io) - yield_timer->until_ns;
+    if (late_ns >= BUSY_YIELD_NS && busy_of(shard)->host != NULL)
+        shard->server->hooks->busy_loop.poll(busy_of(shard)->host, shard);
+    return late_ns >= 0;
 }
 
 bool script_busy_is_due(struct shard *shard) {
@@ -140,7 +145,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     if (busy->host)
         shard->server->hooks->busy_loop.poll(busy->host, shard);
     if (run->x->engines != NULL && now_ns >= busy->next_yield_ns) {
-        struct yield_timer yield_timer = {shard->io, now_ns + BUSY_YIELD_NS};
+        struct yield_timer yield_timer = {shard, now_ns + BUSY_YIELD_NS};
         txn_global_yield(shard, yield_is_over, &yield_timer);
         busy->next_yield_ns = now_ns + BUSY_YIELD_INTERVAL_NS;
     }

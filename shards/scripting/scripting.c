@@ -88,7 +88,8 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         monitor_feed_script_call(shard, run->db, command, argc, argv);
-    struct nested_call call = {command, argc, argv, &run->db, run->proto};
+    /* A function could keep a guess in a variable of its library. */
+    struct nested_call call = {command, argc, argv, &run->db, run->proto, .may_guess = !run->is_function};
     if (UNLIKELY(run->repl != EFFECT_SINK_ALL) && effect_is_wanted(&shard->engine) &&
         (command->flags & CMD_WRITE))
         note_unpropagated_write(shard->server, &call);
@@ -96,6 +97,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     enum nested_result end = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
     run->is_due = script_busy_is_due(shard);
+    run->may_skip = end == NESTED_SKIPPED;
     if (end == NESTED_DONE && (command->flags & CMD_WRITE))
         run->has_written = true;
     return end == NESTED_DONE;
@@ -110,15 +112,16 @@ static bool scripting_may_call(void *ctx, struct script_run *run, const struct c
 
 static void scripting_log(void *ctx, int level, struct bytes text) {
     const struct shard *shard = ctx;
+    if (shard->undo != NULL && undo_has_failed(shard->undo))
+        return; /* left to the retry */
     logger_log(&shard->server->logger, (enum loglevel)(LOGLEVEL_DEBUG + level), "%.*s", (int)text.len,
                text.ptr);
 }
 
-/* A script that has missed subscribers continues only to show which others it needs, and not for long. */
+/* A failed attempt continues only to show what else it needs, and not for long. */
 static bool scripting_must_stop(void *ctx, struct script_run *run) {
     const struct undo *undo = run->x->undo;
-    return (undo != NULL && !shard_set_is_empty(&undo->missed_subscribers)) ||
-           script_busy_must_stop(ctx, run);
+    return (undo != NULL && undo_has_failed(undo)) || script_busy_must_stop(ctx, run);
 }
 
 static void scripting_refused(void *ctx, const struct command *command, struct bytes error) {
@@ -250,20 +253,24 @@ static uint64_t scripting_subject(const struct shard *shard, struct bytes name) 
     return keyhash_hash(name, shard->engine.hash_seed) | 1;
 }
 
-/* Logs once per script why it stops all shards. */
+/* Logs once per script why it stops shards. */
 static void scripting_report(struct shard *shard, const struct script_run *run,
                              const struct scripting_call *call) {
-    if (atomic_load_explicit(call->is_reported, memory_order_relaxed) || !escalations_may_log(shard))
+    const struct undo *undo = run->x->undo;
+    if (!undo->has_missed_keys || undo->has_refused ||
+        atomic_load_explicit(call->is_reported, memory_order_relaxed) || !escalations_may_log(shard))
         return;
+    struct shard_set stopped = txn_retry_find_shards(undo);
     atomic_store_explicit(call->is_reported, true, memory_order_relaxed);
     bool has_slots = shard->slots != NULL || shard->engine.config->shard_ports;
-    logger_log(
-        &shard->server->logger, LOGLEVEL_NOTICE,
-        "%s %.*s stops all shards while it runs, because it needs more than the shards of its declared keys. "
-        "Declare all its keys%s",
-        run->is_function ? "Function" : "Script", (int)run->name.len, run->name.ptr,
-        has_slots ? " or give them one hash tag."
-                  : ", give them one hash tag, or set key-placement-prefixes (for BullMQ: bull:*:).");
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+               "%s %.*s stops %s while it runs, because it needs more than the shards of its declared keys. "
+               "Declare all its keys%s",
+               run->is_function ? "Function" : "Script", (int)run->name.len, run->name.ptr,
+               shard_set_count(&stopped) == shard->server->shard_count ? "all shards"
+                                                                       : "the shards that it uses",
+               has_slots ? " or give them one hash tag."
+                         : ", give them one hash tag, or set key-placement-prefixes (for BullMQ: bull:*:).");
 }
 
 void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
@@ -271,8 +278,8 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         return;
     struct exec *x = run->x;
     struct undo undo;
-    bool has_undo = shard->server->shard_count > 1 && !(call->text && call->text->is_declared) &&
-                    !x->engines && !x->is_nested;
+    bool is_attempt = x->engines != NULL ? !shard_stops_all(shard) && x->undo == NULL : !x->is_nested;
+    bool has_undo = is_attempt && shard->server->shard_count > 1 && !(call->text && call->text->is_declared);
     if (has_undo)
         undo_begin(&undo, x, scripting_subject(shard, run->name));
     script_wait_begin(shard, x);
@@ -283,15 +290,14 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         script_busy_end(shard);
     if (call->text)
         script_text_note_run(call->text, was_quick);
-    bool needs_global = run->stop == SCRIPT_NEEDS_RETRY;
-    if (needs_global && x->undo != NULL && !x->undo->has_refused)
+    if (x->undo != NULL)
         scripting_report(shard, run, call);
     if (has_undo) {
-        txn_retry_end_attempt(&undo, call->key_count ? call->keys[0] : BYTES_NONE, needs_global);
+        txn_retry_end_attempt(&undo, call->key_count ? call->keys[0] : BYTES_NONE);
     } else if (x->undo != NULL) { /* that of EXEC */
-        x->needs_retry = needs_global;
+        x->needs_retry = run->stop == SCRIPT_NEEDS_RETRY;
+        x->undo->has_diverged |= run->stop == SCRIPT_KILLED && undo_has_failed(x->undo);
     } else {
-        must(!needs_global); /* it can access everything, or has a proof (script_keys.h) */
         monitor_flush(shard);
     }
 }

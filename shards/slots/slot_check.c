@@ -198,7 +198,7 @@ bool slot_check_script_call(const struct exec *outer, struct slot_check_script *
         return true;
     unsigned slot = check.query.slot;
     unsigned owner = shard_of_slot(shard->server, slot);
-    if (outer->engines)
+    if (outer->engines != NULL && outer->engines[owner] != NULL)
         shard = shard->server->shards[owner];
     if (shard->index == owner && redirect_is_open(slots_view(shard), slot)) {
         check.engine = &shard->engine;

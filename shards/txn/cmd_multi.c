@@ -61,7 +61,7 @@ static bool exec_is_clean(struct exec *x, const struct multi_batch *batch) {
     if (x->engines == NULL)
         return watch_take_all(batch, shard);
     bool is_clean = true;
-    for (unsigned i = 0; i < shard->server->shard_count; i++)
+    SHARD_SET_FOR_EACH (i, &shard->stop->shards)
         is_clean &= watch_take_all(batch, shard->server->shards[i]);
     return is_clean;
 }
@@ -95,7 +95,7 @@ static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *ite
              (int64_t)pubsub_deliver(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
 }
 
-/* Returns false if a command needs a global transaction. */
+/* Returns false if a command has ended a failed attempt. */
 static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     struct shard *shard = x->host;
     int db = x->db;
@@ -125,6 +125,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
             exec_deliver_copy(x, item);
         else if (!is_last_denied)
             end = nested_run(x, &call, x->out->buf);
+        if (x->undo != NULL && x->undo->has_diverged)
+            end = NESTED_FAILED;
         item->reply_bytes = x->out->buf->len - before;
         if (batch->uses_conn) /* otherwise a SELECT pipelined after EXEC may have run already */
             x->conn->db = db;
@@ -142,15 +144,17 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     return end == NESTED_DONE;
 }
 
-/* For a transaction with a script that may need other shards. All its watched keys are on this one. */
+/* For a transaction with a script that may need other shards. None of its watched keys is lent. */
 static void exec_attempt(struct exec *x, struct multi_batch *batch) {
+    const struct shard *shard = x->host;
     struct undo undo;
     undo_begin(&undo, x, batch->retry_subject);
-    bool needs_global = !exec_run_items(x, batch);
-    txn_retry_end_attempt(&undo, multi_batch_first_key(batch), needs_global);
+    (void)exec_run_items(x, batch);
+    txn_retry_end_attempt(&undo, multi_batch_first_key(batch));
     for (unsigned i = 0; x->needs_retry && i < batch->watched.count; i++) {
         const struct key_ref *key = &batch->watched.items[i];
-        watch_add(x->host, batch->watcher, key->db, key->name, keyhash_hash(key->name, x->engine->hash_seed));
+        watch_add(shard->server->shards[key->owner], batch->watcher, key->db, key->name,
+                  keyhash_hash(key->name, x->engine->hash_seed));
     }
 }
 
@@ -180,7 +184,7 @@ void cmd_exec(struct exec *x) {
         resp_null_array(x->out);
     else if (refusal)
         resp_errorf(x->out, "EXECABORT Transaction discarded because of: %s", refusal);
-    else if (batch->retry_subject != 0 && x->engines == NULL)
+    else if (batch->retry_subject != 0 && !shard_stops_all(x->host))
         exec_attempt(x, batch);
     else if (batch->clock_us != 0)
         exec_run_at(x, batch);

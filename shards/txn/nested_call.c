@@ -2,7 +2,8 @@
  *
  *   - On a key owner: the outer command's keys, and any other unlocked key of that shard.
  *   - In a cross-shard transaction: the lent keys.
- *   - In a global transaction, or with a single shard: everything.
+ *   - In a global transaction: the keys of the shards that it has stopped.
+ *   - With all shards stopped, or a single shard: everything.
  *
  * Whole-keyspace commands run once per shard, synchronously, and their replies are merged like a fan-out's
  * (fanout.h). SCAN walks over the engines itself. */
@@ -19,14 +20,18 @@
 #include "shards/request/port_request.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/himport.h"
+#include "shards/txn/txn_retry.h"
 
 static bool nested_can_access_key(const struct shard *shard, const struct exec *outer,
                                   const struct key_ref *key) {
     if (outer->lent != NULL)
         return lent_set_find(outer->lent, key->db, key->name) != NULL;
+    if (outer->engines != NULL)
+        return outer->engines[key->owner] != NULL;
     if (key->owner != shard->index)
         return false;
     if (LIKELY(key_locks_is_empty(&shard->locks)) || (shard->holder != NULL && shard->holder->is_barrier))
@@ -36,40 +41,101 @@ static bool nested_can_access_key(const struct shard *shard, const struct exec *
            (shard->holder != NULL && key_locks_is_held_by(&shard->locks, hash, shard->holder));
 }
 
-/* True if all keys of the call are accessible and, for a write, saved in the undo log. */
-static bool nested_can_access_keys(const struct shard *shard, const struct exec *outer,
-                                   const struct nested_call *call) {
+/* How a call can run. */
+enum access {
+    ACCESS_HERE,
+    ACCESS_SOME_KEYS, /* it lacks the others */
+    ACCESS_NO_KEYS,
+    ACCESS_NEEDS_ALL, /* shards */
+};
+
+/* With ACCESS_HERE, the keys of a write have been saved in the undo log. */
+static enum access nested_access_keys(const struct shard *shard, const struct exec *outer,
+                                      const struct nested_call *call) {
     if (sort_plan_has_patterns(call->command, call->argc, call->argv))
-        return false;
+        return ACCESS_NEEDS_ALL;
+    struct undo *undo = outer->undo;
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
-    bool is_accessible = true;
-    for (unsigned i = 0; i < keys.count && is_accessible; i++)
-        is_accessible = nested_can_access_key(shard, outer, &keys.items[i]);
+    unsigned accessible = 0;
+    for (unsigned i = 0; i < keys.count; i++) {
+        accessible += nested_can_access_key(shard, outer, &keys.items[i]);
+        if (undo != NULL)
+            shard_set_add(&undo->shards, keys.items[i].owner);
+    }
+    enum access access = accessible == keys.count ? ACCESS_HERE
+                         : accessible != 0        ? ACCESS_SOME_KEYS
+                                                  : ACCESS_NO_KEYS;
     /* PFCOUNT writes too. A script's own calls save its keys. */
-    if (is_accessible && outer->undo != NULL && command_may_write(call->command) &&
+    if (access == ACCESS_HERE && undo != NULL && command_may_write(call->command) &&
         call->command->group != GROUP_SCRIPTING)
-        is_accessible = undo_save_keys(outer->undo, &keys);
+        access = undo->has_diverged            ? ACCESS_NO_KEYS
+                 : undo_save_keys(undo, &keys) ? ACCESS_HERE
+                                               : ACCESS_NEEDS_ALL;
     key_list_deinit(&keys);
-    return is_accessible;
+    return access;
 }
 
-static bool nested_can_run(const struct shard *shard, const struct exec *outer,
-                           const struct nested_call *call) {
-    if (outer->engines != NULL || (shard->server->shard_count == 1 && outer->lent == NULL))
-        return true;
+static enum access nested_access(const struct shard *shard, const struct exec *outer,
+                                 const struct nested_call *call) {
+    if (shard_stops_all(shard) || (shard->server->shard_count == 1 && outer->lent == NULL))
+        return ACCESS_HERE;
     switch ((enum command_scope)call->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
-    case SCOPE_LEND: return nested_can_access_keys(shard, outer, call);
-    case SCOPE_CONN: return !command_queries_all_shards(call->command);
-    case SCOPE_SUBSCRIBERS: return true;
+    case SCOPE_LEND: return nested_access_keys(shard, outer, call);
+    case SCOPE_CONN: return command_queries_all_shards(call->command) ? ACCESS_NEEDS_ALL : ACCESS_HERE;
+    case SCOPE_SUBSCRIBERS: return ACCESS_HERE;
     case SCOPE_ALL:
     case SCOPE_NODE:
     case SCOPE_MULTI: break;
     }
-    return false;
+    return ACCESS_NEEDS_ALL;
+}
+
+/* Runs the call on lent keys that do not exist, and discards them. The rollback discards the rest. */
+static void nested_guess(struct shard *shard, struct call call) {
+    const struct request *r = call.request;
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    struct lent_set set;
+    lent_set_init(&set, keys.count, 1, shard->engine.hash_seed);
+    for (unsigned i = 0; i < keys.count; i++) {
+        const struct key_ref *key = &keys.items[i];
+        set.keys[i] = (struct lent_key){
+            .key = key->name, .hash = keyhash_hash(key->name, set.hash_seed), .db = key->db};
+        lent_index_add(&set.index, set.keys, i);
+    }
+    struct exec outer = *call.outer;
+    outer.engines = NULL;
+    outer.lent = &set;
+    outer.undo->has_diverged = true;
+    call.outer = &outer;
+    (void)call_run(shard, &call);
+    lent_set_deinit(&set);
+    key_list_deinit(&keys);
+}
+
+/* For a call that cannot run here. */
+ATTR_NOINLINE static enum nested_result nested_fail(struct shard *shard, struct call call, enum access access,
+                                                    bool may_guess) {
+    struct undo *undo = call.outer->undo;
+    must(undo != NULL); /* without one it can access everything, or has a proof (script_keys.h) */
+    bool may_skip =
+        access == ACCESS_NO_KEYS || (access == ACCESS_SOME_KEYS && !command_may_write(call.request->command));
+    if (may_skip && INJECTED(IGNORE_SKIPPED) && call.outer->engines != NULL &&
+        command_may_write(call.request->command))
+        return NESTED_SKIPPED;
+    undo->has_missed_keys = true;
+    undo->needs_all_shards = access == ACCESS_NEEDS_ALL && !undo->has_diverged;
+    if (shard_set_count(&undo->shards) == shard->server->shard_count || access == ACCESS_NEEDS_ALL)
+        return NESTED_FAILED; /* there is nothing more to learn */
+    if (!may_guess || shard->current->stop_count != TXN_RETRY_GUESSING_STOP)
+        return may_skip ? NESTED_SKIPPED : NESTED_FAILED;
+    nested_guess(shard, call);
+    return NESTED_DONE;
 }
 
 /* Runs a whole-keyspace command inside a global transaction. */
@@ -116,8 +182,7 @@ static enum call_result nested_dispatch(struct shard *shard, const struct call *
 
 enum nested_result nested_run(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
     struct shard *shard = outer->host;
-    if (UNLIKELY(!nested_can_run(shard, outer, nested)))
-        return NESTED_NEEDS_GLOBAL;
+    enum access access = nested_access(shard, outer, nested);
     struct request r = *shard->current;
     r.command = nested->command;
     r.argc = nested->argc;
@@ -127,8 +192,14 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *nest
     r.flags &= (uint16_t)~REQUEST_IS_PART;
     r.multi = NULL;
     struct call call = {.request = &r, .reply = reply, .outer = outer, .db = nested->db};
-    if (LIKELY(!himport_is_set(r.command)))
-        return nested_dispatch(shard, &call) == CALL_RETRY ? NESTED_NEEDS_GLOBAL : NESTED_DONE;
+    if (UNLIKELY(access != ACCESS_HERE))
+        return nested_fail(shard, call, access, nested->may_guess && !himport_is_set(r.command));
+    if (LIKELY(!himport_is_set(r.command))) {
+        if (LIKELY(nested_dispatch(shard, &call) != CALL_RETRY))
+            return NESTED_DONE;
+        return r.command->group == GROUP_SCRIPTING ? NESTED_FAILED
+                                                   : nested_fail(shard, call, ACCESS_NEEDS_ALL, false);
+    }
     /* Its transaction runs on the connection's shard, which holds the fieldsets. */
     struct himport import = himport_open(outer->conn, r.argc, r.argv);
     if (import.error) {

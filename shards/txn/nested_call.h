@@ -2,24 +2,32 @@
  *
  * The outer command runs on the owner of its keys, on the coordinator with lent keys, or as a global transaction
  * (txn_global.h). A nested command runs synchronously in the same context, with its ordinary handler. It never
- * blocks or defers, and its effects belong to the outer command. */
+ * blocks or defers, and its effects belong to the outer command.
+ *
+ * A command that cannot run here makes the attempt fail, and records in the undo log which shards it needs. So that a
+ * script is not rerun for each of many shards, it may continue and show more of them (ADR 169):
+ *
+ *   - It *skips* the command if it discards the reply. What it does next is what it would have done anyway.
+ *   - It gets a *guess*: the reply that the command gives if its keys do not exist. It may then name shards that it
+ *     does not need. Its later writes are guessed too, so that they do not disturb WATCH. */
 #pragma once
 
 #include "core/exec/exec.h"
 
 enum nested_result {
     NESTED_DONE, /* exactly one reply was appended */
-    /* No reply was appended, because a key or shard is not accessible here. Roll back the outer command and retry it
-     * as a global transaction. */
-    NESTED_NEEDS_GLOBAL,
+    /* No reply was appended, because a key or shard is not accessible here. The attempt has failed (txn_retry.h). */
+    NESTED_FAILED,
+    NESTED_SKIPPED, /* the same, and the command would have changed no accessible key */
 };
 
 struct nested_call {
     const struct command *command; /* known, with the right number of arguments */
     int argc;
     const struct bytes *argv;
-    int *db;       /* the selected database; SELECT changes it */
-    uint8_t proto; /* RESP version of the reply: 2 or 3 */
+    int *db;        /* the selected database; SELECT changes it */
+    uint8_t proto;  /* RESP version of the reply: 2 or 3 */
+    bool may_guess; /* the caller keeps nothing of a failed attempt */
 };
 
 /* Runs the call on the shard that runs `outer`, and appends its reply to `reply`. */

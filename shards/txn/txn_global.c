@@ -1,17 +1,20 @@
-/* txn_global.c: stops all shards, runs one command and resumes them.
+/* txn_global.c: stops shards, runs one command and resumes them.
  *
- *   I1  From grant to release, the transaction's barrier is first on every shard: no other command accesses a key,
- *       and none is lent.
- *   I2  The coordinator's own thread holds all batons exactly while it runs the handler and finishes the parts. It
- *       increments server->all_batons_wanted before taking the first.
- *   I3  All shards use the latest of their clocks while the handler runs.
+ *   I1  From grant to release, the transaction's barrier is first on each of its shards: no other command accesses
+ *       a key there, and none is lent.
+ *   I2  The coordinator's own thread holds their batons exactly while it runs the handler and finishes the parts. It
+ *       sets each shard's wanted_by first. By I1 no other transaction writes that word until it is cleared.
+ *   I3  The shards and the coordinator use the latest of their clocks while the handler runs.
  *   I4  A command that may write reserves a frame on each shard on arrival. The frames are filled together, and
  *       recovery keeps all parts or none.
  *   I5  The handler delivers messages and keyspace events directly, so no older event may be in transit. With events
- *       on, one more message therefore passes through every inbox after the grants.
+ *       on, one more message therefore passes through their inboxes after the grants. Events for other shards are sent.
  *   I6  No connection is in transit: moves are excluded from before the barriers are sent.
  *   I7  Transactions that hold the clients do not hold each other, and a drain does not wait for them. Each is
  *       therefore checked like a retry when it is about to run.
+ *   I8  A coordinator that is not stopped works as for lent keys: it uses none of its own keys, and has no frame.
+ *   I9  In a partial stop, each engine's effects buffer holds exactly the effects of the attempt, so that a rollback
+ *       can truncate it.
  *
  * A thread that wakes during the handler cannot use its engine, because it must first reacquire its baton (I2).
  *
@@ -19,13 +22,15 @@
 #include "shards/txn/txn_global.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/exec/key_view.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/call/call.h"
+#include "shards/durability/aof.h"
 #include "shards/durability/commit.h"
 #include "shards/durability/effect_reservation.h"
 #include "shards/memory/output_limit.h"
-#include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/tracking.h"
 #include "shards/request/drain.h"
 #include "shards/request/multi_batch.h"
 #include "shards/request/reply.h"
@@ -35,7 +40,6 @@
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
-#include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
 #include "shards/suspend/client_pause.h"
 #include "shards/txn/execute.h"
@@ -43,14 +47,21 @@
 
 #include <sched.h>
 
-enum { TXN_GLOBAL_SPINS = 2000 };
+/* While a script is slow: how long to wait for a baton, and then before the next try. */
+enum { TXN_GLOBAL_PATIENCE_NS = 10 * NS_PER_MS };
+
+/* The ticket of a transaction that has yielded. It cannot reach a safepoint, so it counts as the oldest. */
+enum { TXN_GLOBAL_RUNNING = 1 };
 
 struct txn_global_part {
     struct callback arrival;
     struct message message;
     struct lock_waiter waiter;
     struct txn_global *txn;
+    struct shard *owner;
     struct effect_reservation reservation; /* I4 */
+    struct buf effects;                    /* this and the next: the engine's, during a yield (I9) */
+    int effects_db;
     int64_t clock_us;
     uint64_t lsn;
 };
@@ -61,15 +72,17 @@ struct txn_global {
     struct bytes *argv;
     uint64_t id;
     uint64_t begun_ticks;
-    struct shard_set participants;
-    unsigned coordinator;
+    uint64_t ticket;     /* not 0; differs between coordinators, and is lower for an older transaction */
+    int64_t next_try_ns; /* for the batons; 0: now */
+    struct shard_stop stop;
     unsigned part_count;
-    unsigned pending;
-    bool is_flushed; /* I5 */
+    atomic_uint pending; /* parts without a grant */
+    bool is_flushed;     /* I5 */
     bool holds_clients;
     bool accesses_keys; /* false for the transaction with which a sentinel changes the role */
     bool has_barriers;  /* they have been sent */
     struct txn_global_part *parts;
+    struct effect_reservation no_frame; /* I8 */
     struct buf reply;
     struct drain drain; /* with holds_clients, before the barriers */
 };
@@ -85,11 +98,9 @@ static void txn_global_schedule(struct shard *shard, struct txn_global *txn) {
 
 static void txn_global_send_barriers(struct shard *shard, struct txn_global *txn) {
     txn->has_barriers = true;
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        txn->parts[i] = (struct txn_global_part){.arrival.run = txn_global_barrier, .txn = txn};
-        outbox_add_callback(shard, i, &txn->parts[i].arrival, i,
+    for (unsigned i = 0; i < txn->part_count; i++)
+        outbox_add_callback(shard, txn->parts[i].owner->index, &txn->parts[i].arrival, i,
                             request_may_write(&txn->request) ? REQUEST_MAY_WRITE : 0);
-    }
 }
 
 static void txn_global_on_drained(struct shard *shard, struct drain *drain) {
@@ -107,13 +118,21 @@ static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, 
     client_pause_hold(shard);
 }
 
-void txn_global_begin(struct shard *shard, const struct request *request) {
+void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards) {
     struct txn_global *txn = mem_zalloc(sizeof *txn);
     txn->id = shard_next_txn_id(shard);
-    txn->coordinator = shard->index;
-    txn->part_count = txn->pending = shard->server->shard_count;
-    txn->parts = mem_zalloc(txn->part_count * sizeof *txn->parts);
+    txn->part_count = shard_set_count(shards);
+    must(txn->part_count != 0);
+    atomic_init(&txn->pending, txn->part_count);
+    txn->stop = (struct shard_stop){*shards, shard->index, txn->part_count != shard->server->shard_count};
+    struct txn_global_part *part = txn->parts = mem_alloc(txn->part_count * sizeof *txn->parts);
+    SHARD_SET_FOR_EACH (i, shards)
+        *part++ = (struct txn_global_part){.arrival.run = txn_global_barrier,
+                                           .txn = txn,
+                                           .owner = shard->server->shards[i],
+                                           .effects_db = -1};
     txn->request = *request;
+    txn->request.stop_count++;
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
     txn->accesses_keys = request->multi == NULL || request->multi->keys.count != 0 ||
                          request_has_undeclared_keys(shard, request);
@@ -121,42 +140,44 @@ void txn_global_begin(struct shard *shard, const struct request *request) {
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_enter_gate(shard->server); /* I6 */
     txn->begun_ticks = cycles_now();
-    for (unsigned i = 0; i < txn->part_count; i++)
-        shard_set_add(&txn->participants, i);
+    txn->ticket = (uint64_t)shard->engine.now_us << TXN_ID_SHARD_BITS | shard->index;
     static const struct scatter_gather_ops hold = {.collect = txn_global_hold, .finish = txn_global_on_held};
     txn->holds_clients = request->multi != NULL && (request->multi->flags & CMD_ADMIN) && !INJECTED(NO_HOLD);
+    must(!txn->holds_clients || !txn->stop.is_partial);
     if (txn->holds_clients)
         scatter_gather_start_silent(shard, &hold, txn);
     else
         txn_global_send_barriers(shard, txn);
 }
 
-/* ---- on every shard: the barrier ---- */
+/* ---- on each of the shards: the barrier ---- */
 
 static void txn_global_grant(struct shard *shard, struct message *message);
 
 static void txn_global_on_granted(struct shard *shard, struct message *message) {
     struct txn_global *txn = CONTAINER_OF(message, struct txn_global_part, message)->txn;
-    must(txn->pending > 0);
-    if (--txn->pending != 0)
-        return;
     if (shard->engine.ops.on_event != NULL && !txn->is_flushed) { /* I5 */
         txn->is_flushed = true;
-        txn->pending = txn->part_count;
+        atomic_store_explicit(&txn->pending, txn->part_count, memory_order_relaxed);
         for (unsigned i = 0; i < txn->part_count; i++) {
             txn->parts[i].message.run = txn_global_grant;
-            shard_send(shard, i, &txn->parts[i].message);
+            shard_send(shard, txn->parts[i].owner->index, &txn->parts[i].message);
         }
         return;
     }
     txn_global_schedule(shard, txn);
 }
 
+/* Only the last shard tells the coordinator. Its message follows all that the others have sent before (delivery.h). */
 static void txn_global_grant(struct shard *shard, struct message *message) {
     struct txn_global_part *part = CONTAINER_OF(message, struct txn_global_part, message);
     part->clock_us = shard->engine.now_us;
+    shard_send_collected(shard);
+    YIELD_POINT();
+    if (atomic_fetch_sub(&part->txn->pending, 1) != 1)
+        return;
     part->message.run = txn_global_on_granted;
-    shard_send(shard, part->txn->coordinator, &part->message);
+    shard_send(shard, part->txn->stop.coordinator, &part->message);
 }
 
 static void txn_global_barrier_ready(struct shard *shard, struct lock_waiter *waiter) {
@@ -167,7 +188,8 @@ static void txn_global_barrier(struct shard *shard, struct callback *arrival) {
     struct txn_global_part *part = CONTAINER_OF(arrival, struct txn_global_part, arrival);
     const struct txn_global *txn = part->txn;
     effect_reservation_reserve_part(shard, &part->reservation, txn->id,
-                                    request_may_write(&txn->request) ? &txn->participants : NULL); /* I4 */
+                                    request_may_write(&txn->request) ? &txn->stop.shards : NULL); /* I4 */
+    shard->counters.stops++;
     part->waiter.on_ready = txn_global_barrier_ready;
     key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
@@ -176,106 +198,174 @@ static void txn_global_barrier(struct shard *shard, struct callback *arrival) {
 /* ---- batons ---- */
 
 void txn_global_safepoint(struct shard *shard) {
-    const atomic_uint *wanted = &shard->server->all_batons_wanted;
-    if (LIKELY(atomic_load_explicit(wanted, memory_order_relaxed) == 0))
+    if (LIKELY(atomic_load_explicit(&shard->wanted_by, memory_order_relaxed) == 0))
         return;
     baton_release(&shard->baton);
-    for (unsigned spins = 0; atomic_load_explicit(wanted, memory_order_acquire) != 0; spins++) {
-        if (spins < TXN_GLOBAL_SPINS)
-            spin_pause();
-        else
-            sched_yield();
-        YIELD_SPIN();
-    }
+    for (unsigned spins = 0; atomic_load_explicit(&shard->wanted_by, memory_order_acquire) != 0; spins++)
+        baton_pause(spins);
     baton_reacquire(&shard->baton);
 }
 
-static void txn_global_mark(const struct server *server, bool is_global) {
-    for (unsigned i = 0; i < server->shard_count; i++)
-        server->shards[i]->pubsub->is_global = is_global;
+static void txn_global_want(const struct shard *shard, const struct txn_global *txn, uint64_t ticket) {
+    for (unsigned i = 0; i < txn->part_count; i++)
+        if (txn->parts[i].owner != shard)
+            atomic_store(&txn->parts[i].owner->wanted_by, ticket); /* I2 */
 }
 
-static void txn_global_take_batons(struct shard *shard) {
-    struct server *server = shard->server;
-    atomic_fetch_add_explicit(&server->all_batons_wanted, 1, memory_order_seq_cst); /* I2 */
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        if (i == shard->index)
-            continue;
-        for (unsigned spins = 0; !baton_try_take(&server->shards[i]->baton, BATON_VISITOR); spins++) {
-            if (spins < TXN_GLOBAL_SPINS)
-                spin_pause();
-            else
-                sched_yield();
-            YIELD_SPIN();
-        }
-    }
-    server->actor = shard;
-    txn_global_mark(server, true);
-}
-
-/* Releases the other batons. Shards that have work are woken instead of visited, so that they do it in parallel. */
-static void txn_global_release_batons(struct shard *shard) {
-    struct server *server = shard->server;
-    txn_global_mark(server, false);
+/* Releases the batons of the first `count` parts. Shards that have work are woken instead of visited, so that they do
+ * it in parallel. */
+static void txn_global_release_batons(struct shard *shard, const struct txn_global *txn, unsigned count) {
     mem_use_heap(shard->engine.heap);
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        struct shard *other = server->shards[i];
+    shard->stop = NULL;
+    txn_global_want(shard, txn, 0); /* before the next transaction can get its grants */
+    for (unsigned i = 0; i < count; i++) {
+        struct shard *other = txn->parts[i].owner;
         if (other == shard)
             continue;
+        other->stop = NULL;
         visit_finish(shard, other);
         bool has_work = sequencer_release_baton(&other->sequencer, &other->baton);
         visit_wake_owner(shard, other);
         if (has_work)
             visit_wake(shard, other);
     }
-    atomic_fetch_sub_explicit(&server->all_batons_wanted, 1, memory_order_seq_cst);
 }
 
-static void txn_global_enter_reservations(const struct server *server, struct txn_global *txn) {
+static bool txn_global_has_slow_script(const struct server *server) {
+    return atomic_load_explicit(&server->slow_scripts, memory_order_relaxed) != 0 ||
+           atomic_load_explicit(&server->busy_shards, memory_order_relaxed) != 0;
+}
+
+/* Returns false if the transaction must back off. Besides an older one, the reason may be a script on other keys that
+ * occupies the owner's thread. It may not end before SCRIPT KILL, which the shards that wait here must receive. */
+static bool txn_global_take_baton(struct shard *shard, struct txn_global *txn, struct shard *owner) {
+    int64_t deadline_ns = 0;
+    for (unsigned spins = 0; !baton_poll(&owner->baton, BATON_VISITOR); spins++) {
+        uint64_t rival = atomic_load_explicit(&shard->wanted_by, memory_order_relaxed);
+        if (rival != 0 && rival < txn->ticket && !INJECTED(NO_BACK_OFF))
+            return false;
+        if (txn->stop.is_partial && txn_global_has_slow_script(shard->server)) {
+            int64_t now_ns = io_fresh_ns(shard->io);
+            deadline_ns = deadline_ns != 0 ? deadline_ns : now_ns + TXN_GLOBAL_PATIENCE_NS;
+            if (now_ns >= deadline_ns) {
+                txn->next_try_ns = now_ns + TXN_GLOBAL_PATIENCE_NS;
+                return false;
+            }
+        }
+        baton_pause(spins);
+    }
+    return true;
+}
+
+/* Takes all the batons, or none. */
+static bool txn_global_take_batons(struct shard *shard, struct txn_global *txn) {
+    if (UNLIKELY(txn->next_try_ns != 0) && io_fresh_ns(shard->io) < txn->next_try_ns)
+        return false;
+    txn_global_want(shard, txn, txn->ticket);
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        struct shard *owner = txn->parts[i].owner;
+        if (owner != shard && !txn_global_take_baton(shard, txn, owner)) {
+            txn_global_release_batons(shard, txn, i);
+            return false;
+        }
+        owner->stop = &txn->stop;
+    }
+    shard->stop = &txn->stop;
+    if (!txn->stop.is_partial)
+        shard->server->actor = shard;
+    return true;
+}
+
+/* ---- running ---- */
+
+static void txn_global_enter_reservations(struct shard *shard, struct txn_global *txn) {
+    struct effect_reservation *first = &txn->parts[0].reservation;
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        if (txn->stop.is_partial && part->owner->aof != NULL)
+            aof_end_frame(part->owner); /* I9 */
+        effect_reservation_enter_txn(part->owner, &part->reservation, first);
+    }
+    if (!shard_set_has(&txn->stop.shards, shard->index))
+        effect_reservation_enter_txn(shard, &txn->no_frame, first); /* I8 */
+}
+
+static void txn_global_set_cause(struct shard *shard, const struct txn_global *txn, struct push_cause cause) {
+    shard->cause = cause;
     for (unsigned i = 0; i < txn->part_count; i++)
-        effect_reservation_enter_txn(server->shards[i], &txn->parts[i].reservation,
-                                     &txn->parts[0].reservation);
+        txn->parts[i].owner->cause = cause;
+}
+
+/* Takes the attempt off its shards, whose threads may coordinate others meanwhile, or puts it back with its `undo`. */
+static void txn_global_swap_attempt(const struct shard *shard, struct txn_global *txn, struct undo *undo) {
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        struct engine *engine = &part->owner->engine;
+        struct buf effects = engine->effects; /* I9 */
+        int effects_db = engine->effects_db;
+        engine->effects = part->effects;
+        engine->effects_db = part->effects_db;
+        part->effects = effects;
+        part->effects_db = effects_db;
+        if (part->owner == shard)
+            continue;
+        part->owner->undo = undo;
+        tracking_end_attempt(part->owner, true); /* a rollback then causes needless invalidations at worst */
+    }
 }
 
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx) {
-    for (unsigned i = 0; i < shard->server->shard_count; i++)
-        effect_reservation_leave(shard->server->shards[i]);
-    txn_global_release_batons(shard);
-    while (!is_over(ctx)) {
+    struct txn_global *txn = shard->global_txns->running;
+    struct push_cause cause = shard->cause;
+    txn->ticket = TXN_GLOBAL_RUNNING;
+    if (txn->stop.is_partial)
+        txn_global_swap_attempt(shard, txn, NULL);
+    txn_global_set_cause(shard, txn, (struct push_cause){0});
+    for (unsigned i = 0; i < txn->part_count; i++)
+        effect_reservation_leave(txn->parts[i].owner);
+    if (shard->reservation == &txn->no_frame)
+        effect_reservation_leave(shard);
+    txn_global_release_batons(shard, txn, txn->part_count);
+    while (!is_over(ctx) || !txn_global_take_batons(shard, txn)) {
         outbox_notify(shard);
         shard->server->hooks->busy_loop.run_inbox(shard);
         sched_yield();
         YIELD_SPIN();
     }
-    txn_global_take_batons(shard);
-    txn_global_enter_reservations(shard->server, shard->global_txns->running);
+    txn_global_enter_reservations(shard, txn);
+    txn_global_set_cause(shard, txn, cause);
+    if (txn->stop.is_partial)
+        txn_global_swap_attempt(shard, txn, shard->undo);
 }
 
-/* ---- running ---- */
-
+/* I3 */
 static void txn_global_set_clock(struct shard *shard, const struct txn_global *txn) {
     int64_t clock_us = shard->engine.now_us;
     for (unsigned i = 0; i < txn->part_count; i++)
         clock_us = txn->parts[i].clock_us > clock_us ? txn->parts[i].clock_us : clock_us;
+    shard_set_clock(shard, clock_us);
     for (unsigned i = 0; i < txn->part_count; i++)
-        shard_set_clock(shard->server->shards[i], clock_us); /* I3 */
+        shard_set_clock(txn->parts[i].owner, clock_us);
 }
 
-/* Runs the handler and returns its duration in ticks. */
-static uint64_t txn_global_call(struct shard *shard, const struct request *r, struct buf *reply) {
-    struct server *server = shard->server;
-    if (!execute_check_slot(shard, r, reply))
-        return 0;
+/* Runs the handler. Returns false if the request is retried. */
+static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_t *ticks_out) {
+    const struct request *r = &txn->request;
+    *ticks_out = 0;
+    if (txn->holds_clients && !txn_retry_may_start(shard, &txn->request)) /* I7 */
+        return false;
+    if (!execute_check_slot(shard, r, &txn->reply))
+        return true;
     struct engine *engines[SHARDS_MAX];
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        engines[i] = &server->shards[i]->engine;
-        server->shards[i]->cause = (struct push_cause){r->to.conn->id, r->to.position};
-    }
+    memset(engines, 0, shard->server->shard_count * sizeof(struct engine *));
+    for (unsigned i = 0; i < txn->part_count; i++)
+        engines[txn->parts[i].owner->index] = &txn->parts[i].owner->engine;
+    txn_global_set_cause(shard, txn, (struct push_cause){r->to.conn->id, r->to.position});
     uint64_t begun = shard->ticks = cycles_now();
-    must(call_run(shard, &(struct call){.request = r, .reply = reply, .keys.engines = engines}) == CALL_DONE);
-    for (unsigned i = 0; i < server->shard_count; i++)
-        server->shards[i]->cause = (struct push_cause){0};
-    return shard->ticks - begun;
+    enum call_result result =
+        call_run(shard, &(struct call){.request = r, .reply = &txn->reply, .keys.engines = engines});
+    must(result == CALL_DONE || (result == CALL_RETRY && txn->stop.is_partial));
+    txn_global_set_cause(shard, txn, (struct push_cause){0});
+    *ticks_out = shard->ticks - begun;
+    return result == CALL_DONE;
 }
 
 /* Serves a shard's blocked clients, as the last that the transaction writes. */
@@ -324,67 +414,83 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
         cause = GLOBAL_STOP_SCRIPT;
     else if (command_has(command, TRAIT_KEY_PATTERNS))
         cause = GLOBAL_STOP_SORT;
-    shard->counters.global_stops[cause].count++;
-    shard->counters.global_stops[cause].ticks += cycles_now() - txn->begun_ticks;
+    struct shard_counters *counters = &shard->counters;
+    struct global_stop_stats *stops =
+        txn->stop.is_partial ? &counters->partial_stops : &counters->global_stops[cause];
+    stops->count++;
+    stops->ticks += cycles_now() - txn->begun_ticks;
+    counters->partial_stop_shards += txn->stop.is_partial ? txn->part_count : 0;
 }
 
 static void txn_global_free(struct txn_global *txn) {
+    for (unsigned i = 0; i < txn->part_count; i++)
+        buf_deinit(&txn->parts[i].effects);
     buf_deinit(&txn->reply);
     mem_free(txn->argv);
     mem_free(txn->parts);
     mem_free(txn);
 }
 
-/* Frees the transaction. */
 static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
     const struct reply_to *to = &txn->request.to;
     struct reply_source sources[SHARDS_MAX];
     for (unsigned i = 0; i < txn->part_count; i++)
-        sources[i] = (struct reply_source){i, txn->parts[i].lsn};
+        sources[i] = (struct reply_source){txn->parts[i].owner->index, txn->parts[i].lsn};
     conn_note_delivered(to->conn, output_limit_count_reply(shard, to->conn, &txn->reply, 0, false));
     reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), sources, txn->part_count);
 }
 
+/* With the batons. Releases them, and frees the transaction. */
 static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     struct server *server = shard->server;
-    txn_global_take_batons(shard);
     txn_global_set_clock(shard, txn);
     shard->global_txns->running = txn;
-    txn_global_enter_reservations(server, txn);
+    txn_global_enter_reservations(shard, txn);
     int64_t begun_us = shard->engine.now_us;
-    bool is_stale = txn->holds_clients && !txn_retry_may_start(shard, &txn->request); /* I7 */
-    uint64_t ticks = is_stale ? 0 : txn_global_call(shard, &txn->request, &txn->reply);
+    uint64_t ticks;
+    bool is_done = txn_global_call(shard, txn, &ticks);
     shard->global_txns->running = NULL;
+    if (!is_done)
+        txn_retry(shard, &txn->request);
+    if (shard->reservation == &txn->no_frame)
+        effect_reservation_leave(shard);
+    shard_advance_clock(shard, begun_us, ticks);
     for (unsigned i = 0; i < txn->part_count; i++) {
-        shard_advance_clock(server->shards[i], begun_us, ticks);
-        txn_global_serve_blocked(server->shards[i]);
+        shard_advance_clock(txn->parts[i].owner, begun_us, ticks);
+        txn_global_serve_blocked(txn->parts[i].owner);
     }
     for (unsigned i = 0; i < txn->part_count; i++)
-        txn_global_finish_part(server->shards[i], &txn->parts[i]);
+        txn_global_finish_part(txn->parts[i].owner, &txn->parts[i]);
     for (unsigned i = 0; i < txn->part_count; i++) {
         if (txn->holds_clients)
-            client_pause_release(server->shards[i]);
-        txn_global_resume(shard, server->shards[i]);
+            client_pause_release(txn->parts[i].owner);
+        txn_global_resume(shard, txn->parts[i].owner);
     }
-    server->actor = NULL;
-    txn_global_release_batons(shard);
+    if (!txn->stop.is_partial)
+        server->actor = NULL;
+    txn_global_release_batons(shard, txn, txn->part_count);
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
-    if (is_stale)
-        txn_retry(shard, &txn->request);
-    else
+    if (is_done)
         txn_global_reply(shard, txn);
     txn_global_free(txn);
 }
 
 void txn_global_run_due(struct shard *shard) {
-    struct link *node;
-    while (UNLIKELY((node = link_pop_front(&shard->global_txns->ready)) != NULL)) {
+    struct link *ready = &shard->global_txns->ready;
+    if (LIKELY(link_is_empty(ready)))
+        return;
+    struct link backed_off, *node;
+    link_init_head(&backed_off);
+    while ((node = link_pop_front(ready)) != NULL) {
         struct txn_global *txn = CONTAINER_OF(node, struct txn_global, due);
-        if (txn->has_barriers)
+        if (!txn->has_barriers)
+            txn_global_send_barriers(shard, txn);
+        else if (txn_global_take_batons(shard, txn))
             txn_global_run(shard, txn);
         else
-            txn_global_send_barriers(shard, txn);
+            link_push_back(&backed_off, node);
     }
+    link_move_all(ready, &backed_off);
 }

@@ -1,24 +1,25 @@
-/* txn_global.h: global (stop-the-world) transactions, which can access every shard.
+/* txn_global.h: global transactions, which stop a set of shards and can access all their keys.
  *
- * They serve commands whose keys are not known in advance, or that mix single keys with server-wide operations: SORT
- * with patterns, EXEC containing FLUSHALL, a script that uses undeclared keys. One thread runs the command on all
- * engines:
+ * They serve commands whose keys are not known in advance, or that mix single keys with server-wide operations. SORT
+ * with patterns and EXEC containing FLUSHALL stop all shards. A script that uses undeclared keys stops those that it is
+ * known to need, and is rolled back if it needs more (txn_retry.h). The coordinator's thread runs the command:
  *
- *   1. It queues a barrier (key_locks.h) on every shard, in one ordered multicast.
- *   2. It waits until all older work has finished. Then no key is lent, and only newer commands wait.
- *   3. It takes all batons (baton.h). A shard that is awake releases its baton at a safepoint between iterations.
+ *   1. It queues a barrier (key_locks.h) on each of the shards, in one ordered multicast.
+ *   2. It waits until all older work has finished there. Then no key is lent, and only newer commands wait.
+ *   3. It takes their batons (baton.h). A shard that is awake releases its baton at a safepoint between iterations.
  *   4. It runs the handler with exec.engines set, so each key is looked up on its owner.
  *   5. It appends each shard's effects to that shard's AOF, and releases the barriers and batons. Each shard runs
  *      the commands that have waited on its own thread.
  *
- * There is no deadlock: barriers have the same order everywhere, so only one command at a time reaches step 3, and
- * at a safepoint a shard holds nothing else that another could wait for.
+ * Barriers have the same order everywhere, so step 2 cannot deadlock, and the transactions that reach step 3 together
+ * have no shard in common. But one may need the baton of another's coordinator. The younger of the two then *backs
+ * off*: it releases its batons, keeps its barriers, and tries again after its own safepoint. So the oldest always runs.
  *
  * An EXEC with administrative commands may change how commands are admitted: CLIENT PAUSE, ACL SETUSER, REPLICAOF. One
  * that was admitted under the old rules must not follow it. Before step 1, all shards therefore hold their clients
  * (client_pause.h) and drain (drain.h).
  *
- * It costs two hops and pauses all shards. Prefer txn_lend.h where possible. */
+ * It costs two messages per shard and one more, and pauses those shards. Prefer txn_lend.h where possible. */
 #pragma once
 
 #include "core/base/link.h"
@@ -27,6 +28,7 @@
 struct scatter_gather;
 struct server;
 struct shard;
+struct shard_set;
 
 /* The global transactions that a shard coordinates; owned by the holder of its baton. */
 struct txn_global_queue {
@@ -34,8 +36,9 @@ struct txn_global_queue {
     struct txn_global *running; /* the one that runs; NULL: none */
 };
 
-/* Starts a global transaction on the coordinator. Copies the request. */
-void txn_global_begin(struct shard *shard, const struct request *request);
+/* Starts a global transaction on the coordinator. Copies the request and `shards`, which must include the owners of its
+ * declared keys. Unless they are all shards, the handler must use an undo log (undo_log.h). */
+void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards);
 
 /* Runs the ready transactions. Called once per event loop iteration, before any command is added to the outbox:
  * a transaction may process the inbox, and so pass a drain that those commands must precede. Only on the shard's own
@@ -45,6 +48,6 @@ void txn_global_run_due(struct shard *shard);
 /* Releases the baton for as long as a global transaction wants it. Call it between iterations. */
 void txn_global_safepoint(struct shard *shard);
 
-/* Inside a global transaction: lets the other shards run, with all keys still locked, until `is_over` returns true.
- * For scatter-gathers that need each shard's own thread, and for busy scripts. */
+/* Inside a global transaction: lets its shards run, with their keys still locked, until `is_over` returns true and
+ * their batons are free. For scatter-gathers that need each shard's own thread, and for busy scripts. */
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);

@@ -1,6 +1,7 @@
 /* txn_retry.c: rolls back a failed attempt and starts the next.
  *
- * The attempts end: each has more subscribers than the one before, or is of a kind that cannot fail. */
+ * The attempts end: each has more subscribers than the one before, is one of a limited number of global
+ * transactions, or is of a kind that cannot fail. */
 #include "shards/txn/txn_retry.h"
 
 #include "core/base/mem.h"
@@ -20,37 +21,59 @@
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_pop.h"
 
+/* The escalation after a call whose keys have led to all shards. It saves a frequent script most of its rollbacks, and
+ * stops few calls that need less. */
+enum { WIDE_TTL_MS = 10 };
+
 /* ---- where the attempt ran ---- */
 
-static void roll_back_for_global(struct undo *undo, struct bytes key) {
-    struct shard *shard = undo->x->host;
-    undo->missed_subscribers = (struct shard_set){{0}};
-    undo_rollback(undo);
-
-    escalations_put(shard, undo->subject, key, ESCALATIONS_TTL_MS);
+struct shard_set txn_retry_find_shards(const struct undo *undo) {
+    const struct shard *shard = undo->x->host;
+    struct shard_set shards = {{0}};
+    if (!undo->has_missed_keys && undo->x->engines == NULL)
+        return shards;
+    if (undo->needs_all_shards || shard->current->stop_count >= TXN_RETRY_STOPS_MAX)
+        return server_all_shards(shard->server);
+    shards = undo->x->engines != NULL ? shard->stop->shards : shards;
+    shard_set_add_all(&shards, &undo->shards);
+    shard_set_add_all(&shards, &undo->missed_subscribers);
+    publish_txn_get_shards(shard->current->publish, &shards);
+    return shards;
 }
 
-static void roll_back_for_subscribers(struct undo *undo, struct bytes key) {
+/* A set of shards is not recorded, because the next call is likely to use others. */
+static void roll_back(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     undo_rollback(undo);
+    shard->counters.rollbacks++;
+    shard->retry_shards = txn_retry_find_shards(undo);
+    if (shard_set_count(&shard->retry_shards) == shard->server->shard_count)
+        escalations_put(shard, undo->subject, key, undo->needs_all_shards ? ESCALATIONS_TTL_MS : WIDE_TTL_MS);
+    if (!shard_set_is_empty(&shard->retry_shards))
+        return;
     shard->retry_subscribers = undo->missed_subscribers;
     publish_txn_get_shards(shard->current->publish, &shard->retry_subscribers);
     escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers);
 }
 
-void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_global) {
-    struct shard *shard = undo->x->host;
-    undo->x->needs_retry = needs_global || !shard_set_is_empty(&undo->missed_subscribers);
-    if (needs_global)
-        roll_back_for_global(undo, key);
-    else if (undo->x->needs_retry)
-        roll_back_for_subscribers(undo, key);
-    else
-        notify_release_held(undo);
-    bool is_kept = !undo->x->needs_retry;
-    undo_end(undo);
+static void end_tracking(struct shard *shard, bool is_kept) {
     if (UNLIKELY(shard->tracking->held.len != 0))
         tracking_end_attempt(shard, is_kept);
+}
+
+void txn_retry_end_attempt(struct undo *undo, struct bytes key) {
+    struct shard *shard = undo->x->host;
+    bool is_kept = !undo_has_failed(undo);
+    undo->x->needs_retry = !is_kept;
+    if (is_kept)
+        notify_release_held(undo);
+    else
+        roll_back(undo, key);
+    undo_end(undo);
+    end_tracking(shard, is_kept);
+    if (UNLIKELY(shard->stop != NULL))
+        SHARD_SET_FOR_EACH (i, &shard->stop->shards)
+            end_tracking(shard->server->shards[i], is_kept);
     monitor_flush(shard);
 }
 
@@ -65,9 +88,11 @@ void txn_retry(struct shard *shard, const struct request *request) {
     *retry = (struct txn_retry){.message.run = on_retry,
                                 .deferred = deferred_new(shard, request),
                                 .subscribers = shard->retry_subscribers,
-                                .needs_all_shards = shard_set_is_empty(&shard->retry_subscribers) &&
-                                                    !(request->flags & REQUEST_ONE_KEY)};
-    shard->retry_subscribers = (struct shard_set){{0}};
+                                .shards = shard->retry_shards};
+    if (shard_set_is_empty(&retry->subscribers) && shard_set_is_empty(&retry->shards) &&
+        !(request->flags & REQUEST_ONE_KEY))
+        retry->shards = server_all_shards(shard->server); /* it had no undo log */
+    shard->retry_subscribers = shard->retry_shards = (struct shard_set){{0}};
     retry->deferred->request.publish = NULL;
     shard_send(shard, request->to.coordinator, &retry->message);
 }

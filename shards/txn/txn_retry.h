@@ -1,9 +1,12 @@
 /* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more shards (ADR 85).
  *
  *   first attempt                                 fails if                     retry
- *   a script, or an EXEC with one, on its keys    it uses another shard's key  global transaction
+ *   a script, or an EXEC with one, on its keys    it uses another shard's key  global transaction on its shards
  *                                                 it misses subscribers        the same, with those (publish_txn.h)
  *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
+ *
+ * A global transaction on some shards is an attempt too. The next one stops the same shards and those that it has
+ * missed, or all after TXN_RETRY_STOPS_MAX (ADR 168).
  *
  * A failed attempt changes nothing. Its connection must not route a later command until the request has a reply. A
  * retry has a new place in the serial order, so it waits like a new command while writes are paused. The caller holds
@@ -17,6 +20,12 @@
 struct conn;
 struct shard;
 
+enum {
+    TXN_RETRY_STOPS_MAX = 4,
+    TXN_RETRY_GUESSING_STOP =
+        3, /* the one in which a script continues with guessed replies (nested_call.h) */
+};
+
 /* A request that is back on its coordinator. */
 struct txn_retry {
     struct message message;
@@ -24,12 +33,15 @@ struct txn_retry {
     struct deferred *deferred;
     /* What the attempt lacked. With neither, it was a pop that lacked its other keys. */
     struct shard_set subscribers;
-    bool needs_all_shards;
+    struct shard_set shards; /* to be stopped, besides the owners of its declared keys */
 };
 
-/* Ends an attempt that has an undo log. If it `needs_global` or has missed subscribers, rolls it back, sets
- * undo->x->needs_retry and records the escalation for `key`, its first. Otherwise delivers its messages. */
-void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_global);
+/* The shards that the retry of a failed attempt would stop; none if it needs no global transaction. */
+struct shard_set txn_retry_find_shards(const struct undo *undo);
+
+/* Ends an attempt that has an undo log. If it has failed, rolls it back, sets undo->x->needs_retry, and records an
+ * escalation for `key`, its first. Otherwise delivers its messages. */
+void txn_retry_end_attempt(struct undo *undo, struct bytes key);
 
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */
 void txn_retry(struct shard *shard, const struct request *request);

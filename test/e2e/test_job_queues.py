@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from support.counts import global_stops
+from support.counts import stop_count
 
 pytestmark = pytest.mark.parametrize("server", [(1, "epoll"), (64, "epoll")], indirect=True,
                                      ids=lambda pair: f"{pair[0]}-{pair[1]}")
@@ -22,7 +22,7 @@ JOBS = Path(__file__).parent / "jobs"
 
 def run_jobs(server, worker, client):
     """Runs the client alongside the worker, and shows the output of both on failure. No shard may stop for them."""
-    stops = global_stops(server.client())
+    stops = stop_count(server.client())
     options = {"cwd": JOBS, "text": True, "stdout": subprocess.PIPE,
                "env": dict(os.environ, REDIS_URL=f"redis://127.0.0.1:{server.port}/0", PYTHONDONTWRITEBYTECODE="1")}
     with subprocess.Popen(worker, stderr=subprocess.STDOUT, **options) as process:
@@ -39,7 +39,7 @@ def run_jobs(server, worker, client):
     assert result.returncode == 0
     assert ": ok\n" in result.stdout  # libraries may print warnings at exit, as Celery 5.2 does with hiredis 1.0
     assert worker_was_alive
-    assert global_stops(server.client()) == stops
+    assert stop_count(server.client()) == stops
 
 
 @pytest.mark.slow

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from support.counts import global_stops
+from support.counts import stop_count
 from support.resp import info_dict
 
 PREFIXES = "key-placement-prefixes"
@@ -31,10 +31,10 @@ def test_the_log_names_a_script_that_stops_all_shards_once(new_server):
     client = server.client()
     sha = client("SCRIPT", "LOAD", SCRIPT).decode()
     client("EVALSHA", sha, 1, "bull:mail:id", "bull:mail:")
-    assert global_stops(client) == 0 and sha not in server.log()
+    assert stop_count(client) == 0 and sha not in server.log()
     for queue in ("a:", "b:", "c:"):
         client("EVALSHA", sha, 1, queue + "id", queue)
-    assert global_stops(client) == 3
+    assert stop_count(client) == 3
     lines = [line for line in server.log().splitlines() if sha in line]
     assert len(lines) == 1 and PREFIXES in lines[0]
 

@@ -45,7 +45,7 @@ def check_count(client, label, messages_max, commands, expected):
         for _ in range(REPEATS):
             assert expected(client.pipeline(*commands)[-1])
     print(f"{label}: {counted.messages / REPEATS:.1f} messages")
-    assert counted.global_stops == 0
+    assert not counted.stopped
     assert round(counted.messages / REPEATS) <= messages_max
 
 
@@ -71,10 +71,10 @@ def test_multi_with_sadd_and_lpush(client):
                 lambda reply: reply[1] > 0)
 
 
-def test_tagged_script_after_the_same_script_stopped_all_shards(client):
+def test_tagged_script_after_the_same_script_stopped_shards(client):
     with counting(client) as counted:
         client("EVAL", UNDECLARED, 1, "a", "b")
-    assert counted.global_stops == 1
+    assert len(counted.stopped) == 2
     check_count(client, "tagged script", 4, [("EVAL", UNDECLARED, 1, "{q}a", "{q}b")], lambda reply: reply > 0)
 
 
@@ -110,5 +110,5 @@ def test_bullmq_job(many_shards, client, queue):
     with counting(client) as counted:
         subprocess.run(["node", "bullmq_jobs.js", str(many_shards.port), queue, str(REPEATS)], cwd=NODE, timeout=60, check=True)
     print(f"BullMQ {queue}: {counted.messages / REPEATS:.1f} messages")
-    assert counted.global_stops == 0
+    assert not counted.stopped
     assert counted.messages <= 20 * REPEATS

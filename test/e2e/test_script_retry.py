@@ -5,19 +5,22 @@ import random
 
 import pytest
 
-from support.counts import global_stops
+from support.counts import stop_count
 from support.resp import encode, info_dict
 from support.wait import wait_for_info, wait_until
 
 pytestmark = pytest.mark.smoke
 
 # Runs the commands in ARGV, each preceded by its length. Then reads keys of all shards, if the last argument is 1.
+# With 2 it uses the replies, and so finds one shard per attempt.
 RUN = """local at = 1
 while at < #ARGV do
     redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
     at = at + ARGV[at] + 1
 end
-for i = 1, 30 * ARGV[#ARGV] do redis.call('get', 'other:' .. i) end"""
+for i = 1, 30 * ARGV[#ARGV] do
+    if ARGV[#ARGV] == '1' then redis.call('get', 'other:' .. i) else local _ = redis.call('get', 'other:' .. i) end
+end"""
 
 FAR = 4102444800000
 SIZE = 4000
@@ -66,16 +69,16 @@ def test_changes_to_a_large_value_are_applied_once(new_server, kind, seed, long)
     server = new_server(shards=4, args={"appendonly": "yes", "enable-debug-command": "yes"})
     client = server.client()
     client.pipeline(*(with_key(command, "original") for command in FILL[kind]))
-    keys = [f"{{{i}}}" for i in range(int(6 * long))]
+    keys = [f"{{{i}}}" if i % 3 != 2 else f"untagged{i}" for i in range(int(6 * long))]
     for i, key in enumerate(keys):
         commands = random_commands(rng, kind)
         client.pipeline(("COPY", "original", key), ("COPY", "original", key + "plain"))
         client.pipeline(*(with_key(command, key + "plain") for command in commands))
-        stops, escalates = global_stops(client), int(i % 3 != 0)
+        stops, escalates = stop_count(client), i % 3
         declared = [key, key + ":2", "lent"] if i % 2 else [key]
         arguments = [word for command in commands for word in (len(command), *with_key(command, key))]
         assert client("EVAL", RUN, len(declared), *declared, *arguments, escalates) is None
-        assert global_stops(client) == stops + escalates
+        assert (stop_count(client) > stops) == (escalates != 0)
         assert describe(client, key) == describe(client, key + "plain"), commands
     server.kill()
     client = server.start().client()
@@ -98,9 +101,9 @@ def test_a_snapshot_keeps_the_value_from_before_the_script(new_server):
     client("CONFIG", "SET", "rdb-key-save-delay", 100_000)
     client("BGSAVE")
     for escalates in (0, 1, 0):
-        stops = global_stops(client)
+        stops = stop_count(client)
         client("EVAL", f"{RUN} -- {stops}", 1, "{q}", 3, "LPOP", "{q}", 100, escalates)
-        assert global_stops(client) == stops + escalates
+        assert stop_count(client) == stops + escalates
     assert client("LLEN", "{q}") == 200
     client("CONFIG", "SET", "rdb-key-save-delay", 0)
     wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
@@ -114,9 +117,9 @@ def test_an_escalation_applies_to_one_slot_and_expires(new_server):
     client("SETRANGE", "a", 20_000_000, "x")
 
     def stops_all_shards(key, escalates):
-        before = global_stops(client)
+        before = stop_count(client)
         client("EVAL", RUN, 1, key, 4, "SETRANGE", key, 0, "y", escalates)
-        return global_stops(client) != before
+        return stop_count(client) != before
 
     assert stops_all_shards("a", 1)
     assert not stops_all_shards("b", 0)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.counts import global_stops
+from support.counts import stop_count
 from support.resp import info_dict
 from support.wait import wait_for_info, wait_until
 
@@ -48,7 +48,7 @@ def test_messages_are_counted_and_delivered_once(server, name):
     client = server.client()
     client("CONFIG", "RESETSTAT")
     check_messages(client, subscribe_on_several_shards(server), PIPELINES[name])
-    assert global_stops(client) == 0
+    assert stop_count(client) == 0
     assert info_dict(client("INFO", "commandstats"))["cmdstat_publish"].startswith("calls=12,")
 
 
@@ -58,9 +58,9 @@ def test_cluster_mode(new_server, name):
     client = server.client()
     client("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     wait_until(lambda: info_dict(client("CLUSTER", "INFO"))["cluster_state"] == "ok")
-    before = global_stops(client)
+    before = stop_count(client)
     check_messages(client, subscribe_on_several_shards(server), PIPELINES[name])
-    assert global_stops(client) == before
+    assert stop_count(client) == before
 
 
 def test_replicas_get_each_message_once(new_server):

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Explores inbox.pml, streams.pml and election.pml: an unmodified model must pass, and every injected bug must be found.
+# Explores each *.pml file: an unmodified model must pass, and every injected bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
 # `run.sh long` also explores more pipelines.
 set -eu
@@ -109,6 +109,12 @@ if [ "${1:-}" = long ]; then
         start "streams_$shards" holds $(commands $shards)
     done
 fi
+
+model=stops.pml
+start stops holds
+for name in NO_BACK_OFF CLEAR_LATE; do
+    start $name found -D$name
+done
 
 model=election.pml
 start one_election holds -DTERMS=2 -DCHANGES=1

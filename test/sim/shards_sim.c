@@ -16,6 +16,7 @@ enum {
     SHARDS_MOVES_ONE_IN = 10,
     SHARDS_MOVES_STEP_NS = 100000,
     SHARDS_RARE_ONE_IN = 10,
+    SHARDS_WALKS_ONE_IN = 12,
     SHARDS_ADMIN_ONE_IN = 7,
     SHARDS_NOISE_ONE_IN = 4,
     SHARDS_REPLICA_ONE_IN = 5,
@@ -35,6 +36,11 @@ static void add_transaction_workloads(struct harness *h) {
 /* These seeds also have a replica. */
 static bool is_acked(uint64_t seed) {
     return seed % SHARDS_ACKED_ONE_IN == SHARDS_REPLICA_ONE_IN;
+}
+
+/* These seeds have more shards, so that scripts use up their partial stops. */
+static bool is_walking(uint64_t seed) {
+    return seed % SHARDS_WALKS_ONE_IN == 4;
 }
 
 /* Returns false if the workloads must run alone. */
@@ -60,6 +66,11 @@ static bool add_workloads(struct harness *h) {
         2) { /* alone: other workloads unpause clients and change the settings */
         harness_add_workload(h, rare[h->seed / SHARDS_RARE_ONE_IN % COUNT_OF(rare)], 40);
         return false;
+    }
+    if (is_walking(h->seed)) {
+        harness_add_workload(h, &workload_walks, 20);
+        harness_add_workload(h, h->seed % 8 == 0 ? &workload_counters : &workload_registers, 10);
+        return true;
     }
     unsigned count = 0;
     while (harness_workloads[count])
@@ -156,7 +167,8 @@ static uint64_t shards_focus(uint64_t seed) {
         {INJECTED_NO_GATHER_BARRIER, 28, 21}, {INJECTED_RETRY_AFTER_KILL, 28, 14},
         {INJECTED_NO_READ_ACK_WAIT, 20, 5},   {INJECTED_ACK_ON_DEMOTION, 20, 5},
         {INJECTED_ACK_LATER_ROUND, 20, 5},    {INJECTED_ACK_TOO_FEW, 20, 5},
-        {INJECTED_ACK_INHERITED, 20, 5},
+        {INJECTED_ACK_INHERITED, 20, 5},      {INJECTED_NO_BACK_OFF, 12, 4},
+        {INJECTED_IGNORE_SKIPPED, 12, 4},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (rows[i].bug == injected_bugs_current())
@@ -170,7 +182,7 @@ static bool shards_one(uint64_t seed) {
     struct harness h;
     rng_init(&rng, seed ^ 0x09710115);
     struct node_options options = {
-        .shards = 1 + (unsigned)rng_below(&rng, 5),
+        .shards = (is_walking(seed) ? 4 : 1) + (unsigned)rng_below(&rng, 5),
         .is_visiting_on = rng_below(&rng, 4) != 0,
         .is_ticking_fast = seed % SHARDS_MOVES_ONE_IN == 3,
         .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,

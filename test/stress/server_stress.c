@@ -105,6 +105,16 @@ static void client_snapshot_command(struct client *c) {
                        "redis.call('ZADD', KEYS[3], i, s) end end\" 3 l%u h%u z%u",
                        a, a, a);
         return;
+    case 3:
+    case 4:
+    case 5: /* undeclared keys, so these are also rolled back */
+        client_command(
+            c,
+            "EVAL \"local n = redis.call('HINCRBY', ARGV[1], 'n', 1) n = redis.call('ZINCRBY', ARGV[2], 7, n "
+            "%% 300) "
+            "return redis.call('LMOVE', ARGV[3], ARGV[4], 'LEFT', 'RIGHT')\" 1 tag%u h%u z%u l%u l%u",
+            n, a, b, a, b);
+        return;
     default:
         client_command(c, "MULTI");
         client_command(c, "LMOVE l%u l%u LEFT RIGHT", a, b);

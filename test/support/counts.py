@@ -1,4 +1,4 @@
-"""Counts the messages between shards and the global stops that some commands cause."""
+"""Counts the messages between shards, the stops and the rollbacks that some commands cause."""
 
 import re
 from contextlib import contextmanager
@@ -9,20 +9,27 @@ from support.resp import info_dict
 
 def read_counters(client):
     info = info_dict(client("INFO", "threads", "stats"))
-    messages = sum(int(re.search(r"messages=(\d+)", line)[1]) for name, line in info.items() if re.fullmatch(r"shard_\d+", name))
-    return messages, int(info["global_stops"])
+    lines = [line for name, line in info.items() if re.fullmatch(r"shard_\d+", name)]
+    return SimpleNamespace(messages=sum(int(re.search(r"messages=(\d+)", line)[1]) for line in lines),
+                           stops=[int(re.search(r"stops=(\d+)", line)[1]) for line in lines],
+                           global_stops=int(info["global_stops"]), rollbacks=int(info["script_rollbacks"]))
 
 
 @contextmanager
 def counting(client):
-    """Afterwards the result has `messages` and `global_stops`. The messages of INFO itself are subtracted."""
+    """Afterwards the result has `messages`, `global_stops`, `rollbacks` and `stopped`, a set of shards. The messages of
+    INFO itself are subtracted."""
     result = SimpleNamespace()
     first, before = read_counters(client), read_counters(client)
     yield result
     after = read_counters(client)
-    result.messages = after[0] - before[0] - (before[0] - first[0])
-    result.global_stops = after[1] - before[1]
+    result.messages = after.messages - before.messages - (before.messages - first.messages)
+    result.global_stops = after.global_stops - before.global_stops
+    result.rollbacks = after.rollbacks - before.rollbacks
+    result.stopped = {shard for shard, count in enumerate(after.stops) if count != before.stops[shard]}
 
 
-def global_stops(client):
-    return read_counters(client)[1]
+def stop_count(client):
+    """Global and partial stops so far."""
+    info = info_dict(client("INFO", "stats"))
+    return int(info["global_stops"]) + int(info["partial_stops"])

@@ -6,11 +6,7 @@ extern const struct workload workload_ring, workload_lock, workload_databases, w
     workload_deadline;
 
 const struct workload *const harness_workloads[] = {
-    &workload_registers, &workload_causal,
-    &workload_ring,      &workload_lock,
-    &workload_databases, &workload_expiry,
-    &workload_overwrite, &workload_private,
-    &workload_history,   &workload_noise,
-    &workload_large,     &workload_messages,
-    &workload_deadline,  NULL,
+    &workload_registers, &workload_causal,    &workload_ring,     &workload_lock,    &workload_databases,
+    &workload_expiry,    &workload_overwrite, &workload_private,  &workload_history, &workload_noise,
+    &workload_large,     &workload_messages,  &workload_deadline, &workload_walks,   NULL,
 };

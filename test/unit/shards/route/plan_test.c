@@ -34,10 +34,10 @@ static const struct {
 
     {"a script that builds key names", {.owner = 2, .may_retry = true}, {PLAN_ONE_SHARD, true}},
     {"the same on two owners", {.has_other_owners = true, .may_retry = true, .split = PLAN_ONE_PHASE}, {PLAN_LEND, true}},
-    {"its retry", {.owner = 2, .may_retry = true, .all_shards = true}, {PLAN_GLOBAL, false}},
+    {"one that needs all shards", {.owner = 2, .may_retry = true, .all_shards = true}, {PLAN_GLOBAL, false}},
     {"no rollback of the connection", {.may_retry = true, .conn = true}, {PLAN_GLOBAL, true}},
     {"a rollback of local watches", {.owner = 2, .may_retry = true, .watches = true}, {PLAN_ONE_SHARD, true}},
-    {"none of remote ones", {.has_other_owners = true, .may_retry = true, .watches = true}, {PLAN_GLOBAL, false}},
+    {"remote ones need a partial stop", {.has_other_owners = true, .may_retry = true, .watches = true}, {PLAN_GLOBAL, true}},
 
     {"subscribers on the owner", {.owner = 2, .subscribers = ON(2)}, {PLAN_ONE_SHARD, false}},
     {"subscribers elsewhere", {.owner = 2, .subscribers = ON(3), .may_retry = true}, {PLAN_PUBLISHING, true}},
