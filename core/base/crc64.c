@@ -15,6 +15,8 @@
  * computed by repeated squaring. */
 #include "core/base/crc64.h"
 
+#include "core/base/simd.h"
+
 #include <stddef.h>
 #include <string.h>
 #ifdef __x86_64__
@@ -78,8 +80,7 @@ static uint64_t feed_by_tables(uint64_t crc, const unsigned char *at, size_t len
 #ifdef __x86_64__
 enum { FOLDED_MIN = 64 };
 
-__attribute__((target("pclmul"))) static uint64_t feed_by_folding(uint64_t crc, const unsigned char *at,
-                                                                  size_t len) {
+SIMD_TARGET("pclmul") static uint64_t feed_by_folding(uint64_t crc, const unsigned char *at, size_t len) {
     const __m128i powers = _mm_set_epi64x((long long)X_127, (long long)X_191);
     __m128i sum = _mm_xor_si128(_mm_loadu_si128((const __m128i *)at), _mm_set_epi64x(0, (long long)crc));
     for (at += 16, len -= 16; len >= 16; at += 16, len -= 16) {
@@ -95,7 +96,7 @@ __attribute__((target("pclmul"))) static uint64_t feed_by_folding(uint64_t crc, 
 
 uint64_t crc64_feed(uint64_t crc, const void *data, size_t len) {
 #ifdef __x86_64__
-    if (len >= FOLDED_MIN && __builtin_cpu_supports("pclmul"))
+    if (len >= FOLDED_MIN && SIMD_HAS("pclmul"))
         return feed_by_folding(crc, data, len);
 #endif
     return feed_by_tables(crc, data, len);

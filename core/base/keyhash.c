@@ -9,6 +9,8 @@
  * low 16 bits of quotient * P. Leading zeros do not affect the CRC, so the first len % 8 bytes form a short word. */
 #include "core/base/keyhash.h"
 
+#include "core/base/simd.h"
+
 #include "core/base/rng.h"
 
 #define XXH_INLINE_ALL
@@ -25,7 +27,7 @@ static const uint16_t crc_tables[4][256] = {
 };
 
 #ifdef __x86_64__
-#define ATTR_PCLMUL __attribute__((target("pclmul")))
+#define ATTR_PCLMUL SIMD_TARGET("pclmul")
 
 /* The state is in the low 16 bits of a register, whose other bits are ignored. */
 ATTR_PCLMUL static inline __m128i crc_add_word(__m128i crc, uint64_t word) {
@@ -62,7 +64,7 @@ ATTR_PCLMUL static inline int crc_by_words(const char *ptr, size_t len, bool sto
 
 uint16_t keyhash_crc16(const char *ptr, size_t len) {
 #ifdef __x86_64__
-    if (len >= 8 && __builtin_cpu_supports("pclmul"))
+    if (len >= 8 && SIMD_HAS("pclmul"))
         return (uint16_t)crc_by_words(ptr, len, false);
 #endif
     const unsigned char *p = (const unsigned char *)ptr;
@@ -101,7 +103,7 @@ bool keyhash_has_tag(struct bytes key) {
 
 uint16_t keyhash_slot(struct bytes key) {
 #ifdef __x86_64__
-    if (LIKELY(key.len >= 8) && __builtin_cpu_supports("pclmul"))
+    if (LIKELY(key.len >= 8) && SIMD_HAS("pclmul"))
         return slot_by_words(key);
 #endif
     return slot_of_any_key(key);

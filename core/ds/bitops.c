@@ -1,85 +1,46 @@
 /* bitops.c: the algorithms of BITCOUNT, BITPOS, BITFIELD and BITOP.
  *
- * Counting and searching mask the first and last byte and process the rest 8 bytes at a time. A bit field can span 9
- * bytes, so it goes through a 128-bit window. BITOP works on blocks that fit the L1 cache, in simple loops that the
- * compiler vectorises; a source that ends within a block is first zero-padded in a scratch buffer. */
+ * Counting and searching mask the first and last byte and pass the rest to a kernel of simd.h. A bit field can span 9
+ * bytes, so it goes through a 128-bit window. BITOP works on blocks that fit the L1 cache, so it reads each source and
+ * writes the result once, however many sources there are. */
 #include "core/ds/bitops.h"
+
+#include "core/base/simd.h"
 
 __extension__ typedef unsigned __int128 bitops_window;
 
-/* ---- counting ---- */
+/* ---- counting and finding ---- */
 
-static uint64_t popcount_word(uint64_t v) {
-    v -= v >> 1 & UINT64_C(0x5555555555555555);
-    v = (v & UINT64_C(0x3333333333333333)) + (v >> 2 & UINT64_C(0x3333333333333333));
-    v = (v + (v >> 4)) & UINT64_C(0x0f0f0f0f0f0f0f0f);
-    return v * UINT64_C(0x0101010101010101) >> 56;
-}
-
-static uint64_t popcount_bytes(const char *p, size_t len) {
-    uint64_t count = 0;
-    uint64_t word;
-    for (; len >= sizeof(word); p += sizeof(word), len -= sizeof(word)) {
-        memcpy(&word, p, sizeof(word));
-        count += popcount_word(word);
-    }
-    word = 0;
-    memcpy(&word, p, len);
-    return count + popcount_word(word);
-}
-
-/* The byte at `index`, with bits outside first..last cleared. */
-static unsigned masked_byte(struct bytes s, uint64_t index, uint64_t first, uint64_t last) {
-    unsigned byte = (unsigned char)s.ptr[index];
-    if (index == first / 8)
-        byte &= 0xffu >> (first & 7);
-    if (index == last / 8)
-        byte &= (0xff00u >> ((last & 7) + 1)) & 0xff;
-    return byte;
+/* The bits of the byte at `index` that are within first..last. */
+static uint8_t mask_of(uint64_t index, uint64_t first, uint64_t last) {
+    unsigned mask = index == first / 8 ? 0xffu >> (first & 7) : 0xff;
+    return (uint8_t)(index == last / 8 ? mask & 0xff00u >> ((last & 7) + 1) : mask);
 }
 
 uint64_t bitops_count(struct bytes s, uint64_t first, uint64_t last) {
     if (last < first)
         return 0;
     must(last / 8 < s.len);
-    uint64_t first_byte = first / 8;
-    uint64_t last_byte = last / 8;
-    uint64_t count = popcount_word(masked_byte(s, first_byte, first, last));
-    if (last_byte == first_byte)
-        return count;
-    count += popcount_word(masked_byte(s, last_byte, first, last));
-    return count + popcount_bytes(s.ptr + first_byte + 1, last_byte - first_byte - 1);
+    const uint8_t *at = (const uint8_t *)s.ptr;
+    uint8_t outside[] = {at[first / 8] & (uint8_t)(0xff00u >> (first & 7)),
+                         at[last / 8] & 0x7fu >> (last & 7)};
+    return simd()->count_bits(at + first / 8, last / 8 - first / 8 + 1) -
+           simd_portable.count_bits(outside, sizeof outside);
 }
-
-/* ---- finding ---- */
 
 int64_t bitops_find(struct bytes s, bool bit, uint64_t first, uint64_t last) {
     if (last < first)
         return -1;
     must(last / 8 < s.len);
-    unsigned flip = bit ? 0 : 0xff; /* look for a set bit in the flipped string */
-    uint64_t flip_word = bit ? 0 : UINT64_MAX;
-    uint64_t index = first / 8;
-    while (index <= last / 8) {
-        uint64_t word;
-        bool is_whole = index != first / 8 && index + sizeof(word) <= last / 8;
-        if (is_whole) {
-            memcpy(&word, s.ptr + index, sizeof(word));
-            if (word == flip_word) {
-                index += sizeof(word);
-                continue;
-            }
-        }
-        unsigned byte = (unsigned char)s.ptr[index] ^ flip;
-        if (index == first / 8)
-            byte &= 0xffu >> (first & 7);
-        if (index == last / 8)
-            byte &= (0xff00u >> ((last & 7) + 1)) & 0xff;
+    const uint8_t *at = (const uint8_t *)s.ptr;
+    uint8_t flip = bit ? 0 : 0xff; /* look for a set bit in the flipped string */
+    for (uint64_t index = first / 8;; index += 1 + simd()->span(at + index + 1, last / 8 - index - 1, flip)) {
+        unsigned byte = (at[index] ^ flip) & mask_of(index, first, last);
         if (byte != 0)
             return (int64_t)(index * 8) + __builtin_clz(byte) - (int)(sizeof(byte) * 8 - 8);
-        index++;
+        if (index == last / 8)
+            return -1;
     }
-    return -1;
 }
 
 /* ---- packed integers ---- */
@@ -109,91 +70,86 @@ void bitops_set(char *s, uint64_t at, unsigned width, uint64_t value) {
 
 /* ---- combining ---- */
 
-enum { BLOCK_BYTES = 2048 };
+enum { BLOCK_BYTES = 4096 };
 
-/* Returns n bytes of the source at offset `at`, zero-padded in `scratch` if it is too short. */
-static const unsigned char *padded_block(struct bytes source, size_t at, size_t n, unsigned char *scratch) {
-    const unsigned char *p = (const unsigned char *)source.ptr;
-    if (source.len >= at && source.len - at >= n)
-        return p + at;
-    size_t have = source.len > at ? source.len - at : 0;
+/* The part of all strings that is being combined. */
+struct block {
+    const struct simd_kernels *kernels;
+    size_t at;
+    size_t len;
+};
+
+/* The block of a source, zero-padded in `scratch` if the source is too short. */
+static const uint8_t *block_of(const struct block *b, struct bytes source, uint8_t *scratch) {
+    size_t have = source.len > b->at ? source.len - b->at : 0;
+    if (have >= b->len)
+        return (const uint8_t *)source.ptr + b->at;
     if (have != 0)
-        memcpy(scratch, p + at, have);
-    memset(scratch + have, 0, n - have);
+        memcpy(scratch, source.ptr + b->at, have);
+    memset(scratch + have, 0, b->len - have);
     return scratch;
 }
 
-static void fold_or(unsigned char *acc, const struct bytes *sources, size_t count, size_t at, size_t n) {
-    unsigned char scratch[BLOCK_BYTES];
-    for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = padded_block(sources[s], at, n, scratch);
-        for (size_t i = 0; i < n; i++)
-            acc[i] |= p[i];
-    }
+/* Applies `op` to all sources. Returns the result, which is in `to` unless there is only one source. */
+static const uint8_t *fold(const struct block *b, enum simd_op op, const struct bytes *sources, size_t count,
+                           uint8_t *to) {
+    uint8_t scratch[BLOCK_BYTES];
+    const uint8_t *result = block_of(b, sources[0], to);
+    for (size_t i = 1; i < count; i++, result = to)
+        b->kernels->combine(op, to, result, block_of(b, sources[i], scratch), b->len);
+    return result;
 }
 
-static void fold_xor(unsigned char *acc, const struct bytes *sources, size_t count, size_t at, size_t n) {
-    unsigned char scratch[BLOCK_BYTES];
-    for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = padded_block(sources[s], at, n, scratch);
-        for (size_t i = 0; i < n; i++)
-            acc[i] ^= p[i];
+static const uint8_t *fold_one(const struct block *b, const struct bytes *sources, size_t count,
+                               uint8_t *to) {
+    uint8_t scratch[BLOCK_BYTES];
+    uint8_t seen[BLOCK_BYTES]; /* in any source so far */
+    uint8_t fresh[BLOCK_BYTES];
+    memset(seen, 0, b->len);
+    memset(to, 0, b->len);
+    for (size_t i = 0; i < count; i++) {
+        const uint8_t *source = block_of(b, sources[i], scratch);
+        b->kernels->combine(SIMD_AND_NOT, fresh, source, seen, b->len);
+        b->kernels->combine(SIMD_AND_NOT, to, to, source, b->len);
+        b->kernels->combine(SIMD_OR, to, to, fresh, b->len);
+        b->kernels->combine(SIMD_OR, seen, seen, fresh, b->len);
     }
+    return to;
 }
 
-static void fold_and(unsigned char *acc, const struct bytes *sources, size_t count, size_t at, size_t n) {
-    unsigned char scratch[BLOCK_BYTES];
-    memset(acc, 0xff, n);
-    for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = padded_block(sources[s], at, n, scratch);
-        for (size_t i = 0; i < n; i++)
-            acc[i] &= p[i];
-    }
-}
-
-static void fold_one(unsigned char *acc, const struct bytes *sources, size_t count, size_t at, size_t n) {
-    unsigned char scratch[BLOCK_BYTES];
-    unsigned char several[BLOCK_BYTES] = {0}; /* bits seen more than once */
-    for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = padded_block(sources[s], at, n, scratch);
-        for (size_t i = 0; i < n; i++) {
-            several[i] |= acc[i] & p[i];
-            acc[i] |= p[i];
-        }
-    }
-    for (size_t i = 0; i < n; i++)
-        acc[i] = (unsigned char)(acc[i] & ~several[i]);
-}
-
-/* Combines the first source with acc, the OR of all other sources. */
-static void fold_first(enum bitops_op op, unsigned char *acc, struct bytes first, size_t at, size_t n) {
-    unsigned char scratch[BLOCK_BYTES];
-    const unsigned char *p = padded_block(first, at, n, scratch);
-    for (size_t i = 0; i < n; i++) {
-        unsigned with = p[i] & acc[i];
-        unsigned bits = op == BITOPS_ANDOR ? with : op == BITOPS_DIFF ? p[i] & ~with : acc[i] & ~with;
-        acc[i] = (unsigned char)bits;
-    }
+/* The operators that treat the first source differently from the others. */
+static const uint8_t *fold_first(const struct block *b, enum bitops_op op, const struct bytes *sources,
+                                 size_t count, uint8_t *to) {
+    uint8_t scratch[BLOCK_BYTES];
+    const uint8_t *first = block_of(b, sources[0], scratch);
+    const uint8_t *others = op == BITOPS_NOT ? first : fold(b, SIMD_OR, sources + 1, count - 1, to);
+    enum simd_op last = op == BITOPS_NOT ? SIMD_NOT : op == BITOPS_ANDOR ? SIMD_AND : SIMD_AND_NOT;
+    b->kernels->combine(last, to, op == BITOPS_DIFF1 ? others : first, op == BITOPS_DIFF1 ? first : others,
+                        b->len);
+    return to;
 }
 
 void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count, char *dst, size_t len) {
-    must(count >= 1);
-    memset(dst, op == BITOPS_NOT ? 0xff : 0, len);
-    for (size_t at = 0; at < len; at += BLOCK_BYTES) {
-        size_t n = len - at < BLOCK_BYTES ? len - at : BLOCK_BYTES;
-        unsigned char *acc = (unsigned char *)dst + at;
+    uint8_t staged[BLOCK_BYTES];
+    bool is_source = false;
+    must(count >= (op == BITOPS_DIFF || op == BITOPS_DIFF1 || op == BITOPS_ANDOR ? 2 : 1));
+    for (size_t i = 0; i < count; i++)
+        is_source |= sources[i].ptr == dst;
+    for (struct block b = {simd(), 0, 0}; b.at < len; b.at += b.len) {
+        uint8_t *to = is_source ? staged : (uint8_t *)dst + b.at;
+        const uint8_t *result = to;
+        b.len = len - b.at < BLOCK_BYTES ? len - b.at : BLOCK_BYTES;
         switch (op) {
-        case BITOPS_AND: fold_and(acc, sources, count, at, n); break;
-        case BITOPS_OR: fold_or(acc, sources, count, at, n); break;
-        case BITOPS_XOR:
-        case BITOPS_NOT: fold_xor(acc, sources, count, at, n); break;
-        case BITOPS_ONE: fold_one(acc, sources, count, at, n); break;
+        case BITOPS_AND: result = fold(&b, SIMD_AND, sources, count, to); break;
+        case BITOPS_OR: result = fold(&b, SIMD_OR, sources, count, to); break;
+        case BITOPS_XOR: result = fold(&b, SIMD_XOR, sources, count, to); break;
+        case BITOPS_ONE: result = fold_one(&b, sources, count, to); break;
+        case BITOPS_NOT:
         case BITOPS_DIFF:
         case BITOPS_DIFF1:
-        case BITOPS_ANDOR:
-            fold_or(acc, sources + 1, count - 1, at, n);
-            fold_first(op, acc, sources[0], at, n);
-            break;
+        case BITOPS_ANDOR: result = fold_first(&b, op, sources, count, to); break;
         }
+        if (result != (uint8_t *)dst + b.at)
+            memcpy(dst + b.at, result, b.len);
     }
 }

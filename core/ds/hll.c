@@ -7,8 +7,10 @@
  * The estimator is Otmar Ertl's improved raw estimator ("New cardinality estimation algorithms for HyperLogLog
  * sketches", arXiv:1702.01284). It needs only a histogram of the registers, with no bias tables.
  *
- * Cost: a dense add is O(1), a sparse add O(sparse_max), and a count about 10 microseconds. */
+ * Cost: a dense add is O(1), a sparse add O(sparse_max). Whole dense values go through the kernels of simd.h. */
 #include "core/ds/hll.h"
+
+#include "core/base/simd.h"
 
 #include <math.h>
 #include <stdio.h>
@@ -190,16 +192,26 @@ static void merge_runs(struct buf *hll, size_t at) {
     }
 }
 
-enum hll_added hll_raise(struct buf *hll, unsigned index, unsigned value, size_t sparse_max) {
+/* A run of a sparse HyperLogLog. */
+struct cursor {
+    size_t offset;
+    unsigned first; /* register where the run begins */
+};
+
+/* hll_raise that searches from *from, which must be the first run or one before that of the register. Advances it to
+ * the last run that the change cannot affect, so it stays valid for any higher register. */
+static enum hll_added raise_from(struct buf *hll, struct cursor *from, unsigned index, unsigned value,
+                                 size_t sparse_max) {
     if (hll_is_dense(buf_bytes(hll)))
         return dense_raise(hll->ptr, index, value);
     unsigned char text[5];
-    unsigned first = 0; /* register where the run begins */
+    unsigned first = from->first;
     struct run run = {0, 0, 0};
-    const unsigned char *at = runs_of(hll);
-    const unsigned char *before = at;
+    const unsigned char *at = (unsigned char *)hll->ptr + from->offset;
+    struct cursor before = *from;
     while (read_run(at, end_of(hll), &run) && first + run.length <= index) {
-        before = at;
+        *from = before;
+        before = (struct cursor){(size_t)(at - (unsigned char *)hll->ptr), first};
         at += run.bytes;
         first += run.length;
     }
@@ -216,11 +228,15 @@ enum hll_added hll_raise(struct buf *hll, unsigned index, unsigned value, size_t
             return HLL_CORRUPT;
         return dense_raise(hll->ptr, index, value);
     }
-    size_t merge_at = (size_t)(before - (unsigned char *)hll->ptr);
     splice(hll, (size_t)(at - (unsigned char *)hll->ptr), run.bytes, text, len);
-    merge_runs(hll, merge_at);
+    merge_runs(hll, before.offset);
     hll_drop_cached_count(hll->ptr);
     return HLL_CHANGED;
+}
+
+enum hll_added hll_raise(struct buf *hll, unsigned index, unsigned value, size_t sparse_max) {
+    struct cursor from = {HLL_HEADER_BYTES, 0};
+    return raise_from(hll, &from, index, value, sparse_max);
 }
 
 enum hll_added hll_add(struct buf *hll, struct bytes element, size_t sparse_max) {
@@ -272,12 +288,7 @@ bool hll_merge(uint8_t *registers, struct bytes hll) {
     unsigned index = 0;
     struct run run;
     if (hll_is_dense(hll)) {
-        for (unsigned group = 0; group < HLL_REGISTERS / 4; group++) {
-            uint32_t four = read_group(at, group);
-            for (unsigned i = 0; i < 4; i++, four >>= 6)
-                if ((four & 63) > registers[group * 4 + i])
-                    registers[group * 4 + i] = four & 63;
-        }
+        simd()->raise_sextets(registers, at, HLL_REGISTERS);
         return true;
     }
     for (; read_run(at, end, &run); at += run.bytes) {
@@ -289,6 +300,24 @@ bool hll_merge(uint8_t *registers, struct bytes hll) {
         index += run.length;
     }
     return index == HLL_REGISTERS;
+}
+
+void hll_set_dense(char *hll, const uint8_t *registers) {
+    simd()->pack_sextets((uint8_t *)hll + HLL_HEADER_BYTES, registers, HLL_REGISTERS);
+    hll_drop_cached_count(hll);
+}
+
+bool hll_set(struct buf *hll, const uint8_t *registers, size_t sparse_max) {
+    struct cursor from = {HLL_HEADER_BYTES, 0};
+    for (unsigned i = 0; i < HLL_REGISTERS && !hll_is_dense(buf_bytes(hll)); i++) {
+        i += (unsigned)simd()->span(registers + i, HLL_REGISTERS - i, 0);
+        if (i < HLL_REGISTERS && raise_from(hll, &from, i, registers[i], sparse_max) == HLL_CORRUPT)
+            return false;
+    }
+    if (hll_is_dense(buf_bytes(hll)))
+        hll_set_dense(hll->ptr, registers);
+    hll_drop_cached_count(hll->ptr);
+    return true;
 }
 
 /* Ertl's sigma: x + sum over k of x^(2^k) * 2^(k-1), until it no longer grows. */
@@ -324,7 +353,7 @@ static double tau(double x) {
 }
 
 /* The estimate, from how many registers have each value. */
-static uint64_t estimate(const unsigned counts[64]) {
+static uint64_t estimate(const uint32_t counts[SIMD_SEXTET_VALUES]) {
     const double alpha_infinity = 0.721347520444481703680; /* 0.5 / ln 2 */
     const double m = HLL_REGISTERS;
     double z = m * tau((m - counts[VALUE_BITS + 1]) / m);
@@ -337,26 +366,22 @@ static uint64_t estimate(const unsigned counts[64]) {
 bool hll_count(struct bytes hll, uint64_t *count_out) {
     const unsigned char *at = (const unsigned char *)hll.ptr + HLL_HEADER_BYTES;
     const unsigned char *end = (const unsigned char *)hll.ptr + hll.len;
-    unsigned counts[64] = {0};
+    uint32_t counts[SIMD_SEXTET_VALUES] = {0};
     uint64_t total = 0;
     struct run run;
     *count_out = 0;
     if (hll_is_dense(hll)) {
-        for (unsigned group = 0; group < HLL_REGISTERS / 4; group++) {
-            uint32_t four = read_group(at, group);
-            counts[four & 63]++;
-            counts[four >> 6 & 63]++;
-            counts[four >> 12 & 63]++;
-            counts[four >> 18 & 63]++;
-        }
-    } else {
-        for (; read_run(at, end, &run); at += run.bytes) {
-            counts[run.value] += run.length;
-            total += run.length;
-        }
-        if (total != HLL_REGISTERS)
-            return false;
+        uint8_t registers[HLL_REGISTERS] = {0};
+        simd()->raise_sextets(registers, at, HLL_REGISTERS);
+        *count_out = hll_registers_count(registers);
+        return true;
     }
+    for (; read_run(at, end, &run); at += run.bytes) {
+        counts[run.value] += run.length;
+        total += run.length;
+    }
+    if (total != HLL_REGISTERS)
+        return false;
     *count_out = estimate(counts);
     return true;
 }
@@ -369,9 +394,8 @@ void hll_registers_add(uint8_t *registers, struct bytes element) {
 }
 
 uint64_t hll_registers_count(const uint8_t *registers) {
-    unsigned counts[64] = {0};
-    for (unsigned i = 0; i < HLL_REGISTERS; i++)
-        counts[registers[i] & 63]++;
+    uint32_t counts[SIMD_SEXTET_VALUES] = {0};
+    simd()->count_sextets(counts, registers, HLL_REGISTERS);
     return estimate(counts);
 }
 

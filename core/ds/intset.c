@@ -9,6 +9,7 @@
 #include "core/ds/intset.h"
 
 #include "core/base/mem.h"
+#include "core/base/simd.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -39,26 +40,22 @@ static size_t width_needed(int64_t value) {
     return value >= INT32_MIN && value <= INT32_MAX ? 4 : 8;
 }
 
+static struct simd_sorted sorted_of(const unsigned char *is) {
+    return (struct simd_sorted){is + INTSET_HEADER_BYTES, (uint32_t)intset_count(is), (uint32_t)width_of(is)};
+}
+
 static int64_t read_number(const unsigned char *is, size_t width, size_t index) {
-    const unsigned char *at = is + INTSET_HEADER_BYTES + index * width;
-    int64_t wide;
-    int32_t middle;
-    int16_t narrow;
-    if (width == 2) {
-        memcpy(&narrow, at, sizeof(narrow));
-        return narrow;
-    }
-    if (width == 4) {
-        memcpy(&middle, at, sizeof(middle));
-        return middle;
-    }
-    memcpy(&wide, at, sizeof(wide));
-    return wide;
+    return simd_sorted_at((struct simd_sorted){is + INTSET_HEADER_BYTES, 0, (uint32_t)width}, index);
 }
 
 static void write_number(unsigned char *is, size_t width, size_t index, int64_t value) {
-    memcpy(is + INTSET_HEADER_BYTES + index * width, &value,
-           width); /* little endian: the low bytes come first */
+    unsigned char *at = is + INTSET_HEADER_BYTES + index * width;
+    if (width == 2) /* little endian: the low bytes come first */
+        memcpy(at, &value, 2);
+    else if (width == 4)
+        memcpy(at, &value, 4);
+    else
+        memcpy(at, &value, 8);
 }
 
 unsigned char *intset_new(void) {
@@ -89,25 +86,65 @@ int64_t intset_at(const unsigned char *is, size_t index) {
 bool intset_find(const unsigned char *is, int64_t value, size_t *index_out) {
     size_t width = width_of(is);
     size_t count = intset_count(is);
-    size_t first = 0;
     if (width_needed(value) > width) { /* I2: beyond one of the ends */
         *index_out = value < 0 ? 0 : count;
         return false;
     }
-    /* Appending in ascending order is common: ids, days. */
-    if (count > 0 && value > read_number(is, width, count - 1)) {
-        *index_out = count;
-        return false;
-    }
-    for (size_t left = count; left > 0;) { /* branchless binary search */
-        size_t half = left / 2;
-        bool is_greater = read_number(is, width, first + half) < value;
-        first = is_greater ? first + half + 1 : first;
-        left = is_greater ? left - half - 1 : half;
-    }
-    *index_out = first;
-    return first < count && read_number(is, width, first) == value;
+    *index_out = simd()->rank(sorted_of(is), value);
+    return *index_out < count && read_number(is, width, *index_out) == value;
 }
+
+/* ---- arrays of values ---- */
+
+size_t intset_filter(const unsigned char *is, int64_t *values, size_t count, bool is_present) {
+    size_t width = width_of(is);
+    size_t from = 0; /* the values that fit the width; the others are absent (I2) */
+    size_t to = count;
+    while (from < to && width_needed(values[from]) > width && values[from] < 0)
+        from++;
+    while (from < to && width_needed(values[to - 1]) > width)
+        to--;
+    size_t kept = simd()->filter(sorted_of(is), values + from, to - from, is_present);
+    if (is_present) {
+        memmove(values, values + from, kept * sizeof *values);
+        return kept;
+    }
+    memmove(values + from + kept, values + to, (count - to) * sizeof *values);
+    return from + kept + count - to;
+}
+
+size_t intset_merge(const unsigned char *is, const int64_t *values, size_t count, int64_t *merged_out) {
+    struct simd_sorted sorted = sorted_of(is);
+    size_t i = 0;
+    size_t j = 0;
+    size_t total = 0;
+    while (i < count && j < sorted.count) { /* branchless */
+        int64_t a = values[i];
+        int64_t b = simd_sorted_at(sorted, j);
+        merged_out[total++] = a < b ? a : b;
+        i += a <= b;
+        j += b <= a;
+    }
+    while (i < count)
+        merged_out[total++] = values[i++];
+    while (j < sorted.count)
+        merged_out[total++] = simd_sorted_at(sorted, j++);
+    return total;
+}
+
+unsigned char *intset_new_of(const int64_t *values, size_t count) {
+    must(count > 0 && count <= INTSET_COUNT_MAX);
+    size_t low = width_needed(values[0]);
+    size_t high = width_needed(values[count - 1]);
+    size_t width = low > high ? low : high; /* I2 */
+    unsigned char *is = mem_alloc(INTSET_HEADER_BYTES + count * width);
+    set_header(is, width, count);
+    for (size_t i = 0; i < count; i++)
+        write_number(is, width, i, values[i]);
+    return is;
+}
+
+/* ---- modifying ---- */
 
 /* Opens a gap at `index`, upgrading the array to `width` if necessary. */
 static unsigned char *open_gap(unsigned char *is, size_t width, size_t index) {

@@ -41,6 +41,17 @@ int64_t intset_at(const unsigned char *is, size_t index);
 /* True if `value` is present. *index_out is its index, or the insertion point. */
 bool intset_find(const unsigned char *is, int64_t value, size_t *index_out);
 
+/* The next three functions work on arrays of strictly ascending values. */
+
+/* Keeps the values whose presence in the intset equals `is_present`, at the front. Returns their number. */
+size_t intset_filter(const unsigned char *is, int64_t *values, size_t count, bool is_present);
+
+/* Writes the union with the intset to another array, which has room for both. Returns its count. */
+size_t intset_merge(const unsigned char *is, const int64_t *values, size_t count, int64_t *merged_out);
+
+/* Gives an intset of 1 to INTSET_COUNT_MAX values, in the narrowest width. */
+unsigned char *intset_new_of(const int64_t *values, size_t count);
+
 /* Adds `value`; *is_added_out is false if it was already present. */
 unsigned char *intset_add(unsigned char *is, int64_t value, bool *is_added_out) ATTR_MUST_USE;
 

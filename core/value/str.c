@@ -216,6 +216,13 @@ char *str_mutable(struct entry **e, size_t min_len, size_t *len_out) {
     return text;
 }
 
+char *str_overwritable(struct entry *e, size_t len) {
+    struct blob *blob = str_blob(e);
+    if (!blob || entry__big(e).len != len || blob_is_shared(blob) || cow_is_frozen(&blob->cow)) /* I4, I5 */
+        return NULL;
+    return blob->data;
+}
+
 static size_t str_page_bytes(struct entry_big big, size_t at) {
     return big.len - at < STR_PAGE_BYTES ? big.len - at : STR_PAGE_BYTES;
 }

@@ -40,6 +40,10 @@ struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) 
  * *len_out to the length. When out of memory, returns NULL and leaves the entry unchanged. */
 char *str_mutable(struct entry **e, size_t min_len, size_t *len_out);
 
+/* The bytes of an entry of any type, if it is a separately allocated string of `len` bytes that nothing else refers to,
+ * so that all may be written at once. Otherwise NULL. */
+char *str_overwritable(struct entry *e, size_t len);
+
 /* Like str_mutable, for a few writes to a long value. Call str_prepare_write for each range before writing it. */
 char *str_extend(struct entry **e, size_t min_len, size_t *len_out);
 void str_prepare_write(struct entry *e, size_t offset, size_t len);

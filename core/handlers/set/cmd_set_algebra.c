@@ -9,6 +9,8 @@
  *                 temporary set. A sink that builds a set needs neither; it starts as a copy of the largest input if
  *                 that is a large hash table, since copying is much cheaper than inserting.
  *
+ * If all sets are intsets, the result is computed as a sorted array, in one pass over each.
+ *
  * Probing a large table misses the CPU cache. Members are therefore read in batches, and their lookups in the first
  * probed set are prefetched.
  *
@@ -18,6 +20,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/ds/hll.h"
+#include "core/ds/intset.h"
 
 #include <stdlib.h>
 
@@ -28,9 +31,10 @@ enum set_op {
 };
 
 enum {
-    UNION_PROBE_MAX = 4, /* a union of more sets deduplicates with a temporary set */
-    MEMBER_ADD_COST = 3, /* cost of an insert relative to a lookup */
-    PREFETCH_BATCH = 16, /* members that are prefetched together */
+    UNION_PROBE_MAX = 4,   /* a union of more sets deduplicates with a temporary set */
+    MEMBER_ADD_COST = 3,   /* cost of an insert relative to a lookup */
+    NUMBERS_MAX = 1 << 16, /* members of an array; a union counts all its inputs, once for each merge */
+    PREFETCH_BATCH = 16,   /* members that are prefetched together */
 };
 
 /* The input sets. A missing key has a NULL object. */
@@ -46,7 +50,7 @@ struct sink {
     size_t limit; /* stop when `found` reaches this; 0: no limit */
     struct set set;
     struct set_rules rules;
-    bool is_deduping; /* the sink removes duplicates itself */
+    bool is_deduping; /* the sink builds `set`, and so removes duplicates itself */
     bool is_out_of_memory;
 };
 
@@ -127,10 +131,10 @@ static const struct set_member *cursor_next(struct cursor *cursor) {
 
 /* ---- operations; each returns false if a temporary set runs out of memory ---- */
 
+/* The sets are in ascending order of size. */
 static bool compute_inter(struct operands *operands, struct sink *sink) {
     struct set *sets = operands->sets;
     const struct set_member *member;
-    qsort(sets, operands->count, sizeof *sets, compare_ascending);
     if (count_of(&sets[0]) == 0)
         return true;
     struct cursor cursor = {.set = sets[0], .probed = operands->count > 1 ? &sets[1] : NULL};
@@ -232,10 +236,56 @@ static bool compute_union(struct operands *operands, struct sink *sink) {
     return result != SET_NO_MEMORY;
 }
 
+/* ---- intsets ---- */
+
+/* The most values that compute_numbers would hold, or 0 if it does not apply. */
+static size_t numbers_room(enum set_op op, const struct operands *operands) {
+    size_t total = 0;
+    size_t merged = 0;
+    for (const struct set *set = operands->sets; set < operands->sets + operands->count; set++) {
+        if (set->object != NULL && set->encoding != SET_INTSET)
+            return 0;
+        total += count_of(set);
+        merged += total;
+    }
+    size_t first = count_of(&operands->sets[0]);
+    return (op == OP_UNION ? merged : first) > NUMBERS_MAX ? 0 : op == OP_UNION ? total : first;
+}
+
+static void compute_numbers(enum set_op op, const struct operands *operands, size_t room, struct sink *sink) {
+    int64_t *block = mem_alloc((op == OP_UNION ? 2 : 1) * room * sizeof *block);
+    int64_t *values = block;
+    size_t count = 0;
+    for (const struct set *set = operands->sets; set < operands->sets + operands->count; set++) {
+        if (set->object == NULL)
+            continue;
+        if (op == OP_UNION || set == operands->sets) {
+            int64_t *merged = op == OP_UNION && values == block ? block + room : block;
+            count = intset_merge(set->object, values, count, merged);
+            values = merged;
+        } else {
+            count = intset_filter(set->object, values, count, op == OP_INTER);
+        }
+    }
+    if (sink->is_deduping && count > 0 && count <= sink->rules.intset_max)
+        sink->set = (struct set){intset_new_of(values, count), SET_INTSET};
+    else
+        for (size_t i = 0; i < count && sink->put(sink, &(struct set_member){BYTES_NONE, values[i]}); i++)
+            continue;
+    mem_free(block);
+}
+
 /* Streams the result to the sink. Returns false if out of memory. */
 static bool compute(enum set_op op, struct operands *operands, struct sink *sink) {
     bool ok = false;
     sink->rules = cmd_set_rules(sink->x);
+    if (op == OP_INTER) /* a missing key comes first */
+        qsort(operands->sets, operands->count, sizeof *operands->sets, compare_ascending);
+    size_t room = numbers_room(op, operands);
+    if (room > 0) {
+        compute_numbers(op, operands, room, sink);
+        return !sink->is_out_of_memory;
+    }
     switch (op) {
     case OP_INTER: ok = compute_inter(operands, sink); break;
     case OP_UNION: ok = compute_union(operands, sink); break;

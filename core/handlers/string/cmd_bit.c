@@ -259,27 +259,30 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
     return sources;
 }
 
-/* Takes `block` (`len` bytes) and stores it in the destination without a TTL. An empty result deletes the key. */
-static void store_block(struct exec *x, struct blob *block, size_t len) {
-    struct key_view kv;
-    bool exists = key_open_write(x, x->argv[2], &kv);
-    if (len == 0) {
-        if (exists)
-            cmd_delete(&kv);
-        blob_release(block);
-        return;
+/* Computes a result of `len` > 0 bytes and stores it without a TTL. Returns false if out of memory.
+ *
+ * A destination of the same length is overwritten: the page faults of a new block cost more than the operation. */
+static bool store_result(struct key_view *kv, enum bitops_op op, const struct bytes *views, size_t len) {
+    size_t count = (size_t)kv->x->argc - 3;
+    char *old = kv->entry != NULL ? str_overwritable(kv->entry, len) : NULL;
+    if (old != NULL) {
+        bitops_combine(op, views, count, old, len);
+        cmd_set_expire(kv, ENTRY_NO_EXPIRE);
+        key_publish_overwrite(kv, KEY_OVERWRITTEN);
+        return true;
     }
-    struct entry *e;
-    if (len <= ENTRY_INLINE_MAX) {
-        /* Appending forces the raw encoding even if the bytes look like an integer. */
-        e = str_append(entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE), bytes_of(block->data, len));
-        blob_release(block);
-    } else {
-        e = entry_new_big(kv.key, block, len, ENTRY_NO_EXPIRE);
+    struct blob *block = blob_try_new(len);
+    if (block == NULL)
+        return false;
+    bitops_combine(op, views, count, block->data, len);
+    if (len > ENTRY_INLINE_MAX) {
+        key_put(kv, entry_new_big(kv->key, block, len, ENTRY_NO_EXPIRE));
+        return true;
     }
-    key_put(&kv, e);
-    cmd_effect_store(&kv, true);
-    exec_event(&kv, EVENT_STRING, "set");
+    /* Appending forces the raw encoding even if the bytes look like an integer. */
+    key_put(kv, str_append(entry_new_str(kv->key, BYTES_NONE, ENTRY_NO_EXPIRE), bytes_of(block->data, len)));
+    blob_release(block);
+    return true;
 }
 
 /* BITOP operation destkey key [key ...] */
@@ -292,13 +295,18 @@ void cmd_bitop(struct exec *x) {
     struct source *sources = open_sources(x, &views, &len);
     if (sources == NULL)
         return;
-    struct blob *block = blob_try_new(len == 0 ? 1 : len);
-    if (block == NULL) {
-        cmd_reply_no_memory(x);
-    } else {
-        bitops_combine(op, views, (size_t)x->argc - 3, block->data, len);
-        store_block(x, block, len);
+    struct key_view kv;
+    bool exists = key_open_write(x, x->argv[2], &kv);
+    if (len == 0) {
+        if (exists)
+            cmd_delete(&kv);
+        resp_int(x->out, 0);
+    } else if (store_result(&kv, op, views, len)) {
+        cmd_effect_store(&kv, true);
+        exec_event(&kv, EVENT_STRING, "set");
         resp_int(x->out, (int64_t)len);
+    } else {
+        cmd_reply_no_memory(x);
     }
     mem_free(sources);
 }

@@ -40,6 +40,15 @@ static char *pf_mutable(struct key_view *kv, struct entry **e_out) {
     return hll;
 }
 
+/* Initialises *hll_out with a copy of `present`, or with an empty HyperLogLog if that is BYTES_NONE. */
+static void copy_or_create(struct buf *hll_out, struct bytes present) {
+    buf_init(hll_out);
+    if (present.ptr != NULL)
+        buf_put_bytes(hll_out, present);
+    else
+        hll_put_empty(hll_out);
+}
+
 /* ---- PFADD ---- */
 
 /* Adds argv[2..] to `hll`. Returns false after replying with an error. */
@@ -67,11 +76,7 @@ static bool add_dense(struct exec *x, struct key_view *kv, uint64_t *changes) {
 
 static bool add_copied(struct exec *x, struct key_view *kv, struct bytes present, uint64_t *changes) {
     struct buf hll;
-    buf_init(&hll);
-    if (present.ptr != NULL)
-        buf_put_bytes(&hll, present);
-    else
-        hll_put_empty(&hll);
+    copy_or_create(&hll, present);
     bool ok = add_all(x, &hll, changes);
     if (ok && *changes > 0) {
         hll_drop_cached_count(hll.ptr);
@@ -161,39 +166,42 @@ void cmd_pfcount(struct exec *x) {
 
 /* ---- PFMERGE ---- */
 
-/* Raises each register of `hll` to at least the given value. Returns false if `hll` is corrupt. */
-static bool raise_all(struct exec *x, struct buf *hll, const uint8_t *registers) {
-    for (unsigned i = 0; i < HLL_REGISTERS; i++)
-        if (registers[i] != 0 && hll_raise(hll, i, registers[i], sparse_max(x)) == HLL_CORRUPT)
-            return false;
+/* The two functions below store the merged registers in the key. They return false after replying with an error. */
+
+static bool store_dense(struct key_view *kv, const uint8_t *registers) {
+    struct entry *e;
+    char *hll = pf_mutable(kv, &e);
+    if (hll == NULL)
+        return false;
+    hll_set_dense(hll, registers);
+    key_swap(kv, e);
     return true;
 }
 
-/* Stores the merged registers in argv[1]. */
-static void merge_store(struct exec *x, const uint8_t *registers, bool is_dense) {
-    struct key_view kv;
-    struct bytes present;
+static bool store_copied(struct key_view *kv, struct bytes present, const uint8_t *registers, bool is_dense) {
     struct buf hll;
-    buf_init(&hll);
-    if (!key_open_write(x, x->argv[1], &kv)) {
-        hll_put_empty(&hll);
-    } else {
-        must(pf_view(&kv, &present)); /* merge_all has validated it */
-        buf_put_bytes(&hll, present);
-    }
-    bool is_valid = (!is_dense || hll_make_dense(&hll)) && raise_all(x, &hll, registers);
-    if (!is_valid) {
-        resp_err(x->out, REPLY_ERR_HLL_CORRUPT);
-    } else {
-        hll_drop_cached_count(hll.ptr);
-        if (cmd_str_store(&kv, buf_bytes(&hll), cmd_expire_ms(&kv))) {
-            if (!effect_try_put_command(&kv))
-                cmd_effect_set_keepttl(&kv, buf_bytes(&hll));
-            exec_event(&kv, EVENT_STRING, "pfadd");
-            resp_ok(x->out);
-        }
-    }
+    copy_or_create(&hll, present);
+    bool is_valid = (!is_dense || hll_make_dense(&hll)) && hll_set(&hll, registers, sparse_max(kv->x));
+    if (!is_valid)
+        resp_err(kv->x->out, REPLY_ERR_HLL_CORRUPT);
+    bool ok = is_valid && cmd_str_store(kv, buf_bytes(&hll), cmd_expire_ms(kv));
     buf_deinit(&hll);
+    return ok;
+}
+
+static void merge_store(struct exec *x, const uint8_t *registers, bool has_dense) {
+    struct key_view kv;
+    struct bytes hll = BYTES_NONE;
+    bool exists = key_open_write(x, x->argv[1], &kv);
+    must(!exists || pf_view(&kv, &hll)); /* merge_all has validated it */
+    if (!(exists && hll_is_dense(hll) ? store_dense(&kv, registers)
+                                      : store_copied(&kv, hll, registers, has_dense)))
+        return;
+    must(pf_view(&kv, &hll));
+    if (!effect_try_put_command(&kv))
+        cmd_effect_set_keepttl(&kv, hll);
+    exec_event(&kv, EVENT_STRING, "pfadd");
+    resp_ok(x->out);
 }
 
 /* PFMERGE destination [source ...] */

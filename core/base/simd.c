@@ -1,0 +1,217 @@
+/* simd.c: the vector kernels, written once for AVX2 and NEON over the operations of simd_vector.h.
+ *
+ * Each kernel passes what does not fill its vectors to the portable version. */
+#include "core/base/simd.h"
+
+#include "core/base/simd_vector.h"
+
+#ifdef VECTOR_IS_USABLE
+
+/* ---- bits ---- */
+
+enum {
+    STEP_BYTES = 4 * VECTOR_BYTES, /* of an unrolled loop */
+    STREAMS = 4,
+    AHEAD_BYTES = 1024,
+};
+
+/* A long count waits for memory. Reading the four quarters in turn keeps more loads in flight. */
+VECTOR_TARGET static uint64_t count_bits(const uint8_t *at, size_t len) {
+    size_t quarter = len / (STREAMS * STEP_BYTES) * STEP_BYTES;
+    uint64_t count = 0;
+    for (size_t done = 0; done < quarter; done += STEP_BYTES) {
+        vector counts = {0}; /* at most 16 * 8 each */
+#pragma GCC unroll 16
+        for (size_t i = 0; i < STREAMS * STEP_BYTES; i += VECTOR_BYTES) {
+            const uint8_t *from = at + i / STEP_BYTES * quarter + done + i % STEP_BYTES;
+            if (i % CACHE_LINE_BYTES == 0)
+                __builtin_prefetch((const void *)((uintptr_t)from + AHEAD_BYTES));
+            counts += vector_count_bits(vector_load(from));
+        }
+        count += vector_sum(counts);
+    }
+    size_t i = STREAMS * quarter;
+    for (; i + VECTOR_BYTES <= len; i += VECTOR_BYTES)
+        count += vector_sum(vector_count_bits(vector_load(at + i)));
+    return count + simd_portable.count_bits(at + i, len - i);
+}
+
+VECTOR_TARGET static size_t span(const uint8_t *at, size_t len, uint8_t byte) {
+    size_t done = 0;
+    for (; done + STEP_BYTES <= len; done += STEP_BYTES) {
+        vector differences = {0};
+#pragma GCC unroll 4
+        for (size_t i = 0; i < STEP_BYTES; i += VECTOR_BYTES)
+            differences |= vector_load(at + done + i) ^ byte;
+        if (!vector_is_zero(differences))
+            break;
+    }
+    return done + simd_portable.span(at + done, len - done, byte);
+}
+
+VECTOR_INLINE vector apply(enum simd_op op, vector a, vector b) {
+    switch (op) {
+    case SIMD_AND: return a & b;
+    case SIMD_OR: return a | b;
+    case SIMD_XOR: return a ^ b;
+    case SIMD_AND_NOT: return a & ~b;
+    case SIMD_NOT: break;
+    }
+    return ~a;
+}
+
+/* The last vector overlaps the one before. It is computed first, since `to` may be a source. */
+VECTOR_INLINE void combine_by(enum simd_op op, uint8_t *to, const uint8_t *a, const uint8_t *b, size_t len) {
+    size_t last_at = len - VECTOR_BYTES;
+    vector last = apply(op, vector_load(a + last_at), vector_load(b + last_at));
+    for (size_t i = 0; i < last_at; i += VECTOR_BYTES)
+        vector_store(to + i, apply(op, vector_load(a + i), vector_load(b + i)));
+    vector_store(to + last_at, last);
+}
+
+VECTOR_TARGET static void combine(enum simd_op op, uint8_t *to, const uint8_t *a, const uint8_t *b,
+                                  size_t len) {
+    if (len < VECTOR_BYTES) {
+        simd_portable.combine(op, to, a, b, len);
+        return;
+    }
+    switch (op) { /* one loop for each */
+    case SIMD_AND: combine_by(SIMD_AND, to, a, b, len); break;
+    case SIMD_OR: combine_by(SIMD_OR, to, a, b, len); break;
+    case SIMD_XOR: combine_by(SIMD_XOR, to, a, b, len); break;
+    case SIMD_AND_NOT: combine_by(SIMD_AND_NOT, to, a, b, len); break;
+    case SIMD_NOT: combine_by(SIMD_NOT, to, a, b, len); break;
+    }
+}
+
+/* ---- sextets ----
+ *
+ * The 16 sextets of a lane are packed in 12 bytes, but a load or store covers 16. The loops therefore stop while
+ * SPARE_SEXTETS are left. */
+
+enum {
+    LANE_PACKED_BYTES = 12,
+    SPARE_SEXTETS = 8,
+    COUNTED_BYTES = 32 * VECTOR_BYTES,
+};
+
+VECTOR_TARGET static void raise_sextets(uint8_t *values, const uint8_t *packed, size_t count) {
+    const vector spread = VECTOR_LANE(0, 1, 2, 255, 3, 4, 5, 255, 6, 7, 8, 255, 9, 10, 11, 255);
+    for (; count >= VECTOR_BYTES + SPARE_SEXTETS; count -= VECTOR_BYTES) {
+        vector_u32 v = (vector_u32)vector_shuffle(vector_load_lanes(packed, LANE_PACKED_BYTES), spread);
+        v = (v & 0xfff) | (v << 4 & 0xfff0000);
+        v = (v & 0x3f003f) | (v << 2 & 0x3f003f00);
+        vector_store(values, vector_max(vector_load(values), (vector)v));
+        values += VECTOR_BYTES;
+        packed += VECTOR_BYTES / 4 * 3;
+    }
+    simd_portable.raise_sextets(values, packed, count);
+}
+
+VECTOR_TARGET static void pack_sextets(uint8_t *packed, const uint8_t *values, size_t count) {
+    const vector gather = VECTOR_LANE(0, 1, 2, 4, 5, 6, 8, 9, 10, 12, 13, 14, 255, 255, 255, 255);
+    for (; count >= VECTOR_BYTES + SPARE_SEXTETS; count -= VECTOR_BYTES) {
+        vector_u32 v = (vector_u32)vector_load(values);
+        v = (v & 0x3f003f) | (v & 0x3f003f00) >> 2;
+        v = (v & 0xfff) | (v & 0xfff0000) >> 4;
+        vector_store_lanes(packed, LANE_PACKED_BYTES, vector_shuffle((vector)v, gather));
+        values += VECTOR_BYTES;
+        packed += VECTOR_BYTES / 4 * 3;
+    }
+    simd_portable.pack_sextets(packed, values, count);
+}
+
+/* Counts a block once for each value, in ascending order, until none of its sextets is left. A HyperLogLog's
+ * registers rarely span more than 16 values. */
+VECTOR_TARGET static void count_sextets(uint32_t counts[SIMD_SEXTET_VALUES], const uint8_t *values,
+                                        size_t count) {
+    for (; count >= COUNTED_BYTES; count -= COUNTED_BYTES, values += COUNTED_BYTES) {
+        uint32_t left = COUNTED_BYTES;
+        for (uint8_t value = 0; left > 0 && value < SIMD_SEXTET_VALUES; value++) {
+            vector equal = {0};
+#pragma GCC unroll 32
+            for (size_t i = 0; i < COUNTED_BYTES; i += VECTOR_BYTES)
+                equal -= (vector)(vector_load(values + i) == value); /* true is -1 */
+            uint32_t sum = vector_sum(equal);
+            counts[value] += sum;
+            left -= sum;
+        }
+    }
+    simd_portable.count_sextets(counts, values, count);
+}
+
+/* ---- sorted integers ----
+ *
+ * The inline functions are compiled once for each width. */
+
+#define BY_WIDTH(function, sorted, ...)                                                                      \
+    ((sorted).width == 2   ? function((struct simd_sorted){(sorted).at, (sorted).count, 2}, __VA_ARGS__)     \
+     : (sorted).width == 4 ? function((struct simd_sorted){(sorted).at, (sorted).count, 4}, __VA_ARGS__)     \
+                           : function((struct simd_sorted){(sorted).at, (sorted).count, 8}, __VA_ARGS__))
+
+/* Compares the vector that begins with integer `index` to `value`: for equality, or else for being below it. */
+VECTOR_INLINE vector compare(struct simd_sorted sorted, size_t index, int64_t value, bool is_equality) {
+    vector v = vector_load(sorted.at + index * sorted.width);
+    if (sorted.width == 2)
+        return is_equality ? (vector)((vector_i16)v == (int16_t)value)
+                           : (vector)((vector_i16)v < (int16_t)value);
+    if (sorted.width == 4)
+        return is_equality ? (vector)((vector_i32)v == (int32_t)value)
+                           : (vector)((vector_i32)v < (int32_t)value);
+    return is_equality ? (vector)((vector_i64)v == value) : (vector)((vector_i64)v < value);
+}
+
+/* A branchless binary search, down to one vector. The rank stays within first .. first + left. */
+VECTOR_INLINE size_t rank_by(struct simd_sorted sorted, int64_t value) {
+    size_t per_vector = VECTOR_BYTES / sorted.width;
+    size_t first = 0;
+    if (sorted.count < per_vector)
+        return simd_portable.rank(sorted, value);
+    for (size_t left = sorted.count; left > per_vector; left -= left / 2)
+        first = simd_sorted_at(sorted, first + left / 2) < value ? first + left / 2 : first;
+    first = first < sorted.count - per_vector ? first : sorted.count - per_vector;
+    return first + vector_count_true(compare(sorted, first, value, false)) / sorted.width;
+}
+
+VECTOR_TARGET static size_t rank(struct simd_sorted sorted, int64_t value) {
+    return BY_WIDTH(rank_by, sorted, value);
+}
+
+/* Moves one vector along `sorted` and compares each value with all of it. If the values are few, it searches. */
+VECTOR_INLINE size_t filter_by(struct simd_sorted sorted, int64_t *values, size_t count, bool is_present) {
+    size_t per_vector = VECTOR_BYTES / sorted.width;
+    if (sorted.count < per_vector)
+        return simd_portable.filter(sorted, values, count, is_present);
+    bool is_searching = sorted.count / per_vector / 8 > count;
+    size_t last = sorted.count - per_vector;
+    size_t first = 0;
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        int64_t value = values[i];
+        if (is_searching)
+            first = rank_by(sorted, value);
+        while (first < last && simd_sorted_at(sorted, first + per_vector - 1) < value)
+            first += per_vector;
+        values[kept] = value;
+        kept += vector_is_zero(compare(sorted, first < last ? first : last, value, true)) != is_present;
+    }
+    return kept;
+}
+
+VECTOR_TARGET static size_t filter(struct simd_sorted sorted, int64_t *values, size_t count,
+                                   bool is_present) {
+    return BY_WIDTH(filter_by, sorted, values, count, is_present);
+}
+
+static const struct simd_kernels vector_kernels = {
+    count_bits, span, combine, raise_sextets, pack_sextets, count_sextets, rank, filter,
+};
+#endif
+
+const struct simd_kernels *simd(void) {
+#ifdef VECTOR_IS_USABLE
+    if (LIKELY(VECTOR_IS_USABLE))
+        return &vector_kernels;
+#endif
+    return &simd_portable;
+}
