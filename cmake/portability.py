@@ -150,7 +150,10 @@ def check_package(root, suite):
 
 # Naming the backend turns a fallback to epoll into a failure. QEMU does not emulate io_uring.
 RUN = "cmake/run.sh --io-backend io_uring"
-CROSS_COMPILE = ("cmake/setup.sh aarch64 && cmake --preset aarch64 && cmake --build build/aarch64 --target basalt-server && "
+NEON_TEST = ("aarch64-linux-gnu-gcc -O2 -static -I. -o /tmp/simd test/stress/simd_stress.c core/base/simd*.c core/base/rng.c "
+             "core/base/attr.c && qemu-aarch64 /tmp/simd")
+CROSS_COMPILE = (f"cmake/setup.sh aarch64 && {NEON_TEST} && "
+                 "cmake --preset aarch64 && cmake --build build/aarch64 --target basalt-server && "
                  "mkdir data && qemu-aarch64 build/aarch64/basalt-server --dir data")
 
 # target: root, Debian suite, check, its argument. The test targets come last, because they install more packages.

@@ -117,7 +117,7 @@ def read_head(source, head, start, end):
     if not name:
         return None
     first = source.line_of(start + len(head) - len(head.lstrip()))
-    return Function(name[1], first, source.line_of(end), bool(re.search(r"\bstatic\b", head)))
+    return Function(name[1], first, source.line_of(end), bool(re.search(r"\b(static|ATTR_HOT_INLINE|VECTOR_INLINE)\b", head)))
 
 
 # ---- rules over the source text: each yields (path, line, message)

@@ -25,7 +25,7 @@ VECTOR_TARGET static uint64_t count_bits(const uint8_t *at, size_t len) {
         for (size_t i = 0; i < STREAMS * STEP_BYTES; i += VECTOR_BYTES) {
             const uint8_t *from = at + i / STEP_BYTES * quarter + done + i % STEP_BYTES;
             if (i % CACHE_LINE_BYTES == 0)
-                __builtin_prefetch((const void *)((uintptr_t)from + AHEAD_BYTES));
+                prefetch_line((const void *)((uintptr_t)from + AHEAD_BYTES));
             counts += vector_count_bits(vector_load(from));
         }
         count += vector_sum(counts);

@@ -34,6 +34,7 @@
  * when more than half is unused. */
 #include "core/ds/listpack.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 
 #include <stdio.h>
@@ -42,6 +43,7 @@ enum {
     LISTPACK_END = 0xff,
     LISTPACK_COUNT_UNKNOWN = 65535,
     LISTPACK_SHRINK_MIN = 64, /* smaller blocks are left as they are */
+    FINDER_ELEMENTS_MIN = 12, /* fewer are searched faster than hashed */
 
     STRING_6 = 0x80,
     INT_13 = 0xc0,
@@ -124,6 +126,10 @@ static inline size_t backlen_bytes(size_t body) {
 }
 
 static inline size_t element_bytes(const unsigned char *at) {
+    if (LIKELY((at[0] & 0xc0) == STRING_6))
+        return (size_t)at[0] - STRING_6 + 2;
+    if (at[0] < STRING_12)
+        return at[0] < STRING_6 ? 2 : 3;
     size_t body = body_bytes(at);
     return body + backlen_bytes(body);
 }
@@ -175,31 +181,6 @@ bool listpack_get_int(const unsigned char *at, int64_t *value_out) {
         return false;
     *value_out = read_int(at);
     return true;
-}
-
-/* A search value, parsed once as an integer if possible. */
-struct needle {
-    struct bytes text;
-    bool is_int;
-    int64_t number;
-};
-
-static struct needle needle_of(struct bytes text) {
-    struct needle n = {.text = text};
-    n.is_int = text.len < NUM_INT_TEXT_MAX && num_parse_int(text, &n.number);
-    return n;
-}
-
-static inline bool is_match(const unsigned char *at, size_t body, const struct needle *n) {
-    if (!is_string(at[0]))
-        return n->is_int && read_int(at) == n->number;
-    size_t head = head_bytes(at[0]);
-    return body - head == n->text.len && (body == head || memcmp(at + head, n->text.ptr, n->text.len) == 0);
-}
-
-bool listpack_equals(const unsigned char *at, struct bytes value) {
-    struct needle n = needle_of(value);
-    return is_match(at, body_bytes(at), &n);
 }
 
 /* ---- iteration ---- */
@@ -269,22 +250,135 @@ unsigned char *listpack_at(const unsigned char *lp, int64_t index) {
     return *at == LISTPACK_END ? NULL : mutable_at(lp, (size_t)(at - lp));
 }
 
-unsigned char *listpack_find(const unsigned char *lp, const unsigned char *from, struct bytes value,
-                             size_t skip) {
+/* ---- searching ---- */
+
+/* A search value, parsed once as an integer if possible. */
+struct needle {
+    struct bytes text;
+    int short_head;     /* the first byte of a STRING_6 of this length, or -1 */
+    unsigned char last; /* the last byte of its body */
+    bool is_int;
+    int64_t number;
+};
+
+static inline struct needle needle_of(struct bytes text) {
+    int64_t number = 0;
+    bool is_int = text.len < NUM_INT_TEXT_MAX && num_parse_int(text, &number);
+    return (struct needle){text, text.len < 64 ? STRING_6 | (int)text.len : -1,
+                           text.len > 0 ? (unsigned char)text.ptr[text.len - 1] : STRING_6, is_int, number};
+}
+
+/* Most elements differ in their first byte, in the last of a short string or in the lowest of an integer. */
+ATTR_HOT_INLINE bool is_match(const unsigned char *at, const struct needle *n) {
+    unsigned char first = at[0];
+    if (first == n->short_head)
+        return at[n->text.len] == n->last && bytes_equal(bytes_of(at + 1, n->text.len), n->text);
+    if (first < INT_13)
+        return first < STRING_6 && n->is_int && first == n->number;
+    if (!is_string(first))
+        return n->is_int && at[1] == (unsigned char)n->number && read_int(at) == n->number;
+    size_t head = head_bytes(first);
+    return bytes_equal(bytes_of(at + head, body_bytes(at) - head), n->text);
+}
+
+bool listpack_equals(const unsigned char *at, struct bytes value) {
     struct needle n = needle_of(value);
-    size_t to_skip = 0;
-    for (const unsigned char *at = from; *at != LISTPACK_END;) {
-        size_t body = body_bytes(at);
-        if (to_skip > 0) {
-            to_skip--;
-        } else {
-            if (is_match(at, body, &n))
-                return mutable_at(lp, (size_t)(at - lp));
-            to_skip = skip;
-        }
-        at += body + backlen_bytes(body);
+    return is_match(at, &n);
+}
+
+/* The position 1 + `skip` elements on, or the end byte. */
+ATTR_HOT_INLINE const unsigned char *step_over(const unsigned char *at, size_t skip) {
+    for (at += element_bytes(at); skip > 0 && *at != LISTPACK_END; skip--)
+        at += element_bytes(at);
+    return at;
+}
+
+/* `at` may be the end byte. */
+ATTR_HOT_INLINE const unsigned char *search(const unsigned char *at, const struct needle *n, size_t skip,
+                                            size_t *left) {
+    for (; *at != LISTPACK_END && *left > 0; at = step_over(at, skip)) {
+        --*left;
+        if (is_match(at, n))
+            return at;
     }
     return NULL;
+}
+
+unsigned char *listpack_seek(const unsigned char *lp, const unsigned char *from, struct bytes value, int step,
+                             size_t *left) {
+    struct needle n = needle_of(value);
+    size_t rest = *left;
+    const unsigned char *at = from;
+    dcheck(step == -1 || step > 0);
+    if (at != NULL && step > 0) {
+        at = step == 1 ? search(at, &n, 0, &rest) : search(at, &n, (size_t)step - 1, &rest);
+    } else {
+        while (at != NULL && rest > 0 && !is_match(at, &n))
+            at = listpack_prev(lp, at), rest--;
+        at = rest > 0 ? at : NULL;
+        rest -= at != NULL;
+    }
+    *left = rest;
+    return at == NULL ? NULL : mutable_at(at, 0);
+}
+
+unsigned char *listpack_find(const unsigned char *lp, const unsigned char *from, struct bytes value,
+                             size_t skip) {
+    return listpack_seek(lp, from, value, (int)skip + 1, &(size_t){SIZE_MAX});
+}
+
+/* A finder is a hash table with linear probing, at most half full. Its hash is not secret: colliding elements only make
+ * it as slow as a search. */
+
+static size_t hash_number(int64_t number) {
+    return (size_t)((uint64_t)number * UINT64_C(0x9e3779b97f4a7c15) >> 48);
+}
+
+static size_t hash_element(const unsigned char *at) {
+    char unused[NUM_INT_TEXT_MAX];
+    return is_string(at[0]) ? keyhash_hash(listpack_get(at, unused), 0) : hash_number(read_int(at));
+}
+
+ATTR_HOT_INLINE unsigned char *finder_probe(const struct listpack_finder *f, const unsigned char *lp,
+                                            size_t hash, const struct needle *n) {
+    for (; f->offsets[hash & f->mask] != 0; hash++)
+        if (is_match(lp + f->offsets[hash & f->mask], n))
+            return mutable_at(lp, f->offsets[hash & f->mask]);
+    return NULL;
+}
+
+static void finder_begin(struct listpack_finder *f, size_t elements) {
+    size_t slots = 64;
+    while (slots < LISTPACK_FINDER_SLOTS && slots < 4 * (elements + f->lookups))
+        slots *= 2;
+    memset(f->offsets, 0, slots * sizeof *f->offsets);
+    f->mask = slots - 1;
+    f->room = slots / 2;
+    f->next = LISTPACK_HEADER_BYTES;
+}
+
+unsigned char *listpack_finder_find(struct listpack_finder *f, const unsigned char *lp, struct bytes value,
+                                    size_t skip) {
+    if (f == NULL || stored_count(lp) < FINDER_ELEMENTS_MIN * (skip + 1))
+        return listpack_find(lp, lp + LISTPACK_HEADER_BYTES, value, skip);
+    if (f->mask == 0)
+        finder_begin(f, stored_count(lp) / (skip + 1));
+    struct needle n = needle_of(value);
+    unsigned char *found = n.is_int ? finder_probe(f, lp, hash_number(n.number), &n) : NULL;
+    if (found == NULL) /* an integer may be stored as a string (I3) */
+        found = finder_probe(f, lp, keyhash_hash(value, 0), &n);
+    for (; found == NULL && lp[f->next] != LISTPACK_END; f->room--) {
+        const unsigned char *at = lp + f->next;
+        if (f->room == 0 || f->next > UINT16_MAX)
+            return listpack_find(lp, at, value, skip);
+        size_t hash = hash_element(at);
+        while (f->offsets[hash & f->mask] != 0)
+            hash++;
+        f->offsets[hash & f->mask] = (uint16_t)f->next;
+        found = is_match(at, &n) ? mutable_at(at, 0) : NULL;
+        f->next = (size_t)(step_over(at, skip) - lp);
+    }
+    return found;
 }
 
 /* ---- allocation ---- */

@@ -70,6 +70,43 @@ bool listpack_equals(const unsigned char *at, struct bytes value);
 unsigned char *listpack_find(const unsigned char *lp, const unsigned char *from, struct bytes value,
                              size_t skip);
 
+/* Like listpack_find, but moves by `step` elements, which is positive or -1, and `from` may be NULL. Compares at most
+ * *left elements, and subtracts their number from it. */
+unsigned char *listpack_seek(const unsigned char *lp, const unsigned char *from, struct bytes value, int step,
+                             size_t *left);
+
+/* ---- many searches in one pass ----
+ *
+ * A finder remembers where the elements that it has passed are, so its searches together read the listpack once. It
+ * lives on the stack, needs no cleanup and serves one listpack of distinct elements. Appending whole groups of 1 +
+ * `skip` elements keeps it valid; any other change ends its use. Beyond its capacity it searches linearly. */
+
+enum {
+    LISTPACK_FINDER_SLOTS = 1024,
+    LISTPACK_FINDER_LOOKUPS_MIN = 8, /* fewer do not repay the hashing */
+};
+
+struct listpack_finder { /* private */
+    size_t lookups;
+    size_t mask; /* slots in use - 1; 0 before the first search */
+    size_t room; /* for more elements */
+    size_t next; /* offset of the first element that is not in the table */
+    uint16_t offsets[LISTPACK_FINDER_SLOTS];
+};
+
+/* Prepares `f` for about `lookups` searches and returns it, or NULL if they are too few. */
+static inline struct listpack_finder *listpack_finder_init(struct listpack_finder *f, size_t lookups) {
+    if (LIKELY(lookups < LISTPACK_FINDER_LOOKUPS_MIN))
+        return NULL;
+    f->lookups = lookups;
+    f->mask = 0;
+    return f;
+}
+
+/* listpack_find from the first element, if there is one. `f` may be NULL; `skip` must not vary. */
+unsigned char *listpack_finder_find(struct listpack_finder *f, const unsigned char *lp, struct bytes value,
+                                    size_t skip);
+
 /* ---- modifying ---- */
 
 unsigned char *listpack_append(unsigned char *lp, struct bytes value) ATTR_MUST_USE;

@@ -90,8 +90,9 @@ void qlist_iter_deinit(struct qlist_iter *it);
  * call. */
 bool qlist_iter_next(struct qlist_iter *it, char scratch[NUM_INT_TEXT_MAX], struct bytes *value_out);
 
-/* Advances and reports whether the element equals `value`. Returns false at the end. */
-bool qlist_iter_next_is(struct qlist_iter *it, struct bytes value, bool *is_equal_out);
+/* Advances past the next element that equals `value`. Compares at most *left elements, and subtracts their number from
+ * it. Returns false if none is equal, which ends the iteration. */
+bool qlist_iter_find(struct qlist_iter *it, struct bytes value, size_t *left);
 
 /* A borrowed view of a node's stored bytes, for RDB serialisation. */
 struct qlist_raw_node {

@@ -195,11 +195,7 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
 static unsigned char *remove_equal(unsigned char *lp, enum qlist_end end, struct bytes value, size_t count) {
     unsigned char *at = end == QLIST_HEAD ? listpack_first(lp) : listpack_last(lp);
     while (count > 0) {
-        if (end == QLIST_HEAD)
-            at = listpack_find(lp, at, value, 0);
-        else
-            while (!listpack_equals(at, value))
-                at = listpack_prev(lp, at);
+        at = listpack_seek(lp, at, value, end == QLIST_HEAD ? 1 : -1, &(size_t){SIZE_MAX});
         lp = listpack_remove(lp, &at, 1);
         if (end == QLIST_TAIL)
             at = at == NULL ? listpack_last(lp) : listpack_prev(lp, at);

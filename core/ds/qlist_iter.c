@@ -95,20 +95,24 @@ bool qlist_iter_next(struct qlist_iter *it, char scratch[NUM_INT_TEXT_MAX], stru
     return true;
 }
 
-bool qlist_iter_next_is(struct qlist_iter *it, struct bytes value, bool *is_equal_out) {
-    while (UNLIKELY(it->at == NULL)) {
-        if (it->is_plain) {
+bool qlist_iter_find(struct qlist_iter *it, struct bytes value, size_t *left) {
+    while (*left > 0) {
+        if (it->at != NULL) {
+            it->at = listpack_seek(it->lp, it->at, value, it->is_backward ? -1 : 1, left);
+            if (it->at != NULL) {
+                step_element(it);
+                return true;
+            }
+        } else if (it->is_plain) {
             it->is_plain = false;
-            *is_equal_out = bytes_equal(it->plain, value);
-            return true;
-        }
-        if (!step_node(it)) {
-            *is_equal_out = false;
-            return false;
+            --*left;
+            if (bytes_equal(it->plain, value))
+                return true;
+        } else if (!step_node(it)) {
+            break;
         }
     }
-    *is_equal_out = listpack_equals(step_element(it), value);
-    return true;
+    return false;
 }
 
 static struct qlist_raw_node raw_node_of(const struct qlist_node *node) {

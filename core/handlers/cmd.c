@@ -135,6 +135,20 @@ bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out)
     return false;
 }
 
+enum { PREFETCH_KEYS_MIN = 1024 }; /* a smaller database is probably in the cache */
+
+void cmd_prefetch_key_batch(struct exec *x, const struct bytes *at, size_t count, size_t stride) {
+    struct keyspace *ks = x->lent == NULL && x->engines == NULL ? engine_find_db(x->engine, x->db) : NULL;
+    if (ks == NULL || keyspace_count(ks) < PREFETCH_KEYS_MIN)
+        return;
+    struct keyspace_plan plan;
+    keyspace_plan_init(&plan);
+    for (size_t i = 0; i < count && i < KEYSPACE_PLAN_MAX; i++)
+        keyspace_plan_add(&plan, keyhash_hash(at[i * stride], x->engine->hash_seed),
+                          x->command->group == GROUP_STRING); /* the others do not touch the value */
+    keyspace_prefetch_batch(ks, &plan);
+}
+
 bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out) {
     bool was_no_touch = x->is_no_touch;
     x->is_no_touch = true;

@@ -9,6 +9,12 @@
 
 /* ---- arguments ---- */
 
+/* Every `stride`th argument from argv[first] on. */
+static inline struct value_elements cmd_arg_elements(const struct exec *x, int first, int stride) {
+    return (struct value_elements){x->argv + first, (size_t)(x->argc - first + stride - 1) / (size_t)stride,
+                                   (size_t)stride};
+}
+
 /* Parses argv[i] as a 64-bit integer; replies with `err` on failure. */
 bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err err) ATTR_MUST_USE;
 
@@ -55,6 +61,15 @@ void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, 
 void cmd_container(struct exec *x);
 
 /* ---- keys ---- */
+
+/* Prefetches the first KEYSPACE_PLAN_MAX keys from `at` on, of `count` that are `stride` apart. */
+void cmd_prefetch_key_batch(struct exec *x, const struct bytes *at, size_t count, size_t stride);
+
+/* Call before opening each of a command's keys, with its number. Prefetches a batch at a time. */
+static inline void cmd_prefetch_keys(struct exec *x, struct value_elements keys, size_t nth) {
+    if (UNLIKELY(keys.count - nth > 2) && nth % KEYSPACE_PLAN_MAX == 0)
+        cmd_prefetch_key_batch(x, keys.at + nth * keys.stride, keys.count - nth, keys.stride);
+}
 
 /* Like key_open_write, but counts a hit or miss. For writes that return the old value. */
 bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out);

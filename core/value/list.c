@@ -162,23 +162,14 @@ void list_remove(struct list *l, size_t index, size_t count) {
         l->object = listpack_remove_range(l->object, (int64_t)index, count);
 }
 
-/* The position of the next element that equals `value`, from `at` onward towards the other end; NULL: none. */
-static unsigned char *seek_equal(const unsigned char *lp, unsigned char *at, enum list_end end,
-                                 struct bytes value) {
-    if (at == NULL || end == LIST_HEAD)
-        return at ? listpack_find(lp, at, value, 0) : NULL;
-    while (at != NULL && !listpack_equals(at, value))
-        at = listpack_prev(lp, at);
-    return at;
-}
-
 size_t list_remove_equal(struct list *l, enum list_end end, struct bytes value, size_t limit) {
     if (l->encoding == LIST_QUICKLIST)
         return qlist_remove_equal(l->object, qlist_end_of(end), value, limit);
     unsigned char *lp = l->object;
     unsigned char *at = end == LIST_HEAD ? listpack_first(lp) : listpack_last(lp);
     size_t removed = 0;
-    while (removed < limit && (at = seek_equal(lp, at, end, value)) != NULL) {
+    size_t left = SIZE_MAX;
+    while (removed < limit && (at = listpack_seek(lp, at, value, end == LIST_HEAD ? 1 : -1, &left)) != NULL) {
         lp = listpack_remove(lp, &at, 1);
         if (end == LIST_TAIL)
             at = at == NULL ? listpack_last(lp) : listpack_prev(lp, at);

@@ -70,9 +70,9 @@ static inline bool list_iter_next(struct list_iter *it, char scratch[NUM_INT_TEX
     return qlist_iter_next(&it->in, scratch, value_out);
 }
 
-/* Advances and reports whether the element equals `value`. Returns false at the end. */
-static inline bool list_iter_next_is(struct list_iter *it, struct bytes value, bool *is_equal_out) {
-    return qlist_iter_next_is(&it->in, value, is_equal_out);
+/* See qlist_iter_find. */
+static inline bool list_iter_find(struct list_iter *it, struct bytes value, size_t *left) {
+    return qlist_iter_find(&it->in, value, left);
 }
 
 /* ---- modifying ---- */

@@ -11,7 +11,6 @@
 
 #include "core/base/mem.h"
 #include "core/ds/intset.h"
-#include "core/ds/listpack.h"
 #include "core/value/digest.h"
 
 /* ---- members ---- */
@@ -67,11 +66,6 @@ void set_free(struct set set) {
 
 /* ---- reading ---- */
 
-static unsigned char *find_in_listpack(const unsigned char *lp, struct bytes text) {
-    const unsigned char *first = listpack_first(lp);
-    return first == NULL ? NULL : listpack_find(lp, first, text, 0);
-}
-
 size_t set_count(struct set set) {
     switch (set.encoding) {
     case SET_INTSET: return intset_count(set.object);
@@ -81,14 +75,15 @@ size_t set_count(struct set set) {
     must(false);
 }
 
-bool set_has(struct set set, const struct set_member *member) {
+bool set_has_with(struct set set, const struct set_member *member, struct listpack_finder *finder) {
     char scratch[NUM_INT_TEXT_MAX];
     int64_t number;
     size_t index;
     struct packed_at at;
     switch (set.encoding) {
     case SET_INTSET: return set_member_is_number(member, &number) && intset_find(set.object, number, &index);
-    case SET_LISTPACK: return find_in_listpack(set.object, set_member_bytes(member, scratch)) != NULL;
+    case SET_LISTPACK:
+        return listpack_finder_find(finder, set.object, set_member_bytes(member, scratch), 0) != NULL;
     case SET_TABLE: return packed_table_find(set.object, set_member_bytes(member, scratch), &at);
     }
     must(false);
@@ -163,20 +158,22 @@ uint64_t set_scan(struct set set, uint64_t cursor, struct set_visitor visitor) {
 
 /* ---- modifying ---- */
 
+static enum set_added add_number(struct set *set, int64_t number) {
+    bool is_added;
+    set->object = intset_add(set->object, number, &is_added);
+    return is_added ? SET_ADDED : SET_PRESENT;
+}
+
 /* Adds a member without checking the encoding limits. */
 static enum set_added add_unchecked(struct set *set, const struct set_member *member) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = set_member_bytes(member, scratch);
     struct packed_at at;
     int64_t number;
-    bool is_added;
     switch (set->encoding) {
-    case SET_INTSET:
-        must(set_member_is_number(member, &number));
-        set->object = intset_add(set->object, number, &is_added);
-        return is_added ? SET_ADDED : SET_PRESENT;
+    case SET_INTSET: must(set_member_is_number(member, &number)); return add_number(set, number);
     case SET_LISTPACK:
-        if (find_in_listpack(set->object, text) != NULL)
+        if (listpack_finder_find(NULL, set->object, text, 0) != NULL)
             return SET_PRESENT;
         set->object = listpack_append(set->object, text);
         return SET_ADDED;
@@ -234,7 +231,7 @@ static enum set_added add_to_intset(struct set *set, const struct set_member *me
     size_t count = intset_count(set->object);
     if (set_member_is_number(member, &number)) {
         if (count < intset_max(rules))
-            return add_unchecked(set, member);
+            return add_number(set, number);
         if (intset_find(set->object, number, &index))
             return SET_PRESENT;
         return convert(set, SET_TABLE, rules) ? add_unchecked(set, member) : SET_NO_MEMORY; /* I1 */
@@ -248,10 +245,10 @@ static enum set_added add_to_intset(struct set *set, const struct set_member *me
 }
 
 static enum set_added add_to_listpack(struct set *set, const struct set_member *member,
-                                      const struct set_rules *rules) {
+                                      const struct set_rules *rules, struct listpack_finder *finder) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = set_member_bytes(member, scratch);
-    if (find_in_listpack(set->object, text) != NULL)
+    if (listpack_finder_find(finder, set->object, text, 0) != NULL)
         return SET_PRESENT;
     if (listpack_count(set->object) < rules->listpack_max && text.len <= rules->listpack_value_max &&
         listpack_fits(set->object, text.len, 1)) {
@@ -261,10 +258,11 @@ static enum set_added add_to_listpack(struct set *set, const struct set_member *
     return convert(set, SET_TABLE, rules) ? add_unchecked(set, member) : SET_NO_MEMORY; /* I1 */
 }
 
-enum set_added set_add(struct set *set, const struct set_member *member, const struct set_rules *rules) {
+enum set_added set_add_with(struct set *set, const struct set_member *member, const struct set_rules *rules,
+                            struct listpack_finder *finder) {
     switch (set->encoding) {
     case SET_INTSET: return add_to_intset(set, member, rules);
-    case SET_LISTPACK: return add_to_listpack(set, member, rules);
+    case SET_LISTPACK: return add_to_listpack(set, member, rules, finder);
     case SET_TABLE: return add_unchecked(set, member);
     }
     must(false);
@@ -282,7 +280,7 @@ bool set_remove(struct set *set, const struct set_member *member) {
         set->object = intset_remove_at(set->object, index);
         return true;
     case SET_LISTPACK:
-        at = find_in_listpack(set->object, set_member_bytes(member, scratch));
+        at = listpack_finder_find(NULL, set->object, set_member_bytes(member, scratch), 0);
         if (at == NULL)
             return false;
         set->object = listpack_remove(set->object, &at, 1);

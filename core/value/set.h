@@ -13,6 +13,7 @@
 
 #include "core/base/num.h"
 #include "core/base/rng.h"
+#include "core/ds/listpack.h"
 #include "core/ds/packed_table.h"
 #include "core/value/entry.h"
 
@@ -92,7 +93,18 @@ void set_free(struct set set);
 
 size_t set_count(struct set set);
 
-bool set_has(struct set set, const struct set_member *member);
+/* The functions that end in _with are for many lookups in one set. They take a finder, which may be NULL and which
+ * stays valid while members are only added. */
+bool set_has_with(struct set set, const struct set_member *member, struct listpack_finder *finder);
+
+static inline bool set_has(struct set set, const struct set_member *member) {
+    return set_has_with(set, member, NULL);
+}
+
+/* See value_prefetch_ahead. */
+static inline void set_prefetch_ahead(struct set set, struct value_elements members, size_t nth) {
+    value_prefetch_ahead(&set_ops, set.object, (uint8_t)set.encoding, members, nth);
+}
 
 /* A uniformly random member. The set must not be empty. */
 struct set_member set_random(struct set set, struct rng *rng);
@@ -105,8 +117,13 @@ uint64_t set_scan(struct set set, uint64_t cursor, struct set_visitor visitor);
 
 /* ---- modifying ---- */
 
-enum set_added set_add(struct set *set, const struct set_member *member,
-                       const struct set_rules *rules) ATTR_MUST_USE;
+enum set_added set_add_with(struct set *set, const struct set_member *member, const struct set_rules *rules,
+                            struct listpack_finder *finder) ATTR_MUST_USE;
+
+ATTR_MUST_USE static inline enum set_added set_add(struct set *set, const struct set_member *member,
+                                                   const struct set_rules *rules) {
+    return set_add_with(set, member, rules, NULL);
+}
 
 /* Removes a member. Returns false if it was not present. */
 bool set_remove(struct set *set, const struct set_member *member);

@@ -35,3 +35,18 @@ const struct value_ops *value_ops(enum value_type type) {
     must(value_rows[type].ops != NULL);
     return value_rows[type].ops;
 }
+
+enum { PREFETCH_BYTES_MIN = 32 << 10 }; /* the lookups in a smaller object share most of their cache lines */
+
+void value_prefetch_batch(const struct value_ops *ops, const void *object, uint8_t encoding,
+                          const struct value_elements *elements) {
+    struct value_search searches[VALUE_PREFETCH_BATCH];
+    size_t count = elements->count < VALUE_PREFETCH_BATCH ? elements->count : VALUE_PREFETCH_BATCH;
+    if (ops->bytes(object, encoding) < PREFETCH_BYTES_MIN)
+        return;
+    for (size_t i = 0; i < count; i++)
+        searches[i].element = elements->at[i * elements->stride];
+    for (unsigned stage = 0; stage < VALUE_PREFETCH_STAGES; stage++)
+        for (size_t i = 0; i < count; i++)
+            ops->prefetch(object, encoding, &searches[i], stage);
+}

@@ -86,6 +86,28 @@ struct value_ops {
     void (*check)(const void *object, uint8_t encoding);
 };
 
+enum { VALUE_PREFETCH_BATCH = 16 };
+
+/* Elements that are looked up in turn: at[0], at[stride] and so on. */
+struct value_elements {
+    const struct bytes *at;
+    size_t count;
+    size_t stride;
+};
+
+/* Prefetches the lookups of the first VALUE_PREFETCH_BATCH elements, unless the object is small. */
+void value_prefetch_batch(const struct value_ops *ops, const void *object, uint8_t encoding,
+                          const struct value_elements *elements);
+
+/* Call before each lookup, with the element's number. Prefetches a batch at a time. */
+static inline void value_prefetch_ahead(const struct value_ops *ops, const void *object, uint8_t encoding,
+                                        struct value_elements elements, size_t nth) {
+    if (UNLIKELY(elements.count - nth > 1) && nth % VALUE_PREFETCH_BATCH == 0)
+        value_prefetch_batch(ops, object, encoding,
+                             &(struct value_elements){elements.at + nth * elements.stride,
+                                                      elements.count - nth, elements.stride});
+}
+
 /* The name reported by TYPE: "string", "list", "set", "zset", "hash", "stream" or "array". */
 const char *value_type_name(enum value_type type);
 

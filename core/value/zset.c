@@ -8,13 +8,14 @@
  * memory. */
 #include "core/value/zset.h"
 
-#include "core/ds/listpack.h"
 #include "core/value/digest.h"
 
 #include <math.h>
 #include <stdio.h>
 
 #define SCORE_INT_MAX 4611686018427387904.0 /* 2^62 */
+
+enum { BISECTED_PAIRS = 16 };
 
 static unsigned char *listpack_in(const struct zset *z) {
     dcheck(z->encoding == ZSET_LISTPACK);
@@ -134,7 +135,7 @@ size_t zset_count(const struct zset *z) {
     return ops_count(z->object, (uint8_t)z->encoding);
 }
 
-struct zset_pos zset_lookup(const struct zset *z, struct bytes name) {
+struct zset_pos zset_lookup_with(const struct zset *z, struct bytes name, struct listpack_finder *finder) {
     struct zset_pos pos = {.is_found = false};
     if (z->encoding == ZSET_INDEX) {
         pos.element = zset_index_find(zset_index_in(z), name);
@@ -143,8 +144,7 @@ struct zset_pos zset_lookup(const struct zset *z, struct bytes name) {
         return pos;
     }
     const unsigned char *lp = listpack_in(z);
-    const unsigned char *first = listpack_first(lp);
-    pos.at = first == NULL ? NULL : listpack_find(lp, first, name, 1);
+    pos.at = listpack_finder_find(finder, lp, name, 1);
     pos.is_found = pos.at != NULL;
     pos.score = pos.is_found ? score_at(listpack_next(lp, pos.at)) : 0;
     return pos;
@@ -163,19 +163,29 @@ static bool pair_is_before(const unsigned char *at, double score, const struct r
     return order < 0 || (order == 0 && is_equal_before);
 }
 
-/* The first pair that is not before the probe, or NULL; and its rank. */
+/* The first pair that is not before the probe, or NULL; and its rank.
+ *
+ * Parsing a score costs far more than stepping over it. So this notes where a group of pairs is, and bisects it. */
 static unsigned char *find_pair(const unsigned char *lp, const struct rank_probe *probe, size_t *rank_out) {
-    unsigned char *at = listpack_first(lp);
-    size_t rank = 0;
-    while (at != NULL) {
-        unsigned char *score = listpack_next(lp, at);
-        if (!pair_is_before(at, score_at(score), probe))
-            break;
-        at = listpack_next(lp, score);
-        rank++;
+    unsigned char *pairs[BISECTED_PAIRS];
+    unsigned char *next = listpack_first(lp);
+    for (*rank_out = 0; next != NULL;) {
+        size_t count = 0;
+        for (; next != NULL && count < BISECTED_PAIRS; next = listpack_next(lp, listpack_next(lp, next)))
+            pairs[count++] = next;
+        size_t low = 0;
+        size_t high = count;
+        for (size_t i = count - 1; low < high; i = (low + high) / 2) { /* the last pair first */
+            if (pair_is_before(pairs[i], score_at(listpack_next(lp, pairs[i])), probe))
+                low = i + 1;
+            else
+                high = i;
+        }
+        *rank_out += low;
+        if (low < count)
+            return pairs[low];
     }
-    *rank_out = rank;
-    return at;
+    return NULL;
 }
 
 size_t zset_find(const struct zset *z, const struct rank_probe *probe) {
@@ -198,17 +208,13 @@ bool zset_rank(const struct zset *z, struct bytes name, size_t *rank_out, double
         return true;
     }
     const unsigned char *lp = listpack_in(z);
-    size_t rank = 0;
-    for (const unsigned char *at = listpack_first(lp); at != NULL; rank++) {
-        const unsigned char *score = listpack_next(lp, at);
-        if (listpack_equals(at, name)) {
-            *rank_out = rank;
-            *score_out = score_at(score);
-            return true;
-        }
-        at = listpack_next(lp, score);
-    }
-    return false;
+    size_t left = SIZE_MAX;
+    const unsigned char *at = listpack_seek(lp, listpack_first(lp), name, 2, &left);
+    if (at == NULL)
+        return false;
+    *rank_out = SIZE_MAX - left - 1;
+    *score_out = score_at(listpack_next(lp, at));
+    return true;
 }
 
 void zset_iter_begin(struct zset_iter *w, const struct zset *z, size_t rank, bool is_backward) {

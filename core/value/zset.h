@@ -9,6 +9,7 @@
 #pragma once
 
 #include "core/base/num.h"
+#include "core/ds/listpack.h"
 #include "core/ds/zset_index.h"
 #include "core/value/entry.h"
 
@@ -64,7 +65,19 @@ struct zset_pos {
     unsigned char *at;           /* in a listpack */
 };
 
-struct zset_pos zset_lookup(const struct zset *z, struct bytes name);
+/* `finder` is for many lookups in a sorted set that does not change meanwhile. It may be NULL. */
+struct zset_pos zset_lookup_with(const struct zset *z, struct bytes name, struct listpack_finder *finder);
+
+static inline struct zset_pos zset_lookup(const struct zset *z, struct bytes name) {
+    return zset_lookup_with(z, name, NULL);
+}
+
+/* Looks up the nth of several names, and prefetches for those after it (value_prefetch_ahead). */
+static inline struct zset_pos zset_lookup_nth(const struct zset *z, struct value_elements names, size_t nth,
+                                              struct listpack_finder *finder) {
+    value_prefetch_ahead(&zset_ops, z->object, (uint8_t)z->encoding, names, nth);
+    return zset_lookup_with(z, names.at[nth * names.stride], finder);
+}
 
 /* The rank of a name; false if it is not present. */
 bool zset_rank(const struct zset *z, struct bytes name, size_t *rank_out, double *score_out);

@@ -208,3 +208,17 @@ def test_unread_replies_keep_the_value_they_saw(fresh, appendonly, seed, long):
     for i, (command, reply) in enumerate(steps):
         is_equal = client.read() == reply
         assert is_equal, (i, command[0])
+
+
+def test_bitop_reuses_a_destination_of_the_same_length(fresh):
+    """Redis 8.8.0 allocates the result anew. A second block would cost a page fault for every 4 KiB."""
+    client = fresh.client()
+    client.pipeline(("SETRANGE", "{k}a", 40 * MB, "a"), "BITOP NOT {k}b {k}a", "EXPIRE {k}b 1000")
+    with growth_below(fresh, 10 * MB):
+        assert client.pipeline("BITOP XOR {k}b {k}a {k}b", "BITCOUNT {k}b", "TTL {k}b")[1:] == [8 * (40 * MB + 1), -1]
+
+
+def test_bitop_does_not_change_a_reply_that_is_being_sent(fresh):
+    """As in Redis 8.8.0."""
+    replies = fresh.client().pipeline(("SETRANGE", "k", 8 * MB, "\0"), "GET k", "BITOP NOT k k", "GETRANGE k -1 -1")
+    assert replies[1] == bytes(8 * MB + 1) and replies[3] == b"\xff"

@@ -143,6 +143,14 @@ def test_a_transaction_is_retried_as_a_whole(server, keys, is_watched):
     assert (info["total_error_replies"], info["total_watched_keys"]) == ("1", "0")
 
 
+@pytest.mark.parametrize("size", (1000, 100_000, 5_000_000))
+def test_bitop_in_place_is_rolled_back(new_server, size):
+    client = new_server(shards=4).client()
+    client("SETRANGE", "k", size - 1, "\0")
+    client("EVAL", RUN, 1, "k", 4, "BITOP", "NOT", "k", "k", 1)
+    assert (global_stops(client), client("BITCOUNT", "k")) == (1, 8 * size)
+
+
 def test_the_count_that_pfcount_caches_is_rolled_back(new_server):
     """Otherwise the retry finds it, propagates nothing, and the AOF and replicas keep other bytes."""
     server = new_server(shards=4, args={"appendonly": "yes"})

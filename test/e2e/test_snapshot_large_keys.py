@@ -9,7 +9,7 @@ from support.resp import Error
 from support.wait import wait_for_info, wait_until
 
 SIZE = 6000
-KEYS = ("hash", "set", "zset", "list", "stream", "array", "bits")
+KEYS = ("hash", "set", "zset", "list", "stream", "array", "bits", "mask")
 FILL = """
 for i = 1, tonumber(ARGV[1]) do
     redis.call('HSET', 'hash', i, string.rep('v', i % 400))
@@ -22,11 +22,12 @@ end
 redis.call('HEXPIRE', 'hash', 10000, 'FIELDS', 2, 5, 6)
 redis.call('XGROUP', 'CREATE', 'stream', 'g', 0)
 redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 1000, 'STREAMS', 'stream', '>')
+redis.call('SET', 'mask', 'mask')
 return redis.call('SETBIT', 'bits', 20000000, 1)"""
 WRITES = ("HSET hash {} new", "HDEL hash {}", "HEXPIRE hash 9999 FIELDS 1 {}", "SADD set {}", "SMOVE set a member{}", "ZINCRBY zset 99 {}",
           "ZREM zset {}", "LPUSH list {}", "LMOVE list b RIGHT LEFT", "LSET list 2000 {}", "XADD stream MAXLEN 5900 * f {}",
           "XACK stream g {}", "XREADGROUP GROUP g c{} COUNT 1 STREAMS stream >", "SETBIT bits {}000 1",
-          "ARSET array {} new", "ARDEL array {}")  # fmt: skip
+          "ARSET array {} new", "ARDEL array {}", "BITOP XOR bits bits mask")  # fmt: skip
 
 
 def write_randomly(client, rng, count):

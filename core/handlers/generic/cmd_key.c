@@ -9,6 +9,7 @@ static void delete_keys(struct exec *x) {
     int64_t count = 0;
     for (int i = 1; i < x->argc; i++) {
         struct key_view kv;
+        cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 1), (size_t)i - 1);
         if (key_open_write(x, x->argv[i], &kv)) {
             cmd_delete(&kv);
             count++;
@@ -32,6 +33,7 @@ void cmd_exists(struct exec *x) {
     int64_t count = 0;
     for (int i = 1; i < x->argc; i++) {
         struct key_view kv;
+        cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 1), (size_t)i - 1);
         count += cmd_open_no_touch(x, x->argv[i], &kv) ? 1 : 0;
     }
     resp_int(x->out, count);
@@ -44,6 +46,7 @@ void cmd_touch(struct exec *x) {
     x->is_no_touch = false; /* TOUCH overrides CLIENT NO-TOUCH */
     for (int i = 1; i < x->argc; i++) {
         struct key_view kv;
+        cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 1), (size_t)i - 1);
         count += key_open_read(x, x->argv[i], &kv) ? 1 : 0;
     }
     x->is_no_touch = was_no_touch;

@@ -40,13 +40,11 @@ void cmd_lset(struct exec *x) {
 /* Returns the index of the first element equal to `value`, or -1. */
 static int64_t find_first(const struct list *l, struct bytes value) {
     struct list_iter it;
-    bool is_equal = false;
-    int64_t index = -1;
+    size_t left = list_count(l);
     list_iter_init(&it, l, 0, false);
-    while (!is_equal && list_iter_next_is(&it, value, &is_equal))
-        index++;
+    bool is_found = list_iter_find(&it, value, &left);
     list_iter_deinit(&it);
-    return is_equal ? index : -1;
+    return is_found ? (int64_t)(list_count(l) - left) - 1 : -1;
 }
 
 /* LINSERT key BEFORE|AFTER pivot element */
@@ -183,16 +181,15 @@ static bool lpos_args(struct exec *x, struct lpos *args) {
 /* Writes the indexes of the requested matches and returns their number. */
 static size_t lpos_reply(struct exec *x, const struct list *l, const struct lpos *args) {
     struct list_iter it;
-    bool is_equal;
     int64_t total = (int64_t)list_count(l);
     int64_t wanted = !args->has_count ? 1 : args->count == 0 ? INT64_MAX : args->count;
     int64_t scan_max = args->maxlen == 0 || args->maxlen > total ? total : args->maxlen;
     int64_t matches = 0;
     int64_t returned = 0;
     list_iter_init(&it, l, args->is_backward ? (size_t)total - 1 : 0, args->is_backward);
-    for (int64_t i = 0; i < scan_max && returned < wanted && list_iter_next_is(&it, x->argv[2], &is_equal);
-         i++) {
-        if (is_equal && ++matches >= args->rank) {
+    for (size_t left = (size_t)scan_max; returned < wanted && list_iter_find(&it, x->argv[2], &left);) {
+        int64_t i = scan_max - (int64_t)left - 1;
+        if (++matches >= args->rank) {
             resp_int(x->out, args->is_backward ? total - 1 - i : i);
             returned++;
         }

@@ -56,10 +56,13 @@ static int64_t add_all(struct exec *x, struct set *set, const struct set_rules *
     bool *is_new = has_long_member(x) ? mem_alloc((size_t)x->argc * sizeof *is_new) : NULL;
     int64_t added = 0;
     enum set_added result = SET_ADDED;
+    struct listpack_finder room;
+    struct listpack_finder *finder = listpack_finder_init(&room, (size_t)x->argc - 2);
     int i = 2;
     for (; i < x->argc; i++) {
         struct set_member member = set_member_text(x->argv[i]);
-        result = set_add(set, &member, rules);
+        set_prefetch_ahead(*set, cmd_arg_elements(x, 2, 1), (size_t)i - 2);
+        result = set_add_with(set, &member, rules, finder);
         if (UNLIKELY(result == SET_NO_MEMORY))
             break;
         added += result == SET_ADDED;
@@ -125,6 +128,7 @@ void cmd_srem(struct exec *x) {
         struct set set = set_of(kv.entry);
         for (int i = 2; i < x->argc && set_count(set) > 0; i++) {
             struct set_member member = set_member_text(x->argv[i]);
+            set_prefetch_ahead(set, cmd_arg_elements(x, 2, 1), (size_t)i - 2);
             removed += set_remove(&set, &member);
         }
         is_deleted = cmd_set_close(&kv, set);
@@ -218,10 +222,14 @@ void cmd_smismember(struct exec *x) {
     bool exists = cmd_set_open_read(x, x->argv[1], &set, &is_error);
     if (is_error)
         return;
+    struct listpack_finder room;
+    struct listpack_finder *finder = listpack_finder_init(&room, (size_t)x->argc - 2);
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
         struct set_member member = set_member_text(x->argv[i]);
-        resp_int(x->out, exists && set_has(set, &member));
+        if (exists)
+            set_prefetch_ahead(set, cmd_arg_elements(x, 2, 1), (size_t)i - 2);
+        resp_int(x->out, exists && set_has_with(set, &member, finder));
     }
 }
 

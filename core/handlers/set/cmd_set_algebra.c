@@ -12,7 +12,7 @@
  * If all sets are intsets, the result is computed as a sorted array, in one pass over each.
  *
  * Probing a large table misses the CPU cache. Members are therefore read in batches, and their lookups in the first
- * probed set are prefetched.
+ * probed set are prefetched. If that set is a listpack, a finder reads it once for all lookups.
  *
  * The destination is opened after all reads, because it may also be a source. */
 #include "core/handlers/set/cmd_set.h"
@@ -34,7 +34,6 @@ enum {
     UNION_PROBE_MAX = 4,   /* a union of more sets deduplicates with a temporary set */
     MEMBER_ADD_COST = 3,   /* cost of an insert relative to a lookup */
     NUMBERS_MAX = 1 << 16, /* members of an array; a union counts all its inputs, once for each merge */
-    PREFETCH_BATCH = 16,   /* members that are prefetched together */
 };
 
 /* The input sets. A missing key has a NULL object. */
@@ -50,7 +49,8 @@ struct sink {
     size_t limit; /* stop when `found` reaches this; 0: no limit */
     struct set set;
     struct set_rules rules;
-    bool is_deduping; /* the sink builds `set`, and so removes duplicates itself */
+    struct listpack_finder *finder; /* for `set` */
+    bool is_deduping;               /* the sink builds `set`, and so removes duplicates itself */
     bool is_out_of_memory;
 };
 
@@ -84,42 +84,56 @@ static int compare_descending(const void *a, const void *b) {
     return compare_ascending(b, a);
 }
 
-/* True if the member is in one of sets[0 .. count). */
-static bool is_in_any(const struct set *sets, size_t count, const struct set_member *member) {
-    for (size_t i = 0; i < count; i++)
-        if (sets[i].object != NULL && set_has(sets[i], member))
-            return true;
-    return false;
-}
-
 /* ---- iteration with prefetch ---- */
 
 /* Iterates over `set` and prefetches each member's lookup in `probed`. */
 struct cursor {
     struct set set;
-    const struct set *probed; /* NULL: none */
+    const struct set *probed;       /* NULL: none */
+    struct listpack_finder *finder; /* for `probed` */
     struct set_iter iter;
-    struct set_member members[PREFETCH_BATCH];
     size_t count;
     size_t at;
+    struct set_member members[VALUE_PREFETCH_BATCH];
+    struct listpack_finder room;
 };
 
-static bool cursor_refill(struct cursor *cursor) {
-    char scratch[NUM_INT_TEXT_MAX];
+static void cursor_init(struct cursor *cursor, struct set set, const struct set *probed) {
+    cursor->set = set;
+    cursor->probed = probed;
+    cursor->finder = listpack_finder_init(&cursor->room, set_count(set));
+    cursor->iter = (struct set_iter){0};
     cursor->at = cursor->count = 0;
-    while (cursor->count < PREFETCH_BATCH &&
+}
+
+static bool cursor_refill(struct cursor *cursor) {
+    char scratch[VALUE_PREFETCH_BATCH][NUM_INT_TEXT_MAX];
+    struct bytes texts[VALUE_PREFETCH_BATCH];
+    cursor->at = cursor->count = 0;
+    while (cursor->count < VALUE_PREFETCH_BATCH &&
            set_next(cursor->set, &cursor->iter, &cursor->members[cursor->count]))
         cursor->count++;
-    bool is_prefetching =
-        cursor->probed != NULL && cursor->probed->object != NULL && cursor->probed->encoding == SET_TABLE;
-    struct value_search searches[PREFETCH_BATCH];
-    for (unsigned stage = 0; stage < VALUE_PREFETCH_STAGES && is_prefetching; stage++) {
-        for (size_t i = 0; i < cursor->count; i++) {
-            searches[i].element = set_member_bytes(&cursor->members[i], scratch);
-            set_ops.prefetch(cursor->probed->object, SET_TABLE, &searches[i], stage);
-        }
+    if (cursor->probed != NULL && cursor->probed->object != NULL && cursor->probed->encoding == SET_TABLE) {
+        for (size_t i = 0; i < cursor->count; i++)
+            texts[i] = set_member_bytes(&cursor->members[i], scratch[i]);
+        set_prefetch_ahead(*cursor->probed, (struct value_elements){texts, cursor->count, 1}, 0);
     }
     return cursor->count > 0;
+}
+
+/* Looks up a member in any input set. */
+static bool cursor_probe(const struct cursor *cursor, const struct set *set,
+                         const struct set_member *member) {
+    return set_has_with(*set, member, set == cursor->probed ? cursor->finder : NULL);
+}
+
+/* True if the member is in one of sets[0 .. count). */
+static bool is_in_any(const struct cursor *cursor, const struct set *sets, size_t count,
+                      const struct set_member *member) {
+    for (size_t i = 0; i < count; i++)
+        if (sets[i].object != NULL && cursor_probe(cursor, &sets[i], member))
+            return true;
+    return false;
 }
 
 /* The next member; NULL at the end. */
@@ -137,10 +151,12 @@ static bool compute_inter(struct operands *operands, struct sink *sink) {
     const struct set_member *member;
     if (count_of(&sets[0]) == 0)
         return true;
-    struct cursor cursor = {.set = sets[0], .probed = operands->count > 1 ? &sets[1] : NULL};
+    struct cursor cursor;
+    cursor_init(&cursor, sets[0], operands->count > 1 ? &sets[1] : NULL);
     while ((member = cursor_next(&cursor)) != NULL) {
         size_t i = 1;
-        while (i < operands->count && (sets[i].object == sets[0].object || set_has(sets[i], member)))
+        while (i < operands->count &&
+               (sets[i].object == sets[0].object || cursor_probe(&cursor, &sets[i], member)))
             i++;
         if (i == operands->count && !sink->put(sink, member))
             break;
@@ -187,9 +203,10 @@ static bool compute_diff(struct operands *operands, struct sink *sink) {
         others = &merged;
         other_count = 1;
     }
-    struct cursor cursor = {.set = *first, .probed = other_count > 0 ? others : NULL};
+    struct cursor cursor;
+    cursor_init(&cursor, *first, other_count > 0 ? others : NULL);
     while (ok && (member = cursor_next(&cursor)) != NULL)
-        if (!is_in_any(others, other_count, member) && !sink->put(sink, member))
+        if (!is_in_any(&cursor, others, other_count, member) && !sink->put(sink, member))
             break;
     if (merged.object != NULL)
         set_free(merged);
@@ -223,9 +240,10 @@ static bool compute_union(struct operands *operands, struct sink *sink) {
         seen = set_new(&any, SIZE_MAX, &sink->rules);
     size_t first = operands->count > 0 && copy_largest(&sets[0], sink) ? 1 : 0;
     for (size_t i = first; i < operands->count && should_continue; i++) {
-        struct cursor cursor = {.set = sets[i], .probed = i == 0 ? NULL : probed};
+        struct cursor cursor;
+        cursor_init(&cursor, sets[i], i == 0 ? NULL : probed);
         while (should_continue && (member = cursor_next(&cursor)) != NULL) {
-            if (is_probing && is_in_any(sets, i, member))
+            if (is_probing && is_in_any(&cursor, sets, i, member))
                 continue;
             result = uses_seen_set ? set_add(&seen, member, &sink->rules) : SET_ADDED;
             should_continue = result == SET_PRESENT || (result == SET_ADDED && sink->put(sink, member));
@@ -337,7 +355,7 @@ void cmd_sdiff(struct exec *x) {
 static bool put_set(struct sink *sink, const struct set_member *member) {
     if (sink->set.object == NULL)
         sink->set = set_new(member, 1, &sink->rules);
-    sink->is_out_of_memory = set_add(&sink->set, member, &sink->rules) == SET_NO_MEMORY;
+    sink->is_out_of_memory = set_add_with(&sink->set, member, &sink->rules, sink->finder) == SET_NO_MEMORY;
     return !sink->is_out_of_memory;
 }
 
@@ -360,7 +378,11 @@ static void store_result(struct exec *x, struct sink *sink, const char *event) {
 
 static void store_members(struct exec *x, enum set_op op, const char *event) {
     struct operands operands;
-    struct sink sink = {.put = put_set, .x = x, .is_deduping = true};
+    struct listpack_finder room;
+    struct sink sink = {.put = put_set,
+                        .x = x,
+                        .is_deduping = true,
+                        .finder = listpack_finder_init(&room, LISTPACK_FINDER_SLOTS)};
     if (operands_open(x, 2, (size_t)x->argc - 2, &operands)) {
         if (compute(op, &operands, &sink)) {
             store_result(x, &sink, event);

@@ -11,6 +11,7 @@ void cmd_mget(struct exec *x) {
     resp_array(x->out, (size_t)x->argc - 1);
     for (int i = 1; i < x->argc; i++) {
         struct key_view kv;
+        cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 1), (size_t)i - 1);
         if (key_open_read(x, x->argv[i], &kv) && entry_type(kv.entry) == VALUE_STRING)
             cmd_reply_str(x, kv.entry);
         else
@@ -24,6 +25,7 @@ static bool set_pairs(struct exec *x, int first, int64_t pairs, int64_t expire_m
     for (int64_t i = 0; i < pairs; i++) {
         struct key_view kv;
         struct bytes value = x->argv[first + 2 * i + 1];
+        cmd_prefetch_keys(x, (struct value_elements){x->argv + first, (size_t)pairs, 2}, (size_t)i);
         (void)key_open_write(x, x->argv[first + 2 * i], &kv);
         if (UNLIKELY(!cmd_str_try_overwrite(&kv, value, keep_ttl ? cmd_expire_ms(&kv) : expire_ms))) {
             cmd_reply_no_memory(x);
@@ -45,6 +47,7 @@ static int64_t count_present(struct exec *x, int first, int64_t pairs) {
     int64_t count = 0;
     for (int64_t i = 0; i < pairs; i++) {
         struct key_view kv;
+        cmd_prefetch_keys(x, (struct value_elements){x->argv + first, (size_t)pairs, 2}, (size_t)i);
         if (key_open_write(x, x->argv[first + 2 * i], &kv))
             count++;
     }

@@ -133,12 +133,14 @@ static void reply_each(struct exec *x, bool is_text) {
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
+    struct listpack_finder room;
+    struct listpack_finder *finder = listpack_finder_init(&room, (size_t)x->argc - 2);
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
         struct zset_pos pos = {.is_found = false};
         char text[GEOHASH_TEXT_BYTES];
         if (found == CMD_ZSET_OPEN)
-            pos = zset_lookup(&z, x->argv[i]);
+            pos = zset_lookup_nth(&z, cmd_arg_elements(x, 2, 1), (size_t)i - 2, finder);
         if (pos.is_found && is_text) {
             geohash_text(cmd_geo_decode(pos.score), text);
             resp_bulk(x->out, bytes_of(text, sizeof(text)));

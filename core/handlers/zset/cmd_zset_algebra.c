@@ -24,14 +24,21 @@ struct zinput {
     size_t position; /* among the arguments */
 };
 
-/* Iterator over one input. */
+/* Iterator over one input. It reads a batch ahead, and prefetches the lookups of those members in `probed`. */
 struct zinput_iter {
+    struct bytes name; /* the current member */
+    double score;
     const struct zinput *input;
+    const struct zinput *probed;    /* may be NULL */
+    struct listpack_finder *finder; /* for `probed` */
     struct zset_iter zset;
     struct set_iter set;
-    char scratch[NUM_INT_TEXT_MAX];
-    struct bytes name;
-    double score;
+    size_t count;
+    size_t at;
+    struct bytes names[VALUE_PREFETCH_BATCH];
+    double scores[VALUE_PREFETCH_BATCH];
+    char scratch[VALUE_PREFETCH_BATCH][NUM_INT_TEXT_MAX];
+    struct listpack_finder room;
 };
 
 /* Parsed arguments. */
@@ -73,40 +80,69 @@ static bool open_input(struct exec *x, struct bytes key, struct zinput *input) {
     return true;
 }
 
-static void input_iter_begin(struct zinput_iter *it, const struct zinput *input) {
+static void input_iter_begin(struct zinput_iter *it, const struct zinput *input,
+                             const struct zinput *probed) {
     it->input = input;
+    it->probed = probed;
+    it->finder = listpack_finder_init(&it->room, input->count);
     it->set = (struct set_iter){0};
+    it->at = it->count = 0;
     if (input->kind == ZINPUT_ZSET)
         zset_iter_begin(&it->zset, &input->zset, 0, false);
 }
 
-static bool input_iter_next(struct zinput_iter *it) {
+/* Reads the input's next member into place i of the batch. */
+static bool input_iter_read(struct zinput_iter *it, size_t i) {
     struct set_member member;
     switch (it->input->kind) {
     case ZINPUT_NONE: return false;
     case ZINPUT_ZSET:
         if (!zset_iter_next(&it->zset))
             return false;
-        it->name = it->zset.name;
-        it->score = it->zset.score;
+        it->names[i] = it->zset.name;
+        if (it->zset.name.ptr == it->zset.scratch) /* an integer */
+            it->names[i].ptr = memcpy(it->scratch[i], it->zset.scratch, NUM_INT_TEXT_MAX);
+        it->scores[i] = it->zset.score;
         return true;
     case ZINPUT_SET:
         if (!set_next(it->input->set, &it->set, &member))
             return false;
-        it->name = set_member_bytes(&member, it->scratch);
-        it->score = 1;
+        it->names[i] = set_member_bytes(&member, it->scratch[i]);
+        it->scores[i] = 1;
         return true;
     }
     must(false);
 }
 
-static bool input_find(const struct zinput *input, struct bytes name, double *score_out) {
+static bool input_iter_next(struct zinput_iter *it) {
+    if (it->at == it->count) {
+        if (it->count % VALUE_PREFETCH_BATCH != 0) /* the last batch was short */
+            return false;
+        for (it->at = it->count = 0; it->count < VALUE_PREFETCH_BATCH && input_iter_read(it, it->count);)
+            it->count++;
+        if (it->count == 0)
+            return false;
+        struct value_elements batch = {it->names, it->count, 1};
+        if (it->probed != NULL && it->probed->kind == ZINPUT_SET)
+            set_prefetch_ahead(it->probed->set, batch, 0);
+        else if (it->probed != NULL && it->probed->kind == ZINPUT_ZSET)
+            value_prefetch_ahead(&zset_ops, it->probed->zset.object, (uint8_t)it->probed->zset.encoding,
+                                 batch, 0);
+    }
+    it->name = it->names[it->at];
+    it->score = it->scores[it->at++];
+    return true;
+}
+
+/* Looks up the current member in another input. */
+static bool input_find(const struct zinput_iter *it, const struct zinput *input, double *score_out) {
+    struct listpack_finder *finder = input == it->probed ? it->finder : NULL;
     *score_out = 1;
     switch (input->kind) {
     case ZINPUT_NONE: return false;
-    case ZINPUT_SET: return set_has(input->set, &(struct set_member){name, 0});
+    case ZINPUT_SET: return set_has_with(input->set, &(struct set_member){it->name, 0}, finder);
     case ZINPUT_ZSET: {
-        struct zset_pos pos = zset_lookup(&input->zset, name);
+        struct zset_pos pos = zset_lookup_with(&input->zset, it->name, finder);
         *score_out = pos.score;
         return pos.is_found;
     }
@@ -227,10 +263,11 @@ static bool result_put(struct zresult *result, const struct zset_pos *pos, struc
 }
 
 static bool make_union(const struct zalgebra *a, struct zresult *result) {
+    const struct zinput so_far = {.kind = ZINPUT_ZSET, .zset = result->z}; /* a zset index does not move */
     bool ok = true;
     for (size_t i = 0; i < a->input_count && ok; i++) {
         struct zinput_iter it;
-        input_iter_begin(&it, &a->inputs[i]);
+        input_iter_begin(&it, &a->inputs[i], &so_far);
         while (ok && input_iter_next(&it)) {
             double score = weighted_score(a, &a->inputs[i], it.score);
             score = isnan(score) ? 0 : score;
@@ -245,10 +282,10 @@ static bool make_union(const struct zalgebra *a, struct zresult *result) {
 }
 
 /* True if the member is in all of inputs[1..]; *score is then the aggregated score. */
-static bool is_in_all(const struct zalgebra *a, struct bytes name, double *score) {
+static bool is_in_all(const struct zalgebra *a, const struct zinput_iter *it, double *score) {
     for (size_t i = 1; i < a->input_count; i++) {
         double other;
-        if (!input_find(&a->inputs[i], name, &other))
+        if (!input_find(it, &a->inputs[i], &other))
             return false;
         *score = aggregate(a, *score, weighted_score(a, &a->inputs[i], other));
     }
@@ -259,11 +296,11 @@ static bool is_in_all(const struct zalgebra *a, struct bytes name, double *score
 static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_t *count_out) {
     struct zinput_iter it;
     *count_out = 0;
-    input_iter_begin(&it, &a->inputs[0]);
+    input_iter_begin(&it, &a->inputs[0], a->input_count > 1 ? &a->inputs[1] : NULL);
     while (input_iter_next(&it)) {
         double score = weighted_score(a, &a->inputs[0], it.score);
         score = isnan(score) ? 0 : score;
-        if (!is_in_all(a, it.name, &score))
+        if (!is_in_all(a, &it, &score))
             continue;
         ++*count_out;
         if (result == NULL && a->limit != 0 && *count_out >= (uint64_t)a->limit)
@@ -276,12 +313,12 @@ static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_
 
 static bool make_diff(const struct zalgebra *a, struct zresult *result) {
     struct zinput_iter it;
-    input_iter_begin(&it, &a->inputs[0]);
+    input_iter_begin(&it, &a->inputs[0], a->input_count > 1 ? &a->inputs[1] : NULL);
     while (input_iter_next(&it)) {
         bool is_elsewhere = false;
         double score;
         for (size_t i = 1; i < a->input_count && !is_elsewhere; i++)
-            is_elsewhere = input_find(&a->inputs[i], it.name, &score);
+            is_elsewhere = input_find(&it, &a->inputs[i], &score);
         if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_found = false}, it.name, it.score))
             return false;
     }

@@ -41,11 +41,13 @@ void cmd_zmscore(struct exec *x) {
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
+    struct listpack_finder room;
+    struct listpack_finder *finder = listpack_finder_init(&room, (size_t)x->argc - 2);
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
         struct zset_pos pos = {.is_found = false};
         if (found == CMD_ZSET_OPEN)
-            pos = zset_lookup(&z, x->argv[i]);
+            pos = zset_lookup_nth(&z, cmd_arg_elements(x, 2, 1), (size_t)i - 2, finder);
         reply_score(x, &pos);
     }
 }

@@ -81,3 +81,33 @@ Test(hll, corrupt_runs_are_handled_safely) {
     }
     cr_assert(refused > 100 && refused < 2000, "%d of 2000", refused);
 }
+
+Test(hll, setting_all_registers_leaves_the_bytes_of_raising_each) {
+    static uint8_t registers[HLL_REGISTERS];
+    struct rng rng;
+    new_seed(&rng);
+    for (int round = 0; round < 300; round++) {
+        struct buf each, all;
+        size_t sparse_max = 20 + rng_below(&rng, 300);
+        buf_init(&each);
+        buf_init(&all);
+        hll_put_empty(&each);
+        memset(registers, 0, sizeof registers);
+        for (int i = 0; i < 200; i++) { /* adjacent registers with few values, so that runs merge */
+            unsigned index = (unsigned)(rng_below(&rng, 150) + HLL_REGISTERS - 75) % HLL_REGISTERS;
+            uint8_t value = (uint8_t)(1 + rng_below(&rng, 1 + (unsigned)round % 3));
+            registers[index] = value > registers[index] ? value : registers[index];
+            if (i < round % 100)
+                (void)hll_raise(&each, index, value, sparse_max);
+        }
+        buf_put_bytes(&all, buf_bytes(&each));
+        for (unsigned i = 0; i < HLL_REGISTERS; i++)
+            if (registers[i] != 0)
+                (void)hll_raise(&each, i, registers[i], sparse_max);
+        hll_drop_cached_count(each.ptr);
+        cr_assert(hll_set(&all, registers, sparse_max));
+        cr_assert(bytes_equal(buf_bytes(&all), buf_bytes(&each)));
+        buf_deinit(&each);
+        buf_deinit(&all);
+    }
+}

@@ -380,3 +380,36 @@ Test(listpack, random_changes_agree_with_an_array, .timeout = 60) {
         cr_log_info("seed %llu done", (unsigned long long)seed);
     }
 }
+
+Test(listpack, finder_agrees_with_find) {
+    struct rng rng;
+    rng_init(&rng, 1);
+    for (int round = 0; round < 40; round++) {
+        struct listpack_finder room;
+        struct listpack_finder *finder = listpack_finder_init(&room, 8 + rng_below(&rng, 300));
+        size_t skip = rng_below(&rng, 2);
+        int width = round % 4 == 0 ? 300 : 1; /* some outgrow the offsets, others the slots */
+        unsigned char *lp = listpack_new(0);
+        for (int i = 0; i < 1000; i++) {
+            char text[320];
+            long long number = ((long long)rng_below(&rng, 400) - 200) * (1LL << rng_below(&rng, 3) * 20);
+            snprintf(text, sizeof text, "%0*lld", rng_below(&rng, 2) ? 1 : width + 3, number);
+            unsigned char *wanted =
+                i == 0 ? NULL : listpack_find(lp, listpack_first(lp), bytes_cstr(text), skip);
+            cr_assert_eq(listpack_finder_find(finder, lp, bytes_cstr(text), skip), wanted);
+            for (size_t j = 0; wanted == NULL && j <= skip; j++)
+                lp = listpack_append(lp, j == 0 ? bytes_cstr(text) : BYTES_LIT("7"));
+        }
+        listpack_free(lp);
+    }
+}
+
+Test(listpack, finder_finds_an_integer_that_is_stored_as_a_string) {
+    struct listpack_finder room;
+    struct listpack_finder *finder = listpack_finder_init(&room, 100);
+    unsigned char *lp = listpack_append(listpack_of(edge_texts, COUNT_OF(edge_texts)), BYTES_LIT("7x7"));
+    listpack_last(lp)[2] = '7';
+    for (int i = 0; i < 2; i++) /* by scanning, then by hashing */
+        cr_assert_eq(listpack_finder_find(finder, lp, BYTES_LIT("777"), 0), listpack_last(lp));
+    listpack_free(lp);
+}

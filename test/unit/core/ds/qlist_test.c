@@ -215,15 +215,20 @@ static void assert_same(const struct qlist *q, const struct model *m, struct rng
     char scratch[NUM_INT_TEXT_MAX];
     struct qlist_iter it;
     struct bytes value;
-    bool is_backward = rng_below(rng, 2) == 0, is_equal;
+    bool is_backward = rng_below(rng, 2) == 0;
     size_t start = rng_below(rng, 4) ? (is_backward ? m->count - 1 : 0) : (size_t)rng_below(rng, m->count);
     size_t left = is_backward ? start + 1 : m->count - start;
     qlist_iter_init(&it, q, start, is_backward);
     for (size_t i = 0; i < left; i++) {
         size_t index = is_backward ? start - i : start + i;
         if (i % 2) {
-            cr_assert(qlist_iter_next_is(&it, model_at(m, index), &is_equal));
-            cr_assert(is_equal);
+            size_t target = i + rng_below(rng, left - i < 20 ? left - i : 20);
+            size_t budget = left - i;
+            value = model_at(m, is_backward ? start - target : start + target);
+            while (!bytes_equal(value, model_at(m, index)))
+                index = is_backward ? start - ++i : start + ++i;
+            cr_assert(qlist_iter_find(&it, value, &budget));
+            cr_assert_eq(budget, left - i - 1);
         } else {
             cr_assert(qlist_iter_next(&it, scratch, &value));
             cr_assert(bytes_equal(value, model_at(m, index)));
