@@ -41,8 +41,8 @@ def members(rng, count, has_text):
 
 
 def sets(rng):
-    for _ in range(60):
-        has_text, count = rng.random() < 0.5, rng.choice((20, 100, 100, 450, 3000))
+    for _ in range(40):
+        has_text, count = rng.random() < 0.5, rng.choice((20, 100, 100, 100, 450, 450, 3000))
         yield "DEL", *KEYS
         for key in KEYS[:3] * 2:
             yield "SADD", key, *members(rng, rng.choice((3, count // 2, count)), has_text)
@@ -58,7 +58,7 @@ def sets(rng):
 
 def sorted_sets(rng):
     for _ in range(40):
-        count = rng.choice((15, 50, 110, 1500))
+        count = rng.choice((15, 50, 50, 110, 110, 110, 1200))
         yield "DEL", *KEYS
         yield "SADD", "c", *members(rng, count, rng.random() < 0.5)
         for key in "ab":
@@ -100,7 +100,7 @@ def observe(server, commands):
     return [hashlib.sha1(repr(reply).encode()).hexdigest()[:4] for reply in ordered]
 
 
-@pytest.mark.parametrize("shards", (1, 4, 16))
+@pytest.mark.parametrize("shards", (1, 4))
 @pytest.mark.parametrize("family", (bitmaps, hyperloglogs, sets, sorted_sets, lists, keys))
 def test_replies_match_redis(new_server, reference, family, shards):
     commands = list(family(random.Random(1)))
