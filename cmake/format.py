@@ -1,11 +1,18 @@
 """Formats the C files that git tracks with clang-format 19; --check only lists the unformatted ones."""
 
 import argparse
+import hashlib
 import shutil
 import subprocess
 import sys
 
 from rules import ROOT, tracked_files
+
+CACHE = ROOT / "build" / "formatted.txt"  # digests of the contents that are known to be formatted
+
+
+def digests_of(files, style):
+    return {path: hashlib.sha256(style + (ROOT / path).read_bytes()).hexdigest() for path in files}
 
 
 def main():
@@ -19,15 +26,23 @@ def main():
         return 1
     # Promela models and .def tables are formatted by hand.
     files = [path for path in tracked_files() if path.endswith((".c", ".h"))]
-    if not files:
+    style = subprocess.check_output([tool, "--version"]) + (ROOT / ".clang-format").read_bytes()
+    known = set(CACHE.read_text(encoding="ascii").split()) if CACHE.exists() else set()
+    changed = [path for path, digest in digests_of(files, style).items() if digest not in known]
+    if not changed:
+        print(f"format: {len(files)} files, unchanged")
         return 0
     mode = ["--dry-run"] if arguments.check else ["-i"]
-    result = subprocess.run([tool, "--style=file", *mode, *files], cwd=ROOT, text=True, stderr=subprocess.PIPE, check=False)
+    result = subprocess.run([tool, "--style=file", *mode, *changed], cwd=ROOT, text=True, stderr=subprocess.PIPE, check=False)
     unformatted = sorted({line.split(":", 1)[0] for line in result.stderr.splitlines() if "code should be clang-formatted" in line})
     for path in unformatted:
         print(f"{path}: not formatted; run `cmake --build build/dev --target format`")
     print(f"format: {len(files)} files, {len(unformatted)} to be formatted" if arguments.check else f"format: {len(files)} files")
-    return 1 if unformatted or result.returncode != 0 else 0
+    if unformatted or result.returncode != 0:
+        return 1
+    CACHE.parent.mkdir(exist_ok=True)
+    CACHE.write_text("\n".join(digests_of(files, style).values()), encoding="ascii")
+    return 0
 
 
 if __name__ == "__main__":
