@@ -96,11 +96,12 @@ enum {
 };
 
 VECTOR_TARGET static void raise_sextets(uint8_t *values, const uint8_t *packed, size_t count) {
-    const vector spread = VECTOR_LANE(0, 1, 2, 255, 3, 4, 5, 255, 6, 7, 8, 255, 9, 10, 11, 255);
+    const vector spread = VECTOR_LANE(0, 1, 1, 2, 3, 4, 4, 5, 6, 7, 7, 8, 9, 10, 10, 11);
+    const vector_u16 factors = VECTOR_LANE(16, 1, 16, 1, 16, 1, 16, 1);
     for (; count >= VECTOR_BYTES + SPARE_SEXTETS; count -= VECTOR_BYTES) {
-        vector_u32 v = (vector_u32)vector_shuffle(vector_load_lanes(packed, LANE_PACKED_BYTES), spread);
-        v = (v & 0xfff) | (v << 4 & 0xfff0000);
-        v = (v & 0x3f003f) | (v << 2 & 0x3f003f00);
+        vector_u16 v = (vector_u16)vector_shuffle(vector_load_lanes(packed, LANE_PACKED_BYTES), spread);
+        v *= factors; /* two sextets are now in the upper 12 bits */
+        v = (v >> 4 & 0x3f) | (v >> 2 & 0x3f00);
         vector_store(values, vector_max(vector_load(values), (vector)v));
         values += VECTOR_BYTES;
         packed += VECTOR_BYTES / 4 * 3;

@@ -37,6 +37,7 @@ typedef uint8_t vector __attribute__((vector_size(VECTOR_BYTES)));
 typedef int16_t vector_i16 __attribute__((vector_size(VECTOR_BYTES)));
 typedef int32_t vector_i32 __attribute__((vector_size(VECTOR_BYTES)));
 typedef int64_t vector_i64 __attribute__((vector_size(VECTOR_BYTES)));
+typedef uint16_t vector_u16 __attribute__((vector_size(VECTOR_BYTES)));
 typedef uint32_t vector_u32 __attribute__((vector_size(VECTOR_BYTES)));
 typedef vector vector_unaligned __attribute__((aligned(1), may_alias));
 

@@ -37,6 +37,7 @@ enum {
     TAG_BITS = 16,
     DEPTH_MAX = 48, /* unreachable without deliberate collisions */
     HEADER_BYTES = 8,
+    RESERVED_MAX = 400, /* members expected in a segment; the largest holds 447 */
     PREFETCH_AHEAD = 8,
     PREFETCH_PROBES = 8,  /* slots probed when prefetching a member */
     DIRECTORY_SHARE = 16, /* directory slots that count as one segment of free effort */
@@ -337,6 +338,16 @@ static void segment_split(struct zset_dict *dict, uint64_t hash) {
     segment_free(dict, old);
     for (size_t i = 0; i < slots; i++)
         range[i] = halves[i >= slots / 2];
+}
+
+void zset_dict_reserve(struct zset_dict *dict, size_t count) {
+    must(dict->count == 0);
+    must(dict->depth == 0);
+    segment_free(dict, dict->directory[0]);
+    while (count >> dict->depth > RESERVED_MAX)
+        directory_double(dict);
+    for (size_t i = 0; i < dict->directory_len; i++)
+        dict->directory[i] = segment_new(dict, size_for((unsigned)(count >> dict->depth)), dict->depth);
 }
 
 void zset_dict_add(struct zset_dict *dict, struct zset_member *e, uint64_t hash) {

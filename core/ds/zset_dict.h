@@ -42,6 +42,9 @@ struct zset_member *zset_dict_find(const struct zset_dict *dict, struct bytes na
  * lookups so that their cache misses overlap. */
 void zset_dict_prefetch(const struct zset_dict *dict, uint64_t hash, unsigned stage);
 
+/* Sizes a dict that has never had a member for `count` of them, which saves growing it in steps. */
+void zset_dict_reserve(struct zset_dict *dict, size_t count);
+
 /* Adds a member that is not present. */
 void zset_dict_add(struct zset_dict *dict, struct zset_member *e, uint64_t hash);
 

@@ -33,6 +33,7 @@ bool zset_index_free_step(struct zset_index *r, size_t effort_max) {
 
 struct zset_index *zset_index_dup(const struct zset_index *r) {
     struct zset_index *copy = zset_index_new(r->index.seed);
+    zset_dict_reserve(&copy->index, zset_index_count(r));
     for (struct rank_cursor c = rank_tree_at(&r->tree, 0); c.leaf != NULL; rank_cursor_next(&c)) {
         const struct zset_member *e = rank_cursor_get(&c);
         zset_index_must_add(copy, zset_member_name(e), e->score);

@@ -87,6 +87,7 @@ void zset_put_back(struct entry *e, const struct zset *z) {
 static void convert_to_index(struct zset *z, const struct zset_limits *limits) {
     struct zset_index *r = zset_index_new(limits->seed);
     struct zset_iter w;
+    zset_dict_reserve(&r->index, zset_count(z));
     zset_iter_begin(&w, z, 0, false);
     while (zset_iter_next(&w))
         zset_index_must_add(r, w.name, w.score);
@@ -97,6 +98,11 @@ static void convert_to_index(struct zset *z, const struct zset_limits *limits) {
 void zset_reserve(struct zset *z, const struct zset_limits *limits, size_t count) {
     if (z->encoding == ZSET_LISTPACK && count > limits->entries_max)
         convert_to_index(z, limits);
+}
+
+void zset_expect(const struct zset *z, size_t count) {
+    if (z->encoding == ZSET_INDEX)
+        zset_dict_reserve(&zset_index_in(z)->index, count);
 }
 
 void zset_compact(struct zset *z, const struct zset_limits *limits) {
@@ -165,18 +171,20 @@ static bool pair_is_before(const unsigned char *at, double score, const struct r
 
 /* The first pair that is not before the probe, or NULL; and its rank.
  *
- * Parsing a score costs far more than stepping over it. So this notes where a group of pairs is, and bisects it. */
+ * Parsing a score costs far more than stepping over it. So this notes where a group of pairs is, and bisects it.
+ * Names are in order only if the scores are equal, so a probe for a name tries each pair, as Redis does. */
 static unsigned char *find_pair(const unsigned char *lp, const struct rank_probe *probe, size_t *rank_out) {
     unsigned char *pairs[BISECTED_PAIRS];
     unsigned char *next = listpack_first(lp);
+    bool is_by_name = probe->side >= RANK_BEFORE_NAME;
     for (*rank_out = 0; next != NULL;) {
         size_t count = 0;
         for (; next != NULL && count < BISECTED_PAIRS; next = listpack_next(lp, listpack_next(lp, next)))
             pairs[count++] = next;
         size_t low = 0;
         size_t high = count;
-        for (size_t i = count - 1; low < high; i = (low + high) / 2) { /* the last pair first */
-            if (pair_is_before(pairs[i], score_at(listpack_next(lp, pairs[i])), probe))
+        for (size_t i = is_by_name ? 0 : count - 1; low < high; i = is_by_name ? low : (low + high) / 2) {
+            if (pair_is_before(pairs[i], is_by_name ? 0 : score_at(listpack_next(lp, pairs[i])), probe))
                 low = i + 1;
             else
                 high = i;

@@ -50,6 +50,9 @@ void zset_put_back(struct entry *e, const struct zset *z);
 /* Converts to a zset index in advance if `count` exceeds the limit. */
 void zset_reserve(struct zset *z, const struct zset_limits *limits, size_t count);
 
+/* Allocates a new, empty sorted set's hash table for `count` members, which must not come from untrusted input. */
+void zset_expect(const struct zset *z, size_t count);
+
 /* Converts to a listpack if it is within the limits. */
 void zset_compact(struct zset *z, const struct zset_limits *limits);
 

@@ -70,6 +70,10 @@ def sorted_sets(rng):
             yield from (("ZRANK", "b", name), ("ZCOUNT", "b", rng.randrange(10), f"({rng.randrange(11)}"))
         for op in ("ZINTER", "ZUNION", "ZDIFF"):
             yield op, 3, *rng.sample(KEYS[:3], 3), "WITHSCORES"
+        yield from (("ZUNIONSTORE", "d", 2, "a", "b"), ("ZRANGESTORE", "a", "d", 0, -2), ("COPY", "a", "b", "REPLACE"))
+        yield "ZMSCORE", "b", *members(rng, count, True)
+    yield from (("DEL", "a"), ("ZADD", "a", *(word for i in range(40) for word in (i, "z" if i == 3 else f"m{i:02}"))))
+    yield "ZRANGE", "a", "-", "[n", "BYLEX"  # a listpack with different scores ends at the first name that is too high
 
 
 def lists(rng):

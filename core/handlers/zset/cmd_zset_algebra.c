@@ -47,6 +47,7 @@ struct zalgebra {
     struct zinput *inputs;
     size_t input_count;
     enum zaggregate aggregate;
+    bool is_stored;
     bool has_scores; /* WITHSCORES */
     int64_t limit;   /* ZINTERCARD; 0: none */
 };
@@ -214,7 +215,7 @@ static bool read_options(struct exec *x, const struct zalgebra_variant *variant,
  * in either case. */
 static bool read_arguments(struct exec *x, const struct zalgebra_variant *variant, struct zalgebra *a) {
     int64_t numkeys;
-    *a = (struct zalgebra){.op = variant->op};
+    *a = (struct zalgebra){.op = variant->op, .is_stored = variant->store_event != NULL};
     if (!cmd_arg_int(x, variant->numkeys_at, &numkeys))
         return false;
     if (numkeys < 1) {
@@ -264,6 +265,10 @@ static bool result_put(struct zresult *result, const struct zset_pos *pos, struc
 
 static bool make_union(const struct zalgebra *a, struct zresult *result) {
     const struct zinput so_far = {.kind = ZINPUT_ZSET, .zset = result->z}; /* a zset index does not move */
+    size_t largest = a->inputs[a->input_count - 1].count;
+    size_t second = a->input_count > 1 ? a->inputs[a->input_count - 2].count : 0;
+    zset_expect(&result->z,
+                a->is_stored ? largest : largest + second); /* a stored result must not waste memory */
     bool ok = true;
     for (size_t i = 0; i < a->input_count && ok; i++) {
         struct zinput_iter it;

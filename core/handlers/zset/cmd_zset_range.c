@@ -174,6 +174,7 @@ void cmd_zrangestore(struct exec *x) {
     struct zset result = zset_new(&limits, count, 0);
     struct zset_iter it;
     bool ok = true;
+    zset_expect(&result, count);
     if (count > 0)
         zset_iter_begin(&it, &z, first, r.is_reverse);
     for (; count > 0 && ok && zset_iter_next(&it); count--) {
