@@ -1,4 +1,4 @@
-/* copy.h: non-temporal copy, for destinations that will not be read soon.
+/* copy.h: writing long destinations: a non-temporal copy, and mapping new pages in advance.
  *
  * Overwriting a long uncached string makes the CPU read the old contents first. Streaming stores skip that read.
  * Measured with 4 KiB SETs over 200 MB of values, this saves 15% of the server's time per command. */
@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #ifdef __SSE2__
 #include <emmintrin.h>
@@ -15,6 +17,7 @@
 enum {
     COPY_COLD_MIN = 512, /* shorter copies are not worth it */
     COPY_LINE_BYTES = 64,
+    COPY_PREFAULT_MIN = 1 << 20, /* a shorter block is probably reused, and so already mapped */
 };
 
 /* memcpy for a destination that is probably not cached and not needed soon. The ranges must not overlap. */
@@ -35,4 +38,13 @@ static inline void copy_cold(char *to, const char *from, size_t len) {
     }
 #endif
     memcpy(to, from, len);
+}
+
+/* Call before writing all of a new block. One system call then replaces a page fault for each page. Before Linux 5.14,
+ * or on any other failure, the pages just fault. */
+static inline void copy_prefault(char *to, size_t len) {
+    if (len < COPY_PREFAULT_MIN)
+        return;
+    size_t head = (size_t)(-(uintptr_t)to & ((uintptr_t)sysconf(_SC_PAGESIZE) - 1));
+    (void)madvise(to + head, len - head, MADV_POPULATE_WRITE);
 }

@@ -4,6 +4,7 @@
  * that neither changes the bit nor extends the string is not propagated. */
 #include "core/handlers/string/cmd_bit.h"
 
+#include "core/base/copy.h"
 #include "core/base/mem.h"
 #include "core/ds/bitops.h"
 #include "core/handlers/opts.h"
@@ -274,6 +275,7 @@ static bool store_result(struct key_view *kv, enum bitops_op op, const struct by
     struct blob *block = blob_try_new(len);
     if (block == NULL)
         return false;
+    copy_prefault(block->data, len);
     bitops_combine(op, views, count, block->data, len);
     if (len > ENTRY_INLINE_MAX) {
         key_put(kv, entry_new_big(kv->key, block, len, ENTRY_NO_EXPIRE));
