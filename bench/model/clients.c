@@ -1,6 +1,7 @@
 /* clients.c: each client draws keys from one group: all keys, or those of one shard. */
 #include "bench/model/clients.h"
 
+#include "bench/load/keys.h"
 #include "bench/load/reply.h"
 #include "bench/load/template.h"
 #include "bench/model/costs.h"
@@ -21,6 +22,7 @@ struct key_group {
     struct buf numbers; /* of uint32_t */
     size_t count;
     size_t filled, fill_count;
+    struct keys zipf; /* indexes into `numbers`; only with is_zipf */
 };
 
 struct client {
@@ -54,7 +56,9 @@ static struct {
 
 static uint64_t next_key(void *owner) {
     struct client *client = owner;
-    size_t index = client->is_filling ? client->keys->filled++ : rng_below(&run.rng, client->keys->count);
+    size_t index = client->is_filling      ? client->keys->filled++
+                   : run.settings->is_zipf ? keys_next(&client->keys->zipf)
+                                           : rng_below(&run.rng, client->keys->count);
     return ((const uint32_t *)(const void *)client->keys->numbers.ptr)[index];
 }
 
@@ -164,6 +168,10 @@ static void make_key_groups(const struct server *server, bool is_by_shard) {
         bool is_filled = !run.settings->is_cache_full || number < run.settings->keys / 2;
         group->fill_count += is_filled;
         run.fill_count += is_filled;
+    }
+    for (unsigned i = 0; run.settings->is_zipf && i < (is_by_shard ? server->shard_count : 1); i++) {
+        struct options load = {.key_dist = KEY_ZIPF, .keys = run.groups[i].count, .zipf_exponent = 0.99};
+        keys_init(&run.groups[i].zipf, &load, 0, rng_next(&run.rng));
     }
 }
 

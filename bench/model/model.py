@@ -21,12 +21,17 @@ from lib import host, launch, load, report  # noqa: E402
 
 CURVE = [1, 2, 4, 8, 16, 32, 64, 128, 192]
 POINTS = [1, 16, 64]
+MGET = f"--command 'MGET{' __key__' * 10}'"
 WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75 ns unless stated
     "8 connections": ("", CURVE),
     "8 connections, unordered": ("--unordered", [1, 16, 64, 192]),
     "8 connections, 50 ns": ("--transfer-ns 50", POINTS),
     "8 connections, 250 ns": ("--transfer-ns 250", POINTS),
     "8 connections, no pipeline": ("--pipeline 1 --operations 30000", POINTS),
+    "Zipf": ("--zipf", CURVE[:7]),
+    "MGET of 10": (f"{MGET} --operations 80000", CURVE[:7]),
+    "MGET of 10, Zipf": (f"{MGET} --operations 80000 --zipf", POINTS),
+    "MGET of 10, no pipeline": (f"{MGET} --operations 20000 --pipeline 1", POINTS),
     "64 connections": ("--connections 64", POINTS),
     "64 connections, shard ports": ("--connections 64 --shard-ports", POINTS),
     "64 connections, full cache": ("--connections 64 --full-cache --keys 1000000", POINTS),
@@ -73,7 +78,7 @@ def table(options):
         [title] + [report.number(row[shards]["million_ops_per_s"]) if shards in row else "" for shards in columns]
         for title, row in results.items()
     ]
-    text = report.table(["Modelled, million SET/s, by shards", *map(str, columns)], rows)
+    text = report.table(["Modelled, million commands/s, by shards", *map(str, columns)], rows)
     arguments = {title: WORKLOADS[title][0] for title in results}
     return text, {"modelled": True, "seeds": options.seeds, "arguments": arguments, "results": results}
 

@@ -26,6 +26,7 @@ static const struct option options[] = {
     {"--pipeline", OPTION_NUMBER, AT(pipeline), "operations per request (16)"},
     {"--command", OPTION_TEXT, AT(command), "one operation, as for basalt-load ('SET __key__ __data__')"},
     {"--keys", OPTION_NUMBER, AT(keys), "written once before the run (100000)"},
+    {"--zipf", OPTION_FLAG, AT(is_zipf), "keys follow a Zipf distribution with exponent 0.99"},
     {"--value-bytes", OPTION_NUMBER, AT(value_bytes), "(32)"},
     {"--shard-ports", OPTION_FLAG, AT(has_shard_ports), "clients send each key to its owner's port"},
     {"--affinity", OPTION_FLAG, AT(has_affinity), "each client uses the keys of one shard, on the main port"},

@@ -17,6 +17,7 @@ struct settings {
     const char *command;
     bool has_shard_ports;
     bool has_affinity;
+    bool is_zipf;
     bool is_cache_full;
     bool has_aof;
     bool has_replica;
