@@ -12,13 +12,19 @@
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
-/* One allocation: the fan-out, `part_max` parts, the arguments to log, and a part index for each key. */
+/* Room for a part's header and trailer, for a short value, and in all. */
+enum { SPARE_PART_BYTES = 32, SPARE_KEY_BYTES = 64, SPARE_BYTES_MAX = 2048 };
+
+/* One allocation: the fan-out, `part_max` parts, the arguments to log, a part index for each key, and spare room. */
 struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
                           int key_count) {
     struct commandlog_args args = commandlog_args_of(shard->engine.config, request);
     size_t args_bytes = (commandlog_args_bytes(&args) + 1) & ~(size_t)1; /* aligns key_part */
+    size_t value_count = request->command->merge == MERGE_KEYS ? (size_t)key_count : 0;
+    size_t spare_bytes = (size_t)part_max * SPARE_PART_BYTES + value_count * SPARE_KEY_BYTES;
+    spare_bytes = spare_bytes < SPARE_BYTES_MAX ? spare_bytes : SPARE_BYTES_MAX;
     struct fanout *f = mem_alloc(sizeof *f + part_max * sizeof *f->parts + args_bytes +
-                                 (size_t)key_count * sizeof *f->key_part);
+                                 (size_t)key_count * sizeof *f->key_part + spare_bytes);
     *f = (struct fanout){
         .conn = request->to.conn,
         .position = request->to.position,
@@ -27,10 +33,12 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
         .txn_id = shard_next_txn_id(shard),
         .args = args,
         .key_count = key_count,
+        .spare_bytes = spare_bytes,
     };
     f->parts = (struct fanout_part *)(f + 1);
     commandlog_args_move(&f->args, f->parts + part_max);
     f->key_part = (void *)((char *)(f->parts + part_max) + args_bytes);
+    f->spare = (char *)(f->key_part + key_count);
     return f;
 }
 
@@ -44,7 +52,8 @@ unsigned fanout_add_part(struct fanout *f, unsigned owner) {
 
 static void fanout_free(struct fanout *f) {
     for (unsigned i = 0; i < f->part_count; i++)
-        buf_deinit(&f->parts[i].reply);
+        if (f->parts[i].reply.ptr != NULL)
+            buf_deinit(&f->parts[i].reply);
     mem_free(f);
 }
 
@@ -145,6 +154,18 @@ static void fanout_finish(struct shard *shard, struct fanout *f, struct resp_out
         commandlog_record(shard, COMMANDLOG_LARGE_REPLY, &r, buf_size(out->buf), &f->args);
 }
 
+/* Copies a part's reply, which must outlast its batch. */
+static void fanout_keep(struct fanout *f, struct fanout_part *part, struct buf_span reply) {
+    if (reply.source != NULL || reply.text.len > f->spare_bytes) {
+        buf_put_span(&part->reply, reply);
+        part->text = buf_span_all(&part->reply).text;
+        return;
+    }
+    part->text = bytes_of(f->spare, reply.text.len);
+    f->spare = bytes_copy_short(f->spare, reply.text);
+    f->spare_bytes -= reply.text.len;
+}
+
 void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct buf_span reply,
                     unsigned from, uint64_t lsn) {
     must(part < f->part_count && f->pending > 0);
@@ -153,10 +174,8 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     f->parts[part].text = reply.text;
     if (UNLIKELY(f->extend != NULL))
         f->extend(shard, f);
-    if (--f->pending != 0 || reply.source != NULL) {
-        buf_put_span(&f->parts[part].reply, reply);
-        f->parts[part].text = buf_span_all(&f->parts[part].reply).text;
-    }
+    if (--f->pending != 0 || reply.source != NULL)
+        fanout_keep(f, &f->parts[part], reply);
     if (f->pending != 0)
         return;
     struct reply_source sources[SHARDS_MAX];

@@ -17,7 +17,7 @@ struct resp_out;
 struct shard;
 
 struct fanout_part {
-    struct buf reply;  /* copy of the reply, unless it arrived last and is plain text */
+    struct buf reply;  /* copy of the reply, unless it is plain text that arrived last or fits in `spare` */
     struct bytes text; /* the reply, with the trailer of fanout_clock.h until it is merged */
     struct fanout_clock clock;
     unsigned shard;
@@ -39,6 +39,8 @@ struct fanout {
     int key_count;
     struct fanout_part *parts;
     uint16_t *key_part; /* MERGE_KEYS: which part holds the n-th key */
+    char *spare;        /* room for replies in the fan-out's own allocation */
+    size_t spare_bytes;
     /* If not NULL, writes the reply instead of fanout_merge. */
     void (*merge)(struct fanout *fanout, struct resp_out *out);
     /* If not NULL, called with each reply in the last part's `text`; it may add and send one more part. For fan-outs

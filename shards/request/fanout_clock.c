@@ -5,11 +5,15 @@ enum { CLOCK_TRAILER_BYTES = sizeof(uint32_t) + sizeof(int64_t) + sizeof(uint64_
 
 void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks, struct buf *reply) {
     uint32_t count = (uint32_t)(part->expiring.len / sizeof(struct exec_expiring_key));
-    buf_put_bytes(reply, buf_bytes(&part->expiring));
-    buf_put(reply, (const char *)&count, sizeof count);
-    buf_put(reply, (const char *)&now_ms, sizeof now_ms);
-    buf_put(reply, (const char *)&ticks, sizeof ticks);
-    buf_deinit(&part->expiring);
+    if (part->expiring.ptr != NULL) {
+        buf_put_bytes(reply, buf_bytes(&part->expiring));
+        buf_deinit(&part->expiring);
+    }
+    char *tail = buf_room(reply, CLOCK_TRAILER_BYTES);
+    memcpy(tail, &count, sizeof count);
+    memcpy(tail + sizeof count, &now_ms, sizeof now_ms);
+    memcpy(tail + sizeof count + sizeof now_ms, &ticks, sizeof ticks);
+    buf_commit(reply, CLOCK_TRAILER_BYTES);
 }
 
 uint64_t fanout_clock_ticks(struct bytes reply) {

@@ -70,8 +70,12 @@ static size_t merge_element_len(const struct fanout_part *part, struct bytes res
 
 /* One element per key: the n-th element of the command is the next one of the part that holds the n-th key. */
 static void merge_keys(struct fanout *f, int64_t now_ms, struct resp_out *out) {
-    for (unsigned i = 0; i < f->part_count; i++)
-        merge_number(f->parts[i].text, &f->parts[i].merged_bytes);
+    for (struct fanout_part *part = f->parts; part < f->parts + f->part_count; part++) {
+        size_t at = sizeof "*1\r" - 1; /* skips the array's header */
+        while (part->text.ptr[at] != '\n')
+            at++;
+        part->merged_bytes = at + 1;
+    }
     resp_array(out, (size_t)f->key_count);
     for (int k = 0; k < f->key_count; k++) {
         struct fanout_part *part = &f->parts[f->key_part[k]];

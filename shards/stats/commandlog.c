@@ -123,9 +123,7 @@ void commandlog_args_move(struct commandlog_args *args, void *memory) {
     for (int i = 0; i < args->count; i++) {
         size_t bytes = commandlog_shown_bytes(args, i);
         argv[i] = bytes_of(at, args->argv[i].len);
-        if (bytes != 0)
-            memcpy(at, args->argv[i].ptr, bytes);
-        at += bytes;
+        at = bytes_copy_short(at, bytes_of(args->argv[i].ptr, bytes));
     }
     args->argv = argv;
 }
