@@ -3,8 +3,8 @@
 A sample stops the memtier processes, lets the server finish what it has received, and then reads its command count and its
 CPU clock. The two therefore match even if one batch of commands takes longer than the window. The first sample is taken when
 all connections are open. The first server of a round runs for a time; the others run the same numbers of commands, so that a
-workload that changes its data is measured at the same stage on each. A workload with a fixed number of requests is measured
-whole, with its connection setup."""
+workload that changes its data is measured at the same stage on each. A workload with a small fixed number of requests is
+measured whole, with its connection setup."""
 
 import contextlib
 import os
@@ -26,6 +26,7 @@ TIMEOUT_SECONDS = 120
 WARM_UP_SHARE = 0.2  # of the window
 WINDOW_STRETCH_MAX = 4  # a slower server stops after this many windows, with fewer commands
 RATE_LIMITED_SECONDS_MIN = 2
+WHOLE_ROUND_TRIPS_MAX = 50_000
 CPU_SECONDS_MIN = 0.005
 CHANGE_COUNTERS = ("rdb_changes_since_last_save", "expired_keys", "expired_subkeys", "expired_fields")
 
@@ -47,13 +48,18 @@ def wait_until(condition, what):
         time.sleep(0.005)
 
 
+def is_short(client):
+    return client.requests() and client.requests() * client.connections() <= WHOLE_ROUND_TRIPS_MAX * client.number("pipeline")
+
+
 class Process:
     """A running memtier_benchmark, on the CPU of this script."""
 
     def __init__(self, tool, port):
         self.log = tempfile.TemporaryFile()
         argv = ["memtier_benchmark", "--server=127.0.0.1", f"--port={port}", *tool.argv()]
-        self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self.log)
+        # In its own process group, which cannot be orphaned and hung up while it is stopped.
+        self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self.log, process_group=0)
 
     def check(self):
         """Returns its messages so far. Raises Unsupported after an error reply, a lost connection or a failure."""
@@ -191,7 +197,7 @@ class Target:
             pause = min(max(0.005, 0.8 * remaining), seconds / 2)
 
     def window(self, workload, processes, seconds, goals):
-        """Returns the samples before and after the measured part of a run that has no end."""
+        """Returns the samples before and after the measured part of a run."""
         names = workload.command_names()
         expected = 1 + len(workload.listeners)
         expected += sum(client.connections() for client in workload.clients if not client.all("reconnect-interval"))
@@ -203,12 +209,15 @@ class Target:
         wait_until(is_connected, "the connections")
         self.run_until(names, goals[0], seconds * WARM_UP_SHARE)
         before = self.sample(names, processes)
+        goal = goals[1] and before.commands + goals[1]
         if any(client.all("rate-limiting") for client in workload.clients):
-            self.run_until(names, None, max(round(seconds), RATE_LIMITED_SECONDS_MIN))
-        else:
-            self.run_until(names, goals[1] and before.commands + goals[1], seconds)
-        after = self.sample(names, processes)
-        if after.connections < expected:
+            goal, seconds = None, max(round(seconds), RATE_LIMITED_SECONDS_MIN)
+        for _ in range(WINDOW_STRETCH_MAX):  # until each connection could have had a turn
+            self.run_until(names, goal, seconds)
+            after = self.sample(names, processes)
+            if after.commands - before.commands >= sum(client.connections() for client in workload.clients):
+                break
+        if after.connections < expected and not any(client.requests() for client in workload.clients):
             raise Unsupported("closed connections")
         return before, after
 
@@ -218,7 +227,7 @@ class Target:
         with listening(workload.listeners, self.server.port), contextlib.ExitStack() as stack:
             before = start = self.read(names)
             processes = [stack.enter_context(contextlib.closing(Process(client, self.server.port))) for client in workload.clients]
-            if all(client.requests() for client in workload.clients):
+            if all(map(is_short, workload.clients)):
                 wait_until(lambda: all(process.is_done() for process in processes), "the requests")
                 after = self.sample(names, processes)
             else:

@@ -33,7 +33,14 @@ def objection(workload, results):
 
 def reason(workload, rounds):
     """Returns why the workload has no ratio, or an empty string."""
-    return workload.skipped or next(filter(None, (objection(workload, results) for results in rounds)), "")
+    for results in rounds:
+        if text := objection(workload, results):
+            *_, last = results
+            others = {name: result for name, result in results.items() if "error" not in result}
+            if last in others and len(others) > 1 and not objection(workload, others):
+                text += f" (ratio without that peer: {ratio([others]):.2f})"
+            return text
+    return workload.skipped
 
 
 def ratio(rounds):

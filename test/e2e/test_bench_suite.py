@@ -115,6 +115,11 @@ def test_unequal_work_in_any_round_is_not_a_win(scaled, last, reason):
     assert verdict.reason(scaled(), [one_round(), one_round(cpu_us=0.1, **last)]).startswith(reason)
 
 
+def test_an_error_of_one_peer_leaves_only_a_note(scaled):
+    rounds = [one_round() | {"fast": {"error": "ERR no"}}]
+    assert verdict.reason(scaled(), rounds) == "fast: ERR no (ratio without that peer: 0.50)"
+
+
 def test_a_data_set_of_the_wrong_size_is_not_compared(scaled):
     assert verdict.reason(scaled(keys=2_000_000), [one_round()]) == "the data set has 100,000 keys instead of 200,000"
 
