@@ -122,6 +122,9 @@ const struct zset_member *rank_cursor_read_back(struct rank_cursor *c, const str
 /* Adds a member that is not present. */
 void rank_tree_add(struct rank_tree *t, struct zset_member *e);
 
+/* Adds a member that sorts after all others, without comparing. */
+void rank_tree_append(struct rank_tree *t, struct zset_member *e);
+
 /* Removes a member, which must be present, without freeing it. */
 void rank_tree_remove(struct rank_tree *t, const struct zset_member *e);
 

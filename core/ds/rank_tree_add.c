@@ -225,6 +225,20 @@ void rank_tree_add(struct rank_tree *t, struct zset_member *e) {
     add_at(t, &path, e);
 }
 
+void rank_tree_append(struct rank_tree *t, struct zset_member *e) {
+    struct rank_path path;
+    void *at = t->root;
+    for (unsigned level = 0; level < t->depth; level++) {
+        struct rank_node *node = at;
+        path.steps[level].node = node;
+        path.steps[level].at = (unsigned)node->count - 1;
+        at = node->children[node->count - 1];
+    }
+    path.leaf = at;
+    path.at = path.leaf->count;
+    add_at(t, &path, e);
+}
+
 /* Changes a member's score and moves it before slot `to` of the same leaf. */
 static void move_within(const struct rank_tree *t, struct rank_path *path, unsigned to, double score) {
     struct rank_leaf *leaf = path->leaf;

@@ -31,14 +31,31 @@ bool zset_index_free_step(struct zset_index *r, size_t effort_max) {
     return true;
 }
 
-struct zset_index *zset_index_dup(const struct zset_index *r) {
+static struct zset_index *copy_range(const struct zset_index *r, size_t from, size_t count,
+                                     bool must_succeed) {
     struct zset_index *copy = zset_index_new(r->index.seed);
-    zset_dict_reserve(&copy->index, zset_index_count(r));
-    for (struct rank_cursor c = rank_tree_at(&r->tree, 0); c.leaf != NULL; rank_cursor_next(&c)) {
-        const struct zset_member *e = rank_cursor_get(&c);
-        zset_index_must_add(copy, zset_member_name(e), e->score);
+    zset_dict_reserve(&copy->index, count);
+    for (struct rank_cursor c = rank_tree_at(&r->tree, from); count > 0; count--, rank_cursor_next(&c)) {
+        const struct zset_member *source = rank_cursor_get(&c);
+        struct bytes name = zset_member_name(source);
+        struct zset_member *e = zset_member_new(name, source->score, must_succeed);
+        if (UNLIKELY(e == NULL)) {
+            zset_index_free(copy);
+            return NULL;
+        }
+        zset_dict_add(&copy->index, e, zset_dict_hash(&copy->index, name));
+        rank_tree_append(&copy->tree, e);
+        copy->element_bytes += zset_member_block_bytes(name.len); /* I2 */
     }
     return copy;
+}
+
+struct zset_index *zset_index_copy_range(const struct zset_index *r, size_t from, size_t count) {
+    return copy_range(r, from, count, false);
+}
+
+struct zset_index *zset_index_dup(const struct zset_index *r) {
+    return copy_range(r, 0, r->tree.count, true);
 }
 
 size_t zset_index_bytes(const struct zset_index *r) {

@@ -27,6 +27,9 @@ bool zset_index_free_step(struct zset_index *r, size_t effort_max);
 /* Returns a deep copy, which the caller owns. */
 struct zset_index *zset_index_dup(const struct zset_index *r);
 
+/* Gives a copy of the ranks from .. from + count - 1, which must exist. NULL if there is no memory for a member. */
+struct zset_index *zset_index_copy_range(const struct zset_index *r, size_t from, size_t count);
+
 static inline size_t zset_index_count(const struct zset_index *r) {
     return r->tree.count;
 }

@@ -228,7 +228,7 @@ bool zset_rank(const struct zset *z, struct bytes name, size_t *rank_out, double
 void zset_iter_begin(struct zset_iter *w, const struct zset *z, size_t rank, bool is_backward) {
     w->z = z;
     w->is_backward = is_backward;
-    w->at = NULL;
+    w->at = w->score_at = NULL;
     w->cursor = (struct rank_cursor){NULL, 0};
     if (rank >= zset_count(z))
         return;
@@ -239,7 +239,7 @@ void zset_iter_begin(struct zset_iter *w, const struct zset *z, size_t rank, boo
     rank_cursor_prefetch(&w->cursor, is_backward);
 }
 
-bool zset_iter_next(struct zset_iter *w) {
+bool zset_iter_next_name(struct zset_iter *w) {
     if (w->z->encoding == ZSET_INDEX) {
         const struct zset_member *e = rank_cursor_get(&w->cursor);
         if (e == NULL)
@@ -257,7 +257,7 @@ bool zset_iter_next(struct zset_iter *w) {
     const unsigned char *lp = listpack_in(w->z);
     const unsigned char *score = listpack_next(lp, w->at);
     w->name = listpack_get(w->at, w->scratch);
-    w->score = score_at(score);
+    w->score_at = score;
     if (!w->is_backward) {
         w->at = listpack_next(lp, score);
     } else {
@@ -267,9 +267,23 @@ bool zset_iter_next(struct zset_iter *w) {
     return true;
 }
 
+bool zset_iter_next(struct zset_iter *w) {
+    if (!zset_iter_next_name(w))
+        return false;
+    if (w->score_at != NULL)
+        w->score = score_at(w->score_at);
+    return true;
+}
+
+struct bytes zset_iter_score_text(const struct zset_iter *w, char text[NUM_DOUBLE_SHORT_MAX]) {
+    if (w->score_at != NULL)
+        return listpack_get(w->score_at, text); /* I2 */
+    return bytes_of(text, num_from_double(text, w->score));
+}
+
 static void scan_visit(void *ctx, struct zset_member *e) {
     const struct zset_visitor *visitor = ctx;
-    visitor->visit(visitor->ctx, zset_member_name(e), e->score);
+    visitor->visit(visitor->ctx, zset_member_name(e), (struct zset_scanned_score){.number = e->score});
 }
 
 uint64_t zset_scan(const struct zset *z, uint64_t cursor, size_t count, struct zset_visitor visitor) {
@@ -278,8 +292,10 @@ uint64_t zset_scan(const struct zset *z, uint64_t cursor, size_t count, struct z
                               (struct zset_dict_visitor){scan_visit, &visitor});
     struct zset_iter w;
     zset_iter_begin(&w, z, 0, false);
-    while (zset_iter_next(&w))
-        visitor.visit(visitor.ctx, w.name, w.score);
+    char text[NUM_DOUBLE_SHORT_MAX];
+    while (zset_iter_next_name(&w))
+        visitor.visit(visitor.ctx, w.name,
+                      (struct zset_scanned_score){.text = zset_iter_score_text(&w, text)});
     return 0;
 }
 
@@ -327,6 +343,25 @@ bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zse
         return true;
     }
     return zset_index_add(zset_index_in(z), name, score);
+}
+
+bool zset_copy_range(const struct zset *z, const struct zset_limits *limits, struct zset_range range,
+                     struct zset *copy_out) {
+    if (z->encoding == ZSET_INDEX && range.count > limits->entries_max) {
+        size_t from = range.is_backward ? range.first + 1 - range.count : range.first;
+        *copy_out = (struct zset){zset_index_copy_range(zset_index_in(z), from, range.count), ZSET_INDEX};
+        return copy_out->object != NULL;
+    }
+    *copy_out = zset_new(limits, range.count, 0);
+    struct zset_iter w;
+    zset_iter_begin(&w, z, range.first, range.is_backward);
+    for (; range.count > 0 && zset_iter_next(&w); range.count--) {
+        if (!zset_set(copy_out, limits, &(struct zset_pos){.is_found = false}, w.name, w.score)) {
+            zset_free(copy_out);
+            return false;
+        }
+    }
+    return true;
 }
 
 void zset_remove(struct zset *z, const struct zset_pos *pos) {

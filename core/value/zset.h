@@ -95,6 +95,7 @@ struct zset_iter {
     /* Private. */
     const struct zset *z;
     const unsigned char *at;
+    const unsigned char *score_at; /* of the current member in a listpack */
     struct rank_cursor cursor;
     bool is_backward;
     char scratch[NUM_INT_TEXT_MAX];
@@ -106,10 +107,33 @@ void zset_iter_begin(struct zset_iter *w, const struct zset *z, size_t rank, boo
 /* Advances to the next element; false when there is none. */
 bool zset_iter_next(struct zset_iter *w);
 
+/* Like zset_iter_next, but w->score is undefined. It spares a listpack the parsing of the score. */
+bool zset_iter_next_name(struct zset_iter *w);
+
+/* The current score as num_from_double formats it, in `text` or in the sorted set. */
+struct bytes zset_iter_score_text(const struct zset_iter *w, char text[NUM_DOUBLE_SHORT_MAX]);
+
+/* Members that exist, in the order of an iteration from the rank `first`. */
+struct zset_range {
+    size_t first;
+    size_t count;
+    bool is_backward;
+};
+
+/* Gives a new sorted set, as if the members were added one by one. False if out of memory. */
+bool zset_copy_range(const struct zset *z, const struct zset_limits *limits, struct zset_range range,
+                     struct zset *copy_out) ATTR_MUST_USE;
+
+/* A listpack gives only the text, an index only the number. */
+struct zset_scanned_score {
+    struct bytes text;
+    double number;
+};
+
 /* ZSCAN: visits about `count` members in unspecified order and returns the next cursor, 0 at the end. Every member
  * present throughout the scan is visited. A listpack is visited in one call. */
 struct zset_visitor {
-    void (*visit)(void *ctx, struct bytes name, double score);
+    void (*visit)(void *ctx, struct bytes name, struct zset_scanned_score score);
     void *ctx;
 };
 uint64_t zset_scan(const struct zset *z, uint64_t cursor, size_t count, struct zset_visitor visitor);

@@ -167,9 +167,25 @@ void cmd_zset_reply_header(struct exec *x, size_t count, bool has_scores) {
     resp_array(x->out, has_scores && x->out->proto < 3 ? 2 * count : count);
 }
 
+static void reply_pair(struct resp_out *out, struct bytes name, struct bytes score) {
+    if (out->proto < 3) {
+        resp_bulk(out, name);
+        resp_bulk(out, score);
+        return;
+    }
+    resp_array(out, 2);
+    resp_bulk(out, name);
+    buf_put_char(out->buf, RESP_DOUBLE);
+    buf_put_bytes(out->buf, score);
+    BUF_PUT_LIT(out->buf, "\r\n");
+}
+
+void cmd_zset_reply_current_pair(struct exec *x, const struct zset_iter *it) {
+    char text[NUM_DOUBLE_SHORT_MAX];
+    reply_pair(x->out, it->name, zset_iter_score_text(it, text));
+}
+
 void cmd_zset_reply_pair(struct exec *x, struct bytes name, double score) {
-    if (x->out->proto >= 3)
-        resp_array(x->out, 2);
-    resp_bulk(x->out, name);
-    resp_double(x->out, score);
+    char text[NUM_DOUBLE_SHORT_MAX];
+    reply_pair(x->out, name, bytes_of(text, num_from_double(text, score)));
 }

@@ -64,9 +64,12 @@ void cmd_zset_reply_header(struct exec *x, size_t count, bool has_scores);
 /* Writes one member-score pair of such an array. */
 void cmd_zset_reply_pair(struct exec *x, struct bytes name, double score);
 
-static inline void cmd_zset_reply_element(struct exec *x, struct bytes name, double score, bool has_scores) {
+/* The same for the current member of an iteration, which may have come from zset_iter_next_name. */
+void cmd_zset_reply_current_pair(struct exec *x, const struct zset_iter *it);
+
+static inline void cmd_zset_reply_element(struct exec *x, const struct zset_iter *it, bool has_scores) {
     if (has_scores)
-        cmd_zset_reply_pair(x, name, score);
+        cmd_zset_reply_current_pair(x, it);
     else
-        resp_bulk(x->out, name);
+        resp_bulk(x->out, it->name);
 }

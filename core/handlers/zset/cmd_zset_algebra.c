@@ -351,8 +351,8 @@ static void reply_result(struct exec *x, struct zset *z, bool has_scores) {
     struct zset_iter it;
     cmd_zset_reply_header(x, zset_count(z), has_scores);
     zset_iter_begin(&it, z, 0, false);
-    while (zset_iter_next(&it))
-        cmd_zset_reply_element(x, it.name, it.score, has_scores);
+    while (zset_iter_next_name(&it))
+        cmd_zset_reply_element(x, &it, has_scores);
     zset_free(z);
 }
 

@@ -112,8 +112,8 @@ static void reply_range(struct exec *x, const struct zrange_variant *variant) {
         return;
     struct zset_iter it;
     zset_iter_begin(&it, &z, first, r.is_reverse);
-    for (; count > 0 && zset_iter_next(&it); count--)
-        cmd_zset_reply_element(x, it.name, it.score, r.has_scores);
+    for (; count > 0 && zset_iter_next_name(&it); count--)
+        cmd_zset_reply_element(x, &it, r.has_scores);
 }
 
 /* ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES] */
@@ -171,18 +171,10 @@ void cmd_zrangestore(struct exec *x) {
     size_t count = found == CMD_ZSET_OPEN ? limited_ranks(&z, &r, &first) : 0;
     /* With different scores, the result of BYLEX depends on the encoding. */
     bool is_reproducible = count > 0 && (r.range.by != CMD_ZSET_BY_LEX || has_one_score(&z));
-    struct zset result = zset_new(&limits, count, 0);
-    struct zset_iter it;
-    bool ok = true;
-    zset_expect(&result, count);
-    if (count > 0)
-        zset_iter_begin(&it, &z, first, r.is_reverse);
-    for (; count > 0 && ok && zset_iter_next(&it); count--) {
-        struct zset_pos missing = {.is_found = false};
-        ok = zset_set(&result, &limits, &missing, it.name, it.score);
-    }
-    if (!ok) {
-        zset_free(&result);
+    struct zset result;
+    if (count == 0) {
+        result = zset_new(&limits, 0, 0);
+    } else if (!zset_copy_range(&z, &limits, (struct zset_range){first, count, r.is_reverse}, &result)) {
         cmd_reply_no_memory(x);
         return;
     }

@@ -121,8 +121,8 @@ void cmd_zlexcount(struct exec *x) {
 static void reply_element_at(struct exec *x, const struct zset *z, size_t rank, bool has_scores) {
     struct zset_iter it;
     zset_iter_begin(&it, z, rank, false);
-    must(zset_iter_next(&it));
-    cmd_zset_reply_element(x, it.name, it.score, has_scores);
+    must(zset_iter_next_name(&it));
+    cmd_zset_reply_element(x, &it, has_scores);
 }
 
 /* Gives an array of `count` distinct random ranks below `size`. Uses a partial Fisher-Yates shuffle for more than a
@@ -175,8 +175,8 @@ static void reply_random(struct exec *x, const struct zset *z, int64_t count, bo
     if ((size_t)count >= size) {
         cmd_zset_reply_header(x, size, has_scores);
         zset_iter_begin(&it, z, 0, false);
-        while (zset_iter_next(&it))
-            cmd_zset_reply_element(x, it.name, it.score, has_scores);
+        while (zset_iter_next_name(&it))
+            cmd_zset_reply_element(x, &it, has_scores);
         return;
     }
     cmd_zset_reply_header(x, (size_t)count, has_scores);
@@ -228,24 +228,25 @@ struct zscan {
     const struct scan_args *args;
     struct resp_out out; /* buffers the elements until their number is known */
     size_t element_count;
-    bool is_listpack;
 };
 
 /* Unlike all other replies of Redis, ZSCAN of a large sorted set has 17 digits. */
-static struct bytes zscan_score(const struct zscan *scan, double score, char text[NUM_DOUBLE_SHORT_MAX]) {
-    if (scan->is_listpack || (fabs(score) < 1e17 && score == floor(score)))
-        return bytes_of(text, num_from_double(text, score));
-    return bytes_of(text, (size_t)snprintf(text, NUM_DOUBLE_SHORT_MAX, "%.17g", score));
+static struct bytes zscan_score(struct zset_scanned_score score, char text[NUM_DOUBLE_SHORT_MAX]) {
+    if (score.text.len != 0)
+        return score.text;
+    if (fabs(score.number) < 1e17 && score.number == floor(score.number))
+        return bytes_of(text, num_from_double(text, score.number));
+    return bytes_of(text, (size_t)snprintf(text, NUM_DOUBLE_SHORT_MAX, "%.17g", score.number));
 }
 
-static void zscan_visit(void *ctx, struct bytes name, double score) {
+static void zscan_visit(void *ctx, struct bytes name, struct zset_scanned_score score) {
     struct zscan *scan = ctx;
     char text[NUM_DOUBLE_SHORT_MAX];
     if (!scan_args_match(scan->args, name))
         return;
     resp_bulk(&scan->out, name);
     if (!scan->args->has_no_values)
-        resp_bulk(&scan->out, zscan_score(scan, score, text));
+        resp_bulk(&scan->out, zscan_score(score, text));
     scan->element_count += scan->args->has_no_values ? 1 : 2;
 }
 
@@ -260,7 +261,7 @@ void cmd_zscan(struct exec *x) {
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
-    struct zscan scan = {.args = &args, .is_listpack = found == CMD_ZSET_OPEN && z.encoding == ZSET_LISTPACK};
+    struct zscan scan = {.args = &args};
     buf_init(&elements);
     resp_out_init(&scan.out, &elements, x->out->proto);
     uint64_t next = 0;

@@ -186,7 +186,45 @@ Test(zset, a_listpack_holds_pairs_as_redis_writes_them) {
     zset_free(&z);
 }
 
-static void count_visit(void *ctx, struct bytes name, double score) {
+static void check_copy(const struct zset *z, struct zset_range range) {
+    struct zset copy;
+    struct zset_iter ours, theirs;
+    cr_assert(zset_copy_range(z, &small, range, &copy));
+    zset_check(&copy);
+    cr_assert_eq(zset_count(&copy), range.count);
+    cr_assert_eq(copy.encoding, range.count > small.entries_max ? ZSET_INDEX : ZSET_LISTPACK);
+    zset_iter_begin(&ours, &copy, range.is_backward ? range.count - 1 : 0, range.is_backward);
+    zset_iter_begin(&theirs, z, range.first, range.is_backward);
+    while (zset_iter_next_name(&ours)) {
+        char text[NUM_DOUBLE_SHORT_MAX], expected[NUM_DOUBLE_SHORT_MAX];
+        cr_assert(zset_iter_next(&theirs) && bytes_equal(ours.name, theirs.name));
+        cr_assert(bytes_equal(zset_iter_score_text(&ours, text),
+                              bytes_of(expected, num_from_double(expected, theirs.score))));
+    }
+    put(&copy, &small, "new", 1.5);
+    zset_remove_range(&copy, 0, range.count / 2);
+    zset_check(&copy);
+    zset_free(&copy);
+}
+
+Test(zset, a_copy_of_a_range_has_its_members_and_score_texts_and_can_be_changed) {
+    static const double scores[] = {-1e300, -7, 0.1, 1.0 / 3, 0x1p62, 0x1p62 + 1024, 9e18, 1e22, 5e-324};
+    static const size_t counts[] = {1, 128, 129, 401, 3781, 4000}; /* 60 * 63 + 1 needs a third level */
+    struct zset z = zset_new(&small, 1, 1);
+    for (unsigned i = 0; i < 4000; i++) {
+        char name[16];
+        name_of(i, name);
+        put(&z, &small, name, i < COUNT_OF(scores) * 10 ? scores[i / 10] : i / 4.0);
+    }
+    for (size_t i = 0; i < COUNT_OF(counts); i++) {
+        check_copy(&z, (struct zset_range){0, counts[i], false});
+        check_copy(&z, (struct zset_range){4000 - counts[i], counts[i], false});
+        check_copy(&z, (struct zset_range){3999, counts[i], true});
+    }
+    zset_free(&z);
+}
+
+static void count_visit(void *ctx, struct bytes name, struct zset_scanned_score score) {
     (void)name, (void)score;
     ++*(size_t *)ctx;
 }
