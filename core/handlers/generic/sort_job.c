@@ -34,6 +34,12 @@ struct sort_item {
     bool has_weight;
 };
 
+/* What the sort moves. Most comparisons need only the prefix. */
+struct sort_key {
+    uint64_t prefix;
+    const struct sort_item *item;
+};
+
 /* ---- string arena ---- */
 
 /* Allocates `len` bytes from the arena (I1). */
@@ -131,10 +137,6 @@ void sort_job_run_lookups(struct sort_job *job, struct exec *x) {
 
 static void add_element(void *ctx, struct bytes text) {
     struct sort_job *job = ctx;
-    if (job->item_count == job->item_cap) {
-        job->item_cap = job->item_cap == 0 ? 16 : job->item_cap * 2;
-        job->items = mem_realloc(job->items, job->item_cap * sizeof *job->items);
-    }
     job->items[job->item_count++] = (struct sort_item){.text = arena_copy(job, text)};
 }
 
@@ -170,6 +172,7 @@ static void collect(struct sort_job *job, const struct exec *x, const struct ent
         job->from = 0;
         job->to = how.count;
     }
+    job->items = mem_alloc((how.count + 1) * sizeof *job->items);
     sort_elements_visit(e, &how);
     dcheck(job->item_count == how.count);
 }
@@ -227,21 +230,62 @@ static int compare_items(const struct sort_plan *plan, const struct sort_item *a
     return plan->is_desc ? -order : order;
 }
 
-/* Sorts items[0..count). `spare` must hold count / 2 items. */
-static void merge_sort(const struct sort_plan *plan, struct sort_item *items, struct sort_item *spare,
+/* Items with different prefixes are in the order of their prefixes. */
+static uint64_t prefix_of(const struct sort_plan *plan, const struct sort_item *item) {
+    uint64_t bits = 0;
+    if (!plan->is_alpha) {
+        double number = item->number + 0.0; /* makes -0 equal to 0 */
+        memcpy(&bits, &number, sizeof bits);
+        bits = bits >> 63 ? ~bits : bits | UINT64_C(1) << 63;
+    } else if (item->has_weight) {
+        for (size_t i = 0; i < sizeof bits && i < item->weight.len; i++)
+            bits |= (uint64_t)(uint8_t)item->weight.ptr[i] << (56 - 8 * i);
+    }
+    return plan->is_desc ? ~bits : bits;
+}
+
+static bool is_in_order(const struct sort_plan *plan, const struct sort_key *a, const struct sort_key *b) {
+    return a->prefix != b->prefix ? a->prefix < b->prefix : compare_items(plan, a->item, b->item) <= 0;
+}
+
+/* Sorts keys[0..count). `spare` must hold count / 2 keys. */
+static void merge_sort(const struct sort_plan *plan, struct sort_key *keys, struct sort_key *spare,
                        size_t count) {
     if (count < 2)
         return;
     size_t half = count / 2;
-    merge_sort(plan, items, spare, half);
-    merge_sort(plan, items + half, spare, count - half);
-    memcpy(spare, items, half * sizeof *items);
+    merge_sort(plan, keys, spare, half);
+    merge_sort(plan, keys + half, spare, count - half);
+    if (is_in_order(plan, &keys[half - 1], &keys[half]))
+        return;
+    memcpy(spare, keys, half * sizeof *keys);
     size_t left = 0;
     size_t right = half;
     for (size_t to = 0; left < half; to++) {
-        bool is_left = right == count || compare_items(plan, &spare[left], &items[right]) <= 0;
-        items[to] = is_left ? spare[left++] : items[right++];
+        bool is_left = right == count || is_in_order(plan, &spare[left], &keys[right]);
+        keys[to] = is_left ? spare[left++] : keys[right++];
     }
+}
+
+static void sort_items(struct sort_job *job) {
+    size_t count = job->item_count;
+    if (count < 2)
+        return;
+    struct sort_key *keys = mem_alloc((count + count / 2) * sizeof *keys);
+    for (size_t i = 0; i < count; i++)
+        keys[i] = (struct sort_key){prefix_of(&job->plan, &job->items[i]), &job->items[i]};
+    merge_sort(&job->plan, keys, keys + count, count);
+    /* Moves the items along each cycle of the permutation. A key that points to its own place is done. */
+    for (size_t start = 0; start < count; start++) {
+        struct sort_item first = job->items[start];
+        for (size_t to = start; keys[to].item != &job->items[to];) {
+            size_t from = (size_t)(keys[to].item - job->items);
+            job->items[to] = from == start ? first : job->items[from];
+            keys[to].item = &job->items[to];
+            to = from;
+        }
+    }
+    mem_free(keys);
 }
 
 /* Lists the lookups for the GET patterns (I2). */
@@ -266,9 +310,7 @@ bool sort_job_sort(struct sort_job *job, struct exec *x) {
             resp_errorf(x->out, "ERR One or more scores can't be converted into double");
             return false;
         }
-        struct sort_item *spare = mem_alloc((job->item_count / 2 + 1) * sizeof *spare);
-        merge_sort(&job->plan, job->items, spare, job->item_count);
-        mem_free(spare);
+        sort_items(job);
     }
     add_get_lookups(job, x);
     return true;

@@ -29,7 +29,6 @@ struct sort_job {
     struct sort_chunk *chunks; /* arena for elements, lookup keys and their values */
     struct sort_item *items;
     size_t item_count;
-    size_t item_cap;
     size_t from; /* LIMIT selects the sorted items[from..to) */
     size_t to;
     struct sort_lookup *lookups;
