@@ -62,7 +62,7 @@ static void result_add(struct result *r, const struct worker *w) {
     r->sent_bytes += w->bytes_sent;
     r->received_bytes += w->bytes_received;
     r->closed += w->closed_count;
-    histogram_merge(r->latency, w->latency);
+    r->latency = histogram_sum(r->latency, w->latency);
     r->latency_sum_ns += w->latency_sum_ns;
     if (w->latency_max_ns > r->latency_max_ns)
         r->latency_max_ns = w->latency_max_ns;
@@ -148,7 +148,6 @@ int main(int argc, char **argv) {
     pthread_barrier_t barrier;
     struct schedule schedule = {.start_ns = 0};
     must(map != NULL && workers != NULL && result != NULL);
-    result->latency = histogram_new(WORKER_LATENCY_PRECISION);
     if (o.is_cluster)
         cluster_map_read(map, o.host, o.port);
     pthread_barrier_init(&barrier, NULL, o.threads + 1);

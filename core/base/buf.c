@@ -1,11 +1,16 @@
 /* buf.c: the slow paths of struct buf.
  *
  * Policy: capacity doubles until 1 MiB and then grows in steps of 1 MiB or a quarter, whichever is more, so that
- * appending n bytes costs O(n) in all and a big reply does not waste half its block. */
+ * appending n bytes costs O(n) in all and a big reply does not waste half its block.
+ *
+ * INFO and CLIENT LIST are mostly formatting, and the C library spends more on setting up a call than on its text.
+ * buf_vprintf therefore converts plain strings and numbers itself, and passes on the format from the first other
+ * conversion. */
 #include "core/base/buf.h"
 
 #include "core/base/buf_ref.h"
 #include "core/base/mem.h"
+#include "core/base/num_fixed.h"
 
 #include <stdio.h>
 
@@ -38,7 +43,7 @@ void buf_reserve(struct buf *b, size_t cap) {
     b->cap = cap;
 }
 
-void buf_vprintf(struct buf *b, const char *format, va_list args) {
+ATTR_PRINTF(2, 0) static void put_with_libc(struct buf *b, const char *format, va_list args) {
     va_list again;
     va_copy(again, args);
     char *room = buf_room(b, 128);
@@ -51,6 +56,71 @@ void buf_vprintf(struct buf *b, const char *format, va_list args) {
     }
     va_end(again);
     b->len += (size_t)n;
+}
+
+static void put_int(struct buf *b, int64_t value) {
+    b->len += num_from_int(buf_room(b, NUM_INT_TEXT_MAX), value);
+}
+
+static void put_uint(struct buf *b, uint64_t value) {
+    b->len += num_from_uint(buf_room(b, NUM_INT_TEXT_MAX), value);
+}
+
+static void put_string(struct buf *b, const char *text) {
+    buf_put_bytes(b, bytes_cstr(text ? text : "(null)"));
+}
+
+ATTR_NOINLINE static void put_fixed(struct buf *b, double value, unsigned decimals) {
+    char text[NUM_DOUBLE_TEXT_MAX];
+    buf_put(b, text, num_fixed_format(text, (long double)value, decimals));
+}
+
+/* Converts %s, %d, %u, %ld, %lu, %zu, %.Nf or %%. `spec` follows the percent sign. Returns its length, or 0 without
+ * taking an argument if it is anything else. */
+static size_t put_conversion(struct buf *b, const char *spec, va_list *args) {
+    switch (spec[0]) {
+    case '%': buf_put_char(b, '%'); return 1;
+    case 's': put_string(b, va_arg(*args, const char *)); return 1;
+    case 'd': put_int(b, va_arg(*args, int)); return 1;
+    case 'u': put_uint(b, va_arg(*args, unsigned)); return 1;
+    case 'l':
+        if (spec[1] == 'd')
+            put_int(b, va_arg(*args, long));
+        else if (spec[1] == 'u')
+            put_uint(b, va_arg(*args, unsigned long));
+        else
+            return 0;
+        return 2;
+    case 'z':
+        if (spec[1] != 'u')
+            return 0;
+        put_uint(b, va_arg(*args, size_t));
+        return 2;
+    case '.':
+        if (spec[1] < '0' || spec[1] > '9' || spec[2] != 'f')
+            return 0;
+        put_fixed(b, va_arg(*args, double), (unsigned)(spec[1] - '0'));
+        return 3;
+    default: return 0;
+    }
+}
+
+void buf_vprintf(struct buf *b, const char *format, va_list args) {
+    va_list rest;
+    va_copy(rest, args);
+    for (;;) {
+        const char *percent = strchrnul(format, '%');
+        buf_put(b, format, (size_t)(percent - format));
+        format = percent;
+        size_t len = *format ? put_conversion(b, format + 1, &rest) : 0;
+        if (len == 0)
+            break;
+        format += 1 + len;
+    }
+    if (*format)
+        put_with_libc(b, format, rest);
+    va_end(rest);
+    *buf_room(b, 1) = '\0';
 }
 
 void buf_printf(struct buf *b, const char *format, ...) {

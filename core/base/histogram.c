@@ -11,18 +11,50 @@
 #include "core/base/attr.h"
 #include "core/base/mem.h"
 
-#include <string.h>
+#include <stdbool.h>
 
-struct histogram *histogram_new(unsigned precision) {
-    struct histogram *h = mem_zalloc(sizeof *h + histogram_bucket_count(precision) * sizeof *h->counts);
-    h->precision = precision;
+enum { GROUP_BUCKETS = 8 }; /* are tested for zero at once */
+
+static struct histogram *new_range(unsigned precision, unsigned first, unsigned end) {
+    struct histogram *h = mem_zalloc(sizeof *h + (end - first) * sizeof *h->counts);
+    *h = (struct histogram){.precision = precision, .first = first, .end = end};
     return h;
 }
 
-struct histogram *histogram_clone(const struct histogram *h) {
-    struct histogram *copy = histogram_new(h->precision);
-    memcpy(copy->counts, h->counts, histogram_bucket_count(h->precision) * sizeof *h->counts);
-    return copy;
+struct histogram *histogram_new(unsigned precision) {
+    return new_range(precision, 0, histogram_bucket_count(precision));
+}
+
+static bool is_group_empty(const struct histogram *h, unsigned bucket) {
+    const uint64_t *c = h->counts + (bucket - h->first);
+    return (c[0] | c[1] | c[2] | c[3] | c[4] | c[5] | c[6] | c[7]) == 0;
+}
+
+static void add_range(struct histogram *sum, const struct histogram *h, unsigned first, unsigned end) {
+    uint64_t *to = sum->counts + (first - sum->first);
+    const uint64_t *from = h->counts + (first - h->first);
+    for (size_t i = 0; i < end - first; i++)
+        to[i] += from[i];
+}
+
+struct histogram *histogram_sum(struct histogram *sum, const struct histogram *h) {
+    unsigned first = h->first, end = h->end;
+    while (end - first >= GROUP_BUCKETS && is_group_empty(h, end - GROUP_BUCKETS))
+        end -= GROUP_BUCKETS;
+    while (end - first >= GROUP_BUCKETS && is_group_empty(h, first))
+        first += GROUP_BUCKETS;
+    if (!sum)
+        sum = new_range(h->precision, first, end);
+    must(sum->precision == h->precision);
+    if (first < sum->first || end > sum->end) {
+        struct histogram *narrow = sum;
+        sum =
+            new_range(h->precision, first < sum->first ? first : sum->first, end > sum->end ? end : sum->end);
+        add_range(sum, narrow, narrow->first, narrow->end);
+        mem_free(narrow);
+    }
+    add_range(sum, h, first, end);
+    return sum;
 }
 
 uint64_t histogram_bucket_end(unsigned precision, unsigned bucket) {
@@ -33,15 +65,9 @@ uint64_t histogram_bucket_end(unsigned precision, unsigned bucket) {
     return ((mantissa + 1) << octave) - 1;
 }
 
-void histogram_merge(struct histogram *h, const struct histogram *other) {
-    must(h->precision == other->precision);
-    for (unsigned i = 0; i < histogram_bucket_count(h->precision); i++)
-        h->counts[i] += other->counts[i];
-}
-
 uint64_t histogram_count(const struct histogram *h) {
     uint64_t sum = 0;
-    for (unsigned i = 0; i < histogram_bucket_count(h->precision); i++)
+    for (unsigned i = 0; i < h->end - h->first; i++)
         sum += h->counts[i];
     return sum;
 }
@@ -59,13 +85,12 @@ uint64_t histogram_percentile(const struct histogram *h, double percent) {
     unsigned i = 0;
     while ((seen += h->counts[i]) < wanted)
         i++;
-    return histogram_bucket_end(h->precision, i);
+    return histogram_bucket_end(h->precision, h->first + i);
 }
 
 uint64_t histogram_count_to(const struct histogram *h, uint64_t limit) {
     uint64_t sum = 0;
-    for (unsigned i = 0;
-         i < histogram_bucket_count(h->precision) && histogram_bucket_end(h->precision, i) <= limit; i++)
-        sum += h->counts[i];
+    for (unsigned i = h->first; i < h->end && histogram_bucket_end(h->precision, i) <= limit; i++)
+        sum += h->counts[i - h->first];
     return sum;
 }

@@ -4,18 +4,24 @@
  * never too small. Adding a value is O(1). The caller chooses the unit. Not thread-safe. */
 #pragma once
 
+#include "core/base/attr.h"
+
 #include <stdint.h>
 
 enum { HISTOGRAM_OCTAVES = 40 }; /* values from 2^(precision + 40) up count in the last bucket */
 
 struct histogram {
-    unsigned precision; /* in bits */
-    uint64_t counts[];  /* histogram_bucket_count entries */
+    unsigned precision;  /* in bits */
+    unsigned first, end; /* the buckets that are stored: all, except in a sum */
+    uint64_t counts[];
 };
 
-/* Both give a histogram, to be freed with mem_free. It takes 328 << precision bytes. */
+/* Gives an empty histogram, to be freed with mem_free. It takes 328 << precision bytes. */
 struct histogram *histogram_new(unsigned precision);
-struct histogram *histogram_clone(const struct histogram *h);
+
+/* Takes `sum`, which is NULL or an earlier result, and gives it with the counts of `h` added. Both must have the same
+ * precision. A sum stores only the range of buckets in use, so it is read-only. Free it with mem_free. */
+struct histogram *histogram_sum(struct histogram *sum, const struct histogram *h) ATTR_MUST_USE;
 
 static inline unsigned histogram_bucket_count(unsigned precision) {
     return (HISTOGRAM_OCTAVES + 1U) << precision;
@@ -44,9 +50,6 @@ static inline void histogram_remove(struct histogram *h, uint64_t value) {
     uint64_t *slot = &h->counts[histogram_bucket(h->precision, value)];
     *slot -= *slot != 0;
 }
-
-/* Adds the counts of `other`, which must have the same precision. */
-void histogram_merge(struct histogram *h, const struct histogram *other);
 
 uint64_t histogram_count(const struct histogram *h);
 

@@ -11,6 +11,8 @@
  * to 10^22 are exact doubles, so their quotient is correctly rounded. Larger mantissas use 128-bit integer division. */
 #include "core/base/num.h"
 
+#include "core/base/num_fixed.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
@@ -450,9 +452,7 @@ size_t num_from_double(char *text, double value) {
 size_t num_from_longdouble(char *text, long double value) {
     if (isinf(value))
         return num_from_double(text, (double)value);
-    int printed = snprintf(text, NUM_DOUBLE_TEXT_MAX, "%.17Lf", value);
-    must(printed > 0 && printed < NUM_DOUBLE_TEXT_MAX);
-    size_t len = (size_t)printed;
+    size_t len = num_fixed_format(text, value, 17);
     if (memchr(text, '.', len)) {
         while (text[len - 1] == '0')
             len--;

@@ -63,12 +63,17 @@ const struct config__row config__rows[CONFIG_COUNT] = {
 #include "core/config/config.def"
 };
 
+/* The first letter, in either case, rules out most rows. */
+static bool is_named(struct bytes name, const char *word) {
+    return word && name.len != 0 && ((name.ptr[0] ^ word[0]) & ~0x20) == 0 && bytes_is_word(name, word);
+}
+
 enum config_id config__find_canonical(struct bytes name, const char **canonical_out) {
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
         const struct config__row *row = &config__rows[i];
-        const char *canonical = bytes_is_word(name, row->name)                  ? row->name
-                                : row->alias && bytes_is_word(name, row->alias) ? row->alias
-                                                                                : NULL;
+        const char *canonical = is_named(name, row->name)    ? row->name
+                                : is_named(name, row->alias) ? row->alias
+                                                             : NULL;
         if (canonical) {
             *canonical_out = canonical;
             return (enum config_id)i;

@@ -189,9 +189,7 @@ static void latency_histogram_collect(struct shard *shard, const void *input, vo
         if (!shard->stats->commands[c].times)
             continue;
         struct command_stats *to = &a->commands[command_visible(command_get((enum command_id)c))->id];
-        if (!to->times)
-            to->times = histogram_new(STATS_PRECISION);
-        histogram_merge(to->times, shard->stats->commands[c].times);
+        to->times = histogram_sum(to->times, shard->stats->commands[c].times);
     }
 }
 
@@ -208,14 +206,14 @@ static void latency_histogram_free(struct scatter_gather *gather) {
  * Returns false and writes nothing if it was never called. */
 static bool latency_histogram_put(const struct scatter_gather *gather, double ticks_per_us, unsigned c,
                                   struct resp_out *out) {
-    struct histogram *sum = histogram_new(STATS_PRECISION);
+    struct histogram *sum = NULL;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
         const struct command_stats *stats =
             &((struct histogram_result *)scatter_gather_result(gather, s))->commands[c];
         if (stats->times)
-            histogram_merge(sum, stats->times);
+            sum = histogram_sum(sum, stats->times);
     }
-    uint64_t calls = histogram_count(sum);
+    uint64_t calls = sum ? histogram_count(sum) : 0;
     if (calls == 0) {
         mem_free(sum);
         return false;

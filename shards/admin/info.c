@@ -116,10 +116,8 @@ static void info_read_commands(const struct shard *shard, bool wants_times, stru
     a->commands = mem_alloc(COMMAND_COUNT * sizeof *a->commands);
     memcpy(a->commands, shard->stats->commands, COMMAND_COUNT * sizeof *a->commands);
     for (unsigned c = 0; c < COMMAND_COUNT; c++) {
-        a->commands[c].times = NULL;
-        if (!wants_times || !shard->stats->commands[c].times)
-            continue;
-        a->commands[c].times = histogram_clone(shard->stats->commands[c].times);
+        const struct histogram *times = a->commands[c].times;
+        a->commands[c].times = wants_times && times ? histogram_sum(NULL, times) : NULL;
     }
 }
 
@@ -175,7 +173,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     info_read_memory(shard, a);
     info_read_dbs(shard, a);
     a->error_count = stats->error_count;
-    a->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *a->errors);
+    a->errors = mem_alloc((stats->error_count + 1) * sizeof *a->errors);
     memcpy(a->errors, stats->errors, stats->error_count * sizeof *a->errors);
     if (q->wants_commands)
         info_read_commands(shard, q->wants_times, a);
@@ -323,17 +321,16 @@ static void info_add_errors(struct info_shard *sum, const struct info_shard *a) 
 
 static void info_add_commands(struct info_shard *sum, const struct info_shard *a) {
     for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
-        struct command_stats *to = &sum->commands[command_visible(command_get((enum command_id)c))->id];
         const struct command_stats *from = &a->commands[c];
+        if (!(from->calls | from->ticks | from->rejected | from->failed) && !from->times)
+            continue;
+        struct command_stats *to = &sum->commands[command_visible(command_get((enum command_id)c))->id];
         to->calls += from->calls;
         to->ticks += from->ticks;
         to->rejected += from->rejected;
         to->failed += from->failed;
-        if (!from->times)
-            continue;
-        if (!to->times)
-            to->times = histogram_new(STATS_PRECISION);
-        histogram_merge(to->times, from->times);
+        if (from->times)
+            to->times = histogram_sum(to->times, from->times);
     }
 }
 
@@ -398,7 +395,8 @@ static void info_release_shard(struct info_shard *a, int db_count) {
     for (int db = 0; a->dbs && db < db_count; db++)
         mem_free(a->dbs[db].length_counts);
     for (unsigned c = 0; a->commands && c < COMMAND_COUNT; c++)
-        mem_free(a->commands[c].times);
+        if (a->commands[c].times)
+            mem_free(a->commands[c].times);
     mem_free(a->commands);
     mem_free(a->errors);
     mem_free(a->dbs);

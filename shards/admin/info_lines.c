@@ -1,4 +1,5 @@
 /* info_lines.c: the sections of INFO that have a line for each command, error, shard or database. */
+#include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/value/entry_length.h"
 #include "shards/admin/info.h"
@@ -9,6 +10,7 @@
 #include "shards/stats/hotkeys.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 void info_put_zone(const struct info *info, struct buf *text) {
     if (info->config->availability_zone)
@@ -115,6 +117,9 @@ void info_put_errorstats(const struct info *info, struct buf *text) {
 
 void info_put_latencystats(const struct info *info, struct buf *text) {
     const struct config_percentiles *wanted = &info->config->latency_tracking_info_percentiles;
+    char(*labels)[32] = mem_alloc((wanted->count + 1) * sizeof *labels);
+    for (size_t p = 0; p < wanted->count; p++)
+        snprintf(labels[p], sizeof labels[p], "%sp%.10g", p ? "," : "", wanted->values[p]);
     for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
         const struct command_stats *stats = &info->sum.commands[c];
         if (!stats->times || wanted->count == 0)
@@ -122,10 +127,11 @@ void info_put_latencystats(const struct info *info, struct buf *text) {
         buf_printf(text, "latency_percentiles_usec_%s:", command_get((enum command_id)c)->fullname);
         for (size_t p = 0; p < wanted->count; p++) {
             double us = info_ticks_us(info, histogram_percentile(stats->times, wanted->values[p]));
-            buf_printf(text, "%sp%.10g=%.3f", p ? "," : "", wanted->values[p], us);
+            buf_printf(text, "%s=%.3f", labels[p], us);
         }
         BUF_PUT_LIT(text, "\r\n");
     }
+    mem_free(labels);
 }
 
 void info_put_keyspace(const struct info *info, struct buf *text) {

@@ -1,6 +1,6 @@
 /* info_text.c: formats INFO. Each row of stats.def generates a getter and an entry in the field table. */
 #include "core/base/mem.h"
-#include "core/base/num.h"
+#include "core/base/num_fixed.h"
 #include "core/base/time_units.h"
 #include "core/os/process.h"
 #include "shards/admin/info.h"
@@ -123,7 +123,7 @@ enum info_kind { INFO_IS_TEXT, INFO_IS_INT, INFO_IS_REAL, INFO_IS_HUMAN, INFO_IS
 struct info_field {
     enum info_section section;
     enum info_kind kind;
-    int decimals;
+    unsigned decimals;
     const char *name;
     const char *(*text)(struct info *i);
     int64_t (*whole)(struct info *i);
@@ -197,12 +197,17 @@ void info_put_human(struct buf *text, uint64_t bytes) {
 }
 
 static void info_put_field(struct info *info, const struct info_field *f, struct buf *text) {
-    if (f->kind != INFO_IS_LINES)
-        buf_printf(text, "%s:", f->name);
+    char number[NUM_DOUBLE_TEXT_MAX];
+    if (f->kind != INFO_IS_LINES) {
+        buf_put_bytes(text, bytes_cstr(f->name));
+        buf_put_char(text, ':');
+    }
     switch (f->kind) {
     case INFO_IS_TEXT: buf_put_bytes(text, bytes_cstr(f->text(info))); break;
-    case INFO_IS_INT: buf_printf(text, "%" PRId64, f->whole(info)); break;
-    case INFO_IS_REAL: buf_printf(text, "%.*f", f->decimals, f->real(info)); break;
+    case INFO_IS_INT: buf_put(text, number, num_from_int(number, f->whole(info))); break;
+    case INFO_IS_REAL:
+        buf_put(text, number, num_fixed_format(number, (long double)f->real(info), f->decimals));
+        break;
     case INFO_IS_HUMAN: info_put_human(text, f->bytes(info)); break;
     case INFO_IS_PERCENT: buf_printf(text, "%.2f%%", f->real(info)); break;
     case INFO_IS_LINES: f->lines(info, text); return;
@@ -215,15 +220,19 @@ void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
         1u << INFO_SERVER | 1u << INFO_CLIENTS | 1u << INFO_STATS | 1u << INFO_CPU | 1u << INFO_SENTINEL;
     bool is_first = true;
     sections &= info->server->sentinel ? of_sentinel : ~(1u << INFO_SENTINEL);
+    const struct info_field *end = info_fields;
     for (unsigned s = 0; s < INFO_SECTION_COUNT; s++) {
+        const struct info_field *f = end;
+        while (end < info_fields + COUNT_OF(info_fields) && end->section == s)
+            end++;
         if (!(sections & (1u << s)))
             continue;
         if (!is_first)
             BUF_PUT_LIT(text, "\r\n");
         is_first = false;
         buf_printf(text, "# %s\r\n", info_sections[s].title);
-        for (size_t f = 0; f < COUNT_OF(info_fields); f++)
-            if (info_fields[f].section == s)
-                info_put_field(info, &info_fields[f], text);
+        for (; f < end; f++)
+            info_put_field(info, f, text);
     }
+    dcheck(end == info_fields + COUNT_OF(info_fields)); /* the rows are in the order of their sections */
 }

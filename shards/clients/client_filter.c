@@ -8,8 +8,9 @@
 #include "core/exec/exec.h"
 #include "net/conn_describe.h"
 
+#include <stdlib.h>
+
 struct condition {
-    bool is_given;
     struct bytes text; /* the argument */
     int64_t number;
     const int64_t *ids;
@@ -32,16 +33,32 @@ static bool is_kill(const struct exec *x) {
     return x->command->id == COMMAND_CLIENT_KILL;
 }
 
+static int compare_ids(const void *left, const void *right) {
+    int64_t a = *(const int64_t *)left, b = *(const int64_t *)right;
+    return (a > b) - (a < b);
+}
+
+/* Sorts the IDs and drops repeated ones. Returns how many remain. */
+static size_t sort_ids(int64_t *ids, size_t count) {
+    size_t kept = 0;
+    qsort(ids, count, sizeof *ids, compare_ids);
+    for (size_t i = 0; i < count; i++)
+        if (kept == 0 || ids[i] != ids[kept - 1])
+            ids[kept++] = ids[i];
+    return kept;
+}
+
 static bool parse_ids(struct parser *p, struct condition *c) {
     bool must_be_positive = is_kill(p->x) || p->prefix[0];
     bool is_valid = true;
     int64_t id;
-    c->ids = p->ids + p->at;
+    int64_t *ids = p->ids + p->at;
     for (; p->at < p->x->argc && num_parse_int(p->x->argv[p->at], &id); p->at++) {
         is_valid &= id > 0 || !must_be_positive;
-        p->ids[p->at] = id;
-        c->id_count++;
+        ids[c->id_count++] = id;
     }
+    c->id_count = sort_ids(ids, c->id_count);
+    c->ids = ids;
     /* Redis has nothing after the IDs of CLIENT LIST, and calls a last word an invalid ID. */
     is_valid &= c->id_count != 0 && (must_be_positive || p->at != p->x->argc - 1);
     p->at--;
@@ -150,10 +167,8 @@ static bool has_ip(const struct condition *c, const struct conn *conn) {
 }
 
 static bool has_id(const struct condition *c, const struct conn *conn) {
-    for (size_t i = 0; i < c->id_count; i++)
-        if ((uint64_t)c->ids[i] == conn->id)
-            return true;
-    return false;
+    int64_t id = (int64_t)conn->id;
+    return bsearch(&id, c->ids, c->id_count, sizeof id, compare_ids) != NULL;
 }
 
 static bool has_type(const struct condition *c, const struct conn *conn) {
@@ -190,7 +205,7 @@ static bool is_not_skipped(const struct condition *c, const struct conn *conn) {
 
 /* ---- filters ---- */
 
-enum { KIND_SKIPME, KIND_ADDR };
+enum { KIND_SKIPME, KIND_ADDR, KIND_ID };
 
 static const struct {
     const char *name;
@@ -200,8 +215,8 @@ static const struct {
 } kinds[] = {
     [KIND_SKIPME] = {"SKIPME", parse_skipme, is_not_skipped, false},
     [KIND_ADDR] = {"ADDR", NULL, has_addr, true},
+    [KIND_ID] = {"ID", parse_ids, has_id, true},
     {"LADDR", NULL, has_laddr, true},
-    {"ID", parse_ids, has_id, true},
     {"TYPE", parse_type, has_type, true},
     {"USER", parse_user, has_user, true},
     {"MAXAGE", parse_seconds, is_old, false},
@@ -216,9 +231,17 @@ static const struct {
 };
 
 struct client_filter {
+    uint32_t given;                                  /* bit 2 * kind + is_negated */
     struct condition conditions[COUNT_OF(kinds)][2]; /* the second is negated */
     int64_t ids[];                                   /* by argument; followed by the texts */
 };
+
+static struct condition *add_condition(struct client_filter *filter, size_t kind, bool is_negated,
+                                       struct bytes text) {
+    filter->given |= UINT32_C(1) << (2 * kind + is_negated);
+    filter->conditions[kind][is_negated] = (struct condition){.text = text};
+    return &filter->conditions[kind][is_negated];
+}
 
 static bool parse_condition(struct parser *p, struct client_filter *filter) {
     struct bytes word = p->x->argv[p->at++];
@@ -228,8 +251,7 @@ static bool parse_condition(struct parser *p, struct client_filter *filter) {
     for (size_t k = 0; k < COUNT_OF(kinds) && p->at < p->x->argc; k++) {
         if (!bytes_equal_nocase(word, bytes_cstr(kinds[k].name)) || (is_negated && !kinds[k].has_negation))
             continue;
-        struct condition *c = &filter->conditions[k][is_negated];
-        *c = (struct condition){.is_given = true, .text = p->x->argv[p->at]};
+        struct condition *c = add_condition(filter, k, is_negated, p->x->argv[p->at]);
         p->name = kinds[k].name;
         p->prefix = is_negated ? "NOT-" : "";
         return !kinds[k].parse || kinds[k].parse(p, c);
@@ -255,10 +277,9 @@ struct client_filter *client_filter_parse(struct exec *x) {
     struct client_filter *filter = mem_zalloc(bytes);
     struct parser p = {.x = x, .at = 2, .ids = filter->ids};
     if (is_kill(x) && x->argc == 3) /* the old form */
-        filter->conditions[KIND_ADDR][0] = (struct condition){.is_given = true, .text = x->argv[p.at++]};
+        add_condition(filter, KIND_ADDR, false, x->argv[p.at++]);
     else if (is_kill(x))
-        filter->conditions[KIND_SKIPME][0] =
-            (struct condition){.is_given = true, .number = (int64_t)x->conn->id};
+        add_condition(filter, KIND_SKIPME, false, BYTES_NONE)->number = (int64_t)x->conn->id;
     for (; p.at < x->argc; p.at++) {
         if (!parse_condition(&p, filter)) {
             mem_free(filter);
@@ -269,10 +290,17 @@ struct client_filter *client_filter_parse(struct exec *x) {
     return filter;
 }
 
+size_t client_filter_ids(const struct client_filter *filter, const int64_t **ids_out) {
+    *ids_out = filter->conditions[KIND_ID][0].ids;
+    return filter->conditions[KIND_ID][0].id_count;
+}
+
 bool client_filter_matches(const struct client_filter *filter, const struct conn *conn) {
-    for (size_t k = 0; k < COUNT_OF(kinds); k++) {
-        const struct condition *c = filter->conditions[k];
-        if ((c[0].is_given && !kinds[k].test(&c[0], conn)) || (c[1].is_given && kinds[k].test(&c[1], conn)))
+    _Static_assert(2 * COUNT_OF(kinds) <= 32, "a bit for each condition");
+    for (uint32_t left = filter->given; left != 0; left &= left - 1) {
+        unsigned bit = (unsigned)__builtin_ctz(left);
+        bool is_negated = bit % 2 == 1;
+        if (kinds[bit / 2].test(&filter->conditions[bit / 2][is_negated], conn) == is_negated)
             return false;
     }
     return true;

@@ -10,5 +10,8 @@ struct exec;
  * immutable, so any thread may use it. Returns NULL after replying with an error. */
 struct client_filter *client_filter_parse(struct exec *x);
 
+/* Returns the number of IDs to which the filter is limited, or 0 if it is not. They are sorted and distinct. */
+size_t client_filter_ids(const struct client_filter *filter, const int64_t **ids_out);
+
 /* True if the connection meets all conditions. On the connection's thread. */
 bool client_filter_matches(const struct client_filter *filter, const struct conn *conn);

@@ -35,7 +35,14 @@ static void list_add(const struct client_filter *filter, const struct conn *conn
 }
 
 static void list_collect(struct shard *shard, const void *input, void *result) {
-    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next)
+    const int64_t *ids;
+    size_t id_count = client_filter_ids(input, &ids);
+    for (size_t i = 0; i < id_count; i++) {
+        const struct conn *conn = shard_find_conn(shard, (uint64_t)ids[i]);
+        if (conn)
+            list_add(input, conn, result);
+    }
+    for (struct link *node = shard->conns.next; id_count == 0 && node != &shard->conns; node = node->next)
         list_add(input, CONTAINER_OF(node, struct conn, all_link), result);
     if (shard->primary_conn != NULL)
         list_add(input, shard->primary_conn, result);
@@ -50,6 +57,7 @@ static int list_compare(const void *left, const void *right) {
 static void list_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     struct buf all;
     struct buf text;
+    size_t total_bytes = 0;
     (void)shard;
     buf_init(&all);
     buf_init(&text);
@@ -61,7 +69,9 @@ static void list_finish(struct shard *shard, struct scatter_gather *gather, stru
         if (port_request_covers(scatter_gather_request(gather), i))
             buf_put_bytes(&all, buf_bytes(&a->lines));
         buf_deinit(&a->lines);
+        total_bytes += a->text.len;
     }
+    buf_reserve(&text, total_bytes);
     struct list_line *lines = (struct list_line *)(void *)all.ptr;
     size_t count = all.len / sizeof *lines;
     if (count)

@@ -36,6 +36,15 @@ def test_list_shows_all_shards_in_connection_order(server):
     assert len({row["io-thread"] for row in listed}) == min(server.shards, 20)
 
 
+def test_list_by_id_shows_each_open_connection_once_in_connection_order(server):
+    clients = [server.client() for _ in range(6)]
+    ids = [c("CLIENT", "ID") for c in clients]
+    asked = [ids[4], ids[1], 10**12, ids[4], -1, ids[2]]
+    assert [int(row["id"]) for row in rows(clients[0]("CLIENT", "LIST", "ID", *asked))] == [ids[1], ids[2], ids[4]]
+    listed = rows(clients[0]("CLIENT", "LIST", "ID", *asked, "NOT-ID", ids[5], ids[2]))
+    assert [int(row["id"]) for row in listed] == [ids[1], ids[4]]
+
+
 def test_field_order(server):
     client = server.client()
     text = bytes(client("CLIENT", "INFO")).decode()

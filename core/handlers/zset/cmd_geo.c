@@ -3,8 +3,9 @@
  * GEOADD is rewritten to ZADD, and is executed and propagated as such. */
 #include "core/handlers/zset/cmd_geo.h"
 
+#include "core/base/num_fixed.h"
+
 #include <math.h>
-#include <stdio.h>
 
 struct geohash_point cmd_geo_decode(double score) {
     return geohash_decode(score >= 0 && score < 0x1p63 ? (uint64_t)score : 0);
@@ -36,11 +37,9 @@ bool cmd_geo_arg_unit(struct exec *x, int i, double *metres_out) {
 }
 
 void cmd_geo_reply_distance(struct exec *x, double distance) {
-    char text[64];
-    int len = snprintf(text, sizeof(text), "%.4f",
-                       distance < 1e14 ? (double)llrint(distance * 1e4) / 1e4 : distance);
-    must(len > 0 && (size_t)len < sizeof(text));
-    resp_bulk(x->out, bytes_of(text, (size_t)len));
+    char text[NUM_DOUBLE_TEXT_MAX];
+    double rounded = distance < 1e14 ? (double)llrint(distance * 1e4) / 1e4 : distance;
+    resp_bulk(x->out, bytes_of(text, num_fixed_format(text, (long double)rounded, 4)));
 }
 
 void cmd_geo_reply_coords(struct exec *x, struct geohash_point coords) {

@@ -70,26 +70,40 @@ Test(histogram, percentiles_are_those_of_the_sorted_values_and_never_too_small) 
     check_percentiles(6);
 }
 
-Test(histogram, merging_is_as_adding_everything_to_one) {
-    struct histogram *parts[] = {histogram_new(PRECISION), histogram_new(PRECISION),
-                                 histogram_new(PRECISION)};
-    for (uint64_t i = 0; i < 1000; i++) {
-        histogram_add(parts[i % 2], i * i, 1);
-        histogram_add(parts[2], i * i, 1);
+Test(histogram, a_sum_is_as_adding_everything_to_one) {
+    static const uint64_t starts[] = {5000, 0, UINT64_MAX / 2, 70}; /* the range grows at both ends */
+    struct histogram *all = histogram_new(PRECISION);
+    struct histogram *sum = histogram_sum(NULL, all);
+    cr_assert_eq(histogram_percentile(sum, 50), 0);
+    mem_free(sum);
+    sum = NULL;
+    for (size_t p = 0; p < COUNT_OF(starts); p++) {
+        struct histogram *part = histogram_new(PRECISION);
+        for (uint64_t i = 0; i < 30; i++) {
+            histogram_add(part, starts[p] + i * i, 1);
+            histogram_add(all, starts[p] + i * i, 1);
+        }
+        struct histogram *copy = histogram_sum(NULL, part);
+        cr_assert_lt(copy->end - copy->first, histogram_bucket_count(PRECISION) / 4);
+        sum = histogram_sum(sum, copy);
+        for (int percent = 0; percent <= 100; percent++)
+            cr_assert_eq(histogram_percentile(sum, percent), histogram_percentile(all, percent));
+        for (uint64_t limit = 0; limit < 7000; limit += 7)
+            cr_assert_eq(histogram_count_to(sum, limit), histogram_count_to(all, limit));
+        mem_free(copy);
+        mem_free(part);
     }
-    histogram_merge(parts[0], parts[1]);
-    cr_assert_eq(
-        memcmp(parts[0]->counts, parts[2]->counts, histogram_bucket_count(PRECISION) * sizeof(uint64_t)), 0);
-    for (int i = 0; i < 3; i++)
-        mem_free(parts[i]);
+    mem_free(sum);
+    mem_free(all);
 }
 
 Test(histogram, counts_grow_beyond_32_bits) {
     struct histogram *h = histogram_new(PRECISION);
     histogram_add(h, 3, UINT32_MAX);
     histogram_add(h, 3, 1);
-    histogram_merge(h, h);
-    cr_assert_eq(histogram_count(h), UINT64_C(1) << 33);
+    struct histogram *sum = histogram_sum(histogram_sum(NULL, h), h);
+    cr_assert_eq(histogram_count(sum), UINT64_C(1) << 33);
+    mem_free(sum);
     mem_free(h);
 }
 

@@ -1,6 +1,7 @@
 /* Tests number parsing and formatting with boundary values, and with random values against libc. */
 #include "core/base/num.h"
 
+#include "core/base/num_fixed.h"
 #include "core/base/rng.h"
 
 #include <criterion/criterion.h>
@@ -390,4 +391,31 @@ Test(num, longest_number_fits_documented_buffer_size) {
     cr_assert_eq(num_from_longdouble(text, -LDBL_MAX), 1 + 4933);
     cr_assert_leq(num_from_longdouble(text, -123456789012345.0625L), NUM_DOUBLE_TEXT_MAX);
     cr_assert_leq(num_from_double(text, -2.2250738585072014e-308), NUM_DOUBLE_TEXT_MAX);
+}
+
+static void check_fixed(long double value, unsigned decimals) {
+    char ours[NUM_DOUBLE_TEXT_MAX + 1], expected[NUM_DOUBLE_TEXT_MAX];
+    ours[num_fixed_format(ours, value, decimals)] = '\0';
+    snprintf(expected, sizeof expected, "%.*Lf", (int)decimals, value);
+    if (strcmp(ours, expected) != 0)
+        cr_assert_fail("%s instead of %s", ours, expected);
+}
+
+Test(num, fixed_point_formatting_matches_libc) {
+    static const long double edges[] = {
+        0,        0.5L,     1.5L,      2.5L,         0.125L,          0.375L,
+        0.9999L,  99.9996L, 0x1p63L,   0x1p63L - 1,  0x1p-128L,       0x1p-129L,
+        LDBL_MAX, LDBL_MIN, HUGE_VALL, 1 - 0x1p-64L, (long double)NAN};
+    for (size_t i = 0; i < COUNT_OF(edges); i++)
+        for (unsigned decimals = 0; decimals <= NUM_FIXED_DECIMALS_MAX; decimals++) {
+            check_fixed(edges[i], decimals);
+            check_fixed(-edges[i], decimals);
+        }
+    struct rng rng;
+    rng_init(&rng, 1);
+    for (int i = 0; i < 200000; i++) {
+        uint64_t mantissa = rng_next(&rng) >> rng_below(&rng, 64); /* short ones give ties */
+        long double value = ldexpl((long double)mantissa, 4 - (int)rng_below(&rng, i % 2 ? 140 : 24));
+        check_fixed(value, (unsigned)rng_below(&rng, NUM_FIXED_DECIMALS_MAX + 1));
+    }
 }
