@@ -175,26 +175,26 @@ static void next_write(struct write_cursor *c) {
 
 /* Equal commands have the same keys, and so come from the same shard. `commands` has a prefix of each shard's writes,
  * so the first match is the right one. */
-void repl_stream_subtract(struct buf *commands, struct bytes applied) {
-    struct write_cursor own = {.rest = buf_bytes(commands)}, other = {.rest = applied};
+void repl_stream_subtract(struct buf *commands, size_t *start, struct bytes applied) {
+    struct write_cursor own = {.rest = bytes_of(commands->ptr + *start, commands->len - *start)};
+    struct write_cursor other = {.rest = applied};
     struct buf kept = {0};
-    bool has_changed = false;
     resp_parser_init(&own.parser);
     resp_parser_init(&other.parser);
     next_write(&own);
-    for (next_write(&other); own.write.len != 0 && other.write.len != 0; next_write(&other)) {
-        if (!bytes_equal(own.write, other.write))
-            continue;
-        next_write(&own);
-        has_changed = true;
-    }
-    const struct bytes pieces[] = {own.select, own.multi, own.write, own.rest};
-    for (size_t i = 0; has_changed && own.write.len != 0 && i < COUNT_OF(pieces); i++)
-        buf_put_bytes(&kept, pieces[i]);
-    if (has_changed || own.write.len == 0) {
+    for (next_write(&other); own.write.len != 0 && other.write.len != 0; next_write(&other))
+        if (bytes_equal(own.write, other.write))
+            next_write(&own);
+    if (own.write.len == 0) {
         buf_deinit(commands);
-        *commands = kept;
+    } else { /* those in force have preceded the write, so they fit */
+        buf_put_bytes(&kept, own.select);
+        buf_put_bytes(&kept, own.multi);
+        *start = (size_t)(own.write.ptr - commands->ptr) - kept.len;
+        if (kept.len != 0)
+            memcpy(commands->ptr + *start, kept.ptr, kept.len);
     }
+    buf_deinit(&kept);
     resp_parser_deinit(&own.parser);
     resp_parser_deinit(&other.parser);
 }

@@ -83,9 +83,10 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s);
 /* Removes the commands with keys that run in `db` from `commands`, a standard stream that begins with a SELECT. */
 void repl_stream_remove_db(struct buf *commands, int db);
 
-/* `commands` is a standard stream whose writes all occur in a longer one, in the same order. Removes those that occur
- * in `applied`, the next whole transactions of the longer one. Frees `commands` if no write is left. */
-void repl_stream_subtract(struct buf *commands, struct bytes applied);
+/* From `*start` on, `commands` is a standard stream whose writes all occur in a longer one, in the same order.
+ * Advances `*start` past those that occur in `applied`, the next whole transactions of the longer one. The time does
+ * not depend on the length of `commands`. Frees it if no write is left. */
+void repl_stream_subtract(struct buf *commands, size_t *start, struct bytes applied);
 
 /* Consumes the first of complete RESP2 `replies`. Returns a view of its error, or BYTES_NONE. */
 struct bytes repl_stream_take_error(struct bytes *replies, bool is_exec);

@@ -58,6 +58,7 @@ struct rdb_save {
     /* The snapshot of a full sync, or NULL. Saves and AOF rewrites wait for it. */
     struct snapshot *sync_snapshot;
     enum rdb_save_hold hold;
+    bool awaits_tail; /* a final save waits until a replica's link has closed, and left its tail */
 };
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s);

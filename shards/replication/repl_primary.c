@@ -249,15 +249,11 @@ static bool has_replica_behind(const struct repl_primary *primary, int64_t offse
     return false;
 }
 
-static bool is_link_drained(const struct replica *replica) {
-    return replica_apply__is_idle(replica) && !replica->has_stream_start;
-}
-
 /* A shard may admit writes until it sees the first marker, and they may arrive after it. The second collects them. */
 bool replication_begin_drain(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     must(primary->drain_round == 0);
-    if (!has_replica_behind(primary, INT64_MAX) && is_link_drained(shard->server->replica))
+    if (!has_replica_behind(primary, INT64_MAX) && replica_apply__is_idle(shard->server->replica))
         return false;
     repl_round__pause_writes(shard->server);
     primary->drain_round = primary->started_round + 2;
@@ -268,7 +264,7 @@ bool replication_begin_drain(struct shard *shard) {
 bool replication_is_drained(const struct server *server) {
     const struct repl_primary *primary = server->primary;
     bool is_merged = primary->merged_round >= primary->drain_round;
-    return is_link_drained(server->replica) &&
+    return replica_apply__is_idle(server->replica) &&
            !has_replica_behind(primary, is_merged ? primary->backlog.write_end : INT64_MAX);
 }
 

@@ -40,7 +40,7 @@ static void put_number(struct snapshot_frame *frame, const char *name, int64_t v
 
 static void put_tail(struct shard *shard, struct snapshot *snapshot) {
     if (shard->index == 0 && shard->server->replica->tail.len != 0)
-        put_field(&snapshot->frame, "basalt-repl-tail", buf_bytes(&shard->server->replica->tail));
+        put_field(&snapshot->frame, "basalt-repl-tail", replica_link__tail(shard->server->replica));
 }
 
 static void on_final_marker(struct shard *shard, struct snapshot *snapshot) {
@@ -90,7 +90,7 @@ void replication_save_state(struct server *server) {
         atomic_load(&server->has_unpropagated_writes) || !repl_round__merge_rest(server)) /* I1 */
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config->repl_backlog_size);
-    struct bytes tail = buf_bytes(&server->replica->tail);
+    struct bytes tail = replica_link__tail(server->replica);
     struct saved_state state = {
         .format = sizeof state, .start = backlog->start, .db = backlog->db, .tail_bytes = tail.len};
     memcpy(state.id, server->repl_id, sizeof state.id);

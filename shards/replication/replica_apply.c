@@ -4,6 +4,7 @@
  * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
 #include "cluster/replication/repl_names.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/rdb_save.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
 #include "shards/replication/replica_internal.h"
@@ -84,7 +85,7 @@ bool replication_has_replies(const struct shard *shard) {
 static void shorten_tail(struct replica *replica, struct repl_backlog *backlog) {
     struct buf applied = {0};
     (void)repl_backlog_read(backlog, replica->tail_offset, SIZE_MAX, &applied);
-    repl_stream_subtract(&replica->tail, buf_bytes(&applied));
+    repl_stream_subtract(&replica->tail, &replica->tail_start, buf_bytes(&applied));
     replica->tail_offset = backlog->end;
     buf_deinit(&applied);
 }
@@ -118,7 +119,7 @@ bool replica_apply__can_route(struct shard *shard) {
     return replica->state == REPLICA_LINK_TAIL ||
            (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
             !repl_sync__needs_fixed_offset(server->primary) && !aof_is_full(shard) &&
-            shard->pause->until_ms == 0 && !write_check_stops_replica(shard));
+            rdb_save_can_stop(server) && shard->pause->until_ms == 0 && !write_check_stops_replica(shard));
 }
 
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block
@@ -165,7 +166,7 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
         (reference.count != 0 ? !replica_rounds__add(shard, &reference) : replica->rounds != NULL))
         return false;
     if (reference.count == 0) {
-        replica->has_stream_start = true;
+        replica->has_stream_start = shard->server->save->awaits_tail = true;
         buf_deinit(&replica->tail);
     }
     (void)repl_stream_drop(&replica->stream, request);

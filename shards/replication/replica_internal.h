@@ -73,6 +73,7 @@ struct replica {
     /* Writes that the last link's streams had received beyond the offset, as a standard stream. A primary may have
      * acknowledged them, but they are no prefix of its order, so only a promotion applies them. */
     struct buf tail;
+    size_t tail_start;   /* the bytes before it have been removed */
     int64_t tail_offset; /* the stream up to here has been subtracted from it */
     bool has_own_id;     /* a promotion has begun, and no link has been opened since */
 
@@ -117,6 +118,9 @@ void replica_link__deinit(struct replica *replica);
 
 /* Advances the link, and opens one if there is none and `may_connect`. */
 void replica_link__run(struct shard *shard, bool may_connect);
+
+/* A view of what is left of replica->tail. */
+struct bytes replica_link__tail(const struct replica *replica);
 
 /* Starts applying replica->tail. The link is DOWN again when that has ended. */
 void replica_link__apply_tail(struct shard *shard);

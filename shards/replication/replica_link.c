@@ -269,6 +269,7 @@ static void keep_tail(struct replica *replica, int64_t offset) {
         buf_put(&replica->tail, unapplied.ptr, (size_t)(replica->merged_end - offset));
     replica_streams__merge_rest(replica->streams, &replica->tail);
     replica->tail_offset = offset;
+    replica->tail_start = 0;
 }
 
 /* I2 */
@@ -306,16 +307,24 @@ static void finish_closing(struct shard *shard) {
     repl_stream_deinit(&replica->stream);
     repl_stream_init(&replica->stream);
     replica->state = REPLICA_LINK_DOWN;
+    server->save->awaits_tail = false;
+    rdb_save_start_pending(shard);
 }
 
 /* ---- the tail ---- */
+
+struct bytes replica_link__tail(const struct replica *replica) {
+    const struct buf *tail = &replica->tail;
+    return tail->len != 0 ? bytes_of(tail->ptr + replica->tail_start, tail->len - replica->tail_start)
+                          : BYTES_NONE;
+}
 
 void replica_link__apply_tail(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                "Applying %zu bytes of writes that the last primary had sent beyond offset %" PRId64,
-               replica->tail.len, shard->server->primary->backlog.end);
-    repl_stream_feed(&replica->stream, buf_bytes(&replica->tail));
+               replica_link__tail(replica).len, shard->server->primary->backlog.end);
+    repl_stream_feed(&replica->stream, replica_link__tail(replica));
     buf_deinit(&replica->tail);
     replica->state = REPLICA_LINK_TAIL;
     replica->has_failed_sync = false;
@@ -325,8 +334,12 @@ void replica_link__apply_tail(struct shard *shard) {
 
 /* A promotion must not bring back what a client of a writable replica has flushed. */
 void replication_note_flush(struct shard *shard, int db) {
-    if (shard->index == 0 && shard->server->replica->tail.len != 0)
-        repl_stream_remove_db(&shard->server->replica->tail, db);
+    struct replica *replica = shard->server->replica;
+    if (shard->index != 0 || replica->tail.len == 0)
+        return;
+    buf_consume(&replica->tail, replica->tail_start);
+    replica->tail_start = 0;
+    repl_stream_remove_db(&replica->tail, db);
 }
 
 static void maintain_tail(struct shard *shard) {
@@ -557,9 +570,8 @@ static void maintain(struct shard *shard) {
 
 void replica_link__run(struct shard *shard, bool may_connect) {
     struct replica *replica = shard->server->replica;
-    /* A final save needs the tail. */
-    bool is_draining = shard->server->primary->drain_round != 0 || !rdb_save_can_stop(shard->server);
-    if (replica->is_obsolete || (is_draining && replica->has_stream_start))
+    bool is_saving = !rdb_save_can_stop(shard->server); /* a final save needs the tail */
+    if (replica->is_obsolete || (is_saving && replica->has_stream_start))
         close_link(shard, NULL);
     read_handshake(shard);
     enum replica_load_result result = replica->load ? replica_load__run(shard) : REPLICA_LOAD_PENDING;
@@ -581,7 +593,7 @@ void replica_link__run(struct shard *shard, bool may_connect) {
         replica->connect_at_ms = replica->failures = 0;
         replica->error[0] = '\0';
     }
-    if (replica->state == REPLICA_LINK_DOWN && may_connect && !is_draining && replica->host[0] != '\0' &&
+    if (replica->state == REPLICA_LINK_DOWN && may_connect && !is_saving && replica->host[0] != '\0' &&
         !replica->is_stopped && repl_now_ms(shard) >= replica->connect_at_ms &&
         !atomic_load(&shard->server->is_loading) && witness_may_connect(repl_witness__state(shard->server)))
         open_link(shard);

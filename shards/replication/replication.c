@@ -265,7 +265,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     buf_printf(text, "master_streams:%u\r\nmaster_streams_buffered_bytes:%zu\r\n",
                is_connected && replica->streams ? replica_streams__count(replica->streams) : 0,
                replica->streams ? replica_streams__buffered_bytes(replica->streams) : 0);
-    buf_printf(text, "repl_tail_bytes:%zu\r\n", replica->tail.len);
+    buf_printf(text, "repl_tail_bytes:%zu\r\n", replica_link__tail(replica).len);
     buf_printf(text, "replica_full_sync_buffer_size:%zu\r\nreplica_full_sync_buffer_peak:%zu\r\n",
                replica_link__buffered_bytes(replica), replica->buffered_peak_bytes);
     if (replica->state == REPLICA_LINK_SYNC)

@@ -343,6 +343,32 @@ def test_the_tail_survives_a_clean_restart(proxied, node, persistence, role, is_
     assert counts_of(connect(replica.server.start(args={"replicaof": ["no", "one"]})), KEYS) == [1] * 4
 
 
+@pytest.mark.parametrize("options, timeout", [(["NOW"], 10), ([], 0)], ids=["now", "no timeout"])
+def test_a_shutdown_that_waits_for_no_replica_saves_the_tail(proxied, node, options, timeout):
+    """A Redis 8.8 replica would have applied these writes when they arrived."""
+    primary, proxy, _ = proxied
+    replica = follow(node(3, save="900 1", shutdown_timeout=timeout), primary, proxy.port)
+    proxy.edits[LINK] = lambda data: b""
+    assert [primary("INCR", key) for key in KEYS] == [1] * 4
+    wait_until(lambda: int(info(replica, "master_streams_buffered_bytes")) >= 4 * 70)
+    replica.send("SHUTDOWN", *options)
+    assert replica.server.wait_for_exit() == 0
+    assert counts_of(connect(replica.server.start()), KEYS) == [1] * 4
+
+
+def test_a_replica_whose_shutdown_fails_follows_its_primary_again(node):
+    primary = node()
+    replica = follow(node(3, save="900 1"), primary)
+    wait_until((path := replica.server.data_dir / "dump.rdb").exists)
+    path.unlink()
+    path.mkdir()
+    assert replica("SHUTDOWN") == Error("ERR Errors trying to SHUTDOWN. Check logs.")
+    path.rmdir()
+    assert primary("INCR", KEYS[0]) == 1
+    assert_same(primary, replica)
+    assert syncs(primary) == (1, 1)
+
+
 def test_a_promoted_replica_holds_no_torn_transaction(proxied):
     primary, proxy, replica = proxied
     follow(replica, primary, proxy.port)

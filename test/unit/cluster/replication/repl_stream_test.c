@@ -52,6 +52,21 @@ static struct buf stream_of(const char *letters) {
     return stream;
 }
 
+Test(repl_stream, subtracting_in_steps_leaves_the_rest_in_place) {
+    static const char *const steps[][2] = {{"a", "0[b1c]d"}, {"x", "0[b1c]d"}, {"b", "1[c]d"}, {"c", "1d"}};
+    struct buf tail = stream_of("0a[b1c]d");
+    const char *end = tail.ptr + tail.len;
+    size_t start = 0;
+    for (size_t i = 0; i < COUNT_OF(steps); i++) {
+        struct buf applied = stream_of(steps[i][0]), rest = stream_of(steps[i][1]);
+        repl_stream_subtract(&tail, &start, buf_bytes(&applied));
+        cr_assert(tail.ptr + start + rest.len == end && memcmp(tail.ptr + start, rest.ptr, rest.len) == 0);
+        buf_deinit(&applied);
+        buf_deinit(&rest);
+    }
+    buf_deinit(&tail);
+}
+
 Test(repl_stream, subtracting_removes_each_applied_write_once) {
     static const char *const cases[][3] = {
         {"0ab", "xy", "0ab"},     {"0aab", "xa", "0ab"},     {"0a1bc", "a1xb", "1c"},
@@ -60,7 +75,9 @@ Test(repl_stream, subtracting_removes_each_applied_write_once) {
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct buf tail = stream_of(cases[i][0]), applied = stream_of(cases[i][1]),
                    rest = stream_of(cases[i][2]);
-        repl_stream_subtract(&tail, buf_bytes(&applied));
+        size_t start = 0;
+        repl_stream_subtract(&tail, &start, buf_bytes(&applied));
+        buf_consume(&tail, start);
         cr_assert(bytes_equal(buf_bytes(&tail), buf_bytes(&rest)), "%s - %s", cases[i][0], cases[i][1]);
         buf_deinit(&tail);
         buf_deinit(&applied);
