@@ -75,11 +75,12 @@ void repl_backlog_append(struct repl_backlog *backlog, struct bytes data) {
 /* ---- rounds ---- */
 
 static struct held_round *held_of(const struct repl_backlog *backlog) {
-    return (struct held_round *)(void *)backlog->held.ptr;
+    return (struct held_round *)(void *)(backlog->held_start ? backlog->held.ptr + backlog->held_start
+                                                             : backlog->held.ptr);
 }
 
 static size_t held_count(const struct repl_backlog *backlog) {
-    return backlog->held.len / sizeof(struct held_round);
+    return (backlog->held.len - backlog->held_start) / sizeof(struct held_round);
 }
 
 /* The number of held rounds that end at or before `offset`. */
@@ -226,8 +227,11 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset) {
     free_blocks(backlog, blocks < block_count(backlog) ? blocks : block_count(backlog));
     for (size_t i = 0; i < rounds; i++)
         release_round(held_of(backlog)[i].round);
-    if (rounds != 0)
-        buf_consume(&backlog->held, rounds * sizeof(struct held_round));
+    backlog->held_start += rounds * sizeof(struct held_round);
+    if (backlog->held_start > backlog->held.len / 2) { /* more often would take quadratic time */
+        buf_consume(&backlog->held, backlog->held_start);
+        backlog->held_start = 0;
+    }
     backlog->start = offset;
 }
 

@@ -11,6 +11,7 @@
 struct repl_backlog {
     struct buf blocks; /* array of pointers to blocks of equal size */
     struct buf held;   /* array of the held rounds, oldest first */
+    size_t held_start; /* in `held`; the bytes before it are unused */
     int64_t start;     /* offset of the oldest byte kept */
     int64_t end;
     int64_t write_end;                   /* end of the last transaction; excludes later PINGs and GETACKs */

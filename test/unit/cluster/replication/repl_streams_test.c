@@ -282,3 +282,18 @@ Test(repl_backlog, lent_rounds_outlive_a_merge_and_the_backlog) {
     repl_backlog_return(&loan);
     buf_deinit(&out);
 }
+
+/* A backlog of 64 MB under a light load. Moving all rounds at each step would copy more than a terabyte. */
+Test(repl_backlog, trimming_one_round_does_not_move_the_others, .timeout = 60) {
+    enum { ROUNDS = 250000, BYTES = 256 };
+    struct repl_backlog backlog = {0};
+    for (int64_t i = 1; i <= 3 * ROUNDS; i++) {
+        repl_backlog_hold(&backlog, (struct repl_round_records){&(struct buf){0}, 1, 1},
+                          &(struct repl_reference){.extent = {BYTES, 0, 0}});
+        repl_backlog_trim(&backlog, (i - ROUNDS) * BYTES);
+    }
+    struct repl_loan loan = repl_backlog_lend(&backlog, backlog.start);
+    cr_assert(loan.count == ROUNDS && loan.rounds[0]->start == backlog.start);
+    repl_backlog_return(&loan);
+    repl_backlog_clear(&backlog);
+}
