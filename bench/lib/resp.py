@@ -24,12 +24,28 @@ class Client:
         self.close()
 
     def call(self, *args):
+        self.socket.sendall(self._request(args))
+        return self._reply()
+
+    def call_and_discard(self, *args):
+        """Like call, but does not parse a reply that is no error: much faster for a large one."""
+        marker = "end of a discarded reply"
+        self.socket.sendall(self._request(args) + self._request(["ECHO", marker]))
+        first = tail = self.file.readline()
+        while not tail.endswith(f"{marker}\r\n".encode()):
+            if not (data := self.file.read1(1 << 20)):
+                raise ConnectionError("connection closed")
+            tail = tail[-64:] + data
+        if first.startswith(b"-"):
+            raise Client.Error(first[1:-2].decode("utf-8", "replace"))
+
+    @staticmethod
+    def _request(args):
         parts = [f"*{len(args)}\r\n".encode()]
         for arg in args:
             data = str(arg).encode()
             parts.append(b"$%d\r\n%s\r\n" % (len(data), data))
-        self.socket.sendall(b"".join(parts))
-        return self._reply()
+        return b"".join(parts)
 
     def _reply(self):
         line = self.file.readline()

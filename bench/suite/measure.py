@@ -160,7 +160,7 @@ class Target:
                 wait_until(process.is_done, "the preload")
                 process.check()
         for command in data.commands:
-            self.client.call(*command)
+            self.client.call_and_discard(*command)
         self.data, self.key_count, self.loaded_state = data, self.client.call("DBSIZE"), self.state()
 
     def read(self, names):

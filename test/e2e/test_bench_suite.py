@@ -1,4 +1,4 @@
-"""How bench/suite reads, scales and judges workloads in the format of redis-benchmarks-specification. No server runs."""
+"""How bench/suite reads, scales and judges workloads in the format of redis-benchmarks-specification."""
 
 import pathlib
 import sys
@@ -130,6 +130,15 @@ def test_only_a_loss_is_repeated_and_the_median_against_the_better_peer_decides(
     assert [verdict.needs_round(scaled(), rounds[:count], options) for count in range(4)] == [True, True, True, False]
     assert not verdict.needs_round(scaled(), rounds[1:2], options)
     assert verdict.ratio(rounds) == 0.6
+
+
+def test_discarding_a_large_reply_keeps_errors_and_the_order_of_replies(server):
+    with suite.measure.Client(server.port) as client:
+        client.call("RPUSH", "list", *["x" * 1000] * 3000)
+        client.call_and_discard("LRANGE", "list", 0, -1)
+        with pytest.raises(client.Error, match="WRONGTYPE"):
+            client.call_and_discard("GET", "list")
+        assert client.call("LLEN", "list") == 3000
 
 
 def test_a_run_resumes_after_a_torn_line_but_not_with_other_settings(tmp_path):
