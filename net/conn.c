@@ -3,7 +3,7 @@
  * After conn_close, the socket's on_closed and the last conn_release can come in either order; each calls
  * conn_check_gone.
  *   I1  on_gone is called exactly once, when is_socket_gone and in_flight == 0.
- *   I2  After conn_close, on_command is not called and replies are dropped.
+ *   I2  After conn_close, on_commands is not called and replies are dropped.
  *   I3  The peer's FIN or reset closes the connection only after every complete command received has run and, unless
  *       the socket is broken, every reply is sent. As in Redis, a command that blocks (BLPOP, WAIT, CLIENT PAUSE) is
  *       cancelled instead, together with the input after it. */

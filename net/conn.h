@@ -4,7 +4,7 @@
  * that use the socket must run on the shard's own thread. It is freed once the socket is closed and in_flight is 0,
  * so cross-shard messages may carry a plain pointer to it.
  *
- * Input: io -> conn_read.c -> host->on_command. Output: replies are appended to `out`, directly or through `order`,
+ * Input: io -> conn_read.c -> host->on_commands. Output: replies are appended to `out`, directly or through `order`,
  * and conn_write.c sends them once per event loop iteration. */
 #pragma once
 
@@ -47,7 +47,6 @@ enum { CONN_LARGE_REQUEST_BYTES = 100000 };
 struct conn_window {
     int count;
     int arg_count;
-    bool is_fast_path;   /* set by the host: simple requests may take the fast path */
     bool has_slow_parse; /* resp_parse was used, so limits were applied */
     bool may_be_large;   /* set if a request may have CONN_LARGE_REQUEST_BYTES; cleared by the host */
     struct conn_request requests[CONN_WINDOW];
@@ -73,9 +72,10 @@ struct conn_host {
     void (*on_lookahead)(const struct conn *conn, struct bytes data);
     /* Looks up the window's commands and prefetches their keys. */
     void (*on_prefetch)(struct conn *conn, struct conn_window *window);
-    /* Routes one command. Returns false to refuse it for now (too many commands in flight, or the client is
-     * blocked); it is offered again after conn_resume. */
-    bool (*on_command)(struct conn *conn, const struct conn_request *request);
+    /* Routes the first of `count` commands, and may go on with simple ones (is_simple) until conn_is_closing. Returns
+     * how many it has routed. 0 refuses the first for now (too many commands in flight, or the client is blocked); it
+     * is offered again after conn_resume. */
+    int (*on_commands)(struct conn *conn, const struct conn_request *requests, int count);
     /* Input processing was deferred; the host must call conn_resume in a later iteration. */
     void (*on_deferred)(struct conn *conn);
     /* Optional. Debug builds call it before each use of a socket. */
@@ -348,7 +348,7 @@ bool conn_attach(struct conn *conn);
  * busy script, and runs within this call if the connection is already closing or has no socket. */
 void conn_hand_over(struct conn *conn, void (*on_sender)(void *ctx, struct io_sender *sender), void *ctx);
 
-/* Resumes processing `query` after on_command refused a command. May free the connection. */
+/* Resumes processing `query` after on_commands refused a command. May free the connection. */
 void conn_resume(struct conn *conn);
 
 /* ---- output (conn_write.c) ---- */
@@ -410,6 +410,11 @@ void conn_close_after_reply(struct conn *conn, enum conn_close_reason why);
 
 /* Closes now and drops unsent output. */
 void conn_close(struct conn *conn, enum conn_close_reason why);
+
+/* True if no further command may run. */
+static inline bool conn_is_closing(const struct conn *conn) {
+    return conn->close_asap || conn->close_after_reply;
+}
 
 /* True after FIN, a reset or a failed send. Received commands still run, but none may block. */
 static inline bool conn_has_peer_left(const struct conn *conn) {

@@ -88,36 +88,57 @@ static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, st
     return status;
 }
 
+static bool conn_window_has_room(const struct conn_window *w, const struct conn_request *next,
+                                 const struct bytes *next_args) {
+    return next < w->requests + CONN_WINDOW && next_args <= w->args + CONN_WINDOW_ARGS - CONN_WINDOW_ARGC_MAX;
+}
+
+/* Adds commands to the window for as long as resp_parse_fast accepts them. Returns the offset past the last one. This
+ * loop makes no calls, so its state stays in registers. */
+ATTR_NOINLINE static size_t conn_parse_fast(struct conn_window *w, struct bytes data, size_t at) {
+    struct conn_request *r = &w->requests[w->count];
+    struct bytes *args = &w->args[w->arg_count];
+    while (conn_window_has_room(w, r, args)) {
+        size_t used;
+        int argc = resp_parse_fast(bytes_of(data.ptr + at, data.len - at), args, &used);
+        if (argc == 0)
+            break;
+        at += used;
+        *r++ = (struct conn_request){.argc = argc, .argv = args, .end = at};
+        args += argc;
+    }
+    w->count = (int)(r - w->requests);
+    w->arg_count = (int)(args - w->args);
+    return at;
+}
+
 /* Parses from offset *at_out until the window is full, the input ends or is invalid, or a command must run before
  * the next is parsed. Returns the last parser status and advances *at_out past the last command. */
 static enum resp_status conn_read_window(struct conn *conn, struct bytes data, size_t *at_out) {
     struct conn_window *w = &conn->host->window;
     w->count = w->arg_count = 0;
     w->has_slow_parse = false;
-    bool is_midway = resp_parser_is_midway(&conn->parser);
-    while (*at_out < data.len) {
-        size_t used;
-        struct bytes rest = bytes_of(data.ptr + *at_out, data.len - *at_out);
-        struct bytes *args = &w->args[w->arg_count];
+    for (;;) {
+        if (!resp_parser_is_midway(&conn->parser))
+            *at_out = conn_parse_fast(w, data, *at_out);
         struct conn_request *r = &w->requests[w->count];
-        *r = (struct conn_request){.argv = args};
-        r->argc = is_midway ? 0 : resp_parse_fast(rest, args, &used);
-        if (UNLIKELY(r->argc == 0)) {
-            enum resp_status status = conn_parse_slow(conn, rest, args, r, &used);
-            if (status != RESP_COMMAND)
-                return status;
-        }
-        is_midway = false;
-        *at_out += used;
-        r->end = *at_out;
+        struct bytes *args = &w->args[w->arg_count];
+        if (!conn_window_has_room(w, r, args))
+            return RESP_COMMAND;
+        if (*at_out == data.len)
+            return RESP_MORE;
+        size_t used;
+        *r = (struct conn_request){0};
+        enum resp_status status =
+            conn_parse_slow(conn, bytes_of(data.ptr + *at_out, data.len - *at_out), args, r, &used);
+        if (status != RESP_COMMAND)
+            return status;
+        r->end = *at_out += used;
         w->count += r->argc != 0;
-        if (UNLIKELY(r->argv != args))
+        if (r->argv != args)
             return RESP_COMMAND;
         w->arg_count += r->argc;
-        if (w->count == CONN_WINDOW || w->arg_count + CONN_WINDOW_ARGC_MAX > CONN_WINDOW_ARGS)
-            return RESP_COMMAND;
     }
-    return RESP_MORE;
 }
 
 /* Forgets a partly parsed command. The caller offers its input again. */
@@ -126,47 +147,38 @@ static void conn_restart_parser(struct conn *conn) {
     resp_parser_init(&conn->parser);
 }
 
-/* Routes the command that starts at offset `from`. False if it must wait; it is then parsed again. */
-ATTR_HOT_INLINE bool conn_offer(struct conn *conn, const struct conn_request *request, size_t from) {
-    conn->taken_bytes = request->end - from;
-    if (conn->host->on_command(conn, request))
-        return true;
-    conn->is_blocked = true; /* I2 */
-    conn_restart_parser(conn);
-    return false;
-}
-
-/* Routes the window's commands. Returns the offset past the last one accepted; `at` if all were. */
-ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at) {
-    struct conn_window *w = &conn->host->window;
-    conn->host->on_prefetch(conn, w);
-    for (int i = 0; i < w->count && !conn->close_asap && !conn->close_after_reply; i++) {
-        if (!conn_offer(conn, &w->requests[i], from))
-            return from;
-        from = w->requests[i].end;
-    }
-    return at;
-}
-
 /* A command is copied while it waits for another shard, so its size limits the number in flight, as that of a reply
  * does. */
-static void conn_note_request_size(struct conn *conn, size_t bytes) {
-    if (bytes > conn->reply_bytes_estimate)
-        conn->reply_bytes_estimate = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+static void conn_note_request_sizes(struct conn *conn, size_t from) {
+    const struct conn_window *w = &conn->host->window;
+    for (int i = 0; i < w->count; from = w->requests[i++].end) {
+        size_t bytes = w->requests[i].end - from + (i == 0 ? conn_large_arg_bytes(conn) : 0);
+        if (bytes > conn->reply_bytes_estimate)
+            conn->reply_bytes_estimate = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+    }
 }
 
-/* conn_run_window after resp_parse was used. Stops early if the limits may have changed, and sets *status to
+/* Routes the window's commands, which lie between the offsets `from` and `at`. Returns the offset past the last one
+ * accepted; one that must wait is parsed again. Stops early if the limits may have changed, and sets *status to
  * RESP_COMMAND so that parsing continues there (I4). */
-static size_t conn_run_limited_window(struct conn *conn, size_t from, size_t at, enum resp_status *status) {
+ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at, enum resp_status *status) {
     struct conn_window *w = &conn->host->window;
     bool was_authenticated = conn->is_authenticated;
     conn->host->on_prefetch(conn, w);
-    for (int i = 0; i < w->count && !conn->close_asap && !conn->close_after_reply; i++) {
-        conn_note_request_size(conn, w->requests[i].end - from + (i == 0 ? conn_large_arg_bytes(conn) : 0));
-        if (!conn_offer(conn, &w->requests[i], from))
+    for (int i = 0; i < w->count && !conn_is_closing(conn);) {
+        conn->taken_bytes = w->requests[i].end - from;
+        int accepted = conn->host->on_commands(conn, &w->requests[i], w->count - i);
+        if (accepted == 0) {
+            conn->is_blocked = true; /* I2 */
+            conn_restart_parser(conn);
             return from;
-        from = w->requests[i].end;
-        if (conn->is_authenticated != was_authenticated || (*status == RESP_ERROR && i + 1 == w->count)) {
+        }
+        i += accepted;
+        from = w->requests[i - 1].end;
+        if (accepted > 1)
+            conn->taken_bytes = from - w->requests[i - 2].end;
+        if (UNLIKELY(conn->is_authenticated != was_authenticated ||
+                     (*status == RESP_ERROR && i == w->count))) {
             conn_restart_parser(conn);
             *status = RESP_COMMAND;
             return from;
@@ -175,18 +187,19 @@ static size_t conn_run_limited_window(struct conn *conn, size_t from, size_t at,
     return at;
 }
 
-/* The same; the first command may have large arguments. */
+/* The same after resp_parse was used; the first command may have large arguments. */
 ATTR_NOINLINE static size_t conn_run_slow_window(struct conn *conn, size_t from, size_t at,
                                                  enum resp_status *status) {
     struct conn_host *host = conn->host;
     struct conn_window *w = &host->window;
+    conn_note_request_sizes(conn, from);
     if (!conn->large_args)
-        return conn_run_limited_window(conn, from, at, status);
+        return conn_run_window(conn, from, at, status);
     w->may_be_large = true;
     large_args_resolve(conn->large_args, w->requests[0].argv == w->args ? w->args : conn->parser.argv);
     const struct blob_list *outer = host->arg_blobs;
     host->arg_blobs = &conn->large_args->blobs;
-    at = conn_run_limited_window(conn, from, at, status);
+    at = conn_run_window(conn, from, at, status);
     host->arg_blobs = outer;
     if (at != from) {
         large_args_free(conn->large_args);
@@ -204,9 +217,9 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
         enum resp_status status = conn_read_window(conn, data, &at);
         if (w->count != 0)
             at = LIKELY(!w->has_slow_parse && !conn->large_args)
-                     ? conn_run_window(conn, from, at)
+                     ? conn_run_window(conn, from, at, &status)
                      : conn_run_slow_window(conn, from, at, &status);
-        if (conn->close_asap || conn->close_after_reply)
+        if (conn_is_closing(conn))
             return data.len;
         if (conn->is_blocked || status == RESP_MORE)
             break;
@@ -247,8 +260,7 @@ static void conn_keep_input(struct conn *conn, struct bytes data) {
 }
 
 static bool conn_is_at_large_arg(const struct conn *conn) {
-    return resp_parser_pending_bytes(&conn->parser) >= LARGE_ARGS_MIN_BYTES && !conn->close_asap &&
-           !conn->close_after_reply;
+    return resp_parser_pending_bytes(&conn->parser) >= LARGE_ARGS_MIN_BYTES && !conn_is_closing(conn);
 }
 
 /* Moves the pending argument of the incomplete `command` to a blob. Returns the length of the text before it. */
@@ -317,7 +329,7 @@ void conn_apply_backpressure(struct conn *conn) {
 }
 
 static void conn_take_data(struct conn *conn, struct bytes data) {
-    if (conn->close_asap || conn->close_after_reply)
+    if (conn_is_closing(conn))
         return;
     conn->last_ms = conn->host->now_ms;
     conn->is_reading = true;
@@ -355,7 +367,7 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
 
 /* I3. The input runs in a later iteration, after the inbox messages that preceded it. */
 static void conn_queue_deferred_input(struct conn *conn) {
-    if (!conn->close_asap && !conn->close_after_reply) {
+    if (!conn_is_closing(conn)) {
         conn_keep_input(conn, buf_bytes(&conn->deferred_input));
         buf_deinit(&conn->deferred_input);
         conn->is_blocked = true;

@@ -15,6 +15,7 @@
 #define ATTR_PURE              __attribute__((pure))
 #define ATTR_COLD              __attribute__((cold, noinline))
 #define ATTR_NOINLINE          __attribute__((noinline))
+#define ATTR_FLATTEN           __attribute__((flatten)) /* inlines all callees but those with ATTR_NOINLINE */
 #define ATTR_HOT_INLINE        static inline __attribute__((always_inline))
 
 /* Forces link-time inlining across files. For hot-path functions with few callers. Only GCC needs the `inline`

@@ -48,24 +48,27 @@ static inline bool bytes_equal_short(struct bytes a, struct bytes b) {
     return x == y;
 }
 
-/* Copies `from` to `to` (no overlap) and returns the end of the copy. Up to 16 bytes are copied inline, without calling
- * memcpy. */
+/* Copies `from` to `to` (no overlap) and returns the end of the copy. Up to 32 bytes are copied inline, as two moves
+ * that may overlap. */
 static inline char *bytes_copy_short(char *to, struct bytes from) {
-    const char *end = from.ptr + from.len;
-    if (UNLIKELY(from.len > 16)) {
-        memcpy(to, from.ptr, from.len);
-    } else if (from.len >= 8) {
+    size_t len = from.len;
+    if (len > 32) {
+        memcpy(to, from.ptr, len);
+    } else if (len >= 16) {
+        memcpy(to, from.ptr, 16);
+        memcpy(to + len - 16, from.ptr + len - 16, 16);
+    } else if (len >= 8) {
         memcpy(to, from.ptr, 8);
-        memcpy(to + from.len - 8, end - 8, 8);
-    } else if (from.len >= 4) {
+        memcpy(to + len - 8, from.ptr + len - 8, 8);
+    } else if (len >= 4) {
         memcpy(to, from.ptr, 4);
-        memcpy(to + from.len - 4, end - 4, 4);
-    } else if (from.len != 0) {
+        memcpy(to + len - 4, from.ptr + len - 4, 4);
+    } else if (len != 0) {
         to[0] = from.ptr[0];
-        to[from.len / 2] = from.ptr[from.len / 2];
-        to[from.len - 1] = end[-1];
+        to[len / 2] = from.ptr[len / 2];
+        to[len - 1] = from.ptr[len - 1];
     }
-    return to + from.len;
+    return to + len;
 }
 
 /* Lexicographic comparison; a prefix sorts first. Returns <0, 0 or >0. */

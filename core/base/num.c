@@ -21,7 +21,7 @@
 
 /* ---- Integers ---- */
 
-static const char two_digits[] =
+const char num_two_digits[] =
     "00010203040506070809101112131415161718192021222324252627282930313233343536373839"
     "40414243444546474849505152535455565758596061626364656667686970717273747576777879"
     "8081828384858687888990919293949596979899";
@@ -58,7 +58,7 @@ static size_t count_digits(uint64_t value) {
 static void put_digits(char *text, size_t count, uint64_t value) {
     while (count >= 2) {
         count -= 2;
-        memcpy(text + count, two_digits + 2 * (value % 100), 2);
+        memcpy(text + count, num_two_digits + 2 * (value % 100), 2);
         value /= 100;
     }
     if (count)

@@ -31,6 +31,9 @@ bool num_parse_double_lenient(struct bytes text, double *value_out);
 /* Parses "100", "64kb", "1g", "10mb": Redis's memory units (k = 1000, kb = 1024). */
 bool num_parse_memory(struct bytes text, uint64_t *bytes_out);
 
+/* "00" to "99". */
+extern const char num_two_digits[];
+
 /* Writes decimal text without a NUL; returns its length (at most NUM_INT_TEXT_MAX). */
 size_t num_from_int(char *text, int64_t value);
 size_t num_from_uint(char *text, uint64_t value);

@@ -26,20 +26,13 @@ static inline struct command_words command_words(struct bytes name) {
     } else if (name.len >= 4) {
         memcpy(&words.head, name.ptr, 4);
         memcpy(&words.tail, name.ptr + name.len - 4, 4);
-    } else if (name.len > 0) {
-        words.head = (unsigned char)name.ptr[0] | (uint64_t)(unsigned char)name.ptr[name.len / 2] << 8;
-        words.tail = (unsigned char)name.ptr[name.len - 1];
+    } else if (name.len >= 2) {
+        memcpy(&words.head, name.ptr, 2);
+        memcpy(&words.tail, name.ptr + name.len - 2, 2);
+    } else if (name.len == 1) {
+        words.head = (unsigned char)name.ptr[0];
     }
     return words;
-}
-
-/* Case-sensitive equality. Always false for strings longer than COMMAND_WORDS_MAX. */
-static inline bool command_is_same_word(struct bytes a, struct bytes b) {
-    if (a.len != b.len || a.len > COMMAND_WORDS_MAX)
-        return false;
-    struct command_words x = command_words(a);
-    struct command_words y = command_words(b);
-    return x.head == y.head && x.tail == y.tail;
 }
 
 static inline uint64_t command_hash(struct command_words words, size_t len) {

@@ -118,12 +118,17 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc,
     }
 }
 
-void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
+ATTR_LINK_INLINE bool effect_try_count(struct key_view *kv) {
     struct engine *engine = kv->x->engine;
     if (kv->lent || kv->x->engines || effect_is_wanted(engine) || engine->ops.on_changed)
+        return false;
+    engine->stats.dirty++;
+    return true;
+}
+
+void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
+    if (!effect_try_count(kv))
         effect_put_slow(kv, kv->db, argc, argv);
-    else
-        engine->stats.dirty++;
 }
 
 void effect_put_verbatim(struct key_view *kv) {

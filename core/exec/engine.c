@@ -167,6 +167,7 @@ void engine_set_clock(struct engine *e, int64_t wall_us) {
         .lfu_log_factor = (uint32_t)config->lfu_log_factor,
         .lfu_decay_min = (uint32_t)config->lfu_decay_time,
         .now_ms = e->now_ms,
+        .now_lru = evict_from_idle(0, e->now_ms),
         .model = e->evict.model,
         .model_clock = e->evict.model_clock,
     };

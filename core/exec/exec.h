@@ -326,6 +326,9 @@ enum effect_sink { EFFECT_SINK_AOF = 1, EFFECT_SINK_REPLICAS = 2, EFFECT_SINK_AL
  * dirty counter and signals the key as modified. */
 void effect_put(struct key_view *kv, int argc, const struct bytes *argv);
 
+/* If effect_put would only increment the dirty counter, does that and returns true. Saves building the arguments. */
+bool effect_try_count(struct key_view *kv) ATTR_MUST_USE;
+
 /* Signals the key as modified to WATCH and client tracking without propagating anything. For commands that do so in
  * Redis even when they change nothing. */
 void effect_signal_modified(struct key_view *kv);

@@ -93,7 +93,7 @@ void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part) 
         resp_bulk(x->out, part);
 }
 
-void cmd_reply_str(struct exec *x, const struct entry *e) {
+ATTR_FLATTEN void cmd_reply_str(struct exec *x, const struct entry *e) {
     char scratch[NUM_INT_TEXT_MAX];
     cmd_reply_substr(x, e, str_view(e, scratch));
 }
@@ -249,7 +249,7 @@ bool cmd_effect_is_recorded(const struct key_view *kv) {
     return has_aof(kv) || kv->x->engine->ops.on_effect != NULL;
 }
 
-void cmd_effect_set(struct key_view *kv, struct bytes value, int64_t expire_ms) {
+ATTR_NOINLINE static void put_set(struct key_view *kv, struct bytes value, int64_t expire_ms) {
     char text[NUM_INT_TEXT_MAX];
     struct bytes argv[5] = {BYTES_LIT("SET"), kv->key, value, BYTES_LIT("PXAT"), BYTES_NONE};
     if (expire_ms == ENTRY_NO_EXPIRE) {
@@ -258,6 +258,11 @@ void cmd_effect_set(struct key_view *kv, struct bytes value, int64_t expire_ms) 
     }
     argv[4] = bytes_of(text, num_from_int(text, expire_ms));
     effect_put(kv, 5, argv);
+}
+
+ATTR_LINK_INLINE void cmd_effect_set(struct key_view *kv, struct bytes value, int64_t expire_ms) {
+    if (!effect_try_count(kv))
+        put_set(kv, value, expire_ms);
 }
 
 void cmd_effect_set_keepttl(struct key_view *kv, struct bytes value) {

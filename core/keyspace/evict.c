@@ -81,23 +81,23 @@ ATTR_NOINLINE static void touch_frequency(struct entry *e, const struct evict_ru
     entry_set_lru(e, evict_from_frequency(counter, rules->now_ms));
 }
 
-static inline void touch(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
-    if (evict_policy_has_frequency(rules->policy)) {
+static inline void touch_time(struct entry *e, const struct evict_rules *rules) {
+    if (entry_lru(e) != rules->now_lru) /* avoid dirtying the cache line */
+        entry_set_lru(e, rules->now_lru);
+}
+
+ATTR_LINK_INLINE void evict_touch_read(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
+    if (LIKELY(!evict_policy_has_frequency(rules->policy) && !evict_policy_is_lrm(rules->policy)))
+        touch_time(e, rules);
+    else if (evict_policy_has_frequency(rules->policy))
         touch_frequency(e, rules, rng);
-        return;
-    }
-    uint32_t now = clock_seconds(rules->now_ms);
-    if (entry_lru(e) != now) /* avoid dirtying the cache line */
-        entry_set_lru(e, now);
 }
 
-void evict_touch_read(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
-    if (!evict_policy_is_lrm(rules->policy))
-        touch(e, rules, rng);
-}
-
-void evict_touch_write(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
-    touch(e, rules, rng);
+ATTR_LINK_INLINE void evict_touch_write(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
+    if (LIKELY(!evict_policy_has_frequency(rules->policy)))
+        touch_time(e, rules);
+    else
+        touch_frequency(e, rules, rng);
 }
 
 static bool is_by_idle_time(enum evict_policy policy) {

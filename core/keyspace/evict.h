@@ -32,13 +32,14 @@ enum {
     EVICT_LFU_START = 5, /* counter of a new entry, so that it is not the first victim */
 };
 
-/* Eviction settings and the current time. The shard refreshes `now_ms` once per event loop iteration. */
+/* Eviction settings and the current time. The shard refreshes them once per event loop iteration. */
 struct evict_rules {
     enum evict_policy policy;
     uint32_t samples;        /* maxmemory-samples */
     uint32_t lfu_log_factor; /* lfu-log-factor */
     uint32_t lfu_decay_min;  /* lfu-decay-time: minutes per point lost; 0 = never */
     int64_t now_ms;
+    uint32_t now_lru;        /* evict_from_idle(0, now_ms) */
     struct hit_model *model; /* borrowed; for allkeys-auto */
     uint32_t model_clock;
 };

@@ -56,14 +56,14 @@ static bool visit_fields(struct keyspace *ks, struct expire_visit *v, struct dir
         return false;
     keyspace__before_change(ks, e);
     size_t bytes = entry_bytes(e);
-    unsigned length_bin = entry_length_bin(e);
+    unsigned length_bin = entry_length_known_bin(e);
     bool is_empty = false;
     while (!is_empty && has_expired_fields(e, v->job->now_ms) && !visit_is_over(v)) {
         is_empty = v->job->expire_fields(v->job->ctx, e, hash);
         v->examined += EXPIRE_POLL_INTERVAL;
     }
     keyspace__add_bytes(ks, e, entry_bytes(e) - bytes);
-    keyspace__move_length(ks, length_bin, entry_length_bin(e));
+    keyspace__move_length(ks, length_bin, entry_length_update_bin(e));
     if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {
         ks->subexpiring--;
         segment_replace(&handle->segment, segment_pos_of_slot(&handle->segment, slot), e);

@@ -119,7 +119,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
         }
     }
     ks->count++;
-    ks->length_counts[entry_length_bin(e)]++;
+    ks->length_counts[entry_length_update_bin(e)]++;
     ks->expiring += entry_has_expire(e);
     ks->subexpiring += has_field_expiry(e);
     keyspace__add_bytes(ks, e, entry_bytes(e));
@@ -157,7 +157,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         must(old != e);
         keyspace__before_change(ks, old);
         keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
-        keyspace__move_length(ks, entry_length_bin(old), entry_length_bin(e));
+        keyspace__move_length(ks, entry_length_known_bin(old), entry_length_update_bin(e));
         ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
         ks->subexpiring += (size_t)has_field_expiry(e) - (size_t)has_field_expiry(old);
         segment_replace(&handle.segment, pos, e);
@@ -175,7 +175,7 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     prefetch_cache_invalidate(&ks->prefetched, e);
     keyspace__before_change(ks, e);
     ks->count--;
-    ks->length_counts[entry_length_bin(e)]--;
+    ks->length_counts[entry_length_known_bin(e)]--;
     ks->expiring -= entry_has_expire(e);
     ks->subexpiring -= has_field_expiry(e);
     keyspace__add_bytes(ks, e, -entry_bytes(e));
@@ -234,7 +234,7 @@ ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, 
                                           struct keyspace_edit *edit_out) {
     keyspace__before_change(ks, e);
     edit_out->hash = hash;
-    edit_out->length_bin = entry_length_bin(e);
+    edit_out->length_bin = entry_length_known_bin(e);
     keyspace_edit_record(edit_out, e);
 }
 
@@ -271,7 +271,7 @@ ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keys
 
 ATTR_LINK_INLINE void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
     entry_set_snapshot_bit(now, ks->snapshot_bit);
-    unsigned length_bin = entry_length_bin(now);
+    unsigned length_bin = entry_length_update_bin(now);
     if (UNLIKELY(length_bin != edit->length_bin)) {
         keyspace__move_length(ks, edit->length_bin, length_bin);
         edit->length_bin = length_bin;
@@ -370,6 +370,7 @@ struct keyspace_sums {
 static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct keyspace_sums *sums = ctx;
     (void)hash;
+    must(entry_length_known_bin(e) == entry_length_bin(e));
     sums->count++;
     sums->length_counts[entry_length_bin(e)]++;
     sums->expiring += entry_has_expire(e);

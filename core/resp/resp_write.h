@@ -48,18 +48,19 @@ static inline void resp_out_init(struct resp_out *o, struct buf *buf, uint8_t pr
 
 /* ---- Shared by the inline functions below ---- */
 
-/* num_from_int; most numbers in replies are lengths of one or two digits. */
-static inline size_t resp__number(char *text, int64_t n) {
-    if (LIKELY(n >= 0 && n < 10)) {
-        text[0] = (char)('0' + n);
-        return 1;
+/* Writes a type byte, a number and CR LF, and returns their end. Most numbers are lengths of one or two digits. */
+static inline char *resp__line(char *text, enum resp_type type, int64_t n) {
+    *text++ = (char)type;
+    if (n >= 0 && n < 10) {
+        *text++ = (char)('0' + n);
+    } else if (n >= 0 && n < 100) {
+        memcpy(text, num_two_digits + 2 * n, 2);
+        text += 2;
+    } else {
+        text += num_from_int(text, n);
     }
-    if (LIKELY(n >= 0 && n < 100)) {
-        text[0] = (char)('0' + (unsigned)n / 10);
-        text[1] = (char)('0' + (unsigned)n % 10);
-        return 2;
-    }
-    return num_from_int(text, n);
+    memcpy(text, "\r\n", 2);
+    return text + 2;
 }
 
 /* Grows the buffer by `more` bytes, or counts them as dropped and returns false. */
@@ -68,11 +69,7 @@ bool resp__grow(struct resp_out *o, size_t more);
 /* Appends a type byte, a number, CR LF. */
 static inline void resp__header(struct resp_out *o, enum resp_type type, int64_t n) {
     char *text = buf_room(o->buf, RESP_HEADER_MAX);
-    text[0] = (char)type;
-    size_t len = 1 + resp__number(text + 1, n);
-    text[len] = '\r';
-    text[len + 1] = '\n';
-    buf_commit(o->buf, len + 2);
+    buf_commit(o->buf, (size_t)(resp__line(text, type, n) - text));
 }
 
 /* ---- Strings ---- */
@@ -92,17 +89,9 @@ static inline void resp_bulk(struct resp_out *o, struct bytes data) {
     size_t need = RESP_HEADER_MAX + data.len + 2;
     if (UNLIKELY(b->cap - b->len < need) && !resp__grow(o, need))
         return;
-    char *text = b->ptr + b->len;
-    text[0] = RESP_BULK;
-    size_t at = 1 + resp__number(text + 1, (int64_t)data.len);
-    text[at++] = '\r';
-    text[at++] = '\n';
-    if (data.len != 0)
-        memcpy(text + at, data.ptr, data.len);
-    at += data.len;
-    text[at++] = '\r';
-    text[at++] = '\n';
-    buf_commit(b, at);
+    char *end = bytes_copy_short(resp__line(b->ptr + b->len, RESP_BULK, (int64_t)data.len), data);
+    memcpy(end, "\r\n", 2);
+    b->len = (size_t)(end + 2 - b->ptr);
 }
 
 /* A bulk string that references `data`, which lies inside `blob`. Only for output to connections, and not inside an

@@ -155,9 +155,7 @@ struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t e
     return e;
 }
 
-int64_t entry_field_expire_ms(const struct entry *e) {
-    if (!entry_has_field_ttls(e))
-        return ENTRY_NO_EXPIRE;
+int64_t entry__field_expire_ms(const struct entry *e) {
     return value_ops(entry_type(e))->due_ms(entry_object(e), entry_object_encoding(e));
 }
 
@@ -241,10 +239,10 @@ struct entry *entry_rekey(struct entry *e, struct bytes key) {
     return renamed;
 }
 
-size_t entry_external_bytes(const struct entry *e) {
+size_t entry__external_bytes(const struct entry *e) {
     if (entry_payload(e) == ENTRY_OBJECT)
         return value_ops(entry_type(e))->bytes(entry_object(e), entry_object_encoding(e));
-    return UNLIKELY(entry_payload(e) == ENTRY_BIG) ? sizeof(struct blob) + entry__big(e).cap : 0;
+    return sizeof(struct blob) + entry__big(e).cap;
 }
 
 size_t entry_bytes(const struct entry *e) {

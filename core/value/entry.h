@@ -7,7 +7,8 @@
  *        0      4  meta     bits 0..23 lru, 24..27 type, 28..31 encoding of an object
  *        4      2  key_len  0xffff: the length is in the wide part
  *        6      1  flags    ENTRY_FLAG_*, payload kind
- *        7      1  val_len  length of an inline value; 0xff: the length is in the wide part
+ *        7      1  val_len  length of an inline value; 0xff: the length is in the wide part.
+ *                           With another payload, the bin in which a keyspace counts it (entry_length.h)
  *        8      8  [expire] unix milliseconds; if ENTRY_FLAG_EXPIRES
  *               8  [number] payload INT
  *              24  [big]    payload BIG: pointer, length, capacity
@@ -139,12 +140,16 @@ static inline bool entry_is_expired(const struct entry *e, int64_t now_ms) {
     return UNLIKELY(entry_has_expire(e)) && entry_expire_ms(e) <= now_ms;
 }
 
-/* Earliest expiry of a hash field in Unix milliseconds (may be a lower bound), or ENTRY_NO_EXPIRE. */
-int64_t entry_field_expire_ms(const struct entry *e);
-
 /* True if the object's encoding supports field TTLs. */
 static inline bool entry_has_field_ttls(const struct entry *e) {
     return (e->meta >> 28 & VALUE_ENCODING_TTL) != 0;
+}
+
+int64_t entry__field_expire_ms(const struct entry *e);
+
+/* Earliest expiry of a hash field in Unix milliseconds (may be a lower bound), or ENTRY_NO_EXPIRE. */
+static inline int64_t entry_field_expire_ms(const struct entry *e) {
+    return UNLIKELY(entry_has_field_ttls(e)) ? entry__field_expire_ms(e) : ENTRY_NO_EXPIRE;
 }
 
 /* The earlier of the key's expiry and its first field expiry, or ENTRY_NO_EXPIRE. */
@@ -164,8 +169,18 @@ static inline size_t entry_payload_offset(const struct entry *e) {
 
 /* Offset in `parts` of the wide part, or of the key when there is none. */
 static inline size_t entry_wide_offset(const struct entry *e) {
-    static const uint8_t payload_bytes[4] = {[ENTRY_INT] = 8, [ENTRY_BIG] = 24, [ENTRY_OBJECT] = 8};
-    return entry_payload_offset(e) + payload_bytes[e->flags & ENTRY_FLAG_PAYLOAD];
+    enum { EXPIRES = ENTRY_FLAG_EXPIRES };
+    static const uint8_t offsets[] = {
+        [ENTRY_INT] = 8,
+        [ENTRY_INLINE] = 0,
+        [ENTRY_BIG] = 24,
+        [ENTRY_OBJECT] = 8,
+        [ENTRY_INT | EXPIRES] = 16,
+        [ENTRY_INLINE | EXPIRES] = 8,
+        [ENTRY_BIG | EXPIRES] = 32,
+        [ENTRY_OBJECT | EXPIRES] = 16,
+    };
+    return offsets[e->flags & (ENTRY_FLAG_PAYLOAD | EXPIRES)];
 }
 
 /* The key; valid until the entry changes. */
@@ -206,8 +221,12 @@ static inline size_t entry_size(const struct entry *e) {
 /* The size of the block that holds an entry with this entry_size. */
 size_t entry_block_bytes(size_t size);
 
+size_t entry__external_bytes(const struct entry *e);
+
 /* Bytes allocated outside the entry, for a long string or an object. */
-size_t entry_external_bytes(const struct entry *e);
+static inline size_t entry_external_bytes(const struct entry *e) {
+    return entry_payload(e) >= ENTRY_BIG ? entry__external_bytes(e) : 0;
+}
 
 /* Total allocated bytes, including entry_external_bytes. */
 size_t entry_bytes(const struct entry *e);

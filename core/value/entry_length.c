@@ -8,7 +8,7 @@
 #include "core/value/zset.h"
 
 /* The class of a number's decimal text: 1, 2 to 3, 4 to 7, 8 to 15, or more characters. */
-static unsigned class_of_int(int64_t n) {
+static inline unsigned class_of_int(int64_t n) {
     if (n >= 0)
         return n < 1000 ? 1u + (n >= 10) : 3u + (n >= 10000000) + (n >= 1000000000000000);
     return 2u + (n <= -100) + (n <= -1000000) + (n <= -100000000000000);
@@ -20,7 +20,7 @@ static unsigned bin_of(enum value_type type, size_t length) {
            (class < ENTRY_LENGTH_CLASSES ? class : ENTRY_LENGTH_CLASSES - 1);
 }
 
-ATTR_NOINLINE static unsigned bin_of_object(const struct entry *e) {
+ATTR_NOINLINE ATTR_FLATTEN static unsigned bin_of_object(const struct entry *e) {
     if (entry_type(e) == VALUE_HASH)
         return bin_of(VALUE_HASH, hash_count(e));
     if (entry_type(e) == VALUE_SET)
@@ -35,10 +35,17 @@ ATTR_NOINLINE static unsigned bin_of_object(const struct entry *e) {
     return bin_of(VALUE_ZSET, zset_count(&zset));
 }
 
-unsigned entry_length__bin(const struct entry *e) {
+ATTR_LINK_INLINE unsigned entry_length_bin(const struct entry *e) {
+    if (entry_payload(e) == ENTRY_INLINE)
+        return entry_length_class(entry__inline_len(e));
     if (entry_payload(e) == ENTRY_INT)
         return class_of_int(entry__int(e));
-    if (entry_payload(e) == ENTRY_OBJECT)
-        return bin_of_object(e);
-    return bin_of(VALUE_STRING, entry_payload(e) == ENTRY_BIG ? entry__big(e).len : entry__inline_len(e));
+    return entry_payload(e) == ENTRY_OBJECT ? bin_of_object(e) : bin_of(VALUE_STRING, entry__big(e).len);
+}
+
+ATTR_LINK_INLINE unsigned entry_length_update_bin(struct entry *e) {
+    unsigned bin = entry_length_bin(e);
+    if (entry_payload(e) != ENTRY_INLINE)
+        e->val_len = (uint8_t)bin;
+    return bin;
 }

@@ -1,7 +1,8 @@
 /* entry_length.h: the length of a value, rounded down to a power of two, for the histograms of INFO keysizes.
  *
  * A string's length is in bytes and a collection's in elements. As in Redis, only strings, lists, sets, sorted sets and
- * hashes have a histogram. Every write computes a bin twice, so it takes constant time and is inlined for strings. */
+ * hashes have a histogram. A write moves its entry from the old bin to the new one. An entry without an inline value
+ * remembers the old one in its header, so that only the new one has to be computed. */
 #pragma once
 
 #include "core/value/entry.h"
@@ -16,11 +17,15 @@ static inline unsigned entry_length_class(uint64_t length) {
     return 63 ^ (unsigned)__builtin_clzll(2 * length + 1);
 }
 
-unsigned entry_length__bin(const struct entry *e);
+_Static_assert((int)ENTRY_LENGTH_NO_BIN < (int)ENTRY_VALUE_WIDE, "a bin fits val_len");
 
 /* Returns type * ENTRY_LENGTH_CLASSES + class, or ENTRY_LENGTH_NO_BIN. */
-static inline unsigned entry_length_bin(const struct entry *e) {
-    if (LIKELY((e->flags & (ENTRY_FLAG_PAYLOAD | ENTRY_FLAG_WIDE)) == ENTRY_INLINE))
-        return entry_length_class(e->val_len);
-    return entry_length__bin(e);
+unsigned entry_length_bin(const struct entry *e);
+
+/* The same, and the entry remembers it. */
+unsigned entry_length_update_bin(struct entry *e);
+
+/* The result of entry_length_update_bin, for an entry that has not changed since. */
+static inline unsigned entry_length_known_bin(const struct entry *e) {
+    return entry_payload(e) == ENTRY_INLINE ? entry_length_class(entry__inline_len(e)) : e->val_len;
 }

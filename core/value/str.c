@@ -103,8 +103,7 @@ ATTR_LINK_INLINE struct entry *str_replace(struct entry *e, struct bytes value) 
         str_drop_block(e);
         e = entry__relayout(e, ENTRY_INLINE, value.len, entry_expire_ms(e));
     }
-    if (value.len > 0)
-        memcpy(entry__inline_ptr(e), value.ptr, value.len);
+    (void)bytes_copy_short(entry__inline_ptr(e), value);
     return e;
 }
 

@@ -147,20 +147,26 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
 }
 
 /* A request that runs again has been counted as input before. */
-ATTR_NOINLINE static enum call_result run_in_slot(struct shard *shard, struct call call) {
+ATTR_NOINLINE static enum call_result run_in_slot(struct shard *shard, const struct call *call) {
     uint64_t begun = shard->ticks;
-    uint64_t in_bytes = call.wait == NULL ? slot_stats_request_bytes(call.request) : 0;
-    size_t before = buf_size(call.reply);
-    enum call_result result = call_handler(shard, &call);
+    uint64_t in_bytes = call->wait == NULL ? slot_stats_request_bytes(call->request) : 0;
+    size_t before = buf_size(call->reply);
+    enum call_result result = call_handler(shard, call);
     struct slot_counters amounts = {shard->ticks - begun, result == CALL_RETRY ? 0 : in_bytes,
-                                    buf_size(call.reply) - before};
-    slot_stats_record(shard, call.request, amounts);
+                                    buf_size(call->reply) - before};
+    slot_stats_record(shard, call->request, amounts);
     return result;
 }
 
 ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct call *call) {
     shard_assert_baton(shard);
+    /* The copy is made field by field, so that the caller's struct need not exist in memory. */
     if (call->outer == NULL && UNLIKELY(call->request->slot_check != 0) && slot_stats_is_on(shard))
-        return run_in_slot(shard, *call);
+        return run_in_slot(shard, &(struct call){call->request,
+                                                 call->reply,
+                                                 {call->keys.lent, call->keys.engines},
+                                                 NULL,
+                                                 call->db,
+                                                 call->wait});
     return call_handler(shard, call);
 }

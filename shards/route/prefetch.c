@@ -1,8 +1,10 @@
-/* prefetch.c: resolves a window of commands together, because pipelines tend to repeat one command. */
+/* prefetch.c: resolves a window of commands together.
+ *
+ * An application uses few commands, so what follows from a name and an argument count is kept in a small direct-mapped
+ * cache. It needs no invalidation: the command table and rename-command are constant. */
 #include "shards/route/prefetch.h"
 
 #include "core/base/keyhash.h"
-#include "core/command/command_hash.h"
 #include "core/command/command_names.h"
 #include "core/exec/exec.h"
 #include "core/resp/resp_lookahead.h"
@@ -52,18 +54,40 @@ static void prefetch_elements(const struct keyspace *ks, const struct conn_windo
             keyspace_prefetch_element(entries[i], &searches[i], stage);
 }
 
-/* Looks up and classifies the request's command. */
-static void prefetch_command(const struct shard *shard, struct conn_request *p) {
-    const struct command *c = command_names_find(shard->engine.names, p->argc, p->argv);
-    p->command = c;
-    p->has_hash = c && c->keyspec_count != 0 && c->keys[0].first == 1 && p->argc >= 2;
-    p->is_simple = p->has_hash && (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
-                   command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN));
+/* Looks up and classifies the request's command. If argv[1] is its key, and thus no subcommand, fills `kind` and
+ * returns true. */
+ATTR_NOINLINE static bool prefetch_classify(const struct shard *shard, struct conn_request *p,
+                                            struct prefetch_kind *kind) {
+    const struct command *c = p->command = command_names_find(shard->engine.names, p->argc, p->argv);
+    if (c == NULL || c->keyspec_count == 0 || c->keys[0].first != 1 || p->argc < 2)
+        return false;
+    dcheck(c->parent == COMMAND_NONE);
+    *kind = (struct prefetch_kind){
+        .name = command_words(p->argv[0]),
+        .name_len = p->argv[0].len <= COMMAND_WORDS_MAX ? p->argv[0].len : SIZE_MAX,
+        .argc = p->argc,
+        .command = c,
+        .is_simple = (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
+                     command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)),
+        .has_elements = prefetch_element_at(c) != 0,
+    };
+    return true;
 }
 
-/* True if `p` repeats the previous command. The name alone decides, since argv[1] is a key and not a subcommand. */
-static bool prefetch_is_repeated(const struct conn_request *last, const struct conn_request *p) {
-    return last->has_hash && last->argc == p->argc && command_is_same_word(last->argv[0], p->argv[0]);
+/* Sets the request's command. Returns its kind, or NULL if argv[1] is not its key. */
+static inline const struct prefetch_kind *prefetch_resolve(const struct shard *shard,
+                                                           struct conn_request *p) {
+    struct command_words name = command_words(p->argv[0]);
+    uint64_t hash = (name.head + name.tail + (unsigned)p->argc) * UINT64_C(0x9e3779b97f4a7c15);
+    struct prefetch_kind *kind = &shard->prefetch->kinds[hash >> (64 - PREFETCH_KIND_BITS)];
+    bool is_cached = kind->name.head == name.head && kind->name.tail == name.tail &&
+                     kind->name_len == p->argv[0].len && kind->argc == p->argc;
+    if (UNLIKELY(!is_cached) && !prefetch_classify(shard, p, kind))
+        return NULL;
+    p->command = kind->command;
+    p->has_hash = true;
+    p->is_simple = kind->is_simple;
+    return kind;
 }
 
 /* True if the command probably touches much of the existing value. A write rarely touches more than it supplies. */
@@ -118,17 +142,10 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     keyspace_plan_init(&plan);
     for (int i = 0; i < window->count; i++) {
         struct conn_request *p = &window->requests[i];
-        if (i > 0 && prefetch_is_repeated(p - 1, p)) {
-            p->command = p[-1].command;
-            p->has_hash = true;
-            p->is_simple = p[-1].is_simple;
-        } else {
-            prefetch_command(shard, p);
-            if (!p->has_hash)
-                continue;
-            dcheck(p->command->parent == COMMAND_NONE);
-            has_elements |= prefetch_element_at(p->command) != 0;
-        }
+        const struct prefetch_kind *kind = prefetch_resolve(shard, p);
+        if (kind == NULL)
+            continue;
+        has_elements |= kind->has_elements;
         p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
         prefetch_place(shard, p);
         if (i < local_count && p->owner != shard->index)
@@ -148,6 +165,5 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         prefetch_restrict_for_port(shard, window);
     if (UNLIKELY(window->may_be_large))
         prefetch_restrict_for_sizes(shard, window);
-    window->is_fast_path = false;
     shard->ticks = cycles_now();
 }

@@ -6,13 +6,27 @@
  * only a hint and never affects results. Only on the shard's own thread. */
 #pragma once
 
+#include "core/command/command_hash.h"
 #include "core/keyspace/keyspace.h"
 #include "net/conn.h"
 
-/* Keys found by lookahead and not prefetched yet. One per shard; zero-initialize it. */
+enum { PREFETCH_KIND_BITS = 6 };
+
+/* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */
+struct prefetch_kind {
+    struct command_words name;
+    size_t name_len; /* SIZE_MAX if `name` does not cover it */
+    const struct command *command;
+    int argc; /* 0: unused */
+    bool is_simple;
+    bool has_elements; /* it looks up a field, member or index */
+};
+
+/* One per shard; zero-initialize it. */
 struct prefetch {
     int db;
-    struct keyspace_plan plan;
+    struct keyspace_plan plan; /* keys of `db` that were found by lookahead and are not prefetched yet */
+    struct prefetch_kind kinds[1 << PREFETCH_KIND_BITS];
 };
 
 /* Connection callback: records the key of a command that is not parsed yet. */

@@ -81,34 +81,32 @@ static bool route_is_push(const struct command *command) {
     return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
 }
 
-/* Runs the request on this shard, now. */
-static void route_execute(struct shard *shard, struct conn *conn, struct request *r) {
-    bool is_direct = reply_order_is_idle(&conn->order) && conn->reply_mode == CONN_REPLY_ON;
-    struct buf *out = is_direct ? &conn->out : &shard->scratch;
-    if (!is_direct)
-        buf_clear(out, REPLY_SCRATCH_KEEP_BYTES);
-    size_t before = out->len;
+/* A request that has run on its connection's shard. */
+struct route_outcome {
+    bool is_answered;
+    bool is_direct; /* the reply is in conn->out, from `before` on; otherwise in shard->scratch */
+    size_t before;
     uint64_t lsn;
-    /* A deferred request copies its position, so set it now. The position is opened below only if needed. */
-    r->to =
-        (struct reply_to){.conn = conn, .position = conn->order.next, .coordinator = (uint16_t)shard->index};
-    bool is_answered = execute_request(shard, r, out, &lsn);
+};
+
+/* Handles a reply that cannot simply be sent: it is deferred, muted or held, or follows outstanding ones. */
+ATTR_NOINLINE static void route_place_reply(struct shard *shard, struct conn *conn, const struct request *r,
+                                            const struct route_outcome *outcome) {
+    bool is_direct = outcome->is_direct;
+    struct buf *out = is_direct ? &conn->out : &shard->scratch;
+    uint64_t lsn = outcome->lsn;
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) &&
         is_direct) { /* that was CLIENT REPLY OFF or SKIP itself */
-        buf_truncate(out, before);
+        buf_truncate(out, outcome->before);
         if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
     }
-    if (!is_answered) {
+    if (!outcome->is_answered) {
         bool is_muted = route_is_muted(conn) && !route_is_push(r->command);
         uint64_t position = reply_order_open(&conn->order, is_muted);
         conn->in_flight++;
         must(position == r->to.position);
-        return;
-    }
-    if (is_direct && LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, lsn))) {
-        conn_schedule_flush(conn);
         return;
     }
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && route_is_push(r->command)) {
@@ -126,16 +124,35 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
     }
     /* The reply must be held: move it from the output buffer to a position. */
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
-    buf_put_span(&shard->scratch, buf_span_from(out, before));
-    buf_truncate(out, before);
+    buf_put_span(&shard->scratch, buf_span_from(out, outcome->before));
+    buf_truncate(out, outcome->before);
     route_reply_scratch(shard, conn, lsn);
 }
 
-/* The same, holding push messages to this client until after the reply. */
-static void route_run_local(struct shard *shard, struct conn *conn, struct request *r) {
+/* Runs the request on this shard, now. Push messages to this client are held until after the reply. */
+ATTR_HOT_INLINE void route_execute(struct shard *shard, struct conn *conn, struct request *r) {
+    bool is_direct = reply_order_is_idle(&conn->order) && conn->reply_mode == CONN_REPLY_ON;
+    struct buf *out = is_direct ? &conn->out : &shard->scratch;
     conn_hold_pushes(conn);
-    route_execute(shard, conn, r);
+    if (UNLIKELY(!is_direct))
+        buf_clear(out, REPLY_SCRATCH_KEEP_BYTES);
+    size_t before = out->len;
+    uint64_t lsn;
+    /* A deferred request copies its position, so set it now. The position is opened later, and only if needed. */
+    r->to =
+        (struct reply_to){.conn = conn, .position = conn->order.next, .coordinator = (uint16_t)shard->index};
+    bool is_answered = execute_request(shard, r, out, &lsn);
+    if (LIKELY(is_answered && is_direct && conn->reply_mode == CONN_REPLY_ON &&
+               !pending_replies_must_hold(shard->pending_replies, shard->index, lsn)))
+        conn_schedule_flush(conn);
+    else
+        route_place_reply(shard, conn, r, &(struct route_outcome){is_answered, is_direct, before, lsn});
     conn_release_pushes(conn);
+}
+
+/* The one copy of route_execute that all but the fast path share. */
+ATTR_NOINLINE static void route_run_local(struct shard *shard, struct conn *conn, struct request *r) {
+    route_execute(shard, conn, r);
 }
 
 /* Records a destination of the connection in this iteration. A second destination makes the batches a multicast. */
@@ -153,16 +170,22 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
     conn->routed_first = -1;
 }
 
-ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
+/* Adds the request to the batch for `owner` and returns true, unless it may run here and now. */
+ATTR_HOT_INLINE bool route_try_batch(struct shard *shard, struct conn *conn, unsigned owner,
+                                     struct request *r) {
     conn_move_vote(conn, shard->index, owner);
-    if (owner == shard->index && (conn->routed_iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES))) {
-        route_run_local(shard, conn, r);
-        return;
-    }
+    if (owner == shard->index && (conn->routed_iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES)))
+        return false;
     r->to = (struct reply_to){
         .conn = conn, .position = route_open_position(conn), .coordinator = (uint16_t)shard->index};
     route_note_destination(shard, conn, owner);
     outbox_add(shard, owner, r);
+    return true;
+}
+
+void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
+    if (!route_try_batch(shard, conn, owner, r))
+        route_run_local(shard, conn, r);
 }
 
 void route_note_ordered(const struct shard *shard, struct conn *conn) {
@@ -573,7 +596,7 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
 }
 
 /* The limits that must be checked per command: reply positions, output and memory. */
-static bool route_has_capacity(struct shard *shard, const struct conn *conn) {
+ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *conn) {
     return reply_has_capacity(conn) && conn->waiting.count == 0 &&
            (shard->engine.config->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
 }
@@ -592,22 +615,35 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
     return agrees || !admission_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
 }
 
-bool route_command(struct conn *conn, const struct conn_request *parsed) {
+/* Routes simple commands, at least the first, for as long as there is capacity. Returns their number. */
+ATTR_NOINLINE static int route_fast_path(struct shard *shard, struct conn *conn,
+                                         const struct conn_request *requests, int count) {
+    struct request r = route_request_of(conn, requests);
+    const struct conn_request *parsed = requests;
+    do {
+        dcheck(route_slow_path_agrees(shard, conn, parsed));
+        r.command = parsed->command;
+        r.argv = parsed->argv;
+        r.argc = parsed->argc;
+        r.hash = parsed->hash;
+        if (UNLIKELY(shard->slots != NULL))
+            r.slot_check = parsed->slot | (conn->is_readonly ? REQUEST_SLOT_READONLY : REQUEST_SLOT_PLAIN);
+        conn->last_command = r.command->fullname;
+        conn->commands++;
+        if (!route_try_batch(shard, conn, parsed->owner, &r))
+            route_execute(shard, conn, &r);
+    } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
+             LIKELY(route_has_capacity(shard, conn)));
+    return (int)(parsed - requests);
+}
+
+int route_commands(struct conn *conn, const struct conn_request *requests, int count) {
     struct shard *shard = conn->host->ctx;
-    struct conn_window *window = &conn->host->window;
-    window->is_fast_path = parsed->is_simple && (window->is_fast_path || route_allows_fast_path(shard, conn));
-    if (!window->is_fast_path || UNLIKELY(!route_has_capacity(shard, conn)))
-        return UNLIKELY(conn->is_asking || conn->migrate_job) ? route_with_state(shard, conn, parsed)
-                                                              : route_slow_path(shard, conn, parsed);
-    dcheck(route_slow_path_agrees(shard, conn, parsed));
-    struct request r = route_request_of(conn, parsed);
-    r.hash = parsed->hash;
-    if (UNLIKELY(shard->slots != NULL))
-        r.slot_check = parsed->slot | (conn->is_readonly ? REQUEST_SLOT_READONLY : REQUEST_SLOT_PLAIN);
-    conn->last_command = r.command->fullname;
-    conn->commands++;
-    route_to(shard, conn, parsed->owner, &r);
-    return true;
+    if (requests->is_simple && route_allows_fast_path(shard, conn) && LIKELY(route_has_capacity(shard, conn)))
+        return route_fast_path(shard, conn, requests, count);
+    bool is_routed = UNLIKELY(conn->is_asking || conn->migrate_job) ? route_with_state(shard, conn, requests)
+                                                                    : route_slow_path(shard, conn, requests);
+    return is_routed ? 1 : 0;
 }
 
 void route_streamed(struct conn *conn, const struct conn_request *parsed) {

@@ -17,8 +17,8 @@ enum {
 
 struct shard;
 
-/* conn_host.on_command: routes one command. Returns false if the connection must retry it later. */
-bool route_command(struct conn *conn, const struct conn_request *request);
+/* conn_host.on_commands: routes a run of simple commands on the fast path, or one command on the slow path. */
+int route_commands(struct conn *conn, const struct conn_request *requests, int count);
 
 /* True if a request of this shard's connection, admitted earlier, must not start again now: writes are paused. */
 bool route_postpones_retry(struct shard *shard, const struct request *request);
@@ -63,7 +63,7 @@ void route_multi(struct shard *shard, struct conn *conn, struct request *request
 /* scripting_may_write for everything that this command will run. */
 bool route_may_write(struct shard *shard, const struct conn *conn, const struct conn_request *request);
 
-/* Like route_command for a valid command from this server's primary, which is not subject to admission. */
+/* Routes a valid command from this server's primary, which is not subject to admission. False if it must wait. */
 bool route_replicated(struct conn *conn, const struct conn_request *parsed);
 
 /* The same without ever waiting, for MULTI, EXEC, messages and commands with keys. */

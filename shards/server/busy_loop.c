@@ -33,7 +33,7 @@
 struct saved_state {
     struct conn_window window;
     void (*on_prefetch)(struct conn *conn, struct conn_window *window);
-    bool (*on_command)(struct conn *conn, const struct conn_request *request);
+    int (*on_commands)(struct conn *conn, const struct conn_request *requests, int count);
     struct buf scratch;
     uint64_t ticks;
     struct buf *journal;
@@ -67,7 +67,7 @@ static bool must_wait(const struct conn *conn, const struct command *command) {
     return command->id == COMMAND_WATCH || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
 }
 
-/* conn_host.on_command (I1) */
+/* Returns false if the command must wait (I1). */
 static bool serve_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
     if (!reply_has_capacity(conn) || busy_is_caller(shard->server, conn)) /* a reply resumes it */
@@ -107,6 +107,11 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
     }
     conn->commands++;
     return true;
+}
+
+/* conn_host.on_commands */
+static int serve_commands(struct conn *conn, const struct conn_request *requests, int count ATTR_UNUSED) {
+    return serve_command(conn, requests) ? 1 : 0;
 }
 
 /* ---- messages ---- */
@@ -190,12 +195,12 @@ static void hold_output(struct shard *shard) {
 static void run_iteration(struct shard *shard) {
     shard_assert_own_thread(shard);
     struct conn_host *host = &shard->host;
-    struct saved_state outer = {host->window,   host->on_prefetch, host->on_command,
+    struct saved_state outer = {host->window,   host->on_prefetch, host->on_commands,
                                 shard->scratch, shard->ticks,      shard->stats->journal};
     if (!shard->busy_loop->is_on)
         hold_output(shard);
     host->on_prefetch = lookup_commands;
-    host->on_command = serve_command;
+    host->on_commands = serve_commands;
     shard->stats->journal = NULL;
     buf_init(&shard->scratch);
     outbox_push(shard);
@@ -218,7 +223,7 @@ static void run_iteration(struct shard *shard) {
     buf_deinit(&shard->scratch);
     host->window = outer.window;
     host->on_prefetch = outer.on_prefetch;
-    host->on_command = outer.on_command;
+    host->on_commands = outer.on_commands;
     shard->scratch = outer.scratch;
     shard->ticks = outer.ticks;
     shard->stats->journal = outer.journal;

@@ -4,7 +4,7 @@
  * input, runs CMD_ALLOW_BUSY commands (SCRIPT KILL, SHUTDOWN NOSAVE, AUTH ...) and rejects all others with -BUSY.
  *
  * Invariant: **the restricted loop never accesses a key or runs an ordinary command**, because the script's data,
- * arguments and output are in use. It uses its own on_command. Inbox messages are postponed, except those that need
+ * arguments and output are in use. It uses its own on_commands. Inbox messages are postponed, except those that need
  * no engine (replies, new connections, AOF progress). It runs no timers or tasks and makes no visits. The shared
  * buffers that the outer command uses are saved and restored.
  *

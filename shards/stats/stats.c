@@ -164,7 +164,8 @@ ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct co
         return;
     if (UNLIKELY(!command->times))
         command->times = histogram_new(STATS_PRECISION);
-    histogram_add(command->times, ticks, 1);
+    command->times
+        ->counts[histogram_bucket(STATS_PRECISION, ticks)]++; /* histogram_add, with constant shifts */
 }
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,

@@ -109,23 +109,23 @@ ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct requ
     return true;
 }
 
-/* For a request that is no pop on one key. The keys of such a pop have several owners, so it has no slot. */
-ATTR_HOT_INLINE bool execute_plain(struct shard *shard, const struct request *r, struct buf *out,
-                                   uint64_t *lsn_out) {
+/* The keys of a pop on one key have several owners, so it has no slot. */
+bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
+                              uint64_t *lsn_out) {
+    if (r->flags & REQUEST_ONE_KEY)
+        return execute_one_key(shard, r, out, lsn_out);
     if (UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_in_slot(shard, r, out, lsn_out);
     return execute_now(shard, r, out, lsn_out);
 }
 
-bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
-                              uint64_t *lsn_out) {
-    if (r->flags & REQUEST_ONE_KEY)
-        return execute_one_key(shard, r, out, lsn_out);
-    return execute_plain(shard, r, out, lsn_out);
+/* True if memory may have been used since the request was admitted. */
+static inline bool execute_has_waited(const struct shard *shard, const struct request *r) {
+    return r->to.coordinator != shard->index || shard->running.message || shard->holder;
 }
 
 bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {
-    bool has_waited = r->to.coordinator != shard->index || shard->running.message || shard->holder;
+    bool has_waited = execute_has_waited(shard, r);
     if (has_waited && r->multi != NULL && request_may_write(r))
         (void)eviction_free_memory(shard); /* only admission can refuse a transaction */
     if (!(r->command->flags & CMD_DENYOOM) || !has_waited || eviction_free_memory(shard) || r->to.fanout ||
@@ -155,12 +155,14 @@ ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct 
     return false;
 }
 
-/* Every branch is a tail call, so that the common path saves no registers. */
-bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
+/* Inlined into the loops over a window and over a batch, which then save their registers only once. */
+ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request *r, struct buf *out,
+                                      uint64_t *lsn_out) {
     *lsn_out = 0;
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY)) || !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, lsn_out);
-    if (UNLIKELY(shard->engine.config->maxmemory != 0))
+    if (UNLIKELY(shard->engine.config->maxmemory != 0 && execute_has_waited(shard, r)) ||
+        UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_within_limit(shard, r, out, lsn_out);
-    return execute_plain(shard, r, out, lsn_out);
+    return execute_call(shard, &(struct call){.request = r, .reply = out}, lsn_out);
 }

@@ -70,7 +70,7 @@ static bool set_allowed(struct key_view *kv, const struct set_request *r, bool *
 
 static void set_key(struct exec *x, const struct set_request *r) {
     struct key_view kv;
-    bool is_allowed;
+    bool is_allowed = true;
     if (r->reply == SET_REPLY_OLD) {
         (void)cmd_open_counted(x, r->key, &kv);
         if (!key_check_type(&kv, VALUE_STRING))
@@ -78,7 +78,7 @@ static void set_key(struct exec *x, const struct set_request *r) {
     } else {
         (void)key_open_write(x, r->key, &kv);
     }
-    if (!set_allowed(&kv, r, &is_allowed))
+    if ((r->seen & (OPT_NX | OPT_XX | OPT_IF)) && !set_allowed(&kv, r, &is_allowed))
         return;
 
     size_t mark = resp_defer(x->out);

@@ -29,7 +29,7 @@ static void on_sender(void *ctx, struct io_sender *sender) {
 }
 
 /* L: a large reply. W: a reply that waits for answer(). H: the hand-over. */
-static bool on_command(struct conn *conn, const struct conn_request *request) {
+static int on_commands(struct conn *conn, const struct conn_request *request, int count ATTR_UNUSED) {
     w.commands++;
     if (request->argv[0].ptr[0] == 'L') {
         memset(buf_room(&conn->out, LARGE_REPLY_BYTES), 'l', LARGE_REPLY_BYTES);
@@ -41,7 +41,7 @@ static bool on_command(struct conn *conn, const struct conn_request *request) {
     } else {
         conn_hand_over(conn, on_sender, &w);
     }
-    return true;
+    return 1;
 }
 
 static void answer(void) {
@@ -85,7 +85,7 @@ static void step(void) {
 /* Connects a peer and has it send `input`. */
 static void begin(enum io_backend backend, const char *input) {
     w = (struct world){.host = {.on_prefetch = on_prefetch,
-                                .on_command = on_command,
+                                .on_commands = on_commands,
                                 .on_gone = on_gone,
                                 .limits = {.bulk_max_bytes = 1 << 20,
                                            .args_max = 1 << 20,

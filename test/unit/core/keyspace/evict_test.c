@@ -7,7 +7,7 @@
 #include <string.h>
 
 static struct evict_rules rules_of(enum evict_policy policy, int64_t now_ms) {
-    return (struct evict_rules){policy, 5, 10, 1, now_ms, NULL, 0};
+    return (struct evict_rules){policy, 5, 10, 1, now_ms, evict_from_idle(0, now_ms), NULL, 0};
 }
 
 static struct bytes key_of(char text[24], size_t id) {
