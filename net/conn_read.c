@@ -93,23 +93,32 @@ static bool conn_window_has_room(const struct conn_window *w, const struct conn_
     return next < w->requests + CONN_WINDOW && next_args <= w->args + CONN_WINDOW_ARGS - CONN_WINDOW_ARGC_MAX;
 }
 
+static inline void conn_request_init(struct conn_request *r, int argc, const struct bytes *argv, size_t end) {
+    r->argc = argc;
+    r->argv = argv;
+    r->end = end;
+    r->has_hash = r->is_simple = false;
+}
+
 /* Adds commands to the window for as long as resp_parse_fast accepts them. Returns the offset past the last one. This
  * loop makes no calls, so its state stays in registers. */
 ATTR_NOINLINE static size_t conn_parse_fast(struct conn_window *w, struct bytes data, size_t at) {
     struct conn_request *r = &w->requests[w->count];
     struct bytes *args = &w->args[w->arg_count];
+    const char *end = data.ptr + data.len;
+    size_t left = data.len - at;
     while (conn_window_has_room(w, r, args)) {
         size_t used;
-        int argc = resp_parse_fast(bytes_of(data.ptr + at, data.len - at), args, &used);
+        int argc = resp_parse_fast(bytes_of(end - left, left), args, &used);
         if (argc == 0)
             break;
-        at += used;
-        *r++ = (struct conn_request){.argc = argc, .argv = args, .end = at};
+        left -= used;
+        conn_request_init(r++, argc, args, data.len - left);
         args += argc;
     }
     w->count = (int)(r - w->requests);
     w->arg_count = (int)(args - w->args);
-    return at;
+    return data.len - left;
 }
 
 /* Parses from offset *at_out until the window is full, the input ends or is invalid, or a command must run before
@@ -128,7 +137,7 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
         if (*at_out == data.len)
             return RESP_MORE;
         size_t used;
-        *r = (struct conn_request){0};
+        conn_request_init(r, 0, args, 0);
         enum resp_status status =
             conn_parse_slow(conn, bytes_of(data.ptr + *at_out, data.len - *at_out), args, r, &used);
         if (status != RESP_COMMAND)

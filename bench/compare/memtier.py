@@ -4,8 +4,9 @@
     bench/compare/memtier.py --server 'Redis 8.8=PATH' --server 'Valkey 9.1=PATH' --server basalt --write
 
 Each server runs on CPU 0 (Basalt with one shard), memtier_benchmark on CPU 1. Every case starts new servers; rounds are
-interleaved and the results are medians. Server CPU time covers the whole run, including connection setup. Memory is
-the growth of the resident set per key. The ratio is the last server divided by the best of the others."""
+interleaved and the results are medians. Server CPU time covers the whole run, including connection setup; the table
+also shows the share of it that was spent in the kernel. Memory is the growth of the resident set per key.
+The ratio is the last server divided by the best of the others."""
 
 import contextlib
 import json
@@ -87,10 +88,11 @@ def fill(server, case):
 
 def timed_run(server, case, seconds):
     """Throughput is derived from the request count: the Ops/sec of memtier_benchmark 2.3.0 is unreliable in short runs."""
-    before = server.cpu_seconds()
+    before, ticks_before = server.cpu_seconds(), server.cpu_ticks()
     totals = memtier(server, case.timed_args(seconds), may_miss=bool(case.maxmemory))
+    user, system = (now - then for now, then in zip(server.cpu_ticks(), ticks_before))
     return {"server_cpu_us": (server.cpu_seconds() - before) * 1e6 / totals["Count"], "ops_per_s": totals["Count"] / seconds,
-            "p99_us": totals["Percentile Latencies"]["p99.00"] * 1e3}  # fmt: skip
+            "p99_us": totals["Percentile Latencies"]["p99.00"] * 1e3, "kernel_share": system / max(user + system, 1)}  # fmt: skip
 
 
 def measure_cpu(case, programs, options):
@@ -120,7 +122,8 @@ def cost(result):
 def cell(result):
     if "bytes_per_key" in result:
         return f"{report.number(cost(result))} B/key"
-    return f"{report.number(cost(result))} µs ({report.number(result['ops_per_s'] / 1e3)}k op/s)"
+    rate = report.number(result["ops_per_s"] / 1e3)
+    return f"{report.number(cost(result))} µs ({rate}k op/s, {result['kernel_share']:.0%} kernel)"
 
 
 def table(medians, names):

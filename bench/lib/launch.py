@@ -145,6 +145,11 @@ class Server:
             raise SystemExit(f"{self.name} has exited:\n{self.log()[-2000:]}")
         return time.clock_gettime(clock.value)
 
+    def cpu_ticks(self):
+        """Returns the user time and the system time of all threads, in clock ticks. The kernel samples their ratio."""
+        fields = host.read(f"/proc/{self.pid}/stat").rpartition(")")[2].split()
+        return int(fields[11]), int(fields[12])
+
     def rss_bytes(self):
         for line in host.read(f"/proc/{self.pid}/status").splitlines():
             if line.startswith("VmRSS:"):

@@ -4,11 +4,15 @@
  * slabs with room. A full slab that loses a block goes to the front: it is the fullest one, and sparse slabs sink to
  * the back, where they drain. Blocks above the largest class are spans of their own and never need to move.
  *
+ * In a full cache every write frees one block and allocates another, and the descriptors of their slabs are cold. So
+ * each small class has a short stack of recycled blocks, which bypass their slabs.
+ *
  *   I1  A class lists exactly its slabs that are not full, and free_blocks is their total room.
  *   I2  Only the last slab of a list may be empty.
  *   I3  If a slab's free list is empty, its first `used` blocks are the allocated ones. The rest are not touched.
  *   I4  Other threads write only remote_frees and the blocks that they push on it. Such a block counts as allocated
- *       until the heap's user takes the whole stack, so its span stays valid and there is no ABA problem. */
+ *       until the heap's user takes the whole stack, so its span stays valid and there is no ABA problem.
+ *   I5  A recycled block counts as allocated in its slab, until it is reused or heap_age frees it. */
 #include "core/base/heap.h"
 
 #include "core/base/mem.h"
@@ -21,6 +25,8 @@ enum {
     SLAB_PAGES_MIN = 3,
     SLAB_WASTE_DIVISOR = 64,      /* at most this fraction of a slab is too short for a block */
     SLAB_KEPT_BLOCK_BYTES = 4096, /* classes up to this size keep their only slab when it is empty */
+    RECYCLED_BLOCK_BYTES_MAX = 4096,
+    RECYCLED_COUNT_MAX = 16, /* per class */
     RETAINED_BYTES_DEFAULT = 1 << 20,
 };
 
@@ -29,6 +35,8 @@ struct heap_class {
     size_t free_blocks;
     uint32_t slab_count; /* in the list */
     uint32_t slab_pages; /* 0 until the first slab */
+    void *recycled;      /* linked like a free list */
+    size_t recycled_count;
 };
 
 struct heap {
@@ -123,7 +131,7 @@ static inline void *class_pop(struct heap_class *c) {
     if (used + 1 == slab->capacity) { /* I1 */
         link_remove(&slab->link);
         c->slab_count--;
-        if (c->slab_count != 0) /* in a full cache, most slabs have one free block, and it is cold */
+        if (c->slab_count != 0) /* after random deletions, most slabs have one free block, and it is cold */
             prefetch_line(slab_of(c->slabs.next)->free_list);
     }
     return block;
@@ -223,11 +231,6 @@ void heap_free(struct heap *current, void *block) {
         heap_free_remote(heap, block);
 }
 
-void heap_prefetch_free(const void *block) {
-    if (page_heap_contains(block))
-        prefetch_line(page_heap_span_of(block));
-}
-
 void heap_collect(struct heap *heap) {
     if (!heap || LIKELY(atomic_load_explicit(&heap->remote_frees, memory_order_relaxed) == NULL))
         return;
@@ -237,6 +240,33 @@ void heap_collect(struct heap *heap) {
         heap_free_local(heap, block);
         block = next;
     }
+}
+
+/* ---- recycling ---- */
+
+void heap_recycle(struct heap *current, void *block, size_t bytes) {
+    dcheck(page_heap_span_of(block)->block_bytes >= size_class_round(bytes));
+    bool is_eligible = heap_of(block) == current && bytes <= RECYCLED_BLOCK_BYTES_MAX;
+    struct heap_class *c = is_eligible ? &current->classes[size_class_of(bytes)] : NULL;
+    if (c == NULL || c->recycled_count == RECYCLED_COUNT_MAX) {
+        heap_free(current, block);
+        return;
+    }
+    memcpy(block, &c->recycled, sizeof c->recycled);
+    c->recycled = block;
+    c->recycled_count++;
+}
+
+static void *class_pop_recycled(struct heap_class *c) {
+    void *block = c->recycled;
+    c->recycled = block_next(block);
+    c->recycled_count--;
+    return block;
+}
+
+void *heap_alloc_recycled(struct heap *heap, size_t bytes) {
+    struct heap_class *c = bytes <= RECYCLED_BLOCK_BYTES_MAX ? &heap->classes[size_class_of(bytes)] : NULL;
+    return c != NULL && c->recycled != NULL ? class_pop_recycled(c) : heap_alloc(heap, bytes);
 }
 
 /* ---- defragmentation ---- */
@@ -265,9 +295,12 @@ void heap_set_retained_max(struct heap *heap, size_t bytes) {
 
 void heap_age(struct heap *heap) {
     heap_collect(heap);
-    for (struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++)
+    for (struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++) {
+        while (c->recycled != NULL)
+            heap_free(heap, class_pop_recycled(c));                       /* I5 */
         if (c->slab_count != 0 && slab_used(slab_of(c->slabs.prev)) == 0) /* I2 */
             span_free(heap, slab_of(c->slabs.prev));
+    }
     heap->releasable_pages = heap->pages.idle_pages;
     heap->pages.idle_pages = heap->pages.dirty_pages;
 }
@@ -294,6 +327,8 @@ struct heap_stats heap_stats(const struct heap *heap) {
     stats.resident =
         stats.active + heap->pages.dirty_pages * PAGE_HEAP_PAGE_BYTES + heap->pages.metadata_bytes;
     for (const struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++) {
+        if (c->recycled != NULL)
+            stats.allocated -= c->recycled_count * page_heap_span_of(c->recycled)->block_bytes;
         if (c->slab_count == 0)
             continue;
         const struct page_span *slab = slab_of(c->slabs.next);
@@ -323,5 +358,9 @@ void heap_check(const struct heap *heap) {
         }
         must(free_blocks == c->free_blocks); /* I1 */
         must(slab_count == c->slab_count);
+        size_t recycled_count = 0;
+        for (const void *block = c->recycled; block; block = block_next(block), recycled_count++)
+            must(heap_of(block) == heap && slab_used(page_heap_span_of(block)) > 0); /* I5 */
+        must(recycled_count == c->recycled_count);
     }
 }

@@ -43,8 +43,12 @@ bool heap_grow(struct heap *current, void *block, size_t bytes);
 /* Frees a block of any heap. `current` is the heap that the caller is using, or NULL. Any thread; lock-free. */
 void heap_free(struct heap *current, void *block);
 
-/* Prefetches what freeing an allocated block will access, if it came from a heap. Any thread. */
-void heap_prefetch_free(const void *block);
+/* Like heap_free, for a block that was allocated with `bytes`. A few small blocks of each size are kept for
+ * heap_alloc_recycled until heap_age, which saves both calls the cache misses on their slab. */
+void heap_recycle(struct heap *current, void *block, size_t bytes);
+
+/* Like heap_alloc, but prefers the block of that size class that was recycled last. */
+void *heap_alloc_recycled(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 
 /* True if `block` is in a slab of another heap. */
 bool heap_is_foreign(const struct heap *heap, const void *block);
@@ -64,7 +68,7 @@ void heap_set_retained_max(struct heap *heap, size_t bytes);
 /* Returns up to `bytes_max` of the free pages that were not needed between the last two calls of heap_age. */
 void heap_release_idle(struct heap *heap, size_t bytes_max);
 
-/* Ends an observation period for heap_release_idle. */
+/* Frees the recycled blocks, and ends an observation period for heap_release_idle. */
 void heap_age(struct heap *heap);
 
 /* Returns all free pages to the operating system. */

@@ -210,7 +210,7 @@ void *mem_alloc(size_t bytes) {
 void *mem_alloc_tight(size_t bytes) {
     if (!mem_has_heap())
         return mem_alloc(mem_tight_size(bytes));
-    void *block = mem_should_abort() ? NULL : heap_alloc(mem_heap, bytes);
+    void *block = mem_should_abort() ? NULL : heap_alloc_recycled(mem_heap, bytes);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return block;
@@ -264,6 +264,13 @@ void mem_free(void *block) {
         return;
     }
     free(block);
+}
+
+void mem_free_tight(void *block, size_t bytes) {
+    if (mem_is_in_heap(block))
+        heap_recycle(mem_heap, block, bytes);
+    else
+        free(block);
 }
 
 size_t mem_usable(const void *block) {

@@ -32,6 +32,9 @@ void *mem_alloc(size_t bytes) ATTR_MUST_USE;
 void *mem_alloc_tight(size_t bytes) ATTR_MUST_USE;
 size_t mem_tight_size(size_t bytes);
 
+/* Like mem_free, for a block from mem_alloc_tight(bytes). Faster if a block of that size is soon needed again. */
+void mem_free_tight(void *block, size_t bytes);
+
 /* Like mem_alloc, but zero-filled. */
 void *mem_zalloc(size_t bytes) ATTR_MUST_USE;
 

@@ -40,7 +40,7 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     size_t before = buf->len;
     uint64_t errors_before = x->out->errors;
     exec_handler *handler = engine->handlers[x->command->id];
-    must(handler != NULL);
+    dcheck(handler != NULL);
     handler(x);
     if (UNLIKELY(x->out->dropped_bytes != 0) && !x->is_deferred && !x->needs_retry)
         buf_replace_with_gap(buf, before, x->out->dropped_bytes);

@@ -36,7 +36,14 @@ ATTR_NOINLINE static struct engine *key_enter_owner(const struct key_view *kv) {
     return engine;
 }
 
-ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct key_view *kv) {
+/* The hash of the key if the caller of the handler has computed it, else 0. */
+static inline uint64_t key_known_hash(const struct exec *x, struct bytes key) {
+    /* In copied arguments, an empty key has the address of the next one. */
+    return x->argc > 1 && key.ptr == x->argv[1].ptr && key.len == x->argv[1].len ? x->first_key_hash : 0;
+}
+
+/* Looks the key up. `hash` is 0 if it is not known. */
+ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, uint64_t hash, struct key_view *kv) {
     kv->x = x;
     kv->key = key;
     kv->db = db;
@@ -48,23 +55,19 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct k
     if (UNLIKELY(x->engines != NULL))
         engine = key_enter_owner(kv);
     kv->ks = engine_find_db(engine, db);
-    /* In copied arguments, an empty key has the address of the next one. */
-    if (LIKELY(x->first_key_hash != 0 && x->argc > 1 && key.ptr == x->argv[1].ptr &&
-               key.len == x->argv[1].len))
-        kv->hash = x->first_key_hash;
-    else
-        kv->hash = keyhash_hash(key, x->engine->hash_seed);
+    kv->hash = LIKELY(hash != 0) ? hash : keyhash_hash(key, x->engine->hash_seed);
     kv->entry = kv->ks ? keyspace_find_next(kv->ks, key, kv->hash) : NULL;
     if (UNLIKELY(x->part != NULL))
         exec_part_record_key(x->part, kv->entry, x->engine->now_ms);
 }
 
 static inline bool key_is_expired(const struct key_view *kv) {
-    return kv->entry && entry_is_expired(kv->entry, kv->x->engine->now_ms) && !exec_is_replay(kv->x);
+    return kv->entry && UNLIKELY(entry_has_expire(kv->entry)) &&
+           entry_is_expired(kv->entry, kv->x->engine->now_ms) && !exec_is_replay(kv->x);
 }
 
 bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) {
-    key_init(x, x->db, key, kv);
+    key_init(x, x->db, key, key_known_hash(x, key), kv);
     if (UNLIKELY(key_is_expired(kv)))
         kv->entry = NULL; /* I3 */
     return kv->entry != NULL;
@@ -87,8 +90,8 @@ static void key_expire_for_read(struct key_view *kv) {
     }
 }
 
-ATTR_LINK_INLINE bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv) {
-    key_init(x, x->db, key, kv);
+/* Applies lazy expiry to a key that has been looked up for reading, and counts the hit or miss. */
+ATTR_HOT_INLINE bool key_count_read(struct exec *x, struct key_view *kv) {
     if (UNLIKELY(key_is_expired(kv)))
         key_expire_for_read(kv);
     if (!kv->entry) {
@@ -99,10 +102,14 @@ ATTR_LINK_INLINE bool key_open_quiet(struct exec *x, struct bytes key, struct ke
     return true;
 }
 
-bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv) {
-    if (!key_open_quiet(x, key, kv)) {
-        if (UNLIKELY(x->engine->ops.on_event != NULL))
-            exec_event(kv, EVENT_KEY_MISS, "keymiss");
+bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv) {
+    key_init(x, x->db, key, key_known_hash(x, key), kv);
+    return key_count_read(x, kv);
+}
+
+ATTR_HOT_INLINE bool key_begin_read(struct exec *x, struct key_view *kv) {
+    if (!key_count_read(x, kv)) {
+        exec_event(kv, EVENT_KEY_MISS, "keymiss");
         return false;
     }
     if (LIKELY(!x->is_no_touch))
@@ -110,15 +117,24 @@ bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv) {
     return true;
 }
 
+bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv) {
+    key_init(x, x->db, key, key_known_hash(x, key), kv);
+    return key_begin_read(x, kv);
+}
+
+ATTR_LINK_INLINE bool key_open_first_read(struct exec *x, struct key_view *kv) {
+    key_init(x, x->db, x->argv[1], x->first_key_hash, kv);
+    return key_begin_read(x, kv);
+}
+
 void key_expire_if_due(struct exec *x, struct bytes key) {
     struct key_view kv;
-    key_init(x, x->db, key, &kv);
+    key_init(x, x->db, key, key_known_hash(x, key), &kv);
     if (key_is_expired(&kv))
         key_expire_for_read(&kv);
 }
 
-bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view *kv) {
-    key_init(x, db, key, kv);
+ATTR_HOT_INLINE bool key_begin_write(struct exec *x, struct key_view *kv) {
     if (!kv->entry)
         return false;
     if (kv->ks)
@@ -132,8 +148,18 @@ bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view
     return true;
 }
 
+bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view *kv) {
+    key_init(x, db, key, key_known_hash(x, key), kv);
+    return key_begin_write(x, kv);
+}
+
 bool key_open_write(struct exec *x, struct bytes key, struct key_view *kv) {
     return key_open_write_db(x, x->db, key, kv);
+}
+
+ATTR_LINK_INLINE bool key_open_first_write(struct exec *x, struct key_view *kv) {
+    key_init(x, x->db, x->argv[1], x->first_key_hash, kv);
+    return key_begin_write(x, kv);
 }
 
 void key_edit(struct key_view *kv) {

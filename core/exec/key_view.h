@@ -51,6 +51,10 @@ bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv_out);
 /* Opens a key for writing. Updates LRU/LFU data but counts no hit or miss. */
 bool key_open_write(struct exec *x, struct bytes key, struct key_view *kv_out);
 
+/* The same two for argv[1]. They are inlined, so they are meant for the few most frequent commands. */
+bool key_open_first_read(struct exec *x, struct key_view *kv_out);
+bool key_open_first_write(struct exec *x, struct key_view *kv_out);
+
 /* Like key_open_read, without the LRU/LFU update and the "keymiss" event (OBJECT). */
 bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv_out);
 

@@ -15,7 +15,6 @@
 #include "core/keyspace/evict_pool.h"
 #include "core/base/slot_set.h"
 
-#include "core/base/heap.h"
 #include "core/keyspace/keyspace_internal.h"
 
 enum {
@@ -128,7 +127,6 @@ static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *s
         uint64_t score = evict_score(samples[i].entry, source->rules);
         if (pool->count == EVICT_POOL_MAX && score <= pool->best[0].score)
             continue;
-        heap_prefetch_free(samples[i].entry);
         uint64_t hash = keyspace_hash(source->dbs[samples[i].db], entry_key(samples[i].entry));
         if (!is_locked(source, hash) && !is_in_skipped_slot(source, samples[i].entry))
             pool_add(pool, (struct evict_candidate){hash, score, samples[i].db});

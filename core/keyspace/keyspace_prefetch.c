@@ -16,18 +16,15 @@ enum {
 
 /* Where the search for a hash begins. */
 struct start {
-    const struct bucket *buckets;
-    uint32_t bucket_count;
+    const struct bucket *home;
     uint32_t subhash;
-    uint32_t home;
 };
 
 static inline struct start start_of(const struct keyspace *ks, uint64_t hash) {
     uint64_t ref = directory_ref(&ks->directory, hash);
-    uint32_t bucket_count = segment_ref_bucket_count(ref);
     uint32_t subhash = segment_subhash(hash, segment_ref_depth(ref));
-    return (struct start){segment_ref_buckets(ref), bucket_count, subhash,
-                          segment_home(subhash, bucket_count)};
+    return (struct start){segment_ref_buckets(ref) + segment_home(subhash, segment_ref_bucket_count(ref)),
+                          subhash};
 }
 
 /* Probes the home buckets. Returns a bitmask of the lookups that must probe further, and prefetches their next
@@ -36,14 +33,20 @@ static uint32_t probe_home_buckets(struct prefetch_cache *f, const struct start 
     uint32_t displaced = 0;
     for (unsigned i = 0; i < f->count; i++) {
         const struct start *s = &starts[i];
-        const struct bucket *home = &s->buckets[s->home];
-        f->entries[i] = bucket_candidate(home, bucket_match(home, (uint8_t)s->subhash), s->subhash);
-        if (UNLIKELY(f->entries[i] == NULL) && bucket_probe_len(home) != 0) {
-            prefetch_line(home + 1);
+        f->entries[i] = bucket_candidate(s->home, bucket_match(s->home, (uint8_t)s->subhash), s->subhash);
+        if (UNLIKELY(f->entries[i] == NULL) && bucket_probe_len(s->home) != 0) {
+            prefetch_line(s->home + 1);
             displaced |= 1U << i;
         }
     }
     return displaced;
+}
+
+static const struct entry *probe_further(const struct keyspace *ks, uint64_t hash, struct start s) {
+    uint64_t ref = directory_ref(&ks->directory, hash);
+    const struct bucket *buckets = segment_ref_buckets(ref);
+    return segment_displaced_candidate(buckets, segment_ref_bucket_count(ref), (uint32_t)(s.home - buckets),
+                                       s.subhash);
 }
 
 /* Prefetches the rest of entry i if it has a long inline value that the command will access. */
@@ -58,7 +61,8 @@ static inline void prefetch_value(const struct prefetch_cache *f, unsigned i) {
 static inline void prefetch_entry(const struct entry *e, size_t bytes) {
     if (e == NULL) /* prefetching NULL would cost a page walk */
         return;
-    for (size_t at = 0; at < bytes; at += CACHE_LINE_BYTES)
+    prefetch_line(e);
+    for (size_t at = CACHE_LINE_BYTES; at < bytes; at += CACHE_LINE_BYTES)
         prefetch_line((const char *)e + at);
     prefetch_line((const char *)e + bytes - 1);
 }
@@ -77,14 +81,13 @@ void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *pl
         starts[i] = start_of(ks, plan->hashes[i]);
     }
     for (unsigned i = 0; i < count; i++)
-        prefetch_line(&starts[i].buckets[starts[i].home]);
+        prefetch_line(starts[i].home);
     uint32_t displaced = probe_home_buckets(f, starts);
     for (unsigned i = 0; i < count; i++)
         prefetch_entry(f->entries[i], ahead_bytes);
     for (; displaced != 0; displaced &= displaced - 1) {
         unsigned i = (unsigned)__builtin_ctz(displaced);
-        const struct start *s = &starts[i];
-        f->entries[i] = segment_displaced_candidate(s->buckets, s->bucket_count, s->home, s->subhash);
+        f->entries[i] = probe_further(ks, f->hashes[i], starts[i]);
         prefetch_entry(f->entries[i], ahead_bytes);
     }
     for (unsigned i = 0; f->long_values != 0 && i < VALUES_AHEAD; i++)
@@ -112,8 +115,7 @@ const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigne
 }
 
 void keyspace_prefetch(const struct keyspace *ks, uint64_t hash) {
-    struct start s = start_of(ks, hash);
-    prefetch_line(&s.buckets[s.home]);
+    prefetch_line(start_of(ks, hash).home);
 }
 
 void keyspace_prefetch_element(const struct entry *e, struct value_search *search, unsigned stage) {

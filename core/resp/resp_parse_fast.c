@@ -20,21 +20,19 @@ static inline size_t digit_of(char c) {
     return (size_t)(unsigned char)c - '0';
 }
 
-/* Parses a length of two to four digits, reading at most BULK_BYTES_MIN bytes, and advances *at past its line. */
-static inline bool parse_long_length(const char *end, ptrdiff_t *at, size_t *len_out) {
-    size_t len = digit_of(end[*at + 1]);
-    if (UNLIKELY(end[*at] != '$' || len == 0 || len > 9))
-        return false;
-    *at += 2;
-    do {
-        size_t digit = digit_of(end[*at]);
-        if (UNLIKELY(digit > 9 || len > RESP_PARSE_FAST_ARG_BYTES_MAX / 10))
-            return false;
-        len = len * 10 + digit;
-    } while (end[++*at] != '\r');
-    *at += 2;
-    *len_out = len;
-    return true;
+/* Parses a length of two to four digits, reading at most BULK_BYTES_MIN bytes. Returns the size of its line, or 0. */
+static inline ptrdiff_t parse_long_length(const char *line, size_t *len_out) {
+    size_t first = digit_of(line[1]), second = digit_of(line[2]);
+    if (UNLIKELY(line[0] != '$') || UNLIKELY(first == 0 || first > 9) || UNLIKELY(second > 9))
+        return 0;
+    *len_out = first * 10 + second;
+    ptrdiff_t at = 3;
+    for (; UNLIKELY(line[at] != '\r'); at++) {
+        if (digit_of(line[at]) > 9 || *len_out > RESP_PARSE_FAST_ARG_BYTES_MAX / 10)
+            return 0;
+        *len_out = *len_out * 10 + digit_of(line[at]);
+    }
+    return at + 2;
 }
 
 ATTR_LINK_INLINE int resp_parse_fast(struct bytes data, struct bytes args[RESP_PARSE_FAST_ARGS_MAX],
@@ -51,13 +49,15 @@ ATTR_LINK_INLINE int resp_parse_fast(struct bytes data, struct bytes args[RESP_P
         if (UNLIKELY(at > -BULK_BYTES_MIN))
             return 0;
         size_t len = short_line_digit(end + at, "$0\r\n");
-        if (len <= 9)
-            at += SHORT_LINE_BYTES;
-        else if (!parse_long_length(end, &at, &len))
+        ptrdiff_t line_bytes = len <= 9 ? SHORT_LINE_BYTES : parse_long_length(end + at, &len);
+        if (UNLIKELY(line_bytes == 0))
             return 0;
+        at += line_bytes;
         *arg = bytes_of(end + at, len);
         at += (ptrdiff_t)len + 2;
     } while (++arg != args + argc);
+    if (UNLIKELY(at > 0))
+        return 0;
     *used_out = data.len + (size_t)at;
-    return LIKELY(at <= 0) ? (int)argc : 0;
+    return (int)argc;
 }

@@ -91,13 +91,13 @@ struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t i
     return e;
 }
 
-struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
-                              int64_t expire_ms) {
+static struct entry *relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
+                              int64_t expire_ms, bool keeps_value) {
     struct entry_shape was = shape_of(e);
     struct entry_shape now = {payload, expire_ms != ENTRY_NO_EXPIRE, was.key_len,
                               payload == ENTRY_INLINE ? inline_len : 0};
     size_t kept = was.key_len; /* I3: the key and the common prefix of an inline value */
-    if (was.payload == ENTRY_INLINE && now.payload == ENTRY_INLINE)
+    if (keeps_value)
         kept += was.inline_len < now.inline_len ? was.inline_len : now.inline_len;
 
     struct entry *moved = e;
@@ -107,8 +107,17 @@ struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_
     moved->meta = e->meta;
     shape_write(&now, moved, expire_ms);
     if (moved != e)
-        mem_free(e); /* I5 */
+        mem_free_tight(e, entry_aligned_size(shape_size(&was))); /* I5 */
     return moved;
+}
+
+struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
+                              int64_t expire_ms) {
+    return relayout(e, payload, inline_len, expire_ms, true);
+}
+
+struct entry *entry__relayout_inline(struct entry *e, size_t inline_len) {
+    return relayout(e, ENTRY_INLINE, inline_len, entry_expire_ms(e), false);
 }
 
 struct entry *entry_new_int(struct bytes key, int64_t value, int64_t expire_ms) {
@@ -171,7 +180,7 @@ void entry_free(struct entry *e) {
         entry__release_blob(e);
     else if (entry_payload(e) == ENTRY_OBJECT)
         value_ops(entry_type(e))->free(entry_object(e), entry_object_encoding(e));
-    mem_free(e);
+    mem_free_tight(e, entry_aligned_size(entry_size(e)));
 }
 
 bool entry_free_step(struct entry *e, size_t effort_max) {

@@ -63,3 +63,6 @@ struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t i
  * one's memory. Moves the entry only if its size class changes. */
 struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
                               int64_t expire_ms) ATTR_MUST_USE;
+
+/* The same for an inline value that the caller writes in full, so that the old one is not copied. Keeps the expiry. */
+struct entry *entry__relayout_inline(struct entry *e, size_t inline_len) ATTR_MUST_USE;

@@ -44,6 +44,8 @@ ATTR_LINK_INLINE unsigned entry_length_bin(const struct entry *e) {
 }
 
 ATTR_LINK_INLINE unsigned entry_length_update_bin(struct entry *e) {
+    if (LIKELY(entry_length__is_short_inline(e)))
+        return entry_length_class(e->val_len);
     unsigned bin = entry_length_bin(e);
     if (entry_payload(e) != ENTRY_INLINE)
         e->val_len = (uint8_t)bin;

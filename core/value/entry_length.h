@@ -19,6 +19,10 @@ static inline unsigned entry_length_class(uint64_t length) {
 
 _Static_assert((int)ENTRY_LENGTH_NO_BIN < (int)ENTRY_VALUE_WIDE, "a bin fits val_len");
 
+static inline bool entry_length__is_short_inline(const struct entry *e) {
+    return (e->flags & (ENTRY_FLAG_PAYLOAD | ENTRY_FLAG_WIDE)) == ENTRY_INLINE;
+}
+
 /* Returns type * ENTRY_LENGTH_CLASSES + class, or ENTRY_LENGTH_NO_BIN. */
 unsigned entry_length_bin(const struct entry *e);
 
@@ -27,5 +31,7 @@ unsigned entry_length_update_bin(struct entry *e);
 
 /* The result of entry_length_update_bin, for an entry that has not changed since. */
 static inline unsigned entry_length_known_bin(const struct entry *e) {
+    if (LIKELY(entry_length__is_short_inline(e)))
+        return entry_length_class(e->val_len);
     return entry_payload(e) == ENTRY_INLINE ? entry_length_class(entry__inline_len(e)) : e->val_len;
 }

@@ -101,7 +101,7 @@ ATTR_LINK_INLINE struct entry *str_replace(struct entry *e, struct bytes value) 
         e->flags &= (uint8_t)~ENTRY_FLAG_RAW;
     } else {
         str_drop_block(e);
-        e = entry__relayout(e, ENTRY_INLINE, value.len, entry_expire_ms(e));
+        e = entry__relayout_inline(e, value.len);
     }
     (void)bytes_copy_short(entry__inline_ptr(e), value);
     return e;

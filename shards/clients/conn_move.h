@@ -27,9 +27,10 @@ void conn_move_init(struct conn_move *move);
 /* Counts a command that goes to `owner`, by the Boyer-Moore majority vote over the other shards. */
 static inline void conn_move_vote(struct conn *conn, unsigned self, unsigned owner) {
     struct conn_votes *votes = &conn->votes;
-    votes->local += owner == self;
-    if (owner == self)
+    if (owner == self) {
+        votes->local++;
         return;
+    }
     votes->remote++;
     votes->shard = votes->lead == 0 ? owner : votes->shard;
     votes->lead += votes->shard == owner ? 1 : UINT32_MAX;

@@ -64,8 +64,9 @@ ATTR_NOINLINE static bool prefetch_classify(const struct shard *shard, struct co
     dcheck(c->parent == COMMAND_NONE);
     *kind = (struct prefetch_kind){
         .name = command_words(p->argv[0]),
-        .name_len = p->argv[0].len <= COMMAND_WORDS_MAX ? p->argv[0].len : SIZE_MAX,
-        .argc = p->argc,
+        .name_len = (uint8_t)p->argv[0].len,
+        .argc = p->argv[0].len <= COMMAND_WORDS_MAX ? p->argc : 0,
+        .is_write = (c->flags & CMD_WRITE) != 0,
         .command = c,
         .is_simple = (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
                      command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)),
@@ -80,8 +81,8 @@ static inline const struct prefetch_kind *prefetch_resolve(const struct shard *s
     struct command_words name = command_words(p->argv[0]);
     uint64_t hash = (name.head + name.tail + (unsigned)p->argc) * UINT64_C(0x9e3779b97f4a7c15);
     struct prefetch_kind *kind = &shard->prefetch->kinds[hash >> (64 - PREFETCH_KIND_BITS)];
-    bool is_cached = kind->name.head == name.head && kind->name.tail == name.tail &&
-                     kind->name_len == p->argv[0].len && kind->argc == p->argc;
+    bool is_cached = LIKELY(kind->name.head == name.head) && LIKELY(kind->name.tail == name.tail) &&
+                     LIKELY(kind->name_len == p->argv[0].len) && LIKELY(kind->argc == p->argc);
     if (UNLIKELY(!is_cached) && !prefetch_classify(shard, p, kind))
         return NULL;
     p->command = kind->command;
@@ -91,8 +92,8 @@ static inline const struct prefetch_kind *prefetch_resolve(const struct shard *s
 }
 
 /* True if the command probably touches much of the existing value. A write rarely touches more than it supplies. */
-static bool prefetch_touches_much(const struct conn_request *p) {
-    return !(p->command->flags & CMD_WRITE) || (p->argc > 2 && p->argv[2].len >= KEYSPACE_LONG_VALUE_BYTES);
+static bool prefetch_touches_much(const struct prefetch_kind *kind, const struct conn_request *p) {
+    return !kind->is_write || (p->argc > 2 && p->argv[2].len >= KEYSPACE_LONG_VALUE_BYTES);
 }
 
 /* Starts the prefetch and returns its keyspace, or NULL if it was skipped. */
@@ -134,30 +135,31 @@ static void prefetch_place(const struct shard *shard, struct conn_request *p) {
 
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
-    /* The number of commands that run immediately. From the first remote one on, they go into batches, which
+    struct conn_request *end = window->requests + window->count;
+    /* The commands before this one run immediately. From the first remote one on, they go into batches, which
      * prefetch separately. */
-    int local_count = conn->routed_iteration == shard->iteration ? 0 : window->count;
+    const struct conn_request *local_end =
+        conn->routed_iteration == shard->iteration ? window->requests : end;
     bool has_elements = false;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
-    for (int i = 0; i < window->count; i++) {
-        struct conn_request *p = &window->requests[i];
+    for (struct conn_request *p = window->requests; p != end; p++) {
         const struct prefetch_kind *kind = prefetch_resolve(shard, p);
         if (kind == NULL)
             continue;
         has_elements |= kind->has_elements;
         p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
         prefetch_place(shard, p);
-        if (i < local_count && p->owner != shard->index)
-            local_count = i;
-        if (i < local_count)
-            keyspace_plan_add(&plan, p->hash, prefetch_touches_much(p));
+        if (p < local_end && p->owner != shard->index)
+            local_end = p;
+        if (p < local_end)
+            keyspace_plan_add(&plan, p->hash, prefetch_touches_much(kind, p));
     }
     const struct keyspace *ks = prefetch_fetch(shard, conn->db, &plan);
     if (ks == NULL)
         (void)prefetch_fetch(shard, shard->prefetch->db, &shard->prefetch->plan);
     else if (has_elements)
-        prefetch_elements(ks, window, local_count);
+        prefetch_elements(ks, window, (int)(local_end - window->requests));
     keyspace_plan_init(&shard->prefetch->plan);
     if (UNLIKELY(atomic_load(&shard->server->is_replica)) && !conn->is_primary)
         prefetch_restrict_for_replica(shard, window);

@@ -15,18 +15,19 @@ enum { PREFETCH_KIND_BITS = 6 };
 /* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */
 struct prefetch_kind {
     struct command_words name;
-    size_t name_len; /* SIZE_MAX if `name` does not cover it */
     const struct command *command;
-    int argc; /* 0: unused */
+    int argc; /* 0, which matches no request, if `name` does not cover the whole name */
+    uint8_t name_len;
     bool is_simple;
     bool has_elements; /* it looks up a field, member or index */
+    bool is_write;
 };
 
 /* One per shard; zero-initialize it. */
 struct prefetch {
+    struct prefetch_kind kinds[1 << PREFETCH_KIND_BITS];
     int db;
     struct keyspace_plan plan; /* keys of `db` that were found by lookahead and are not prefetched yet */
-    struct prefetch_kind kinds[1 << PREFETCH_KIND_BITS];
 };
 
 /* Connection callback: records the key of a command that is not parsed yet. */

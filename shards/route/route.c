@@ -131,7 +131,7 @@ ATTR_NOINLINE static void route_place_reply(struct shard *shard, struct conn *co
 
 /* Runs the request on this shard, now. Push messages to this client are held until after the reply. */
 ATTR_HOT_INLINE void route_execute(struct shard *shard, struct conn *conn, struct request *r) {
-    bool is_direct = reply_order_is_idle(&conn->order) && conn->reply_mode == CONN_REPLY_ON;
+    bool is_direct = LIKELY(reply_order_is_idle(&conn->order)) && LIKELY(conn->reply_mode == CONN_REPLY_ON);
     struct buf *out = is_direct ? &conn->out : &shard->scratch;
     conn_hold_pushes(conn);
     if (UNLIKELY(!is_direct))
@@ -142,8 +142,8 @@ ATTR_HOT_INLINE void route_execute(struct shard *shard, struct conn *conn, struc
     r->to =
         (struct reply_to){.conn = conn, .position = conn->order.next, .coordinator = (uint16_t)shard->index};
     bool is_answered = execute_request(shard, r, out, &lsn);
-    if (LIKELY(is_answered && is_direct && conn->reply_mode == CONN_REPLY_ON &&
-               !pending_replies_must_hold(shard->pending_replies, shard->index, lsn)))
+    if (LIKELY(is_answered) && LIKELY(conn->reply_mode == CONN_REPLY_ON) && is_direct &&
+        LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, lsn)))
         conn_schedule_flush(conn);
     else
         route_place_reply(shard, conn, r, &(struct route_outcome){is_answered, is_direct, before, lsn});

@@ -29,7 +29,7 @@ static void store_int(struct key_view *kv, int64_t value) {
 static void increment(struct exec *x, int64_t by) {
     struct key_view kv;
     int64_t value;
-    (void)key_open_write(x, x->argv[1], &kv);
+    (void)key_open_first_write(x, &kv);
     if (!int_of_key(&kv, &value))
         return;
     if (!num_add(value, by, &value)) {

@@ -46,7 +46,6 @@ enum set_reply {
 };
 
 struct set_request {
-    struct bytes key;
     struct bytes value;
     struct bytes operand; /* argument of IFEQ, IFNE, IFDEQ or IFDNE */
     uint32_t seen;        /* conditions and KEEPTTL */
@@ -55,7 +54,7 @@ struct set_request {
 };
 
 /* Evaluates the conditions into *allowed_out. Returns false after replying with an error. */
-static bool set_allowed(struct key_view *kv, const struct set_request *r, bool *allowed_out) {
+static inline bool set_allowed(struct key_view *kv, const struct set_request *r, bool *allowed_out) {
     uint32_t condition = r->seen & OPT_IF;
     bool exists = kv->entry != NULL;
     *allowed_out = !((r->seen & OPT_NX && exists) || (r->seen & OPT_XX && !exists));
@@ -68,15 +67,16 @@ static bool set_allowed(struct key_view *kv, const struct set_request *r, bool *
     return key_check_type(kv, VALUE_STRING) && meets_condition(kv, condition, r->operand, allowed_out);
 }
 
-static void set_key(struct exec *x, const struct set_request *r) {
+/* Inlined, so that each command loses the cases that it cannot have. */
+ATTR_HOT_INLINE void set_key(struct exec *x, const struct set_request *r) {
     struct key_view kv;
     bool is_allowed = true;
     if (r->reply == SET_REPLY_OLD) {
-        (void)cmd_open_counted(x, r->key, &kv);
+        (void)cmd_open_counted(x, x->argv[1], &kv);
         if (!key_check_type(&kv, VALUE_STRING))
             return;
     } else {
-        (void)key_open_write(x, r->key, &kv);
+        (void)key_open_first_write(x, &kv);
     }
     if ((r->seen & (OPT_NX | OPT_XX | OPT_IF)) && !set_allowed(&kv, r, &is_allowed))
         return;
@@ -115,7 +115,7 @@ static void set_key(struct exec *x, const struct set_request *r) {
 }
 
 static struct set_request set_request_of(struct exec *x, int value_at) {
-    return (struct set_request){.key = x->argv[1], .value = x->argv[value_at], .expire_ms = ENTRY_NO_EXPIRE};
+    return (struct set_request){.value = x->argv[value_at], .expire_ms = ENTRY_NO_EXPIRE};
 }
 
 /* SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
@@ -135,9 +135,11 @@ void cmd_set(struct exec *x) {
     struct set_request r = set_request_of(x, 2);
     if (x->argc > 3) {
         struct opts opts;
+        int64_t expire_ms;
         if (!opts_parse_or_reply(x, 3, options, COUNT_OF(options), &opts) ||
-            !opts_expire(x, &opts, &r.expire_ms))
+            !opts_expire(x, &opts, &expire_ms))
             return;
+        r.expire_ms = expire_ms;
         r.seen = opts.seen;
         r.reply = opts.seen & OPT_GET ? SET_REPLY_OLD : SET_REPLY_OK;
         if (opts.seen & OPT_IF)
@@ -154,18 +156,20 @@ void cmd_setnx(struct exec *x) {
     set_key(x, &r);
 }
 
+static void set_expiring(struct exec *x, uint32_t unit) {
+    struct set_request r = set_request_of(x, 3);
+    if (opts_expire_at(x, 2, unit, &r.expire_ms))
+        set_key(x, &r);
+}
+
 /* SETEX key seconds value */
 void cmd_setex(struct exec *x) {
-    struct set_request r = set_request_of(x, 3);
-    if (opts_expire_at(x, 2, OPT_EX, &r.expire_ms))
-        set_key(x, &r);
+    set_expiring(x, OPT_EX);
 }
 
 /* PSETEX key milliseconds value */
 void cmd_psetex(struct exec *x) {
-    struct set_request r = set_request_of(x, 3);
-    if (opts_expire_at(x, 2, OPT_PX, &r.expire_ms))
-        set_key(x, &r);
+    set_expiring(x, OPT_PX);
 }
 
 /* GETSET key value */
@@ -180,7 +184,7 @@ void cmd_getset(struct exec *x) {
 /* GET key */
 void cmd_get(struct exec *x) {
     struct key_view kv;
-    if (!key_open_read(x, x->argv[1], &kv))
+    if (!key_open_first_read(x, &kv))
         resp_null(x->out);
     else if (key_check_type(&kv, VALUE_STRING))
         cmd_reply_str(x, kv.entry);

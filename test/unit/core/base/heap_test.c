@@ -103,3 +103,27 @@ Test(heap, free_pages_are_released_after_a_period_without_use) {
     heap_free(heap, other);
     heap_delete(heap);
 }
+
+Test(heap, recycled_blocks_are_reused_first_and_are_few_and_short_lived) {
+    enum { COUNT = 1000, BYTES = 1000 };
+    void *blocks[COUNT];
+    struct heap *heap = heap_new(), *other = heap_new();
+    for (size_t i = 0; i < COUNT; i++)
+        blocks[i] = heap_alloc_recycled(heap, BYTES);
+    heap_recycle(heap, blocks[0], BYTES);
+    heap_recycle(other, blocks[1], BYTES); /* goes back to its own heap */
+    heap_collect(heap);
+    cr_assert_eq(heap_stats(heap).allocated, (COUNT - 2) * size_class_round(BYTES));
+    cr_assert_eq(heap_alloc_recycled(heap, BYTES - 1), blocks[0]);
+    cr_assert_eq(heap_alloc_recycled(heap, BYTES), blocks[1]);
+    size_t full_bytes = heap_stats(heap).active;
+    for (size_t i = 0; i < COUNT; i++)
+        heap_recycle(heap, blocks[i], BYTES);
+    heap_check(heap);
+    cr_assert_eq(heap_stats(heap).allocated, 0);
+    cr_assert_lt(heap_stats(heap).active, full_bytes / 8);
+    heap_age(heap);
+    cr_assert_eq(heap_stats(heap).active, 0);
+    heap_delete(heap);
+    heap_delete(other);
+}
