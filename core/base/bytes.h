@@ -31,26 +31,19 @@ static inline bool bytes_equal(struct bytes a, struct bytes b) {
 /* bytes_equal for short strings that are probably equal, such as keys found by hash. Avoids memcmp, whose 32-byte loads
  * can run past the end and stall on a cache line that was not prefetched. */
 static inline bool bytes_equal_short(struct bytes a, struct bytes b) {
-    uint64_t x;
-    uint64_t y;
     if (a.len != b.len)
         return false;
-    if (UNLIKELY(a.len < sizeof x || a.len > 8 * sizeof x))
+    if (UNLIKELY(a.len < 8 || a.len > 64))
         return bytes_equal(a, b);
-    for (size_t at = 0; at + sizeof x < a.len; at += sizeof x) {
-        memcpy(&x, a.ptr + at, sizeof x);
-        memcpy(&y, b.ptr + at, sizeof y);
-        if (x != y)
-            return false;
-    }
-    memcpy(&x, a.ptr + a.len - sizeof x, sizeof x);
-    memcpy(&y, b.ptr + b.len - sizeof y, sizeof y);
-    return x == y;
+    for (size_t at = a.len - 8; memcmp(a.ptr + at, b.ptr + at, 8) == 0; at -= 8) /* each is one comparison */
+        if (at <= 8)
+            return memcmp(a.ptr, b.ptr, 8) == 0;
+    return false;
 }
 
 /* Copies `from` to `to` (no overlap) and returns the end of the copy. Up to 32 bytes are copied inline, as two moves
  * that may overlap. */
-static inline char *bytes_copy_short(char *to, struct bytes from) {
+ATTR_HOT_INLINE char *bytes_copy_short(char *to, struct bytes from) {
     size_t len = from.len;
     if (len > 32) {
         memcpy(to, from.ptr, len);

@@ -30,7 +30,7 @@ static inline unsigned histogram_bucket_count(unsigned precision) {
 /* The index of the bucket that counts `value`. */
 static inline unsigned histogram_bucket(unsigned precision, uint64_t value) {
     unsigned octave = (63 ^ (unsigned)__builtin_clzll(value | UINT64_C(1) << precision)) - precision;
-    if (octave >= HISTOGRAM_OCTAVES)
+    if (UNLIKELY(octave >= HISTOGRAM_OCTAVES))
         return histogram_bucket_count(precision) - 1;
     return (octave << precision) + (unsigned)(value >> octave);
 }

@@ -270,8 +270,8 @@ bool key_delete(struct key_view *kv) {
     return true;
 }
 
-bool key_check_type(struct key_view *kv, enum value_type type) {
-    if (!kv->entry || entry_type(kv->entry) == type)
+ATTR_LINK_INLINE bool key_check_type(struct key_view *kv, enum value_type type) {
+    if (LIKELY(!kv->entry || entry_type(kv->entry) == type))
         return true;
     resp_err(kv->x->out, REPLY_ERR_WRONGTYPE);
     return false;

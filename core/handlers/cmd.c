@@ -86,14 +86,14 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) {
 }
 
 /* A small part is copied: referencing it would make the next write copy the whole value. */
-void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part) {
+ATTR_LINK_INLINE void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part) {
     if (UNLIKELY(part.len >= BLOB_SHARE_MIN_BYTES) && x->out->client != NULL && part.len >= str_len(e) / 2)
         resp_bulk_ref(x->out, str_blob(e), part);
     else
         resp_bulk(x->out, part);
 }
 
-ATTR_FLATTEN void cmd_reply_str(struct exec *x, const struct entry *e) {
+ATTR_LINK_INLINE void cmd_reply_str(struct exec *x, const struct entry *e) {
     char scratch[NUM_INT_TEXT_MAX];
     cmd_reply_substr(x, e, str_view(e, scratch));
 }

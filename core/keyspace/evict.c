@@ -87,7 +87,7 @@ static inline void touch_time(struct entry *e, const struct evict_rules *rules) 
 }
 
 ATTR_LINK_INLINE void evict_touch_read(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
-    if (LIKELY(!evict_policy_has_frequency(rules->policy) && !evict_policy_is_lrm(rules->policy)))
+    if (LIKELY(!(1u << rules->policy & (EVICT_BY_FREQUENCY | EVICT_BY_MODIFICATION))))
         touch_time(e, rules);
     else if (evict_policy_has_frequency(rules->policy))
         touch_frequency(e, rules, rng);

@@ -28,6 +28,12 @@ enum evict_policy {
     EVICT_POLICY_COUNT,
 };
 
+/* Sets of policies. */
+enum {
+    EVICT_BY_FREQUENCY = 1 << EVICT_ALLKEYS_LFU | 1 << EVICT_VOLATILE_LFU | 1 << EVICT_ALLKEYS_AUTO,
+    EVICT_BY_MODIFICATION = 1 << EVICT_ALLKEYS_LRM | 1 << EVICT_VOLATILE_LRM,
+};
+
 enum {
     EVICT_LFU_START = 5, /* counter of a new entry, so that it is not the first victim */
 };
@@ -50,11 +56,11 @@ static inline bool evict_policy_is_lfu(enum evict_policy p) {
 
 /* True if entries record a frequency and no idle time. */
 static inline bool evict_policy_has_frequency(enum evict_policy p) {
-    return evict_policy_is_lfu(p) || p == EVICT_ALLKEYS_AUTO;
+    return (1u << p & EVICT_BY_FREQUENCY) != 0;
 }
 
 static inline bool evict_policy_is_lrm(enum evict_policy p) {
-    return p == EVICT_ALLKEYS_LRM || p == EVICT_VOLATILE_LRM;
+    return (1u << p & EVICT_BY_MODIFICATION) != 0;
 }
 
 /* True for policies that evict only keys with a TTL. */

@@ -61,7 +61,7 @@ void resp_err(struct resp_out *o, enum reply_err e) {
 
 /* ---- Strings and numbers ---- */
 
-ATTR_NOINLINE ATTR_NOINLINE bool resp__grow(struct resp_out *o, size_t more) {
+ATTR_NOINLINE bool resp__grow(struct resp_out *o, size_t more) {
     size_t end = o->buf->len + more - RESP_HEADER_MAX;
     if (o->client != NULL && end > o->begin + BLOB_SHARE_MIN_BYTES &&
         end - o->begin >= o->client->limit_bytes(o->client)) {
@@ -72,7 +72,7 @@ ATTR_NOINLINE ATTR_NOINLINE bool resp__grow(struct resp_out *o, size_t more) {
     return true;
 }
 
-ATTR_NOINLINE void resp_bulk_ref(struct resp_out *o, struct blob *blob, struct bytes data) {
+void resp_bulk_ref(struct resp_out *o, struct blob *blob, struct bytes data) {
     resp__header(o, RESP_BULK, (int64_t)data.len);
     buf_put_ref(o->buf, blob, data);
     BUF_PUT_LIT(o->buf, "\r\n");

@@ -49,7 +49,7 @@ static inline void resp_out_init(struct resp_out *o, struct buf *buf, uint8_t pr
 /* ---- Shared by the inline functions below ---- */
 
 /* Writes a type byte, a number and CR LF, and returns their end. Most numbers are lengths of one or two digits. */
-static inline char *resp__line(char *text, enum resp_type type, int64_t n) {
+ATTR_HOT_INLINE char *resp__line(char *text, enum resp_type type, int64_t n) {
     *text++ = (char)type;
     if (n >= 0 && n < 10) {
         *text++ = (char)('0' + n);

@@ -18,17 +18,19 @@
 #define STR_COPY_AHEAD_PART 32
 #define STR_PAGE_BYTES      ((size_t)4096)
 
-struct bytes str_view(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]) {
-    enum entry_payload payload = entry_payload(e);
-    if (LIKELY(payload == ENTRY_INLINE)) {
-        struct bytes key = entry_key(e);
-        return bytes_of(key.ptr + key.len, entry__inline_len(e));
-    }
-    if (payload == ENTRY_INT)
+ATTR_NOINLINE static struct bytes str_view_other(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]) {
+    if (entry_payload(e) == ENTRY_INT)
         return bytes_of(scratch, num_from_int(scratch, entry__int(e)));
-    must(payload == ENTRY_BIG);
+    must(entry_payload(e) == ENTRY_BIG);
     struct entry_big big = entry__big(e);
     return bytes_of(big.blob->data, big.len);
+}
+
+ATTR_LINK_INLINE struct bytes str_view(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]) {
+    if (UNLIKELY(entry_payload(e) != ENTRY_INLINE))
+        return str_view_other(e, scratch);
+    struct bytes key = entry_key(e);
+    return bytes_of(key.ptr + key.len, entry__inline_len(e));
 }
 
 struct blob *str_blob(const struct entry *e) {

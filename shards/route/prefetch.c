@@ -55,12 +55,12 @@ static void prefetch_elements(const struct keyspace *ks, const struct conn_windo
 }
 
 /* Looks up and classifies the request's command. If argv[1] is its key, and thus no subcommand, fills `kind` and
- * returns true. */
-ATTR_NOINLINE static bool prefetch_classify(const struct shard *shard, struct conn_request *p,
-                                            struct prefetch_kind *kind) {
+ * returns it; otherwise NULL. */
+ATTR_NOINLINE static struct prefetch_kind *
+prefetch_classify(const struct shard *shard, struct conn_request *p, struct prefetch_kind *kind) {
     const struct command *c = p->command = command_names_find(shard->engine.names, p->argc, p->argv);
     if (c == NULL || c->keyspec_count == 0 || c->keys[0].first != 1 || p->argc < 2)
-        return false;
+        return NULL;
     dcheck(c->parent == COMMAND_NONE);
     *kind = (struct prefetch_kind){
         .name = command_words(p->argv[0]),
@@ -72,7 +72,7 @@ ATTR_NOINLINE static bool prefetch_classify(const struct shard *shard, struct co
                      command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)),
         .has_elements = prefetch_element_at(c) != 0,
     };
-    return true;
+    return kind;
 }
 
 /* Sets the request's command. Returns its kind, or NULL if argv[1] is not its key. */
@@ -83,7 +83,7 @@ static inline const struct prefetch_kind *prefetch_resolve(const struct shard *s
     struct prefetch_kind *kind = &shard->prefetch->kinds[hash >> (64 - PREFETCH_KIND_BITS)];
     bool is_cached = LIKELY(kind->name.head == name.head) && LIKELY(kind->name.tail == name.tail) &&
                      LIKELY(kind->name_len == p->argv[0].len) && LIKELY(kind->argc == p->argc);
-    if (UNLIKELY(!is_cached) && !prefetch_classify(shard, p, kind))
+    if (UNLIKELY(!is_cached) && (kind = prefetch_classify(shard, p, kind)) == NULL)
         return NULL;
     p->command = kind->command;
     p->has_hash = true;
@@ -140,6 +140,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
      * prefetch separately. */
     const struct conn_request *local_end =
         conn->routed_iteration == shard->iteration ? window->requests : end;
+    bool has_slots = shard->slots != NULL || shard->server->shard_count > 1;
     bool has_elements = false;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
@@ -149,9 +150,12 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
             continue;
         has_elements |= kind->has_elements;
         p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
-        prefetch_place(shard, p);
-        if (p < local_end && p->owner != shard->index)
-            local_end = p;
+        p->owner = 0;
+        if (has_slots) {
+            prefetch_place(shard, p);
+            if (p < local_end && p->owner != shard->index)
+                local_end = p;
+        }
         if (p < local_end)
             keyspace_plan_add(&plan, p->hash, prefetch_touches_much(kind, p));
     }

@@ -164,8 +164,8 @@ ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct co
         return;
     if (UNLIKELY(!command->times))
         command->times = histogram_new(STATS_PRECISION);
-    command->times
-        ->counts[histogram_bucket(STATS_PRECISION, ticks)]++; /* histogram_add, with constant shifts */
+    /* Like histogram_add, with the precision as a constant. */
+    command->times->counts[histogram_bucket(STATS_PRECISION, ticks)]++;
 }
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,

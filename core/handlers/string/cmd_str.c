@@ -53,24 +53,24 @@ struct set_request {
     enum set_reply reply;
 };
 
-/* Evaluates the conditions into *allowed_out. Returns false after replying with an error. */
-static inline bool set_allowed(struct key_view *kv, const struct set_request *r, bool *allowed_out) {
-    uint32_t condition = r->seen & OPT_IF;
-    bool exists = kv->entry != NULL;
-    *allowed_out = !((r->seen & OPT_NX && exists) || (r->seen & OPT_XX && !exists));
-    if (condition == 0 || !*allowed_out)
-        return true;
-    if (!exists) {
-        *allowed_out = condition == OPT_IFNE || condition == OPT_IFDNE;
-        return true;
-    }
-    return key_check_type(kv, VALUE_STRING) && meets_condition(kv, condition, r->operand, allowed_out);
+enum set_verdict { SET_ALLOWED, SET_DENIED, SET_FAILED /* an error has been replied */ };
+
+static enum set_verdict set_check(struct key_view *kv, uint32_t seen, struct bytes operand) {
+    uint32_t condition = seen & OPT_IF;
+    bool is_met = true;
+    if (seen & (kv->entry != NULL ? OPT_NX : OPT_XX))
+        return SET_DENIED;
+    if (condition != 0 && kv->entry == NULL)
+        is_met = condition == OPT_IFNE || condition == OPT_IFDNE;
+    else if (condition != 0 &&
+             (!key_check_type(kv, VALUE_STRING) || !meets_condition(kv, condition, operand, &is_met)))
+        return SET_FAILED;
+    return is_met ? SET_ALLOWED : SET_DENIED;
 }
 
 /* Inlined, so that each command loses the cases that it cannot have. */
 ATTR_HOT_INLINE void set_key(struct exec *x, const struct set_request *r) {
     struct key_view kv;
-    bool is_allowed = true;
     if (r->reply == SET_REPLY_OLD) {
         (void)cmd_open_counted(x, x->argv[1], &kv);
         if (!key_check_type(&kv, VALUE_STRING))
@@ -78,8 +78,11 @@ ATTR_HOT_INLINE void set_key(struct exec *x, const struct set_request *r) {
     } else {
         (void)key_open_first_write(x, &kv);
     }
-    if ((r->seen & (OPT_NX | OPT_XX | OPT_IF)) && !set_allowed(&kv, r, &is_allowed))
+    enum set_verdict verdict =
+        r->seen & (OPT_NX | OPT_XX | OPT_IF) ? set_check(&kv, r->seen, r->operand) : SET_ALLOWED;
+    if (verdict == SET_FAILED)
         return;
+    bool is_allowed = verdict == SET_ALLOWED;
 
     size_t mark = resp_defer(x->out);
     if (r->reply == SET_REPLY_OLD && kv.entry != NULL)
