@@ -233,6 +233,10 @@ struct entry *entry_dup(const struct entry *e, struct bytes key) {
     return copy;
 }
 
+struct entry *entry__copy_shallow(const struct entry *e) {
+    return memcpy(mem_alloc_tight(entry_block_bytes(entry_size(e))), e, entry_size(e)); /* I1 */
+}
+
 struct entry *entry_rekey(struct entry *e, struct bytes key) {
     enum entry_payload payload = entry_payload(e);
     size_t inline_len = payload == ENTRY_INLINE ? entry__inline_len(e) : 0;

@@ -58,6 +58,9 @@ static inline struct cow **entry__cow(const struct entry *e) {
  * ENTRY_INLINE. */
 struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t inline_len, int64_t expire_ms);
 
+/* Gives a copy of the entry that points to the same long string or object. */
+struct entry *entry__copy_shallow(const struct entry *e);
+
 /* Changes the layout for a new payload kind, length or expiry, keeping the key, type, encoding and LRU bits. From
  * inline to inline the value's prefix is kept; otherwise the caller writes the payload and is responsible for the old
  * one's memory. Moves the entry only if its size class changes. */

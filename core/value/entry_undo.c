@@ -7,8 +7,7 @@ bool entry_undo_begin(struct entry_undo *undo, const struct entry *e) {
     struct cow **slot = entry__cow(e);
     if (slot == NULL || cow_journal(slot) != NULL)
         return false;
-    *undo = (struct entry_undo){
-        .entry = memcpy(mem_alloc_tight(entry_block_bytes(entry_size(e))), e, entry_size(e))};
+    *undo = (struct entry_undo){.entry = entry__copy_shallow(e)};
     cow_begin_journal(slot, &undo->journal);
     if (entry_payload(e) == ENTRY_OBJECT)
         journal_preserve(&undo->journal, entry_object(e));

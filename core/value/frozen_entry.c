@@ -13,7 +13,7 @@ bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e, stru
         return false;
     size_t object_bytes = entry_payload(e) == ENTRY_OBJECT ? mem_usable(entry_object(e)) : 0;
     struct cow_charge charge = {account, entry_size(e) + object_bytes, entry_external_bytes(e)};
-    *frozen = (struct frozen_entry){.entry = copy_block(e, entry_size(e)), .cow = cow_begin(slot, charge)};
+    *frozen = (struct frozen_entry){.entry = entry__copy_shallow(e), .cow = cow_begin(slot, charge)};
     if (entry_payload(e) == ENTRY_OBJECT) {
         frozen->object = entry_object(e);
         entry_set_object(frozen->entry, entry_object_encoding(e), copy_block(frozen->object, object_bytes));
