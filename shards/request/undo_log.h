@@ -25,6 +25,7 @@ struct undo {
     bool has_missed_keys;                /* a command could not run here */
     bool has_diverged;                   /* a reply was guessed (nested_call.h), or a script cut short */
     bool needs_all_shards;               /* whatever its keys are */
+    unsigned late_checks;                /* of a script's running time, after the attempt has failed */
     struct shard_set shards;             /* the owners of the keys that it has used or missed */
     struct shard_set missed_subscribers; /* shards whose subscribers a message could not reach */
     /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */

@@ -118,10 +118,12 @@ static void scripting_log(void *ctx, int level, struct bytes text) {
                text.ptr);
 }
 
-/* A failed attempt continues only to show what else it needs, and not for long. */
+/* A failed attempt continues only to show what else it needs, and not for long. The first check may come at once. */
 static bool scripting_must_stop(void *ctx, struct script_run *run) {
-    const struct undo *undo = run->x->undo;
-    return (undo != NULL && undo_has_failed(undo)) || script_busy_must_stop(ctx, run);
+    struct undo *undo = run->x->undo;
+    if (undo != NULL && undo_has_failed(undo))
+        return undo->late_checks++ != 0;
+    return script_busy_must_stop(ctx, run);
 }
 
 static void scripting_refused(void *ctx, const struct command *command, struct bytes error) {

@@ -377,7 +377,7 @@ static void txn_global_serve_blocked(struct shard *owner) {
 }
 
 /* Finishes one shard's reservation and releases its barrier. */
-static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part) {
+static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part, bool has_reply) {
     mem_use_heap(owner->engine.heap);
     const struct txn_global *txn = part->txn;
     if (part->reservation.lsn != 0)
@@ -385,7 +385,9 @@ static void txn_global_finish_part(struct shard *owner, struct txn_global_part *
     uint64_t seen = txn->accesses_keys ? commit_read_all_lsn(owner) : 0;
     uint64_t own = effect_reservation_finish(owner, &part->reservation);
     commit_track_write_all(owner, own);
-    part->lsn = commit_await(owner, &txn->request, lsn_later(own, seen));
+    part->lsn = lsn_later(own, seen);
+    if (has_reply)
+        part->lsn = commit_await(owner, &txn->request, part->lsn);
     wait_queue_send_replies(owner, part->lsn);
     key_locks_leave(&owner->locks, &part->waiter); /* I1 */
 }
@@ -460,7 +462,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         txn_global_serve_blocked(txn->parts[i].owner);
     }
     for (unsigned i = 0; i < txn->part_count; i++)
-        txn_global_finish_part(txn->parts[i].owner, &txn->parts[i]);
+        txn_global_finish_part(txn->parts[i].owner, &txn->parts[i], is_done);
     for (unsigned i = 0; i < txn->part_count; i++) {
         if (txn->holds_clients)
             client_pause_release(txn->parts[i].owner);
