@@ -14,6 +14,8 @@ static size_t print_fixed(char *text, long double value, unsigned decimals) {
 
 /* Takes the next 64 bits off a number below 2^64, and scales what remains. Every step is exact. */
 static uint64_t take_word(long double *rest) {
+    if (!(*rest > 0)) /* the conversion is slow on x86 */
+        return 0;
     uint64_t word = (uint64_t)*rest;
     *rest = (*rest - (long double)word) * 0x1p64L;
     return word;

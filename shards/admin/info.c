@@ -42,8 +42,10 @@ enum { INFO_TTL_SAMPLES = 16 };
 
 /* Each sample stands for an equal share of this shard's keys, so that shards count by their size in the sum. */
 static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, struct info_db *db) {
-    double weight = (double)db->expires / INFO_TTL_SAMPLES;
-    for (int i = 0; i < INFO_TTL_SAMPLES; i++) {
+    /* Rare keys take long to find, and very few of them need fewer samples. */
+    uint64_t count = db->expires < 4 ? db->expires * db->expires : INFO_TTL_SAMPLES;
+    for (uint64_t i = 0; i < count; i++) {
+        double weight = (double)db->expires / (double)count;
         const struct entry *e = keyspace_random_expiring(ks, &engine->rng);
         if (!e)
             return;
