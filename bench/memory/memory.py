@@ -5,11 +5,13 @@
     bench/memory/memory.py --grid              a table over key and value sizes, 1 million keys each
     bench/memory/memory.py --sizes             strings with a TTL from 256 B to 4 MiB, and 32 B without
     bench/memory/memory.py --types             bytes per element of the other types, half a million each
+    bench/memory/memory.py --hashes            1 million hashes with the same 5, and the same 50, field names
     bench/memory/memory.py --keys 1000000 --value-bytes 100 --server redis --server basalt --write
 
 The RSS of the empty server is subtracted. Filling in steps shows the effect of hash table resizing, which a single key
 count can hide. Peak is the highest RSS during the fill."""
 
+import concurrent.futures
 import pathlib
 import sys
 import time
@@ -24,6 +26,7 @@ GRID_VALUE_BYTES = [8, 32, 64, 200, 1000]
 # Round sizes, and sizes just above a size class.
 SIZES = [256, 473, 1000, 2009, 4097, 10000, 16384, 65536, 131072, 1 << 20, 4 << 20]
 SIZES_TOTAL_BYTES = 256 << 20
+HASH_KEYS, HASH_FIELDS, HASH_VALUE_BYTES = 1000000, [5, 50], 10  # names have 8 B
 COMMANDS = {"string": "SET __key__ __data__", "string with expiry": "SET __key__ __data__ EX 1000000"}
 
 
@@ -143,6 +146,28 @@ def sizes(programs, options):
     return ["RSS per byte of key and value", *programs, "target"], rows
 
 
+def hash_bytes(name, program, fields, options):
+    command = "HSET __key__ " + " ".join(f"field:{i:02} __data__" for i in range(fields))
+    dataset = {**vars(options), "command": command}
+    _, per_key, _ = fill_steps(name, program, dataset, 1)[-1]
+    print(f"{name}, {fields} fields: {per_key:.1f} B", flush=True)
+    return per_key
+
+
+def hashes(programs, options):
+    """The servers are filled at the same time, which does not affect their memory."""
+    with concurrent.futures.ThreadPoolExecutor(len(HASH_FIELDS) * len(programs)) as pool:
+        runs = {(fields, name): pool.submit(hash_bytes, name, program, fields, options)
+                for fields in HASH_FIELDS for name, program in programs.items()}  # fmt: skip
+    rows = []
+    for fields in HASH_FIELDS:
+        per_key = {name: runs[fields, name].result() for name in programs}
+        peers = [value for name, value in per_key.items() if not programs[name].is_basalt]
+        ratio = f"{list(per_key.values())[-1] / min(peers):.2f}" if peers else ""
+        rows.append([f"{fields} fields", *(f"{value:,.1f}" for value in per_key.values()), ratio])
+    return ["RSS per hash, B", *programs, "last / better peer"], rows
+
+
 def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--keys", type=int, default=5000000)
@@ -152,12 +177,16 @@ def main():
     parser.add_argument("--grid", action="store_true")
     parser.add_argument("--types", action="store_true")
     parser.add_argument("--sizes", action="store_true")
+    parser.add_argument("--hashes", action="store_true")
     options = parser.parse_args()
     programs = launch.parse(options.server)
     if options.grid:
         report.publish_table("memory_grid", *grid(programs, options), programs, options)
     elif options.sizes:
         report.publish_table("memory_sizes", *sizes(programs, options), programs, options)
+    elif options.hashes:
+        options.keys, options.value_bytes = HASH_KEYS, HASH_VALUE_BYTES
+        report.publish_table("memory_hashes", *hashes(programs, options), programs, options)
     elif options.types:
         report.publish_table("memory_types", *types(programs, options), programs, options)
     else:

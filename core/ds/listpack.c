@@ -40,19 +40,18 @@
 #include <stdio.h>
 
 enum {
-    LISTPACK_END = 0xff,
     LISTPACK_COUNT_UNKNOWN = 65535,
     LISTPACK_SHRINK_MIN = 64, /* smaller blocks are left as they are */
     FINDER_ELEMENTS_MIN = 12, /* fewer are searched faster than hashed */
 
-    STRING_6 = 0x80,
+    STRING_6 = LISTPACK_SHORT_STRING,
     INT_13 = 0xc0,
     STRING_12 = 0xe0,
     STRING_32 = 0xf0,
     INT_16,
     INT_24,
     INT_32,
-    INT_64,
+    INT_64 = LISTPACK_INT_64,
 };
 
 /* ---- header ---- */
@@ -132,6 +131,10 @@ static inline size_t element_bytes(const unsigned char *at) {
         return at[0] < STRING_6 ? 2 : 3;
     size_t body = body_bytes(at);
     return body + backlen_bytes(body);
+}
+
+size_t listpack__element_bytes(const unsigned char *at) {
+    return element_bytes(at);
 }
 
 /* Decodes the backlen that ends just before `end`; *bytes_out is its size. */
@@ -526,6 +529,25 @@ static void write_element(unsigned char *at, const struct encoded *f) {
         size_t bits = f->body >> (7 * (back - 1 - i)) & 127;
         to[i] = (unsigned char)(i == 0 ? bits : bits | 128);
     }
+}
+
+size_t listpack__element_write(unsigned char *to, struct bytes value) {
+    struct encoded f = encode(value);
+    write_element(to, &f);
+    return f.total;
+}
+
+size_t listpack_element_write_int(unsigned char *to, int64_t value) {
+    struct encoded f = encode_int(value);
+    write_element(to, &f);
+    return f.total;
+}
+
+void listpack_finish(unsigned char *lp, unsigned char *end, size_t count) {
+    must(end - lp < LISTPACK_BYTES_MAX);
+    *end = LISTPACK_END;
+    set_bytes(lp, (size_t)(end - lp) + 1); /* I1 */
+    set_count(lp, count);
 }
 
 static unsigned char *insert_encoded(unsigned char *lp, size_t offset, const struct encoded *f) {

@@ -20,6 +20,8 @@
 #include "core/base/bytes.h"
 #include "core/base/num.h"
 
+#include <endian.h>
+
 enum {
     LISTPACK_BYTES_MAX = 1 << 30, /* maximum size of a listpack */
     LISTPACK_HEADER_BYTES = 6,
@@ -143,6 +145,73 @@ unsigned char *listpack_cut_front(unsigned char *lp) ATTR_MUST_USE;
 
 /* Removes the last element. It must not be empty. */
 void listpack_cut_back(unsigned char *lp);
+
+/* ---- single elements ----
+ *
+ * For code that searches or assembles a whole listpack in one pass. The usual cases are inline. No function reads an
+ * element's backlen, so they also work on an element that is stored without it. */
+
+enum {
+    LISTPACK_END = 0xff,
+    LISTPACK_SHORT_STRING = 0x80, /* first byte of a string, plus its length */
+    LISTPACK_SHORT_STRING_MAX = 63,
+    LISTPACK_INT_64 = 0xf4,
+};
+
+size_t listpack__element_bytes(const unsigned char *at) ATTR_PURE;
+size_t listpack__element_write(unsigned char *to, struct bytes value);
+
+static inline bool listpack_element_is_short(const unsigned char *at) {
+    return (unsigned)at[0] - LISTPACK_SHORT_STRING <= LISTPACK_SHORT_STRING_MAX;
+}
+
+/* The element's size, including its backlen. */
+static inline size_t listpack_element_bytes(const unsigned char *at) {
+    if (LIKELY(listpack_element_is_short(at)))
+        return (size_t)at[0] - LISTPACK_SHORT_STRING + 2;
+    if (at[0] < LISTPACK_SHORT_STRING)
+        return 2;
+    return at[0] == LISTPACK_INT_64 ? 10 : listpack__element_bytes(at);
+}
+
+/* As listpack_get. */
+static inline struct bytes listpack_element_get(const unsigned char *at, char scratch[NUM_INT_TEXT_MAX]) {
+    if (LIKELY(listpack_element_is_short(at)))
+        return bytes_of(at + 1, (size_t)at[0] - LISTPACK_SHORT_STRING);
+    return listpack_get(at, scratch);
+}
+
+/* The value of an element that must be an integer. */
+static inline int64_t listpack_element_int(const unsigned char *at) {
+    if (at[0] == LISTPACK_INT_64) {
+        uint64_t stored;
+        memcpy(&stored, at + 1, sizeof stored);
+        return (int64_t)le64toh(stored);
+    }
+    int64_t value = at[0];
+    must(at[0] < LISTPACK_SHORT_STRING || listpack_get_int(at, &value));
+    return value;
+}
+
+/* False if `value` is certain to be stored as a string. */
+static inline bool listpack_element_may_be_int(struct bytes value) {
+    return value.len != 0 && (unsigned char)value.ptr[0] <= '9';
+}
+
+/* Writes an element and returns its size, at most value.len + LISTPACK_ELEMENT_OVERHEAD_MAX. */
+static inline size_t listpack_element_write(unsigned char *to, struct bytes value) {
+    if (value.len - 1 >= LISTPACK_SHORT_STRING_MAX || listpack_element_may_be_int(value))
+        return listpack__element_write(to, value);
+    to[0] = (unsigned char)(LISTPACK_SHORT_STRING + value.len);
+    *bytes_copy_short((char *)to + 1, value) = (char)(value.len + 1);
+    return value.len + 2;
+}
+
+size_t listpack_element_write_int(unsigned char *to, int64_t value);
+
+/* Completes a listpack whose `count` elements were written from lp + LISTPACK_HEADER_BYTES to `end`, by writing the
+ * header and the end byte. */
+void listpack_finish(unsigned char *lp, unsigned char *end, size_t count);
 
 /* ---- validation and debugging ---- */
 

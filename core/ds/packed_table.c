@@ -451,6 +451,20 @@ void packed_table_prefetch(const struct packed_table *t, struct bytes field, uns
         packed_node_prefetch(*ref, hash_tag(*hash));
 }
 
+void packed_table_prefetch_all(const struct packed_table *t) {
+    for (size_t i = 0; i < t->node_count; i++)
+        if (*node_ref(t, i) != NULL)
+            prefetch_line(*node_ref(t, i));
+    for (size_t i = 0; i < t->node_count; i++) {
+        const struct packed_node *n = *node_ref(t, i);
+        for (size_t slot = 0, count = packed_node_count(n); slot < count; slot++) {
+            const unsigned char *record = packed_node_record(n, slot);
+            bool is_long = t->long_count != 0 && packed_record_is_long(record);
+            prefetch_line(is_long ? (const void *)packed_record_block(record) : (const void *)record);
+        }
+    }
+}
+
 struct packed_item packed_table_get(const struct packed_table *t, struct packed_at at) {
     return packed_record_item(record_at(t, at), t->has_values);
 }

@@ -86,6 +86,9 @@ bool packed_table_find(const struct packed_table *t, struct bytes field, struct 
  * of lookups so that their cache misses overlap. Stage 0 sets *hash for the later stages. */
 void packed_table_prefetch(const struct packed_table *t, struct bytes field, unsigned stage, uint64_t *hash);
 
+/* Prefetches every item. For a small table of which a command visits a good part, this is cheaper than hashing. */
+void packed_table_prefetch_all(const struct packed_table *t);
+
 /* The item at a position. */
 struct packed_item packed_table_get(const struct packed_table *t, struct packed_at at);
 

@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/exec/engine_snapshot.h"
+#include "core/value/hash_names.h"
 
 struct placement engine_placement(const struct config *config, unsigned shard_count) {
     struct placement placement =
@@ -20,6 +21,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->db_count = config->databases;
     e->dbs = mem_zalloc((size_t)e->db_count * sizeof(struct keyspace *));
     e->hash_seed = hash_seed;
+    e->hash_names = hash_names_pool_new(hash_seed);
     e->config = config;
     e->shard_index = shard_index;
     e->shard_count = shard_count;
@@ -43,6 +45,7 @@ void engine_deinit(struct engine *e) {
         keyspace_free(e->dropped[i]);
     mem_free(e->dropped);
     lazyfree_deinit(&e->lazyfree);
+    hash_names_pool_free(e->hash_names);
     buf_deinit(&e->effects);
     hit_model_free(e->evict.model);
     *e = (struct engine){0};
@@ -94,6 +97,9 @@ void engine_drop_db(struct engine *e, int db) {
 }
 
 void engine_replace_dbs(struct engine *e, struct engine *from) {
+    struct hash_names_pool *old_names = e->hash_names;
+    e->hash_names = from->hash_names;
+    from->hash_names = old_names;
     for (int db = 0; db < e->db_count; db++) {
         engine_drop_db(e, db);
         if (from->dbs[db] == NULL)
@@ -137,7 +143,7 @@ bool engine_free_step(struct engine *e, size_t effort_max) {
 }
 
 size_t engine_used_bytes(const struct engine *e) {
-    size_t sum = e->lazyfree.bytes + e->dropped_bytes;
+    size_t sum = e->lazyfree.bytes + e->dropped_bytes + hash_names_pool_bytes(e->hash_names);
     for (int db = 0; db < e->db_end; db++)
         if (e->dbs[db])
             sum += db_bytes(e->dbs[db]);

@@ -24,6 +24,7 @@ struct conn;
 struct engine;
 struct engine_snapshot;
 struct exec;
+struct hash_names_pool;
 struct lent_set;
 struct function_store;
 struct undo;
@@ -140,14 +141,15 @@ struct engine {
     struct keyspace **dropped; /* flushed keyspaces awaiting lazy free */
     size_t dropped_bytes;      /* memory that they still hold */
     size_t dropped_count;
-    struct heap *heap;                 /* its shard's heap, borrowed; may be NULL */
-    struct lazyfree lazyfree;          /* large values awaiting lazy free */
-    struct engine_snapshot *snapshot;  /* the snapshot in progress, or NULL */
-    struct hidden_slots *hidden_slots; /* hidden_slots.h; usually NULL */
-    uint64_t hash_seed;                /* the same in every shard of a server */
-    const struct config *config;       /* borrowed, read-only; CONFIG SET replaces the pointer */
-    int64_t now_ms;                    /* Unix time, constant during a command or transaction */
-    int64_t now_us;                    /* the same in microseconds */
+    struct heap *heap;                  /* its shard's heap, borrowed; may be NULL */
+    struct lazyfree lazyfree;           /* large values awaiting lazy free */
+    struct engine_snapshot *snapshot;   /* the snapshot in progress, or NULL */
+    struct hash_names_pool *hash_names; /* the field names that its small hashes share */
+    struct hidden_slots *hidden_slots;  /* hidden_slots.h; usually NULL */
+    uint64_t hash_seed;                 /* the same in every shard of a server */
+    const struct config *config;        /* borrowed, read-only; CONFIG SET replaces the pointer */
+    int64_t now_ms;                     /* Unix time, constant during a command or transaction */
+    int64_t now_us;                     /* the same in microseconds */
     struct rng rng;
     struct engine_stats stats;
     struct engine_ops ops;

@@ -58,13 +58,10 @@ static bool remove_expired(struct key_view *kv, size_t max, struct field_event *
     return event->count > 0;
 }
 
-void field_expiry_remove(struct key_view *kv, struct bytes field) {
+void field_expiry_propagate(struct key_view *kv, struct bytes field) {
     struct bytes argv[3] = {BYTES_LIT("HDEL"), kv->key, field};
     effect_put_implicit(kv, 3, argv);
     kv->x->engine->stats.expired_fields++;
-    bool existed = hash_remove(kv->entry, field);
-    must(existed);
-    key_swap(kv, kv->entry);
 }
 
 void field_expiry_purge(struct key_view *kv) {

@@ -17,9 +17,9 @@ static inline bool field_expiry_is_past(const struct exec *x, int64_t expire_ms)
  * reasons as expired keys (key_view.c, I4). */
 bool field_expiry_reader_may_delete(const struct key_view *kv);
 
-/* Removes one expired field and propagates HDEL. kv must be open for writing or have had key_edit called. The caller
- * publishes the events and deletes the key if the hash is now empty. */
-void field_expiry_remove(struct key_view *kv, struct bytes field);
+/* Propagates the HDEL of one expired field and counts it. kv must be open for writing or have had key_edit called. The
+ * caller removes the field, publishes the events and deletes the key if the hash is then empty. */
+void field_expiry_propagate(struct key_view *kv, struct bytes field);
 
 /* Removes all expired fields of an open hash, publishes the events, and deletes the key if no field is left. */
 void field_expiry_purge(struct key_view *kv);

@@ -13,6 +13,7 @@
 
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
+#include "core/value/hash.h"
 
 /* Returns true if the view is complete, false if the key must still be looked up in the keyspace. */
 ATTR_NOINLINE static bool key_init_lent(struct lent_set *set, struct key_view *kv) {
@@ -229,6 +230,7 @@ void key_put(struct key_view *kv, struct entry *e) {
 }
 
 enum key_overwrite key_put_as_new(struct key_view *kv, struct entry *e) {
+    hash_share(e, key_engine(kv)->hash_names);
     enum key_overwrite overwrite = key_store(kv, e);
     exec_event(kv, EVENT_NEW, "new");
     return overwrite;

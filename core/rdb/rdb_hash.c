@@ -12,10 +12,12 @@
  * time. Hashes without field TTLs are written in the encodings of Redis 7.0. Expired fields are loaded, so
  * that normal expiry emits their events and effects.
  *
- * Fields are inserted one by one, which detects duplicates and applies the configured encoding limits. */
+ * Fields are inserted as a batch, which detects duplicates and applies the configured encoding limits. */
+#include "core/base/mem.h"
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_legacy.h"
 #include "core/rdb/rdb_types.h"
+#include "core/value/hash_batch.h"
 
 enum { PAIR_BYTES_MIN = 2 };
 
@@ -40,16 +42,18 @@ static enum rdb_type hash_type_of(const struct entry *e, enum rdb_target target)
         return RDB_HASH;
     if (target == RDB_TARGET_VALKEY && hash_has_ttls(e))
         return RDB_HASH_VALKEY;
-    if (hash_listpack(e) != NULL)
+    if (!hash_is_table(e))
         return hash_has_ttls(e) ? RDB_HASH_LISTPACK_EX : RDB_HASH_LISTPACK;
     return hash_has_ttls(e) ? RDB_HASH_METADATA : RDB_HASH;
 }
 
 static bool save_listpack(struct rdb_saver *saver, struct rdb_writer *w) {
-    const unsigned char *lp = hash_listpack(saver->entry);
+    unsigned char *copy;
+    const unsigned char *lp = hash_listpack(saver->entry, &copy);
     if (saver->type == RDB_HASH_LISTPACK_EX)
         rdb_writer_time(w, earliest_of(saver->entry));
     rdb_writer_string(w, bytes_of(lp, listpack_bytes(lp)));
+    mem_free(copy);
     return true;
 }
 
@@ -82,7 +86,7 @@ static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
     size_t before = w->out->len;
     if (!saver->is_begun)
         begin_walk(saver, w);
-    bool is_table = hash_listpack(saver->entry) == NULL;
+    bool is_table = hash_is_table(saver->entry);
     struct packed_reader reader = {
         .table = entry_object(saver->entry), .cow = saver->cow, .at = &saver->at.hash.table};
     while (w->out->len - before < bytes_max) {
@@ -103,11 +107,11 @@ static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 
 /* ---- loading ---- */
 
-static void put_pair(struct rdb_reader *r, struct entry *e, const struct rdb_load *how,
-                     const struct hash_item *item, enum rdb_loaded *result_out) {
+static void put_pair(struct rdb_reader *r, struct hash_batch *batch, const struct hash_item *item,
+                     enum rdb_loaded *result_out) {
     if (rdb_reader_has_failed(r))
         return;
-    switch (hash_put(e, &how->rules->hash, item->field, item->value, item->expire_ms)) {
+    switch (hash_batch_put(batch, item->field, item->value, item->expire_ms)) {
     case HASH_ADDED: return;
     case HASH_REPLACED: rdb_reader_fail(r); return;
     case HASH_NO_MEMORY: *result_out = RDB_LOAD_NO_MEMORY; return;
@@ -143,6 +147,8 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
     int64_t earliest_ms = type == RDB_HASH_METADATA ? rdb_reader_time(r) : 1;
     uint64_t count = rdb_reader_count(r, PAIR_BYTES_MIN);
     hash_reserve(e, &how->rules->hash, (size_t)count);
+    struct hash_batch batch;
+    hash_batch_begin(&batch, e, &how->rules->hash, (struct value_elements){.count = (size_t)count});
     for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED; i++) {
         struct rdb_string field;
         struct rdb_string value;
@@ -154,10 +160,11 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
             item.expire_ms = read_absolute_time(r);
         item.field = field.bytes;
         item.value = value.bytes;
-        put_pair(r, e, how, &item, result_out);
+        put_pair(r, &batch, &item, result_out);
         rdb_string_deinit(&field);
         rdb_string_deinit(&value);
     }
+    hash_batch_end(&batch);
 }
 
 /* Gives a listpack, converting a legacy encoding; NULL if corrupt. */
@@ -200,19 +207,23 @@ static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e
     if (lp != NULL && listpack_count(lp) % per_field != 0)
         rdb_reader_fail(r);
     const unsigned char *at = rdb_reader_has_failed(r) ? NULL : listpack_first(lp);
+    struct hash_batch batch;
+    hash_batch_begin(&batch, e, &how->rules->hash,
+                     (struct value_elements){.count = at != NULL ? listpack_count(lp) / per_field : 0});
     while (at != NULL && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED) {
         struct hash_item item;
         item.expire_ms = HASH_NO_EXPIRE;
-        item.field = listpack_get(at, item.field_scratch);
+        item.field = listpack_element_get(at, item.field_scratch);
         at = listpack_next(lp, at);
-        item.value = listpack_get(at, item.value_scratch);
+        item.value = listpack_element_get(at, item.value_scratch);
         at = listpack_next(lp, at);
         if (has_ttls) {
             item.expire_ms = time_of(r, at);
             at = listpack_next(lp, at);
         }
-        put_pair(r, e, how, &item, result_out);
+        put_pair(r, &batch, &item, result_out);
     }
+    hash_batch_end(&batch);
     listpack_free(lp);
 }
 

@@ -1,7 +1,8 @@
 /* hash.c: dispatches on a hash's encoding and converts between encodings.
  *
  * A hash starts as a listpack (hash_listpack.c) and becomes a packed table (core/ds/packed_table.h) at Redis's limits.
- * The entry records the encoding, so the object needs no header of its own.
+ * While other hashes have the same names, a shared hash (hash_shared.c) takes the place of the listpack. The
+ * entry records the encoding, so the object needs no header of its own.
  *
  *   I1  Without VALUE_ENCODING_TTL, no field has an expiry.
  *   I2  Listpack rows have three elements with VALUE_ENCODING_TTL, otherwise two.
@@ -10,41 +11,22 @@
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"
-#include "core/ds/packed_table.h"
 #include "core/value/digest.h"
 
 #include <stdio.h>
 
-static bool is_table(const struct entry *e) {
-    return hash__is_table(entry_object_encoding(e));
-}
-
 static unsigned char *rows_of(const struct entry *e) {
-    dcheck(!is_table(e));
+    dcheck(!hash_is_table(e) && !hash__is_shared(e));
     return entry_object(e);
 }
 
 static struct packed_table *table_of(const struct entry *e) {
-    dcheck(is_table(e));
+    dcheck(hash_is_table(e));
     return entry_object(e);
 }
 
 static void set_rows(struct entry *e, unsigned char *lp) {
     entry_set_object(e, entry_object_encoding(e), lp);
-}
-
-static int64_t from_packed(int64_t expire_ms) {
-    return expire_ms == PACKED_NO_EXPIRE ? HASH_NO_EXPIRE : expire_ms;
-}
-
-static int64_t to_packed(int64_t expire_ms) {
-    return expire_ms == HASH_NO_EXPIRE ? PACKED_NO_EXPIRE : expire_ms;
-}
-
-static void item_of(const struct packed_item *packed, struct hash_item *item_out) {
-    item_out->field = packed->field;
-    item_out->value = packed->value;
-    item_out->expire_ms = from_packed(packed->expire_ms);
 }
 
 /* ---- creation and conversion ---- */
@@ -59,12 +41,14 @@ static bool table_put_new(struct packed_table *t, struct bytes field, struct byt
     if (packed_table_add(t, field, value, &at) == PACKED_NO_MEMORY)
         return false;
     if (expire_ms != HASH_NO_EXPIRE)
-        packed_table_set_expire(t, &at, to_packed(expire_ms));
+        packed_table_set_expire(t, &at, hash__packed_expire(expire_ms));
     return true;
 }
 
 /* Converts the listpack to a table. Returns false, changing nothing, when out of memory. */
 static bool convert_to_table(struct entry *e, const struct hash_limits *limits) {
+    if (hash__is_shared(e))
+        hash__unshare(e, false);
     struct packed_table *t = packed_table_new(true, limits->seed);
     struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
@@ -80,15 +64,17 @@ static bool convert_to_table(struct entry *e, const struct hash_limits *limits) 
 }
 
 void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields) {
-    if (UNLIKELY(fields > limits->fields_max) && !is_table(e))
+    if (UNLIKELY(fields > limits->fields_max) && !hash_is_table(e))
         (void)convert_to_table(e, limits); /* on failure, hash_put retries and reports it */
 }
 
 void hash_enable_ttls(struct entry *e) {
     if (hash_has_ttls(e))
         return;
-    if (is_table(e))
+    if (hash_is_table(e))
         entry_set_object(e, HASH_TABLE_TTL, table_of(e));
+    else if (hash__is_shared(e))
+        hash__unshare(e, true);
     else
         entry_set_object(e, HASH_LISTPACK_TTL, hash__rows_enable_ttls(rows_of(e))); /* I2 */
 }
@@ -96,36 +82,49 @@ void hash_enable_ttls(struct entry *e) {
 /* ---- reading ---- */
 
 size_t hash_count(const struct entry *e) {
-    if (is_table(e))
+    if (hash_is_table(e))
         return packed_table_count(table_of(e));
+    if (hash__is_shared(e))
+        return hash__shared_names(entry_object(e))->count;
     size_t elements = listpack_count(rows_of(e)); /* constant divisors: every write gets here */
     return hash_has_ttls(e) ? elements / hash__width(true) : elements / hash__width(false);
 }
 
 bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item_out) {
-    if (is_table(e)) {
+    if (hash_is_table(e)) {
         struct packed_at at;
         if (!packed_table_find(table_of(e), field, &at))
             return false;
         struct packed_item packed = packed_table_get(table_of(e), at);
-        item_of(&packed, item_out);
+        hash__item_of(&packed, item_out);
+        return true;
+    }
+    if (hash__is_shared(e)) {
+        const struct hash_shared *shared = entry_object(e);
+        size_t index = hash_names_find(hash__shared_names(shared), field);
+        if (index == hash__shared_names(shared)->count)
+            return false;
+        hash__shared_read(shared, index, shared->values + hash__shared_offset(shared, index), item_out);
         return true;
     }
     unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
     if (row == NULL)
         return false;
-    hash__row_read(rows_of(e), row, hash_has_ttls(e), item_out);
+    hash__row_read(row, hash_has_ttls(e), item_out);
     return true;
 }
 
-const unsigned char *hash_listpack(const struct entry *e) {
-    return is_table(e) ? NULL : rows_of(e);
+const unsigned char *hash_listpack(const struct entry *e, unsigned char **copy_out) {
+    *copy_out = hash__is_shared(e) ? hash__shared_listpack(entry_object(e), false) : NULL;
+    return *copy_out != NULL ? *copy_out : rows_of(e);
 }
 
 /* ---- modifying ---- */
 
-static enum hash_result table_put(struct entry *e, struct bytes field, struct bytes value,
-                                  int64_t expire_ms) {
+enum hash_result hash__table_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
+                                 struct bytes value, int64_t expire_ms) {
+    if (UNLIKELY(!hash_is_table(e)) && !convert_to_table(e, limits))
+        return HASH_NO_MEMORY;
     struct packed_table *t = table_of(e);
     struct packed_at at;
     enum packed_result result = packed_table_add(t, field, value, &at);
@@ -134,79 +133,83 @@ static enum hash_result table_put(struct entry *e, struct bytes field, struct by
     /* Without TTLs there is no expiry to clear. */
     if (expire_ms != HASH_KEEP_EXPIRE && hash_has_ttls(e) &&
         (result == PACKED_PRESENT || expire_ms != HASH_NO_EXPIRE))
-        packed_table_set_expire(t, &at, to_packed(expire_ms));
+        packed_table_set_expire(t, &at, hash__packed_expire(expire_ms));
     return result == PACKED_PRESENT ? HASH_REPLACED : HASH_ADDED;
 }
 
 /* True if storing field and value in `row` (NULL: a new row) stays within the listpack limits. */
 static bool fits_listpack(const struct entry *e, const struct hash_limits *limits, const unsigned char *row,
                           struct bytes field, struct bytes value) {
-    return field.len <= limits->string_bytes_max && value.len <= limits->string_bytes_max &&
-           (row != NULL || hash_count(e) < limits->fields_max) &&
+    return hash__is_short(limits, field, value) && (row != NULL || hash_count(e) < limits->fields_max) &&
            listpack_fits(rows_of(e), field.len + value.len, hash__width(true));
 }
 
 enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
                           struct bytes value, int64_t expire_ms) {
+    enum hash_result result;
     if (UNLIKELY(expire_ms >= 0))
         hash_enable_ttls(e); /* I1 */
-    if (is_table(e))
-        return table_put(e, field, value, expire_ms);
-    bool has_ttls = hash_has_ttls(e);
+    if (hash_is_table(e))
+        return hash__table_put(e, limits, field, value, expire_ms);
+    if (hash_has_ttls(e))
+        return hash__batch_put_one(e, limits, field, value, expire_ms);
+    if (hash__is_shared(e)) {
+        if (LIKELY(hash__shared_put(e, limits, field, value, &result)))
+            return result;
+        hash__unshare(e, false);
+    }
     unsigned char *lp = rows_of(e);
-    unsigned char *row = hash__row_find(lp, has_ttls, field);
+    unsigned char *row = hash__row_find(lp, false, field);
     if (UNLIKELY(!fits_listpack(e, limits, row, field, value)))
-        return convert_to_table(e, limits) ? table_put(e, field, value, expire_ms) : HASH_NO_MEMORY;
+        return hash__table_put(e, limits, field, value, expire_ms);
     if (row != NULL) {
-        set_rows(e, hash__row_change(lp, has_ttls, row, field, value, expire_ms));
+        row += listpack_element_bytes(row);
+        set_rows(e, listpack_replace(lp, &row, value));
         return HASH_REPLACED;
     }
-    set_rows(e, hash__row_add(lp, has_ttls, field, value, expire_ms < 0 ? HASH_NO_EXPIRE : expire_ms));
+    size_t count = listpack_count(lp) / hash__width(false) + 1;
+    set_rows(e, hash__row_append(lp, field, value));
+    if (count >= HASH_NAMES_COUNT_MIN && limits->pool != NULL &&
+        hash_names_pool_may_repeat(limits->pool, count, field))
+        hash__share(e, limits->pool);
     return HASH_ADDED;
 }
 
-bool hash_set_expire(struct entry *e, struct bytes field, int64_t expire_ms) {
-    if (expire_ms != HASH_NO_EXPIRE)
-        hash_enable_ttls(e); /* I1 */
-    if (is_table(e)) {
-        struct packed_at at;
-        if (!packed_table_find(table_of(e), field, &at))
+bool hash_remove(struct entry *e, struct hash_names_pool *pool, struct bytes field) {
+    if (hash_is_table(e))
+        return packed_table_remove_field(table_of(e), field);
+    if (hash__is_shared(e)) {
+        const struct hash_names *names = hash__shared_names(entry_object(e));
+        size_t index = hash_names_find(names, field);
+        if (index == names->count)
             return false;
-        packed_table_set_expire(table_of(e), &at, to_packed(expire_ms));
-        return true;
+        if (hash__shared_remove(e, pool, index))
+            return true;
+        hash__unshare(e, false);
     }
     unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
     if (row == NULL)
         return false;
-    if (hash_has_ttls(e))
-        set_rows(e, hash__row_set_expire(rows_of(e), row, expire_ms));
-    return true;
-}
-
-bool hash_remove(struct entry *e, struct bytes field) {
-    if (is_table(e))
-        return packed_table_remove_field(table_of(e), field);
-    unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
-    if (row == NULL)
-        return false;
-    set_rows(e, hash__row_remove(rows_of(e), hash_has_ttls(e), row));
+    set_rows(e, listpack_remove(rows_of(e), &row, hash__width(hash_has_ttls(e))));
+    if (!hash_has_ttls(e))
+        hash__share_if_repeated(e, pool);
     return true;
 }
 
 static void visit_packed(const struct packed_item *packed, void *ctx) {
     const struct hash_visitor *visitor = ctx;
     struct hash_item item;
-    item_of(packed, &item);
+    hash__item_of(packed, &item);
     visitor->visit(visitor->ctx, &item);
 }
 
 static bool rows_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor) {
     unsigned char *lp = rows_of(e);
-    unsigned char *row = listpack_first(lp);
+    const unsigned char *row = lp + LISTPACK_HEADER_BYTES;
     size_t due = 0;
     struct hash_item item;
-    while (row != NULL && due < max) {
-        row = hash__row_read(lp, row, true, &item);
+    while (*row != LISTPACK_END && due < max) {
+        row = hash__row_read(row, true, &item);
         if (item.expire_ms == HASH_NO_EXPIRE || item.expire_ms > now_ms)
             break;
         visitor.visit(visitor.ctx, &item);
@@ -221,7 +224,7 @@ static bool rows_remove_expired(struct entry *e, int64_t now_ms, size_t max, str
 bool hash_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor) {
     if (!hash_has_ttls(e))
         return true;
-    if (!is_table(e))
+    if (!hash_is_table(e))
         return rows_remove_expired(e, now_ms, max, visitor);
     return packed_table_expire_step(table_of(e), now_ms, max,
                                     (struct packed_visitor){visit_packed, &visitor});
@@ -231,30 +234,39 @@ bool hash_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct has
 
 struct hash_iter hash_iter_begin(const struct entry *e) {
     struct hash_iter iter = {.entry = e};
-    if (is_table(e)) {
+    if (hash_is_table(e)) {
         iter.node = PACKED_AT_START.node;
         iter.slot = PACKED_AT_START.slot;
+    } else if (hash__is_shared(e)) {
+        iter.pos = ((const struct hash_shared *)entry_object(e))->values;
     } else {
-        iter.pos = listpack_first(rows_of(e));
+        iter.pos = rows_of(e) + LISTPACK_HEADER_BYTES;
     }
     return iter;
 }
 
 bool hash_iter_next(struct hash_iter *iter, struct hash_item *item_out) {
     const struct entry *e = iter->entry;
-    if (is_table(e)) {
+    if (hash_is_table(e)) {
         struct packed_at at = {iter->node, iter->slot};
         if (!packed_table_next(table_of(e), &at))
             return false;
         iter->node = at.node;
         iter->slot = at.slot;
         struct packed_item packed = packed_table_get(table_of(e), at);
-        item_of(&packed, item_out);
+        hash__item_of(&packed, item_out);
         return true;
     }
-    if (iter->pos == NULL)
+    if (hash__is_shared(e)) {
+        const struct hash_shared *shared = entry_object(e);
+        if (iter->node == hash__shared_names(shared)->count)
+            return false;
+        iter->pos = hash__shared_read(shared, iter->node++, iter->pos, item_out);
+        return true;
+    }
+    if (*iter->pos == LISTPACK_END)
         return false;
-    iter->pos = hash__row_read(rows_of(e), iter->pos, hash_has_ttls(e), item_out);
+    iter->pos = hash__row_read(iter->pos, hash_has_ttls(e), item_out);
     return true;
 }
 
@@ -270,7 +282,7 @@ static void visit_and_count(const struct packed_item *packed, void *ctx) {
 }
 
 uint64_t hash_scan(const struct entry *e, uint64_t cursor, size_t count, struct hash_visitor visitor) {
-    if (is_table(e)) {
+    if (hash_is_table(e)) {
         struct counting_visitor counting = {visitor, 0};
         size_t steps = 0; /* some steps may find nothing */
         do {
@@ -292,6 +304,8 @@ uint64_t hash_scan(const struct entry *e, uint64_t cursor, size_t count, struct 
 static void hash_object_free(void *object, uint8_t encoding) {
     if (hash__is_table(encoding))
         packed_table_free(object);
+    else if (encoding == HASH_SHARED)
+        hash__shared_free(object);
     else
         listpack_free(object);
 }
@@ -299,7 +313,7 @@ static void hash_object_free(void *object, uint8_t encoding) {
 static bool hash_object_free_step(void *object, uint8_t encoding, size_t effort_max) {
     if (hash__is_table(encoding))
         return packed_table_free_step(object, effort_max);
-    listpack_free(object);
+    hash_object_free(object, encoding);
     return true;
 }
 
@@ -328,6 +342,8 @@ static void hash_object_prefetch(const void *object, uint8_t encoding, struct va
 }
 
 static void *hash_object_dup(const void *object, uint8_t encoding) {
+    if (encoding == HASH_SHARED)
+        return hash__shared_dup(object);
     return hash__is_table(encoding) ? (void *)packed_table_dup(object) : (void *)listpack_dup(object);
 }
 
@@ -335,7 +351,7 @@ static const char *hash_object_encoding_name(const void *object, uint8_t encodin
     (void)object;
     if (hash__is_table(encoding))
         return "hashtable";
-    return encoding == HASH_LISTPACK ? "listpack" : "listpackex";
+    return encoding == HASH_LISTPACK_TTL ? "listpackex" : "listpack";
 }
 
 static void digest_item(struct digest *digest, const struct hash_item *item) {
@@ -349,7 +365,7 @@ static void digest_item(struct digest *digest, const struct hash_item *item) {
 
 static void digest_packed(const struct packed_item *packed, void *ctx) {
     struct hash_item item;
-    item_of(packed, &item);
+    hash__item_of(packed, &item);
     digest_item(ctx, &item);
 }
 
@@ -363,14 +379,21 @@ static void hash_object_digest(const void *object, uint8_t encoding, struct dige
         }
         return;
     }
-    for (unsigned char *row = listpack_first(object); row != NULL;) {
-        row = hash__row_read(object, row, encoding == HASH_LISTPACK_TTL, &item);
+    unsigned char *copy = encoding == HASH_SHARED ? hash__shared_listpack(object, false) : NULL;
+    const unsigned char *lp = copy != NULL ? copy : object;
+    for (const unsigned char *row = lp + LISTPACK_HEADER_BYTES; *row != LISTPACK_END;) {
+        row = hash__row_read(row, encoding == HASH_LISTPACK_TTL, &item);
         digest_item(digest, &item);
     }
+    mem_free(copy);
 }
 
 static void hash_object_check(const void *object, uint8_t encoding) {
     bool has_ttls = (encoding & VALUE_ENCODING_TTL) != 0;
+    if (encoding == HASH_SHARED) {
+        hash__shared_check(object);
+        return;
+    }
     if (!hash__is_table(encoding)) {
         hash__rows_check(object, has_ttls); /* I2 */
         return;

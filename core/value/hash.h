@@ -2,7 +2,10 @@
  *
  * A small hash is a listpack of field-value pairs; one with many or long fields is a packed table. Setting the first
  * TTL switches to the TTL variant of the encoding. That listpack ("listpackex") holds (field, value, expiry or 0)
- * triples sorted by expiry, persistent fields last, as in Redis. Conversions are never reversed.
+ * triples sorted by expiry, persistent fields last, as in Redis. These conversions are never reversed.
+ *
+ * Small hashes without TTLs that have the same field names in the same order share them (hash_names.h). Such a hash
+ * behaves exactly like its listpack, and reports that encoding. Commands with several fields use hash_batch.h.
  *
  * Functions modify the entry's object and never move the entry. For an entry in a keyspace, use key_open_write or
  * key_swap as for any value. They never read a clock: an expired field stays visible until it is removed. The caller
@@ -23,15 +26,19 @@
 enum hash_encoding {
     HASH_LISTPACK,
     HASH_TABLE,
+    HASH_SHARED,
     HASH_LISTPACK_TTL = HASH_LISTPACK | VALUE_ENCODING_TTL,
     HASH_TABLE_TTL = HASH_TABLE | VALUE_ENCODING_TTL,
 };
 
-/* The listpack size limits, and the seed to use after conversion to a table. */
+struct hash_names_pool;
+
+/* The listpack size limits, the seed to use after conversion to a table, and where to find shared names. */
 struct hash_limits {
     size_t fields_max;
-    size_t string_bytes_max; /* of a field or a value */
-    uint64_t seed;           /* secret; should differ between hashes */
+    size_t string_bytes_max;      /* of a field or a value */
+    uint64_t seed;                /* secret; should differ between hashes */
+    struct hash_names_pool *pool; /* of the running shard; NULL: new names are not shared */
 };
 
 struct hash_item {
@@ -58,6 +65,13 @@ struct entry *hash_new_entry(struct bytes key);
 /* Converts to a table in advance if `fields` exceeds limits->fields_max. */
 void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields);
 
+/* If `e`, an entry of any type, is a hash with shared names, makes it use the list of `pool` (may be NULL) where
+ * possible. For an entry that arrives from another shard. Its size does not change. */
+void hash_adopt(struct entry *e, struct hash_names_pool *pool);
+
+/* The same, for an entry that is about to be stored. Also shares the names of a hash that was built without a pool. */
+void hash_share(struct entry *e, struct hash_names_pool *pool);
+
 /* ---- reading ---- */
 
 size_t hash_count(const struct entry *e);
@@ -65,8 +79,13 @@ size_t hash_count(const struct entry *e);
 /* Looks up `field`. If found, fills *item_out and returns true. */
 bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item_out);
 
-/* The borrowed listpack (pairs, or triples with TTLs), for serialisation. NULL for a table. */
-const unsigned char *hash_listpack(const struct entry *e);
+static inline bool hash_is_table(const struct entry *e) {
+    return (entry_object_encoding(e) & ~VALUE_ENCODING_TTL) == HASH_TABLE;
+}
+
+/* The listpack of a hash that is not a table (pairs, or triples with TTLs), for serialisation. It is borrowed from the
+ * hash, or from *copy_out, which the caller frees with mem_free; that is otherwise NULL. */
+const unsigned char *hash_listpack(const struct entry *e, unsigned char **copy_out);
 
 /* True if the hash uses a TTL encoding, even if no field has a TTL any more. */
 static inline bool hash_has_ttls(const struct entry *e) {
@@ -79,14 +98,11 @@ static inline bool hash_has_ttls(const struct entry *e) {
 enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
                           struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
 
-/* Sets a field's expiry (HASH_NO_EXPIRE clears it). Returns false if the field does not exist. */
-bool hash_set_expire(struct entry *e, struct bytes field, int64_t expire_ms);
-
 /* Switches to the TTL variant of the encoding. */
 void hash_enable_ttls(struct entry *e);
 
-/* Removes a field; false if there is none. */
-bool hash_remove(struct entry *e, struct bytes field);
+/* Removes a field; false if there is none. `pool` is as in struct hash_limits. */
+bool hash_remove(struct entry *e, struct hash_names_pool *pool, struct bytes field);
 
 struct hash_visitor {
     void (*visit)(void *ctx, const struct hash_item *item); /* must not change the hash */
@@ -104,8 +120,8 @@ bool hash_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct has
  *     while (hash_iter_next(&iter, &item)) ... */
 struct hash_iter {
     const struct entry *entry;
-    unsigned char *pos; /* listpack: the next field */
-    size_t node;        /* table: the item seen last */
+    const unsigned char *pos; /* listpack: the next field; shared: the next value */
+    size_t node;              /* table: the item seen last; shared: the next index */
     uint32_t slot;
 };
 

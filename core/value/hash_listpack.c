@@ -4,127 +4,77 @@
  * lines than a table lookup.
  *
  * With TTLs, each row has a third element. Rows are sorted by expiry, so the first row has the earliest, and one
- * memmove removes all expired rows.
+ * memmove removes all expired rows. hash_batch.c inserts and moves such rows.
  *
  *   I1  The element count is a multiple of the row width, and fields are unique.
  *   I2  Expiries are ascending integers, and rows without one come last.
+ *   I3  Every element was encoded by this server, so equal strings have equal encodings.
  *
  * This is also the RDB format, and needs no separate expiry index. Every mutation is O(bytes). */
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"
 
-enum { ROW_COPY_BYTES = 256 /* a longer value is copied to the heap while its row moves */ };
-
-static int64_t expire_of(const unsigned char *pos) {
-    int64_t ms = HASH_ROW_NO_TTL;
-    must(pos != NULL && listpack_get_int(pos, &ms)); /* I2 */
-    return ms == HASH_ROW_NO_TTL ? HASH_NO_EXPIRE : ms;
-}
-
-/* The stored form of an expiry. 0 means no TTL, so an expiry of 0 is stored as 1. */
-static int64_t stored_expire(int64_t expire_ms) {
-    if (expire_ms == HASH_NO_EXPIRE)
-        return HASH_ROW_NO_TTL;
-    return expire_ms < 1 ? 1 : expire_ms;
-}
-
-unsigned char *hash__row_read(const unsigned char *lp, unsigned char *row, bool has_ttls,
-                              struct hash_item *item_out) {
-    unsigned char *at = listpack_next(lp, row);
-    item_out->field = listpack_get(row, item_out->field_scratch);
-    item_out->value = listpack_get(at, item_out->value_scratch);
-    item_out->expire_ms = HASH_NO_EXPIRE;
-    if (has_ttls) {
-        at = listpack_next(lp, at);
-        item_out->expire_ms = expire_of(at);
-    }
-    return listpack_next(lp, at);
-}
+enum { SHORT_ROW_BYTES = 256 };
 
 unsigned char *hash__row_find(const unsigned char *lp, bool has_ttls, struct bytes field) {
-    unsigned char *first = listpack_first(lp);
-    return first == NULL ? NULL : listpack_find(lp, first, field, hash__width(has_ttls) - 1);
-}
-
-int64_t hash__rows_due_ms(const unsigned char *lp) {
-    unsigned char *first = listpack_first(lp);
-    if (first == NULL)
-        return HASH_NO_EXPIRE;
-    return expire_of(listpack_next(lp, listpack_next(lp, first)));
-}
-
-/* The row before which one with expiry `stored` is inserted, or NULL to append. */
-static unsigned char *insertion_point(const unsigned char *lp, int64_t stored) {
-    unsigned char *row = stored == HASH_ROW_NO_TTL ? NULL : listpack_first(lp);
-    while (row != NULL) {
-        unsigned char *last = listpack_next(lp, listpack_next(lp, row));
-        int64_t expire_ms = expire_of(last);
-        if (expire_ms == HASH_NO_EXPIRE || expire_ms >= stored)
+    unsigned char *row = listpack_first(lp);
+    if (row == NULL)
+        return NULL;
+    if (UNLIKELY(field.len - 1 >= LISTPACK_SHORT_STRING_MAX || listpack_element_may_be_int(field)))
+        return listpack_find(lp, row, field, hash__width(has_ttls) - 1);
+    unsigned char first = (unsigned char)(LISTPACK_SHORT_STRING + field.len); /* I3 */
+    unsigned char last = (unsigned char)field.ptr[field.len - 1];
+    while (*row != LISTPACK_END) {
+        if (*row == first && row[field.len] == last && bytes_equal_short(bytes_of(row + 1, field.len), field))
             return row;
-        row = listpack_next(lp, last);
+        row += listpack_element_bytes(row);
+        row += listpack_element_bytes(row);
+        if (has_ttls)
+            row += listpack_element_bytes(row);
     }
     return NULL;
 }
 
-unsigned char *hash__row_add(unsigned char *lp, bool has_ttls, struct bytes field, struct bytes value,
-                             int64_t expire_ms) {
-    dcheck(has_ttls || expire_ms == HASH_NO_EXPIRE);
-    int64_t stored = stored_expire(expire_ms);
-    unsigned char *at = has_ttls ? insertion_point(lp, stored) : NULL;
-    if (at == NULL) {
-        lp = listpack_append(lp, field);
-        lp = listpack_append(lp, value);
-        return has_ttls ? listpack_append_int(lp, stored) : lp;
-    }
-    lp = listpack_insert(lp, &at, field);
-    at = listpack_next(lp, at);
-    lp = listpack_insert(lp, &at, value);
-    at = listpack_next(lp, at);
-    return listpack_insert_int(lp, &at, stored);
-}
-
-unsigned char *hash__row_remove(unsigned char *lp, bool has_ttls, unsigned char *row) {
-    return listpack_remove(lp, &row, hash__width(has_ttls));
-}
-
-unsigned char *hash__row_change(unsigned char *lp, bool has_ttls, unsigned char *row, struct bytes field,
-                                struct bytes value, int64_t expire_ms) {
-    unsigned char *at = listpack_next(lp, row);
-    if (has_ttls && expire_ms != HASH_KEEP_EXPIRE && expire_of(listpack_next(lp, at)) != expire_ms) {
-        lp = hash__row_remove(lp, true, row);
-        return hash__row_add(lp, true, field, value, expire_ms);
-    }
-    return listpack_replace(lp, &at, value);
-}
-
-unsigned char *hash__row_set_expire(unsigned char *lp, unsigned char *row, int64_t expire_ms) {
-    struct hash_item item;
-    hash__row_read(lp, row, true, &item);
-    char scratch[ROW_COPY_BYTES];
-    size_t len = item.field.len + item.value.len;
-    char *copy = len <= sizeof(scratch) ? scratch : mem_alloc(len);
-    if (item.field.len > 0)
-        memcpy(copy, item.field.ptr, item.field.len);
-    if (item.value.len > 0)
-        memcpy(copy + item.field.len, item.value.ptr, item.value.len);
-    lp = hash__row_remove(lp, true, row);
-    lp = hash__row_add(lp, true, bytes_of(copy, item.field.len),
-                       bytes_of(copy + item.field.len, item.value.len), expire_ms);
-    if (copy != scratch)
-        mem_free(copy);
+unsigned char *hash__row_append(unsigned char *lp, struct bytes field, struct bytes value) {
+    unsigned char row[SHORT_ROW_BYTES + 2 * LISTPACK_ELEMENT_OVERHEAD_MAX];
+    if (UNLIKELY(field.len + value.len > SHORT_ROW_BYTES))
+        return listpack_append(listpack_append(lp, field), value);
+    size_t row_bytes = listpack_element_write(row, field);
+    row_bytes += listpack_element_write(row + row_bytes, value);
+    size_t bytes = listpack_bytes(lp);
+    size_t count = listpack_count(lp) + hash__width(false);
+    if (bytes + row_bytes > mem_usable(lp))
+        lp = mem_realloc(lp, bytes + row_bytes);
+    memcpy(lp + bytes - 1, row, row_bytes);
+    listpack_finish(lp, lp + bytes - 1 + row_bytes, count);
     return lp;
 }
 
+int64_t hash__rows_due_ms(const unsigned char *lp) {
+    const unsigned char *at = lp + LISTPACK_HEADER_BYTES;
+    if (*at == LISTPACK_END)
+        return HASH_NO_EXPIRE;
+    at += listpack_element_bytes(at);
+    return hash__row_expire_ms(at + listpack_element_bytes(at));
+}
+
 unsigned char *hash__rows_enable_ttls(unsigned char *lp) {
-    unsigned char *with_ttls = listpack_new(listpack_bytes(lp) + listpack_count(lp));
-    struct hash_item item;
-    for (unsigned char *row = listpack_first(lp); row != NULL;) {
-        row = hash__row_read(lp, row, false, &item);
-        with_ttls = hash__row_add(with_ttls, true, item.field, item.value, HASH_NO_EXPIRE);
+    size_t rows = listpack_count(lp) / hash__width(false);
+    if (rows == 0)
+        return lp;
+    unsigned char *with_ttls = listpack_new(listpack_bytes(lp) + rows * HASH_ROW_NO_TTL_BYTES);
+    unsigned char *to = with_ttls + LISTPACK_HEADER_BYTES;
+    for (const unsigned char *row = lp + LISTPACK_HEADER_BYTES; *row != LISTPACK_END;) {
+        size_t bytes = listpack_element_bytes(row);
+        bytes += listpack_element_bytes(row + bytes);
+        memcpy(to, row, bytes);
+        to = hash__row_put_no_ttl(to + bytes);
+        row += bytes;
     }
+    listpack_finish(with_ttls, to, rows * hash__width(true));
     listpack_free(lp);
-    return listpack_shrink(with_ttls);
+    return with_ttls;
 }
 
 void hash__rows_check(const unsigned char *lp, bool has_ttls) {
@@ -133,9 +83,9 @@ void hash__rows_check(const unsigned char *lp, bool has_ttls) {
     int64_t last_ms = 0;
     bool has_seen_persistent = false;
     struct hash_item item;
-    for (unsigned char *row = listpack_first(lp); row != NULL;) {
-        must(hash__row_find(lp, has_ttls, listpack_get(row, item.field_scratch)) == row); /* I1 */
-        row = hash__row_read(lp, row, has_ttls, &item);
+    for (const unsigned char *row = lp + LISTPACK_HEADER_BYTES; *row != LISTPACK_END;) {
+        must(hash__row_find(lp, has_ttls, listpack_get(row, item.field_scratch)) == row); /* I1, I3 */
+        row = hash__row_read(row, has_ttls, &item);
         /* I2 */
         must(item.expire_ms == HASH_NO_EXPIRE || (!has_seen_persistent && item.expire_ms >= last_ms));
         has_seen_persistent = has_seen_persistent || item.expire_ms == HASH_NO_EXPIRE;

@@ -1,6 +1,6 @@
 /* hash_sample.c: random fields, for HRANDFIELD.
  *
- * With replacement, samples are independent. Indexing a listpack is O(n), so for more than a few samples the row
+ * With replacement, samples are independent. Indexing a small hash is O(n), so for more than a few samples the row
  * pointers are collected first.
  *
  * Without replacement, a sample of less than a third of a table picks random items and rejects duplicates. Otherwise
@@ -8,7 +8,6 @@
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"
-#include "core/ds/packed_table.h"
 
 enum {
     SAMPLE_FEW = 4,          /* up to this many samples index the listpack directly */
@@ -17,28 +16,32 @@ enum {
 
 static void visit_packed(const struct packed_table *t, struct packed_at at, struct hash_visitor visitor) {
     struct packed_item packed = packed_table_get(t, at);
-    struct hash_item item = {.field = packed.field, .value = packed.value};
-    item.expire_ms = packed.expire_ms == PACKED_NO_EXPIRE ? HASH_NO_EXPIRE : packed.expire_ms;
+    struct hash_item item;
+    hash__item_of(&packed, &item);
     visitor.visit(visitor.ctx, &item);
 }
 
-static void sample_rows(const unsigned char *lp, bool has_ttls, size_t rows, size_t count, struct rng *rng,
-                        struct hash_visitor visitor) {
+/* The position of the row with this index, as in struct hash_iter. */
+static const unsigned char *row_at(const struct entry *e, size_t index) {
+    if (!hash__is_shared(e))
+        return listpack_at(entry_object(e), (int64_t)(index * hash__width(hash_has_ttls(e))));
+    const struct hash_shared *shared = entry_object(e);
+    return shared->values + hash__shared_offset(shared, index);
+}
+
+static void sample_rows(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {
+    size_t rows = hash_count(e);
+    struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
-    unsigned char **row_ptrs = NULL;
-    if (count > SAMPLE_FEW) {
-        row_ptrs = mem_alloc(rows * sizeof *row_ptrs);
-        unsigned char *row = listpack_first(lp);
-        for (size_t i = 0; i < rows; i++) {
-            row_ptrs[i] = row;
-            row = hash__row_read(lp, row, has_ttls, &item);
-        }
+    const unsigned char **row_ptrs = count > SAMPLE_FEW ? mem_alloc(rows * sizeof *row_ptrs) : NULL;
+    for (size_t i = 0; row_ptrs != NULL && i < rows; i++) {
+        row_ptrs[i] = iter.pos;
+        (void)hash_iter_next(&iter, &item);
     }
     for (size_t i = 0; i < count; i++) {
-        size_t nth = rng_below(rng, rows);
-        unsigned char *row =
-            row_ptrs != NULL ? row_ptrs[nth] : listpack_at(lp, (int64_t)(nth * hash__width(has_ttls)));
-        hash__row_read(lp, row, has_ttls, &item);
+        iter.node = rng_below(rng, rows);
+        iter.pos = row_ptrs != NULL ? row_ptrs[iter.node] : row_at(e, iter.node);
+        (void)hash_iter_next(&iter, &item);
         visitor.visit(visitor.ctx, &item);
     }
     mem_free(row_ptrs);
@@ -47,7 +50,7 @@ static void sample_rows(const unsigned char *lp, bool has_ttls, size_t rows, siz
 void hash_sample(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {
     must(hash_count(e) > 0);
     if (!hash__is_table(entry_object_encoding(e))) {
-        sample_rows(entry_object(e), hash_has_ttls(e), hash_count(e), count, rng, visitor);
+        sample_rows(e, count, rng, visitor);
         return;
     }
     const struct packed_table *t = entry_object(e);

@@ -327,6 +327,7 @@ static bool insert(struct worker *w, const struct record *record, struct entry *
         keyspace_reserve(ks, (size_t)(w->loader->db_keys[record->db] - 1) / w->options->engine_count,
                          &w->pace);
     }
+    hash_share(e, engine->hash_names);
     uint64_t hash = keyspace_hash(ks, entry_key(e));
     keyspace_prefetch(ks, hash);
     w->group[w->count++] = (struct pending_entry){e, hash, ks};

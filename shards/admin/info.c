@@ -10,6 +10,7 @@
 #include "core/os/os_memory.h"
 #include "core/script/script_vm.h"
 #include "core/value/entry_length.h"
+#include "core/value/hash_names.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
@@ -60,6 +61,7 @@ static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, s
 static void info_read_dbs(struct shard *shard, struct info_shard *a) {
     struct engine *engine = &shard->engine;
     a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
+    a->entry_bytes += hash_names_pool_bytes(engine->hash_names);
     for (int db = 0; db < engine->db_count; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
         if (!ks)

@@ -4,14 +4,17 @@
  * limited in time, to two periods without use, and in amount. Each shard gets an equal part of a budget for the
  * process, which shrinks as used_memory approaches maxmemory, plus a fraction of what it has allocated.
  *
- * Spare buffers are simply freed once per period: allocating them again is cheap. */
+ * Spare buffers are simply freed once per period: allocating them again is cheap. So are the lists of
+ * field names that no hash uses. */
 #include "shards/memory/memory_trim.h"
 
 #include "core/base/heap.h"
 #include "core/base/time_units.h"
+#include "core/value/hash_names.h"
 #include "shards/runtime/server.h"
 
 enum {
+    NAME_LISTS_PER_TICK = 512,
     TRIM_PERIOD_NS = 500 * NS_PER_MS,
     TRIM_BYTES_PER_TICK = 16 << 20, /* bounds the pause */
     RETAINED_PROCESS_BYTES_MAX = 128 << 20,
@@ -72,6 +75,9 @@ void memory_trim_tick(struct shard *shard) {
     shard->outbox.free_bytes_max = server_budget_share(
         shard->server, trim_scale(shard, BATCHES_PROCESS_BYTES, BATCHES_MAXMEMORY_DIVISOR),
         BATCHES_BYTES_MIN);
+    /* While data is loaded, another shard's thread may be filling this engine. */
+    if (!atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+        hash_names_pool_sweep(shard->engine.hash_names, NAME_LISTS_PER_TICK);
     if (!heap)
         return;
     if (io_now_ns(shard->io) >= shard->trim->period_end_ns) {

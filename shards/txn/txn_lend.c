@@ -14,6 +14,7 @@
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
+#include "core/value/hash.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
@@ -454,6 +455,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         struct lent_key *key = &lend->keys[i];
         if (key->entry && lend->is_write && lend->coordinator != shard->index)
             key->entry = defrag_adopt(key->entry);
+        if (key->entry && lend->is_write)
+            hash_adopt(key->entry, engine->hash_names);
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
         txn_repeat_uses(shard, lend, key);

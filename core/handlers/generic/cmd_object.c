@@ -8,6 +8,7 @@
 #include "core/rdb/rdb_value.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
+#include "core/value/hash.h"
 
 /* Opens argv[2]. If the key is missing, replies with null and returns false. */
 static bool open_or_null(struct exec *x, struct key_view *kv_out) {
@@ -165,12 +166,15 @@ void cmd_debug_listpack(struct exec *x) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
     }
-    /* Matches both "listpack" and "listpackex" (a hash with field TTLs). In both, the object is a listpack. */
+    /* Matches both "listpack" and "listpackex" (a hash with field TTLs). */
     if (strncmp(entry_encoding_name(kv.entry), "listpack", strlen("listpack")) != 0) {
         resp_error(x->out, BYTES_LIT("ERR Not a listpack encoded object."));
         return;
     }
-    listpack_dump(entry_object(kv.entry));
+    unsigned char *copy = NULL;
+    listpack_dump(entry_type(kv.entry) == VALUE_HASH ? hash_listpack(kv.entry, &copy)
+                                                     : entry_object(kv.entry));
+    listpack_free(copy);
     RESP_SIMPLE_LIT(x->out, "Listpack structure printed on stderr");
 }
 

@@ -10,40 +10,59 @@
 
 enum { CMD_HASH_EFFECT_FIXED_ARGS = 2 /* name and key */ };
 
-struct hash_limits cmd_hash_limits(const struct key_view *kv) {
+ATTR_LINK_INLINE struct hash_limits cmd_hash_limits(const struct key_view *kv) {
     const struct config *config = kv->x->engine->config;
     return (struct hash_limits){
         .fields_max = (size_t)config->hash_max_listpack_entries,
         .string_bytes_max = (size_t)config->hash_max_listpack_value,
         .seed = kv->hash, /* differs per key, and is as unpredictable as the server's hash seed */
+        .pool = key_engine(kv)->hash_names,
     };
 }
 
 /* ---- shared helpers: lazy expiry and effects ---- */
 
-bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
-                       struct field_event *expired, struct hash_item *item_out) {
-    if (kv->entry == NULL || !hash_find(kv->entry, field, item_out))
-        return false;
-    if (LIKELY(!field_expiry_is_past(kv->x, item_out->expire_ms)))
-        return true;
-    if (access == CMD_HASH_READ) {
+void cmd_hash_batch_begin(struct cmd_hash_batch *batch, struct key_view *kv, enum cmd_hash_access access,
+                          struct value_elements fields) {
+    batch->kv = kv;
+    batch->access = access;
+    batch->expired = (struct field_event){0};
+    batch->limits = cmd_hash_limits(kv);
+    hash_batch_begin(&batch->hash, kv->entry, &batch->limits, fields);
+}
+
+/* Deletes the expired field that was just found, if that is allowed. */
+void cmd_hash__batch_expire(struct cmd_hash_batch *batch, struct bytes field) {
+    struct key_view *kv = batch->kv;
+    if (batch->access == CMD_HASH_READ) {
         if (!field_expiry_reader_may_delete(kv))
-            return false;
+            return;
         key_edit(kv);
     }
-    field_expiry_remove(kv, field);
-    field_event_add(expired, kv, field);
-    return false;
+    field_expiry_propagate(kv, field);
+    hash_batch_remove(&batch->hash);
+    key_swap(kv, kv->entry);
+    field_event_add(&batch->expired, kv, field);
+}
+
+ATTR_NOINLINE static void expire_field(struct key_view *kv, struct bytes field, enum cmd_hash_access access) {
+    struct cmd_hash_batch batch;
+    struct hash_item item;
+    cmd_hash_batch_begin(&batch, kv, access, (struct value_elements){&field, 1, 1});
+    (void)cmd_hash_batch_find(&batch, 0, &item);
+    hash_batch_end(&batch.hash);
+    if (batch.expired.count > 0)
+        cmd_hash_close(kv, &batch.expired, NULL, NULL);
 }
 
 bool cmd_hash_find(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
                    struct hash_item *item_out) {
-    struct field_event expired = {0};
-    bool exists = cmd_hash_find_one(kv, field, access, &expired, item_out);
-    if (UNLIKELY(expired.count > 0))
-        cmd_hash_close(kv, &expired, NULL, NULL);
-    return exists;
+    if (kv->entry == NULL || !hash_find(kv->entry, field, item_out))
+        return false;
+    if (LIKELY(!field_expiry_is_past(kv->x, item_out->expire_ms)))
+        return true;
+    expire_field(kv, field, access);
+    return false;
 }
 
 void cmd_hash_close(struct key_view *kv, struct field_event *expired, struct field_event *changed,
@@ -76,19 +95,38 @@ void cmd_hash_effect_end(struct cmd_hash_effect *effect, struct key_view *kv, bo
 
 /* ---- setting ---- */
 
-size_t cmd_hash_put_pairs(struct key_view *kv, const struct cmd_hash_pairs *pairs, int64_t expire_ms,
-                          size_t *added_out) {
+size_t cmd_hash_fill(const struct key_view *kv, struct entry *e, const struct cmd_hash_pairs *pairs,
+                     int64_t expire_ms, size_t *added_out) {
     struct hash_limits limits = cmd_hash_limits(kv);
-    struct entry *e = kv->entry != NULL ? kv->entry : hash_new_entry(kv->key);
+    const struct bytes *args = &kv->x->argv[pairs->first];
+    struct hash_batch batch;
     size_t done = 0;
     *added_out = 0;
     hash_reserve(e, &limits, pairs->count);
+    hash_batch_begin(&batch, e, &limits, (struct value_elements){args, pairs->count, 2});
     for (; done < pairs->count; done++) {
-        const struct bytes *pair = &kv->x->argv[pairs->first + 2 * (int)done];
-        enum hash_result result = hash_put(e, &limits, pair[0], pair[1], expire_ms);
+        enum hash_result result =
+            hash_batch_put(&batch, hash_batch_field(&batch, done), args[2 * done + 1], expire_ms);
         if (UNLIKELY(result == HASH_NO_MEMORY))
             break;
         *added_out += result == HASH_ADDED;
+    }
+    hash_batch_end(&batch);
+    return done;
+}
+
+size_t cmd_hash_put_pairs(struct key_view *kv, const struct cmd_hash_pairs *pairs, int64_t expire_ms,
+                          size_t *added_out) {
+    struct entry *e = kv->entry != NULL ? kv->entry : hash_new_entry(kv->key);
+    size_t done;
+    if (pairs->count == 1) {
+        struct hash_limits limits = cmd_hash_limits(kv);
+        const struct bytes *pair = &kv->x->argv[pairs->first];
+        enum hash_result result = hash_put(e, &limits, pair[0], pair[1], expire_ms);
+        *added_out = result == HASH_ADDED;
+        done = result != HASH_NO_MEMORY;
+    } else {
+        done = cmd_hash_fill(kv, e, pairs, expire_ms, added_out);
     }
     if (kv->entry != NULL)
         key_swap(kv, e);
@@ -274,19 +312,22 @@ void cmd_hget(struct exec *x) {
 void cmd_hmget(struct exec *x) {
     struct key_view kv;
     struct hash_item item;
-    struct field_event expired = {0};
+    struct cmd_hash_batch batch;
+    size_t count = (size_t)x->argc - 2;
     (void)key_open_read(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
-    resp_array(x->out, (size_t)x->argc - 2);
-    for (int i = 2; i < x->argc; i++) {
-        if (cmd_hash_find_one(&kv, x->argv[i], CMD_HASH_READ, &expired, &item))
+    resp_array(x->out, count);
+    cmd_hash_batch_begin(&batch, &kv, CMD_HASH_READ, (struct value_elements){&x->argv[2], count, 1});
+    for (size_t i = 0; i < count; i++) {
+        if (cmd_hash_batch_find(&batch, i, &item))
             resp_bulk(x->out, item.value);
         else
             resp_null(x->out);
     }
-    if (UNLIKELY(expired.count > 0))
-        cmd_hash_close(&kv, &expired, NULL, NULL);
+    hash_batch_end(&batch.hash);
+    if (UNLIKELY(batch.expired.count > 0))
+        cmd_hash_close(&kv, &batch.expired, NULL, NULL);
 }
 
 /* HSTRLEN key field */
@@ -317,6 +358,27 @@ void cmd_hlen(struct exec *x) {
 
 /* ---- deleting ---- */
 
+void cmd_hash_remove(struct key_view *kv, struct value_elements fields, struct field_event *removed) {
+    if (fields.count == 1) {
+        if (hash_remove(kv->entry, key_engine(kv)->hash_names, fields.at[0]) && removed != NULL)
+            field_event_add(removed, kv, fields.at[0]);
+        return;
+    }
+    struct hash_limits limits = cmd_hash_limits(kv);
+    struct hash_batch batch;
+    struct hash_item item;
+    hash_batch_begin(&batch, kv->entry, &limits, fields);
+    for (size_t i = 0; i < fields.count; i++) {
+        struct bytes field = hash_batch_field(&batch, i);
+        if (!hash_batch_find(&batch, field, &item))
+            continue;
+        hash_batch_remove(&batch);
+        if (removed != NULL)
+            field_event_add(removed, kv, field);
+    }
+    hash_batch_end(&batch);
+}
+
 /* HDEL key field [field ...]. As in Redis, this counts expired fields that have not been removed yet. */
 void cmd_hdel(struct exec *x) {
     struct key_view kv;
@@ -324,9 +386,8 @@ void cmd_hdel(struct exec *x) {
     bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
-    for (int i = 2; exists && i < x->argc; i++)
-        if (hash_remove(kv.entry, x->argv[i]))
-            field_event_add(&removed, &kv, x->argv[i]);
+    if (exists)
+        cmd_hash_remove(&kv, (struct value_elements){&x->argv[2], (size_t)x->argc - 2, 1}, &removed);
     resp_int(x->out, (int64_t)removed.count);
     if (removed.count == 0)
         return;

@@ -71,7 +71,7 @@ static bool parse_fields(struct exec *x, const struct cmd_hash_grammar *grammar,
         return fail(x, grammar->count_error);
     if (count * grammar->args_per_field > x->argc - first)
         return fail(x, "ERR wrong number of arguments");
-    args->fields = (struct cmd_hash_fields){first, (size_t)count};
+    args->fields = (struct value_elements){&x->argv[first], (size_t)count, (size_t)grammar->args_per_field};
     *i = first + (int)count * grammar->args_per_field;
     return true;
 }

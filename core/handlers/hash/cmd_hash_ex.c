@@ -7,13 +7,12 @@
 /* ---- HGETEX, HGETDEL ---- */
 
 /* Replies with the field's value or null, and returns whether the field exists. */
-static bool reply_field(struct key_view *kv, struct bytes field, struct field_event *expired) {
-    struct hash_item item;
-    bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
+static inline bool reply_field(struct cmd_hash_batch *batch, size_t index, struct hash_item *item_out) {
+    bool exists = cmd_hash_batch_find(batch, index, item_out);
     if (exists)
-        resp_bulk(kv->x->out, item.value);
+        resp_bulk(batch->kv->x->out, item_out->value);
     else
-        resp_null(kv->x->out);
+        resp_null(batch->kv->x->out);
     return exists;
 }
 
@@ -25,50 +24,54 @@ void cmd_hgetex(struct exec *x) {
     struct key_view kv;
     struct cmd_hash_args args;
     struct cmd_hash_ttl_update update;
-    struct field_event expired = {0};
+    struct hash_item item;
     (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_args_parse(x, &grammar, &args))
         return;
-    struct cmd_hash_fields fields = args.fields;
     bool updates_ttl = args.seen != 0 && kv.entry != NULL;
-    resp_array(x->out, fields.count);
+    resp_array(x->out, args.fields.count);
     if (updates_ttl)
-        cmd_hash_ttl_update_begin(&update, &kv, args.expire_ms, 0, fields.count);
-    for (size_t i = 0; i < fields.count; i++) {
-        struct bytes field = x->argv[fields.first + (int)i];
-        if (reply_field(&kv, field, updates_ttl ? &update.expired : &expired) && updates_ttl)
-            (void)cmd_hash_ttl_update_field(&update, field);
-    }
-    if (updates_ttl)
+        cmd_hash_ttl_update_begin(&update, &kv, args.expire_ms, 0, args.fields);
+    else
+        cmd_hash_batch_begin(&update.batch, &kv, CMD_HASH_WRITE, args.fields);
+    for (size_t i = 0; i < args.fields.count; i++)
+        if (reply_field(&update.batch, i, &item) && updates_ttl)
+            (void)cmd_hash_ttl_update_field(&update, &item);
+    if (updates_ttl) {
         cmd_hash_ttl_update_end(&update);
-    else if (expired.count > 0)
-        cmd_hash_close(&kv, &expired, NULL, NULL);
+        return;
+    }
+    hash_batch_end(&update.batch.hash);
+    if (update.batch.expired.count > 0)
+        cmd_hash_close(&kv, &update.batch.expired, NULL, NULL);
 }
 
 /* HGETDEL key FIELDS numfields field [field ...] */
 void cmd_hgetdel(struct exec *x) {
     struct key_view kv;
-    struct cmd_hash_fields fields;
+    struct value_elements fields;
     struct cmd_hash_effect effect;
-    struct field_event expired = {0};
+    struct cmd_hash_batch batch;
+    struct hash_item item;
     struct field_event removed = {0};
     (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
     resp_array(x->out, fields.count);
     cmd_hash_effect_begin(&effect, &kv, "HDEL", fields.count);
+    cmd_hash_batch_begin(&batch, &kv, CMD_HASH_WRITE, fields);
     for (size_t i = 0; i < fields.count; i++) {
-        struct bytes field = x->argv[fields.first + (int)i];
-        if (!reply_field(&kv, field, &expired))
+        if (!reply_field(&batch, i, &item))
             continue;
-        (void)hash_remove(kv.entry, field);
-        cmd_hash_effect_add(&effect, field);
-        field_event_add(&removed, &kv, field);
+        hash_batch_remove(&batch.hash);
+        cmd_hash_effect_add(&effect, item.field);
+        field_event_add(&removed, &kv, item.field);
     }
+    hash_batch_end(&batch.hash);
     cmd_hash_effect_end(&effect, &kv, removed.count > 0);
     *effect_dirty_counter(&kv) += removed.count > 0 ? removed.count - 1 : 0;
-    if (removed.count + expired.count > 0)
-        cmd_hash_close(&kv, &expired, &removed, "hdel");
+    if (removed.count + batch.expired.count > 0)
+        cmd_hash_close(&kv, &batch.expired, &removed, "hdel");
 }
 
 /* ---- HSETEX ---- */
@@ -89,8 +92,12 @@ static bool hsetex_parse(struct exec *x, struct hsetex_request *r) {
         return false;
     r->seen = args.seen;
     r->expire_ms = args.seen & OPT_KEEPTTL ? HASH_KEEP_EXPIRE : args.expire_ms;
-    r->pairs = (struct cmd_hash_pairs){args.fields.first, args.fields.count};
+    r->pairs = (struct cmd_hash_pairs){(int)(args.fields.at - x->argv), args.fields.count};
     return true;
+}
+
+static struct value_elements hsetex_fields(const struct key_view *kv, const struct hsetex_request *r) {
+    return (struct value_elements){&kv->x->argv[r->pairs.first], r->pairs.count, 2};
 }
 
 /* Returns whether the conditions on the key (Valkey's NX and XX) and on the fields are satisfied. With FNX, FXX or
@@ -101,14 +108,17 @@ static bool hsetex_check_condition(struct key_view *kv, const struct hsetex_requ
         return false;
     if ((r->seen & (HSETEX_CONDITIONS | OPT_KEEPTTL)) == 0)
         return true;
-    for (size_t i = 0; i < r->pairs.count; i++) {
-        struct hash_item item;
-        struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
-        bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
-        if ((r->seen & CMD_HASH_FNX && exists) || (r->seen & CMD_HASH_FXX && !exists))
-            return false;
-    }
-    return true;
+    struct cmd_hash_batch batch;
+    struct hash_item item;
+    bool is_met = true;
+    cmd_hash_batch_begin(&batch, kv, CMD_HASH_WRITE, hsetex_fields(kv, r));
+    for (size_t i = 0; is_met && i < r->pairs.count; i++)
+        is_met = !(r->seen & (cmd_hash_batch_find(&batch, i, &item) ? CMD_HASH_FNX : CMD_HASH_FXX));
+    hash_batch_end(&batch.hash);
+    if (batch.expired.count > 0)
+        key_swap(kv, kv->entry);
+    *expired = batch.expired;
+    return is_met;
 }
 
 /* HSET key field value ..., or HSETEX key PXAT ms|KEEPTTL FIELDS count field value ... */
@@ -137,14 +147,12 @@ static void hsetex_effect(struct key_view *kv, const struct hsetex_request *r, s
 static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
     struct cmd_hash_effect effect;
     cmd_hash_effect_begin(&effect, kv, "HDEL", r->pairs.count);
-    if (kv->entry != NULL)
+    if (kv->entry != NULL) {
         hash_enable_ttls(kv->entry); /* same encoding change as for a future time */
-    for (size_t i = 0; i < r->pairs.count; i++) {
-        struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
-        if (kv->entry != NULL)
-            (void)hash_remove(kv->entry, field);
-        cmd_hash_effect_add(&effect, field);
+        cmd_hash_remove(kv, hsetex_fields(kv, r), NULL);
     }
+    for (size_t i = 0; i < r->pairs.count; i++)
+        cmd_hash_effect_add(&effect, kv->x->argv[r->pairs.first + 2 * (int)i]);
     cmd_hash_effect_end(&effect, kv, true);
     *effect_dirty_counter(kv) += r->pairs.count - 1;
     kv->x->engine->stats.expired_fields += r->pairs.count;

@@ -13,17 +13,16 @@ void cmd_himport_set(struct exec *x) {
     (void)key_open_write(x, x->argv[2], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
-    struct hash_limits limits = cmd_hash_limits(&kv);
+    struct cmd_hash_pairs pairs = {4, (size_t)(x->argc - 4) / 2};
     struct entry *e = hash_new_entry(kv.key);
-    hash_reserve(e, &limits, (size_t)(x->argc - 4) / 2);
-    for (int i = 4; i < x->argc; i += 2)
-        if (UNLIKELY(hash_put(e, &limits, x->argv[i], x->argv[i + 1], HASH_NO_EXPIRE) == HASH_NO_MEMORY)) {
-            entry_free(e);
-            cmd_reply_no_memory(x);
-            return;
-        }
+    size_t added;
+    if (UNLIKELY(cmd_hash_fill(&kv, e, &pairs, HASH_NO_EXPIRE, &added) < pairs.count)) {
+        entry_free(e);
+        cmd_reply_no_memory(x);
+        return;
+    }
     key_put(&kv, e);
     resp_ok(x->out);
     cmd_effect_full_value(&kv);
-    field_event_publish_pairs(&kv, "hset", &x->argv[4], (size_t)(x->argc - 4) / 2);
+    field_event_publish_pairs(&kv, "hset", &x->argv[4], pairs.count);
 }

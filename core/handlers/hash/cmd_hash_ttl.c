@@ -7,15 +7,16 @@
 #include "core/handlers/hash/cmd_hash_ttl.h"
 
 enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
+enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
 
 /* Maximum expire time of a field. Redis stores 48 bits and reserves two of them. */
 #define HASH_EXPIRE_MAX_MS ((INT64_C(1) << 46) - 1)
 
 /* ---- arguments ---- */
 
-bool cmd_hash_fields(struct exec *x, int at, struct cmd_hash_fields *fields_out) {
+bool cmd_hash_fields(struct exec *x, int at, struct value_elements *fields_out) {
     int64_t count;
-    *fields_out = (struct cmd_hash_fields){0};
+    *fields_out = (struct value_elements){0};
     if (at + 1 >= x->argc) {
         cmd_reply_arity(x);
         return false;
@@ -33,7 +34,7 @@ bool cmd_hash_fields(struct exec *x, int at, struct cmd_hash_fields *fields_out)
         resp_error(x->out, BYTES_LIT("ERR The `numfields` parameter must match the number of arguments"));
         return false;
     }
-    *fields_out = (struct cmd_hash_fields){at + 2, (size_t)count};
+    *fields_out = (struct value_elements){&x->argv[at + 2], (size_t)count, 1};
     return true;
 }
 
@@ -59,14 +60,17 @@ bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_
 /* ---- setting TTLs ---- */
 
 void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_view *kv, int64_t expire_ms,
-                               uint32_t condition, size_t count) {
+                               uint32_t condition, struct value_elements fields) {
     bool has_ttl = expire_ms != HASH_NO_EXPIRE;
-    *update = (struct cmd_hash_ttl_update){.kv = kv, .expire_ms = expire_ms, .condition = condition};
+    update->expire_ms = expire_ms;
+    update->condition = condition;
+    update->changed = (struct field_event){0};
     update->is_past = has_ttl && expire_ms <= exec_now_ms(kv->x) && !exec_is_replay(kv->x);
     const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
-    cmd_hash_effect_begin(&update->effect, kv, name, count + EFFECT_EXTRA_ARGS);
+    cmd_hash_effect_begin(&update->effect, kv, name, fields.count + EFFECT_EXTRA_ARGS);
     if (has_ttl)
         hash_enable_ttls(kv->entry);
+    cmd_hash_batch_begin(&update->batch, kv, CMD_HASH_WRITE, fields);
     if (update->is_past)
         return;
     if (has_ttl)
@@ -89,21 +93,19 @@ static bool is_condition_met(const struct cmd_hash_ttl_update *update, int64_t c
     }
 }
 
-enum cmd_hash_ttl_result cmd_hash_ttl_update_field(struct cmd_hash_ttl_update *update, struct bytes field) {
-    struct key_view *kv = update->kv;
-    struct hash_item item;
-    if (!cmd_hash_find_one(kv, field, CMD_HASH_WRITE, &update->expired, &item))
-        return CMD_HASH_NO_FIELD;
-    if (!is_condition_met(update, item.expire_ms))
+enum cmd_hash_ttl_result cmd_hash_ttl_update_field(struct cmd_hash_ttl_update *update,
+                                                   const struct hash_item *item) {
+    struct key_view *kv = update->batch.kv;
+    if (!is_condition_met(update, item->expire_ms))
         return CMD_HASH_NOT_MET;
     if (update->is_past) {
-        (void)hash_remove(kv->entry, field);
+        hash_batch_remove(&update->batch.hash);
         kv->x->engine->stats.expired_fields++;
     } else {
-        (void)hash_set_expire(kv->entry, field, update->expire_ms);
+        hash_batch_set_expire(&update->batch.hash, update->expire_ms);
     }
-    cmd_hash_effect_add(&update->effect, field);
-    field_event_add(&update->changed, kv, field);
+    cmd_hash_effect_add(&update->effect, item->field);
+    field_event_add(&update->changed, kv, item->field);
     return update->is_past ? CMD_HASH_DELETED : CMD_HASH_TTL_UPDATED;
 }
 
@@ -112,14 +114,38 @@ void cmd_hash_ttl_update_end(struct cmd_hash_ttl_update *update) {
     char count[NUM_INT_TEXT_MAX];
     bool has_ttl = update->expire_ms != HASH_NO_EXPIRE;
     const char *event = update->is_past ? "hdel" : has_ttl ? "hexpire" : "hpersist";
+    struct key_view *kv = update->batch.kv;
+    hash_batch_end(&update->batch.hash);
     if (!update->is_past)
         update->effect.argv[update->count_at] = bytes_of(count, num_from_uint(count, update->changed.count));
     if (!update->is_past && has_ttl)
         update->effect.argv[2] = bytes_of(time, num_from_int(time, update->expire_ms));
-    cmd_hash_effect_end(&update->effect, update->kv, update->changed.count > 0);
+    cmd_hash_effect_end(&update->effect, kv, update->changed.count > 0);
     if (has_ttl && update->changed.count > 0)
-        *effect_dirty_counter(update->kv) += update->changed.count - 1;
-    cmd_hash_close(update->kv, &update->expired, &update->changed, event);
+        *effect_dirty_counter(kv) += update->changed.count - 1;
+    cmd_hash_close(kv, &update->batch.expired, &update->changed, event);
+}
+
+/* Updates the fields of an open key, which may be missing, and replies with the result for each. */
+static void update_fields(struct key_view *kv, int64_t expire_ms, uint32_t condition,
+                          struct value_elements fields) {
+    struct resp_out *out = kv->x->out;
+    struct cmd_hash_ttl_update update;
+    struct hash_item item;
+    resp_array(out, fields.count);
+    if (kv->entry == NULL) {
+        for (size_t i = 0; i < fields.count; i++)
+            resp_int(out, CMD_HASH_NO_FIELD);
+        return;
+    }
+    cmd_hash_ttl_update_begin(&update, kv, expire_ms, condition, fields);
+    for (size_t i = 0; i < fields.count; i++) {
+        enum cmd_hash_ttl_result result = cmd_hash_batch_find(&update.batch, i, &item)
+                                              ? cmd_hash_ttl_update_field(&update, &item)
+                                              : CMD_HASH_NO_FIELD;
+        resp_int(out, result == CMD_HASH_NOT_MET && expire_ms == HASH_NO_EXPIRE ? HASH_TTL_NONE : result);
+    }
+    cmd_hash_ttl_update_end(&update);
 }
 
 /* The HEXPIRE family: key time [NX | XX | GT | LT] FIELDS numfields field [field ...] */
@@ -129,23 +155,11 @@ static void expire_fields(struct exec *x, uint32_t unit) {
     struct key_view kv;
     struct cmd_hash_args args;
     int64_t expire_ms;
-    bool exists = key_open_write(x, x->argv[1], &kv);
+    (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_expire_at(x, 2, unit, &expire_ms))
         return;
-    if (!cmd_hash_args_parse(x, &grammar, &args))
-        return;
-    struct cmd_hash_fields fields = args.fields;
-    resp_array(x->out, fields.count);
-    if (!exists) {
-        for (size_t i = 0; i < fields.count; i++)
-            resp_int(x->out, CMD_HASH_NO_FIELD);
-        return;
-    }
-    struct cmd_hash_ttl_update update;
-    cmd_hash_ttl_update_begin(&update, &kv, expire_ms, args.seen, fields.count);
-    for (size_t i = 0; i < fields.count; i++)
-        resp_int(x->out, cmd_hash_ttl_update_field(&update, x->argv[fields.first + (int)i]));
-    cmd_hash_ttl_update_end(&update);
+    if (cmd_hash_args_parse(x, &grammar, &args))
+        update_fields(&kv, expire_ms, args.seen, args.fields);
 }
 
 void cmd_hexpire(struct exec *x) {
@@ -166,20 +180,20 @@ void cmd_hpexpireat(struct exec *x) {
 
 /* ---- reading TTLs ---- */
 
-enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
-
 /* The HTTL family: key FIELDS numfields field [field ...]. Replies with (expire time - base_ms) / unit_ms for each
  * field, rounded up. */
 static void reply_ttls(struct exec *x, int64_t base_ms, int64_t unit_ms) {
     struct key_view kv;
-    struct cmd_hash_fields fields;
+    struct value_elements fields;
     struct hash_item item;
-    bool exists = key_open_read(x, x->argv[1], &kv);
+    struct cmd_hash_batch batch;
+    (void)key_open_read(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
     resp_array(x->out, fields.count);
+    cmd_hash_batch_begin(&batch, &kv, CMD_HASH_READ, fields);
     for (size_t i = 0; i < fields.count; i++) {
-        if (!exists || !hash_find(kv.entry, x->argv[fields.first + (int)i], &item) ||
+        if (!hash_batch_find(&batch.hash, hash_batch_field(&batch.hash, i), &item) ||
             field_expiry_is_past(x, item.expire_ms))
             resp_int(x->out, HASH_TTL_NO_FIELD);
         else if (item.expire_ms == HASH_NO_EXPIRE)
@@ -187,6 +201,7 @@ static void reply_ttls(struct exec *x, int64_t base_ms, int64_t unit_ms) {
         else
             resp_int(x->out, (item.expire_ms - base_ms + unit_ms - 1) / unit_ms);
     }
+    hash_batch_end(&batch.hash);
 }
 
 void cmd_httl(struct exec *x) {
@@ -210,19 +225,8 @@ void cmd_hpexpiretime(struct exec *x) {
 /* HPERSIST key FIELDS numfields field [field ...] */
 void cmd_hpersist(struct exec *x) {
     struct key_view kv;
-    struct cmd_hash_fields fields;
-    struct cmd_hash_ttl_update update;
-    bool exists = key_open_write(x, x->argv[1], &kv);
-    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
-        return;
-    resp_array(x->out, fields.count);
-    if (exists)
-        cmd_hash_ttl_update_begin(&update, &kv, HASH_NO_EXPIRE, 0, fields.count);
-    for (size_t i = 0; i < fields.count; i++) {
-        enum cmd_hash_ttl_result outcome =
-            exists ? cmd_hash_ttl_update_field(&update, x->argv[fields.first + (int)i]) : CMD_HASH_NO_FIELD;
-        resp_int(x->out, outcome == CMD_HASH_NOT_MET ? HASH_TTL_NONE : outcome);
-    }
-    if (exists)
-        cmd_hash_ttl_update_end(&update);
+    struct value_elements fields;
+    (void)key_open_write(x, x->argv[1], &kv);
+    if (key_check_type(&kv, VALUE_HASH) && cmd_hash_fields(x, 2, &fields))
+        update_fields(&kv, HASH_NO_EXPIRE, 0, fields);
 }

@@ -3,14 +3,8 @@
 
 #include "core/handlers/hash/cmd_hash.h"
 
-/* `count` field names starting at argv[first]. */
-struct cmd_hash_fields {
-    int first;
-    size_t count;
-};
-
 /* Parses FIELDS numfields field [field ...] from argv[at] to the end. Returns false after replying with an error. */
-bool cmd_hash_fields(struct exec *x, int at, struct cmd_hash_fields *fields_out) ATTR_MUST_USE;
+bool cmd_hash_fields(struct exec *x, int at, struct value_elements *fields_out) ATTR_MUST_USE;
 
 enum { CMD_HASH_FNX = OPT_OWN, CMD_HASH_FXX = OPT_OWN << 1 };
 
@@ -24,7 +18,7 @@ struct cmd_hash_grammar {
 struct cmd_hash_args {
     uint32_t seen;     /* option bits */
     int64_t expire_ms; /* unix time of EX, PX, EXAT or PXAT; else HASH_NO_EXPIRE */
-    struct cmd_hash_fields fields;
+    struct value_elements fields;
 };
 
 /* Parses HSETEX, HGETEX or the HEXPIRE family. As in Redis 8.8, options may come before or after the FIELDS block.
@@ -37,18 +31,17 @@ bool cmd_hash_args_parse(struct exec *x, const struct cmd_hash_grammar *grammar,
 bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) ATTR_MUST_USE;
 
 /* Sets or removes the TTL of several fields of an open hash, with one effect and its events:
- *   cmd_hash_ttl_update_begin(&update, &kv, expire_ms, condition, count);
- *   for each field: result = cmd_hash_ttl_update_field(&update, field);
+ *   cmd_hash_ttl_update_begin(&update, &kv, expire_ms, condition, fields);
+ *   for each index: if (cmd_hash_batch_find(&update.batch, index, &item)) cmd_hash_ttl_update_field(&update, &item);
  *   cmd_hash_ttl_update_end(&update); */
 struct cmd_hash_ttl_update {
-    struct key_view *kv;
     int64_t expire_ms;
     uint32_t condition;
     bool is_past; /* expire_ms has passed, so the fields are deleted */
     struct field_event changed;
-    struct field_event expired;
     size_t count_at; /* index of numfields in effect.argv */
     struct cmd_hash_effect effect;
+    struct cmd_hash_batch batch;
 };
 
 /* Per-field result. The values are HEXPIRE's reply codes. */
@@ -60,10 +53,13 @@ enum cmd_hash_ttl_result {
 };
 
 /* The hash must exist. `expire_ms` is a Unix time, or HASH_NO_EXPIRE to remove TTLs. `condition` is OPT_NX, OPT_XX,
- * OPT_GT, OPT_LT or 0. `count` is the maximum number of fields. */
+ * OPT_GT, OPT_LT or 0. */
 void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_view *kv, int64_t expire_ms,
-                               uint32_t condition, size_t count);
-enum cmd_hash_ttl_result cmd_hash_ttl_update_field(struct cmd_hash_ttl_update *update, struct bytes field);
+                               uint32_t condition, struct value_elements fields);
+
+/* Updates the field that was just found. */
+enum cmd_hash_ttl_result cmd_hash_ttl_update_field(struct cmd_hash_ttl_update *update,
+                                                   const struct hash_item *item);
 
 /* Emits the effect and events, and deletes the key if the hash is empty. */
 void cmd_hash_ttl_update_end(struct cmd_hash_ttl_update *update);

@@ -44,6 +44,7 @@ static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_
     if (!fresh)
         return false;
     entry_set_lru(fresh, entry_lru(key->entry));
+    hash_share(fresh, x->engine->hash_names);
     keyspace_put(ks, key->hash, fresh);
     return true;
 }

@@ -5,6 +5,7 @@
 #include "core/ds/listpack.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
+#include "core/value/hash_batch.h"
 #include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
@@ -159,15 +160,23 @@ static struct entry *model_step(struct entry *e, struct model *model, struct rng
     switch (rng_below(rng, 12)) {
     case 0:
     case 1:
-        cr_assert_eq(hash_remove(e, field), row != NULL);
+        cr_assert_eq(hash_remove(e, NULL, field), row != NULL);
         if (row != NULL)
             model_remove(model, row);
         break;
     case 2: {
         int64_t expire_ms = has_ttls ? random_expire(rng, *now_ms, false) : HASH_NO_EXPIRE;
-        cr_assert_eq(hash_set_expire(e, field, expire_ms), row != NULL);
-        if (row != NULL)
+        struct hash_batch batch;
+        struct hash_item item;
+        if (has_ttls)
+            hash_enable_ttls(e);
+        hash_batch_begin(&batch, e, limits, (struct value_elements){.count = 1});
+        cr_assert_eq(hash_batch_find(&batch, field, &item), row != NULL);
+        if (row != NULL && has_ttls) {
+            hash_batch_set_expire(&batch, expire_ms);
             row->expire_ms = expire_ms;
+        }
+        hash_batch_end(&batch);
         break;
     }
     case 3: {
@@ -246,8 +255,9 @@ Test(hash, listpackex_order_matches_redis) {
         order[i] = item.field.ptr[0];
     cr_assert_str_eq(order, "fcebad");
     cr_assert_eq(entry_field_expire_ms(e), 10);
-    cr_assert_not_null(hash_listpack(e));
-    cr_assert_eq(listpack_count(hash_listpack(e)), 3 * COUNT_OF(puts));
+    unsigned char *copy;
+    cr_assert_not(hash_is_table(e));
+    cr_assert_eq(listpack_count(hash_listpack(e, &copy)), 3 * COUNT_OF(puts));
     entry_free(e);
 }
 

@@ -1,0 +1,201 @@
+/* hash_names.c: a table of name lists by content, and a Bloom filter that decides which lists are worth creating.
+ *
+ *   I1  The pool holds one reference to each of its lists, and `bytes` is their memory.
+ *   I2  A reference is made from an existing one. If the pool's is the only one, no other thread can make another, so
+ *       the pool may free the list. Other threads never touch the pool, whichever hash they free.
+ *   I3  After a list is created, only its reference count, `node.next` and `link` are written. Only the pool reads the
+ *       last two.
+ *
+ * Unused lists stay until a sweep, because the next hash that is built field by field needs the same prefixes. Above
+ * IDLE_BYTES each new list also sweeps, so unused ones cannot pile up faster than they are freed. */
+#include "core/value/hash_names.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+
+enum {
+    FILTER_WORDS = 1024,
+    FILTER_ITEMS_MAX = 2048, /* then it is cleared; about one in 10,000 new items looks familiar */
+    IDLE_BYTES = 64 << 10,
+    SWEEP_PER_LIST = 4,
+    REFS_MAX = INT32_MAX,
+};
+
+struct hash_names_pool {
+    size_t bytes;
+    uint64_t seed;
+    size_t filter_items;
+    struct link lists; /* in the order of the next sweep */
+    struct hashtable table;
+    uint64_t filter[FILTER_WORDS];
+};
+
+/* ---- lists ---- */
+
+static struct blob *blob_of(struct hash_names *names) {
+    return (struct blob *)(void *)((char *)names - offsetof(struct blob, data));
+}
+
+/* Includes its bucket. */
+static size_t list_bytes(struct hash_names *names) {
+    return mem_usable(blob_of(names)) + sizeof(void *);
+}
+
+size_t hash_names_find(const struct hash_names *names, struct bytes name) {
+    const unsigned char *tags = hash_names_tags(names);
+    const unsigned char *end = tags + names->count;
+    uint8_t tag = hash_names_tag(name);
+    for (const unsigned char *at = tags; (at = memchr(at, tag, (size_t)(end - at))) != NULL; at++)
+        if (LIKELY(bytes_equal_short(hash_names_get(names, (size_t)(at - tags)), name)))
+            return (size_t)(at - tags);
+    return names->count;
+}
+
+void hash_names_retain(struct hash_names *names) {
+    must(blob_ref_count(blob_of(names)) < UINT32_MAX);
+    blob_retain(blob_of(names));
+}
+
+/* The pool hands out half of the possible references, and leaves the rest for copies of hashes. */
+static bool try_retain(struct hash_names *names) {
+    if (UNLIKELY(blob_ref_count(blob_of(names)) >= REFS_MAX))
+        return false;
+    blob_retain(blob_of(names));
+    return true;
+}
+
+void hash_names_release(struct hash_names *names) {
+    blob_release(blob_of(names));
+}
+
+/* Returns NULL when out of memory. A list cannot be moved, so it would pin a slab of the shard's heap. */
+static struct hash_names *list_new(struct bytes text, size_t count, uint64_t hash) {
+    struct heap *heap = mem_use_heap(NULL);
+    struct blob *blob =
+        blob_try_new(sizeof(struct hash_names) + (count + 1) * sizeof(uint16_t) + count + text.len);
+    mem_use_heap(heap);
+    if (blob == NULL)
+        return NULL;
+    struct hash_names *names = (void *)blob->data;
+    *names = (struct hash_names){.node.hash = hash, .count = (uint16_t)count};
+    unsigned char *tags = (unsigned char *)(names->starts + count + 1);
+    memcpy(tags + count, text.ptr, text.len);
+    names->starts[0] = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct bytes name = bytes_of(text.ptr + names->starts[i] + 1, (uint8_t)text.ptr[names->starts[i]]);
+        tags[i] = hash_names_tag(name);
+        names->starts[i + 1] = (uint16_t)(names->starts[i] + 1 + name.len);
+    }
+    must(names->starts[count] == text.len);
+    return names;
+}
+
+/* ---- the pool ---- */
+
+struct hash_names_pool *hash_names_pool_new(uint64_t seed) {
+    struct hash_names_pool *pool = mem_zalloc(sizeof *pool);
+    pool->seed = seed;
+    link_init_head(&pool->lists);
+    return pool;
+}
+
+void hash_names_pool_free(struct hash_names_pool *pool) {
+    if (pool == NULL)
+        return;
+    while (!link_is_empty(&pool->lists))
+        hash_names_release(CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link));
+    hashtable_deinit(&pool->table);
+    mem_free(pool);
+}
+
+size_t hash_names_pool_bytes(const struct hash_names_pool *pool) {
+    return pool->bytes;
+}
+
+void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
+    for (size_t left = count < pool->table.count ? count : pool->table.count; left > 0; left--) {
+        struct hash_names *names = CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link);
+        if (blob_is_shared(blob_of(names))) {
+            link_push_back(&pool->lists, &names->link);
+            continue;
+        }
+        hashtable_remove(&pool->table, &names->node); /* I2 */
+        pool->bytes -= list_bytes(names);
+        hash_names_release(names);
+    }
+}
+
+/* Adds an item to the filter, as six bits of one word. Returns true if it was there already. */
+static bool filter_add(struct hash_names_pool *pool, uint64_t hash) {
+    uint64_t *word = &pool->filter[(hash >> 40) % FILTER_WORDS];
+    uint64_t bits = 0;
+#pragma GCC unroll 6
+    for (unsigned i = 0; i < 6; i++)
+        bits |= UINT64_C(1) << (hash >> 6 * i & 63);
+    if ((*word & bits) == bits)
+        return true;
+    if (UNLIKELY(++pool->filter_items > FILTER_ITEMS_MAX)) {
+        memset(pool->filter, 0, sizeof pool->filter);
+        pool->filter_items = 1;
+    }
+    *word |= bits;
+    return false;
+}
+
+bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, struct bytes last) {
+    return filter_add(pool, keyhash_hash(last, pool->seed + count * UINT64_C(0x9e3779b97f4a7c15)));
+}
+
+static struct hash_names *pool_find(const struct hash_names_pool *pool, struct bytes text, uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&pool->table, hash); n != NULL;
+         n = hashtable_find_next(n)) {
+        struct hash_names *names = CONTAINER_OF(n, struct hash_names, node);
+        if (LIKELY(bytes_equal(hash_names_text(names), text)))
+            return names;
+    }
+    return NULL;
+}
+
+/* Returns NULL if there is no room. */
+static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
+                                   uint64_t hash) {
+    if (pool->bytes > IDLE_BYTES)
+        hash_names_pool_sweep(pool, SWEEP_PER_LIST);
+    /* The list, its tags and offsets, and the allocator's rounding take less than this. */
+    if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_POOL_BYTES_MAX)
+        return NULL;
+    struct hash_names *names = list_new(text, count, hash);
+    if (names == NULL)
+        return NULL;
+    hashtable_add(&pool->table, &names->node);
+    link_push_back(&pool->lists, &names->link);
+    pool->bytes += list_bytes(names); /* I1 */
+    return names;
+}
+
+/* One key that returns to the same names again and again does not make them worth sharing. */
+static bool is_repeated(struct hash_names_pool *pool, uint64_t hash, struct bytes key) {
+    bool is_known = filter_add(pool, hash);
+    bool is_same_key = filter_add(pool, keyhash_hash(key, hash));
+    return is_known && !is_same_key;
+}
+
+struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct bytes text, size_t count,
+                                          struct bytes key) {
+    dcheck(text.len <= HASH_NAMES_TEXT_BYTES_MAX);
+    uint64_t hash = keyhash_hash(text, pool->seed);
+    struct hash_names *names = pool_find(pool, text, hash);
+    if (UNLIKELY(names == NULL) && is_repeated(pool, hash, key))
+        names = pool_add(pool, text, count, hash);
+    return names != NULL && try_retain(names) ? names : NULL;
+}
+
+struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names) {
+    struct hash_names *own = pool_find(pool, hash_names_text(names), names->node.hash);
+    if (own == NULL)
+        own = pool_add(pool, hash_names_text(names), names->count, names->node.hash);
+    if (own == NULL || own == names || !try_retain(own))
+        return names;
+    hash_names_release(names);
+    return own;
+}

@@ -1,0 +1,97 @@
+/* hash_names.h: lists of field names that small hashes share, and the pool in which a shard finds them (ADR 166).
+ *
+ * A list is immutable and reference-counted: any thread that holds a reference may read, retain and release it, also
+ * after its pool is gone. A pool belongs to the holder of one shard's baton. */
+#pragma once
+
+#include "core/base/blob.h"
+#include "core/base/link.h"
+#include "core/ds/hashtable.h"
+
+enum {
+    HASH_NAMES_COUNT_MIN = 2, /* a reference takes as much room as one name */
+    HASH_NAMES_NAME_BYTES_MAX = 255,
+    HASH_NAMES_TEXT_BYTES_MAX = 8192,
+    HASH_NAMES_POOL_BYTES_MAX = 2 << 20, /* a full pool admits no new list */
+};
+
+/* The data of a blob. After starts[count] come one tag for each name, and then the text: for each name, one byte with
+ * its length and the name. */
+struct hash_names {
+    struct hashtable_node
+        node; /* node.hash is the hash of the text; the rest, and `link`, belong to the pool */
+    struct link link;
+    uint16_t count;
+    uint16_t starts[]; /* the offset of each name in the text, and the size of the text */
+};
+
+struct hash_names_pool;
+
+/* ---- lists ---- */
+
+/* One byte that depends on the length of a name and on its first and last eight bytes. Names that collide cost one
+ * comparison each, as in a linear search. */
+static inline uint8_t hash_names_tag(struct bytes name) {
+    uint64_t head = 0;
+    uint64_t tail = 0;
+    if (name.len >= 8) {
+        memcpy(&head, name.ptr, 8);
+        memcpy(&tail, name.ptr + name.len - 8, 8);
+    } else if (name.len >= 4) {
+        uint32_t halves[2];
+        memcpy(&halves[0], name.ptr, 4);
+        memcpy(&halves[1], name.ptr + name.len - 4, 4);
+        head = halves[0];
+        tail = halves[1];
+    } else if (name.len != 0) {
+        head = (uint64_t)(uint8_t)name.ptr[0] << 8 | (uint8_t)name.ptr[name.len / 2];
+        tail = (uint8_t)name.ptr[name.len - 1];
+    }
+    uint64_t mixed = head * UINT64_C(0x9e3779b97f4a7c15) + __builtin_bswap64(tail) + name.len;
+    return (uint8_t)((mixed ^ mixed >> 32) * UINT64_C(0xd6e8feb86659fd93) >> 56);
+}
+
+static inline const unsigned char *hash_names_tags(const struct hash_names *names) {
+    return (const unsigned char *)(names->starts + names->count + 1);
+}
+
+static inline struct bytes hash_names_text(const struct hash_names *names) {
+    return bytes_of(hash_names_tags(names) + names->count, names->starts[names->count]);
+}
+
+static inline struct bytes hash_names_get(const struct hash_names *names, size_t index) {
+    const char *at = hash_names_text(names).ptr + names->starts[index];
+    return bytes_of(at + 1, (uint8_t)at[0]);
+}
+
+/* The index of a name, or names->count if the list does not have it. */
+size_t hash_names_find(const struct hash_names *names, struct bytes name);
+
+void hash_names_retain(struct hash_names *names);
+void hash_names_release(struct hash_names *names);
+
+/* ---- the pool ---- */
+
+/* `seed` is secret, and the same for all pools whose lists meet. */
+struct hash_names_pool *hash_names_pool_new(uint64_t seed);
+
+/* NULL is allowed. Lists that are in use live on until their last release, and no pool accounts for them. */
+void hash_names_pool_free(struct hash_names_pool *pool);
+
+/* The memory of its lists, at most HASH_NAMES_POOL_BYTES_MAX. */
+size_t hash_names_pool_bytes(const struct hash_names_pool *pool);
+
+/* Examines up to `count` lists, in rotation, and frees those that no hash uses. */
+void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count);
+
+/* A test in O(1) that spares most hashes with unique names the work of collecting them: notes a hash of `count` fields
+ * whose last is `last`, and returns whether there was one recently. */
+bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, struct bytes last);
+
+/* Gives a reference to the list with this text of `count` names, for the hash under `key`. Creates the list if another
+ * key recently had the same names and there is room. Otherwise returns NULL. */
+struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct bytes text, size_t count,
+                                          struct bytes key);
+
+/* Takes a reference to a list of any pool and gives one to an equal list: this pool's, unless it has no room. */
+struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names);

@@ -1,0 +1,290 @@
+/* hash_shared.c: small hashes that refer to a shared list of names and store only their values (ADR 166).
+ *
+ *   offset  bytes  field
+ *        0      8  bits 16..63: the address of a struct hash_names; bits 0..15: the size of the values
+ *        8         one value for each name, in the same order: a listpack element without its backlen
+ *
+ * It stands for the listpack with the same rows, and turns into it whenever a change does not fit these rules:
+ *
+ *   I1  It holds one reference to its names, of which there are at least HASH_NAMES_COUNT_MIN.
+ *   I2  A value has at most VALUE_BYTES_MAX bytes, so the omitted backlen is one byte.
+ *   I3  No field has a TTL. TTLs would give each hash an order of its own.
+ *
+ * A lookup searches the tags of the names and then skips values. Adding or removing a field copies and hashes the
+ * names. */
+#include "core/value/hash_internal.h"
+
+#include "core/base/mem.h"
+
+enum {
+    VALUE_BYTES_MAX = 125,
+    ELEMENT_BYTES_MAX = VALUE_BYTES_MAX + 3, /* with its header and backlen */
+    VALUES_BYTES_MAX = (1 << HASH_SHARED_SIZE_BITS) - 1,
+};
+
+/* The text of a list of names, while it is collected. */
+struct draft {
+    size_t bytes;
+    char text[HASH_NAMES_TEXT_BYTES_MAX];
+};
+
+/* Returns false if the name does not fit. */
+static inline bool draft_add(struct draft *draft, struct bytes name) {
+    size_t at = draft->bytes;
+    if (UNLIKELY(name.len > HASH_NAMES_NAME_BYTES_MAX || at + 1 + name.len > sizeof draft->text))
+        return false;
+    draft->text[at] = (char)name.len;
+    bytes_copy_short(draft->text + at + 1, name);
+    draft->bytes = at + 1 + name.len;
+    return true;
+}
+
+static struct hash_names *draft_intern(const struct draft *draft, size_t count, const struct entry *e,
+                                       struct hash_names_pool *pool) {
+    return hash_names_pool_intern(pool, bytes_of(draft->text, draft->bytes), count, entry_key(e));
+}
+
+/* ---- the block ---- */
+
+static size_t values_bytes(const struct hash_shared *shared) {
+    return shared->head & VALUES_BYTES_MAX;
+}
+
+static void set_head(struct hash_shared *shared, const struct hash_names *names, size_t bytes) {
+    shared->head = (uint64_t)(uintptr_t)names << HASH_SHARED_SIZE_BITS | bytes;
+    must(hash__shared_names(shared) == names);
+}
+
+/* Takes a reference to `names`. The caller writes the values. */
+static struct hash_shared *shared_new(const struct hash_names *names, size_t bytes) {
+    struct hash_shared *shared = mem_alloc_tight(sizeof *shared + bytes);
+    set_head(shared, names, bytes);
+    return shared;
+}
+
+/* Replaces `old_bytes` of the values at `offset` by `with`, and the reference to the names by `names`. A block is kept
+ * while it is three quarters full, so that values of changing length seldom move it. */
+static void splice(struct entry *e, size_t offset, size_t old_bytes, struct bytes with,
+                   struct hash_names *names) {
+    struct hash_shared *from = entry_object(e);
+    struct hash_shared *to = from;
+    struct hash_names *old_names = hash__shared_names(from);
+    size_t tail = values_bytes(from) - offset - old_bytes;
+    size_t bytes = offset + with.len + tail;
+    size_t usable = mem_usable(from);
+    if (sizeof *from + bytes > usable || sizeof *from + bytes + 8 < usable - usable / 4) {
+        to = mem_alloc_tight(sizeof *from + bytes);
+        memcpy(to->values, from->values, offset);
+    }
+    if (tail != 0)
+        memmove(to->values + offset + with.len, from->values + offset + old_bytes, tail);
+    bytes_copy_short((char *)to->values + offset, with);
+    set_head(to, names, bytes);
+    if (to != from) {
+        mem_free(from);
+        entry_set_object(e, HASH_SHARED, to);
+    }
+    if (names != old_names)
+        hash_names_release(old_names); /* I1 */
+}
+
+size_t hash__shared_offset(const struct hash_shared *shared, size_t index) {
+    const unsigned char *value = shared->values;
+    for (; index > 0; index--)
+        value += hash__shared_value_bytes(value);
+    return (size_t)(value - shared->values);
+}
+
+struct hash_shared *hash__shared_dup(const struct hash_shared *shared) {
+    hash_names_retain(hash__shared_names(shared));
+    size_t bytes = sizeof *shared + values_bytes(shared);
+    return memcpy(mem_alloc_tight(bytes), shared, bytes);
+}
+
+void hash__shared_free(struct hash_shared *shared) {
+    hash_names_release(hash__shared_names(shared));
+    mem_free(shared);
+}
+
+/* ---- changing one field ---- */
+
+/* Encodes a value of at most VALUE_BYTES_MAX bytes. */
+static inline struct bytes encode(unsigned char room[ELEMENT_BYTES_MAX], struct bytes value) {
+    return bytes_of(room, listpack_element_write(room, value) - 1);
+}
+
+bool hash__shared_overwrite(struct hash_shared *shared, size_t offset, struct bytes value) {
+    unsigned char room[ELEMENT_BYTES_MAX];
+    if (value.len > VALUE_BYTES_MAX)
+        return false;
+    struct bytes encoded = encode(room, value);
+    if (encoded.len != hash__shared_value_bytes(shared->values + offset))
+        return false;
+    bytes_copy_short((char *)shared->values + offset, encoded);
+    return true;
+}
+
+/* Gives a reference to the names with one more, or NULL. */
+ATTR_NOINLINE static struct hash_names *names_with(const struct entry *e, struct hash_names_pool *pool,
+                                                   struct bytes field) {
+    const struct hash_names *names = hash__shared_names(entry_object(e));
+    struct bytes text = hash_names_text(names);
+    struct draft draft;
+    draft.bytes = text.len;
+    memcpy(draft.text, text.ptr, text.len);
+    return pool != NULL && draft_add(&draft, field) ? draft_intern(&draft, names->count + 1u, e, pool) : NULL;
+}
+
+bool hash__shared_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
+                      struct bytes value, enum hash_result *result_out) {
+    struct hash_shared *shared = entry_object(e);
+    struct hash_names *names = hash__shared_names(shared);
+    unsigned char room[ELEMENT_BYTES_MAX];
+    size_t index = hash_names_find(names, field);
+    *result_out = index < names->count ? HASH_REPLACED : HASH_ADDED;
+    if (UNLIKELY(!hash__is_short(limits, field, value) || value.len > VALUE_BYTES_MAX || /* I2 */
+                 values_bytes(shared) + ELEMENT_BYTES_MAX > VALUES_BYTES_MAX))
+        return false;
+    struct bytes encoded = encode(room, value);
+    if (index < names->count) {
+        size_t offset = hash__shared_offset(shared, index);
+        size_t old_bytes = hash__shared_value_bytes(shared->values + offset);
+        if (old_bytes == encoded.len)
+            bytes_copy_short((char *)shared->values + offset, encoded);
+        else
+            splice(e, offset, old_bytes, encoded, names);
+        return true;
+    }
+    names = names->count < limits->fields_max ? names_with(e, limits->pool, field) : NULL;
+    if (names == NULL)
+        return false;
+    splice(e, values_bytes(shared), 0, encoded, names);
+    return true;
+}
+
+bool hash__shared_remove(struct entry *e, struct hash_names_pool *pool, size_t index) {
+    const struct hash_shared *shared = entry_object(e);
+    struct hash_names *names = hash__shared_names(shared);
+    if (pool == NULL || names->count == HASH_NAMES_COUNT_MIN) /* I1 */
+        return false;
+    struct bytes text = hash_names_text(names);
+    size_t head = names->starts[index];
+    size_t tail = text.len - names->starts[index + 1];
+    struct draft draft;
+    draft.bytes = head + tail;
+    memcpy(draft.text, text.ptr, head);
+    memcpy(draft.text + head, text.ptr + text.len - tail, tail);
+    names = draft_intern(&draft, names->count - 1u, e, pool);
+    if (names == NULL)
+        return false;
+    size_t offset = hash__shared_offset(shared, index);
+    splice(e, offset, hash__shared_value_bytes(shared->values + offset), BYTES_LIT(""), names);
+    return true;
+}
+
+/* ---- conversion ---- */
+
+unsigned char *hash__shared_listpack(const struct hash_shared *shared, bool has_ttls) {
+    const struct hash_names *names = hash__shared_names(shared);
+    size_t count = names->count;
+    /* A name takes at most three bytes more than in the text, a value one more, and the absent expiry two. */
+    size_t bytes_max = LISTPACK_EMPTY_BYTES + hash_names_text(names).len + values_bytes(shared) + 6 * count;
+    unsigned char *lp = listpack_new(bytes_max);
+    unsigned char *to = lp + LISTPACK_HEADER_BYTES;
+    const unsigned char *value = shared->values;
+    const char *name = hash_names_text(names).ptr;
+    for (size_t i = 0; i < count; i++) {
+        size_t name_bytes = (uint8_t)*name;
+        size_t bytes = hash__shared_value_bytes(value);
+        to += listpack_element_write(to, bytes_of(name + 1, name_bytes));
+        to = (unsigned char *)bytes_copy_short((char *)to, bytes_of(value, bytes));
+        *to++ = (unsigned char)bytes; /* I2 */
+        if (has_ttls)
+            to = hash__row_put_no_ttl(to);
+        name += 1 + name_bytes;
+        value += bytes;
+    }
+    listpack_finish(lp, to, count * hash__width(has_ttls));
+    return lp;
+}
+
+void hash__unshare(struct entry *e, bool has_ttls) {
+    struct hash_shared *shared = entry_object(e);
+    unsigned char *lp = listpack_shrink(hash__shared_listpack(shared, has_ttls));
+    entry_set_object(e, has_ttls ? HASH_LISTPACK_TTL : HASH_LISTPACK, lp);
+    hash__shared_free(shared);
+}
+
+void hash__share(struct entry *e, struct hash_names_pool *pool) {
+    dcheck(entry_object_encoding(e) == HASH_LISTPACK);
+    unsigned char *lp = entry_object(e);
+    char scratch[NUM_INT_TEXT_MAX];
+    struct draft draft;
+    size_t count = 0;
+    size_t bytes = 0;
+    draft.bytes = 0;
+    if (pool == NULL)
+        return;
+    for (const unsigned char *at = lp + LISTPACK_HEADER_BYTES; *at != LISTPACK_END; count++) {
+        const unsigned char *value = at + listpack_element_bytes(at);
+        size_t element_bytes = listpack_element_bytes(value);
+        if (!draft_add(&draft, listpack_element_get(at, scratch)) ||
+            element_bytes > ELEMENT_BYTES_MAX) /* I2 */
+            return;
+        bytes += element_bytes - 1;
+        at = value + element_bytes;
+    }
+    if (count < HASH_NAMES_COUNT_MIN || bytes > VALUES_BYTES_MAX) /* I1 */
+        return;
+    struct hash_names *names = draft_intern(&draft, count, e, pool);
+    if (names == NULL)
+        return;
+    struct hash_shared *shared = shared_new(names, bytes);
+    char *to = (char *)shared->values;
+    for (const unsigned char *at = lp + LISTPACK_HEADER_BYTES; count > 0; count--) {
+        at += listpack_element_bytes(at);
+        size_t value_bytes = hash__shared_value_bytes(at);
+        to = bytes_copy_short(to, bytes_of(at, value_bytes));
+        at += value_bytes + 1;
+    }
+    entry_set_object(e, HASH_SHARED, shared);
+    listpack_free(lp);
+}
+
+void hash__share_if_repeated(struct entry *e, struct hash_names_pool *pool) {
+    const unsigned char *lp = entry_object(e);
+    size_t count = listpack_count(lp) / hash__width(false);
+    char scratch[NUM_INT_TEXT_MAX];
+    if (pool == NULL || count < HASH_NAMES_COUNT_MIN)
+        return;
+    const unsigned char *last = listpack_prev(lp, listpack_last(lp));
+    if (hash_names_pool_may_repeat(pool, count, listpack_element_get(last, scratch)))
+        hash__share(e, pool);
+}
+
+void hash_share(struct entry *e, struct hash_names_pool *pool) {
+    if (entry_type(e) == VALUE_HASH && entry_object_encoding(e) == HASH_LISTPACK)
+        hash__share_if_repeated(e, pool);
+    else
+        hash_adopt(e, pool);
+}
+
+void hash_adopt(struct entry *e, struct hash_names_pool *pool) {
+    if (entry_type(e) != VALUE_HASH || !hash__is_shared(e) || pool == NULL)
+        return;
+    struct hash_shared *shared = entry_object(e);
+    set_head(shared, hash_names_pool_adopt(pool, hash__shared_names(shared)), values_bytes(shared));
+}
+
+void hash__shared_check(const struct hash_shared *shared) {
+    const struct hash_names *names = hash__shared_names(shared);
+    size_t offset = 0;
+    must(names->count >= HASH_NAMES_COUNT_MIN); /* I1 */
+    for (size_t i = 0; i < names->count; i++) {
+        must(hash_names_find(names, hash_names_get(names, i)) == i);
+        must(listpack_element_bytes(shared->values + offset) <= ELEMENT_BYTES_MAX); /* I2 */
+        offset += hash__shared_value_bytes(shared->values + offset);
+    }
+    must(offset == values_bytes(shared));
+    must(sizeof *shared + offset <= mem_usable(shared));
+}

@@ -1,0 +1,192 @@
+"""Small hashes with the same field names store them once per shard. Only their memory differs from Redis 8.8."""
+
+import random
+
+import pytest
+
+from support.replication import DEBUG, wait_for_replicas
+from support.resp import Error, info_dict
+from support.wait import wait_for_info, wait_until
+
+NAMES = [f"a-long-field-name-{i}" for i in range(6)]
+PAIRS = [text for name in NAMES for text in (name, "v")]
+KEYS = [f"h:{i}" for i in range(400)]
+SHARED_BYTES_MAX = 80  # MEMORY USAGE; the names alone take 114
+
+
+def run(client, commands):
+    commands, replies = list(commands), []
+    for at in range(0, len(commands), 200):
+        replies += client.pipeline(*commands[at:at + 200])
+    assert not [reply for reply in replies if isinstance(reply, Error)]
+    return replies
+
+
+def assert_shared(client):
+    """The first hashes of each shard show that the names repeat."""
+    sizes = run(client, (("MEMORY", "USAGE", key) for key in KEYS))
+    assert sum(size <= SHARED_BYTES_MAX for size in sizes) >= len(KEYS) * 0.8
+    assert run(client, (("HGETALL", key) for key in KEYS)) == [[text.encode() for text in PAIRS]] * len(KEYS)
+    assert set(run(client, (("OBJECT", "ENCODING", key) for key in KEYS))) == {b"listpack"}
+
+
+def dataset_bytes(client):
+    return int(info_dict(client("INFO", "memory"))["used_memory_dataset"])
+
+
+WRITES = {
+    "one HSET": lambda key, dump: [("HSET", key, *PAIRS)],
+    "field by field": lambda key, dump: [("HSET", key, name, "v") for name in NAMES],
+    "after HDEL": lambda key, dump: [("HSET", key, key, 1, *PAIRS), ("HDEL", key, key)],
+    "RESTORE": lambda key, dump: [("RESTORE", key, 0, dump)],
+    "lent keys": lambda key, dump: [("EVAL", "return redis.call('HSET', KEYS[2], unpack(ARGV))", 2, "x", key, *PAIRS)],
+    "RENAME": lambda key, dump: [("HSET", f"new:{key}", *PAIRS), ("RENAME", f"new:{key}", key)],
+}
+
+
+@pytest.mark.parametrize("shards", [1, 4, 16])
+def test_names_are_shared_however_a_hash_is_written(new_server, shards):
+    client = new_server(shards=shards, args=DEBUG).client()
+    client("HSET", "first", *PAIRS)
+    dump, digest = client("DUMP", "first"), client("DEBUG", "DIGEST-VALUE", "first")
+    assert client("MEMORY", "USAGE", "first") > SHARED_BYTES_MAX
+    for write in WRITES.values():
+        client("FLUSHALL")
+        run(client, (command for key in KEYS for command in write(key, dump)))
+        assert_shared(client)
+        assert set(run(client, (("DUMP", key) for key in KEYS))) == {dump}
+    assert client("DEBUG", "LISTPACK", KEYS[-1]) == "Listpack structure printed on stderr"
+    assert client("DEBUG", "DIGEST-VALUE", KEYS[-1]) == digest
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_names_are_shared_after_a_restart_and_a_full_sync(new_server, appendonly):
+    server = new_server(shards=4, args={"appendonly": appendonly})
+    run(server.client(), (("HSET", key, *PAIRS) for key in KEYS))
+    server.client()("SAVE")
+    server.terminate()
+    client = server.start(shards=3).client()
+    assert_shared(client)
+    replica = new_server(shards=2).client()
+    replica("REPLICAOF", "127.0.0.1", server.port)
+    wait_for_replicas(client)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    assert_shared(replica)
+
+
+def test_invented_names_are_accounted_and_freed(new_server):
+    """Each list of names is used by three hashes, of which one is kept."""
+    client = new_server(shards=1).client()
+    empty = dataset_bytes(client)
+    script = """for i = 1, 1500 do
+        local pairs = {}
+        for f = 1, 40 do pairs[2 * f - 1], pairs[2 * f] = string.rep('n', 50) .. i .. ':' .. f, 'v' end
+        for _, key in ipairs({'a', 'b', 'h:' .. i}) do redis.call('HSET', key, unpack(pairs)) end
+        redis.call('DEL', 'a', 'b')
+    end"""
+    assert client("EVAL", script, 0) is None
+    own = sum(run(client, (("MEMORY", "USAGE", f"h:{i}") for i in range(1, 1501))))
+    assert 1.5 * 2**20 < dataset_bytes(client) - empty - own <= 2 * 2**20
+    assert int(info_dict(client("INFO", "memory"))["used_memory"]) > own + 1.5 * 2**20
+    client("FLUSHALL")
+    wait_until(lambda: dataset_bytes(client) == empty)
+
+
+class Model:
+    """Two databases of hashes, as dicts, whose order is that of a listpack. Methods return commands."""
+
+    def __init__(self, rng):
+        self.rng = rng
+        self.dbs = [{}, {}]
+
+    def key(self):
+        return f"h:{self.rng.randrange(60)}"
+
+    def pairs(self, names):
+        return {name: self.rng.choice(["v", "12345", "", "text" * self.rng.randrange(9)]) for name in names}
+
+    def change(self, key):
+        rng, db = self.rng, self.dbs[0]
+        if key in db and rng.random() < 0.3:
+            names = rng.choice([NAMES[-1:], NAMES[-2:], NAMES[1:] * 2])
+            db[key] = {name: value for name, value in db[key].items() if name not in names}
+            if not db[key]:
+                del db[key]
+            return ("HDEL", key, *names)
+        pairs = self.pairs(rng.choice([NAMES, NAMES[:3], NAMES[-1:]]))
+        db.setdefault(key, {}).update(pairs)
+        return ("HSET", key, *(text for pair in pairs.items() for text in pair))
+
+    def transfer(self, source, target):
+        db = self.dbs[0]
+        if source not in db or source == target:
+            return self.change(target)
+        is_copy = self.rng.random() < 0.5
+        db[target] = dict(db[source]) if is_copy else db.pop(source)
+        return ("COPY", source, target, "REPLACE") if is_copy else ("RENAME", source, target)
+
+    def step(self):
+        rng, (db, other) = self.rng, self.dbs
+        key, second, die = self.key(), self.key(), rng.random()
+        if die < 0.85:
+            command = self.change(key) if die < 0.55 else self.transfer(key, second)
+            call = "return redis.call(unpack(ARGV))"
+            return rng.choice([[command], [("MULTI",), command, ("SINTER", key + "x", "y"), ("EXEC",)],
+                               [("EVAL", call, 3, key, second, "x", *command)], [("EVAL", call, 0, *command)]])
+        if die < 0.88:  # rolled back when it needs another shard, then run again
+            command = self.change(key)
+            return [("EVAL", "redis.call(unpack(ARGV)) return redis.call('EXISTS', 'p', 'q', 'r')", 1, key, *command)]
+        if die < 0.93:
+            db.pop(key, None)
+            return [("UNLINK", key)]
+        if die < 0.98:
+            if key in db and key not in other:
+                other[key] = db.pop(key)
+            return [("MOVE", key, 1)]
+        if die < 0.997:
+            self.dbs.reverse()
+            return [("SWAPDB", 0, 1)]
+        db.clear()
+        return [("FLUSHDB", "ASYNC")]
+
+    def check(self, client):
+        for index in (1, 0):
+            client("SELECT", index)
+            db = self.dbs[index]
+            wanted = [[text.encode() for pair in fields.items() for text in pair] for fields in db.values()]
+            assert run(client, (("HGETALL", key) for key in db)) == wanted
+            assert client("DBSIZE") == len(db)
+
+
+def test_hashes_that_cross_shards_match_a_model(new_server, long):
+    """Lent keys, global transactions and undo logs, during snapshots, defragmentation and replication."""
+    server = new_server(shards=4, args=DEBUG | {"appendonly": "yes", "activedefrag": "yes", "hz": 100,
+                                                "active-defrag-ignore-bytes": 1, "active-defrag-threshold-lower": 0})
+    clients = [server.client() for _ in range(4)]
+    replica = new_server(shards=3).client()
+    model = Model(random.Random(1))
+    for turn in range(max(8, int(20 * long))):
+        client = clients[turn % len(clients)]
+        if turn == 5:
+            replica("REPLICAOF", "127.0.0.1", server.port)
+        client("BGSAVE" if turn % 2 else "BGREWRITEAOF")  # may be refused while the last one runs
+        run(client, [command for _ in range(150) for command in model.step()])
+        model.check(client)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    run(client, [model.change("h:0")])
+    wait_for_replicas(client)
+    model.check(replica)
+    server.kill()
+    model.check(server.start(shards=2).client())
+
+
+def test_eviction_keeps_the_limit_with_invented_names(new_server):
+    client = new_server(shards=4, args={"maxmemory-policy": "allkeys-lru"}).client()
+    used = lambda: int(info_dict(client("INFO", "memory"))["used_memory"])  # noqa: E731
+    limit = used() + 2**20
+    client("CONFIG", "SET", "maxmemory", limit)
+    run(client, (("HSET", f"{{{i // 3}}}:{i}", *(text for f in range(10) for text in (f"{i // 3}:{f}" * 8, "v")))
+                 for i in range(6000)))
+    assert int(info_dict(client("INFO", "stats"))["evicted_keys"]) > 0
+    assert client("DBSIZE") > 500
+    wait_until(lambda: used() <= limit)
