@@ -5,7 +5,8 @@
  * the back, where they drain. Blocks above the largest class are spans of their own and never need to move.
  *
  * In a full cache every write frees one block and allocates another, and the descriptors of their slabs are cold. So
- * each small class has a short stack of recycled blocks, which bypass their slabs.
+ * each small class has a short stack of recycled blocks, which bypass their slabs. Recycling keeps sparse slabs from
+ * draining, so a class does it only while it is dense.
  *
  *   I1  A class lists exactly its slabs that are not full, and free_blocks is their total room.
  *   I2  Only the last slab of a list may be empty.
@@ -27,12 +28,14 @@ enum {
     SLAB_KEPT_BLOCK_BYTES = 4096, /* classes up to this size keep their only slab when it is empty */
     RECYCLED_BLOCK_BYTES_MAX = 4096,
     RECYCLED_COUNT_MAX = 16, /* per class */
+    DENSE_FREE_DIVISOR = 16, /* at most this fraction of a dense class's blocks is free */
     RETAINED_BYTES_DEFAULT = 1 << 20,
 };
 
 struct heap_class {
     struct link slabs;
     size_t free_blocks;
+    size_t total_blocks; /* in all slabs, also the full ones */
     uint32_t slab_count; /* in the list */
     uint32_t slab_pages; /* 0 until the first slab */
     void *recycled;      /* linked like a free list */
@@ -149,6 +152,7 @@ ATTR_NOINLINE static void *heap_alloc_slab(struct heap *heap, struct heap_class 
         link_push_front(&c->slabs, &slab->link);
         c->slab_count = 1;
         c->free_blocks = slab->capacity;
+        c->total_blocks += slab->capacity;
     }
     return class_pop(c);
 }
@@ -187,6 +191,7 @@ ATTR_NOINLINE static void span_free(struct heap *heap, struct page_span *span) {
         link_remove(&span->link);
         span->size_class->slab_count--;
         span->size_class->free_blocks -= span->capacity;
+        span->size_class->total_blocks -= span->capacity;
     }
     heap->capacity_bytes -= span->capacity * span->block_bytes;
     page_heap_free(&heap->pages, span);
@@ -244,11 +249,15 @@ void heap_collect(struct heap *heap) {
 
 /* ---- recycling ---- */
 
+static inline bool class_is_dense(const struct heap_class *c) {
+    return c->slab_count <= 1 || c->free_blocks * DENSE_FREE_DIVISOR <= c->total_blocks;
+}
+
 void heap_recycle(struct heap *current, void *block, size_t bytes) {
     dcheck(page_heap_span_of(block)->block_bytes >= size_class_round(bytes));
     bool is_eligible = heap_of(block) == current && bytes <= RECYCLED_BLOCK_BYTES_MAX;
     struct heap_class *c = is_eligible ? &current->classes[size_class_of(bytes)] : NULL;
-    if (c == NULL || c->recycled_count == RECYCLED_COUNT_MAX) {
+    if (c == NULL || c->recycled_count == RECYCLED_COUNT_MAX || !class_is_dense(c)) {
         heap_free(current, block);
         return;
     }

@@ -127,3 +127,27 @@ Test(heap, recycled_blocks_are_reused_first_and_are_few_and_short_lived) {
     heap_delete(heap);
     heap_delete(other);
 }
+
+Test(heap, sparse_slabs_drain_while_blocks_are_replaced) {
+    enum { COUNT = 500, SPREAD = 10, BYTES = 1000 };
+    void *all[COUNT * SPREAD], *kept[COUNT];
+    struct heap *heap = heap_new();
+    for (size_t i = 0; i < COUNT_OF(all); i++)
+        all[i] = heap_alloc_recycled(heap, BYTES);
+    for (size_t i = 0; i < COUNT_OF(all); i++) {
+        if (i % SPREAD == 0)
+            kept[i / SPREAD] = all[i];
+        else
+            heap_recycle(heap, all[i], BYTES);
+    }
+    for (size_t i = 0; i < (size_t)4 * COUNT; i++) {
+        heap_recycle(heap, kept[i % COUNT], BYTES);
+        kept[i % COUNT] = heap_alloc_recycled(heap, BYTES);
+    }
+    heap_age(heap);
+    heap_check(heap);
+    cr_assert_lt(heap_stats(heap).active, (size_t)COUNT * BYTES * 5 / 4);
+    for (size_t i = 0; i < COUNT; i++)
+        heap_free(heap, kept[i]);
+    heap_delete(heap);
+}
