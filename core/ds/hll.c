@@ -262,16 +262,13 @@ bool hll_make_dense(struct buf *hll) {
     buf_commit(&dense, HLL_DENSE_BYTES);
     memcpy(dense.ptr, hll->ptr, HLL_HEADER_BYTES);
     dense.ptr[4] = DENSE;
-    for (const unsigned char *at = runs_of(hll); read_run(at, end_of(hll), &run); at += run.bytes) {
-        if (run.length > HLL_REGISTERS - index) {
-            index = HLL_REGISTERS + 1;
-            break;
-        }
+    const unsigned char *at = runs_of(hll);
+    for (; read_run(at, end_of(hll), &run) && run.length <= HLL_REGISTERS - index; at += run.bytes) {
         for (unsigned i = 0; run.value > 0 && i < run.length; i++)
             dense_set(runs_of(&dense), index + i, run.value);
         index += run.length;
     }
-    if (index != HLL_REGISTERS) {
+    if (index != HLL_REGISTERS || at != end_of(hll)) {
         buf_deinit(&dense);
         return false;
     }
@@ -299,7 +296,7 @@ bool hll_merge(uint8_t *registers, struct bytes hll) {
                 registers[index + i] = (uint8_t)run.value;
         index += run.length;
     }
-    return index == HLL_REGISTERS;
+    return index == HLL_REGISTERS && at == end;
 }
 
 void hll_set_dense(char *hll, const uint8_t *registers) {
@@ -380,7 +377,7 @@ bool hll_count(struct bytes hll, uint64_t *count_out) {
         counts[run.value] += run.length;
         total += run.length;
     }
-    if (total != HLL_REGISTERS)
+    if (total != HLL_REGISTERS || at != end)
         return false;
     *count_out = estimate(counts);
     return true;

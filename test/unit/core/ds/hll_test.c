@@ -82,6 +82,20 @@ Test(hll, corrupt_runs_are_handled_safely) {
     cr_assert(refused > 100 && refused < 2000, "%d of 2000", refused);
 }
 
+/* Redis 8.8 also rejects this. */
+Test(hll, half_an_opcode_after_the_last_register_is_corrupt) {
+    static uint8_t registers[HLL_REGISTERS];
+    struct buf hll;
+    uint64_t count;
+    buf_init(&hll);
+    hll_put_empty(&hll);
+    buf_put_char(&hll, 0x7f);
+    cr_assert_not(hll_merge(registers, buf_bytes(&hll)));
+    cr_assert_not(hll_count(buf_bytes(&hll), &count));
+    cr_assert_not(hll_make_dense(&hll));
+    buf_deinit(&hll);
+}
+
 Test(hll, setting_all_registers_leaves_the_bytes_of_raising_each) {
     static uint8_t registers[HLL_REGISTERS];
     struct rng rng;
