@@ -1,10 +1,11 @@
 """Runs one workload on one server and measures the server's CPU time per command.
 
-A sample stops the memtier processes, lets the server finish what it has received, and then reads its command count and its
-CPU clock. The two therefore match even if one batch of commands takes longer than the window. The first sample is taken when
-all connections are open. The first server of a round runs for a time; the others run the same numbers of commands, so that a
-workload that changes its data is measured at the same stage on each. A workload with a small fixed number of requests is
-measured whole, with its connection setup."""
+A sample stops the memtier processes, lets the server execute what it has received and write what the sockets take, and then reads
+its command count and its CPU clock. The two therefore match even if one batch of commands takes longer than the window. The
+first sample is taken when all connections are open.
+
+The first server of a round runs for a time; the others run the same numbers of commands, so that a workload that changes its data
+is measured at the same stage on each. A workload with a small fixed number of requests is measured whole, with its connection setup."""
 
 import contextlib
 import os
@@ -128,7 +129,7 @@ class Target:
     def __init__(self, name, program):
         self.name, self.program = name, program
         self.server = self.client = self.data = self.loaded_state = None
-        self.key_count = self.info_calls = 0
+        self.key_count = self.info_calls = self.info_bytes = 0
 
     def close(self):
         if self.client:
@@ -140,7 +141,9 @@ class Target:
 
     def info(self, *sections):
         self.info_calls += 1
-        return info(self.client, *sections)
+        fields = info(self.client, *sections)
+        self.info_bytes = len(repr(fields))  # a little more than the reply
+        return fields
 
     def state(self):
         fields = self.info("persistence", "stats")
@@ -176,7 +179,7 @@ class Target:
             for process in processes:
                 stack.enter_context(process.stopped())
             previous, sample = self.read(names), self.read(names)
-            while sample.commands != previous.commands:
+            while sample.commands != previous.commands or sample.reply_bytes - previous.reply_bytes > self.info_bytes:
                 previous, sample = sample, self.read(names)
         for process in processes:
             process.check()

@@ -70,36 +70,40 @@ def run_pass(title, pending, targets, state, seconds):
         print(f"[{title} {done}/{len(pending)}, {now - began:.1f} s, {minutes:.0f} min left] {workload.name}: {outcome}", file=sys.stderr)
 
 
-def means_table(compared, state, options):
+def means_table(compared, counted, options):
     """Only the rounds that every workload gets count here: repeating just the high ratios would lower a mean."""
     subsets = {"all": compared, "pipelined": [w for w in compared if w.is_pipelined()],
                "not pipelined": [w for w in compared if not w.is_pipelined()]}  # fmt: skip
     rows = []
     for title, subset in subsets.items():
         if subset:
-            mean = statistics.geometric_mean(verdict.ratio(state.of(w.name)[: options.rounds]) for w in subset)
-            rows.append([title, len(subset), f"{mean:.3f}", sum(verdict.ratio(state.of(w.name)) > 1 for w in subset)])
+            mean = statistics.geometric_mean(verdict.ratio(counted[w.name][: options.rounds]) for w in subset)
+            rows.append([title, len(subset), f"{mean:.3f}", sum(verdict.ratio(counted[w.name]) > 1 for w in subset)])
     return report.table(["Workloads", "Count", "Geometric mean", "Above 1.0"], rows)
 
 
-def highest_table(ratios, state, names, options):
+def highest_table(ratios, counted, names, options):
     rows = []
     for name, ratio in ratios.items():
         if ratio > options.repeat_above:
-            rounds = state.of(name)
+            rounds = counted[name]
             costs = [report.number(statistics.median(results[server]["cpu_us"] for results in rounds)) for server in names]
             rows.append([name, *costs, f"{ratio:.2f}", " ".join(f"{verdict.ratio([results]):.2f}" for results in rounds)])
     return report.table([f"Above {options.repeat_above}; µs per command", *names, "Ratio", "Rounds"], rows)
 
 
 def publish(selected, state, programs, options):
-    reasons = {w.name: reason for w in selected if (reason := verdict.reason(w, state.of(w.name)))}
-    compared = sorted((w for w in selected if w.name not in reasons), key=lambda w: -verdict.ratio(state.of(w.name)))
-    ratios = {w.name: round(verdict.ratio(state.of(w.name)), 3) for w in compared}
-    parts = [means_table(compared, state, options), highest_table(ratios, state, list(programs), options),
+    reasons = {w.name: reason for w in selected if (reason := verdict.reason(w, state.of(w.name)[: options.rounds]))}
+    counted = {w.name: verdict.counted(w, state.of(w.name)) for w in selected}
+    failed = [w.name for w in selected if verdict.has_failed(state.of(w.name))]
+    compared = sorted((w for w in selected if w.name not in reasons), key=lambda w: -verdict.ratio(counted[w.name]))
+    ratios = {w.name: round(verdict.ratio(counted[w.name]), 3) for w in compared}
+    parts = [means_table(compared, counted, options), highest_table(ratios, counted, list(programs), options),
+             f"{list(programs)[-1]} failed where a peer did not: {', '.join(failed) or 'nowhere'}",
              f"Not compared: {len(reasons)} of {len(selected)}", "\n".join(f"* {name}: {text}" for name, text in reasons.items())]  # fmt: skip
     settings = {name: getattr(options, name) for name in ("keys", "seconds", "rounds", "repeats", "repeat_above", "only")}
-    data = {"settings": settings, "client": host.output("memtier_benchmark", "--version").splitlines()[0], "ratios": ratios, "not_compared": reasons}
+    data = {"settings": settings, "client": host.output("memtier_benchmark", "--version").splitlines()[0], "ratios": ratios,
+            "failed": failed, "not_compared": reasons}  # fmt: skip
     report.publish("suite", "\n\n".join(parts), data, programs, options.write)
     if compared and (options.write or options.chart):
         from lib import chart

@@ -50,9 +50,21 @@ def ratio(rounds):
     return max(statistics.median(results[last]["cpu_us"] / results[peer]["cpu_us"] for results in rounds) for peer in peers)
 
 
+def counted(workload, rounds):
+    """Returns the rounds in which the servers did the same work."""
+    return [results for results in rounds if not objection(workload, results)]
+
+
+def has_failed(rounds):
+    """Returns whether the last server had an error in a round that a peer completed."""
+    errors = [["error" in result for result in results.values()] for results in rounds]
+    return any(failed[-1] and not all(failed) for failed in errors)
+
+
 def needs_round(workload, rounds, options):
-    """Every workload gets options.rounds rounds. One that looks like a loss gets options.repeats more."""
-    if reason(workload, rounds):
+    """Every workload gets options.rounds rounds. One that looks like a loss gets options.repeats more. A bad one of those
+    does not withdraw the workload, or losses would drop out more often than wins."""
+    if reason(workload, rounds[: options.rounds]):
         return False
     if len(rounds) < options.rounds:
         return True

@@ -132,6 +132,28 @@ def test_only_a_loss_is_repeated_and_the_median_against_the_better_peer_decides(
     assert verdict.ratio(rounds) == 0.6
 
 
+def test_a_bad_repeat_does_not_take_a_loss_out_of_the_report(scaled, tmp_path, monkeypatch):
+    published = []
+    monkeypatch.setattr(suite.report, "publish", lambda name, text, data, *_: published.append(data))
+    monkeypatch.setattr(suite.host, "output", lambda *_: "memtier")
+    options = SimpleNamespace(rounds=1, repeats=3, repeat_above=0.95, keys=1, seconds=1, only="", write=False, chart=None)
+    state = suite.State(tmp_path / "state.jsonl", {})
+    for last in ({"cpu_us": 3.0}, {"cpu_us": 0.1, "hit_rate": 0.3}, {"error": "closed connections"}):
+        state.add("example", one_round(**last))
+        assert verdict.needs_round(scaled(), state.of("example"), options)
+    suite.publish([scaled()], state, one_round(), options)
+    assert (published[0]["ratios"], published[0]["failed"]) == ({"example": 1.5}, ["example"])
+
+
+def test_a_sample_waits_until_earlier_replies_are_written():
+    """Redis 8.8 writes 64 KiB to a client at a time, so it can be far behind the commands that it has counted."""
+    target = suite.measure.Target("peer", None)
+    target.info_bytes = 4000
+    written = iter((0, 70_000, 140_000, 143_000))
+    target.read = lambda names: suite.measure.Sample(10, 0, 0, next(written), 1, 0.0)
+    assert target.sample(set(), []).reply_bytes == 143_000
+
+
 def test_discarding_a_large_reply_keeps_errors_and_the_order_of_replies(server):
     with suite.measure.Client(server.port) as client:
         client.call("RPUSH", "list", *["x" * 1000] * 3000)
