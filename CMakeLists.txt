@@ -71,7 +71,8 @@ list(APPEND feature shards/health)
 add_layer(shards/recovery     USES ${feature} ${script_store} ${durability})
 add_layer(shards/blocking     USES ${feature} ${durability})
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
-add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl)
+add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl
+                                   core/script)
 add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${durability} shards/recovery
                                    shards/blocking shards/txn shards/acl)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl

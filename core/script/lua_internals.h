@@ -28,7 +28,7 @@ struct lua_string_head {
     uint8_t reserved_word; /* 0: an ordinary name */
 };
 
-/* The start of CallInfo. */
+/* The start of CallInfo, which script_lua_sees_discarded_results verifies. */
 struct lua_call_head {
     void *function, *top, *previous, *next;
     void *continuation[3];

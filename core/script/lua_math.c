@@ -91,18 +91,22 @@ static uint64_t random_seeded(uint32_t seed) {
     return (uint64_t)seed << 16 | 0x330E;
 }
 
-uint64_t lua_math_random_state(unsigned stream) {
-    enum { STREAM_LOG2_LENGTH = 40 };
+uint64_t lua_math_random_skip(uint64_t state, unsigned log2_count) {
     uint64_t factor = RANDOM_FACTOR;
     uint64_t addend = RANDOM_ADDEND;
-    for (int i = 0; i < STREAM_LOG2_LENGTH; i++) { /* one step composed with itself is two steps */
+    for (unsigned i = 0; i < log2_count; i++) { /* one step composed with itself is two steps */
         addend *= factor + 1;
         factor *= factor;
     }
+    return (state * factor + addend) & RANDOM_MASK;
+}
+
+uint64_t lua_math_random_state(unsigned stream) {
+    enum { STREAM_LOG2_LENGTH = 40 };
     uint64_t state = random_seeded(0x1234ABCD);
     for (unsigned i = 0; i < stream; i++)
-        state = state * factor + addend;
-    return state & RANDOM_MASK;
+        state = lua_math_random_skip(state, STREAM_LOG2_LENGTH);
+    return state;
 }
 
 static int math_random(lua_State *L) {

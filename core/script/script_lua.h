@@ -30,6 +30,7 @@ struct script_vm {
     size_t trimmed_bytes; /* the lowest used_bytes that script_vm_trim has seen since it last collected */
     size_t max_bytes;
     bool is_limited; /* true while a script's own code runs: only then may an allocation fail */
+    bool can_skip;   /* see script_lua_sees_discarded_results */
     int globals;     /* the real table of globals; scripts have a view of it */
     int on_error;    /* registry reference of the message handler */
     uint64_t random; /* for a host without a state of math.random */
@@ -68,6 +69,9 @@ int script_lua_stop(lua_State *L, enum script_stop why);
 
 /* Builds the global environment and makes it read-only. */
 void script_lua_open(struct script_vm *vm, const char *version);
+
+/* True if the linked Lua's call frames are those of lua_internals.h. Otherwise no command is skipped. */
+bool script_lua_sees_discarded_results(lua_State *L);
 
 /* Pushes the `redis` table. */
 void script_lua_open_redis(lua_State *L, const char *version);

@@ -125,6 +125,25 @@ static bool is_result_discarded(lua_State *L) {
     return wanted == 0;
 }
 
+static int note_is_discarded(lua_State *L) {
+    lua_pushboolean(L, is_result_discarded(L));
+    lua_setfield(L, 1, "is_discarded");
+    return 0;
+}
+
+bool script_lua_sees_discarded_results(lua_State *L) {
+    static const char script[] = "local f, t = ..., {} "
+                                 "f(t) local none = t.is_discarded "
+                                 "local a = f(t) local one = t.is_discarded "
+                                 "local b = {f(t)} return none and not one and not t.is_discarded";
+    must(luaL_loadbufferx(L, script, sizeof script - 1, "=check", "t") == LUA_OK);
+    lua_pushcfunction(L, note_is_discarded);
+    must(lua_pcall(L, 1, 1, 0) == LUA_OK);
+    bool is_seen = lua_toboolean(L, -1);
+    lua_pop(L, 1);
+    return is_seen;
+}
+
 static int call_command(lua_State *L, bool raises) {
     struct script_vm *vm = script_lua_vm(L);
     struct script_run *run = vm->run;
@@ -143,7 +162,9 @@ static int call_command(lua_State *L, bool raises) {
 
     buf_clear(&vm->reply, REPLY_KEEP_BYTES);
     if (UNLIKELY(!vm->host.call(vm->host.ctx, run, command, argc, vm->argv, &vm->reply)))
-        return run->may_skip && is_result_discarded(L) ? 0 : script_lua_stop(L, SCRIPT_NEEDS_RETRY);
+        return run->may_skip && vm->can_skip && is_result_discarded(L)
+                   ? 0
+                   : script_lua_stop(L, SCRIPT_NEEDS_RETRY);
     if (UNLIKELY(run->is_due)) {
         run->is_due = false;
         if (vm->host.must_stop(vm->host.ctx, run))

@@ -107,6 +107,7 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     lua_numbers_check(vm->L);
     lua_operators_check(vm->L);
     lua_messages_check(vm->L);
+    vm->can_skip = script_lua_sees_discarded_results(vm->L);
     lua_translate_open(vm->L);
     lua_newtable(vm->L);
     vm->no_fields = lua_readonly_hash_part(vm->L, -1);
@@ -130,6 +131,11 @@ void script_vm_free(struct script_vm *vm) {
 
 uint64_t script_vm_random_state(unsigned stream) {
     return lua_math_random_state(stream);
+}
+
+uint64_t script_vm_random_skip(uint64_t state) {
+    enum { LOG2_COUNT = 12 };
+    return lua_math_random_skip(state, LOG2_COUNT);
 }
 
 size_t script_vm_used_bytes(const struct script_vm *vm) {

@@ -82,6 +82,9 @@ void script_vm_free(struct script_vm *vm);
 /* An initial value for script_host.random. The sequences of streams 0 to 255 do not overlap. */
 uint64_t script_vm_random_state(unsigned stream);
 
+/* The state 4,096 numbers later, which leaves these to a script that runs elsewhere. */
+uint64_t script_vm_random_skip(uint64_t state);
+
 /* Compiles source from which the shebang was removed. Returns a function handle, or 0 after appending Lua's
  * message to `error`. */
 int script_vm_compile(struct script_vm *vm, struct bytes text, struct buf *error);

@@ -10,6 +10,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/topics.h"
+#include "shards/request/undo_log.h"
 #include "shards/runtime/server.h"
 
 /* ---- error texts ---- */
@@ -100,7 +101,9 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
         .object = at ? request->argv[at] : bytes_cstr(command_visible(request->command)->fullname),
         .user = user ? acl_user_name(user) : BYTES_LIT(""),
     };
-    acl_log_record(shard, conn, &denial);
+    /* A failed attempt may be acting on a guess. Its retry logs what is real. */
+    if (shard->undo == NULL || !undo_has_failed(shard->undo))
+        acl_log_record(shard, conn, &denial);
     acl_enforce_put_error(request->command, &denial, error);
     return false;
 }

@@ -111,8 +111,9 @@ void info_put_replicas(const struct info *info, struct buf *text) {
 
 void info_put_errorstats(const struct info *info, struct buf *text) {
     for (unsigned e = 0; e < info->sum.error_count; e++)
-        buf_printf(text, "errorstat_%s:count=%" PRIu64 "\r\n", info->sum.errors[e].code,
-                   info->sum.errors[e].count);
+        if (info->sum.errors[e].count != 0) /* a rollback may have taken back all */
+            buf_printf(text, "errorstat_%s:count=%" PRIu64 "\r\n", info->sum.errors[e].code,
+                       info->sum.errors[e].count);
 }
 
 void info_put_latencystats(const struct info *info, struct buf *text) {
@@ -122,7 +123,7 @@ void info_put_latencystats(const struct info *info, struct buf *text) {
         snprintf(labels[p], sizeof labels[p], "%sp%.10g", p ? "," : "", wanted->values[p]);
     for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
         const struct command_stats *stats = &info->sum.commands[c];
-        if (!stats->times || wanted->count == 0)
+        if (!stats->times || stats->calls == 0 || wanted->count == 0)
             continue;
         buf_printf(text, "latency_percentiles_usec_%s:", command_get((enum command_id)c)->fullname);
         for (size_t p = 0; p < wanted->count; p++) {

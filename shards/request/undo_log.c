@@ -52,6 +52,7 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     *undo = (struct undo){.x = x,
                           .subject = subject,
                           .owners = undo_owners(x),
+                          .random = {x->engine->rng, shard->script_random},
                           .reply_bytes = x->out->buf->len,
                           .monitor_bytes = shard->monitor->lines.len};
     x->undo = undo;
@@ -150,6 +151,30 @@ static void undo_restore_keys(struct undo *undo) {
     }
 }
 
+/* Its text follows. */
+struct undo_log_line {
+    enum loglevel level;
+    size_t len;
+};
+
+void undo_hold_log_line(struct undo *undo, enum loglevel level, struct bytes text) {
+    buf_put(&undo->log_lines, &(struct undo_log_line){level, text.len}, sizeof(struct undo_log_line));
+    buf_put_bytes(&undo->log_lines, text);
+    if (undo->log_lines.len > UNDO_LOG_LINE_BYTES_MAX)
+        undo_write_log_lines(undo);
+}
+
+void undo_write_log_lines(struct undo *undo) {
+    const struct shard *shard = undo->x->host;
+    struct undo_log_line line;
+    for (size_t at = 0; at < undo->log_lines.len && !undo_has_failed(undo); at += sizeof line + line.len) {
+        memcpy(&line, undo->log_lines.ptr + at, sizeof line);
+        logger_log(&shard->server->logger, line.level, "%.*s", (int)line.len,
+                   undo->log_lines.ptr + at + sizeof line);
+    }
+    undo->log_lines.len = 0;
+}
+
 void undo_shift_effects(struct undo *undo, size_t bytes) {
     if (undo->x->lent != NULL || undo->x->engines != NULL)
         return; /* its effects follow no others in the shard's buffer */
@@ -218,6 +243,8 @@ void undo_end(struct undo *undo) {
     commandlog_add_held(shard);
     buf_deinit(&undo->stats_journal);
     buf_deinit(&undo->messages);
+    undo_write_log_lines(undo);
+    buf_deinit(&undo->log_lines);
     for (struct hashtable_node *n = hashtable_first(&undo->keys), *next; n; n = next) {
         struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
         next = hashtable_next(&undo->keys, n);

@@ -9,11 +9,14 @@
 #include "core/base/shard_set.h"
 #include "core/ds/hashtable.h"
 #include "core/exec/exec.h"
+#include "core/log/logger.h"
 #include "shards/request/key_list.h"
+#include "shards/runtime/shard.h"
 
 enum {
-    UNDO_JOURNAL_BYTES_MIN = 4096, /* smaller values are copied */
-    UNDO_BYTES_MAX = 64 << 20,     /* of all copies */
+    UNDO_JOURNAL_BYTES_MIN = 4096,      /* smaller values are copied */
+    UNDO_BYTES_MAX = 64 << 20,          /* of all copies */
+    UNDO_LOG_LINE_BYTES_MAX = 64 << 10, /* of the lines that are held */
 };
 
 struct undo {
@@ -33,7 +36,9 @@ struct undo {
     struct shard_set owners;         /* the shards on whose engines it works; none with lent keys */
     struct undo_position *positions; /* per owner: the end of its effects at the start */
     struct buf stats_journal;        /* journal of command statistics (stats.h) */
+    struct buf log_lines;            /* held by undo_hold_log_line */
     struct engine_stats before;
+    struct shard_random random; /* at the start */
     size_t repl_savepoint;
     size_t reply_bytes; /* this and the next: lengths at the start */
     size_t monitor_bytes;
@@ -51,6 +56,12 @@ static inline bool undo_has_failed(const struct undo *undo) {
 /* Saves the values of keys that are about to be written. Returns false if the command must stop all shards
  * instead: the copies exceed UNDO_BYTES_MAX. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
+
+/* Holds a line for the server's log until undo_end or the limit. A failed attempt drops it. */
+void undo_hold_log_line(struct undo *undo, enum loglevel level, struct bytes text);
+
+/* Writes the held lines now, unless the attempt has failed. */
+void undo_write_log_lines(struct undo *undo);
 
 /* Records that `bytes` were removed from the front of the shard's effects buffer. */
 void undo_shift_effects(struct undo *undo, size_t bytes);

@@ -30,9 +30,10 @@ enum { SUBJECT_IN_EXEC = 2 };
 struct planned {
     struct request *request;
     struct plan_needs needs;
-    struct command_keys keys; /* of a single command; those of EXEC are in its batch */
-    struct shard_set shards;  /* that a failed attempt has used or missed */
-    int pop_key;              /* with PLAN_POP: the key to try */
+    struct command_keys keys;          /* of a single command; those of EXEC are in its batch */
+    struct shard_set shards;           /* that a failed attempt has used or missed */
+    const struct shard_random *random; /* of that attempt, or NULL */
+    int pop_key;                       /* with PLAN_POP: the key to try */
 };
 
 /* ---- what it needs ---- */
@@ -172,6 +173,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
 static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
     p->request = r;
     p->pop_key = -1;
+    p->random = NULL;
     p->shards = (struct shard_set){{0}};
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
@@ -197,7 +199,7 @@ static void start_global(struct shard *shard, const struct planned *p) {
         shard_set_add(&shards, r->multi->keys.items[k].owner);
     if (r->slot_check != 0) /* it may be that of a channel */
         shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
-    txn_global_begin(shard, r, &shards);
+    txn_global_begin(shard, r, &shards, p->random);
 }
 
 /* Sends the request in this iteration's multicast. Its reply position is open. This may free its multi_batch. */
@@ -246,6 +248,7 @@ void route_retry_due(struct shard *shard) {
         p.needs.split = PLAN_ONE_SHARD;
         shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
         p.shards = retry->shards;
+        p.random = &retry->random;
         route_note_ordered(shard, r->to.conn);
         /* Even with one shard: a handler that has asked for a global transaction would otherwise ask again. */
         start(shard, &p, shard_set_is_empty(&p.shards) ? plan_choose(&p.needs).method : PLAN_GLOBAL);

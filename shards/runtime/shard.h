@@ -45,6 +45,12 @@ struct shard_stop {
     bool is_partial;      /* there are other shards, so it may have to be rolled back */
 };
 
+/* States of a shard's random number generators. One that is all zero is absent. */
+struct shard_random {
+    struct rng commands; /* engine.rng */
+    uint64_t script;     /* shard.script_random */
+};
+
 struct shard {
     /* Any thread. Every sender reads the first cache line, so nothing in it changes while the shard runs. */
     struct inbox *inbox;
@@ -81,9 +87,10 @@ struct shard {
     struct effect_reservation *reservation; /* the one that is entered, or NULL */
     struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
     const struct shard_stop *stop;          /* of the global transaction that holds the baton, or NULL */
-    struct shard_set
-        retry_subscribers; /* this and the next, between a rollback and txn_retry: what the retry needs */
-    struct shard_set retry_shards;
+    /* Between a rollback and txn_retry: what the retry needs. */
+    struct shard_set retry_subscribers, retry_shards;
+    struct shard_random retry_random;
+    uint64_t script_random;        /* state of math.random, for scripts and functions */
     struct link retries;           /* requests to start again (txn_retry.h) */
     struct link postponed_retries; /* those that wait for the end of a pause */
     const struct request *current; /* the request that is running, for handlers that answer later */

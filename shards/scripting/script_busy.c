@@ -19,6 +19,7 @@
 #include "shards/health/health.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/key_list.h"
+#include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
@@ -27,7 +28,8 @@
 #include "shards/txn/txn_global.h"
 
 enum {
-    BUSY_CHECK_US = 5000, /* time in redis.call between two checks */
+    BUSY_CHECK_US = 5000,    /* time in redis.call between two checks */
+    BUSY_HOLD_LOG_MS = 1000, /* for the redis.log lines of an attempt */
     BUSY_YIELD_INTERVAL_NS = 200 * NS_PER_MS,
     BUSY_YIELD_NS = 20 * NS_PER_MS, /* long enough for threads that share CPUs */
 };
@@ -135,6 +137,8 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
     int64_t elapsed_ms = (now_ns - busy->seen_ns) / NS_PER_MS;
     health_note_script(shard, elapsed_ms);
+    if (run->x->undo != NULL && (word != 0 || elapsed_ms >= BUSY_HOLD_LOG_MS))
+        undo_write_log_lines(run->x->undo); /* it may never end */
     if (word == 0) {
         if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
             script_wait_note_slow(shard);

@@ -112,10 +112,11 @@ static bool scripting_may_call(void *ctx, struct script_run *run, const struct c
 
 static void scripting_log(void *ctx, int level, struct bytes text) {
     const struct shard *shard = ctx;
-    if (shard->undo != NULL && undo_has_failed(shard->undo))
-        return; /* left to the retry */
-    logger_log(&shard->server->logger, (enum loglevel)(LOGLEVEL_DEBUG + level), "%.*s", (int)text.len,
-               text.ptr);
+    enum loglevel loglevel = (enum loglevel)(LOGLEVEL_DEBUG + level);
+    if (shard->undo != NULL)
+        undo_hold_log_line(shard->undo, loglevel, text);
+    else
+        logger_log(&shard->server->logger, loglevel, "%.*s", (int)text.len, text.ptr);
 }
 
 /* A failed attempt continues only to show what else it needs, and not for long. The first check may come at once. */
@@ -131,11 +132,9 @@ static void scripting_refused(void *ctx, const struct command *command, struct b
 }
 
 struct script_vm *scripting_new_vm(struct shard *shard) {
-    if (shard->scripting->random == 0)
-        shard->scripting->random = script_vm_random_state(shard->index);
     struct script_host host = {
         .ctx = shard,
-        .random = &shard->scripting->random,
+        .random = &shard->script_random,
         .call = scripting_call,
         .may_call = scripting_may_call,
         .log = scripting_log,

@@ -18,9 +18,8 @@ struct scripting {
     struct script_busy busy;
     struct script_wait wait;
     struct slot_check_script slots; /* of the running script, in cluster mode */
-    uint64_t random;  /* state of math.random, for scripts and functions; 0 before the first VM */
-    unsigned flushes; /* last seen value of store->flushes */
-    bool is_full;     /* memory was beyond maxmemory when the running script began */
+    unsigned flushes;               /* last seen value of store->flushes */
+    bool is_full;                   /* memory was beyond maxmemory when the running script began */
 };
 
 /* Returns the shard's scripting state, creating the VM if needed. */

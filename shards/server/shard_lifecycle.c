@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/handlers/generic/sort_plan.h"
 #include "core/log/logger.h"
+#include "core/script/script_vm.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/output_limit.h"
@@ -64,6 +65,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     shard->inbox = inbox_new();
     sequencer_init(&shard->sequencer, shard->inbox, &server->stamp_clock);
     baton_init(&shard->baton);
+    shard->script_random = script_vm_random_state(index);
     engine_init(&shard->engine, server->snapshot, server->hash_seed, index, server->shard_count,
                 server->handlers);
     shard->engine.functions = server->functions;

@@ -75,6 +75,7 @@ struct txn_global {
     uint64_t ticket;     /* not 0; differs between coordinators, and is lower for an older transaction */
     int64_t next_try_ns; /* for the batons; 0: now */
     struct shard_stop stop;
+    struct shard_random random; /* that the handler uses instead of the coordinator's */
     unsigned part_count;
     atomic_uint pending; /* parts without a grant */
     bool is_flushed;     /* I5 */
@@ -118,7 +119,8 @@ static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, 
     client_pause_hold(shard);
 }
 
-void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards) {
+void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
+                      const struct shard_random *random) {
     struct txn_global *txn = mem_zalloc(sizeof *txn);
     txn->id = shard_next_txn_id(shard);
     txn->part_count = shard_set_count(shards);
@@ -131,6 +133,8 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
                                            .txn = txn,
                                            .owner = shard->server->shards[i],
                                            .effects_db = -1};
+    if (random != NULL)
+        txn->random = *random;
     txn->request = *request;
     txn->request.stop_count++;
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
@@ -346,6 +350,20 @@ static void txn_global_set_clock(struct shard *shard, const struct txn_global *t
         shard_set_clock(txn->parts[i].owner, clock_us);
 }
 
+/* Calls the handler, with the random numbers of the failed attempt. */
+static enum call_result txn_global_replay(struct shard *shard, struct txn_global *txn,
+                                          struct engine *const *engines) {
+    const struct shard_random own = {shard->engine.rng, shard->script_random}, *given = &txn->random;
+    bool has_commands = given->commands.state[0] != 0, has_script = given->script != 0;
+    shard->engine.rng = has_commands ? given->commands : own.commands;
+    shard->script_random = has_script ? given->script : own.script;
+    enum call_result result = call_run(
+        shard, &(struct call){.request = &txn->request, .reply = &txn->reply, .keys.engines = engines});
+    shard->engine.rng = has_commands ? own.commands : shard->engine.rng;
+    shard->script_random = has_script ? own.script : shard->script_random;
+    return result;
+}
+
 /* Runs the handler. Returns false if the request is retried. */
 static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_t *ticks_out) {
     const struct request *r = &txn->request;
@@ -360,8 +378,7 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_
         engines[txn->parts[i].owner->index] = &txn->parts[i].owner->engine;
     txn_global_set_cause(shard, txn, (struct push_cause){r->to.conn->id, r->to.position});
     uint64_t begun = shard->ticks = cycles_now();
-    enum call_result result =
-        call_run(shard, &(struct call){.request = r, .reply = &txn->reply, .keys.engines = engines});
+    enum call_result result = txn_global_replay(shard, txn, engines);
     must(result == CALL_DONE || (result == CALL_RETRY && txn->stop.is_partial));
     txn_global_set_cause(shard, txn, (struct push_cause){0});
     *ticks_out = shard->ticks - begun;

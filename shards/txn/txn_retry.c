@@ -5,6 +5,7 @@
 #include "shards/txn/txn_retry.h"
 
 #include "core/base/mem.h"
+#include "core/script/script_vm.h"
 #include "net/conn_user.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/blocking/blocking.h"
@@ -41,6 +42,20 @@ struct shard_set txn_retry_find_shards(const struct undo *undo) {
     return shards;
 }
 
+/* The retry gets the random numbers that the attempt has drawn, and the shard continues with others. With new ones it
+ * would choose other keys, and succeed more often with those of the shards that it has stopped already. */
+static void pass_on_random(struct shard *shard, const struct shard_random *before) {
+    struct rng *rng = &shard->engine.rng;
+    if (memcmp(rng, &before->commands, sizeof *rng) != 0) {
+        shard->retry_random.commands = before->commands;
+        rng_init(rng, rng_next(rng));
+    }
+    if (shard->script_random != before->script) {
+        shard->retry_random.script = before->script;
+        shard->script_random = script_vm_random_skip(shard->script_random);
+    }
+}
+
 /* A set of shards is not recorded, because the next call is likely to use others. */
 static void roll_back(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
@@ -49,8 +64,10 @@ static void roll_back(struct undo *undo, struct bytes key) {
     shard->retry_shards = txn_retry_find_shards(undo);
     if (shard_set_count(&shard->retry_shards) == shard->server->shard_count)
         escalations_put(shard, undo->subject, key, undo->needs_all_shards ? ESCALATIONS_TTL_MS : WIDE_TTL_MS);
-    if (!shard_set_is_empty(&shard->retry_shards))
+    if (!shard_set_is_empty(&shard->retry_shards)) {
+        pass_on_random(shard, &undo->random);
         return;
+    }
     shard->retry_subscribers = undo->missed_subscribers;
     publish_txn_get_shards(shard->current->publish, &shard->retry_subscribers);
     escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers);
@@ -88,11 +105,13 @@ void txn_retry(struct shard *shard, const struct request *request) {
     *retry = (struct txn_retry){.message.run = on_retry,
                                 .deferred = deferred_new(shard, request),
                                 .subscribers = shard->retry_subscribers,
-                                .shards = shard->retry_shards};
+                                .shards = shard->retry_shards,
+                                .random = shard->retry_random};
     if (shard_set_is_empty(&retry->subscribers) && shard_set_is_empty(&retry->shards) &&
         !(request->flags & REQUEST_ONE_KEY))
         retry->shards = server_all_shards(shard->server); /* it had no undo log */
     shard->retry_subscribers = shard->retry_shards = (struct shard_set){{0}};
+    shard->retry_random = (struct shard_random){0};
     retry->deferred->request.publish = NULL;
     shard_send(shard, request->to.coordinator, &retry->message);
 }

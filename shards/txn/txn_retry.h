@@ -22,8 +22,7 @@ struct shard;
 
 enum {
     TXN_RETRY_STOPS_MAX = 4,
-    TXN_RETRY_GUESSING_STOP =
-        3, /* the one in which a script continues with guessed replies (nested_call.h) */
+    TXN_RETRY_GUESSING_STOP = 3, /* the one in which a script gets guessed replies (nested_call.h) */
 };
 
 /* A request that is back on its coordinator. */
@@ -33,7 +32,8 @@ struct txn_retry {
     struct deferred *deferred;
     /* What the attempt lacked. With neither, it was a pop that lacked its other keys. */
     struct shard_set subscribers;
-    struct shard_set shards; /* to be stopped, besides the owners of its declared keys */
+    struct shard_set shards;    /* to be stopped, besides the owners of its declared keys */
+    struct shard_random random; /* the generators that the attempt has used, as it found them */
 };
 
 /* The shards that the retry of a failed attempt would stop; none if it needs no global transaction. */

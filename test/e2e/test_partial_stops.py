@@ -97,6 +97,19 @@ def test_random_key_names_are_written_once(wide):
     assert sum(map(int, wide("MGET", *{key for key, _ in replies}))) == 10
 
 
+@pytest.mark.parametrize("pick", ["ARGV[math.random(#ARGV)]", "redis.call('srandmember', KEYS[1])", "redis.call('spop', KEYS[1])"])
+def test_a_retry_makes_the_same_random_choice(wide, pick):
+    """Otherwise it would favour the keys of the shards that it has stopped. Different calls draw different numbers."""
+    keys = keys_on(range(1, 64))
+    wide("SADD", *keys_on([0]), *keys)
+    script = f"local key = {pick} return {{redis.call('incr', key), math.random(2^31 - 1), math.random(2^31 - 1)}}"
+    with counting(wide) as counted:
+        replies = [wide("EVAL", script, 1, *keys_on([0]), *keys) for _ in range(20)]
+        replies += [wide("EVAL", "return {1, math.random(2^31 - 1), math.random(2^31 - 1)}", 1, *keys_on([0])) for _ in range(20)]
+    assert (counted.rollbacks, counted.global_stops) == (20, 0) and len(counted.stopped) > 5
+    assert len({number for reply in replies for number in reply[1:]}) == 80
+
+
 def test_a_call_on_all_shards_does_not_decide_for_later_calls(wide):
     keys, script = keys_on(range(64)), unique(WRITES)
     wide("EVAL", script, 0, *keys)
@@ -120,6 +133,32 @@ def test_a_guess_leaves_no_trace(many_shards, wide):
     assert wide("EVAL", script, 0, *keys) == 1
     assert subscriber.reply()[-1] == b"right" and "a wrong guess" not in many_shards.log()
     assert watcher.pipeline("MULTI", ("GET", keys[0]), "EXEC")[-1] == [b"1"]
+
+
+def test_a_guess_is_not_logged_or_counted(wide, many_shards):
+    keys = keys_on(range(10))
+    wide("MSET", *[word for key in keys for word in (key, 1)])
+    wide.pipeline("ACL SETUSER limited on nopass +@all ~key*", "ACL LOG RESET", "CONFIG RESETSTAT")
+    limited = many_shards.client()
+    limited("AUTH", "limited", "any")
+    script = unique("""for i = 1, #ARGV do if not redis.call('get', ARGV[i]) then
+        redis.pcall('get', 'secret') redis.call('llen', ARGV[1])
+    end end return 1""")
+    assert limited("EVAL", script, 0, *keys) == 1
+    stats = wide("INFO", "errorstats", "latencystats")
+    assert wide("ACL", "LOG") == [] and b"errorstat_" not in stats and b"llen" not in stats
+
+
+def test_a_line_is_logged_once(wide, many_shards):
+    assert wide("EVAL", unique(f"redis.log(redis.LOG_WARNING, 'the script ' .. 'begins') {READS}"), 0, *keys_on(range(10))) == 10
+    assert many_shards.log().count("the script begins") == 1
+
+
+def test_an_endless_attempt_writes_its_lines(new_server):
+    server = new_server(shards=4, args={"busy-reply-threshold": 10})
+    server.client().send("EVAL", "redis.call('get', ARGV[1]) redis.log(redis.LOG_WARNING, 'a ' .. 'loop') while true do end", 0, "a")
+    wait_until(lambda: "a loop" in server.log())
+    assert server.client()("SCRIPT", "KILL") == Status("OK")
 
 
 def test_a_function_never_gets_a_guess(wide):
@@ -206,7 +245,10 @@ def test_a_busy_attempt_is_rolled_back(new_server):
     runner, other = client_on(server, 1), client_on(server, 2)
     keys = keys_on([1, 2, 3], 8)
     script = """local n = redis.call('incr', ARGV[1]) + redis.call('incr', ARGV[2])
-        local begun = os.clock() while os.clock() < begun + 0.1 do end
+        for _ = 1, 3 do -- each round has a time check, which comes every 100,000 instructions
+            local begun = os.clock() while os.clock() < begun + 0.05 do end
+            for _ = 1, 100000 do end
+        end
         return n + redis.call('incr', ARGV[3])"""
     runner.send("EVAL", script, 0, *keys)
     assert all(isinstance(reply, Error) or reply in (None, b"1") for reply in other.pipeline(*[("GET", keys[1])] * 100))
