@@ -82,8 +82,8 @@ if(sanitize)
     # Sanitizer reports need only line tables, which compile and link faster than full debug information.
     set(CMAKE_C_FLAGS_DEBUG "-O1 -g1")
     add_compile_options(-fsanitize=${sanitize} -fno-sanitize-recover=all)
-    # Instrumented code makes GCC warn about paths that cannot run. The other builds keep the warning.
-    add_compile_options($<$<C_COMPILER_ID:GNU>:-Wno-array-bounds>)
+    # Instrumented code makes GCC warn about paths that cannot run. The other builds keep these warnings.
+    add_compile_options("$<$<C_COMPILER_ID:GNU>:-Wno-array-bounds;-Wno-stringop-overread>")
     add_link_options(-fsanitize=${sanitize})
 endif()
 if(BASALT_COVERAGE)
