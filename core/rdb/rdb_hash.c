@@ -197,6 +197,30 @@ static int64_t time_of(struct rdb_reader *r, const unsigned char *at) {
     return ms == 0 ? HASH_NO_EXPIRE : ms;
 }
 
+/* Puts the field at `at` and the value after it. */
+static void put_row(struct rdb_reader *r, struct hash_batch *batch, const unsigned char *at,
+                    int64_t expire_ms, enum rdb_loaded *result_out) {
+    struct hash_item item;
+    item.expire_ms = expire_ms;
+    item.field = listpack_element_get(at, item.field_scratch);
+    at += listpack_element_bytes(at);
+    item.value = listpack_element_get(at, item.value_scratch);
+    put_pair(r, batch, &item, result_out);
+}
+
+/* A row is inserted before those with the same expiry, so expiring rows keep their order if the last is put first. */
+static void put_expiring_rows(struct rdb_reader *r, struct hash_batch *batch, const unsigned char *lp,
+                              enum rdb_loaded *result_out) {
+    const unsigned char *at = listpack_last(lp);
+    while (at != NULL && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED) {
+        int64_t expire_ms = time_of(r, at);
+        at = listpack_prev(lp, listpack_prev(lp, at));
+        if (expire_ms != HASH_NO_EXPIRE)
+            put_row(r, batch, at, expire_ms, result_out);
+        at = listpack_prev(lp, at);
+    }
+}
+
 static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e, const struct rdb_load *how,
                        enum rdb_loaded *result_out) {
     bool has_ttls = type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_LISTPACK_EX_RC;
@@ -210,18 +234,14 @@ static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e
     struct hash_batch batch;
     hash_batch_begin(&batch, e, &how->rules->hash,
                      (struct value_elements){.count = at != NULL ? listpack_count(lp) / per_field : 0});
+    if (has_ttls && at != NULL)
+        put_expiring_rows(r, &batch, lp, result_out);
     while (at != NULL && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED) {
-        struct hash_item item;
-        item.expire_ms = HASH_NO_EXPIRE;
-        item.field = listpack_element_get(at, item.field_scratch);
-        at = listpack_next(lp, at);
-        item.value = listpack_element_get(at, item.value_scratch);
-        at = listpack_next(lp, at);
-        if (has_ttls) {
-            item.expire_ms = time_of(r, at);
-            at = listpack_next(lp, at);
-        }
-        put_pair(r, &batch, &item, result_out);
+        const unsigned char *value = at + listpack_element_bytes(at);
+        const unsigned char *last = has_ttls ? value + listpack_element_bytes(value) : value;
+        if (!has_ttls || time_of(r, last) == HASH_NO_EXPIRE)
+            put_row(r, &batch, at, HASH_NO_EXPIRE, result_out);
+        at = listpack_next(lp, last);
     }
     hash_batch_end(&batch);
     listpack_free(lp);

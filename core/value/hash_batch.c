@@ -373,26 +373,29 @@ bool hash_batch_find(struct hash_batch *b, struct bytes field, struct hash_item 
     if (hash_is_table(b->entry)) {
         if (!packed_table_find(entry_object(b->entry), field, &b->at))
             return false;
+        if (item_out == NULL)
+            return true;
         struct packed_item packed = packed_table_get(entry_object(b->entry), b->at);
         hash__item_of(&packed, item_out);
         return true;
     }
     const unsigned char *value;
+    b->field = field;
     if (hash__is_shared(b->entry)) {
         b->index = hash_names_find(hash__shared_names(entry_object(b->entry)), field);
-        if (b->index == b->count)
-            return false;
+        if (b->index == b->count || item_out == NULL)
+            return b->index != b->count;
         value = shared_value(b, b->index);
         item_out->expire_ms = HASH_NO_EXPIRE;
     } else {
         b->index = find_row(b, field, tag_of_field(field));
-        if (b->index == NO_ROW)
-            return false;
+        if (b->index == NO_ROW || item_out == NULL)
+            return b->index != NO_ROW;
         const struct hash_batch_row *row = &b->rows[b->index];
         value = row->at + listpack_element_bytes(row->at);
         item_out->expire_ms = expire_of(b, row);
     }
-    item_out->field = b->field = field;
+    item_out->field = field;
     item_out->value = listpack_element_get(value, item_out->value_scratch);
     return true;
 }
@@ -409,7 +412,10 @@ void hash_batch_remove(struct hash_batch *b) {
         return;
     }
     if (hash__is_shared(b->entry)) {
-        if (!is_worth_rewriting(b) && hash__shared_remove(b->entry, b->limits->pool, b->index)) {
+        bool leaves_too_few = !b->has_new_names && b->fields.count + HASH_NAMES_COUNT_MIN > b->count;
+        if (!leaves_too_few && !is_worth_rewriting(b) &&
+            hash__shared_remove(b->entry, b->limits->pool, b->index)) {
+            b->has_new_names = true;
             reset(b);
             return;
         }
@@ -445,7 +451,8 @@ static inline bool put_row(struct hash_batch *b, struct bytes field, struct byte
     size_t index = find_row(b, field, tag);
     if (index != NO_ROW) {
         replace_value(b, &b->rows[index], value);
-        if (expire_ms != HASH_KEEP_EXPIRE && expire_of(b, &b->rows[index]) != moved_expire_ms)
+        if (expire_ms >= 0 ||
+            (expire_ms == HASH_NO_EXPIRE && expire_of(b, &b->rows[index]) != HASH_NO_EXPIRE))
             move_row(b, index);
         *result_out = HASH_REPLACED;
         return true;

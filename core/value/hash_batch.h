@@ -77,7 +77,8 @@ static inline struct bytes hash_batch_field(const struct hash_batch *batch, size
     return batch->fields.at[index * batch->fields.stride];
 }
 
-/* As hash_find. Borrows `field`, and the item's views are valid, until the next call on the batch has returned. */
+/* As hash_find. Borrows `field`, and the item's views are valid, until the next call on the batch has returned.
+ * `item_out` may be NULL. */
 bool hash_batch_find(struct hash_batch *batch, struct bytes field, struct hash_item *item_out);
 
 /* Removes the field that the previous call has found. */

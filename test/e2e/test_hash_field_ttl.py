@@ -188,3 +188,24 @@ def test_many_fields_expire_at_once(hashes):
         hashes("HSETEX", "big", "PX", "400", "FIELDS", "1000",
                *(word for i in range(start, start + 1000) for word in (f"field:{i}", "value")))
     wait_until(lambda: hashes("EXISTS", "big") == 0)
+
+
+FAR_MS = 4 * 10**12
+
+
+def test_loading_keeps_the_order_of_fields_that_expire_together(client):
+    """As in Redis 8.8, so a replica or a restored key lists them like the original."""
+    client("HSET", "h", *(text for name in "abcdefg" for text in (name, 1)))
+    client("HPEXPIREAT", "h", FAR_MS, "FIELDS", 3, "a", "b", "c")
+    client("HPEXPIREAT", "h", FAR_MS + 1, "FIELDS", 2, "f", "e")
+    dump = client("DUMP", "h")
+    client("RESTORE", "copy", 0, dump)
+    assert b"".join(client("HKEYS", "copy")) == b"".join(client("HKEYS", "h")) == b"cbaefdg"
+    assert client("DUMP", "copy") == dump
+
+
+def test_hsetex_moves_a_field_whose_expiry_stays_the_same(client):
+    """As in Redis 8.8, and as HPEXPIREAT does."""
+    client("HSETEX", "h", "PXAT", FAR_MS, "FIELDS", 3, "a", 1, "b", 1, "c", 1)
+    client("HSETEX", "h", "PXAT", FAR_MS, "FIELDS", 1, "a", 2)
+    assert client("HKEYS", "h") == [b"a", b"c", b"b"]

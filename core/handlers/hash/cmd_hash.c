@@ -366,11 +366,10 @@ void cmd_hash_remove(struct key_view *kv, struct value_elements fields, struct f
     }
     struct hash_limits limits = cmd_hash_limits(kv);
     struct hash_batch batch;
-    struct hash_item item;
     hash_batch_begin(&batch, kv->entry, &limits, fields);
     for (size_t i = 0; i < fields.count; i++) {
         struct bytes field = hash_batch_field(&batch, i);
-        if (!hash_batch_find(&batch, field, &item))
+        if (!hash_batch_find(&batch, field, NULL))
             continue;
         hash_batch_remove(&batch);
         if (removed != NULL)

@@ -99,7 +99,7 @@ static enum hash_result model_put(struct model *m, const struct hash_limits *lim
         return HASH_ADDED;
     }
     m->rows[i].value = row.value;
-    if (row.expire_ms != HASH_KEEP_EXPIRE && row.expire_ms != m->rows[i].expire_ms)
+    if (row.expire_ms >= 0 || (row.expire_ms == HASH_NO_EXPIRE && m->rows[i].expire_ms != HASH_NO_EXPIRE))
         model_move(m, i, row.expire_ms);
     return HASH_REPLACED;
 }
