@@ -7,7 +7,7 @@
  *       last two.
  *
  * Unused lists stay until a sweep, because the next hash that is built field by field needs the same prefixes. Above
- * IDLE_BYTES each new list also sweeps, so unused ones cannot pile up faster than they are freed. */
+ * IDLE_BYTES each new list and each eviction also sweep, so unused ones cannot pile up faster than they are freed. */
 #include "core/value/hash_names.h"
 
 #include "core/base/keyhash.h"
@@ -125,6 +125,11 @@ void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
     }
 }
 
+void hash_names_pool_trim(struct hash_names_pool *pool) {
+    if (UNLIKELY(pool->bytes > IDLE_BYTES))
+        hash_names_pool_sweep(pool, SWEEP_PER_LIST);
+}
+
 /* Adds an item to the filter, as six bits of one word. Returns true if it was there already. */
 static bool filter_add(struct hash_names_pool *pool, uint64_t hash) {
     uint64_t *word = &pool->filter[(hash >> 40) % FILTER_WORDS];
@@ -159,8 +164,7 @@ static struct hash_names *pool_find(const struct hash_names_pool *pool, struct b
 /* Returns NULL if there is no room. */
 static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
                                    uint64_t hash) {
-    if (pool->bytes > IDLE_BYTES)
-        hash_names_pool_sweep(pool, SWEEP_PER_LIST);
+    hash_names_pool_trim(pool);
     /* The list, its tags and offsets, and the allocator's rounding take less than this. */
     if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_POOL_BYTES_MAX)
         return NULL;

@@ -84,6 +84,9 @@ size_t hash_names_pool_bytes(const struct hash_names_pool *pool);
 /* Examines up to `count` lists, in rotation, and frees those that no hash uses. */
 void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count);
 
+/* Sweeps a few lists, unless the pool is small. For a step that may leave one list unused. */
+void hash_names_pool_trim(struct hash_names_pool *pool);
+
 /* A test in O(1) that spares most hashes with unique names the work of collecting them: notes a hash of `count` fields
  * whose last is `last`, and returns whether there was one recently. */
 bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, struct bytes last);

@@ -7,6 +7,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/exec/key_view.h"
+#include "core/value/hash_names.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_model.h"
 #include "shards/runtime/server.h"
@@ -140,6 +141,7 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
     struct entry *taken = keyspace_take(engine->dbs[victim->db], kv.key, victim->hash);
     must(taken == victim->entry);
     lazyfree_put(&engine->lazyfree, taken);
+    hash_names_pool_trim(engine->hash_names); /* or more keys would be evicted for names that nothing uses */
 }
 
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {

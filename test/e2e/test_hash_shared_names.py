@@ -190,3 +190,21 @@ def test_eviction_keeps_the_limit_with_invented_names(new_server):
     assert int(info_dict(client("INFO", "stats"))["evicted_keys"]) > 0
     assert client("DBSIZE") > 500
     wait_until(lambda: used() <= limit)
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_eviction_frees_names_instead_of_further_keys(new_server, shards):
+    """Most of the memory is shared names. Redis 8.8 keeps half of the keys when the limit halves the data."""
+    client = new_server(shards=shards, args={"maxmemory-policy": "allkeys-lru", "hz": 1}).client()
+    used = lambda: int(info_dict(client("INFO", "memory"))["used_memory"])  # noqa: E731
+    script = """for i = 1, 800 do
+        local pairs = {}
+        for f = 1, 40 do pairs[2 * f - 1], pairs[2 * f] = string.rep('n', 50) .. i .. ':' .. f, 'v' end
+        for copy = 1, 3 do redis.call('HSET', '{' .. i .. '}' .. copy, unpack(pairs)) end
+        redis.call('DEL', '{' .. i .. '}1', '{' .. i .. '}2')
+    end"""
+    assert client("EVAL", script, 0) is None
+    limit = used() - dataset_bytes(client) // 2
+    client("CONFIG", "SET", "maxmemory", limit)
+    wait_until(lambda: used() <= limit)
+    assert client("DBSIZE") >= 150
