@@ -217,6 +217,8 @@ void commit_set_quiet(struct shard *shard, bool is_quiet) {
 
 void commit_begin_group(struct shard *shard, struct commit_member *member) {
     commit_queue_begin(&shard->commit->groups, member);
+    if (shard->commit->limits[COMMIT_STREAMS] != UINT64_MAX)
+        (void)commit_reserve(shard, true);
 }
 
 void commit_end_group(struct shard *shard) {

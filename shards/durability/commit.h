@@ -114,7 +114,8 @@ static inline uint64_t commit_stored_lsn(const struct commit *commit) {
 
 /* ---- commands ---- */
 
-/* Around a batch that holds parts of cross-shard write transactions. Takes `member`. */
+/* Around a batch that holds parts of cross-shard write transactions. Takes `member`. A replica keeps or drops such a
+ * batch whole (repl_cut.h), so with shard streams all its commands wait for the group. */
 void commit_begin_group(struct shard *shard, struct commit_member *member);
 void commit_end_group(struct shard *shard);
 

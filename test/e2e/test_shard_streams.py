@@ -164,6 +164,21 @@ def test_other_shards_acknowledge_and_replicate_during_a_long_command(node, layo
     assert counts_of(replica, keys) == [30, 30]
 
 
+def test_a_write_that_travels_with_an_incomplete_cross_shard_write_is_not_acknowledged_and_lost(node):
+    """A replica drops the whole multicast, also the commands before its first cross-shard write."""
+    primary = node(visiting="no", move_clients="no")
+    replica, server = follow(node(2), primary), primary.server
+    stuck, writer = client_on(server, 3), client_on(server, 1)
+    assert stuck("SADD", name := keys_of(3, 4, 2)[1], "a" * 1000000) == 1
+    stuck.send("SSCAN", name, 0, "MATCH", "*" + "a" * 100000 + "b")
+    assert stuck.is_silent(0.05)
+    writer.sock.sendall(encode("INCR", KEYS[2]) + encode("MSET", keys_of(2, 4, 2)[1], 1, KEYS[3], 1))
+    count = 0 if writer.is_silent(0.3) else writer.reply()
+    server.kill()
+    promote(replica)
+    assert_none_lost(replica, [KEYS[2]], [count])
+
+
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.parametrize("clients", [1, 8])
 def test_a_kill_right_after_a_reply_loses_nothing(node, layout, clients, long, seed):
