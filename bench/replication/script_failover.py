@@ -4,9 +4,10 @@
     bench/replication/script_failover.py --server 'Redis 8.8=/path/to/redis-server' --server basalt
 
 The last server is the primary, and each server is the replica in turn. Eight clients each increment their own key every 5 ms.
-The window is the time from the first to the last reply to a lost write. The table has the worst of the runs."""
+The window is the time from the sending of the first lost write to that of the last. The table has the worst of the runs."""
 
 import contextlib
+import io
 import pathlib
 import sys
 import threading
@@ -24,10 +25,12 @@ CLIENTS, PERIOD_S = 8, 0.005
 
 
 def increment(port, key, times):
-    """Appends the time of each reply, until an error or the end of the connection."""
+    """Appends the time at which each acknowledged write was sent, until an error or the end of the connection."""
     with contextlib.suppress(OSError, Client.Error), Client(port, timeout=600) as client:
-        while client.call("INCR", key):
-            times.append(time.monotonic())
+        while True:
+            sent = time.monotonic()
+            client.call("INCR", key)
+            times.append(sent)
             time.sleep(PERIOD_S)
 
 
@@ -35,6 +38,7 @@ def run(primary, replica, shards, turn):
     """Returns the acknowledged writes, the lost ones, and their window in ms."""
     replies = {f"key{turn}:{i}": [] for i in range(CLIENTS)}
     with contextlib.ExitStack() as stack:
+        stack.enter_context(contextlib.redirect_stdout(io.StringIO()))  # the nodes' logs
         stack.callback((site := Deployment()).stop)
         old = site.add_data(f"shards {shards}", "min-replicas-to-write 1", "busy-reply-threshold 1000", program=primary.path)
         new = site.add_data(program=replica.path)

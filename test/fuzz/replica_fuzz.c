@@ -17,7 +17,8 @@ struct rig {
 static void step_handshake(struct rig *rig) {
     struct bytes input = repl_stream_unread(&rig->stream), rest = input;
     enum repl_event event = repl_handshake_read(&rig->handshake, &rest, &rig->requests);
-    rig->handshake.streams = REPL_STREAMS_STORE_BLOCKS; /* as if the streams were connected */
+    if (event == REPL_EVENT_FULL_SYNC)
+        rig->handshake.streams = REPL_STREAMS_STORE_BLOCKS; /* as if the streams were connected */
     if (event == REPL_EVENT_PAYLOAD)
         buf_put_bytes(&rig->result, rig->handshake.payload);
     if (event == REPL_EVENT_STREAMS) {
