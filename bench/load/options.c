@@ -14,6 +14,8 @@ static const char usage[] =
     "  --warmup S                        not measured (0.5; 0 with --requests)\n"
     "  --rate N                          open loop: N requests per second, latency from the planned "
     "time\n"
+    "  --windows                         each thread prints \"window TIME P99\" every 100 ms: monotonic s "
+    "and us\n"
     "  --idle                            connect and send nothing\n"
     "  --ratio S:G                       SETs to GETs (1:10)\n"
     "  --command TEXT [--weight N]       instead of --ratio, may be repeated; __key__ and __data__ are "
@@ -38,6 +40,7 @@ enum option_id {
     OPT_SECONDS,
     OPT_WARMUP,
     OPT_RATE,
+    OPT_WINDOWS,
     OPT_IDLE,
     OPT_RATIO,
     OPT_COMMAND,
@@ -67,6 +70,7 @@ static const struct option known[] = {{"host", required_argument, NULL, OPT_HOST
                                       {"seconds", required_argument, NULL, OPT_SECONDS},
                                       {"warmup", required_argument, NULL, OPT_WARMUP},
                                       {"rate", required_argument, NULL, OPT_RATE},
+                                      {"windows", no_argument, NULL, OPT_WINDOWS},
                                       {"idle", no_argument, NULL, OPT_IDLE},
                                       {"ratio", required_argument, NULL, OPT_RATIO},
                                       {"command", required_argument, NULL, OPT_COMMAND},
@@ -225,6 +229,8 @@ static void read_option(struct options *o, enum option_id id, const char *text) 
         o->warmup_seconds = real(text, 0);
     else if (id == OPT_RATE)
         o->rate = real(text, 0.001);
+    else if (id == OPT_WINDOWS)
+        o->has_windows = true;
     else if (id == OPT_IDLE)
         o->is_idle = true;
     else if (id == OPT_CLUSTER)

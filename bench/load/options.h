@@ -42,6 +42,7 @@ struct options {
     uint32_t threads;
     int pids[OPTIONS_PIDS_MAX]; /* processes whose CPU time is measured */
     uint32_t pid_count;
+    bool has_windows;
     bool is_json;
 };
 

@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 static const uint64_t drain_ns = 2000000000; /* how long replies are awaited after the end */
+static const uint64_t window_length_ns = 100000000;
 static const int64_t sleep_max_ns = 100000000;
 
 uint64_t worker_now_ns(void) {
@@ -49,6 +50,7 @@ void worker_init(struct worker *w, const struct options *o, const struct schedul
     keys_init(&w->keys, o, first, o->seed * OPTIONS_THREADS_MAX + index);
     key_format_init(&w->form, o);
     w->latency = histogram_new(WORKER_LATENCY_PRECISION);
+    w->window = o->has_windows ? histogram_new(WORKER_LATENCY_PRECISION) : NULL;
     for (uint32_t i = 0; i < o->command_count; i++) {
         template_init(&w->templates[i], o->commands[i], o, &w->form);
         w->weight_total += o->weights[i];
@@ -73,6 +75,7 @@ void worker_deinit(struct worker *w) {
     free(w->conns);
     free(w->idle);
     mem_free(w->latency);
+    mem_free(w->window);
 }
 
 static struct out_conn *out_conn_find(void *owner, uint32_t gen, uint32_t id) {
@@ -175,6 +178,19 @@ static void conn_close(struct worker *w, struct load_conn *c) {
     close(c->out.fd);
 }
 
+static void add_to_window(struct worker *w, uint64_t now_ns, uint64_t ns, uint32_t count) {
+    if (w->window_ns == 0)
+        w->window_ns = now_ns;
+    histogram_add(w->window, ns, count);
+    if (now_ns - w->window_ns < window_length_ns)
+        return;
+    printf("window %.6f %.2f\n", (double)now_ns / 1e9, (double)histogram_percentile(w->window, 99) / 1000);
+    fflush(stdout);
+    memset(w->window->counts, 0,
+           histogram_bucket_count(WORKER_LATENCY_PRECISION) * sizeof w->window->counts[0]);
+    w->window_ns = now_ns;
+}
+
 static void on_done(struct worker *w, struct load_conn *c, uint64_t count) {
     uint64_t now_ns = worker_now_ns();
     if (count > c->outstanding) {
@@ -188,6 +204,8 @@ static void on_done(struct worker *w, struct load_conn *c, uint64_t count) {
         w->latency_sum_ns += (double)ns * (double)count;
         if (ns > w->latency_max_ns)
             w->latency_max_ns = ns;
+        if (w->window != NULL)
+            add_to_window(w, now_ns, ns, (uint32_t)count);
     }
     c->outstanding -= (uint32_t)count;
     w->outstanding -= count; /* I2 */

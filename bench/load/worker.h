@@ -64,6 +64,8 @@ struct worker {
 
     struct reply_counts counts;
     struct histogram *latency; /* in nanoseconds */
+    struct histogram *window;  /* the same since window_ns, with --windows; otherwise NULL */
+    uint64_t window_ns;
     uint64_t latency_max_ns;
     double latency_sum_ns;
     uint64_t measured; /* operations done within the measured time */
