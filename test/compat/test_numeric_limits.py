@@ -43,6 +43,8 @@ SMALL_ONLY = ("SETRANGE", "SETBIT", "BITFIELD k SET", "SORT", "SSCAN", "HSCAN", 
 def without_idle_times(command, result):
     """Removes the idle times of pending entries, which depend on timing."""
     reply, digest = result
+    if command[0] == "XCLAIM" and command[4].isdigit() and 0 < int(command[4]) < 60000 and isinstance(reply, list):
+        return "claimed if it is that old", digest
     if command[0] != "XPENDING" or not isinstance(reply, list):
         return result
     if command[3] == "IDLE" and command[4].isdigit() and 0 < int(command[4]) < 60000:

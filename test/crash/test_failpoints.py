@@ -189,7 +189,9 @@ def test_appendfsync_always_never_exposes_unsynced_writes(failpoint_server, shar
     readers[0].send("GET", "{k}a")
     readers[1].send("EVAL_RO", "return redis.call('get', ARGV[1])", 1, "{k}other", "{k}a")
     readers[2].send("SORT_RO", "{k}list", "BY", "{k}*", "GET", "{k}*")
-    assert [reader.is_silent() for reader in readers] == [True] * 3
+    replies = [reader.reply() for reader in readers if not reader.is_silent()]
+    assert replies in ([], [None, None, [None, None]])  # the latter if a marker has failed first, so that the script was refused
+    assert not replies or writer.reply().code == "MISCONF"
 
 
 def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):

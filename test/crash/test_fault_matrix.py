@@ -68,7 +68,7 @@ def run(cell):
             assert site.victims[0].port not in {port for writer in site.writers for _, port, _ in writer.acks}
         if cell.victim == "voters":
             files = [next(volume.data.glob("*.conf"), None) for volume in site.volumes]
-            assert any(re.search(r"(leader-epoch m|lastVoteEpoch) [1-9]", file.read_text()) for file in files if file)
+            assert any(re.search(rb"(leader-epoch m|lastVoteEpoch) [1-9]", file.read_bytes()) for file in files if file)
         assert not site.lost() & site.replicated
         assert not any(server.error_reports() for server in site.servers)
 
