@@ -73,6 +73,7 @@ CASES = {
     "SUNION, intsets of 500": (intsets, lambda: ["SUNION", *"ab"], 200),
     "SADD 100, new listpack": (list, lambda: ["SADD", next(serial), *names(100)], 300),
     "ZADD 100, new listpack": (list, lambda: ["ZADD", next(serial), *scored(names(100))], 200),
+    "ZADD 50, listpack": (lambda: [["ZADD", "a", *scored(names(128, 128))]], lambda: ["ZADD", "a", *scored(names(50, 128))], 200),
     "ZMSCORE 50, listpack": (lambda: [["ZADD", "a", *scored(names(128, 256))]], lambda: ["ZMSCORE", "a", *names(50, 256)], 500),
     "ZMSCORE 100, large": (lambda: filled(["ZADD", "a"], scored(names(LARGE))), lambda: ["ZMSCORE", "a", *names(100)], 500),
     "SMISMEMBER 100, large": (lambda: filled(["SADD", "a"], names(LARGE)), lambda: ["SMISMEMBER", "a", *names(100)], 500),

@@ -43,6 +43,7 @@ enum {
     LISTPACK_COUNT_UNKNOWN = 65535,
     LISTPACK_SHRINK_MIN = 64, /* smaller blocks are left as they are */
     FINDER_ELEMENTS_MIN = 12, /* fewer are searched faster than hashed */
+    INLINE_OFFSETS = 128,
 
     STRING_6 = LISTPACK_SHORT_STRING,
     INT_13 = 0xc0,
@@ -616,6 +617,52 @@ unsigned char *listpack_remove(unsigned char *lp, unsigned char **at, size_t cou
     lp = resize_at(lp, offset, (size_t)(end - *at), 0);
     change_count(lp, 0, removed);
     *at = lp[offset] == LISTPACK_END ? NULL : lp + offset;
+    return lp;
+}
+
+/* Adds to an ascending array. Returns false if the offset is already there. */
+static bool add_offset(uint32_t *offsets, size_t count, uint32_t offset) {
+    size_t i = count;
+    while (i > 0 && offsets[i - 1] > offset)
+        i--;
+    if (i > 0 && offsets[i - 1] == offset)
+        return false;
+    if (i < count)
+        memmove(offsets + i + 1, offsets + i, (count - i) * sizeof *offsets);
+    offsets[i] = offset;
+    return true;
+}
+
+/* Removes 1 + `skip` elements at each of the ascending offsets, of which there is at least one. */
+static unsigned char *remove_groups(unsigned char *lp, const uint32_t *offsets, size_t count, size_t skip) {
+    size_t to = offsets[0];
+    size_t from = (size_t)(step_over(lp + to, skip) - lp);
+    for (size_t i = 1; i < count; i++) {
+        memmove(lp + to, lp + from, offsets[i] - from);
+        to += offsets[i] - from;
+        from = (size_t)(step_over(lp + offsets[i], skip) - lp);
+    }
+    lp = resize_at(lp, to, from - to, 0);
+    change_count(lp, 0, count * (skip + 1));
+    return lp;
+}
+
+unsigned char *listpack_remove_values(unsigned char *lp, const struct bytes *values, size_t count,
+                                      size_t skip, size_t *removed_out) {
+    struct listpack_finder room;
+    struct listpack_finder *finder = listpack_finder_init(&room, count);
+    uint32_t inline_offsets[INLINE_OFFSETS];
+    uint32_t *offsets = count <= INLINE_OFFSETS ? inline_offsets : mem_alloc(count * sizeof *offsets);
+    size_t found = 0;
+    for (size_t i = 0; i < count; i++) {
+        const unsigned char *at = listpack_finder_find(finder, lp, values[i], skip);
+        found += at != NULL && add_offset(offsets, found, (uint32_t)(at - lp));
+    }
+    if (found > 0)
+        lp = remove_groups(lp, offsets, found, skip);
+    if (offsets != inline_offsets)
+        mem_free(offsets);
+    *removed_out = found;
     return lp;
 }
 

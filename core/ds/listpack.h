@@ -126,6 +126,11 @@ unsigned char *listpack_replace_int(unsigned char *lp, unsigned char **at, int64
 /* Removes up to `count` elements starting at *at and points *at to the next element, or NULL. */
 unsigned char *listpack_remove(unsigned char *lp, unsigned char **at, size_t count) ATTR_MUST_USE;
 
+/* Removes each of `values` that is present, and the `skip` elements after it, in one pass. The listpack is as for a
+ * finder. Values may repeat; *removed_out is the number of distinct ones that were found. */
+unsigned char *listpack_remove_values(unsigned char *lp, const struct bytes *values, size_t count,
+                                      size_t skip, size_t *removed_out) ATTR_MUST_USE;
+
 /* Removes a range by index. */
 unsigned char *listpack_remove_range(unsigned char *lp, int64_t index, size_t count) ATTR_MUST_USE;
 

@@ -290,6 +290,20 @@ bool set_remove(struct set *set, const struct set_member *member) {
     must(false);
 }
 
+size_t set_remove_all(struct set *set, const struct bytes *members, size_t count) {
+    size_t removed = 0;
+    if (set->encoding == SET_LISTPACK) {
+        set->object = listpack_remove_values(set->object, members, count, 0, &removed);
+        return removed;
+    }
+    for (size_t i = 0; i < count && set_count(*set) > 0; i++) {
+        struct set_member member = set_member_text(members[i]);
+        set_prefetch_ahead(*set, (struct value_elements){members, count, 1}, i);
+        removed += set_remove(set, &member);
+    }
+    return removed;
+}
+
 void set_reserve(struct set *set, size_t members, const struct set_rules *rules) {
     if ((set->encoding == SET_LISTPACK && members > rules->listpack_max) ||
         (set->encoding == SET_INTSET && members > intset_max(rules)))

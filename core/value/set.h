@@ -128,6 +128,9 @@ ATTR_MUST_USE static inline enum set_added set_add(struct set *set, const struct
 /* Removes a member. Returns false if it was not present. */
 bool set_remove(struct set *set, const struct set_member *member);
 
+/* Removes those of the members that are present, and returns their number. */
+size_t set_remove_all(struct set *set, const struct bytes *members, size_t count);
+
 /* Converts to a table in advance if `members` exceeds the current encoding's limit. */
 void set_reserve(struct set *set, size_t members, const struct set_rules *rules);
 

@@ -8,10 +8,12 @@
  * memory. */
 #include "core/value/zset.h"
 
+#include "core/base/mem.h"
 #include "core/value/digest.h"
 
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #define SCORE_INT_MAX 4611686018427387904.0 /* 2^62 */
 
@@ -39,9 +41,13 @@ static double score_at(const unsigned char *at) {
     return score;
 }
 
+static bool is_stored_as_int(double score) {
+    return fabs(score) <= SCORE_INT_MAX && score == (double)(int64_t)score;
+}
+
 /* Inserts a score before *at. */
 static unsigned char *insert_score(unsigned char *lp, unsigned char **at, double score) {
-    if (fabs(score) <= SCORE_INT_MAX && score == (double)(int64_t)score)
+    if (is_stored_as_int(score))
         return listpack_insert_int(lp, at, (int64_t)score);
     char text[NUM_DOUBLE_SHORT_MAX];
     return listpack_insert(lp, at, bytes_of(text, num_from_double(text, score)));
@@ -374,12 +380,161 @@ void zset_remove(struct zset *z, const struct zset_pos *pos) {
     z->object = listpack_remove(listpack_in(z), &at, 2);
 }
 
+size_t zset_remove_all(struct zset *z, const struct bytes *names, size_t count) {
+    size_t removed = 0;
+    if (z->encoding == ZSET_LISTPACK) {
+        z->object = listpack_remove_values(listpack_in(z), names, count, 1, &removed);
+        return removed;
+    }
+    for (size_t i = 0; i < count && zset_count(z) > 0; i++) {
+        struct zset_pos pos = zset_lookup_nth(z, (struct value_elements){names, count, 1}, i, NULL);
+        if (pos.is_found)
+            zset_remove(z, &pos);
+        removed += pos.is_found;
+    }
+    return removed;
+}
+
 void zset_remove_range(struct zset *z, size_t from, size_t count) {
     if (z->encoding == ZSET_INDEX)
         zset_index_remove_range(zset_index_in(z), from, count);
     else if (count > 0)
         z->object = listpack_remove_range(listpack_in(z), 2 * (int64_t)from, 2 * count);
 }
+
+/* ---- many changes in one pass ----
+ *
+ * A new name is appended to the listpack, where the finder sees it. Its score, like the new score of an old name, is
+ * only in its change. I1 holds again after the merge. */
+
+struct zset_change {
+    size_t offset; /* of the pair that it replaces */
+    struct bytes name;
+    double score;
+};
+
+enum { CHANGE_BYTES_MAX = NUM_DOUBLE_SHORT_MAX + LISTPACK_ELEMENT_OVERHEAD_MAX }; /* growth of a pair */
+
+/* The index of the first change at or after a pair. */
+static size_t change_index(const struct zset_batch *batch, const unsigned char *at) {
+    size_t offset = (size_t)(at - listpack_in(batch->z));
+    size_t low = 0;
+    for (size_t high = batch->change_count; low < high;) {
+        size_t middle = (low + high) / 2;
+        if (batch->changes[middle].offset < offset)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static bool is_change_of(const struct zset_batch *batch, size_t index, const unsigned char *at) {
+    return index < batch->change_count && listpack_in(batch->z) + batch->changes[index].offset == at;
+}
+
+struct zset_pos zset_batch_lookup(const struct zset_batch *batch, struct value_elements names, size_t nth) {
+    struct zset_pos pos = zset_lookup_nth(batch->z, names, nth, batch->finder);
+    if (UNLIKELY(batch->change_count > 0) && pos.is_found) {
+        size_t index = change_index(batch, pos.at);
+        if (is_change_of(batch, index, pos.at))
+            pos.score = batch->changes[index].score;
+    }
+    return pos;
+}
+
+/* Notes the score of the pair at `at`. */
+static void put_change(struct zset_batch *batch, const unsigned char *at, struct bytes name, double score) {
+    if (batch->changes == NULL)
+        batch->changes = mem_alloc(2 * batch->lookups * sizeof *batch->changes);
+    size_t index = change_index(batch, at);
+    struct zset_change *change = &batch->changes[index];
+    if (!is_change_of(batch, index, at))
+        memmove(change + 1, change, (batch->change_count++ - index) * sizeof *change);
+    *change = (struct zset_change){(size_t)(at - listpack_in(batch->z)), name, score};
+}
+
+bool zset_batch_set(struct zset_batch *batch, const struct zset_limits *limits, const struct zset_pos *pos,
+                    struct bytes name, double score) {
+    struct zset *z = batch->z;
+    if (LIKELY(batch->finder == NULL))
+        return zset_set(z, limits, pos, name, score);
+    if (!(pos->is_found || is_small(limits, zset_count(z) + 1, name.len)) ||
+        !listpack_fits(listpack_in(z), name.len + (batch->change_count + 1) * CHANGE_BYTES_MAX, 2)) {
+        zset_batch_end(batch);
+        struct zset_pos moved = zset_lookup(z, name);
+        return zset_set(z, limits, &moved, name, score);
+    }
+    must(!isnan(score));
+    const unsigned char *at = pos->at;
+    if (!pos->is_found) {
+        size_t offset = listpack_bytes(listpack_in(z)) - 1;
+        z->object = listpack_append_int(listpack_append(listpack_in(z), name), 0);
+        at = listpack_in(z) + offset;
+    }
+    put_change(batch, at, name, score);
+    return true;
+}
+
+static int compare_changes(const void *left, const void *right) {
+    const struct zset_change *a = left, *b = right;
+    return a->score < b->score ? -1 : a->score > b->score ? 1 : bytes_compare(a->name, b->name);
+}
+
+/* Returns the end of the pair. */
+static unsigned char *write_change(unsigned char *to, const struct zset_change *change) {
+    char text[LISTPACK_SHORT_STRING_MAX]; /* with less, GCC warns about the longest inline copy */
+    to += listpack_element_write(to, change->name);
+    if (is_stored_as_int(change->score))
+        return to + listpack_element_write_int(to, (int64_t)change->score);
+    return to + listpack_element_write(to, bytes_of(text, num_from_double(text, change->score)));
+}
+
+/* Returns a new listpack with the unchanged pairs and the `sorted` changes. */
+static unsigned char *merge_changes(const struct zset_batch *batch, const struct zset_change *sorted) {
+    const unsigned char *old = listpack_in(batch->z);
+    const struct zset_change *end = sorted + batch->change_count;
+    unsigned char *lp = listpack_new(listpack_bytes(old) + batch->change_count * CHANGE_BYTES_MAX);
+    unsigned char *to = lp + LISTPACK_HEADER_BYTES;
+    size_t replaced = 0;
+    for (const unsigned char *at = old + LISTPACK_HEADER_BYTES, *next; *at != LISTPACK_END; at = next) {
+        const unsigned char *score_element = at + listpack_element_bytes(at);
+        next = score_element + listpack_element_bytes(score_element);
+        if (is_change_of(batch, replaced, at)) {
+            replaced++;
+            continue;
+        }
+        double score = sorted < end ? score_at(score_element) : 0;
+        for (; sorted < end; sorted++) {
+            struct rank_probe probe = {
+                .side = RANK_BEFORE_MEMBER, .score = sorted->score, .name = sorted->name};
+            if (pair_is_before(at, score, &probe))
+                break;
+            to = write_change(to, sorted);
+        }
+        to = mempcpy(to, at, (size_t)(next - at));
+    }
+    for (; sorted < end; sorted++)
+        to = write_change(to, sorted);
+    listpack_finish(lp, to, listpack_count(old));
+    return listpack_shrink(lp);
+}
+
+void zset_batch_end(struct zset_batch *batch) {
+    batch->finder = NULL;
+    if (LIKELY(batch->change_count == 0))
+        return;
+    struct zset_change *sorted = batch->changes + batch->change_count;
+    memcpy(sorted, batch->changes, batch->change_count * sizeof *sorted);
+    qsort(sorted, batch->change_count, sizeof *sorted, compare_changes);
+    unsigned char *merged = merge_changes(batch, sorted);
+    listpack_free(batch->z->object);
+    batch->z->object = merged;
+    mem_free(batch->changes);
+    batch->change_count = 0;
+}
+
+/* ---- validation and debugging ---- */
 
 void zset_check(const struct zset *z) {
     if (z->encoding == ZSET_INDEX) {

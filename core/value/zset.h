@@ -152,8 +152,46 @@ void zset_keep_negative_zero(struct zset *z, struct bytes name);
 /* Removes a member found by zset_lookup. */
 void zset_remove(struct zset *z, const struct zset_pos *pos);
 
+/* Removes those of the names that are present, and returns their number. */
+size_t zset_remove_all(struct zset *z, const struct bytes *names, size_t count);
+
 /* Removes the elements of ranks from .. from + count - 1. */
 void zset_remove_range(struct zset *z, size_t from, size_t count);
+
+/* ---- many changes in one pass ----
+ *
+ * A batch has the result of calling zset_lookup and zset_set for each name, but merges its changes into a listpack at
+ * the end. Until then only the batch may use the sorted set, and it borrows the names. It belongs on the stack. */
+
+struct zset_batch { /* private */
+    struct zset *z;
+    struct listpack_finder *finder; /* NULL: changes are made at once */
+    struct zset_change *changes;    /* by ascending offset; room for two per lookup */
+    size_t change_count;
+    size_t lookups;
+    struct listpack_finder room;
+};
+
+/* Prepares for at most `lookups` names. */
+static inline void zset_batch_begin(struct zset_batch *batch, struct zset *z, size_t lookups) {
+    batch->z = z;
+    batch->finder = z->encoding == ZSET_LISTPACK ? listpack_finder_init(&batch->room, lookups) : NULL;
+    batch->changes = NULL;
+    batch->change_count = 0;
+    batch->lookups = lookups;
+}
+
+/* As zset_lookup_nth. */
+struct zset_pos zset_batch_lookup(const struct zset_batch *batch, struct value_elements names, size_t nth);
+
+/* As zset_set, with the result of the last zset_batch_lookup. */
+bool zset_batch_set(struct zset_batch *batch, const struct zset_limits *limits, const struct zset_pos *pos,
+                    struct bytes name, double score) ATTR_MUST_USE;
+
+/* Completes the changes and releases the batch's memory. */
+void zset_batch_end(struct zset_batch *batch);
+
+/* ---- validation and debugging ---- */
 
 /* Asserts all invariants. */
 void zset_check(const struct zset *z);

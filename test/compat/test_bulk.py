@@ -76,6 +76,20 @@ def sorted_sets(rng):
     yield "ZRANGE", "a", "-", "[n", "BYLEX"  # a listpack with different scores ends at the first name that is too high
 
 
+def listpack_changes(rng):
+    """Many changes in one command, with repeats, ties and conversions in the middle."""
+    scores = (0, "-0", 1, 1, 2.5, -7, 1e300, "inf", "-inf", 2**62, 0.1)
+    for _ in range(60):
+        yield "DEL", "a", "b"
+        for _ in range(5):
+            names = members(rng, rng.choice((8, 20, 60)), True) + rng.choice(([], [], [], [], [""], ["x" * 64], ["x" * 65, "y"]))
+            options = rng.choice(((), ("CH",), ("NX",), ("XX", "CH"), ("GT", "CH"), ("LT",)))
+            yield "ZADD", "a", *options, *(word for name in names for word in (rng.choice(scores), name))
+            yield from (("ZRANGE", "a", 0, -1, "WITHSCORES"), ("OBJECT", "ENCODING", "a"), ("SADD", "b", *names))
+            gone = rng.choices(names, k=rng.choice((1, 7, 9, 140)))
+            yield from (("ZREM", "a", *gone), ("ZREVRANGE", "a", 0, -1), ("SREM", "b", *gone), ("SMEMBERS", "b"), ("EXISTS", "a", "b"))
+
+
 def lists(rng):
     yield "RPUSH", "a", *members(rng, 3000, True), "x" * 9000, *members(rng, 3000, True)
     yield "RPUSH", "b", *members(rng, 60, True)
@@ -105,7 +119,7 @@ def observe(server, commands):
 
 
 @pytest.mark.parametrize("shards", (1, 4))
-@pytest.mark.parametrize("family", (bitmaps, hyperloglogs, sets, sorted_sets, lists, keys))
+@pytest.mark.parametrize("family", (bitmaps, hyperloglogs, sets, sorted_sets, listpack_changes, lists, keys))
 def test_replies_match_redis(new_server, reference, family, shards):
     commands = list(family(random.Random(1)))
     wanted = reference(family.__name__, commands, lambda redis: observe(redis, commands))

@@ -126,11 +126,7 @@ void cmd_srem(struct exec *x) {
         if (!key_check_type(&kv, VALUE_SET))
             return;
         struct set set = set_of(kv.entry);
-        for (int i = 2; i < x->argc && set_count(set) > 0; i++) {
-            struct set_member member = set_member_text(x->argv[i]);
-            set_prefetch_ahead(set, cmd_arg_elements(x, 2, 1), (size_t)i - 2);
-            removed += set_remove(&set, &member);
-        }
+        removed = (int64_t)set_remove_all(&set, x->argv + 2, (size_t)x->argc - 2);
         is_deleted = cmd_set_close(&kv, set);
     }
     if (removed > 0) {

@@ -18,7 +18,7 @@ struct zadd {
     struct key_view kv;
     struct zset z;
     struct zset_limits limits;
-    struct listpack_finder *finder; /* until the first change */
+    struct zset_batch *batch;
     uint32_t options;
     size_t added;
     size_t updated;
@@ -35,7 +35,7 @@ static bool zadd_may_update(uint32_t options, double old, double score) {
 /* Adds or updates one member. Returns false after replying with an error. */
 static bool zadd_one(struct zadd *a, struct value_elements names, size_t nth, double score) {
     struct bytes name = names.at[nth * names.stride];
-    struct zset_pos pos = zset_lookup_nth(&a->z, names, nth, a->finder);
+    struct zset_pos pos = zset_batch_lookup(a->batch, names, nth);
     a->is_skipped = pos.is_found ? (a->options & OPT_NX) != 0 : (a->options & OPT_XX) != 0;
     a->score = pos.score;
     if (a->is_skipped)
@@ -54,8 +54,7 @@ static bool zadd_one(struct zadd *a, struct value_elements names, size_t nth, do
     a->score = score;
     if (pos.is_found && score == pos.score)
         return true;
-    a->finder = NULL;
-    if (UNLIKELY(!zset_set(&a->z, &a->limits, &pos, name, score))) {
+    if (UNLIKELY(!zset_batch_set(a->batch, &a->limits, &pos, name, score))) {
         cmd_reply_no_memory(a->x);
         return false;
     }
@@ -85,10 +84,12 @@ static void zadd_all(struct zadd *a, const double *scores, int at, size_t count)
         a->z = zset_new(&a->limits, count, x->argv[at + 1].len);
     else
         zset_reserve(&a->z, &a->limits, count);
+    zset_batch_begin(a->batch, &a->z, count);
     size_t done = 0;
     while (done < count &&
            zadd_one(a, (struct value_elements){x->argv + at + 1, count, 2}, done, scores[done]))
         done++;
+    zset_batch_end(a->batch);
     bool ok = done == count;
     bool is_changed = a->added + a->updated > 0;
     if (is_new && is_changed) {
@@ -116,11 +117,8 @@ static void zadd_all(struct zadd *a, const double *scores, int at, size_t count)
 static void zadd_pairs(struct exec *x, uint32_t options, int at, size_t count) {
     double inline_scores[ZADD_SCORES_INLINE];
     double *scores = count <= ZADD_SCORES_INLINE ? inline_scores : mem_alloc(count * sizeof(*scores));
-    struct listpack_finder room;
-    struct zadd a = {.x = x,
-                     .options = options,
-                     .limits = cmd_zset_limits(x),
-                     .finder = listpack_finder_init(&room, count)};
+    struct zset_batch batch;
+    struct zadd a = {.x = x, .options = options, .limits = cmd_zset_limits(x), .batch = &batch};
     bool ok = true;
     for (size_t i = 0; i < count && ok; i++)
         ok = cmd_zset_arg_score(x, at + 2 * (int)i, &scores[i]);
@@ -175,13 +173,8 @@ void cmd_zrem(struct exec *x) {
     enum cmd_zset_found found = cmd_zset_open_write(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
-    for (int i = 2; found == CMD_ZSET_OPEN && i < x->argc && zset_count(&z) > 0; i++) {
-        struct zset_pos pos = zset_lookup_nth(&z, cmd_arg_elements(x, 2, 1), (size_t)i - 2, NULL);
-        if (!pos.is_found)
-            continue;
-        zset_remove(&z, &pos);
-        removed++;
-    }
+    if (found == CMD_ZSET_OPEN)
+        removed = (int64_t)zset_remove_all(&z, x->argv + 2, (size_t)x->argc - 2);
     if (removed > 0) {
         bool is_deleted = cmd_zset_close(&kv, &z);
         effect_put_verbatim(&kv);
