@@ -5,8 +5,12 @@
 
 The server, with all its threads and children, runs on CPU 0 and the load generator on CPU 1. The loop is open: a request's latency
 counts from when it was due. One request in eleven is a SET. A p99 is the median of those of the 100 ms windows, because shared hosts
-stall now and then. Rounds are interleaved, and the table has their medians."""
+stall now and then. Rounds are interleaved, and the table has their medians.
 
+Each job runs once with the files in the temporary directory, and once in memory. The latter shows the server's own share: a virtual
+machine may be stopped while its host writes to the disk."""
+
+import itertools
 import pathlib
 import statistics
 import subprocess
@@ -21,6 +25,7 @@ from lib import launch, load, report  # noqa: E402
 QUIET_S, WINDOW_S = 1.5, 0.1
 JOBS = {"BGSAVE": ("none", "rdb_bgsave_in_progress", "rdb_last_bgsave_status"),
         "BGREWRITEAOF": ("everysec", "aof_rewrite_in_progress", "aof_last_bgrewrite_status")}
+PLACES = {"disk": None, "tmpfs": "/dev/shm"}
 
 
 def run_job(server, command):
@@ -35,10 +40,14 @@ def run_job(server, command):
     return began, time.monotonic()
 
 
-def measure(name, program, command, options):
+def measure(name, program, command, place, options):
     """Returns the p99 before and during the job, in ms, and its duration in s."""
     data = {"keys": options.keys, "data_bytes": options.data_bytes}
-    with launch.Server(name, program, cpus=[0], persistence=JOBS[command][0]) as server, tempfile.TemporaryFile("w+") as output:
+    with (
+        tempfile.TemporaryDirectory(dir=PLACES[place]) as directory,
+        launch.Server(name, program, cpus=[0], persistence=JOBS[command][0], directory=directory) as server,
+        tempfile.TemporaryFile("w+") as output,
+    ):
         server.wait_ready()
         load.fill(server, cpus=[1], **data)
         subprocess.run(["sync"], check=True)
@@ -64,10 +73,11 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     programs, rows = launch.parse(options.server), []
-    for command in JOBS:
-        rounds = [[measure(name, program, command, options) for name, program in programs.items()] for _ in range(options.rounds)]
+    for command, place in itertools.product(JOBS, PLACES):
+        print(command, place, file=sys.stderr)
+        rounds = [[measure(name, program, command, place, options) for name, program in programs.items()] for _ in range(options.rounds)]
         for name, results in zip(programs, zip(*rounds)):
-            rows.append([command, name, *(f"{statistics.median(values):.2f}" for values in zip(*results))])
+            rows.append([f"{command}, {place}", name, *(f"{statistics.median(values):.2f}" for values in zip(*results))])
     report.publish_table("latency", ["job", "server", "p99 before, ms", "p99 during, ms", "duration, s"], rows, programs, options)
 
 

@@ -15,7 +15,10 @@
 
 #include "core/keyspace/keyspace_internal.h"
 
-enum { PREFETCH_AHEAD = 12 }; /* slots */
+enum {
+    PREFETCH_AHEAD = 12, /* slots */
+    PREFETCH_LINES = 3,  /* of each entry */
+};
 
 void keyspace_snapshot_begin(struct keyspace *ks, const struct keyspace_snapshot *snapshot) {
     must(ks->snapshot == NULL);
@@ -34,12 +37,17 @@ bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry 
     return entry_snapshot_bit(e) != ks->snapshot_bit;
 }
 
+static void prefetch_entry(uint64_t word) {
+    for (size_t line = 0; word != 0 && line < PREFETCH_LINES; line++)
+        prefetch_line((const char *)bucket_word_entry(word) + line * CACHE_LINE_BYTES);
+}
+
 /* Visits the unsaved entries in slots [from, to). Returns false if the visitor ended the step. */
 static bool visit_slots(const struct keyspace *ks, const struct segment *s, uint32_t from, uint32_t to,
                         struct keyspace_snapshot_cursor *at, struct keyspace_snapshot_visitor visitor) {
-    for (uint32_t i = from; i < to; i++) {
-        if (i + PREFETCH_AHEAD < to)
-            prefetch_line(bucket_word_entry(segment_slot_word(s, i + PREFETCH_AHEAD)));
+    for (uint32_t i = from, ahead = from; i < to; i++) {
+        for (; ahead < to && ahead <= i + PREFETCH_AHEAD; ahead++)
+            prefetch_entry(segment_slot_word(s, ahead));
         uint64_t word = segment_slot_word(s, i);
         if (word == 0 || !keyspace_snapshot_is_pending(ks, bucket_word_entry(word)))
             continue;

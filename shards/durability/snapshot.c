@@ -5,10 +5,11 @@
  *   I2  A part's task is runnable or delayed. If it `is_asleep`, a write is in flight whose completion ends the delay.
  *   I3  An aborted part finishes its scan without output, so that the tables are ready for the next snapshot.
  *
- * Pacing. An idle shard runs slices back to back. If it has run commands since the last slice, the scan pauses for
- * BUSY_PAUSE_SLICES slice lengths, and the shard may sleep. Saving entries that are about to change is not paced:
- * that work is proportional to the writes. Nor is the scan while writes wait for it, or while frozen values queue up
- * and hold much memory.
+ * Pacing. An idle shard runs slices back to back. Each command since the last slice extends the pause after it, up to
+ * BUSY_PAUSE_SLICES slice lengths, and the shard may sleep meanwhile. So the scan takes a part of the idle time, and
+ * leaves the rest to the thread that writes the file. Saving entries that are about to change is not paced: that work
+ * is proportional to the writes. Nor is the scan while writes wait for it, or while frozen values queue up and hold
+ * much memory.
  *
  * The budget is checked as entries are saved, and at least every POLL_NS: copy-on-write grows without a call. */
 #include "shards/durability/snapshot.h"
@@ -23,11 +24,12 @@
 #include "shards/script_store/function_store.h"
 
 enum {
-    BUSY_PAUSE_SLICES = 9,            /* the scan gets a tenth of a busy shard's time */
-    CLOCK_CHECK_ENTRIES = 16,         /* entries between clock reads */
-    CLOCK_CHECK_BYTES = 2048,         /* of a value count as one more entry */
-    SCAN_BACKLOG_BYTES_MAX = 2 << 20, /* the scan waits for the disk at this backlog */
-    POLL_NS = 10 * NS_PER_MS,         /* how often a waiting scan checks its memory, and for cancellation */
+    BUSY_PAUSE_SLICES = 9,             /* the scan gets a tenth of a busy shard's time */
+    COMMAND_PAUSE_NS = 30 * NS_PER_US, /* a few times the cost of a command that is not pipelined */
+    CLOCK_CHECK_ENTRIES = 16,          /* entries between clock reads */
+    CLOCK_CHECK_BYTES = 2048,          /* of a value count as one more entry */
+    SCAN_BACKLOG_BYTES_MAX = 2 << 20,  /* the scan waits for the disk at this backlog */
+    POLL_NS = 10 * NS_PER_MS,          /* how often a waiting scan checks its memory, and for cancellation */
 };
 
 /* ---- beginning and end ---- */
@@ -227,9 +229,12 @@ static bool part_is_urgent(const struct snapshot_part *part) {
 static int64_t part_next_ns(const struct snapshot_part *part, int64_t now_ns) {
     if (part_is_delayed(part, now_ns))
         return now_ns + POLL_NS;
-    if (part->shard->engine.stats.commands == part->commands || part_is_urgent(part))
+    uint64_t commands = part->shard->engine.stats.commands - part->commands;
+    if (commands == 0 || part_is_urgent(part))
         return now_ns;
-    return part->slice_end_ns + (int64_t)TASK_SLICE_NS * BUSY_PAUSE_SLICES;
+    uint64_t commands_max = TASK_SLICE_NS * BUSY_PAUSE_SLICES / COMMAND_PAUSE_NS;
+    return part->slice_end_ns +
+           (int64_t)(commands < commands_max ? commands : commands_max) * COMMAND_PAUSE_NS;
 }
 
 static bool part_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
