@@ -9,20 +9,17 @@ also shows the share of it that was spent in the kernel. Memory is the growth of
 The ratio is the last server divided by the best of the others."""
 
 import contextlib
-import json
 import pathlib
 import re
-import shutil
-import subprocess
 import sys
-import tempfile
 from typing import NamedTuple
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import chart, host, launch, load, report  # noqa: E402
+from lib import chart, host, launch, load, memtier_benchmark, report  # noqa: E402
 
-COMMON = "taskset -c 1 memtier_benchmark -s 127.0.0.1 -p {port} -t 1 --hide-histogram --distinct-client-seed"
+PINNED = "taskset -c 1"
+COMMON = "-t 1 --hide-histogram --distinct-client-seed"
 FILL = "-c 1 --ratio 1:0 --key-pattern P:P -n allkeys"
 
 
@@ -67,14 +64,9 @@ CASES = {
 
 def memtier(server, args, may_miss=False):
     """Runs memtier_benchmark once and returns the totals of its JSON report. Exits on an error reply or unexpected miss."""
-    with tempfile.NamedTemporaryFile("r") as output:
-        argv = [*COMMON.format(port=server.port).split(), *args.split(), "--json-out-file", output.name]
-        done = subprocess.run(argv, capture_output=True, text=True, check=False)
-        if done.returncode != 0 or "error response" in done.stderr:
-            raise SystemExit(f"{done.stderr[-1000:]}\n{' '.join(argv)}")
-        totals = json.load(output)["ALL STATS"]["Totals"]
+    totals = memtier_benchmark.run(server, f"{COMMON} {args}".split(), PINNED.split())
     if totals["Misses/sec"] and not may_miss:
-        raise SystemExit(f"{server.name}: GET missed keys that were written\n{' '.join(argv)}")
+        raise SystemExit(f"{server.name}: GET missed keys that were written: {args}")
     return totals
 
 
@@ -134,7 +126,7 @@ def table(medians, names):
 
 
 def command_lines(cases, seconds):
-    lines = [f'M="{COMMON.format(port=6379)}"']
+    lines = [f'M="{PINNED} memtier_benchmark {COMMON}"']
     for title, case in cases.items():
         lines += [" ".join([f"# {title}", *case.server_options()]), f"$M {case.fill_args()}"]
         if case.timed:
@@ -152,8 +144,6 @@ def main():
     programs = launch.parse(options.server)
     if len(programs) < 2:
         parser.error("give at least two servers")
-    if not shutil.which("memtier_benchmark"):
-        parser.error("memtier_benchmark is not on PATH")
     rounds, medians = {}, {}
     for title, case in cases.items():
         print(f"# {title}", file=sys.stderr)

@@ -50,7 +50,7 @@ class Program:
             args = ["--cpu", cpus[0], "--value-bytes", value_bytes]
         else:
             args = ["--bind", "127.0.0.1", "--dir", directory, "--save", "", *PERSISTENCE[persistence]]
-        if self.is_basalt:
+        if self.is_basalt and shards is not None:
             args += ["--shards", shards, "--cpu-list", ",".join(map(str, cpus))]
         return [*self.wrapper, self.path, "--port", str(port), *map(str, args), *self.extra]
 
@@ -93,7 +93,7 @@ def is_loading(client):
 
 
 class Server:
-    """A running server. Its directory is deleted when it stops, unless it was passed in."""
+    """A running server. Its directory is deleted when it stops, unless it was passed in. With shards=None, Basalt chooses their number and CPUs."""
 
     def __init__(self, name, program, *, cpus, shards=1, persistence="none", value_bytes=32, directory=None, options=()):
         self.name = name

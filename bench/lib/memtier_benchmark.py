@@ -1,0 +1,18 @@
+"""Runs memtier_benchmark, which must be on PATH."""
+
+import json
+import shutil
+import subprocess
+import tempfile
+
+
+def run(server, args, wrapper=()):
+    """Returns the totals of its JSON report. Exits on an error reply. `wrapper` is a command that runs it, such as taskset."""
+    if not shutil.which("memtier_benchmark"):
+        raise SystemExit("memtier_benchmark is not on PATH")
+    with tempfile.NamedTemporaryFile("r") as output:
+        argv = [*wrapper, "memtier_benchmark", "-s", "127.0.0.1", "-p", str(server.port), *args, "--json-out-file", output.name]
+        done = subprocess.run(argv, capture_output=True, text=True, check=False)
+        if done.returncode != 0 or "error response" in done.stderr:
+            raise SystemExit(f"{done.stderr[-1000:]}\n{' '.join(argv)}")
+        return json.load(output)["ALL STATS"]["Totals"]
