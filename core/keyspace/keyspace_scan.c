@@ -13,6 +13,7 @@
 #include "core/keyspace/keyspace_internal.h"
 
 enum {
+    SCAN_PREFETCH_BUCKETS = 2,         /* after the current one, whose displaced entries are usually there */
     KEYSPACE_ATTEMPTS_MAX = 512,       /* attempts before falling back to a linear search */
     KEYSPACE_EMPTY_PER_ENTRY_MAX = 10, /* bucket limit per requested entry */
 };
@@ -38,6 +39,7 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
     size_t buckets_max =
         count < SIZE_MAX / KEYSPACE_EMPTY_PER_ENTRY_MAX ? count * KEYSPACE_EMPTY_PER_ENTRY_MAX : SIZE_MAX;
     size_t buckets = 0;
+    uint32_t ahead = 0; /* the segment's first bucket that has not been prefetched */
     if (position >= KEYSPACE_POSITION_END)
         return KEYSPACE_POSITION_END;
     uint64_t hash = position << (64 - KEYSPACE_POSITION_BITS);
@@ -45,6 +47,10 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
         struct directory_handle handle = directory_open(&ks->directory, hash);
         const struct segment *s = &handle.segment;
         uint32_t home = segment_home(segment_subhash(hash, s->depth), s->bucket_count);
+        for (ahead = ahead > home ? ahead : home;
+             ahead <= home + SCAN_PREFETCH_BUCKETS && ahead < s->bucket_count; ahead++)
+            segment_prefetch_bucket(s, ahead, false);
+        ahead = home + 1 < s->bucket_count ? ahead : 0;
         segment_each_at_home(s, home, &ks->env, scan_visit, &scan);
 
         uint64_t begin = s->depth ? hash >> (64 - s->depth) << (64 - s->depth) : 0;

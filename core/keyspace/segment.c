@@ -404,12 +404,17 @@ uint64_t segment_slot_word(const struct segment *s, uint32_t index) {
     return bucket_word_of(s->info->stash->entries[index - slots]);
 }
 
-void segment_prefetch(const struct segment *s, bool expiring_only) {
-    for (uint32_t i = 0; i < s->bucket_count * BUCKET_SLOTS; i++) {
-        uint64_t word = bucket_word(&s->buckets[i / BUCKET_SLOTS], i % BUCKET_SLOTS);
+void segment_prefetch_bucket(const struct segment *s, uint32_t bucket, bool expiring_only) {
+    for (unsigned slot = 0; slot < BUCKET_SLOTS; slot++) {
+        uint64_t word = bucket_word(&s->buckets[bucket], slot);
         if (word != 0 && (!expiring_only || bucket_word_expiring(word)))
             prefetch_line(bucket_word_entry(word));
     }
+}
+
+void segment_prefetch(const struct segment *s, bool expiring_only) {
+    for (uint32_t bucket = 0; bucket < s->bucket_count; bucket++)
+        segment_prefetch_bucket(s, bucket, expiring_only);
 }
 
 void segment_each_at_home(const struct segment *s, uint32_t home, const struct segment_env *env,

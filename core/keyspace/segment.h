@@ -164,6 +164,9 @@ static inline struct segment_pos segment_pos_of_slot(const struct segment *s, ui
 /* Prefetches all entries, or the expiring ones. */
 void segment_prefetch(const struct segment *s, bool expiring_only);
 
+/* The same for the entries in one bucket. */
+void segment_prefetch_bucket(const struct segment *s, uint32_t bucket, bool expiring_only);
+
 /* Calls `visit` for each entry whose home is `home`. */
 void segment_each_at_home(const struct segment *s, uint32_t home, const struct segment_env *env,
                           void (*visit)(void *ctx, struct entry *e, uint64_t hash), void *ctx);
