@@ -131,8 +131,14 @@ static bool parse_skipme(struct parser *p, struct condition *c) {
 
 /* ---- tests ---- */
 
+/* Reads only up to the first difference: the text is rarely cached. */
 static bool has_text(const struct condition *c, const char *text) {
-    return text && bytes_equal(c->text, bytes_cstr(text));
+    if (text == NULL)
+        return false;
+    size_t i = 0;
+    while (i < c->text.len && text[i] != '\0' && text[i] == c->text.ptr[i])
+        i++;
+    return i == c->text.len && text[i] == '\0';
 }
 
 static bool has_addr(const struct condition *c, const struct conn *conn) {

@@ -37,6 +37,8 @@ static void kill_collect(struct shard *shard, const void *input, void *result) {
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
+        if (next != &shard->conns)
+            prefetch_line(CONTAINER_OF(next, struct conn, all_link)->addr);
         if (!kill_matches(f, conn))
             continue;
         a->count++;
