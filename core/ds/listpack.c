@@ -654,9 +654,14 @@ unsigned char *listpack_remove_values(unsigned char *lp, const struct bytes *val
     uint32_t inline_offsets[INLINE_OFFSETS];
     uint32_t *offsets = count <= INLINE_OFFSETS ? inline_offsets : mem_alloc(count * sizeof *offsets);
     size_t found = 0;
+    const unsigned char *next = lp + LISTPACK_HEADER_BYTES; /* values often come in the order of a read */
     for (size_t i = 0; i < count; i++) {
-        const unsigned char *at = listpack_finder_find(finder, lp, values[i], skip);
-        found += at != NULL && add_offset(offsets, found, (uint32_t)(at - lp));
+        bool is_next = finder != NULL && *next != LISTPACK_END && listpack_equals(next, values[i]);
+        const unsigned char *at = is_next ? next : listpack_finder_find(finder, lp, values[i], skip);
+        if (at == NULL)
+            continue;
+        found += add_offset(offsets, found, (uint32_t)(at - lp));
+        next = step_over(at, skip);
     }
     if (found > 0)
         lp = remove_groups(lp, offsets, found, skip);
