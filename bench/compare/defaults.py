@@ -4,7 +4,7 @@
     bench/compare/defaults.py --server 'Redis 8.8=PATH' --server 'Valkey 9.1=PATH' --server basalt
 
 Every process may use all CPUs, and Basalt has one shard for each. memtier_benchmark has its default of 4 threads with 50 connections each.
-Rounds are interleaved. A ratio is the median over the rounds of the last server's figure divided by the best of the others'."""
+Rounds are interleaved. The last server's figure is divided by each other's in every round; a ratio is the least favourable of the medians."""
 
 import contextlib
 import os
