@@ -22,10 +22,6 @@
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_pop.h"
 
-/* The escalation after a call whose keys have led to all shards. It saves a frequent script most of its rollbacks, and
- * stops few calls that need less. */
-enum { WIDE_TTL_MS = 10 };
-
 /* ---- where the attempt ran ---- */
 
 struct shard_set txn_retry_find_shards(const struct undo *undo) {
@@ -62,8 +58,8 @@ static void roll_back(struct undo *undo, struct bytes key) {
     undo_rollback(undo);
     shard->counters.rollbacks++;
     shard->retry_shards = txn_retry_find_shards(undo);
-    if (shard_set_count(&shard->retry_shards) == shard->server->shard_count)
-        escalations_put(shard, undo->subject, key, undo->needs_all_shards ? ESCALATIONS_TTL_MS : WIDE_TTL_MS);
+    if (undo->needs_all_shards && !shard_set_is_empty(&shard->retry_shards))
+        escalations_put(shard, undo->subject, key, ESCALATIONS_TTL_MS);
     if (!shard_set_is_empty(&shard->retry_shards)) {
         pass_on_random(shard, &undo->random);
         return;

@@ -112,11 +112,9 @@ def test_a_retry_makes_the_same_random_choice(wide, pick):
 
 def test_a_call_on_all_shards_does_not_decide_for_later_calls(wide):
     keys, script = keys_on(range(64)), unique(WRITES)
-    wide("EVAL", script, 0, *keys)
-    time.sleep(0.05)  # the escalation lasts 10 ms
     with counting(wide) as counted:
-        wide("EVAL", script, 0, *keys[:3])
-    assert counted.stopped == {0, 1, 2}
+        wide.pipeline(*[("EVAL", script, 0, *keys[:count]) for count in (64, 3, 3, 3)] * 3)
+    assert counted.global_stops == 3
 
 
 def test_a_guess_leaves_no_trace(many_shards, wide):
