@@ -121,7 +121,7 @@ def measure(servers, case, rounds):
 
 def main():
     parser = launch.argument_parser(__doc__)
-    parser.add_argument("--only", default="", help="regular expression that selects cases by name")
+    parser.add_argument("--only", type=launch.pattern, default="", help="regular expression that selects cases by name")
     parser.add_argument("--rounds", type=int, default=5)
     options = parser.parse_args()
     programs = launch.parse(options.server)

@@ -43,9 +43,9 @@ def rows_of(title, names, rounds):
 
 def main():
     parser = launch.argument_parser(__doc__)
-    parser.add_argument("--seconds", type=int, default=2, help="duration of each run")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--only", default="", help="run only the cases whose title matches this regular expression")
+    parser.add_argument("--seconds", type=launch.count, default=2, help="duration of each run")
+    parser.add_argument("--rounds", type=launch.count, default=5)
+    parser.add_argument("--only", type=launch.pattern, default="", help="run only the cases whose title matches this regular expression")
     options = parser.parse_args()
     programs, cpus, rows = launch.parse(options.server), sorted(os.sched_getaffinity(0)), []
     if len(programs) < 2:

@@ -5,7 +5,7 @@
 
 The server, with all its threads and children, runs on CPU 0 and the load generator on CPU 1. The loop is open: a request's latency
 counts from when it was due. One request in eleven is a SET. A p99 is the median of those of the 100 ms windows, because shared hosts
-stall now and then. Rounds are interleaved, and the table has their medians.
+stall now and then. Rounds are interleaved, and the table has their medians. A round takes about three minutes with three servers.
 
 Each job runs once with the files in the temporary directory, and once in memory. The latter shows the server's own share: a virtual
 machine may be stopped while its host writes to the disk."""
@@ -42,6 +42,7 @@ def run_job(server, command):
 
 def measure(name, program, command, place, options):
     """Returns the p99 before and during the job, in ms, and its duration in s."""
+    print(f"{command}, {place}: {name}", file=sys.stderr)
     data = {"keys": options.keys, "data_bytes": options.data_bytes}
     with (
         tempfile.TemporaryDirectory(dir=PLACES[place]) as directory,
@@ -67,14 +68,13 @@ def measure(name, program, command, place, options):
 
 def main():
     parser = launch.argument_parser(__doc__)
-    parser.add_argument("--keys", type=int, default=2000000)
-    parser.add_argument("--data-bytes", type=int, default=100)
-    parser.add_argument("--rate", type=int, default=20000)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--keys", type=launch.count, default=2000000)
+    parser.add_argument("--data-bytes", type=launch.count, default=100, help="size of a value")
+    parser.add_argument("--rate", type=launch.count, default=20000, help="requests per second")
+    parser.add_argument("--rounds", type=launch.count, default=3)
     options = parser.parse_args()
     programs, rows = launch.parse(options.server), []
     for command, place in itertools.product(JOBS, PLACES):
-        print(command, place, file=sys.stderr)
         rounds = [[measure(name, program, command, place, options) for name, program in programs.items()] for _ in range(options.rounds)]
         for name, results in zip(programs, zip(*rounds)):
             rows.append([f"{command}, {place}", name, *(f"{statistics.median(values):.2f}" for values in zip(*results))])

@@ -138,7 +138,7 @@ def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--seconds", type=int, default=1, help="duration of each run")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", default="", help="run only the cases whose title matches this regular expression")
+    parser.add_argument("--only", type=launch.pattern, default="", help="run only the cases whose title matches this regular expression")
     options = parser.parse_args()
     cases = {title: case for title, case in CASES.items() if re.search(options.only, title)}
     programs = launch.parse(options.server)

@@ -67,11 +67,29 @@ def argument_parser(description):
     return parser
 
 
+def pattern(text):
+    """An argument type: a regular expression, as text."""
+    try:
+        return re.compile(text).pattern
+    except re.error as error:
+        raise argparse.ArgumentTypeError(f"not a regular expression: {error}") from None
+
+
+def count(text):
+    """An argument type: a positive integer."""
+    if int(text) <= 0:
+        raise argparse.ArgumentTypeError("must be positive")
+    return int(text)
+
+
 def parse(specs):
     """Converts --server values (default: Redis and Basalt) to a dict from name to Program."""
     programs = {}
     for spec in specs or ["redis", "basalt"]:
         name, _, command = spec.partition("=")
+        command = command.strip()
+        if name in programs:
+            raise SystemExit(f"two servers are called {name}: give each its own name")
         if not command and name not in KNOWN:
             raise SystemExit(f"unknown server {name}: use {', '.join(KNOWN)} or NAME=PATH")
         programs[name] = Program(*shlex.split(command)) if command else Program(KNOWN[name])

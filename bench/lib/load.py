@@ -1,6 +1,7 @@
 """Runs basalt-load and parses its JSON output."""
 
 import json
+import shutil
 import statistics
 import subprocess
 
@@ -10,7 +11,10 @@ from lib import launch
 def argv(server, *, cpus, pinned=True, **settings):
     """The command line. Settings are basalt-load's options with underscores; `commands` is a list of (text, weight).
     Without `pinned` its threads may run on any CPU."""
-    args = [launch.built("basalt-load"), "--json", "--port", str(server.port), "--pid", str(server.pid)]
+    program = launch.built("basalt-load")
+    if not shutil.which(program):
+        raise SystemExit(f"{program} not found: build the release preset, or set BENCH_BUILD")
+    args = [program, "--json", "--port", str(server.port), "--pid", str(server.pid)]
     args += ["--threads", str(settings.pop("threads", len(cpus)))]
     if pinned:
         args += ["--cpu", ",".join(map(str, cpus))]

@@ -29,5 +29,7 @@ def publish(name, text, data, programs, write):
 
 def publish_table(name, header, rows, programs, options):
     """publish() for a result that is one table. Saves the script's numeric options with it."""
+    if not rows:
+        raise SystemExit("nothing was measured: check the options that select cases")
     settings = {key: value for key, value in vars(options).items() if type(value) in (int, float)}
     publish(name, table(header, rows), {"settings": settings, "header": header, "rows": rows}, programs, options.write)

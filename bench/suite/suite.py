@@ -36,10 +36,10 @@ class State:
     def __init__(self, path, settings):
         self.path, self.rounds = path, {}
         complete = host.read(path).splitlines()
+        if path.is_dir() or (complete and complete[0] != json.dumps(settings)):
+            raise SystemExit(f"{path} is not a state file, or is from other servers or settings: choose another with --state")
         if complete and not path.read_bytes().endswith(b"\n"):
             complete.pop()
-        if complete and complete[0] != json.dumps(settings):
-            raise SystemExit(f"{path} is from other servers or settings: delete it, or choose another with --state")
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text("".join(f"{line}\n" for line in complete or [json.dumps(settings)]), encoding="utf-8")
         for name, results in map(json.loads, complete[1:]):
@@ -117,19 +117,21 @@ def publish(selected, state, programs, options):
 def parse_arguments():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("folder", type=pathlib.Path)
-    parser.add_argument("--only", default="", help="run only the workloads whose name matches this regular expression")
+    parser.add_argument("--only", type=launch.pattern, default="", help="run only the workloads whose name matches this regular expression")
     parser.add_argument("--keys", type=int, default=100_000, help="the most keys or elements in a data set")
     parser.add_argument("--seconds", type=float, default=0.5, help="length of the first server's window")
     parser.add_argument("--rounds", type=int, default=1, help="rounds of every workload")
     parser.add_argument("--repeats", type=int, default=4, help="further rounds of a workload with a high ratio")
-    parser.add_argument("--repeat-above", type=float, default=0.95, metavar="RATIO")
-    parser.add_argument("--state", type=pathlib.Path, default=host.ROOT / "build" / "suite.jsonl")
+    parser.add_argument("--repeat-above", type=float, default=0.95, metavar="RATIO", help="what counts as high; default: 0.95")
+    parser.add_argument("--state", type=pathlib.Path, default=host.ROOT / "build" / "suite.jsonl", help="default: build/suite.jsonl")
     parser.add_argument("--chart", type=pathlib.Path, help="draw the chart into this file")
     options = parser.parse_args()
     if options.server and len(options.server) < 2:
         parser.error("give at least two servers")
     if min(options.rounds, options.keys, options.seconds) <= 0:
         parser.error("--rounds, --keys and --seconds must be positive")
+    if not options.folder.is_dir():
+        parser.error(f"{options.folder} is not a folder")
     if not shutil.which("memtier_benchmark"):
         parser.error("memtier_benchmark is not on PATH")
     return options

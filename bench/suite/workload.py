@@ -171,4 +171,4 @@ def read(path):
     except Unsupported as reason:
         return Workload(name_of(path), skipped=str(reason))
     except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
-        return Workload(name_of(path), skipped=f"the file is not understood: {error!r:.100}")
+        return Workload(name_of(path), skipped=f"the file is not understood: {type(error).__name__}: {' '.join(str(error).split()):.200}")

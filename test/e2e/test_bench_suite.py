@@ -171,3 +171,11 @@ def test_a_run_resumes_after_a_torn_line_but_not_with_other_settings(tmp_path):
     assert suite.State(path, {"keys": 1}).rounds == {"first": [one_round()], "third": [one_round()]}
     with pytest.raises(SystemExit, match="other servers or settings"):
         suite.State(path, {"keys": 2})
+
+
+def test_an_unrelated_file_is_not_taken_for_a_torn_state(tmp_path):
+    path = tmp_path / "notes"
+    path.write_text("no final newline")
+    with pytest.raises(SystemExit, match="not a state file"):
+        suite.State(path, {})
+    assert path.read_text() == "no final newline"
