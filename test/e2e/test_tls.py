@@ -347,6 +347,9 @@ def test_ioredis_and_node_redis(new_server):
 
 @pytest.mark.skipif(not shutil.which("memtier_benchmark"), reason="memtier_benchmark is not installed")
 def test_memtier_benchmark(new_server):
+    usage = subprocess.run(["memtier_benchmark", "--help"], capture_output=True, text=True, check=False)
+    if "--tls" not in usage.stdout + usage.stderr:
+        pytest.skip("memtier_benchmark was built without TLS")
     server = new_server(shards=2, tls=True)
     run("memtier_benchmark", "-s", "127.0.0.1", "-p", server.tls_port, *tool_options(), *"-t 1 -c 5 -n 200 --pipeline 8 --ratio 1:0".split())
     assert info_dict(server.client()("INFO", "commandstats"))["cmdstat_set"].startswith("calls=1000,")
