@@ -307,9 +307,9 @@ def stage_soak(tier, tally):
         call(f"build/dev/test/sim_{source.stem}", "5000")
         tally.add(1, 0)
     call("build/asan/test/unit_core_rdb_rdb_file_reader_test", env={"BASALT_LONG": "10"})
-    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "test/e2e/test_dump_restore.py",
-           "test/e2e/test_sort.py", "test/e2e/test_replica.py", "test/e2e/test_sentinel.py",
-           "test/e2e/test_cluster_bus.py", "--matrix=1",
+    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "test/e2e/types/test_dump_restore.py",
+           "test/e2e/types/test_sort.py", "test/e2e/replication/test_replica.py", "test/e2e/replication/test_sentinel.py",
+           "test/e2e/cluster/test_cluster_bus.py", "--matrix=1",
            env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)
     for way in range(1, 6):  # the other shard counts and backends
         pytest(tally, "test/crash/test_failpoints.py", env={**env, "BASALT_FAILPOINT_VARIANT": str(way)})

@@ -69,12 +69,12 @@ def rule_identifiers(tree):
 
 
 def rule_readmes(tree):
-    """Each directory with source files in or below it has a README. One covers test/unit, which mirrors the source tree."""
+    """Each directory with source files in or below it has a README. One each covers the areas of test/unit and test/e2e."""
     paths = {source.path for source in tree}
     directories = {parent for source in tree if source.suffix in SOURCE_SUFFIXES
                    for parent in PurePosixPath(source.path).parents[:-1]}
     for directory in sorted(map(str, directories)):
-        if f"{directory}/README.md" not in paths and not directory.startswith("test/unit/"):
+        if f"{directory}/README.md" not in paths and not directory.startswith(("test/unit/", "test/e2e/")):
             yield directory, 1, "has no README.md"
 
 

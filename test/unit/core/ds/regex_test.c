@@ -1,4 +1,4 @@
-/* The limits of regular expressions. The dialect is tested in test/e2e/test_arrays.py. */
+/* The limits of regular expressions. The dialect is tested in test/e2e/types/test_arrays.py. */
 #include "core/ds/regex.h"
 
 #include <criterion/criterion.h>

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-TEST = Path(__file__).resolve().parent.parent
+TEST = Path(__file__).resolve().parents[2]
 TABLES = TEST.parent / "core/command/table"
 ROW = re.compile(r'^(?:SUB)?COMMAND\([^"]*"([^"]+)"', re.MULTILINE)
 
@@ -59,7 +59,7 @@ def words_of_script(path):
 @functools.cache
 def used():
     names = set()
-    sources = [words_of_python(path) for directory in ("e2e", "compat", "crash") for path in (TEST / directory).glob("*.py")
+    sources = [words_of_python(path) for directory in ("e2e", "compat", "crash") for path in (TEST / directory).rglob("*.py")
                if path != Path(__file__)]
     sources += [words_of_script(path) for path in (TEST / "compat/scripts").glob("*.txt")]
     for source in sources:

@@ -6,7 +6,7 @@ from concurrent import futures
 from pathlib import Path
 
 import pytest
-from test_large_values import growth_below
+from support.memory import growth_below
 from test_replica import catch_up, connect, fake, follow, follow_fake, node, wait_for_link  # noqa: F401
 
 from support.cluster import Node, meet

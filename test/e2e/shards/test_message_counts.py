@@ -12,7 +12,7 @@ from support.counts import counting
 from support.server import Server
 from support.wait import wait_until
 
-NODE = Path(__file__).parent / "node"
+NODE = Path(__file__).parents[1] / "node"
 REPEATS = 200
 UNDECLARED = "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1])"
 PUBLISHING = "redis.call('incr', KEYS[1] .. ':n') return redis.call('publish', 'news', 'x')"

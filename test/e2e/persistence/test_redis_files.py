@@ -1,19 +1,16 @@
 """RDB and AOF exchange with Redis in both directions, compared by DEBUG DIGEST."""
 
 import shutil
-import sys
 import time
 from pathlib import Path
 
 import pytest
 
+from random_data import data_commands
 from support.resp import info_dict
 from support.server import redis_server, tool
 
-sys.path.append(str(Path(__file__).parent.parent / "compat"))
-from random_data import data_commands  # noqa: E402
-
-CORPUS = Path(__file__).parent.parent / "fuzz" / "corpus"
+CORPUS = Path(__file__).parents[2] / "fuzz" / "corpus"
 DEBUG = {"enable-debug-command": "yes", "enable-protected-configs": "yes"}
 SMALL = {"hash-max-listpack-entries": "3", "zset-max-listpack-entries": "3", "set-max-intset-entries": "3",
          "list-max-listpack-size": "2", "list-compress-depth": "1", "stream-node-max-entries": "2"}

@@ -1,6 +1,6 @@
 """RDB and AOF exchange with other Redis versions and Valkey, compared by value and by DEBUG DIGEST-VALUE.
 
-`python3 test/e2e/test_peer_files.py PROGRAM NAME` records the files in fixtures/. The last tests exchange files
+`python3 test/e2e/persistence/test_peer_files.py PROGRAM NAME` records the files in fixtures/. The last tests exchange files
 with live servers: those installed by cmake/setup.sh, or BASALT_PEERS=/path/redis-server:/path/valkey-server (Redis
 7 or later).
 """
@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 
 if __name__ == "__main__":
-    sys.path.insert(0, str(Path(__file__).parent.parent))
+    sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from support.sample_data import commands_of, describe, fill  # noqa: E402
 from support.resp import encode, info_dict  # noqa: E402
 from support.server import NEWER_PEERS, Server, tool  # noqa: E402
 
-FIXTURES = Path(__file__).parent / "fixtures"
+FIXTURES = Path(__file__).parents[1] / "fixtures"
 DEBUG = {"enable-debug-command": "yes"}
 PROGRAMS = NEWER_PEERS or [
     pytest.param("", marks=pytest.mark.skip(reason="no other servers are installed, and BASALT_PEERS names none"))]

@@ -18,7 +18,7 @@ from support.sentinel import PEER, Deployment, fields
 from support.server import ROOT, ServerDied, can_listen_on, free_port, program_under_test
 from support.wait import wait_until
 
-NODE = Path(__file__).parent / "node"
+NODE = Path(__file__).parents[1] / "node"
 A, B = b"a" * 40, b"b" * 40
 
 

@@ -12,7 +12,7 @@ from support.resp import Error
 from support.server import NEWER_PEERS, tool
 from support.wait import wait_for_info, wait_until
 
-FIXTURES = Path(__file__).with_name("fixtures")
+FIXTURES = Path(__file__).parents[1] / "fixtures"
 LAST = 2**64 - 2
 WRONGTYPE = Error("WRONGTYPE Operation against a key holding the wrong kind of value")
 REDIS_8_8 = [peer for peer in NEWER_PEERS if Path(peer).name == "redis-server"]

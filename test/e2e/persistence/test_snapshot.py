@@ -3,19 +3,15 @@
 import os
 import random
 import shutil
-import sys
 import time
-from pathlib import Path
 
 import pytest
 
+from random_data import data_commands
 from support.resp import Error, info_dict
 from support.rounds import Writer, check_rounds
 from support.server import redis_server
 from support.wait import wait_until
-
-sys.path.append(str(Path(__file__).parent.parent / "compat"))
-from random_data import data_commands  # noqa: E402
 
 
 class RdbReader:

@@ -17,7 +17,7 @@ from support.counts import stop_count
 pytestmark = pytest.mark.parametrize("server", [(1, "epoll"), (64, "epoll")], indirect=True,
                                      ids=lambda pair: f"{pair[0]}-{pair[1]}")
 
-JOBS = Path(__file__).parent / "jobs"
+JOBS = Path(__file__).parents[1] / "jobs"
 
 
 def run_jobs(server, worker, client):

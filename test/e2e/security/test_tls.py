@@ -19,7 +19,7 @@ from support.resp import Client, Closed, Error, encode, info_dict
 from support.server import NEWER_PEERS, ServerDied, free_port
 from support.wait import wait_for_info, wait_until
 
-NODE = Path(__file__).parent / "node"
+NODE = Path(__file__).parents[1] / "node"
 PROGRAMS = pytest.mark.parametrize("program", [None, *[peer for peer in NEWER_PEERS if peer.endswith("redis-server")]],
                                    ids=lambda path: "redis" if path else "basalt")
 VERSIONS = pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=lambda version: version.name)

@@ -1,6 +1,6 @@
 """Loading never skips a write: each command in an AOF is applied, or the start stops and explains why.
 
-`python3 test/e2e/test_aof_replay.py PROGRAM NAME` records fixtures/NAME-writes.aof from a real Redis 8.8.0 or Valkey 9.1.0, and in
+`python3 test/e2e/persistence/test_aof_replay.py PROGRAM NAME` records fixtures/NAME-writes.aof from a real Redis 8.8.0 or Valkey 9.1.0, and in
 NAME-writes.txt the data which that server held."""
 
 import ast
@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 
 if __name__ == "__main__":
-    sys.path.insert(0, str(Path(__file__).parent.parent))
+    sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from support import peer_writes  # noqa: E402
 from support.sample_data import describe  # noqa: E402
 from support.resp import encode, split_line  # noqa: E402
 from support.server import Server, tool  # noqa: E402
 
-RECORDED = Path(__file__).parent / "fixtures"
+RECORDED = Path(__file__).parents[1] / "fixtures"
 AOF = {"appendonly": "yes", "enable-debug-command": "yes"}
 EXPIRY_MS = peer_writes.EXPIRY_MS
 

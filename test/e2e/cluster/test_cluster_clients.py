@@ -16,7 +16,7 @@ from support.resp import info_dict
 from support.shard_ports import start_with_shard_ports
 from support.wait import wait_until
 
-NODE = Path(__file__).parent / "node"
+NODE = Path(__file__).parents[1] / "node"
 SLOT_B = 3300
 COUNTERS = ["{b}" + name for name in ("redisPy", "ioredis", "nodeRedis", "glide")]
 

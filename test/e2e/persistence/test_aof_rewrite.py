@@ -1,17 +1,13 @@
 """Rewriting, enabling and disabling the AOF under write load."""
 
 import random
-import sys
 import time
-from pathlib import Path
 
 import pytest
 
+from random_data import data_commands
 from support.resp import info_dict
 from support.rounds import Writer, check_rounds
-
-sys.path.append(str(Path(__file__).parent.parent / "compat"))
-from random_data import data_commands  # noqa: E402
 
 
 def persistence(client):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "bench" / "suite"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "bench" / "suite"))
 
 import suite  # noqa: E402
 from suite import scale, verdict, workloads  # noqa: E402

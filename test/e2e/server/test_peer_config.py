@@ -19,7 +19,7 @@ from support.sample_data import pairs
 from support.server import NEWER_PEERS, ServerDied, tool
 from support.wait import wait_for_info, wait_until
 
-FIXTURES = Path(__file__).parent / "fixtures"
+FIXTURES = Path(__file__).parents[1] / "fixtures"
 STOCK_FILES = [path for peer in NEWER_PEERS for path in Path(peer).parent.parent.glob("etc/redis.conf")]
 PEERS = pytest.mark.parametrize("peer", NEWER_PEERS, ids=[Path(path).name for path in NEWER_PEERS])
 NO_PATHS = {"pidfile": "", "logfile": "", "daemonize": "no"}

@@ -9,7 +9,7 @@ import pytest
 
 from support.resp import Error, Status, info_dict
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 
 
 def sha(text):
