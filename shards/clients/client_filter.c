@@ -211,17 +211,18 @@ static bool is_not_skipped(const struct condition *c, const struct conn *conn) {
 
 /* ---- filters ---- */
 
-enum { KIND_SKIPME, KIND_ADDR, KIND_ID };
+enum { KIND_ADDR, KIND_ID, KIND_SKIPME };
 
+/* Tested in this order, so the most selective come first. */
 static const struct {
     const char *name;
     bool (*parse)(struct parser *p, struct condition *c); /* NULL: any text */
     bool (*test)(const struct condition *c, const struct conn *conn);
     bool has_negation;
 } kinds[] = {
-    [KIND_SKIPME] = {"SKIPME", parse_skipme, is_not_skipped, false},
     [KIND_ADDR] = {"ADDR", NULL, has_addr, true},
     [KIND_ID] = {"ID", parse_ids, has_id, true},
+    [KIND_SKIPME] = {"SKIPME", parse_skipme, is_not_skipped, false},
     {"LADDR", NULL, has_laddr, true},
     {"TYPE", parse_type, has_type, true},
     {"USER", parse_user, has_user, true},

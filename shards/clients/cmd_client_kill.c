@@ -20,10 +20,15 @@ struct kill_result {
     bool is_self_hit;
 };
 
+static bool is_closing(const struct conn *conn) {
+    return conn->close_asap ||
+           (conn->close_after_reply && conn_is_drained(conn) && conn->on_sender == NULL) ||
+           (conn->is_primary && conn->close_reason != CONN_OPEN);
+}
+
+/* The filter comes first: it rejects most connections after reading one cache line. */
 static bool kill_matches(const struct kill_input *f, const struct conn *conn) {
-    if (conn->close_asap || (conn->close_after_reply && conn_is_drained(conn) && conn->on_sender == NULL))
-        return false;
-    return !(conn->is_primary && conn->close_reason != CONN_OPEN) && client_filter_matches(f->filter, conn);
+    return client_filter_matches(f->filter, conn) && !is_closing(conn);
 }
 
 static void kill_collect(struct shard *shard, const void *input, void *result) {
