@@ -183,7 +183,7 @@ def show_failures(report):
             print("\n".join((case.findtext("system-out") or "").splitlines()[-80:]), flush=True)
 
 
-def pytest(tally, *arguments, env=None, timeout=COMMAND_SECONDS_MAX):
+def pytest(tally, *arguments, marks="not long_tools", env=None, timeout=COMMAND_SECONDS_MAX):
     """Runs pytest and adds up its JUnit report. Skipped cases are neither passed nor failed, and are listed."""
     env = {**(env or {}), "PYTHONDONTWRITEBYTECODE": ""}
     if not (ROOT / "test/__pycache__").exists():  # otherwise each worker of each run would compile all tests
@@ -192,7 +192,7 @@ def pytest(tally, *arguments, env=None, timeout=COMMAND_SECONDS_MAX):
     with tempfile.TemporaryDirectory() as directory:
         report = Path(directory) / "pytest.xml"
         status = call(PYTHON, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "-n", PYTEST_WORKERS, "--dist", "loadfile",
-                      "-o", "faulthandler_timeout=120", f"--junitxml={report}",
+                      "-o", "faulthandler_timeout=120", f"--junitxml={report}", "-m", marks,
                       *arguments, env=env, check=False, timeout=timeout)
         if report.exists():
             for suite in ElementTree.parse(report).getroot().iter("testsuite"):
@@ -272,7 +272,8 @@ def stage_asan(tier, tally):
            "BASALT_TLS": "7",  # about half of the cases
            "BASALT_STOP": "gentle"}
     try:
-        pytest(tally, "-m", "smoke", "test/e2e", "test/compat/test_pipelines.py", f"--matrix={tier.asan_matrix}", env=env)
+        pytest(tally, "test/e2e", "test/compat/test_pipelines.py", f"--matrix={tier.asan_matrix}",
+               marks="smoke and not long_tools", env=env)
     finally:
         no_sanitizer_reports(logs)
 
@@ -296,8 +297,13 @@ def stage_fuzz(tier, tally):
 
 def stage_e2e(tier, tally):
     """pytest against a real server process"""
-    pytest(tally, *tier.e2e_tests, f"--matrix={tier.e2e_matrix}", "--durations=10",
+    pytest(tally, *tier.e2e_tests, f"--matrix={tier.e2e_matrix}", "--durations=10", marks=tier.e2e_marks,
            env={"BASALT_SERVER": built_server(tier.e2e_preset)})
+
+
+def stage_tools(_tier, tally):
+    """The pytest cases that need large tools"""
+    pytest(tally, "test", "--matrix=1", marks="long_tools", env={"BASALT_SERVER": built_server("release")})
 
 
 def stage_soak(tier, tally):
@@ -326,7 +332,7 @@ def stage_soak(tier, tally):
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
 STAGES = {function.__name__.removeprefix("stage_"): function
           for function in (stage_rules, stage_format, stage_docs, stage_dev, stage_clang, stage_release, stage_e2e,
-                           stage_spin, stage_asan, stage_tsan, stage_fuzz, stage_soak)}
+                           stage_spin, stage_asan, stage_tsan, stage_fuzz, stage_tools, stage_soak)}
 IDLE_BUILDS = ("asan", "tsan", "fuzz")
 
 
@@ -334,7 +340,7 @@ IDLE_BUILDS = ("asan", "tsan", "fuzz")
 class Tier:
     """Which stages run and how much each repeats. The defaults are those of CI."""
 
-    stages: tuple = tuple(name for name in STAGES if name not in ("clang", "soak"))
+    stages: tuple = tuple(name for name in STAGES if name not in ("clang", "tools", "soak"))
     dev_labels: str = "unit|sim|stress"
     release_target: str = "basalt-server"
     asan_seeds: int = 40  # per simulator
@@ -342,6 +348,7 @@ class Tier:
     e2e_matrix: int = 2
     e2e_preset: str = "release"
     e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
+    e2e_marks: str = "not long_tools"
     model_arguments: tuple = ()
     fuzz_seconds: int = 3  # per target
     fuzz_flags: str = "-O0"  # optimising takes longer than so short a run
@@ -351,7 +358,7 @@ class Tier:
 
 TIERS = {
     "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit", e2e_matrix=1, e2e_preset="dev",
-                  e2e_tests=("test/e2e", "test/compat", "-m", "not slow")),
+                  e2e_tests=("test/e2e", "test/compat"), e2e_marks="not slow and not long_tools"),
     "ci": Tier(),
     "long": Tier(stages=tuple(STAGES), dev_labels="unit|sim|stress|long", release_target="all", asan_seeds=300,
                  asan_matrix=0, e2e_matrix=0, model_arguments=("long",), fuzz_seconds=120, fuzz_flags="", has_new_seed=True),

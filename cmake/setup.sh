@@ -3,7 +3,7 @@
 #   build    compiler, CMake and libraries: enough to build and run the server (the default)
 #   package  also what cmake/package.sh needs
 #   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
-#   long     only the large tools that the long tier adds to those: Prometheus, redis_exporter, Chromium and systemd
+#   long     only the large tools that the long tier adds to those, such as Prometheus, Chromium and Helm
 #   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
 # Runs apt as root or through sudo. On other distributions, install the equivalent packages.
 # gcc needs make for parallel link-time optimisation.
@@ -13,14 +13,26 @@ tools="make cmake ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev
            libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev"
 build="gcc $tools $libraries"
-test="git clang clang-format-19 clang-tidy libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
+test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
       python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
+long="prometheus prometheus-redis-exporter chromium systemd
+      clang-tidy-19"
 
-case "${1:-build}" in
+# Programs that Debian lacks, installed from conda-forge if micromamba is available. Each gets its own directory,
+# build/peers/PROGRAM, because some packages conflict. Columns: setup mode, program, package, version.
+conda_programs="
+test redis-server  redis-server    8.8.0
+test valkey-server valkey-server   9.1.0
+long actionlint    actionlint      1.7.12
+long helm          kubernetes-helm 4.2.0
+"
+
+mode=${1:-build}
+case $mode in
 build) wanted=$build ;;
 package) wanted="$build dpkg-dev file" ;;
-long) wanted="prometheus prometheus-redis-exporter chromium systemd" ;;
+long) wanted=$long ;;
 test)
     wanted="$build $test"
     command -v npm >/dev/null 2>&1 || wanted="$wanted nodejs npm"
@@ -42,29 +54,28 @@ done
 
 # Installs the Node clients of the end-to-end tests if they are missing or out of date.
 node_clients() {
-    [ "${1:-build}" = test ] || return 0
+    [ "$mode" = test ] || return 0
     cmp -s test/e2e/node/package-lock.json test/e2e/node/node_modules/.installed && return 0
     (cd test/e2e/node && npm ci --no-audit --no-fund --silent && cp package-lock.json node_modules/.installed) ||
         echo "setup: npm could not install the Node clients; their tests will be skipped" >&2
 }
 
-# Installs Redis and Valkey for the differential and interoperability tests, if micromamba is available. Their packages
-# conflict, so each gets its own directory.
-peer_servers() {
-    [ "${1:-build}" = test ] && command -v micromamba >/dev/null 2>&1 || return 0
-    for package in redis-server=8.8.0 valkey-server=9.1.0; do
-        program=${package%=*}
-        "build/peers/$program/bin/$program" --version 2>/dev/null | grep -qF " v=${package#*=} " && continue
-        rm -rf "build/peers/$program"
-        micromamba create -y -q -p "$PWD/build/peers/$program" -c conda-forge "$package" >/dev/null 2>&1 ||
-            echo "setup: conda-forge's $program could not be installed; recorded replies are used, and tests that need it running are skipped" >&2
+conda_forge() {
+    command -v micromamba >/dev/null 2>&1 || return 0
+    echo "$conda_programs" | while read -r needed_by program package version; do
+        [ "$needed_by" = "$mode" ] || continue
+        prefix=$PWD/build/peers/$program
+        ls "$prefix/conda-meta/$package-$version"-*.json >/dev/null 2>&1 && continue
+        rm -rf "$prefix"
+        micromamba create -y -q -p "$prefix" -c conda-forge "$package=$version" </dev/null >/dev/null 2>&1 ||
+            echo "setup: conda-forge's $package $version could not be installed" >&2
     done
 }
 
 # The interoperability tests use Redis 7.0 as the oldest peer. Where the system's Redis is another version, Debian 12's packages
 # are unpacked into build/redis-7.0, from the system's mirror, without changing apt's configuration or state.
 oldest_redis() {
-    [ "$1" = test ] && [ ! -d build/redis-7.0 ] || return 0
+    [ "$mode" = test ] && [ ! -d build/redis-7.0 ] || return 0
     case $(redis-server --version) in *" v=7.0."*) return 0 ;; esac
     echo "setup: unpacking Debian 12's Redis 7.0 into build/redis-7.0"
     work=$PWD/build/redis-7.0.partial
@@ -84,12 +95,12 @@ oldest_redis() {
 }
 
 extras() {
-    oldest_redis "$1"
-    node_clients "$1"
-    peer_servers "$1"
+    oldest_redis
+    node_clients
+    conda_forge
 }
 
-[ -n "$missing" ] || { extras "${1:-build}"; exit 0; }
+[ -n "$missing" ] || { extras; exit 0; }
 
 if [ "$(id -u)" = 0 ]; then
     root=
@@ -116,7 +127,7 @@ case "$missing" in
 esac
 
 echo "setup: installing$missing"
-[ "${1:-build}" != aarch64 ] || $root dpkg --add-architecture arm64
+[ "$mode" != aarch64 ] || $root dpkg --add-architecture arm64
 $root apt-get update -qq
 $root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null
 
@@ -125,4 +136,4 @@ for package in $missing; do
     redis-server | prometheus*) [ ! -d /run/systemd/system ] || $root systemctl disable --quiet "$package" || true ;;
     esac
 done
-extras "${1:-build}"
+extras

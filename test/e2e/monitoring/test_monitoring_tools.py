@@ -14,7 +14,7 @@ from support.metrics import fetch, metrics_text, scrape, start_with_metrics
 from support.server import ROOT, free_port
 from support.wait import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long_tools
 ALERTS = ROOT / "cmake/package/alerts.yml"
 
 

@@ -100,6 +100,7 @@ def test_cmake_install(tmp_path):
     assert "v=" in subprocess.check_output([tmp_path / "bin/basalt-server", "--version"], text=True)
 
 
+@pytest.mark.long_tools
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd: cmake/setup.sh long")
 def test_the_units_filter_allows_pinning_and_io_uring(new_server):
     allowed = set()
