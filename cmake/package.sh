@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds build/release/basalt_VERSION_ARCH.deb for this Debian release. Arguments are those of cpack.
+# Builds build/release/basalt_VERSION_ARCH.deb and basalt-redis-compat_VERSION_all.deb for this Debian release. Arguments are those of cpack.
 set -eu
 cd "$(dirname "$0")/.."
 

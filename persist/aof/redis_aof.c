@@ -7,6 +7,7 @@
 #include "persist/aof/redis_aof.h"
 
 #include "core/base/mem.h"
+#include "core/base/num.h"
 
 enum { WINDOW_BYTES = 256 << 10, ANNOTATION_BYTES_MAX = 1024 };
 
@@ -65,12 +66,23 @@ static void seek_back(struct redis_aof *aof, uint64_t offset) {
     aof->is_last = false;
 }
 
+/* `line` ends before its newline. */
+static void note_timestamp(struct redis_aof *aof, struct bytes line) {
+    const size_t prefix = sizeof "#TS:" - 1;
+    uint64_t seconds;
+    if (line.len > prefix && memcmp(line.ptr, "#TS:", prefix) == 0 &&
+        num_parse_uint((struct bytes){line.ptr + prefix, line.len - prefix - 1}, &seconds) &&
+        seconds > aof->timestamp_s)
+        aof->timestamp_s = seconds;
+}
+
 /* Skips a line that begins with '#'. Returns false if it is unterminated. */
 static bool skip_annotation(struct redis_aof *aof) {
     for (;;) {
         struct bytes rest = buffered(aof);
         const char *end = memchr(rest.ptr, '\n', rest.len);
         if (end) {
+            note_timestamp(aof, (struct bytes){rest.ptr, (size_t)(end - rest.ptr)});
             aof->next += (uint64_t)(end + 1 - rest.ptr);
             return true;
         }

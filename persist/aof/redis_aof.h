@@ -25,6 +25,7 @@ struct redis_aof {
     struct resp_parser parser;
     struct aof_command command; /* the last one read */
     uint64_t valid;             /* end offset of the last complete command or transaction */
+    uint64_t timestamp_s;       /* the latest "#TS:" before `command` or in its transaction; 0 if none */
     enum err fault;
 
     /* Optional; called with `valid` before each read. An error stops reading and is stored in `fault`. */

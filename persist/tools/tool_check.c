@@ -110,14 +110,17 @@ static bool begins_with(int fd, const char *text) {
            memcmp(head, text, len) == 0;
 }
 
-static struct tool_check check_commands(struct aof_verifier *v, const char *path, int fd, uint64_t from) {
+static struct tool_check check_commands(struct aof_verifier *v, const char *path, int fd, uint64_t from,
+                                        uint64_t until_s) {
     struct redis_aof aof;
     uint64_t size = 0, count = 0;
     enum redis_aof_result found;
     redis_aof_open(&aof, io_fs_real(), fd, from);
-    while ((found = redis_aof_next(&aof)) == REDIS_AOF_COMMAND && (!v || aof_verify_command(v, &aof.command)))
+    while ((found = redis_aof_next(&aof)) == REDIS_AOF_COMMAND && aof.timestamp_s <= until_s &&
+           (!v || aof_verify_command(v, &aof.command)))
         count++;
-    struct tool_check check = {found == REDIS_AOF_END, found == REDIS_AOF_TORN, aof.valid};
+    found = aof.timestamp_s > until_s ? REDIS_AOF_END : found;
+    struct tool_check check = {found == REDIS_AOF_END, found == REDIS_AOF_TORN, aof.valid, aof.timestamp_s};
     if (found == REDIS_AOF_FAULT || io_fs_size(io_fs_real(), fd, &size) != ERR_OK)
         printf("%s: cannot be read\n", path);
     else if (v && found == REDIS_AOF_COMMAND)
@@ -132,7 +135,7 @@ static struct tool_check check_commands(struct aof_verifier *v, const char *path
     return check;
 }
 
-struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path) {
+struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path, uint64_t until_s) {
     struct tool_check check = {0};
     uint64_t from = 0;
     int fd;
@@ -143,7 +146,7 @@ struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path
     }
     bool has_rdb = begins_with(fd, "REDIS") || begins_with(fd, "VALKEY");
     if (!has_rdb || tool_check_rdb_file(path, &from))
-        check = check_commands(v, path, fd, from);
+        check = check_commands(v, path, fd, from, until_s);
     io_fs_close(io_fs_real(), fd);
     return check;
 }
@@ -151,7 +154,7 @@ struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path
 static bool check_redis_files(struct aof_verifier *v, const struct redis_files *files) {
     bool ok = true;
     for (size_t i = 0; i < files->count; i++)
-        ok = tool_check_redis_file(v, files->paths[i]).ok && ok;
+        ok = tool_check_redis_file(v, files->paths[i], UINT64_MAX).ok && ok;
     return ok;
 }
 
@@ -296,15 +299,16 @@ static void on_name(void *ctx, const char *name) {
 
 bool tool_check_find_location(const char *path, char *dir, char *name,
                               struct manifest_location *location_out) {
-    struct stat status;
     struct manifest_search search = {name, 0};
     name[0] = '\0';
     snprintf(dir, MANIFEST_PATH_MAX, "%s", path);
     *location_out = (struct manifest_location){io_fs_real(), dir, name};
-    if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
+    if (tool_check_is_directory(path)) {
         bool is_listed = io_fs_list(io_fs_real(), path, on_name, &search) == ERR_OK;
         if (search.count > 1)
             printf("%s holds %u AOFs: give the path of one manifest\n", path, search.count);
+        else if (search.count == 0)
+            printf("%s: no manifest in this directory\n", path);
         return is_listed && search.count == 1;
     }
     char *slash = strrchr(dir, '/');
@@ -316,27 +320,31 @@ bool tool_check_find_location(const char *path, char *dir, char *name,
     return name[0] != '\0';
 }
 
+bool tool_check_is_segment(const char *path) {
+    int fd;
+    if (io_fs_open(io_fs_real(), path, O_RDONLY, 0, &fd) != ERR_OK)
+        return false;
+    bool is_segment = begins_with(fd, "#BASALT");
+    io_fs_close(io_fs_real(), fd);
+    return is_segment;
+}
+
+bool tool_check_is_directory(const char *path) {
+    struct stat status;
+    return stat(path, &status) == 0 && S_ISDIR(status.st_mode);
+}
+
 static bool check_path(struct aof_verifier *v, const char *path) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct manifest_location location;
-    struct stat status;
     if (tool_check_find_location(path, dir, name, &location))
         return check_directory(v, &location);
-    if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
-        if (name[0] == '\0')
-            printf("%s: no manifest in this directory\n", path);
+    if (tool_check_is_directory(path))
         return false;
-    }
     struct segment_reader reader;
     struct segment_scan scan = {0};
-    int fd;
-    bool is_segment = io_fs_open(io_fs_real(), path, O_RDONLY, 0, &fd) == ERR_OK;
-    if (is_segment) {
-        is_segment = begins_with(fd, "#BASALT");
-        io_fs_close(io_fs_real(), fd);
-    }
-    if (!is_segment)
-        return tool_check_redis_file(v, path).ok;
+    if (!tool_check_is_segment(path))
+        return tool_check_redis_file(v, path, UINT64_MAX).ok;
     reader.fd = -1;
     bool ok = check_segment(v, path, &reader, &scan);
     if (ok && scan.rest == SEGMENT_REST_OVERTAKEN) {

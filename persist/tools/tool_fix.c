@@ -73,15 +73,65 @@ static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     return e == ERR_OK;
 }
 
-static bool fix_redis_file(const char *path) {
-    struct tool_check check = tool_check_redis_file(NULL, path); /* an unknown command is not damage */
+/* `answers` is NULL if there is nobody to ask. */
+static bool is_confirmed(FILE *answers) {
+    if (!answers)
+        return true;
+    printf("This drops everything from the damage on, and keeps the originals as NAME" DAMAGED ".\n"
+           "Continue? [y/N]: ");
+    fflush(stdout);
+    int answer = getc(answers);
+    bool is_yes = answer == 'y' || answer == 'Y';
+    puts(is_yes ? "" : "Nothing was changed.");
+    return is_yes;
+}
+
+/* Truncating one segment alone could keep a part of a transaction. */
+static bool refuse_segment(const char *path) {
+    bool is_segment = tool_check_is_segment(path);
+    if (is_segment)
+        printf("%s is one segment of an AOF: give its directory or manifest\n", path);
+    return is_segment;
+}
+
+static void explain_no_timestamps(void) {
+    puts("The AOF has no timestamps, so it cannot be cut by time. They need aof-timestamp-enabled yes.");
+}
+
+/* ---- Redis AOF ---- */
+
+static bool fix_redis_file(const char *path, FILE *answers) {
+    struct tool_check check =
+        tool_check_redis_file(NULL, path, UINT64_MAX); /* an unknown command is not damage */
     if (check.ok)
         return true;
     if (check.valid == 0) {
         printf("%s: no valid data to recover\n", path);
         return false;
     }
-    return keep_prefix(path, check.valid, DAMAGED);
+    return is_confirmed(answers) && keep_prefix(path, check.valid, DAMAGED);
+}
+
+/* `paths` are in load order. As in Redis, only the last file can be truncated. */
+static bool cut_redis_files(char *const *paths, size_t count, uint64_t until_s) {
+    bool has_time = false;
+    for (size_t i = 0; i < count; i++) {
+        struct tool_check check = tool_check_redis_file(NULL, paths[i], until_s);
+        has_time |= check.timestamp_s != 0;
+        if (!check.ok)
+            return false;
+        if (check.timestamp_s <= until_s)
+            continue;
+        if (i + 1 == count && check.valid > 0)
+            return keep_prefix(paths[i], check.valid, WHOLE);
+        puts("The last file of the AOF begins after that time.");
+        return false;
+    }
+    if (has_time)
+        puts("The AOF has no later timestamp; nothing to truncate.");
+    else
+        explain_no_timestamps();
+    return has_time;
 }
 
 /* ---- Basalt AOF ---- */
@@ -215,14 +265,14 @@ static bool fix_write(struct fix *fix, const char *suffix) {
 }
 
 /* Truncates the AOF in the first damaged generation. */
-static bool fix_segments(struct fix *fix) {
+static bool fix_segments(struct fix *fix, FILE *answers) {
     bool ok = true, is_damaged = false;
     for (fix->at = 0; ok && !is_damaged && fix->at < fix->manifest.count; fix->at++) {
         ok = fix_open(fix, &is_damaged);
         if (ok && (is_damaged || !fix_generation(fix)->segments[0].is_closed))
             ok = fix_cut(fix, &is_damaged);
         if (ok && is_damaged)
-            ok = fix_keep_tails(fix) && fix_write(fix, DAMAGED);
+            ok = is_confirmed(answers) && fix_keep_tails(fix) && fix_write(fix, DAMAGED);
         fix_close(fix);
     }
     return ok;
@@ -260,8 +310,8 @@ static bool cut_segments(struct fix *fix, uint64_t until_ms) {
         fix_close(fix);
     }
     if (ok && !has_time) {
-        puts("The AOF has no timestamps, so it cannot be cut by time. They need aof-timestamp-enabled yes.\n"
-             "To undo a FLUSHALL, delete its line in a segment and run --fix-aof.");
+        explain_no_timestamps();
+        puts("To undo a FLUSHALL, delete its line in a segment and run --fix-aof.");
         return false;
     }
     if (!ok || !is_later) {
@@ -279,20 +329,34 @@ static bool cut_segments(struct fix *fix, uint64_t until_ms) {
     return ok;
 }
 
-static bool fix_directory(const struct manifest_location *location) {
+/* What to do to an AOF. */
+struct request {
+    bool is_cut;
+    uint64_t until_s; /* of a cut */
+    FILE *answers;    /* of a repair; may be NULL */
+};
+
+static bool truncate_redis_files(char *const *paths, size_t count, const struct request *request) {
+    return request->is_cut ? cut_redis_files(paths, count, request->until_s)
+                           : fix_redis_file(paths[count - 1], request->answers);
+}
+
+static bool truncate_directory(const struct manifest_location *location, const struct request *request) {
     struct fix fix = {.location = location};
     struct redis_files files = {0};
     struct buf text;
     char why[FIX_WHY_MAX] = "";
     int lock;
     buf_init(&text);
-    bool ok = aof_files_lock_existing(location, &lock, why, sizeof why) == ERR_OK &&
-              redis_files_read_manifest(location, &text) == ERR_OK;
-    if (ok && redis_files_is_manifest(buf_bytes(&text)))
+    bool ok = aof_files_lock_existing(location, &lock, why, sizeof why) == ERR_OK;
+    if (ok && redis_files_read_manifest(location, &text) == ERR_OK &&
+        redis_files_is_manifest(buf_bytes(&text)))
         ok = redis_files_parse(location, buf_bytes(&text), &files, why, sizeof why) &&
-             fix_redis_file(files.paths[files.count - 1]);
+             truncate_redis_files(files.paths, files.count, request);
     else if (ok)
-        ok = manifest_read(location, &fix.manifest, why, sizeof why) == ERR_OK && fix_segments(&fix);
+        ok = manifest_read(location, &fix.manifest, why, sizeof why) == ERR_OK &&
+             (request->is_cut ? cut_segments(&fix, request->until_s * MS_PER_S + MS_PER_S - 1)
+                              : fix_segments(&fix, request->answers));
     if (why[0])
         printf("%s: %s\n", location->dir, why);
     if (lock >= 0)
@@ -303,35 +367,27 @@ static bool fix_directory(const struct manifest_location *location) {
     return ok;
 }
 
-int tool_fix_aof(int argc, char **argv, exec_handler *const *handlers) {
+static bool truncate_path(char *path, const struct request *request) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct manifest_location location;
+    if (tool_check_find_location(path, dir, name, &location))
+        return truncate_directory(&location, request);
+    return !tool_check_is_directory(path) && !refuse_segment(path) && truncate_redis_files(&path, 1, request);
+}
+
+int tool_fix_aof(int argc, char **argv, exec_handler *const *handlers, FILE *answers) {
     bool ok = true;
     for (int i = 2; i < argc; i++)
-        ok = (tool_check_find_location(argv[i], dir, name, &location) ? fix_directory(&location)
-                                                                      : fix_redis_file(argv[i])) &&
-             ok;
+        ok = truncate_path(argv[i], &(struct request){.answers = answers}) && ok;
     return ok ? tool_check_aof(argc, argv, handlers) : 1;
 }
 
 int tool_cut_aof(int argc, char **argv) {
-    char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX], why[FIX_WHY_MAX] = "";
-    struct manifest_location location;
-    uint64_t seconds;
-    int lock = -1;
-    if (argc != 4 || !num_parse_uint(bytes_cstr(argv[2]), &seconds) || seconds > INT32_MAX * UINT64_C(1000) ||
-        !tool_check_find_location(argv[3], dir, name, &location)) {
-        puts("Expected a Unix time in seconds and an AOF directory.");
+    struct request request = {.is_cut = true};
+    if (argc != 4 || !num_parse_uint(bytes_cstr(argv[2]), &request.until_s) ||
+        request.until_s > INT32_MAX * UINT64_C(1000)) {
+        puts("Expected a Unix time in seconds and an AOF.");
         return 2;
     }
-    struct fix fix = {.location = &location};
-    bool ok = aof_files_lock_existing(&location, &lock, why, sizeof why) == ERR_OK &&
-              manifest_read(&location, &fix.manifest, why, sizeof why) == ERR_OK &&
-              cut_segments(&fix, seconds * MS_PER_S + MS_PER_S - 1);
-    if (why[0])
-        printf("%s: %s\n", location.dir, why);
-    if (lock >= 0)
-        close(lock);
-    manifest_deinit(&fix.manifest);
-    return ok ? 0 : 1;
+    return truncate_path(argv[3], &request) ? 0 : 1;
 }

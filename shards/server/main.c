@@ -216,8 +216,8 @@ int main(int argc, char **argv) {
     case CONFIG_ARGS_RUN: code = main_run(&config, argc, argv); break;
     case CONFIG_ARGS_VERSION:
         /* Launchers take the first number for the version of Redis. */
-        printf("Basalt server v=%s basalt_version=%s bits=%d\n", config.redis_version, BASALT_VERSION,
-               (int)sizeof(void *) * 8);
+        printf("%s v=%s basalt_version=%s bits=%d\n", tool_version_title(argv[0]), config.redis_version,
+               BASALT_VERSION, (int)sizeof(void *) * 8);
         code = 0;
         break;
     case CONFIG_ARGS_HELP:

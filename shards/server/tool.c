@@ -1,4 +1,4 @@
-/* tool.c: the table of tools. */
+/* tool.c: the table of tools, and the command lines of Redis's programs that lead to them. */
 #include "shards/server/tool.h"
 
 #include "core/base/attr.h"
@@ -13,7 +13,7 @@ static int run_check_aof(int argc, char **argv) {
 }
 
 static int run_fix_aof(int argc, char **argv) {
-    return tool_fix_aof(argc, argv, dispatch_handlers());
+    return tool_fix_aof(argc, argv, dispatch_handlers(), NULL);
 }
 
 static const struct {
@@ -28,12 +28,68 @@ static const struct {
     {"--check-rdb", "FILE", 3, tool_check_rdb, "verify an RDB file"},
     {"--check-aof", "FILE|DIR", 3, run_check_aof, "verify an AOF file or directory"},
     {"--fix-aof", "FILE|DIR", 3, run_fix_aof, "truncate a corrupt AOF; keeps NAME.damaged"},
-    {"--cut-aof", "SECONDS DIR", 4, tool_cut_aof, "truncate an AOF at a Unix time; keeps NAME.whole"},
+    {"--cut-aof", "SECONDS AOF", 4, tool_cut_aof, "truncate an AOF at a Unix time; keeps NAME.whole"},
     {"--export-rdb", "FILE [OPTIONS]", 3, tool_export_rdb, "export the data as an RDB file for Redis"},
     {"--export-aof", "DIR [OPTIONS]", 3, tool_export_aof, "export the data as an AOF directory for Redis"},
 };
 
+static const char *base_name(const char *path) {
+    const char *slash = strrchr(path, '/');
+    return slash ? slash + 1 : path;
+}
+
+/* These two return the exit code, or -1 if the command line is wrong. */
+static int run_as_check_rdb(int argc, char **argv) {
+    return argc == 2 ? tool_check_rdb(3, (char *[]){argv[0], argv[0], argv[1], NULL}) : -1;
+}
+
+static int run_as_check_aof(int argc, char **argv) {
+    if (argc == 2)
+        return run_check_aof(3, (char *[]){argv[0], argv[0], argv[1], NULL});
+    if (argc == 3 && strcmp(argv[1], "--fix") == 0)
+        return tool_fix_aof(argc, argv, dispatch_handlers(), stdin);
+    if (argc == 4 && strcmp(argv[1], "--truncate-to-timestamp") == 0)
+        return tool_cut_aof(argc, argv);
+    return -1;
+}
+
+static const struct {
+    const char *name_part;
+    const char *arguments;
+    int (*run)(int argc, char **argv);
+} programs[] = {
+    {"-check-rdb", "FILE", run_as_check_rdb},
+    {"-check-aof", "[--fix | --truncate-to-timestamp SECONDS] FILE|MANIFEST|DIR", run_as_check_aof},
+};
+
+/* Runs the program that argv[0] names. As in Redis, every failure has the exit code 1. */
+static bool run_by_name(int argc, char **argv, int *code_out) {
+    if (argc < 1 || (argc >= 2 && (strcmp(argv[1], "-v") == 0 || strcmp(argv[1], "--version") == 0)))
+        return false;
+    const char *name = base_name(argv[0]);
+    for (size_t i = 0; i < COUNT_OF(programs); i++) {
+        if (!strstr(name, programs[i].name_part))
+            continue;
+        int code = argc == 2 && strcmp(argv[1], "--help") == 0 ? -1 : programs[i].run(argc, argv);
+        if (code < 0)
+            fprintf(stderr, "Usage: %s %s\n", name, programs[i].arguments);
+        *code_out = code != 0;
+        return true;
+    }
+    return false;
+}
+
+const char *tool_version_title(const char *program) {
+    const char *name = base_name(program);
+    for (size_t i = 0; i < COUNT_OF(programs); i++)
+        if (strstr(name, programs[i].name_part))
+            return name;
+    return strncmp(name, "redis-", strlen("redis-")) == 0 ? "Redis server" : "Basalt server";
+}
+
 bool tool_run(int argc, char **argv, int *code_out) {
+    if (run_by_name(argc, argv, code_out))
+        return true;
     for (size_t i = 0; i < COUNT_OF(tools); i++) {
         if (argc < 2 || strcmp(argv[1], tools[i].name) != 0)
             continue;

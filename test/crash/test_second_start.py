@@ -69,7 +69,7 @@ def test_aofs_with_different_names_share_a_directory(new_server, tmp_path, shard
     for name, server in servers.items():
         server.kill()
         assert server.start().client()("GET", "name") == name.encode()
-    assert "give the path of one manifest" in tool("--cut-aof", 1, tmp_path / "appendonlydir", code=2)
+    assert "give the path of one manifest" in tool("--cut-aof", 1, tmp_path / "appendonlydir", code=1)
     assert "No errors" in tool("--check-aof", tmp_path / "appendonlydir/data.manifest")
 
 
