@@ -12,12 +12,17 @@
 #include "core/base/time_units.h"
 #include "core/log/logger.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <fnmatch.h>
+#include <limits.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { WARNING_PAUSE_MS = 10000 };
@@ -28,6 +33,7 @@ struct tls_settings {
     int client_verify_mode;
     unsigned steps_max;
     uint64_t files_digest; /* of the files as they were before loading */
+    struct tls_cert certs[TLS_CERT_KINDS];
 };
 
 struct tls_context {
@@ -194,6 +200,44 @@ static bool load_context(const struct config *config, const struct identity *id,
     return load_dh_params(ctx, config->tls_dh_params_file, error_out);
 }
 
+/* Makes *first describe `cert`, unless it describes one that expires earlier. */
+static void note_cert(const X509 *cert, struct tls_cert *first) {
+    struct tm end;
+    if (!cert || ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end) != 1 ||
+        (first->serial[0] && first->end_s <= timegm(&end)))
+        return;
+    BIGNUM *number = ASN1_INTEGER_to_BN(X509_get0_serialNumber(cert), NULL);
+    char *hex = number ? BN_bn2hex(number) : NULL;
+    snprintf(first->serial, sizeof first->serial, "%s", hex ? hex : "?");
+    first->end_s = timegm(&end);
+    OPENSSL_free(hex);
+    BN_free(number);
+}
+
+static void note_file(const char *path, struct tls_cert *first) {
+    BIO *file = BIO_new_file(path, "r");
+    for (X509 *cert; file && (cert = PEM_read_bio_X509_AUX(file, NULL, give_passphrase, NULL));
+         X509_free(cert))
+        note_cert(cert, first);
+    BIO_free(file);
+}
+
+/* In a directory, OpenSSL uses only the names that `openssl rehash` makes. */
+static void note_authorities(const struct config *config, struct tls_cert *first) {
+    if (is_set(config->tls_ca_cert_file))
+        note_file(config->tls_ca_cert_file, first);
+    DIR *dir = is_set(config->tls_ca_cert_dir) ? opendir(config->tls_ca_cert_dir) : NULL;
+    if (!dir)
+        return;
+    for (const struct dirent *entry; (entry = readdir(dir));) {
+        char path[PATH_MAX];
+        if (fnmatch("????????.[0-9]*", entry->d_name, 0) == 0 &&
+            snprintf(path, sizeof path, "%s/%s", config->tls_ca_cert_dir, entry->d_name) < (int)sizeof path)
+            note_file(path, first);
+    }
+    closedir(dir);
+}
+
 /* Changes when one of the files is written or replaced, also through a symbolic link. */
 static uint64_t digest_files(const struct config *config) {
     const char *const paths[] = {config->tls_cert_file,        config->tls_key_file,
@@ -226,8 +270,18 @@ static bool load_settings(const struct config *config, struct tls_settings *sett
     settings->files_digest = digest_files(config);
     settings->client_verify_mode = verify_modes[config->tls_auth_clients];
     settings->steps_max = (unsigned)config->max_new_tls_connections_per_cycle;
-    return load_context(config, &server, &settings->accept, error_out) &&
-           (!is_set(client.cert_file) || load_context(config, &client, &settings->connect, error_out));
+    if (!load_context(config, &server, &settings->accept, error_out) ||
+        (is_set(client.cert_file) && !load_context(config, &client, &settings->connect, error_out)))
+        return false;
+    note_cert(SSL_CTX_get0_certificate(settings->accept), &settings->certs[TLS_CERT_SERVER]);
+    if (settings->connect)
+        note_cert(SSL_CTX_get0_certificate(settings->connect), &settings->certs[TLS_CERT_CLIENT]);
+    note_authorities(config, &settings->certs[TLS_CERT_CA]);
+    return true;
+}
+
+static bool uses_tls(const struct config *config) {
+    return config->tls_port || config->tls_replication || config->tls_cluster;
 }
 
 static void clear_settings(struct tls_settings *settings) {
@@ -253,7 +307,7 @@ void tls_context_free(struct tls_context *context) {
 }
 
 bool tls_context_prepare(struct tls_context *context, const struct config *config, struct buf *error_out) {
-    if (context->prepared.accept || !(config->tls_port || config->tls_replication || config->tls_cluster))
+    if (context->prepared.accept || !uses_tls(config))
         return true;
     bool is_loaded = load_settings(config, &context->prepared, error_out);
     ERR_clear_error();
@@ -292,6 +346,14 @@ void tls_context_tick(struct tls_context *context, const struct config *config, 
         logger_log(context->logger, LOGLEVEL_NOTICE, "Reloading the changed TLS files");
     tls_context_finish(context, true);
     buf_deinit(&error);
+}
+
+struct tls_cert tls_context_cert(struct tls_context *context, const struct config *config,
+                                 enum tls_cert_kind kind) {
+    pthread_mutex_lock(&context->mutex);
+    struct tls_cert cert = context->current.certs[kind]; /* I1 */
+    pthread_mutex_unlock(&context->mutex);
+    return uses_tls(config) ? cert : (struct tls_cert){0};
 }
 
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,

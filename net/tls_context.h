@@ -17,6 +17,18 @@ enum tls_role {
     TLS_ROLE_CONNECT,       /* the peer's certificate must be trusted; as in Redis, its name is not checked */
 };
 
+enum tls_cert_kind {
+    TLS_CERT_SERVER, /* the first one in tls-cert-file */
+    TLS_CERT_CLIENT, /* the first one in tls-client-cert-file */
+    TLS_CERT_CA,     /* the one that expires first in tls-ca-cert-file and tls-ca-cert-dir */
+    TLS_CERT_KINDS
+};
+
+struct tls_cert {
+    char serial[65]; /* in hex, truncated if it is longer; empty if there is no such certificate */
+    int64_t end_s;   /* the Unix time of its expiry */
+};
+
 /* Gives a context without certificates. Borrows the logger for its lifetime. */
 struct tls_context *tls_context_new(const struct logger *logger);
 void tls_context_free(struct tls_context *context);
@@ -32,6 +44,10 @@ void tls_context_finish(struct tls_context *context, bool is_accepted);
 
 /* Applies tls-auto-reload-interval; prepares and finishes if a file has changed. `now_ms` is monotonic. */
 void tls_context_tick(struct tls_context *context, const struct config *config, int64_t now_ms);
+
+/* Describes a certificate as it was when the current settings were loaded; none if `config` does not use TLS. */
+struct tls_cert tls_context_cert(struct tls_context *context, const struct config *config,
+                                 enum tls_cert_kind kind);
 
 /* Starts TLS on a stream that was just started (io_stream_secure). On the stream's thread. */
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,

@@ -53,21 +53,12 @@ static void run_failover(struct sentinel_group *group, const struct sentinel_req
 }
 
 static void run_ckquorum(struct sentinel_group *group, const struct sentinel_request *r) {
-    int usable = !group->sentinel->save_failed_at; /* a peer that cannot vote fails PING, and so is down */
-    for (size_t i = 0; i < group->peers.count; i++)
-        usable += !group->peers.items[i]->sdown_at;
-    bool has_quorum = usable >= group->quorum;
-    bool has_majority = usable >= sentinel_election_majority(group);
-    if (has_quorum && has_majority)
-        buf_printf(r->out->buf,
-                   "+OK %d usable Sentinels. Quorum and failover authorization can be reached\r\n", usable);
+    struct buf text = {0};
+    if (sentinel_describe_quorum(group, &text))
+        buf_printf(r->out->buf, "+%.*s\r\n", (int)text.len, text.ptr);
     else
-        resp_errorf(
-            r->out, "NOQUORUM %d usable Sentinels. %s%s%s", usable,
-            has_quorum ? "" : "Not enough available Sentinels to reach the specified quorum for this master",
-            has_quorum || has_majority ? "" : ". ",
-            has_majority ? ""
-                         : "Not enough available Sentinels to reach the majority and authorize a failover");
+        resp_errorf(r->out, "%.*s", (int)text.len, text.ptr);
+    buf_deinit(&text);
 }
 
 /* ---- the others ---- */

@@ -2,6 +2,7 @@
 #include "cluster/sentinel/describe.h"
 
 #include "cluster/sentinel/address.h"
+#include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/failover.h"
 #include "cluster/sentinel/group.h"
@@ -177,6 +178,46 @@ void sentinel_describe_scripts(const struct sentinel *s, struct resp_out *out) {
             put_int(&map, "run-delay", script->start_at > s->now ? script->start_at - s->now : 0);
         put_int(&map, "retry-num", script->attempts);
         resp_defer_map(out, mark, map.count);
+    }
+}
+
+static int count_up(const struct sentinel_nodes *nodes) {
+    int count = 0;
+    for (size_t i = 0; i < nodes->count; i++)
+        count += !nodes->items[i]->sdown_at;
+    return count;
+}
+
+bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *text) {
+    /* A peer that cannot vote fails PING, and so is down. */
+    int usable = !group->sentinel->save_failed_at + count_up(&group->peers);
+    bool has_quorum = usable >= group->quorum;
+    bool has_majority = usable >= sentinel_election_majority(group);
+    if (has_quorum && has_majority)
+        buf_printf(text, "OK %d usable Sentinels. Quorum and failover authorization can be reached", usable);
+    else
+        buf_printf(
+            text, "NOQUORUM %d usable Sentinels. %s%s%s", usable,
+            has_quorum ? "" : "Not enough available Sentinels to reach the specified quorum for this master",
+            has_quorum || has_majority ? "" : ". ",
+            has_majority ? ""
+                         : "Not enough available Sentinels to reach the majority and authorize a failover");
+    return has_quorum && has_majority;
+}
+
+void sentinel_put_groups(const struct sentinel *s, struct buf *text) {
+    for (size_t i = 0; i < s->group_count; i++) {
+        const struct sentinel_group *group = s->groups[i];
+        const struct sentinel_address *address = &group->primary->address;
+        buf_printf(
+            text,
+            "group%zu:name=%s,address=%s:%d,ok_replicas=%d,ok_sentinels=%d,epoch=%" PRId64 ",ping_ms=%" PRId64
+            ",quorum=%" PRId64 ",down_after=%" PRId64 ",timeout=%" PRId64 ",syncs=%" PRId64 ",message=",
+            i, group->name, sentinel_address_host(s, address), address->port, count_up(&group->replicas),
+            count_up(&group->peers) + 1, group->config_epoch, s->now - group->primary->link->ping_ok_at,
+            group->quorum, group->down_after_ms, group->failover_timeout_ms, group->parallel_syncs);
+        bool can_elect = sentinel_describe_quorum(group, text);
+        buf_printf(text, ",can_elect=%d\r\n", can_elect);
     }
 }
 

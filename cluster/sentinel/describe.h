@@ -14,3 +14,6 @@ void sentinel_describe_info_cache(const struct sentinel_group *group, struct res
 
 /* The reply of SENTINEL PENDING-SCRIPTS. */
 void sentinel_describe_scripts(const struct sentinel *s, struct resp_out *out);
+
+/* Appends the text of SENTINEL CKQUORUM. True if enough sentinels are up for a failover. */
+bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *text);

@@ -102,3 +102,6 @@ void sentinel_command(struct sentinel *s, const struct sentinel_request *request
 
 /* Appends the lines of INFO's Sentinel section. */
 void sentinel_put_info(const struct sentinel *s, struct buf *text);
+
+/* Appends a line in INFO's format for each monitored primary, with its settings and how many of its nodes are up. */
+void sentinel_put_groups(const struct sentinel *s, struct buf *text);

@@ -3,6 +3,7 @@
 #include "core/base/num_fixed.h"
 #include "core/base/time_units.h"
 #include "core/os/process.h"
+#include "net/tls_context.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
 #include "shards/control/version.h"
@@ -79,6 +80,17 @@ static double info_percent(uint64_t part, uint64_t whole) {
 static const char *info_build_id(struct info *i) {
     snprintf(i->word, sizeof i->word, "%016" PRIx64, process_build_id());
     return i->word;
+}
+
+static const char *info_cert_serial(struct info *i, enum tls_cert_kind kind) {
+    struct tls_cert cert = tls_context_cert(i->server->tls, i->config, kind);
+    snprintf(i->word, sizeof i->word, "%s", cert.serial[0] ? cert.serial : "none");
+    return i->word;
+}
+
+static int64_t info_cert_left_s(const struct info *i, enum tls_cert_kind kind) {
+    int64_t left_s = tls_context_cert(i->server->tls, i->config, kind).end_s - i->now_us / US_PER_S;
+    return left_s > 0 ? left_s : 0;
 }
 
 static double info_stale_percent(const struct info *i) {
@@ -216,8 +228,8 @@ static void info_put_field(struct info *info, const struct info_field *f, struct
 }
 
 void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
-    const unsigned of_sentinel =
-        1u << INFO_SERVER | 1u << INFO_CLIENTS | 1u << INFO_STATS | 1u << INFO_CPU | 1u << INFO_SENTINEL;
+    const unsigned of_sentinel = 1u << INFO_SERVER | 1u << INFO_TLS | 1u << INFO_CLIENTS | 1u << INFO_STATS |
+                                 1u << INFO_CPU | 1u << INFO_SENTINEL;
     bool is_first = true;
     sections &= info->server->sentinel ? of_sentinel : ~(1u << INFO_SENTINEL);
     const struct info_field *end = info_fields;

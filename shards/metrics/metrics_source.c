@@ -9,6 +9,7 @@
 #include "shards/admin/info.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/health/health.h"
+#include "shards/metrics/metrics_state.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
@@ -59,8 +60,7 @@ static void fill_report(struct shard *shard, struct info *info, struct metrics_r
                server->start_ms / MS_PER_S);
     if (atomic_load(&server->is_replica))
         BUF_PUT_LIT(lines, "is_replica:1\r\n");
-    if (info->sum.dbs[0].keys == 0 && !server->sentinel)
-        BUF_PUT_LIT(lines, "db0:keys=0,expires=0\r\n");
+    metrics_state_put(info, lines);
     if (server->gossip) {
         gossip_host_put_info(server, lines);
         put_slot_owners(slots_view(shard), lines);
@@ -90,8 +90,9 @@ static void finish_report(struct shard *shard, struct scatter_gather *gather,
 }
 
 static void start_report(struct shard *shard, struct message *message) {
-    static const struct scatter_gather_ops full = {
-        .result_bytes = sizeof(struct info_shard), .collect = info_query_shard, .finish = finish_report};
+    static const struct scatter_gather_ops full = {.result_bytes = sizeof(struct metrics_state),
+                                                   .collect = metrics_state_collect,
+                                                   .finish = finish_report};
     static const struct scatter_gather_ops readiness = {.finish = finish_report};
     struct metrics_source *source = CONTAINER_OF(message, struct metrics_source, message);
     scatter_gather_start_silent(shard, source->query.wants_commands ? &full : &readiness, &source->query);

@@ -10,7 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum kind { GAUGE, COUNTER, HISTOGRAM };
+enum kind { GAUGE, COUNTER, HISTOGRAM, SUMMARY, UNTYPED };
 
 struct series {
     const char *line, *key, *name;
@@ -96,13 +96,9 @@ static bool has_suffix(struct bytes name, const char *suffix) {
     return name.len >= len && memcmp(name.ptr + name.len - len, suffix, len) == 0;
 }
 
-/* A series whose suffix contradicts its kind, as some of redis_exporter's do, is declared untyped. */
 static void put_header(struct buf *text, const char *name, enum kind kind, const char *help) {
-    static const char *const types[] = {"gauge", "counter", "histogram"};
-    struct bytes word = bytes_cstr(name);
-    bool is_typed = has_suffix(word, "_total") == (kind == COUNTER) && !has_suffix(word, "_count") &&
-                    !has_suffix(word, "_sum");
-    buf_printf(text, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, is_typed ? types[kind] : "untyped");
+    static const char *const types[] = {"gauge", "counter", "histogram", "summary", "untyped"};
+    buf_printf(text, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, types[kind]);
 }
 
 static void put_labels(struct buf *text, struct bytes lines, const struct line *line, struct bytes labels) {
@@ -158,8 +154,13 @@ static const struct series fields[FIELD_COUNT] = {
 #include "shards/admin/stats.def"
 };
 
-static const char *const field_names[FIELD_COUNT] = {
-#define METRIC_NAME(field, name) [FIELD_##field] = name,
+static const struct renaming {
+    const char *name; /* NULL: derived */
+    bool is_of_exporter;
+    enum kind kind; /* if so */
+} renamings[FIELD_COUNT] = {
+#define METRIC_NAME(field, name)        [FIELD_##field] = {name, false, GAUGE},
+#define METRIC_REDIS(field, name, kind) [FIELD_##field] = {name, true, kind},
 #include "shards/metrics/metrics.def"
 };
 
@@ -181,11 +182,17 @@ static void put_fields(struct buf *text, struct bytes lines) {
     for (unsigned f = 0; f < FIELD_COUNT; f++) {
         char name[128];
         struct series series = fields[f];
+        if (renamings[f].is_of_exporter) {
+            series.kind = renamings[f].kind;
+            series.unit = "";
+        }
         const struct unit *unit = find_unit(series.unit);
         if (!unit)
             continue;
         derive_name(&series, unit, name, sizeof name);
-        series.name = field_names[f] ? field_names[f] : name;
+        series.name = renamings[f].name ? renamings[f].name : name;
+        if (!renamings[f].name && series.kind == GAUGE && has_suffix(bytes_cstr(name), "_total"))
+            series.kind = UNTYPED; /* that suffix is for counters */
         put_series(text, lines, &series);
     }
 }
@@ -215,24 +222,57 @@ static void put_commands(struct buf *text, const struct metrics_report *report) 
     }
 }
 
-static void put_histograms(struct buf *text, const struct metrics_report *report) {
-    static const char name[] = "basalt_command_duration_seconds";
-    static const double bounds_s[] = {2.5e-7, 5e-7, 1e-6,   2.5e-6, 5e-6, 1e-5,   2.5e-5, 5e-5, 1e-4, 2.5e-4,
-                                      5e-4,   1e-3, 2.5e-3, 5e-3,   1e-2, 2.5e-2, 0.1,    0.5,  2.5};
-    put_header(text, name, HISTOGRAM, "Time spent running a command, on all shards together.");
+/* A view of the commands' execution times. */
+struct distribution {
+    const char *name, *help;
+    enum kind kind;
+    double units_per_s;
+    const double *points; /* the bounds of a histogram, or the percentiles of a summary */
+    size_t point_count;
+};
+
+static void put_distribution(struct buf *text, const struct metrics_report *report,
+                             const struct distribution *d) {
+    double ticks_per_unit = report->ticks_per_s / d->units_per_s;
+    put_header(text, d->name, d->kind, d->help);
     for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
         const struct command_stats *s = &report->commands[c];
         if (!s->times)
             continue;
         const char *cmd = command_name(c);
         uint64_t count = histogram_count(s->times);
-        for (size_t i = 0; i < COUNT_OF(bounds_s); i++)
-            buf_printf(text, "%s_bucket{cmd=\"%s\",le=\"%g\"} %" PRIu64 "\n", name, cmd, bounds_s[i],
-                       histogram_count_to(s->times, (uint64_t)(bounds_s[i] * report->ticks_per_s)));
-        buf_printf(text, "%s_bucket{cmd=\"%s\",le=\"+Inf\"} %" PRIu64 "\n", name, cmd, count);
-        buf_printf(text, "%s_sum{cmd=\"%s\"} %.16g\n", name, cmd, (double)s->ticks / report->ticks_per_s);
-        buf_printf(text, "%s_count{cmd=\"%s\"} %" PRIu64 "\n", name, cmd, count);
+        for (const double *point = d->points; point < d->points + d->point_count; point++) {
+            if (d->kind == SUMMARY)
+                buf_printf(text, "%s{cmd=\"%s\",quantile=\"%g\"} %.3f\n", d->name, cmd, *point,
+                           (double)histogram_percentile(s->times, *point) / ticks_per_unit);
+            else
+                buf_printf(text, "%s_bucket{cmd=\"%s\",le=\"%g\"} %" PRIu64 "\n", d->name, cmd, *point,
+                           histogram_count_to(s->times, (uint64_t)(*point * ticks_per_unit)));
+        }
+        if (d->kind == HISTOGRAM)
+            buf_printf(text, "%s_bucket{cmd=\"%s\",le=\"+Inf\"} %" PRIu64 "\n", d->name, cmd, count);
+        buf_printf(text, "%s_sum{cmd=\"%s\"} %.16g\n", d->name, cmd, (double)s->ticks / ticks_per_unit);
+        buf_printf(text, "%s_count{cmd=\"%s\"} %" PRIu64 "\n", d->name, cmd, count);
     }
+}
+
+static void put_histograms(struct buf *text, const struct metrics_report *report) {
+    static const double bounds_s[] = {2.5e-7, 5e-7, 1e-6,   2.5e-6, 5e-6, 1e-5,   2.5e-5, 5e-5, 1e-4, 2.5e-4,
+                                      5e-4,   1e-3, 2.5e-3, 5e-3,   1e-2, 2.5e-2, 0.1,    0.5,  2.5};
+    /* Those of LATENCY HISTOGRAM. */
+    static const double bounds_us[] = {1,    2,    4,    8,    16,    33,    66,    132,    264,    528,
+                                       1056, 2113, 4227, 8454, 16908, 33816, 67633, 135266, 270532, 541065};
+    static const double percentiles[] = {50, 99, 99.9};
+    static const struct distribution all[] = {
+        {"basalt_command_duration_seconds", "Time spent running a command, on all shards together.",
+         HISTOGRAM, 1, bounds_s, COUNT_OF(bounds_s)},
+        {"redis_commands_latencies_usec", "Time spent running a command.", HISTOGRAM, US_PER_S, bounds_us,
+         COUNT_OF(bounds_us)},
+        {"redis_latency_percentiles_usec", "Time spent running a command, since the statistics were reset.",
+         SUMMARY, US_PER_S, percentiles, COUNT_OF(percentiles)},
+    };
+    for (size_t i = 0; i < COUNT_OF(all); i++)
+        put_distribution(text, report, &all[i]);
 }
 
 static void put_errors(struct buf *text, const struct metrics_report *report) {

@@ -266,3 +266,7 @@ void sentinel_host_execute(struct exec *x) {
 void sentinel_host_put_info(const struct sentinel_host *host, struct buf *text) {
     sentinel_put_info(host->sentinel, text);
 }
+
+void sentinel_host_put_groups(const struct sentinel_host *host, struct buf *text) {
+    sentinel_put_groups(host->sentinel, text);
+}

@@ -28,3 +28,6 @@ void sentinel_host_execute(struct exec *x);
 
 /* Appends the lines of INFO's Sentinel section. */
 void sentinel_host_put_info(const struct sentinel_host *host, struct buf *text);
+
+/* Appends the lines of sentinel_put_groups. */
+void sentinel_host_put_groups(const struct sentinel_host *host, struct buf *text);

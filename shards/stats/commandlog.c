@@ -53,6 +53,13 @@ static void commandlog_trim_to(struct commandlog_list *log, uint64_t count_max) 
     }
 }
 
+struct commandlog_brief commandlog_peek(const struct commandlog_list *list) {
+    if (list->count == 0)
+        return (struct commandlog_brief){0};
+    const struct commandlog_entry *entry = CONTAINER_OF(list->entries.next, struct commandlog_entry, link);
+    return (struct commandlog_brief){entry->id, entry->value};
+}
+
 void commandlog_reset(struct commandlog_list *list) {
     commandlog_trim_to(list, 0);
 }

@@ -68,6 +68,14 @@ void commandlog_drop_held(struct shard *shard);
 void commandlog_measure_reply(struct shard *shard, const struct request *request, const struct buf *reply,
                               size_t begin);
 
+struct commandlog_brief {
+    uint64_t id;
+    uint64_t value; /* microseconds or bytes */
+};
+
+/* Describes the newest entry; zeros if the list is empty. */
+struct commandlog_brief commandlog_peek(const struct commandlog_list *list);
+
 void commandlog_reset(struct commandlog_list *list);
 
 /* Locates one serialized entry in a buffer. The encoding is the same in RESP2 and RESP3. */

@@ -50,8 +50,8 @@ def scrape(server):
             types[name] = kind
         elif not line.startswith("# HELP "):
             assert (match := SAMPLE.fullmatch(line)), line
-            assert match[1] == name or (kind == "histogram" and match[1].rsplit("_", 1)[0] == name), line
-            assert not re.search(r"_(s|ms|us|ns|sec|kb|mb|(milli|micro)seconds|days)(_|$)", name), f"not a base unit: {line}"
+            assert match[1] == name or (kind in ("histogram", "summary") and match[1].rsplit("_", 1)[0] == name), line
+            assert not re.search(r"^basalt.*_(s|ms|us|ns|sec|kb|mb|(milli|micro)seconds|days)(_|$)", name), f"not a base unit: {line}"
             assert (series := match[1] + (match[2] or "")) not in samples, line
             samples[series] = float(match[3])
     return samples

@@ -25,15 +25,15 @@ def directory():
 
 
 @functools.cache
-def identity(name, authority="ca"):
+def identity(name, authority="ca", days=30):
     """Returns the paths `cert` and `key` for a common name. Without an authority, it is one itself."""
-    files = SimpleNamespace(cert=str(directory() / f"{name}-{authority}.crt"), key=str(directory() / f"{name}-{authority}.key"))
+    files = SimpleNamespace(cert=str(directory() / f"{name}-{authority}-{days}.crt"), key=str(directory() / f"{name}-{authority}-{days}.key"))
     signing = ["-addext", "keyUsage=keyCertSign"]
     if authority:
         signer = identity(authority, None)
         signing = ["-CA", signer.cert, "-CAkey", signer.key, "-addext", "basicConstraints=CA:FALSE",
                    "-addext", f"subjectAltName=IP:127.0.0.1,DNS:localhost,URI:urn:any,URI:urn:{name}"]
-    openssl(*NEW_CERTIFICATE, "-subj", f"/CN={name}", "-keyout", files.key, "-out", files.cert, *signing)
+    openssl(*NEW_CERTIFICATE, "-subj", f"/CN={name}", "-days", days, "-keyout", files.key, "-out", files.cert, *signing)
     return files
 
 

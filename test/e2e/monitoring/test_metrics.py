@@ -2,18 +2,23 @@
 
 import contextlib
 import http.client
+import shutil
 import socket
+import ssl
+import subprocess
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
-from support import stall
+from support import stall, tls
 from support.cluster import Node
 from support.matrix import BACKENDS
 from support.metrics import get, metrics_text, scrape, start_with_metrics
+from support.monitored import exercise, families, start_all_kinds
 from support.resp import info_dict
-from support.server import ServerDied, free_port
+from support.server import ROOT, ServerDied, free_port
 from support.wait import wait_until
 
 
@@ -46,7 +51,75 @@ def test_the_series_agree_with_the_commands_sent(new_server, backend):
     assert sum(values(found, "basalt_shard_commands_total{")) == found["redis_commands_processed_total"]
     buckets = values(found, 'basalt_command_duration_seconds_bucket{cmd="get"')
     assert buckets == sorted(buckets) and buckets[-1] == found['basalt_command_duration_seconds_count{cmd="get"}'] == 30
-    assert 0 < found["basalt_eventloop_duration_sum_seconds_total"] <= int(info_dict(client("INFO"))["eventloop_duration_sum"]) / 1e6
+    assert 0 < found["redis_eventloop_duration_sum_usec_total"] <= int(info_dict(client("INFO"))["eventloop_duration_sum"])
+    assert 0 < found["basalt_global_stops_seconds_total"] == int(info_dict(client("INFO"))["global_stops_usec"]) / 1e6
+
+
+def test_names_types_and_labels_are_those_of_redis_exporter(new_server, tmp_path):
+    """As in redis_exporter 1.88."""
+    lines = (ROOT / "test/e2e/fixtures/redis_exporter-1.88.txt").read_text().splitlines()
+    expected = {name: (kind, set(labels)) for name, kind, *labels in (line.split() for line in lines if line[0] != "#")}
+    del expected["redis_db_keys_cached"]  # it takes Redis's subexpiry for a field of KeyDB
+    expected["redis_instance_info"][1].add("basalt_version")
+    expected |= {f"redis_tls_{kind}_cert_expires_in_seconds": ("gauge", set()) for kind in ("server", "client", "ca")}
+    expected |= {f"redis_acl_access_denied_{reason}_total": ("counter", set()) for reason in ("tls_cert", "db")}
+    found = families(map(metrics_text, vars(start_all_kinds(new_server, tmp_path)).values()))
+    assert {name: found[name] for name in found if name.startswith("redis_")} == expected
+
+
+@pytest.mark.parametrize("shards", (1, 4, 16))
+def test_the_logs_of_all_shards_are_combined(new_server, shards):
+    server = start_with_metrics(new_server, {"enable-debug-command": "yes", "latency-monitor-threshold": 10, "slowlog-max-len": 5}, shards=shards)
+    for client in [server.client() for _ in range(7)]:
+        exercise(client)
+    assert client("CONFIG", "SET", "slowlog-log-slower-than", -1, "latency-monitor-threshold", 0) == "OK"
+    found, newest = scrape(server), client("SLOWLOG", "GET", 1)[0]
+    assert found["redis_slowlog_length"] == client("SLOWLOG", "LEN") == 5
+    assert (found["redis_slowlog_last_id"], found["redis_last_slow_execution_duration_seconds"]) == (newest[0], newest[2] / 1e6)
+    spike = next(event for event in client("LATENCY", "LATEST") if event[0] == b"command")
+    assert [found[f'redis_latency_spike_{part}{{event_name="command"}}'] for part in ("last", "duration_seconds")] == [spike[1], spike[2] / 1e3]
+    assert found['redis_latency_percentiles_usec{cmd="debug",quantile="50"}'] > 10000
+    assert [found[f'redis_commands_latencies_usec_bucket{{cmd="debug",le="{bound}"}}'] for bound in (8454, "+Inf")] == [0, 7]
+
+
+def test_certificate_expiry_follows_a_reload(new_server, tmp_path):
+    """The fields are those of INFO TLS in Valkey 9.1. They describe the certificates in use, not the files."""
+    def expect(**certificates):
+        fields, found = info_dict(client("INFO", "tls")), scrape(server)
+        assert len(values(found, "basalt_tls_certificate_expiry_timestamp_seconds{")) == len(certificates)
+        for kind in ("server", "client", "ca"):
+            serial, end = "none", 0
+            if kind in certificates:
+                text = subprocess.check_output(["openssl", "x509", "-noout", "-serial", "-enddate", "-in", certificates[kind].cert], text=True)
+                serial, date = (line.split("=")[1] for line in text.splitlines())
+                end = ssl.cert_time_to_seconds(date)
+                assert found[f'basalt_tls_certificate_expiry_timestamp_seconds{{certificate="{kind}",serial="{serial}"}}'] == end
+            assert fields[f"tls_{kind}_cert_serial"] == serial
+            for left in (int(fields[f"tls_{kind}_cert_expires_in_seconds"]), found[f"redis_tls_{kind}_cert_expires_in_seconds"]):
+                assert left == pytest.approx(max(end - time.time(), 0), abs=3600)
+
+    old, new, ca = tls.identity("server"), tls.identity("server", days=90), tls.identity("ca", None)
+    files = {"tls-cert-file": shutil.copy(old.cert, tmp_path / "cert"), "tls-key-file": shutil.copy(old.key, tmp_path / "key")}
+    server = start_with_metrics(new_server, files, shards=2, tls=True)
+    client = server.client()
+    shutil.copy(new.cert, tmp_path / "cert")
+    assert client("CONFIG", "SET", "tls-cert-file", str(tmp_path / "cert")) != "OK"  # the key is still the old one
+    expect(server=old, ca=ca)
+    shutil.copy(new.key, tmp_path / "key")
+    assert client("CONFIG", "SET", "tls-auto-reload-interval", 1) == "OK"
+    wait_until(lambda: int(info_dict(client("INFO", "tls"))["tls_server_cert_expires_in_seconds"]) > 80 * 86400)
+    expect(server=new, ca=ca)
+
+    earlier, earliest = tls.identity("earlier", None, days=5), tls.identity("earliest", None, days=2)
+    (tmp_path / "bundle").write_text("".join(Path(each.cert).read_text() for each in (ca, earlier, new)))
+    assert client("CONFIG", "SET", "tls-ca-cert-file", str(tmp_path / "bundle"), "tls-client-cert-file", old.cert, "tls-client-key-file", old.key) == "OK"
+    expect(server=new, client=old, ca=earlier)
+    (tmp_path / "trusted").mkdir()
+    tls.openssl("rehash", Path(shutil.copy(earliest.cert, tmp_path / "trusted")).parent)
+    assert client("CONFIG", "SET", "tls-ca-cert-dir", str(tmp_path / "trusted")) == "OK"
+    expect(server=new, client=old, ca=earliest)
+    assert client("CONFIG", "SET", "tls-port", 0) == "OK"
+    expect()
 
 
 def test_a_slow_command_is_in_the_right_bucket(new_server):

@@ -1,0 +1,19 @@
+/* metrics_state.h: the lines of a report that INFO lacks. redis_exporter reads most of them with other commands. */
+#pragma once
+
+#include "shards/admin/info.h"
+#include "shards/stats/latency.h"
+
+/* One shard's part of a full report. */
+struct metrics_state {
+    struct info_shard info; /* first, so that info_collect can read the result */
+    uint64_t log_lengths[COMMANDLOG_KINDS];
+    struct commandlog_brief last_slow;
+    struct latency_sample spikes[LATENCY_EVENT_COUNT]; /* the latest; zeros without one */
+};
+
+/* Scatter-gather callback: reads a struct info_query and fills a struct metrics_state. */
+void metrics_state_collect(struct shard *shard, const void *input, void *result);
+
+/* Appends the lines, in INFO's format. `info` was collected from such results. On shard 0. */
+void metrics_state_put(const struct info *info, struct buf *lines);
