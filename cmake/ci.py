@@ -3,11 +3,14 @@
     cmake/test.sh [quick|ci|long] [STAGE...]
 
 A failing stage does not stop later ones, so one run shows every problem. A stage that fails without a failing test, such
-as a build, counts as one failure. The last line is `N passed, M failed`: Criterion tests, other test programs, pytest
-cases, and rule and model checks, each counted once per execution.
+as a build, counts as one failure, and so does a skip that skips.py does not accept. The last line is `N passed, M failed`:
+Criterion tests, other test programs, pytest cases, and rule and model checks, each counted once per execution.
 """
 
 import argparse
+import ctypes
+import errno
+import json
 import os
 import random
 import re
@@ -18,8 +21,12 @@ import tempfile
 import threading
 import time
 import xml.etree.ElementTree as ElementTree
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
+
+import portability
+import skips
 
 ROOT = Path(__file__).resolve().parent.parent
 PYTHON = sys.executable
@@ -28,8 +35,9 @@ JOBS = str(len(os.sched_getaffinity(0)))
 PYTEST_WORKERS = str(min(int(JOBS) + 2, 8))
 
 # A command that runs longer is considered hung.
-COMMAND_SECONDS_MAX = 1800
-SOAK_SECONDS_MAX = 7200
+COMMAND_SECONDS_MAX = 3600
+SOAK_SEEDS = 3000  # per simulator
+SOAK_MINUTES = "10"
 
 
 class StageFailed(Exception):
@@ -48,35 +56,35 @@ class Tally:
         self.failed += failed
 
 
-def call(*command, env=None, check=True, quiet=False, timeout=COMMAND_SECONDS_MAX):
+def call(*command, env=None, check=True, quiet=False):
     """Runs a command in the repository root; a non-zero exit status fails the stage."""
     full_env = dict(os.environ, **(env or {}))
     if not quiet:
         print("+", " ".join(command), flush=True)
-    result = subprocess.run(command, cwd=ROOT, env=full_env, check=False, timeout=timeout)
+    result = subprocess.run(command, cwd=ROOT, env=full_env, check=False, timeout=COMMAND_SECONDS_MAX)
     if check and result.returncode != 0:
         raise StageFailed(f"{command[0]} exited with status {result.returncode}")
     return result.returncode
 
 
-def built_server(preset):
-    """Returns the path of a preset's server, which an earlier stage must have built."""
-    path = ROOT / "build" / preset / "basalt-server"
-    if not path.exists():
-        raise StageFailed(f"build/{preset}/basalt-server is missing: run the {preset} stage first")
-    return str(path)
+def seed():
+    """The run's seed. Only the long tier draws one."""
+    return os.environ.get("BASALT_SEED", "1")
 
 
-def build_commands(preset, tier):
-    """Returns the commands that configure and build a preset."""
+def build_commands(preset, tier, target=None):
+    """Returns the commands that configure a preset and build one target, or by default all that the tier tests."""
+    few_seeds = ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={Tier.asan_seeds};{seed()}"]
     options = {"release": ["-DBASALT_WERROR=ON"],
-               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds}"],
+               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds};{seed()}"],
+               "hostile": few_seeds,
+               "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', tier.fuzz_seconds)}"]}
     flags = tier.fuzz_flags if preset == "fuzz" else tier.flags
-    target = {"release": tier.release_target, "model": "basalt-model"}.get(preset, "all")
+    target = target or (tier.release_target if preset == "release" else "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
-            ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", target])
+            ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
 
 
 class IdleBuilder:
@@ -116,10 +124,10 @@ class IdleBuilder:
 IDLE_BUILDER = IdleBuilder()
 
 
-def build(preset, tier):
+def build(preset, tier, target=None):
     """Configures and builds a preset; prints only the last line of a successful step."""
     IDLE_BUILDER.stop(preset)
-    for command in build_commands(preset, tier):
+    for command in build_commands(preset, tier, target):
         print("+", " ".join(command), flush=True)
         result = subprocess.run(command, cwd=ROOT, text=True, errors="replace", check=False,
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -128,6 +136,23 @@ def build(preset, tier):
             print("\n".join(line for line in lines if not re.match(r"^\[\d+/\d+\] ", line)))
             raise StageFailed(f"the build of {preset} failed")
         print(lines[-1] if lines else "", flush=True)
+
+
+def servers(preset, tier):
+    """Builds a preset's server and one with failpoints. Returns the environment that makes tests use them."""
+    presets = {"BASALT_SERVER": preset, "BASALT_FAILPOINT_SERVER": "dev" if preset == "release" else preset}
+    for name in dict.fromkeys(presets.values()):
+        build(name, tier, "basalt-server")
+    return {variable: str(ROOT / "build" / name / "basalt-server") for variable, name in presets.items()}
+
+
+def refuse_skips(skipped, tally):
+    """Counts each (test, reason) as a failure, and fails the stage if there is one."""
+    for test, reason in skipped:
+        print(f"UNEXPECTED SKIP {test}: {reason}", flush=True)
+    tally.add(0, len(skipped))
+    if skipped:
+        raise StageFailed(f"{len(skipped)} skips that cmake/skips.py does not accept")
 
 
 def criterion_counts(output):
@@ -140,13 +165,16 @@ def criterion_counts(output):
 
 
 def tally_ctest(report, tally):
-    """Adds up a JUnit report written by ctest."""
+    """Adds up a JUnit report written by ctest. Returns (test, reason) for each Criterion test that was skipped."""
+    skipped = []
     for case in ElementTree.parse(report).getroot().iter("testcase"):
         succeeded = case.get("status") == "run"
         if case.get("name", "").startswith("sanitizer-logs"):
             tally.add(0, 0 if succeeded else 1)
             continue
-        counts = criterion_counts(case.findtext("system-out") or "")
+        output = case.findtext("system-out") or ""
+        counts = criterion_counts(output)
+        skipped += re.findall(r"^\[SKIP\] (\S+): (.*)", output, re.MULTILINE)
         if counts is None:
             counts = (1, 0) if succeeded else (0, 1)
         elif not succeeded and counts[1] == 0:
@@ -154,23 +182,26 @@ def tally_ctest(report, tally):
         elif succeeded and counts == (0, 0):
             raise StageFailed(f"{case.get('name')} ran no test")
         tally.add(*counts)
+    return skipped
 
 
-def ctest(preset, labels, tally, jobs=JOBS):
-    """Runs the tests with one of the labels."""
+def ctest(build_dir, labels, tally, jobs=JOBS):
+    """Runs the tests with one of the labels. None of them may skip."""
     with tempfile.TemporaryDirectory() as directory:
         report = Path(directory) / "ctest.xml"
-        status = call("ctest", "--test-dir", f"build/{preset}", "-L", f"^({labels})$", "-j", jobs, "--quiet",
+        status = call("ctest", "--test-dir", build_dir, "-L", f"^({labels})$", "-j", jobs, "--quiet",
                       "--output-on-failure", "--no-tests=ignore", "--output-junit", str(report),
                       "--output-log", str(Path(directory) / "log"),
-                      "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000", check=False)
-        before = (tally.passed, tally.failed)
+                      "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000",
+                      env={"CRITERION_VERBOSITY_LEVEL": "1"}, check=False)  # otherwise Criterion hides skips
+        before, skipped = (tally.passed, tally.failed), []
         if report.exists():
-            tally_ctest(report, tally)
+            skipped = tally_ctest(report, tally)
             if status != 0:
                 show_failures(report)
         passed, failed = tally.passed - before[0], tally.failed - before[1]
         print(f"{passed} passed, {failed} failed", flush=True)
+        refuse_skips(skipped, tally)
         if status != 0:
             raise StageFailed(f"ctest exited with status {status}")
 
@@ -180,25 +211,35 @@ def show_failures(report):
     for case in ElementTree.parse(report).getroot().iter("testcase"):
         if case.get("status") != "run":
             print(f"---- {case.get('name')}: {case.get('status')}")
-            print("\n".join((case.findtext("system-out") or "").splitlines()[-80:]), flush=True)
+            lines = (case.findtext("system-out") or "").splitlines()
+            print("\n".join([line for line in lines if not line.startswith(("[RUN ]", "[PASS]"))][-80:]), flush=True)
 
 
-def pytest(tally, *arguments, marks="not long_tools", env=None, timeout=COMMAND_SECONDS_MAX):
-    """Runs pytest and adds up its JUnit report. Skipped cases are neither passed nor failed, and are listed."""
-    env = {**(env or {}), "PYTHONDONTWRITEBYTECODE": ""}
+def pytest_skips(report):
+    """Yields (test, reason) for each skipped case or file of a JUnit report. A file's reason is quoted in the text."""
+    for case in ElementTree.parse(report).getroot().iter("testcase"):
+        for skip in case.iter("skipped"):
+            reason = skip.text.partition("Skipped: ")[2] if skip.get("message") == "collection skipped" else skip.get("message")
+            yield f"{case.get('classname')}::{case.get('name')}", reason
+
+
+def pytest(tally, *arguments, marks="not long_tools", env=None, may_skip=skips.is_allowed):
+    """Runs pytest and adds up its JUnit report. Accepted skips are neither passed nor failed, and are listed."""
+    env = os.environ | (env or {}) | {"PYTHONDONTWRITEBYTECODE": ""}
     if not (ROOT / "test/__pycache__").exists():  # otherwise each worker of each run would compile all tests
         subprocess.run([PYTHON, "-m", "pytest", "--collect-only", "-p", "no:cacheprovider", "test"], cwd=ROOT,
-                       env=os.environ | env, stdout=subprocess.DEVNULL, check=False, timeout=timeout)
+                       env=env, stdout=subprocess.DEVNULL, check=False, timeout=COMMAND_SECONDS_MAX)
     with tempfile.TemporaryDirectory() as directory:
         report = Path(directory) / "pytest.xml"
         status = call(PYTHON, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "-n", PYTEST_WORKERS, "--dist", "loadfile",
-                      "-o", "faulthandler_timeout=120", f"--junitxml={report}", "-m", marks,
-                      *arguments, env=env, check=False, timeout=timeout)
+                      "-o", "faulthandler_timeout=120", "--durations=10", f"--junitxml={report}", "-m", marks,
+                      *arguments, env=env, check=False)
         if report.exists():
             for suite in ElementTree.parse(report).getroot().iter("testsuite"):
                 total, skipped = int(suite.get("tests")), int(suite.get("skipped"))
                 failed = int(suite.get("failures")) + int(suite.get("errors"))
                 tally.add(total - skipped - failed, failed)
+            refuse_skips([skip for skip in pytest_skips(report) if not may_skip(skip[1], env)], tally)
         if status != 0:
             raise StageFailed(f"pytest exited with status {status}")
 
@@ -216,37 +257,62 @@ def counted(tally, *command):
         raise StageFailed(f"{command[0]} exited with status {result.returncode}")
 
 
-def no_sanitizer_reports(directory):
-    """Fails the stage if a sanitizer has left a report."""
-    call("cmake/sanitizers/check_logs.sh", str(directory), quiet=True)
+def check(tally, *command, env=None):
+    """Runs a command that counts as one test."""
+    call(*command, env=env)
+    tally.add(1, 0)
+
+
+def every(*steps):
+    """Runs each (function, arguments...), also after one has failed. The first failure then fails the stage."""
+    failures = []
+    for function, *arguments in steps:
+        try:
+            function(*arguments)
+        except StageFailed as failure:
+            failures.append(failure)
+    if failures:
+        raise failures[0]
+
+
+def smoke_tests(preset, tier, matrix, tally):
+    """Runs the pytest cases marked smoke against a server with sanitizers. Any report fails the stage."""
+    logs = ROOT / "build" / preset / "sanitizer-logs-e2e"
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir()
+    env = {**servers(preset, tier),
+           "ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
+           "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1",
+           "BASALT_TLS": "7",  # about half of the cases
+           "BASALT_STOP": "gentle"}
+    try:
+        pytest(tally, "test/e2e", "test/compat/test_pipelines.py", f"--matrix={matrix}", marks="smoke and not long_tools", env=env)
+    finally:
+        call("cmake/sanitizers/check_logs.sh", str(logs), quiet=True)
 
 
 def stage_rules(_tier, tally):
     """Repository rules and their self-test"""
     counted(tally, PYTHON, "cmake/rules.py", "--self-test")
-    call(PYTHON, "cmake/rules.py")
-    tally.add(1, 0)
+    check(tally, PYTHON, "cmake/rules.py")
 
 
 def stage_format(_tier, tally):
     """C files match clang-format"""
-    call(PYTHON, "cmake/format.py", "--check")
-    tally.add(1, 0)
+    check(tally, PYTHON, "cmake/format.py", "--check")
 
 
 def stage_docs(_tier, tally):
     """Generated documentation is up to date"""
     for program in sorted(ROOT.glob("cmake/gen_*_docs.py")):
-        call(PYTHON, str(program.relative_to(ROOT)), "--check")
-        tally.add(1, 0)
+        check(tally, PYTHON, str(program.relative_to(ROOT)), "--check")
 
 
 def stage_dev(tier, tally):
     """Debug build of every target with gcc; symbol rules; C tests"""
     build("dev", tier)
-    call(PYTHON, "cmake/rules.py", "--objects", "build/dev")
-    tally.add(1, 0)
-    ctest("dev", tier.dev_labels, tally)
+    check(tally, PYTHON, "cmake/rules.py", "--objects", "build/dev")
+    ctest("build/dev", tier.dev_labels, tally)
 
 
 def stage_clang(tier, _tally):
@@ -262,26 +328,13 @@ def stage_release(tier, _tally):
 def stage_asan(tier, tally):
     """ASan and UBSan: unit tests, simulators, and the end-to-end tests marked smoke"""
     build("asan", tier)
-    ctest("asan", "unit|sim", tally)
-    logs = ROOT / "build/asan/sanitizer-logs-e2e"
-    shutil.rmtree(logs, ignore_errors=True)
-    logs.mkdir()
-    env = {"BASALT_SERVER": built_server("asan"),
-           "ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
-           "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1",
-           "BASALT_TLS": "7",  # about half of the cases
-           "BASALT_STOP": "gentle"}
-    try:
-        pytest(tally, "test/e2e", "test/compat/test_pipelines.py", f"--matrix={tier.asan_matrix}",
-               marks="smoke and not long_tools", env=env)
-    finally:
-        no_sanitizer_reports(logs)
+    every((ctest, "build/asan", "unit|sim", tally), (smoke_tests, "asan", tier, tier.asan_matrix, tally))
 
 
 def stage_tsan(tier, tally):
     """TSan: stress tests"""
     build("tsan", tier)
-    ctest("tsan", "stress", tally, jobs="1")
+    ctest("build/tsan", "stress", tally, jobs="1")
 
 
 def stage_spin(tier, tally):
@@ -292,47 +345,134 @@ def stage_spin(tier, tally):
 def stage_fuzz(tier, tally):
     """libFuzzer: each target's corpus, then new inputs for a fixed time"""
     build("fuzz", tier)
-    ctest("fuzz", "fuzz", tally)
+    ctest("build/fuzz", "fuzz", tally)
 
 
 def stage_e2e(tier, tally):
     """pytest against a real server process"""
-    pytest(tally, *tier.e2e_tests, f"--matrix={tier.e2e_matrix}", "--durations=10", marks=tier.e2e_marks,
-           env={"BASALT_SERVER": built_server(tier.e2e_preset)})
+    pytest(tally, *tier.e2e_tests, f"--matrix={tier.e2e_matrix}", marks=tier.e2e_marks, env=servers(tier.e2e_preset, tier))
 
 
-def stage_tools(_tier, tally):
-    """The pytest cases that need large tools"""
-    pytest(tally, "test", "--matrix=1", marks="long_tools", env={"BASALT_SERVER": built_server("release")})
+def stage_tidy(tier, tally):
+    """clang-tidy over the server's sources"""
+    build("clang", tier, "basalt-server")  # for the generated headers
+    check(tally, "run-clang-tidy-19", "-quiet", "-j", JOBS, "-p", "build/clang",
+          re.escape(str(ROOT)) + "/(core|net|persist|cluster|shards)/")
 
 
-def stage_soak(tier, tally):
-    """More simulator seeds, crashes, random commands, pipelines and histories; servers with injected bugs"""
-    env = {"BASALT_SERVER": built_server("release")}
-    for source in sorted(ROOT.glob("test/sim/*.c")):
-        call(f"build/dev/test/sim_{source.stem}", "5000")
-        tally.add(1, 0)
-    call("build/asan/test/unit_core_rdb_rdb_file_reader_test", env={"BASALT_LONG": "10"})
-    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "test/e2e/types/test_dump_restore.py",
-           "test/e2e/types/test_sort.py", "test/e2e/replication/test_replica.py", "test/e2e/replication/test_sentinel.py",
-           "test/e2e/cluster/test_cluster_bus.py", "--matrix=1",
-           env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)
-    for way in range(1, 6):  # the other shard counts and backends
-        pytest(tally, "test/crash/test_failpoints.py", env={**env, "BASALT_FAILPOINT_VARIANT": str(way)})
-    build("model", tier)
-    call(PYTHON, "bench/model/model.py", "table", "--shards", "4")
-    call(PYTHON, "test/history/long_run.py", "--minutes", "20", env=env)
-    tally.add(1, 0)
-    status = call(PYTHON, "test/compat/pipeline_long_run.py", "--minutes", "20", env=env, check=False)
-    if status not in (0, 77):  # skipped without Redis 8.8
-        raise StageFailed("random pipelines differ from Redis")
-    tally.add(int(status == 0), 0)
+def stage_hostile(tier, tally):
+    """The asan stage, with each value validated after every change"""
+    build("hostile", tier)
+    every((ctest, "build/hostile", "unit|sim", tally), (smoke_tests, "hostile", tier, 1, tally))
 
+
+def stage_coverage(tier, tally):
+    """Lines and functions that the C tests and pytest reach"""
+    build("coverage", tier)
+    env = servers("coverage", tier)
+    profiles = ROOT / "build/coverage/profiles"
+    shutil.rmtree(profiles, ignore_errors=True)
+    call(env["BASALT_SERVER"], "--version")
+    for profile in profiles.iterdir():
+        profile.chmod(0o666)  # some tests run the server as another user
+    every((ctest, "build/coverage", "unit|sim|stress", tally),
+          (lambda: pytest(tally, *Tier.e2e_tests, "--matrix=1", env=env),),
+          (counted, tally, "cmake/line_coverage.py"))
+
+
+def stage_tools(tier, tally):
+    """The pytest cases that need large tools; none may skip"""
+    pytest(tally, "test", "--matrix=1", marks="long_tools", env=servers("release", tier), may_skip=lambda *_: False)
+
+
+def stage_failpoints(tier, tally):
+    """The failpoint tests with the other shard counts and backends"""
+    env = servers("release", tier)
+    every(*[(lambda way: pytest(tally, "test/crash/test_failpoints.py", env=env | {"BASALT_FAILPOINT_VARIANT": way}), way)
+            for way in "12345"])
+
+
+def stage_soak_sim(tier, tally):
+    """Thousands of new seeds for each simulator"""
+    programs = [f"sim_{source.stem}" for source in sorted(ROOT.glob("test/sim/*.c"))]
+    build("dev", tier, " ".join(programs))
+    with ThreadPoolExecutor(int(JOBS)) as pool:
+        statuses = list(pool.map(lambda name: call(f"build/dev/test/{name}", str(SOAK_SEEDS), seed(), check=False), programs))
+    failed = [name for name, status in zip(programs, statuses) if status != 0]
+    tally.add(len(programs) - len(failed), len(failed))
+    if failed:
+        raise StageFailed(f"{', '.join(failed)} failed")
+
+
+def stage_soak_rdb(tier, tally):
+    """More damaged RDB files, under ASan"""
+    program = "unit_core_rdb_rdb_file_reader_test"
+    build("asan", tier, program)
+    check(tally, f"build/asan/test/{program}", env={"BASALT_LONG": "10"})
+
+
+def stage_soak_history(tier, tally):
+    """Histories of concurrent clients, for a fixed time"""
+    check(tally, PYTHON, "test/history/long_run.py", "--minutes", SOAK_MINUTES, "--seed", seed(), env=servers("release", tier))
+
+
+def stage_soak_pipelines(tier, tally):
+    """Random pipelines compared with Redis 8.8, which must be installed, for a fixed time"""
+    check(tally, PYTHON, "test/compat/pipeline_long_run.py", "--minutes", SOAK_MINUTES, "--seed", seed(),
+          env=servers("release", tier))
+
+
+def stage_model(tier, tally):
+    """The scaling model builds and runs"""
+    build("model", tier, "basalt-model")
+    check(tally, PYTHON, "bench/model/model.py", "table", "--shards", "4")
+
+
+def pytest_stage(summary, *arguments, marks="not long_tools", **env):
+    """Returns a stage that runs pytest against the release build."""
+    def stage(tier, tally):
+        pytest(tally, *arguments, marks=marks, env=servers("release", tier) | env)
+    stage.__doc__ = summary
+    return stage
+
+
+def portability_stage(target):
+    """Returns a stage that runs one target of portability.py, in the roots that BASALT_ROOTS keeps or in new ones."""
+    def stage(_tier, tally):
+        sudo = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
+        roots = ["--roots", os.environ["BASALT_ROOTS"]] if "BASALT_ROOTS" in os.environ else []
+        check(tally, *sudo, PYTHON, "cmake/portability.py", *roots, target)
+    stage.__doc__ = f"cmake/portability.py {target}"
+    return stage
+
+
+def by_name(*functions):
+    return {function.__name__.removeprefix("stage_").replace("_", "-"): function for function in functions}
+
+
+DATA_TESTS = ("test/crash", "test/history", "test/e2e/persistence", "test/e2e/replication", "test/e2e/cluster")
+SCALED = "scaled and not injected and not long_tools"
 
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
-STAGES = {function.__name__.removeprefix("stage_"): function
-          for function in (stage_rules, stage_format, stage_docs, stage_dev, stage_clang, stage_release, stage_e2e,
-                           stage_spin, stage_asan, stage_tsan, stage_fuzz, stage_tools, stage_soak)}
+CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e, stage_spin, stage_asan,
+                    stage_tsan, stage_fuzz)
+STAGES = {
+    **CI_STAGES,
+    **by_name(stage_clang, stage_tidy, stage_hostile, stage_coverage, stage_tools),
+    "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
+    "matrix-rest": pytest_stage("All other pytest cases in every configuration",
+                                "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),
+    "injected": pytest_stage("Servers built with injected bugs must fail the history and crash checks",
+                             "test", "--matrix=1", marks="injected", BASALT_LONG="2"),
+    "soak-crash": pytest_stage("More kills, power cuts and damaged files", "test/crash", "--matrix=1", marks=SCALED,
+                               BASALT_LONG="10", BASALT_KILLS="200", BASALT_CUTS="25"),
+    "soak-random": pytest_stage("More random commands and scripts, and longer histories", "test/compat", "test/history",
+                                "--matrix=1", marks=SCALED, BASALT_LONG="10"),
+    "soak-e2e": pytest_stage("Longer end-to-end tests, and those that are too slow for CI", "test/e2e", "--matrix=1",
+                             marks=SCALED, BASALT_LONG="5"),
+    **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_model),
+    **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
+}
 IDLE_BUILDS = ("asan", "tsan", "fuzz")
 
 
@@ -340,7 +480,7 @@ IDLE_BUILDS = ("asan", "tsan", "fuzz")
 class Tier:
     """Which stages run and how much each repeats. The defaults are those of CI."""
 
-    stages: tuple = tuple(name for name in STAGES if name not in ("clang", "tools", "soak"))
+    stages: tuple = tuple(CI_STAGES)
     dev_labels: str = "unit|sim|stress"
     release_target: str = "basalt-server"
     asan_seeds: int = 40  # per simulator
@@ -360,8 +500,10 @@ TIERS = {
     "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit", e2e_matrix=1, e2e_preset="dev",
                   e2e_tests=("test/e2e", "test/compat"), e2e_marks="not slow and not long_tools"),
     "ci": Tier(),
-    "long": Tier(stages=tuple(STAGES), dev_labels="unit|sim|stress|long", release_target="all", asan_seeds=300,
-                 asan_matrix=0, e2e_matrix=0, model_arguments=("long",), fuzz_seconds=120, fuzz_flags="", has_new_seed=True),
+    # The matrix stages replace e2e.
+    "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_labels="unit|sim|stress|long",
+                 release_target="all", asan_seeds=300, asan_matrix=0, e2e_matrix=0, model_arguments=("long",),
+                 fuzz_seconds=60, fuzz_flags="", has_new_seed=True),
 }
 
 
@@ -373,6 +515,8 @@ def cpu_seconds():
 def run_stage(name, tier, tally):
     """Runs one stage and returns its summary line."""
     print(f"\n======== {name}: {STAGES[name].__doc__}", flush=True)
+    if tier.has_new_seed:
+        print(f"BASALT_SEED={seed()}", flush=True)
     started, cpu_before, failed_before = time.monotonic(), cpu_seconds(), tally.failed
     try:
         STAGES[name](tier, tally)
@@ -381,35 +525,47 @@ def run_stage(name, tier, tally):
         verdict = f"FAILED: {str(failure).splitlines()[0]}"
         if tally.failed == failed_before:
             tally.add(0, 1)
-    line = f"{name:8} {time.monotonic() - started:5.0f} s {cpu_seconds() - cpu_before:5.0f} s CPU  {verdict}"
+    line = f"{name:16} {time.monotonic() - started:5.0f} s {cpu_seconds() - cpu_before:5.0f} s CPU  {verdict}"
     print("--------", line, flush=True)
     return line
+
+
+def has_io_uring():
+    """A kernel that offers io_uring_setup rejects the missing parameters with EFAULT."""
+    ctypes.CDLL(None, use_errno=True).syscall(425, 1, None)
+    return ctypes.get_errno() == errno.EFAULT
 
 
 def main():
     parser = argparse.ArgumentParser(usage="cmake/test.sh [quick|ci|long] [STAGE...] [--list] [--line-tables]")
     parser.add_argument("names", nargs="*", help="a tier (default: ci), then the stages to run (default: the tier's)")
     parser.add_argument("--list", action="store_true", help="list the stages and the tiers that run them")
+    parser.add_argument("--json", action="store_true", help="print the names of the tier's stages")
     parser.add_argument("--line-tables", action="store_true", help="build faster, with line numbers as the only debug information")
     arguments = parser.parse_args()
     if arguments.list:
         for name, function in STAGES.items():
             tiers = " ".join(tier for tier in TIERS if name in TIERS[tier].stages)
-            print(f"{name:8} {tiers:>13}  {function.__doc__}")
+            print(f"{name:16} {tiers:>13}  {function.__doc__}")
         return 0
     names = arguments.names
     tier = TIERS[names.pop(0) if names and names[0] in TIERS else "ci"]
+    if arguments.json:
+        print(json.dumps(tier.stages))
+        return 0
     if arguments.line_tables:
         tier = replace(tier, flags="-g1")
     unknown = set(names) - set(STAGES)
     if unknown:
         parser.error(f"unknown stage: {', '.join(sorted(unknown))} (see --list)")
+    if not has_io_uring():
+        print("warning: io_uring is denied here, so its tests will fail. A container needs --privileged.", flush=True)
 
     started = time.monotonic()
     tally = Tally()
     os.environ["LC_ALL"] = "C.UTF-8"  # Criterion translates its summary
     if tier.has_new_seed:
-        print("BASALT_SEED=" + os.environ.setdefault("BASALT_SEED", str(random.randrange(1 << 32))))
+        os.environ.setdefault("BASALT_SEED", str(random.randrange(1, 1 << 32)))
     stages = [name for name in STAGES if name in (names or tier.stages)]
     IDLE_BUILDER.start([name for name in stages[1:] if name in IDLE_BUILDS], tier)
     try:

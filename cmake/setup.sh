@@ -17,7 +17,7 @@ test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-d
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
       python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
 long="prometheus prometheus-redis-exporter chromium systemd
-      clang-tidy-19"
+      clang-tidy-19 debootstrap eatmydata systemd-container"
 
 # Programs that Debian lacks, installed from conda-forge if micromamba is available. Each gets its own directory,
 # build/peers/PROGRAM, because some packages conflict. Columns: setup mode, program, package, version.
@@ -57,7 +57,7 @@ node_clients() {
     [ "$mode" = test ] || return 0
     cmp -s test/e2e/node/package-lock.json test/e2e/node/node_modules/.installed && return 0
     (cd test/e2e/node && npm ci --no-audit --no-fund --silent && cp package-lock.json node_modules/.installed) ||
-        echo "setup: npm could not install the Node clients; their tests will be skipped" >&2
+        echo "setup: npm could not install the Node clients; their tests will count as failures" >&2
 }
 
 conda_forge() {

@@ -42,6 +42,12 @@ def pytest_report_header(config):
     return f"server: {program_under_test()}, reference: {config.redis_8 or 'recorded'}, oldest peer: {REDIS}"
 
 
+def pytest_itemcollected(item):
+    for fixture, marker in (("long", "scaled"), ("buggy_server", "injected")):
+        if fixture in item.fixturenames:
+            item.add_marker(marker)
+
+
 def pytest_collection_modifyitems(config, items):
     if config.getoption("record") or config.getoption("matrix"):
         if config.getoption("record"):

@@ -238,10 +238,7 @@ def test_aof_can_be_enabled_at_runtime(new_server):
     server = new_server(shards=2, args={"appendonly": "no"})
     client = server.client()
     client("SET", "before", "v")
-    reply = client("CONFIG", "SET", "appendonly", "yes")
-    if reply != "OK":
-        assert "appendonly" in reply or "immutable" in reply
-        pytest.skip("the AOF cannot be enabled at runtime")
+    assert client("CONFIG", "SET", "appendonly", "yes") == "OK"
     client("SET", "after", "v")
     deadline = time.monotonic() + 10
     while time.monotonic() < deadline:

@@ -176,13 +176,13 @@ def test_a_power_cut_discards_unsynced_data(disk):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy, cuts, seconds_max", [("always", 3, 0.8), ("everysec", 2, 3.2)], ids=["always", "everysec"])
-def test_state_after_a_power_cut_is_consistent_with_the_history(history_program, disk, new_disk_server, policy, cuts, seconds_max):
+def test_state_after_a_power_cut_is_consistent_with_the_history(history_program, disk, new_disk_server, policy, cuts, seconds_max, long):
     """always: every acknowledged write survives. everysec: a point-in-time state at most about two seconds old
     survives.
     """
     rng = new_disk_server.rng
     server = new_disk_server(policy)
-    for number, load in enumerate(pick_workloads(rng, int(os.environ.get("BASALT_CUTS", cuts)))):
+    for number, load in enumerate(pick_workloads(rng, int(os.environ.get("BASALT_CUTS", cuts * long)))):
         with CrashCheck(history_program, server, load, rng.getrandbits(30)) as crash_check:
             probe = FsyncProbe(disk.data_dir)
             probe.start()

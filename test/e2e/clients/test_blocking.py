@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from support import stall
 from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
 
@@ -532,18 +533,16 @@ def test_shutdown_with_blocked_clients(new_server):
 
 
 def test_a_killed_client_does_not_go_on_to_pop_its_next_key(new_server):
-    """The first key's owner is kept busy, so that the kill arrives between the attempt on that key and the retry."""
-    server = new_server(shards=3)
+    """The first key's owner is stopped, so that the kill arrives between the attempt on that key and the retry."""
+    server = new_server(shards=3, args=stall.ARGS)
     (empty,), (queue,) = keys_of(1, 3), keys_of(2, 3)
-    busy, worker, admin = (client_on(server, shard) for shard in (1, 0, 0))
+    worker, admin = client_on(server, 0), client_on(server, 0)
     worker_id = worker("CLIENT", "ID")
     assert admin("RPUSH", queue, "job") == 1
-    busy.send("EVAL", "local stop = os.clock() + 0.5 while os.clock() < stop do end", 1, empty)
-    busy.is_silent(0.1)
-    worker.send("BLPOP", empty, queue, 0)
-    was_waiting = worker.is_silent(0.1)
-    admin.send("CLIENT", "KILL", "ID", worker_id)
-    if not (was_waiting and worker.is_closed() and not worker.buffer and busy.is_silent(0.01)):
-        pytest.skip("the machine was too slow to arrange this order")
+    with stall.stalled(server, 1):
+        worker.send("BLPOP", empty, queue, 0)
+        assert admin("PING") == admin("PING") == "PONG"  # their shard has read the BLPOP by now
+        admin.send("CLIENT", "KILL", "ID", worker_id)
+        assert worker.is_closed() and not worker.buffer
     assert admin.read() == 1
     assert admin("BLPOP", empty, queue, 1) == [queue.encode(), b"job"]

@@ -241,8 +241,8 @@ def test_a_forgotten_node_returns_after_the_blacklist_ttl(new_server):
 
 
 def test_writes_resume_when_a_manual_failover_times_out(new_server, long):
-    if long <= 1:
-        pytest.skip("the pause lasts 4 s")
+    if long < 2:
+        pytest.skip("the pause lasts 4 s: runs in the long tier")
     primary, replica = create_cluster(new_server, 1, 1, args={"cluster-manual-failover-timeout": 2000})
     assert replica("DEBUG", "DROP-CLUSTER-PACKET-FILTER", VOTE) == replica("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: "granted" in primary.server.log())

@@ -219,16 +219,18 @@ def test_a_replaced_primary_serves_no_stale_keys_beside_its_stuck_script(new_ser
 def test_writes_that_waited_for_a_script_go_to_the_new_primary(new_server):
     """The replaced primary would acknowledge them, and then lose them in its full sync."""
     args = {"busy-reply-threshold": 600000, "visiting": "no", "move-clients": "no"}
-    primary, _, _, replica = cluster_with(new_server, 1, args=args)
-    runner, *writers = [client_on(primary.server, shard) for shard in (1, 0, 1)]
-    set_timeout([primary], 1000)
-    runner.send("EVAL", "local stop = os.clock() + 3.5 while os.clock() < stop do end", 1, KEY)
-    runner.send("INCR", KEY)
-    wait_until(lambda: "myself,slave" in (primary.server.data_dir / "nodes.conf").read_text() or not runner.is_silent(0.01), seconds=90)
-    for writer, key in zip(writers, ("b", KEY)):
-        writer.send("INCR", key)
-    if not runner.is_silent(0.01):
-        pytest.skip("the script has ended before the failover")
+    for seconds in (3.5, 10, 30):  # the script cannot see the failover, and must outlast it
+        primary, _, _, replica = cluster_with(new_server, 1, args=args)
+        runner, *writers = [client_on(primary.server, shard) for shard in (1, 0, 1)]
+        set_timeout([primary], 1000)
+        runner.send("EVAL", f"local stop = os.clock() + {seconds} while os.clock() < stop do end", 1, KEY)
+        runner.send("INCR", KEY)
+        nodes_conf = primary.server.data_dir / "nodes.conf"
+        wait_until(lambda: "myself,slave" in nodes_conf.read_text() or not runner.is_silent(0.01), seconds=90)
+        for writer, key in zip(writers, ("b", KEY)):
+            writer.send("INCR", key)
+        if runner.is_silent(0.01):
+            break
     wait_until(lambda: not runner.is_silent(0.1), seconds=90)
     assert runner.reply() is None
     assert [str(writer.reply()).split()[::2] for writer in (runner, *writers)] == [["MOVED", replica.address]] * 3

@@ -178,7 +178,7 @@ def test_slow_peers_cannot_take_all_connections(new_server, addresses, each):
 
 def test_a_request_has_a_deadline(new_server, long):
     if long < 2:
-        pytest.skip("takes ten seconds: runs with BASALT_LONG=2")
+        pytest.skip("takes ten seconds: runs in the long tier")
     server = start_with_metrics(new_server, shards=1)
     with contextlib.ExitStack() as stack, pytest.raises(ConnectionError):
         sock = connect(stack, server, "127.0.0.1", b"GET /")

@@ -173,7 +173,7 @@ def test_tilt_suspends_failure_detection(site):
 @pytest.mark.skipif(not network.is_available(), reason="network namespaces need root")
 def test_kills_pauses_and_partitions_converge(long):
     if long < 2:
-        pytest.skip("uses the default timers: runs with BASALT_LONG=2")
+        pytest.skip("uses the default timers: runs in the long tier")
     subprocess.run([sys.executable, ROOT / "bench/compare/failover.py", "--server", f"basalt={program_under_test()}",
                     "--groups", "3", "--failovers", str(int(3 * long))], check=True)
 

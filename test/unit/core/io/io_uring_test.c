@@ -11,8 +11,7 @@ static struct peer peers[PEERS];
 
 /* Each peer has sent a byte that is not reaped yet. */
 static void begin(void) {
-    if (!fixture_open(fixture, (struct io_options){.backend = IO_URING}))
-        cr_skip_test("no io_uring here");
+    fixture_open(fixture, (struct io_options){.backend = IO_URING});
     for (unsigned i = 0; i < PEERS; i++)
         peers[i] = peer_connect(fixture);
     fixture_await_conns(fixture, PEERS);

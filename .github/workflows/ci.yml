@@ -1,0 +1,33 @@
+# Runs the CI tier on each push. The containers are privileged because the tests use io_uring, mounts, loop devices and
+# network namespaces.
+name: ci
+on: [push, pull_request]
+permissions:
+  contents: read
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        debian: [12, 13]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: debian:${{ matrix.debian }}
+      options: --init --privileged --volume /dev:/dev
+    steps:
+      - name: Install what the actions need
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends bzip2 ca-certificates git
+          git config --system --add safe.directory '*'
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/run

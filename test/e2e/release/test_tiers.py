@@ -1,0 +1,112 @@
+"""The test driver, cmake/ci.py: which skips it accepts, its coverage limits, and the hosted workflows."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+from support.server import ROOT
+
+sys.path.append(str(ROOT / "cmake"))
+
+import ci  # noqa: E402
+import line_coverage  # noqa: E402
+import skips  # noqa: E402
+
+
+def test_an_unexpected_skip_of_a_case_or_a_file_fails_the_stage(tmp_path, capfd, monkeypatch):
+    monkeypatch.setattr(ci, "ROOT", tmp_path)
+    (tmp_path / "test/__pycache__").mkdir(parents=True)
+    (tmp_path / "test_cases.py").write_text(
+        "import pytest\n"
+        "def test_passes(): pass\n"
+        "def test_slow(): pytest.skip('runs in the long tier')\n"
+        "@pytest.mark.skip(reason='python3-rq is not installed')\n"
+        "def test_library(): pass\n")
+    (tmp_path / "test_file.py").write_text("import pytest\npytest.importorskip('no_such_library')\n")
+    tally = ci.Tally()
+    with pytest.raises(ci.StageFailed, match="2 skips"):
+        ci.pytest(tally, "-n0", str(tmp_path), env={"BASALT_LONG": "1"})
+    assert (tally.passed, tally.failed) == (1, 2)
+    refused = [line for line in capfd.readouterr().out.splitlines() if line.startswith("UNEXPECTED SKIP")]
+    assert "no_such_library" in refused[0] and "python3-rq" in refused[1]
+
+
+@pytest.mark.parametrize("test", ['Test(a, b) { cr_skip_test("why"); }', "Test(a, b, .disabled = true) {}"], ids=["skip", "disabled"])
+def test_a_skipped_criterion_test_fails_the_stage(tmp_path, test):
+    source = "#include <criterion/criterion.h>\nTest(a, passes) {}\n" + test
+    subprocess.run(["cc", "-x", "c", "-", "-o", tmp_path / "unit", "-lcriterion"], input=source, text=True, check=True)
+    (tmp_path / "CTestTestfile.cmake").write_text(f"add_test(unit {tmp_path}/unit)\nset_tests_properties(unit PROPERTIES LABELS unit)\n")
+    with pytest.raises(ci.StageFailed, match="1 skips"):
+        ci.ctest(str(tmp_path), "unit", ci.Tally())
+
+
+@pytest.mark.parametrize("reason, program, allowed_with, refused_with", [
+    ("chown needs root", "id", "echo 1000", "echo 0"),
+    ("mounts need root", "unshare", "exit 1", "exit 0"),
+    ("mount -o loop image data: failed to setup loop device", "unshare", "exit 1", "exit 0"),
+    ("cannot mount a volume: no loop device", "unshare", "exit 1", "exit 0"),
+    ("needs network namespaces", "unshare", "exit 1", "exit 0"),
+    ("needs Redis 8.8", "micromamba", None, "exit 0"),
+    ("got empty parameter set ['peer'], function test_a", "micromamba", None, "exit 0"),
+    ("got empty parameter set for (peer)", "micromamba", None, "exit 0"),
+])
+def test_a_skip_is_accepted_only_where_the_machine_explains_it(tmp_path, reason, program, allowed_with, refused_with):
+    for script, expected in ((allowed_with, True), (refused_with, False)):
+        path = tmp_path / str(expected)
+        path.mkdir()
+        for name, text in {"id": "echo 0", program: script}.items():
+            if text:
+                (path / name).write_text(f"#!/bin/sh\n{text}\n")
+                (path / name).chmod(0o755)
+        assert skips.is_allowed(reason, {"PATH": str(path)}) == expected
+
+
+@pytest.mark.parametrize("reason, variable, allowed_with, refused_with", [
+    ("runs in the long tier", "BASALT_LONG", "1", "5"),
+    ("sanitizers reserve terabytes", "BASALT_SERVER", "build/asan/basalt-server", "build/release/basalt-server"),
+])
+def test_a_skip_is_accepted_only_in_the_stages_that_explain_it(reason, variable, allowed_with, refused_with):
+    assert skips.is_allowed(reason, {variable: allowed_with}) and not skips.is_allowed(reason, {variable: refused_with})
+
+
+@pytest.mark.parametrize("reason", ["python3-celery is not installed", "node or its packages are missing: npm ci in test/e2e/node",
+                                    "redis-cli is not installed", "no server with failpoints: build the preset dev", ""])
+def test_a_missing_package_or_build_is_never_accepted(reason):
+    assert not skips.is_allowed(reason, {"PATH": os.devnull})
+
+
+def record(path, missed=0, function="f", calls=1):
+    """One file of ten lines in lcov's format."""
+    counts = "".join(f"DA:{line},{int(line > missed)}\n" for line in range(1, 11))
+    return f"SF:/src/{path}\nFN:1,{function}\nFNDA:{calls},{function}\n{counts}end_of_record\n"
+
+
+@pytest.mark.parametrize("added, status", [
+    (record("net/b.c", missed=2), 0),
+    (record("net/b.c", missed=3), 1),
+    (record("core/b.c", missed=10), 0),
+    (record("core/b.c", calls=0), 1),
+    (record("test/b.c", calls=0), 0),
+    (record("net/b.h", function="a.c:f", calls=0) + record("net/b.h", function="b.c:f"), 0),
+], ids=["90 %", "85 %", "core has no minimum", "unreached function", "test code", "inline function"])
+def test_coverage_limits(added, status):
+    complete = "".join(record(f"{directory}/a.c") for directory in line_coverage.PERCENT_MIN)
+    assert line_coverage.report(*line_coverage.parse(complete + added, "/src")) == status
+
+
+def test_the_nightly_run_has_every_stage_and_portability_target():
+    listed = json.loads(subprocess.check_output([sys.executable, ROOT / "cmake/ci.py", "long", "--json"]))
+    assert set(listed) == {*ci.STAGES, *(f"bare-{target}" for target in ci.portability.TARGETS)} - {"e2e"}
+
+
+@pytest.mark.long_tools
+def test_actionlint_accepts_the_workflows():
+    actionlint = ROOT / "build/peers/actionlint/bin/actionlint"
+    if not actionlint.exists():
+        pytest.skip("needs actionlint: cmake/setup.sh long")
+    workflows = list(ROOT.glob(".github/workflows/*.yml"))
+    assert workflows
+    subprocess.run([actionlint, *workflows], cwd=ROOT, check=True)
