@@ -90,8 +90,8 @@ add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
                                    shards/replication shards/migration shards/sentinel)
-add_layer(shards/metrics      USES ${feature} shards/control shards/replication shards/migration shards/admin
-                                   shards/sentinel)
+add_layer(shards/metrics      USES ${feature} shards/memory ${durability} shards/control shards/replication
+                                   shards/migration shards/admin shards/sentinel)
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
                                    shards/route shards/sentinel shards/admin shards/replication persist/tools

@@ -1,7 +1,7 @@
 /* metrics_http.c: libmicrohttpd, driven by one thread that never waits for a shard or a peer.
  *
  * A connection carries one request, whose body is never read. Requests for /metrics and /readyz are suspended until a
- * report arrives.
+ * report arrives. /status.json is answered at once from the history, for which the thread also requests reports.
  *
  *   I1  A new connection is always accepted. If there are too many, the address that has most loses its oldest.
  *   I2  A connection is closed CONNECTION_MS after it was accepted, however slowly it sends or receives.
@@ -10,9 +10,12 @@
 #include "shards/metrics/metrics_http.h"
 
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "net/listener.h"
+#include "shards/health/health.h"
 #include "shards/metrics/metrics_text.h"
+#include "shards/metrics/status_history.h"
 #include "shards/runtime/server.h"
 
 #include <microhttpd.h>
@@ -44,6 +47,7 @@ struct metrics_http {
     const struct server *server;
     struct MHD_Daemon *daemon;
     struct metrics_source *source;
+    struct status_history *history;
     pthread_t thread;
     int wake_fd;
     atomic_bool is_stopping;
@@ -56,7 +60,6 @@ struct metrics_http {
 };
 
 /* The arrays status_html, status_css, status_js and chart_min_js; see cmake/embed.cmake. */
-#include "shards/health/health.h"
 #include "status_page.inc"
 
 static const char plain_text[] = "text/plain; charset=utf-8";
@@ -92,13 +95,15 @@ static enum MHD_Result respond(struct MHD_Connection *connection, unsigned statu
 
 static const char *why_silent(const struct server *server) {
     struct health health = health_check(server);
-    return health.effects & HEALTH_HANGS ? health.text : "a shard is not responding";
+    return health.effects & HEALTH_HANGS ? health.text : METRICS_SHARD_SILENT;
 }
 
 /* Answers and resumes a suspended request. A NULL report: there is none in time. */
 static void respond_with_report(struct metrics_http *http, struct peer *peer,
                                 const struct metrics_report *report, struct bytes metrics) {
-    const char *problem = !report ? why_silent(http->server) : peer->wants_metrics ? NULL : report->not_ready;
+    const char *problem = report ? report->not_ready : why_silent(http->server);
+    if (report && report->is_full && peer->wants_metrics)
+        problem = NULL;
     struct buf text = {0};
     buf_printf(&text, "%s\n", problem ? problem : "ready");
     if (peer->wants_metrics && !problem)
@@ -117,7 +122,7 @@ static void respond_to_all(struct metrics_http *http, struct link *waiting,
     struct buf metrics = {0};
     while (!link_is_empty(waiting)) {
         struct peer *peer = CONTAINER_OF(waiting->next, struct peer, waiting);
-        if (report && peer->wants_metrics && metrics.len == 0)
+        if (report && report->is_full && peer->wants_metrics && metrics.len == 0)
             metrics_text_put(report, &metrics);
         respond_with_report(http, peer, report, buf_bytes(&metrics));
     }
@@ -134,6 +139,19 @@ static enum MHD_Result await_report(struct metrics_http *http, struct MHD_Connec
     link_push_back(&http->queued, &peer->waiting);
     MHD_suspend_connection(connection);
     return MHD_YES;
+}
+
+static enum MHD_Result respond_with_status(struct metrics_http *http, struct MHD_Connection *connection) {
+    const char *argument = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "after");
+    int64_t after = 0;
+    if (argument && !num_parse_int(bytes_cstr(argument), &after))
+        return respond(connection, MHD_HTTP_BAD_REQUEST, plain_text,
+                       BYTES_LIT("after must be an integer.\n"));
+    struct buf json = {0};
+    status_history_put(http->history, after, monotonic_ms(), &json);
+    enum MHD_Result result = respond(connection, MHD_HTTP_OK, "application/json", buf_bytes(&json));
+    buf_deinit(&json);
+    return result;
 }
 
 static enum MHD_Result on_request(void *http, struct MHD_Connection *connection, const char *path,
@@ -156,6 +174,8 @@ static enum MHD_Result on_request(void *http, struct MHD_Connection *connection,
                        BYTES_LIT("This port is read-only.\n"));
     if (strcmp(path, "/metrics") == 0 || strcmp(path, "/readyz") == 0)
         return await_report(http, connection, strcmp(path, "/metrics") == 0);
+    if (strcmp(path, "/status.json") == 0)
+        return respond_with_status(http, connection);
     for (size_t i = 0; i < COUNT_OF(files); i++)
         if (strcmp(path, files[i].path) == 0)
             return respond(connection, MHD_HTTP_OK, files[i].type, bytes_of(files[i].body, files[i].bytes));
@@ -232,13 +252,16 @@ static int64_t serve_reports(struct metrics_http *http, int64_t now_ms) {
     struct metrics_report *report = metrics_source_take(http->source);
     if (report) {
         respond_to_all(http, &http->asked, report);
-        metrics_report_free(report);
+        if (report->is_full)
+            status_history_add_report(http->history, report, http->asked_ms);
+        else
+            metrics_report_free(report);
         http->is_asking = false;
     }
-    if (!http->is_asking && !link_is_empty(&http->queued)) {
+    bool is_full = status_history_wants_report(http->history);
+    if (!http->is_asking && (is_full || !link_is_empty(&http->queued))) {
         if (now_ms < http->asked_ms + REPORT_INTERVAL_MS)
             return http->asked_ms + REPORT_INTERVAL_MS;
-        bool is_full = false;
         for (struct link *node = http->queued.next; node != &http->queued; node = node->next)
             is_full |= CONTAINER_OF(node, struct peer, waiting)->wants_metrics;
         link_move_all(&http->asked, &http->queued);
@@ -263,12 +286,14 @@ static void *serve(void *context) {
         (void)MHD_run(http->daemon);
         int64_t now_ms = monotonic_ms();
         int64_t wait_ms = drop_expired(http, now_ms) - now_ms;
+        int64_t round_ms = status_history_tick(http->history, now_ms) - now_ms;
         int64_t report_ms = serve_reports(http, now_ms) - now_ms;
         MHD_UNSIGNED_LONG_LONG library_ms;
+        wait_ms = round_ms < wait_ms ? round_ms : wait_ms;
         wait_ms = report_ms < wait_ms ? report_ms : wait_ms;
         if (MHD_get_timeout(http->daemon, &library_ms) == MHD_YES && library_ms < (uint64_t)wait_ms)
             wait_ms = (int64_t)library_ms;
-        if (poll(fds, COUNT_OF(fds), wait_ms > CONNECTION_MS ? -1 : (int)wait_ms) > 0 && fds[0].revents)
+        if (poll(fds, COUNT_OF(fds), (int)wait_ms) > 0 && fds[0].revents)
             (void)eventfd_read(http->wake_fd, &(eventfd_t){0});
     }
     respond_to_all(http, &http->asked, NULL); /* the library cannot stop with suspended connections */
@@ -282,6 +307,7 @@ static void destroy(struct metrics_http *http, struct shard *shard) {
     if (http->daemon)
         MHD_stop_daemon(http->daemon);
     metrics_source_free(http->source, shard);
+    status_history_free(http->history, shard);
     if (http->wake_fd >= 0)
         close(http->wake_fd);
     mem_free(http);
@@ -305,6 +331,7 @@ struct metrics_http *metrics_http_start(struct server *server) {
     link_init_head(&http->asked);
     http->wake_fd = eventfd(0, EFD_CLOEXEC);
     http->source = metrics_source_new(server, http->wake_fd);
+    http->history = status_history_new(server, monotonic_ms());
     http->daemon = MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, on_request, http,
                                     MHD_OPTION_LISTEN_SOCKET, listener.io.fd, MHD_OPTION_CONNECTION_LIMIT,
                                     (unsigned)(CONNECTIONS_MAX + CLOSING_MAX), MHD_OPTION_NOTIFY_CONNECTION,

@@ -6,7 +6,7 @@ struct server;
 struct shard;
 
 /* Listens and gives a server with its own thread. NULL: the reason is logged. On the main thread, whose affinity and
- * signal mask that thread inherits, once shard 0's event loop is open. */
+ * signal mask that thread inherits, once the event loops of all shards are open. */
 struct metrics_http *metrics_http_start(struct server *server);
 
 /* Takes the server, which may be NULL. On shard 0's own thread, while the other shards still process messages. */

@@ -65,6 +65,7 @@ static void fill_report(struct shard *shard, struct info *info, struct metrics_r
         gossip_host_put_info(server, lines);
         put_slot_owners(slots_view(shard), lines);
     }
+    status_figures_read(shard, info, lines, &report->figures);
     report->commands = info->sum.commands;
     report->errors = info->sum.errors;
     report->error_count = info->sum.error_count;
@@ -77,11 +78,14 @@ static void finish_report(struct shard *shard, struct scatter_gather *gather,
                           ATTR_UNUSED struct resp_out *out) {
     struct metrics_source *source = CONTAINER_OF(scatter_gather_input(gather), struct metrics_source, query);
     struct metrics_report *report = mem_zalloc(sizeof *report);
+    /* After a failed start, the cluster or sentinel state that INFO reads may not exist. */
+    report->is_full = source->query.wants_commands && !atomic_load(&shard->server->is_stopping);
     report->not_ready = health_check(shard->server).text;
     if (source->query.wants_commands) {
         struct info info;
         info_collect(shard, gather, &info);
-        fill_report(shard, &info, report);
+        if (report->is_full)
+            fill_report(shard, &info, report);
         info_release(&info, gather);
     }
     source->report = report;

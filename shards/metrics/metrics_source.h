@@ -2,20 +2,25 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "shards/metrics/status_figures.h"
 #include "shards/stats/stats.h"
 
 struct metrics_source;
 struct server;
 struct shard;
 
+/* Why a report does not arrive, if health_check has no better reason. */
+#define METRICS_SHARD_SILENT "a shard is not responding"
+
 struct metrics_report {
     const char *not_ready; /* why clients should go elsewhere, as static text; NULL if the server is ready */
-    /* The rest is only in a full report. */
-    struct buf lines; /* `name:value` lines of INFO and CLUSTER INFO, and a few more like them */
+    bool is_full;          /* it has the rest; never once the server is stopping */
+    struct buf lines;      /* `name:value` lines of INFO and CLUSTER INFO, and a few more like them */
     struct command_stats *commands; /* COMMAND_COUNT sums over the shards */
     struct error_stats *errors;
     unsigned error_count;
     double ticks_per_s;
+    struct status_figures figures;
 };
 
 /* Takes the report, which may be NULL. */

@@ -1,219 +1,364 @@
-// Polls /metrics every second and shows the last two minutes. Rates are differences between two polls.
+// Polls /status.json (status_history.h) every second and draws it. Text reaches the page only as text nodes.
 'use strict';
 
-const POLL_MS = 1000, TIMEOUT_MS = 5000, HISTORY_S = 120, SLOTS = 16384;
-const COLORS = ['#2f74d0', '#e08a1e', '#c62828'];
-
-// One response of /metrics.
-class Scrape {
-  constructor(text) {
-    this.series = new Map();
-    this.atMs = performance.now();
-    for (const [, name, labels, value] of text.matchAll(/^(\w+)(?:\{(.*)\})? (\S+)$/gm)) {
-      const pairs = [...(labels ?? '').matchAll(/(\w+)="([^"]*)"/g)].map(pair => pair.slice(1));
-      if (!this.series.has(name)) this.series.set(name, []);
-      this.series.get(name).push({...Object.fromEntries(pairs), value: Number(value)});
-    }
-  }
-
-  all(name) { return this.series.get(name) ?? []; }
-  sum(name) { return this.all(name).reduce((total, sample) => total + sample.value, 0); }
-}
-
-// The change between two scrapes. A counter that was reset counts as unchanged.
-class Interval {
-  constructor(before, now) { Object.assign(this, {before, now, seconds: (now.atMs - before.atMs) / 1000}); }
-
-  rate(name) { return Math.max(0, this.now.sum(name) - this.before.sum(name)) / this.seconds; }
-
-  // A map from each value of the label to its rate, in the order of the scrape.
-  ratesBy(name, label) {
-    const rates = new Map();
-    for (const [scrape, sign] of [[this.now, 1], [this.before, -1]])
-      for (const sample of scrape.all(name)) rates.set(sample[label], (rates.get(sample[label]) ?? 0) + sign * sample.value);
-    return new Map([...rates].map(([key, change]) => [key, Math.max(0, change) / this.seconds]));
-  }
-
-  // Interpolates within the bucket, as Prometheus does. Null without commands.
-  latency(quantile) {
-    const buckets = this.ratesBy('basalt_command_duration_seconds_bucket', 'le'), wanted = quantile * buckets.get('+Inf');
-    let low = 0, below = 0;
-    for (const [bound, count] of wanted > 0 ? buckets : []) {
-      if (count >= wanted) return bound === '+Inf' ? low : low + (bound - low) * (wanted - below) / (count - below);
-      [low, below] = [Number(bound), count];
-    }
-    return null;
-  }
-}
+const POLL_MS = 1000, TIMEOUT_MS = 5000, HISTORY_MS = 600e3, SLOTS = 16384;
+const [BLUE, ORANGE, GREEN, PURPLE, RED, GREY] = ['#2f74d0', '#e08a1e', '#2e9e6b', '#9a5fd0', '#d23b3b', '#8a94a1'];
+const UNEVEN = 1.5; // a shard with this multiple of the mean load stands out
+const SLOW_S = 0.1; // so does a wait or a command that takes this long
+const IDLE_RATE = 10; // commands/s of the busiest shard below which imbalance means nothing
 
 // ---- formatting
 
 const scaled = (steps, zero) => value => {
-  if (value === null) return '–';
+  if (!Number.isFinite(value)) return '–';
   if (value === 0) return zero;
-  const [size, unit] = steps.findLast(([size]) => value >= size) ?? steps[0];
+  const [size, unit] = steps.findLast(([size]) => Number(value.toPrecision(3)) >= size) ?? steps[0];
   return Number((value / size).toPrecision(3)) + unit;
 };
 const count = scaled([[1, ''], [1e3, 'k'], [1e6, 'M'], [1e9, 'G']], '0');
+const rate = value => count(value >= 1 ? Math.round(value) : value && Number(value.toPrecision(1)));
 const bytes = scaled([[1, ' B'], [2 ** 10, ' KiB'], [2 ** 20, ' MiB'], [2 ** 30, ' GiB'], [2 ** 40, ' TiB']], '0 B');
-const time = scaled([[1e-6, ' µs'], [1e-3, ' ms'], [1, ' s'], [60, ' min'], [3600, ' h'], [86400, ' d']], '0 s');
-const percent = value => value === null ? '–' : Number((value * 100).toFixed(1)) + '%';
+const latency = scaled([[1e-9, ' ns'], [1e-6, ' µs'], [1e-3, ' ms'], [1, ' s']], '0 s');
+const percent = value => Number.isFinite(value) ? Number((value * 100).toFixed(value < 0.1 || value > 0.99 ? 1 : 0)) + '%' : '–';
+const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? '' : 's'}`;
 
-// ---- charts: `read` returns the headline, and the latest value of each line or the bars
-
-function readShards(interval) {
-  const cpu = interval.ratesBy('basalt_shard_cpu_seconds_total', 'shard');
-  const commands = interval.ratesBy('basalt_shard_commands_total', 'shard'), total = interval.rate('basalt_shard_commands_total');
-  const shares = [...commands.values()].map(rate => total ? rate / total : 0);
-  const [busiest, load] = [...cpu].reduce((a, b) => b[1] > a[1] ? b : a, ['–', 0]);
-  return [`busiest: shard ${busiest}, ${percent(load)} CPU`, [...cpu.values()], shares];
+// In the two largest units, such as "1 min 4 s".
+function duration(seconds) {
+  const units = [[86400, 'd'], [3600, 'h'], [60, 'min'], [1, 's']], whole = Math.max(0, Math.round(seconds));
+  const parts = units.map(([size, unit], i) => [Math.floor(whole % (units[i - 1]?.[0] ?? Infinity) / size), unit]);
+  const first = parts.findIndex(([number]) => number);
+  return first < 0 ? '0 s' : parts.slice(first, first + 2).filter(([number]) => number).flat().join(' ');
 }
 
-const CHARTS = {
-  throughput: {lines: ['commands/s', 'errors/s'], format: count, read(interval) {
-    const commands = interval.rate('redis_commands_processed_total');
-    return [`${count(commands)} commands/s`, commands, interval.rate('redis_total_error_replies')];
+function element(tag, className, ...children) {
+  const node = Object.assign(document.createElement(tag), {className});
+  node.append(...children);
+  return node;
+}
+
+// A headline or a cell is text, or {bad: text} if it reports a problem.
+const flag = (text, isBad) => isBad ? {bad: text} : text;
+const flagged = (tag, value) => element(tag, value.bad ? 'bad' : '', value.bad ?? value);
+
+// ---- the data
+
+// The server's state, and its samples in the chosen time range.
+class View {
+  constructor(status, history, rangeMs) {
+    Object.assign(this, status, {rangeMs, samples: history.filter(({t}) => t >= status.now - rangeMs - POLL_MS)});
+    this.complete = this.samples.filter(sample => sample.seconds);
+    this.last = history.findLast(sample => sample.seconds) ?? {};
+    this.isBehind = status.now - this.last.t > 3 * POLL_MS;
+    // The first sample after a stall has the rates for all of it.
+    for (let i = this.samples.length - 2; i >= 0; i--)
+      if (!this.samples[i].seconds) this.samples[i] = {...this.samples[i + 1], ...this.samples[i]};
+  }
+
+  total(read) { return Math.round(this.complete.reduce((sum, sample) => sum + (read(sample) ?? 0) * sample.seconds, 0)); }
+
+  // [name, total] for the members of `calls` or `codes`, the largest first.
+  top(member, read) {
+    const names = new Set(this.complete.flatMap(sample => Object.keys(sample[member])));
+    return [...names].map(name => [name, this.total(sample => read(sample, name))]).filter(([, total]) => total).sort((a, b) => b[1] - a[1]);
+  }
+
+  // The lines such as "slave0:ip=…,port=…", as objects.
+  records(name) {
+    return Object.entries(this.lines).filter(([key]) => key.replace(/\d+$/, '') === name)
+      .map(([, text]) => Object.fromEntries(text.split(',').map(pair => pair.split('='))));
+  }
+}
+
+const commandName = name => name.replace('|', ' ').toUpperCase();
+const callRate = (sample, name) => sample.calls && (sample.calls[name]?.[0] ?? 0);
+const codeRate = (sample, name) => sample.codes && (sample.codes[name] ?? 0);
+const hitRatio = ({hits, misses}) => hits + misses ? hits / (hits + misses) : undefined;
+
+// ---- cards: `read` returns nothing to hide the card, or else a headline with
+//   lines  [label, colour, the name of a sample's member or a function of the sample]
+//   bars   one value per shard, with `mean`
+//   rows   the cells of a table
+
+function readErrors(view) {
+  const codes = view.top('codes', codeRate).slice(0, 5), [first] = Object.entries(view.last.codes ?? {}).sort((a, b) => b[1] - a[1]);
+  return codes.length && {
+    headline: first[1] ? `${rate(view.last.errors)}/s, mostly ${first[0]}` : `${count(view.total(s => s.errors))} in the last ${duration(view.rangeMs / 1000)}`,
+    lines: codes.map(([code, total], i) => [`${code}: ${count(total)}`, [RED, ORANGE, PURPLE, BLUE, GREY][i], s => codeRate(s, code)]),
+  };
+}
+
+function readSlowest(view) {
+  const rows = view.top('calls', callRate).map(([name, calls]) => {
+    const seen = view.complete.filter(sample => sample.calls[name]);
+    const seconds = seen.reduce((sum, sample) => sum + sample.calls[name][0] * sample.calls[name][1] * sample.seconds, 0);
+    return [commandName(name), Math.max(...seen.map(sample => sample.calls[name][2])), seconds / calls, calls];
+  }).sort((a, b) => b[1] - a[1]).slice(0, 6);
+  return rows.length && {head: ['', 'longest', 'mean', 'calls'], rows: rows.map(([name, longest, mean, calls]) =>
+    [name, flag(latency(longest), longest >= SLOW_S), latency(mean), count(calls)])};
+}
+
+function readShards({shards}) {
+  const bars = shards.map(([commands]) => commands), mean = bars.reduce((a, b) => a + b) / bars.length, most = Math.max(...bars);
+  const busiest = bars.indexOf(most), isIdle = most < IDLE_RATE;
+  return bars.length > 1 && {
+    headline: isIdle ? 'nearly idle' : `shard ${busiest}: ${(most / mean).toFixed(1)}× the mean`,
+    bars, mean, colors: bars.map(value => !isIdle && value >= UNEVEN * mean ? ORANGE : BLUE),
+  };
+}
+
+function readPersistence({lines}) {
+  const state = (status, running) => lines[status] !== 'ok' ? {bad: 'failed'} : lines[running] === '1' ? 'running' : 'ok';
+  const hasAof = lines.aof_enabled === '1', snapshot = state('rdb_last_bgsave_status', 'rdb_bgsave_in_progress');
+  const hasSnapshots = lines.aof_enabled && (lines.save_points > 0 || lines.rdb_saves > 0 || snapshot !== 'ok');
+  return (hasAof || hasSnapshots) && {rows: [
+    ...hasSnapshots ? [
+      ['Snapshot', snapshot],
+      ['Since the last one', `${plural(Number(lines.rdb_changes_since_last_save), 'change')} in ${duration(lines.server_time_usec / 1e6 - lines.rdb_last_save_time)}`],
+    ] : [],
+    ...hasAof ? [
+      ['AOF', lines.aof_last_write_status === 'ok' ? bytes(Number(lines.aof_current_size)) : {bad: 'cannot be written'}],
+      ['AOF rewrite', state('aof_last_bgrewrite_status', 'aof_rewrite_in_progress')],
+    ] : [],
+    ...lines.aof_pending_io_ms >= 1000 ? [['Waiting for the disk', {bad: duration(lines.aof_pending_io_ms / 1000)}]] : [],
+  ]};
+}
+
+function readReplication(view) {
+  const {lines} = view, link = lines.master_link_status === 'up' ? `up, last data ${duration(lines.master_last_io_seconds_ago)} ago` :
+    lines.master_sync_in_progress === '1' ? 'syncing' : {bad: 'down'};
+  const rows = [
+    ...lines.master_host ? [[`Primary ${lines.master_host}:${lines.master_port}`, link]] : [],
+    ...view.records('slave').map(({ip, port, state, offset, lag}) => [`Replica ${ip}:${port}`,
+      state === 'online' ? `lag ${bytes(Math.max(0, lines.master_repl_offset - offset))}, ${duration(lag)}` : 'syncing']),
+    ...view.records('master').map(({name, address, status}) => [`${name} ${address}`, flag(status, status !== 'ok')]),
+  ];
+  return rows.length && {rows};
+}
+
+function readCluster(view) {
+  const {cluster_state: state, cluster_slots_ok: served} = view.lines;
+  return state && {rows: [
+    ['State', state === 'ok' ? 'up' : {bad: 'down'}],
+    ['Slots served', flag(`${served} of ${SLOTS}`, served < SLOTS)],
+    ...view.records('slot_owner').map(({node, myself, slots}) => [myself === '1' ? 'This node' : node, `${slots} slots`]),
+  ]};
+}
+
+const CARDS = {
+  throughput: {title: 'Throughput', format: count, read: view => ({
+    headline: `${rate(view.last.commands)} commands/s`,
+    lines: [['all', BLUE, 'commands'], ...view.top('calls', callRate).slice(0, 3).map(([name], i) =>
+      [commandName(name), [ORANGE, GREEN, PURPLE][i], s => callRate(s, name)])],
+  })},
+  latency: {title: 'Latency', format: latency, isLog: true, isLive: true, read({samples}) {
+    const longest = Math.max(...samples.slice(-5).map(s => s.wait_max));
+    return samples.length && {
+      headline: flag(`waits of up to ${latency(longest)}`, longest >= SLOW_S),
+      lines: [['longest wait for a shard', ORANGE, 'wait_max'], ['mean wait', BLUE, 'wait'], ['p99 run time', GREEN, 'p99']],
+    };
   }},
-  latency: {lines: ['p50', 'p99'], format: time, read(interval) {
-    const median = interval.latency(0.5), tail = interval.latency(0.99);
-    return [`p50 ${time(median)}, p99 ${time(tail)}`, median, tail];
+  errors: {title: 'Errors by code', format: count, read: readErrors},
+  slowest: {title: 'Slowest commands', read: readSlowest},
+  shards: {title: 'Commands per second by shard', format: count, read: readShards},
+  cpu: {title: 'CPU', format: percent, max: 1, read({shards, last}) {
+    const loads = shards.map(([, cpu]) => cpu), most = Math.max(...loads);
+    return shards.length === 1 ? {headline: percent(last.cpu), lines: [['the shard', BLUE, 'cpu']]} : {
+      headline: `shard ${loads.indexOf(most)}: ${percent(most)}, mean ${percent(loads.reduce((a, b) => a + b) / loads.length)}`,
+      lines: [['busiest shard', ORANGE, 'cpu_max'], ['mean', BLUE, 'cpu']],
+    };
   }},
-  hits: {lines: ['hits among reads'], format: percent, max: 1, read(interval) {
-    const hits = interval.rate('redis_keyspace_hits_total'), reads = hits + interval.rate('redis_keyspace_misses_total');
-    const ratio = reads ? hits / reads : null;
-    return [`${percent(ratio)}, ${count(interval.rate('redis_evicted_keys_total'))} evictions/s`, ratio];
+  memory: {title: 'Memory', format: bytes, isBinary: true, read: ({last: {used, maxmemory}, problems}) => ({
+    headline: flag(bytes(used) + (maxmemory ? ` of ${bytes(maxmemory)}` : ', no limit'), problems.some(({id}) => id === 'out-of-memory')),
+    lines: [['used', BLUE, 'used'], ['resident', ORANGE, 'resident'], ...maxmemory ? [['maxmemory', RED, s => s.maxmemory || undefined]] : []],
+  })},
+  connections: {title: 'Connections', format: count, isWhole: true, read: view => ({
+    headline: `${plural(view.last.clients, 'client')}, ${rate(view.last.accepted)} new/s`,
+    lines: [['clients', BLUE, 'clients'], ['blocked', PURPLE, 'blocked'], ['new/s', GREEN, 'accepted'],
+      ...view.total(s => s.rejected) ? [['refused/s', RED, 'rejected']] : []],
+  })},
+  traffic: {title: 'Traffic', format: value => `${bytes(value)}/s`, isBinary: true, read: ({last}) => ({
+    headline: `${bytes(Math.round(last.received))}/s in, ${bytes(Math.round(last.sent))}/s out`,
+    lines: [['from clients', BLUE, 'received'], ['to clients', ORANGE, 'sent']],
+  })},
+  hits: {title: 'Hit ratio', format: percent, max: 1, read: view => view.total(s => s.hits + s.misses) && {
+    headline: view.last.hits + view.last.misses ? `${percent(hitRatio(view.last))} of reads` : 'no reads now',
+    lines: [['reads that found their key', BLUE, hitRatio]],
   }},
-  memory: {lines: ['used', 'resident', 'maxmemory'], format: bytes, unit: 2 ** 20, read({now}) {
-    const used = now.sum('redis_memory_used_bytes'), limit = now.sum('redis_memory_max_bytes') || null;
-    return [bytes(used) + (limit ? ` of ${bytes(limit)}` : ', no limit'), used, now.sum('redis_memory_used_rss_bytes'), limit];
+  evictions: {title: 'Evictions', format: count, read: view => view.total(s => s.evictions) && {
+    headline: `${rate(view.last.evictions)} keys/s`, lines: [[view.lines.maxmemory_policy, BLUE, 'evictions']],
   }},
-  shards: {lines: ['CPU', 'share of commands'], format: percent, max: 1, isBars: true, read: readShards},
-  stops: {lines: ['stops of all shards/s'], format: count, read(interval) {
-    const stops = interval.rate('basalt_global_stops_total');
-    return [`${count(stops)}/s, ${percent(interval.rate('basalt_global_stops_seconds_total'))} of the time`, stops];
+  stops: {title: 'Global stops', format: percent, read: view => view.total(s => s.stops) && {
+    headline: `${rate(view.last.stops)}/s, ${percent(view.last.stopped)} of the time`, lines: [['time with all shards stopped', BLUE, 'stopped']],
   }},
+  persistence: {title: 'Persistence', read: readPersistence},
+  replication: {title: 'Replication', read: readReplication},
+  cluster: {title: 'Cluster', read: readCluster},
 };
 
-function createChart(id, {lines, format, max, isBars, unit = 1}) {
-  const age = seconds => seconds < 0 ? `−${Math.round(-seconds)} s` : 'now';
-  const datasets = lines.map((label, i) =>
-    ({label, data: [], borderColor: COLORS[i], backgroundColor: COLORS[i], borderWidth: isBars ? 0 : 1.5, pointRadius: 0}));
-  return new Chart(document.querySelector(`#${id} canvas`), {
+// ---- drawing
+
+// The y axis counts in `card.unit`, so that ticks are round numbers of KiB or MiB.
+function createChart(card, isBars) {
+  const canvas = element('canvas', ''), format = value => card.format(value * card.unit);
+  const age = seconds => seconds < -0.5 ? `−${duration(-seconds)}` : 'now';
+  card.section.append(element('p', ''), element('div', 'plot', canvas), element('ul', ''));
+  return new Chart(canvas, {
     type: isBars ? 'bar' : 'line',
-    data: {datasets},
     options: {
       animation: false,
       maintainAspectRatio: false,
       interaction: {mode: 'index', intersect: false},
+      elements: {point: {radius: 0}, line: {borderWidth: 1.5}},
       plugins: {
-        legend: {position: 'bottom', labels: {boxWidth: 10, boxHeight: 10}},
+        legend: {display: false},
         tooltip: {callbacks: {
           title: ([item]) => isBars ? `shard ${item.label}` : age(item.parsed.x),
-          label: item => `${item.dataset.label}: ${format(item.parsed.y === null ? null : item.parsed.y * unit)}`,
+          label: item => `${item.dataset.label.split(':')[0]}: ${format(item.parsed.y ?? NaN)}`,
         }},
       },
       scales: {
-        x: {grid: {display: false}, ...isBars ? {} : {type: 'linear', min: -HISTORY_S, max: 0, ticks: {stepSize: 30, callback: age}}},
-        y: {min: 0, max, ticks: {maxTicksLimit: 5, callback: value => format(value * unit)}},
+        x: {grid: {display: false}, ...isBars ? {ticks: {maxRotation: 0, maxTicksLimit: 8}} : {type: 'linear', max: 0, ticks: {count: 3, callback: age}}},
+        y: card.isLog ? {
+          type: 'logarithmic', ticks: {callback: format, autoSkip: false},
+          afterDataLimits: axis => Object.assign(axis, {min: 10 ** Math.floor(Math.log10(axis.min)), max: 10 ** Math.ceil(Math.log10(axis.max))}),
+          afterBuildTicks(axis) {
+            const top = Math.round(Math.log10(axis.max)), decades = top - Math.round(Math.log10(axis.min)), step = Math.ceil(decades / 5) || 1;
+            axis.ticks = Array.from({length: Math.floor(decades / step) + 1}, (_, i) => ({value: 10 ** (top - i * step)})).reverse();
+          },
+        } : {min: 0, max: card.max, suggestedMax: isBars ? IDLE_RATE : undefined, ticks: {maxTicksLimit: 5, precision: card.isWhole ? 0 : undefined, callback: format}},
       },
     },
   });
 }
 
-function updateChart(id, interval) {
-  const {chart, read, isBars, unit = 1} = CHARTS[id], [headline, ...values] = read(interval);
-  document.querySelector(`#${id} p`).textContent = headline;
-  if (isBars) chart.data.labels = values[0].map((_, shard) => shard);
-  chart.data.datasets.forEach((dataset, i) => {
-    dataset.data = isBars ? values[i] : [
-      ...dataset.data.map(({x, y}) => ({x: x - interval.seconds, y})).filter(({x}) => x >= -HISTORY_S),
-      {x: 0, y: values[i] === null ? null : values[i] / unit},
-    ];
-  });
+function drawChart(card, view, {headline, lines, bars, mean, colors}) {
+  const chart = card.chart ??= createChart(Object.assign(card, {unit: 1}), Boolean(bars));
+  const dataset = (label, color, data) => ({label, data, borderColor: color, backgroundColor: color, clip: {left: 0, top: 2, right: 2, bottom: 2}});
+  if (bars) {
+    chart.data.labels = bars.map((_, shard) => shard);
+    chart.data.datasets = [{...dataset('commands/s', BLUE, bars), backgroundColor: colors, order: 1, categoryPercentage: 0.9},
+      {...dataset('mean', GREY, bars.map(() => mean)), type: 'line', borderDash: [4, 3]}];
+  } else {
+    const series = lines.map(([, , read]) => view.samples.map(sample => (read.call ? read(sample) : sample[read]) ?? null));
+    if (card.isBinary) card.unit = 1024 ** Math.floor(Math.log2(Math.max(1, ...series.flat())) / 10);
+    chart.options.scales.x.min = -Math.min(view.rangeMs, Math.ceil(view.now / 10e3) * 10e3) / 1000; // a young server fills it too
+    chart.data.datasets = lines.map(([label, color], i) => dataset(label, color, series[i].map((y, n) =>
+      ({x: (view.samples[n].t - view.samples.at(-1).t) / 1000, y: y === null || card.isLog && !y ? null : y / card.unit}))));
+  }
   chart.update();
+  card.section.querySelector('p').replaceChildren(flagged('span', headline));
+  card.section.querySelector('ul').replaceChildren(...chart.data.datasets.map(({label, borderColor}) => {
+    const item = element('li', '', label);
+    item.style.setProperty('--line', borderColor);
+    return item;
+  }));
 }
 
-// ---- tables: each returns rows of a term, a text and whether it is a problem
+function drawTable(card, {head, rows}) {
+  const table = card.table ??= card.section.appendChild(element('div', 'rows')).appendChild(element('table', ''));
+  const row = (tag, cells) => element('tr', '', ...cells.map(cell => flagged(tag, cell)));
+  table.replaceChildren(...head ? [row('th', head)] : [], ...rows.map(cells => row('td', cells)));
+}
 
-const TABLES = {
-  persistence(now) {
-    if (!now.all('redis_aof_enabled').length) return [['Data', 'none on a sentinel']];
-    const status = (ok, running) => !now.sum(ok) ? ['failed', true] : [now.sum(running) ? 'running' : 'ok'];
-    const age = now.sum('basalt_server_time_seconds') - now.sum('redis_rdb_last_save_timestamp_seconds');
-    const isWritable = now.sum('redis_aof_last_write_status');
-    return [
-      ['Snapshot', ...status('redis_rdb_last_bgsave_status', 'redis_rdb_bgsave_in_progress')],
-      ['Not in a snapshot', `${count(now.sum('redis_rdb_changes_since_last_save'))} changes in ${time(Math.max(0, Math.round(age)))}`],
-      ...now.sum('redis_aof_enabled') ? [
-        ['AOF', isWritable ? bytes(now.sum('redis_aof_current_size_bytes')) : 'cannot be written', !isWritable],
-        ['AOF rewrite', ...status('redis_aof_last_bgrewrite_status', 'redis_aof_rewrite_in_progress')],
-      ] : [['AOF', 'off']],
-    ];
-  },
-  replication(now) {
-    const offset = now.sum('redis_master_repl_offset'), lags = now.all('redis_connected_slave_lag_seconds');
-    const rows = [
-      ...now.all('redis_master_link_up').map(link => [`Primary ${link.master_host}:${link.master_port}`,
-        link.value ? `up, last data ${time(now.sum('redis_master_last_io_seconds_ago'))} ago` :
-          now.sum('redis_master_sync_in_progress') ? 'syncing' : 'down', !link.value]),
-      ...now.all('redis_connected_slave_offset_bytes').map((replica, i) => [`Replica ${replica.slave_ip}:${replica.slave_port}`,
-        replica.slave_state === 'online' ? `lag ${bytes(Math.max(0, offset - replica.value))}, ${time(lags[i].value)}` : 'syncing']),
-      ...now.all('redis_sentinel_master_status').map(primary =>
-        [primary.master_name, `${primary.master_address}, ${primary.master_status}`, !primary.value]),
-    ];
-    return rows.length ? rows : [['Replicas', 'none']];
-  },
-  cluster(now) {
-    if (!now.sum('redis_cluster_enabled')) return [['Cluster mode', 'off']];
-    const isUp = now.sum('redis_cluster_state'), served = now.sum('redis_cluster_slots_ok');
-    return [
-      ['Cluster', `${isUp ? 'up' : 'down'}, ${served} of ${SLOTS} slots served`, !isUp || served < SLOTS],
-      ...now.all('basalt_cluster_node_slots').map(owner => [owner.myself === '1' ? 'This node' : owner.node, `${owner.value} slots`]),
-    ];
-  },
+// ---- the banner
+
+function stuckShards({stuck}) {
+  const shards = Object.keys(stuck), names = shards.length > 4 ? `${shards.length} shards` : `Shard${shards.length > 1 ? 's' : ''} ${shards.join(', ')}`;
+  return shards.length ? `${names} ${shards.length > 1 ? 'have' : 'has'} not responded for ${duration(Math.max(...Object.values(stuck)))}. ` : '';
+}
+
+const DISK_ADVICE = 'Check the disk and its free space; the log has the error.';
+const pauseEnd = ({lines}) => `CLIENT PAUSE ends in ${duration(lines.pause_left_ms / 1000)}`;
+const linkAdvice = ({lines}) => `The primary is ${lines.master_host}:${lines.master_port}` +
+  (lines.master_link_down_since_seconds > 0 ? `, lost ${duration(lines.master_link_down_since_seconds)} ago` : '') + '. INFO replication has the last error.';
+
+// What follows the server's text for a problem.
+const DETAILS = {
+  'loading': ({lines}) => (lines.loading_loaded_perc > 0 ? `${percent(lines.loading_loaded_perc / 100)} done, about ${duration(lines.loading_eta_seconds)} left. ` : '') +
+    'Commands get LOADING.',
+  'aof-error': () => `Writes get MISCONF. ${DISK_ADVICE}`,
+  'snapshot-error': () => `Writes get MISCONF until BGSAVE succeeds. ${DISK_ADVICE}`,
+  'replica-aof-error': () => DISK_ADVICE,
+  'config-error': () => DISK_ADVICE,
+  'disk-stuck': view => `${stuckShards(view)}One file operation has taken over a second.`,
+  'script-stuck': view => `${stuckShards(view)}SCRIPT KILL or FUNCTION KILL ends a script that has not written.`,
+  'shard-stuck': view => `${stuckShards(view)}If a command is the cause, SLOWLOG GET names it once it has ended.`,
+  'syncing': view => view.lines.master_host ? `This replica does not have its primary's data yet. ${linkAdvice(view)}` : '',
+  'link-down': view => `Commands get MASTERDOWN. ${view.lines.master_host ? linkAdvice(view) : ''}`,
+  'stale': linkAdvice,
+  'cluster-down': ({lines}) => `${lines.cluster_slots_ok} of ${SLOTS} slots are served. Commands get CLUSTERDOWN; see CLUSTER NODES.`,
+  'out-of-memory': ({last, lines}) => `${bytes(last.used)} of ${bytes(last.maxmemory)} in use, and maxmemory-policy ${lines.maxmemory_policy} ` +
+    'frees nothing. Raise maxmemory, delete keys or change the policy.',
+  'too-few-replicas': view => `Writes get NOREPLICAS because of min-replicas-to-write or min-replicas-to-ack. Connected: ${plural(view.records('slave').length, 'replica')}.`,
+  'paused': view => `${pauseEnd(view)}.`,
+  'writes-paused': view => `${pauseEnd(view)}, or with CLIENT UNPAUSE.`,
+  'writes-wait': () => 'They wait for the disk, for replicas, or for a failover or shutdown to end.',
+  'refusing-connections': ({last, lines}) => `${plural(last.clients, 'client')} connected; maxclients is ${lines.maxclients}.`,
 };
+const WARNINGS = ['stale', 'writes-wait'];
 
-function updateTable(id, now) {
-  const element = (tag, textContent, isBad) => Object.assign(document.createElement(tag), {textContent, className: isBad ? 'bad' : ''});
-  const rows = TABLES[id](now).flatMap(([term, text, isBad]) => [element('dt', term), element('dd', text, isBad)]);
-  document.querySelector(`#${id} dl`).replaceChildren(...rows);
+let address = location.host;
+
+function showProblems(problems, detail) {
+  const severity = ({id}) => WARNINGS.includes(id) ? 'warn' : 'bad', [first] = problems;
+  const state = first ? first.id.replaceAll('-', ' ').replace('aof', 'AOF') : 'ready';
+  Object.assign(document.getElementById('state'), {textContent: state, className: first ? severity(first) : ''});
+  document.querySelector('h1').textContent = address;
+  document.title = `${first ? `⚠ ${state} · ` : ''}${address} · Basalt`;
+  const banner = document.getElementById('banner'), entries = problems.map(problem =>
+    element('p', severity(problem), element('strong', '', problem.text[0].toUpperCase() + problem.text.slice(1)), detail(problem.id) ?? ''));
+  if (entries.map(entry => entry.textContent).join('') !== banner.textContent) banner.replaceChildren(...entries); // keeps a selection
 }
 
 // ---- polling
 
-function showState(textContent, isBad, isStale) {
-  Object.assign(document.getElementById('state'), {textContent, className: isBad ? 'bad' : ''});
-  document.querySelector('main').className = isStale ? 'stale' : '';
+let latest = null, samples = [], answeredAt = null, isReachable = true;
+
+function drawServer(view) {
+  const {lines, last} = view, role = {master: 'primary', slave: 'replica'}[lines.role];
+  address = view.host + (lines.tcp_port > 0 ? `:${lines.tcp_port}` : '');
+  document.getElementById('server').textContent = !lines.basalt_version ? '' : [
+    `Basalt ${lines.basalt_version}`, role ?? lines.redis_mode, plural(view.shards.length, 'shard'), role && last.seconds && plural(last.keys, 'key'),
+    `up ${duration(view.now / 1000)}`,
+  ].filter(Boolean).map(part => part.replaceAll(' ', '\xa0')).join('\xa0· ');
+  for (const card of Object.values(CARDS)) {
+    const content = (last.seconds || card.isLive) && card.read(view);
+    card.section.hidden = !content;
+    card.section.className = !isReachable || view.isBehind && !card.isLive ? 'stale' : '';
+    if (content) content.rows ? drawTable(card, content) : drawChart(card, view, content);
+  }
 }
 
-function showServer(now) {
-  const [info] = now.all('redis_instance_info'), [{status}] = now.all('basalt_health_info');
-  const role = {master: 'primary', slave: 'replica'}[info.role] ?? info.redis_mode;
-  showState(status === 'ok' ? 'ready' : status.replaceAll('-', ' '), status !== 'ok', false);
-  document.getElementById('server').textContent = [
-    info.basalt_version, `${role} on port ${info.tcp_port}`, `${now.sum('basalt_shards')} shards`, `${count(now.sum('redis_db_keys'))} keys`,
-    `${count(now.sum('redis_connected_clients'))} clients`, `up ${time(now.sum('redis_uptime_in_seconds'))}`,
-  ].join(' · ');
+function draw() {
+  const minutes = location.hash === '#10' ? 10 : 2, view = latest && new View(latest, samples, minutes * 60e3);
+  for (const link of document.querySelectorAll('nav a')) link.className = link.hash === `#${minutes}` ? 'chosen' : '';
+  if (view) drawServer(view);
+  if (isReachable) return showProblems(latest?.problems ?? [], id => DETAILS[id]?.(view));
+  showProblems([{id: 'unreachable', text: 'the server cannot be reached'}],
+    () => answeredAt && `It last answered at ${answeredAt.toLocaleTimeString()}; the figures are from then. The page keeps trying.`);
 }
 
-async function scrape() {
-  const response = await fetch('metrics', {signal: AbortSignal.timeout(TIMEOUT_MS)}).catch(() => null);
-  const text = await response?.text().catch(() => null);
-  if (response?.ok && text) return new Scrape(text);
-  showState(text?.trim() || 'unreachable', true, true);
-  return null;
+async function fetchStatus(after) {
+  const response = await fetch(`status.json?after=${after}`, {signal: AbortSignal.timeout(TIMEOUT_MS)});
+  return response.ok ? response.json() : Promise.reject();
 }
 
-async function poll(before) {
-  const now = await scrape();
-  setTimeout(poll, POLL_MS, now ?? before);
-  if (!now) return;
-  showServer(now);
-  for (const id in TABLES) updateTable(id, now);
-  if (before) for (const id in CHARTS) updateChart(id, new Interval(before, now));
+async function poll() {
+  try {
+    let status = await fetchStatus(samples.at(-1)?.t ?? 0);
+    if (latest && status.started !== latest.started) [status, samples] = [await fetchStatus(0), []];
+    samples = [...samples, ...status.samples].filter(({t}) => t >= status.now - HISTORY_MS);
+    [latest, answeredAt, isReachable] = [status, new Date(), true];
+  } catch {
+    isReachable = false;
+  }
+  setTimeout(poll, POLL_MS);
+  draw();
 }
 
 Chart.defaults.color = '#78828f'; // readable on light and dark
 Chart.defaults.borderColor = '#8883';
-for (const id in CHARTS) CHARTS[id].chart = createChart(id, CHARTS[id]);
-poll(null);
+for (const [id, card] of Object.entries(CARDS))
+  card.section = document.querySelector('main').appendChild(Object.assign(element('section', '', element('h2', '', card.title)), {id, hidden: true}));
+addEventListener('hashchange', draw);
+poll();

@@ -1,4 +1,5 @@
-/* metrics_stress.c: scrapes a server while clients change its statistics and HOTKEYS sessions, then stops it. */
+/* metrics_stress.c: scrapes a server and reads its status history while clients change its statistics and HOTKEYS
+ * sessions, then stops it with reports and probes in flight. */
 #include "test/stress/embedded.h"
 
 #include <arpa/inet.h>
@@ -9,7 +10,7 @@ enum { PORT = 9121, REPLIES = 30 };
 struct run {
     struct embedded embedded;
     struct in_addr address;
-    atomic_uint reports, batches;
+    atomic_uint reports, samples, batches;
     atomic_bool is_done;
 };
 
@@ -28,15 +29,22 @@ static bool exchange(int fd, const char *request, struct bytes ending) {
     return is_complete;
 }
 
+static bool fetch(const struct run *run, const char *request, struct bytes ending) {
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(PORT), .sin_addr = run->address};
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (connect(fd, (struct sockaddr *)&address, sizeof address) == 0)
+        return exchange(fd, request, ending);
+    close(fd);
+    return false;
+}
+
 static void *scrape(void *ctx) {
     struct run *run = ctx;
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(PORT), .sin_addr = run->address};
     while (!atomic_load(&run->is_done)) {
-        int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-        if (connect(fd, (struct sockaddr *)&address, sizeof address) != 0)
-            close(fd);
-        else if (exchange(fd, "GET /metrics HTTP/1.0\r\n\r\n", BYTES_LIT("{err=\"other\"} 0\n")))
+        if (fetch(run, "GET /metrics HTTP/1.0\r\n\r\n", BYTES_LIT("{err=\"other\"} 0\n")))
             atomic_fetch_add(&run->reports, 1);
+        if (fetch(run, "GET /status.json HTTP/1.0\r\n\r\n", BYTES_LIT("\"other\":0}}]}\n")))
+            atomic_fetch_add(&run->samples, 1); /* the last one is complete */
         stress_pause();
     }
     return NULL;
@@ -56,6 +64,11 @@ static void *send_commands(void *ctx) {
     return NULL;
 }
 
+static bool has_enough(struct run *run) {
+    return atomic_load(&run->reports) >= REPLIES && atomic_load(&run->batches) >= REPLIES &&
+           atomic_load(&run->samples) != 0;
+}
+
 /* The address is a loopback address that no other process uses. */
 static bool holds(const char *socket, const char *backend) {
     char lines[128];
@@ -66,13 +79,12 @@ static bool holds(const char *socket, const char *backend) {
     embedded_start(&run.embedded, "3", "no");
     for (int i = 0; i < 4; i++)
         stress_start(&threads, i % 2 ? scrape : send_commands, &run);
-    for (int ms = 0;
-         ms < 120000 && (atomic_load(&run.reports) < REPLIES || atomic_load(&run.batches) < REPLIES); ms++)
+    for (int ms = 0; ms < 120000 && !has_enough(&run); ms++)
         usleep(1000);
     embedded_stop(&run.embedded);
     atomic_store(&run.is_done, true);
     stress_join(&threads);
-    return atomic_load(&run.reports) >= REPLIES && atomic_load(&run.batches) >= REPLIES;
+    return has_enough(&run);
 }
 
 int main(void) {

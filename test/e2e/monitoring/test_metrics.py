@@ -1,4 +1,4 @@
-"""metrics-port: /metrics, /healthz and /readyz. test_monitoring_tools.py adds Prometheus and a browser."""
+"""metrics-port: /metrics, /healthz and /readyz. test_monitoring_tools.py adds Prometheus."""
 
 import contextlib
 import http.client

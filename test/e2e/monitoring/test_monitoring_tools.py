@@ -1,8 +1,7 @@
-"""Prometheus, redis_exporter and Chromium against the server. `cmake/setup.sh long` installs them."""
+"""Prometheus and redis_exporter against the server. `cmake/setup.sh long` installs them."""
 
 import contextlib
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -58,8 +57,7 @@ def test_promtool_finds_nothing(primary, new_server):
         assert (done.returncode, done.stdout + done.stderr) == (0, "")
     subprocess.run([program("promtool"), "check", "rules", ALERTS], check=True)
     names = {series.split("{")[0] for server in (primary, primary.replica, node) for series in scrape(server)}
-    assert set(re.findall(r"(?:redis|basalt)_\w+", ALERTS.read_text() + (ROOT / "shards/metrics/status.js").read_text())) - names == {
-        "redis_sentinel_master_status", "redis_mode", "basalt_version"}  # a sentinel's series, and two labels
+    assert set(re.findall(r"(?:redis|basalt)_\w+", ALERTS.read_text())) <= names
 
 
 def test_prometheus_scrapes_the_server(primary, tmp_path):
@@ -91,15 +89,3 @@ def test_redis_exporter_works_and_uses_the_same_names(primary):
         assert theirs[series] == ours[series] > 0, series
     their_names = {series.split("{")[0] + suffix for series in theirs for suffix in ("", "onds")}  # _sec is _seconds here
     assert {series.split("{")[0] for series in ours if series.startswith("redis_")} <= their_names
-
-
-def test_the_status_page_in_chromium(primary, tmp_path):
-    command = [program("chromium"), "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-               "--disable-component-update", "--disable-sync", f"--user-data-dir={tmp_path}", "--enable-logging=stderr",
-               "--virtual-time-budget=2500", "--dump-dom", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
-    done = subprocess.run([*command, f"http://127.0.0.1:{primary.args['metrics-port']}/"], capture_output=True, text=True, timeout=300, check=True)
-    assert ":CONSOLE" not in done.stderr  # script errors and blocked resources
-    for text in (">ready<", f"primary on port {primary.port} · 4 shards · 2 keys", "commands/s", "of 100 MiB", "busiest: shard",
-                 "0/s, 0% of the time", f"Replica 127.0.0.1:{primary.replica.port}", "AOF rewrite", "Cluster mode"):
-        assert text in done.stdout
-    assert len(re.findall(r"<canvas [^>]*height=", done.stdout)) == 6  # Chart.js has sized each

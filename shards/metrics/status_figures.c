@@ -1,0 +1,28 @@
+/* status_figures.c: evaluates the rows of status.def. */
+#include "shards/metrics/status_figures.h"
+
+#include "core/base/time_units.h"
+#include "shards/admin/info.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/write_check.h"
+#include "shards/health/health.h"
+#include "shards/memory/eviction.h"
+#include "shards/runtime/server.h"
+#include "shards/slots/slots.h"
+#include "shards/suspend/client_pause.h"
+
+#include <inttypes.h>
+
+void status_figures_read(struct shard *shard, const struct info *i, struct buf *lines,
+                         struct status_figures *figures_out) {
+#define FIGURE(name, is_counter, value)  figures_out->values[STATUS_FIGURE_##name] = (double)(value);
+#define REFUSAL(id, name, text, applies) figures_out->refusals[STATUS_REFUSAL_##id] = (applies);
+#include "shards/metrics/status.def"
+    for (unsigned s = 0; s < shard->server->shard_count; s++) {
+        figures_out->shards[s].commands = (double)info_of_shard(i, s)->calls;
+        figures_out->shards[s].cpu_s = (double)info_of_shard(i, s)->cpu_us / US_PER_S;
+    }
+    buf_printf(lines, "save_points:%zu\r\n", (size_t)i->config->save.count);
+    if (shard->pause->until_ms != 0)
+        buf_printf(lines, "pause_left_ms:%" PRId64 "\r\n", shard->pause->until_ms - i->now_us / US_PER_MS);
+}

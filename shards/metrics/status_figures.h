@@ -1,0 +1,32 @@
+/* status_figures.h: the part of a report that only the status page uses: the rows of status.def, as numbers. */
+#pragma once
+
+#include "core/base/shard_set.h"
+
+struct buf;
+struct info;
+struct shard;
+
+enum status_figure {
+#define FIGURE(name, is_counter, value) STATUS_FIGURE_##name,
+#include "shards/metrics/status.def"
+    STATUS_FIGURE_COUNT
+};
+
+enum status_refusal {
+#define REFUSAL(id, name, text, applies) STATUS_REFUSAL_##id,
+#include "shards/metrics/status.def"
+    STATUS_REFUSAL_COUNT
+};
+
+struct status_figures {
+    double values[STATUS_FIGURE_COUNT];
+    bool refusals[STATUS_REFUSAL_COUNT];
+    struct {
+        double commands, cpu_s; /* counters */
+    } shards[SHARDS_MAX];
+};
+
+/* Also appends the LINE rows that INFO lacks to `lines`. The caller holds shard 0's baton. */
+void status_figures_read(struct shard *shard, const struct info *info, struct buf *lines,
+                         struct status_figures *figures_out);

@@ -1,0 +1,251 @@
+/* status_history.c: a ring of samples, each stored as its JSON text (ADR 174).
+ *
+ * A second has ten rounds of probes. A report is wanted from the last round on, so that it is fresh for the sample that
+ * the next one adds. While a shard is stuck, samples have only the waits; the next report then covers the whole gap.
+ *
+ *   I1  `base` is the report of the last complete sample, and `next` a later one or NULL.
+ *   I2  A refusal is shown only while reports confirm it, so an old one cannot hide why they have stopped. */
+#include "shards/metrics/status_history.h"
+
+#include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "shards/health/health.h"
+#include "shards/metrics/metrics_probe.h"
+#include "shards/metrics/status_sample.h"
+#include "shards/runtime/server.h"
+
+#include <inttypes.h>
+#include <limits.h>
+#include <math.h>
+#include <unistd.h>
+
+enum {
+    SAMPLES_MAX = 600,
+    ROUND_MS = 100,
+    ROUNDS_PER_SAMPLE = 10,
+    REFUSAL_MS = 3000, /* for which one report confirms a refusal */
+    SHARD_AVERAGE_S = 5,
+};
+
+struct sample {
+    int64_t t;
+    struct buf json;
+};
+
+struct status_history {
+    const struct server *server;
+    struct metrics_probes *probes;
+    int64_t started_ms, next_round_ms;
+    uint64_t rounds, sample_count;
+    bool wants_report;
+    struct metrics_report *base, *next;
+    int64_t base_ms, next_ms;
+    int64_t refused_until_ms[STATUS_REFUSAL_COUNT];
+    double averaged_s; /* the time that `shards` covers, up to SHARD_AVERAGE_S */
+    struct {
+        double commands, cpu;
+    } shards[SHARDS_MAX];
+    struct sample samples[SAMPLES_MAX];
+};
+
+struct status_history *status_history_new(struct server *server, int64_t now_ms) {
+    struct status_history *history = mem_zalloc(sizeof *history);
+    history->server = server;
+    history->probes = metrics_probe_new(server);
+    history->started_ms = history->next_round_ms = now_ms;
+    history->wants_report = true;
+    return history;
+}
+
+void status_history_free(struct status_history *history, struct shard *shard) {
+    metrics_probe_free(history->probes, shard);
+    metrics_report_free(history->base);
+    metrics_report_free(history->next);
+    for (unsigned i = 0; i < SAMPLES_MAX; i++)
+        buf_deinit(&history->samples[i].json);
+    mem_free(history);
+}
+
+/* ---- sampling ---- */
+
+bool status_history_wants_report(const struct status_history *history) {
+    return history->wants_report;
+}
+
+void status_history_add_report(struct status_history *history, struct metrics_report *report,
+                               int64_t asked_ms) {
+    /* One that has waited for a stuck shard has old numbers from the others. */
+    history->wants_report = history->next_round_ms - asked_ms > ROUND_MS * ROUNDS_PER_SAMPLE;
+    if (!history->base) {
+        history->base = report;
+        history->base_ms = asked_ms;
+        return;
+    }
+    metrics_report_free(history->next);
+    history->next = report;
+    history->next_ms = asked_ms;
+}
+
+/* A report shows one instant. Memory and connections hover around their limits, so a refused client counts as well.
+ * Writes are often held back for a moment, so that counts only if two reports show it. */
+static void note_refusals(struct status_history *history, int64_t now_ms) {
+    const struct status_figures *before = &history->base->figures, *now = &history->next->figures;
+    bool applies[STATUS_REFUSAL_COUNT];
+    memcpy(applies, now->refusals, sizeof applies);
+    applies[STATUS_REFUSAL_OOM] |=
+        now->values[STATUS_FIGURE_maxmemory] != 0 &&
+        status_sample_errors(history->next, "OOM") > status_sample_errors(history->base, "OOM");
+    applies[STATUS_REFUSAL_MAXCLIENTS] |=
+        now->values[STATUS_FIGURE_rejected] > before->values[STATUS_FIGURE_rejected];
+    applies[STATUS_REFUSAL_WRITES_WAIT] &= before->refusals[STATUS_REFUSAL_WRITES_WAIT];
+    for (unsigned r = 0; r < STATUS_REFUSAL_COUNT; r++)
+        history->refused_until_ms[r] = applies[r] ? now_ms + REFUSAL_MS : 0; /* I2 */
+}
+
+/* Updates the moving averages, and appends the CPU use of this interval. */
+static void average_shards(struct status_history *history, double seconds, struct buf *json) {
+    const struct status_figures *before = &history->base->figures, *now = &history->next->figures;
+    history->averaged_s = fmin(history->averaged_s + seconds, SHARD_AVERAGE_S);
+    double weight = fmin(seconds / history->averaged_s, 1), cpu_sum = 0, cpu_max = 0;
+    for (unsigned s = 0; s < history->server->shard_count; s++) {
+        double commands = status_sample_rate(before->shards[s].commands, now->shards[s].commands, seconds);
+        double cpu = fmin(status_sample_rate(before->shards[s].cpu_s, now->shards[s].cpu_s, seconds), 1);
+        history->shards[s].commands += (commands - history->shards[s].commands) * weight;
+        history->shards[s].cpu += (cpu - history->shards[s].cpu) * weight;
+        cpu_sum += cpu;
+        cpu_max = fmax(cpu_max, cpu);
+    }
+    buf_printf(json, ",\"cpu\":%.3g,\"cpu_max\":%.3g", cpu_sum / history->server->shard_count, cpu_max);
+}
+
+static void add_sample(struct status_history *history, int64_t now_ms) {
+    struct sample *sample = &history->samples[history->sample_count++ % SAMPLES_MAX];
+    struct metrics_waits waits = metrics_probe_take(history->probes);
+    struct buf *json = &sample->json;
+    sample->t = now_ms - history->started_ms;
+    buf_clear(json, SIZE_MAX);
+    buf_printf(json, "{\"t\":%" PRId64 ",\"wait\":%.3g,\"wait_max\":%.3g", sample->t, waits.mean, waits.max);
+    if (history->next && history->next_ms > history->base_ms) {
+        double seconds = (double)(history->next_ms - history->base_ms) / MS_PER_S;
+        buf_printf(json, ",\"seconds\":%.3f", seconds);
+        average_shards(history, seconds, json);
+        status_sample_put(history->base, history->next, seconds, json);
+        note_refusals(history, now_ms);
+        metrics_report_free(history->base);
+        history->base = history->next; /* I1 */
+        history->base_ms = history->next_ms;
+        history->next = NULL;
+    }
+    buf_put_char(json, '}');
+}
+
+int64_t status_history_tick(struct status_history *history, int64_t now_ms) {
+    if (now_ms < history->next_round_ms)
+        return history->next_round_ms;
+    metrics_probe_round(history->probes);
+    uint64_t round = ++history->rounds % ROUNDS_PER_SAMPLE;
+    if (round == 0)
+        add_sample(history, now_ms);
+    history->wants_report |= round == ROUNDS_PER_SAMPLE - 1;
+    history->next_round_ms += ((now_ms - history->next_round_ms) / ROUND_MS + 1) * ROUND_MS;
+    return history->next_round_ms;
+}
+
+/* ---- /status.json ---- */
+
+/* Appends a comma, unless an array or object has just begun. */
+static void put_separator(struct buf *json) {
+    if (json->ptr[json->len - 1] != '[' && json->ptr[json->len - 1] != '{')
+        buf_put_char(json, ',');
+}
+
+/* Replaces whatever would need escaping. */
+static void put_string(struct buf *json, struct bytes text) {
+    buf_put_char(json, '"');
+    for (const char *c = text.ptr; c < text.ptr + text.len; c++)
+        buf_put_char(json, *c >= ' ' && *c <= '~' && *c != '"' && *c != '\\' ? *c : '?');
+    buf_put_char(json, '"');
+}
+
+static void put_problem(struct buf *json, const char *id, const char *text) {
+    put_separator(json);
+    buf_printf(json, "{\"id\":\"%s\",\"text\":\"%s\"}", id, text);
+}
+
+static void put_problems(const struct status_history *history, int64_t now_ms, struct buf *json) {
+    static const char *const refusals[][2] = {
+#define REFUSAL(id, name, text, applies) {name, text},
+#include "shards/metrics/status.def"
+    };
+    struct health health = health_check(history->server);
+    unsigned stuck_count = 0;
+    BUF_PUT_LIT(json, ",\"stuck\":{");
+    for (unsigned s = 0; s < history->server->shard_count; s++) {
+        double seconds = metrics_probe_pending_s(history->probes, s);
+        if (seconds * MS_PER_S >= HEALTH_STUCK_MS)
+            buf_printf(json, "%s\"%u\":%.1f", stuck_count++ ? "," : "", s, seconds);
+    }
+    BUF_PUT_LIT(json, "},\"problems\":[");
+    if (health.text)
+        put_problem(json, health.status, health.text);
+    if (stuck_count != 0 && !(health.effects & HEALTH_HANGS))
+        put_problem(json, "shard-stuck", METRICS_SHARD_SILENT);
+    for (unsigned r = 0; r < STATUS_REFUSAL_COUNT; r++)
+        if (now_ms < history->refused_until_ms[r])
+            put_problem(json, refusals[r][0], refusals[r][1]);
+    buf_put_char(json, ']');
+}
+
+static bool is_shown(struct bytes name) {
+    static const char *const names[] = {
+#define LINE(name) name,
+#include "shards/metrics/status.def"
+    };
+    while (name.len != 0 && name.ptr[name.len - 1] >= '0' && name.ptr[name.len - 1] <= '9')
+        name.len--;
+    for (size_t i = 0; i < COUNT_OF(names); i++)
+        if (bytes_equal(name, bytes_cstr(names[i])))
+            return true;
+    return false;
+}
+
+static void put_lines(struct bytes lines, struct buf *json) {
+    const char *end;
+    while ((end = memchr(lines.ptr, '\n', lines.len)) != NULL) {
+        const char *colon = memchr(lines.ptr, ':', (size_t)(end - lines.ptr));
+        struct bytes name = bytes_of(lines.ptr, colon ? (size_t)(colon - lines.ptr) : 0);
+        if (is_shown(name) && end[-1] == '\r') {
+            put_separator(json);
+            put_string(json, name);
+            buf_put_char(json, ':');
+            put_string(json, bytes_of(colon + 1, (size_t)(end - colon - 2)));
+        }
+        lines = bytes_of(end + 1, lines.len - (size_t)(end + 1 - lines.ptr));
+    }
+}
+
+void status_history_put(const struct status_history *history, int64_t after, int64_t now_ms,
+                        struct buf *json) {
+    char host[HOST_NAME_MAX + 1] = "";
+    (void)gethostname(host, sizeof host - 1);
+    buf_printf(json, "{\"started\":%" PRId64 ",\"now\":%" PRId64 ",\"host\":", history->server->start_ms,
+               now_ms - history->started_ms);
+    put_string(json, bytes_cstr(host));
+    put_problems(history, now_ms, json);
+    BUF_PUT_LIT(json, ",\"shards\":[");
+    for (unsigned s = 0; s < history->server->shard_count; s++)
+        buf_printf(json, "%s[%.2f,%.4f]", s ? "," : "", history->shards[s].commands, history->shards[s].cpu);
+    BUF_PUT_LIT(json, "],\"lines\":{");
+    if (history->base)
+        put_lines(buf_bytes(&history->base->lines), json);
+    BUF_PUT_LIT(json, "},\"samples\":[");
+    uint64_t count = history->sample_count;
+    for (uint64_t i = count > SAMPLES_MAX ? count - SAMPLES_MAX : 0; i < count; i++) {
+        const struct sample *sample = &history->samples[i % SAMPLES_MAX];
+        if (sample->t <= after)
+            continue;
+        put_separator(json);
+        buf_put_bytes(json, buf_bytes(&sample->json));
+    }
+    BUF_PUT_LIT(json, "]}\n");
+}

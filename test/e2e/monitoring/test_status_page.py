@@ -1,0 +1,387 @@
+"""The status page: its data in /status.json, and what Chromium makes of it. Redis has no counterpart.
+
+With BASALT_SCREENSHOTS=DIRECTORY, the browser tests save what they see."""
+
+import contextlib
+import json
+import os
+import re
+import shutil
+import signal
+import socket
+import threading
+from pathlib import Path
+
+import pytest
+
+from support.browser import Browser
+from support.cluster import Node
+from support.failpoints import failpoint_program
+from support.metrics import get, start_with_metrics
+from support.placement import keys_of
+from support.resp import Closed
+from support.server import ROOT, ServerDied, free_port
+from support.wait import wait_for_info, wait_until
+
+DEBUG = {"enable-debug-command": "yes"}
+SLOW_SCRIPT = "local start = os.clock() repeat for i = 1, 1e5 do end until os.clock() - start > 0.3"
+
+
+def status(server, after=0):
+    code, body = get(server, f"/status.json?after={after}")
+    assert code == 200
+    return json.loads(body)
+
+
+def problems(server):
+    return [problem["id"] for problem in status(server)["problems"]]
+
+
+def complete_samples(server):
+    return [sample for sample in status(server)["samples"] if "seconds" in sample]
+
+
+def total(server, read):
+    return round(sum(read(sample) * sample["seconds"] for sample in complete_samples(server)))
+
+
+def start_sampled(new_server, args=None, shards=4, **options):
+    """Returns once the first report has arrived, so that all later commands are in some sample."""
+    server = start_with_metrics(new_server, DEBUG | (args or {}), shards=shards, **options)
+    wait_until(lambda: status(server)["lines"])
+    return server
+
+
+@contextlib.contextmanager
+def load(server, *commands):
+    """Repeats the commands on a connection of its own, about 50 times a second."""
+    client, is_done = server.client(), threading.Event()
+
+    def repeat():
+        with contextlib.suppress(OSError, Closed):
+            while not is_done.wait(0.02):
+                for command in commands:
+                    client.send(*command)
+                for _ in commands:
+                    client.reply()
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_done.set()
+        thread.join()
+
+
+# ---- incidents: each returns the server, and a function that ends the incident or None
+
+
+def out_of_memory(new_server):
+    server = start_sampled(new_server)
+    client = server.client()
+    assert client("DEBUG", "POPULATE", 3000, "key", 1000) == client("CONFIG", "SET", "maxmemory", "2mb") == "OK"
+    return server, lambda: client("CONFIG", "SET", "maxmemory", 0)
+
+
+def aof_error(new_server):
+    server = start_sampled(new_server, {"appendonly": "yes"}, program=failpoint_program())
+    client = server.client()
+    assert client("DEBUG", "FAILPOINT", "aof_write", "enospc") == "OK" and client("SET", "a", 1).code == "MISCONF"
+    return server, lambda: client("DEBUG", "FAILPOINT", "aof_write", "off")
+
+
+def snapshot_error(new_server):
+    server = start_sampled(new_server, {"save": "3600 1"})
+    client = server.client()
+    (server.data_dir / "dump.rdb").mkdir()
+    client("BGSAVE")
+    wait_for_info(client, "persistence", "rdb_last_bgsave_status", "err")
+    return server, lambda: client("CONFIG", "SET", "save", "")
+
+
+def disk_stuck(new_server):
+    server = start_sampled(new_server, {"appendonly": "yes", "appendfsync": "always", "disk-stall-timeout": 0}, program=failpoint_program())
+    client = server.client()
+    assert client("SET", "a", 0) == client("DEBUG", "FAILPOINT", "aof_fsync", "hang") == "OK"
+    server.client().send("SET", "a", 1)
+    return server, lambda: client("DEBUG", "FAILPOINT", "aof_fsync", "off")
+
+
+def loading(new_server):
+    server = start_sampled(new_server)
+    assert server.client()("DEBUG", "POPULATE", 100000) == server.client()("SAVE") == "OK"
+    server.kill()
+    server.start(wait=False, args={"key-load-delay": 2000, "metrics-port": free_port()})
+    wait_until(lambda: "Serving metrics" in server.log_since_start())
+    return server, None
+
+
+def script_stuck(new_server):
+    server = start_sampled(new_server, {"busy-reply-threshold": 100})
+    client = server.client()
+    server.client().send("EVAL", "while true do end", 1, *keys_of(2, 4))
+    return server, lambda: client("SCRIPT", "KILL")
+
+
+def shard_stuck(new_server):
+    server = start_sampled(new_server)
+    server.client().send("DEBUG", "SLEEP", 1000)
+    return server, None
+
+
+def orphan(new_server, args):
+    primary = new_server()
+    replica = start_sampled(new_server, {"replicaof": ["127.0.0.1", primary.port]} | args)
+    client = replica.client()
+    wait_for_info(client, "replication", "master_link_status", "up")
+    primary.kill()
+    return replica, lambda: client("REPLICAOF", "NO", "ONE")
+
+
+def failover_waits(new_server):
+    primary = start_sampled(new_server)
+    client, replica = primary.client(), new_server(args={"replicaof": ["127.0.0.1", primary.port]})
+    assert client("SET", "a", 0) == "OK" and client("WAIT", 1, 25000) == 1
+    replica.process.send_signal(signal.SIGSTOP)
+    assert client("SET", "a", 1) == client("FAILOVER") == "OK"
+    return primary, lambda: (client("FAILOVER", "ABORT"), replica.kill())
+
+
+def cluster_down(new_server):
+    node = Node(new_server, {"metrics-port": free_port()})
+    node("CLUSTER", "ADDSLOTSRANGE", 0, 9999)
+    return node.server, lambda: node("CLUSTER", "ADDSLOTSRANGE", 10000, 16383)
+
+
+def after(command, remedy):
+    def incident(new_server):
+        server = start_sampled(new_server)
+        client = server.client()
+        assert client(*command.split()) == "OK"
+        return server, remedy and (lambda: client(*remedy.split()))
+    return incident
+
+
+INCIDENTS = {  # the problem's id: its cause, and a part of the banner
+    "out-of-memory": (out_of_memory, "of 2 MiB in use, and maxmemory-policy noeviction"),
+    "aof-error": (aof_error, "The AOF cannot be written\nWrites get MISCONF"),
+    "snapshot-error": (snapshot_error, "A snapshot cannot be saved\nWrites get MISCONF"),
+    "disk-stuck": (disk_stuck, "Writes are waiting for the disk"),
+    "loading": (loading, "Commands get LOADING"),
+    "script-stuck": (script_stuck, "not responded for"),
+    "shard-stuck": (shard_stuck, "not responded for"),
+    "stale": (lambda new_server: orphan(new_server, {}), "serves old data\nThe primary is 127.0.0.1:"),
+    "link-down": (lambda new_server: orphan(new_server, {"replica-serve-stale-data": "no"}), "Commands get MASTERDOWN"),
+    "cluster-down": (cluster_down, "10000 of 16384 slots are served"),
+    "too-few-replicas": (after("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"), "Connected: 0 replicas"),
+    "writes-paused": (after("CLIENT PAUSE 600000 WRITE", "CLIENT UNPAUSE"), "Writes are paused\nCLIENT PAUSE ends in 9 min"),
+    "writes-wait": (failover_waits, "Writes are held back"),
+    "paused": (after("CLIENT PAUSE 600000 ALL", None), "All commands are paused"),
+    "refusing-connections": (after("CONFIG SET maxclients 1", "CONFIG SET maxclients 100"), "maxclients is 1."),
+}
+
+
+# ---- the data
+
+
+@pytest.mark.slow
+def test_each_incident_is_named_until_it_ends(new_server):
+    """The incidents overlap, because each takes a second or two to show."""
+    remedies = {}
+    for problem, (cause, _) in INCIDENTS.items():
+        remedies[problem] = cause(new_server)
+    for problem, (server, remedy) in remedies.items():
+        wait_until(lambda: problems(server)[:1] == [problem])
+        remedy() if remedy else server.kill()
+    for server, remedy in remedies.values():
+        wait_until(lambda: not remedy or problems(server) == [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shard_count", [1, 4, 16])
+def test_samples_are_kept_without_a_viewer_and_hold_no_data(new_server, shard_count):
+    server = start_sampled(new_server, {"requirepass": "secret1", "masterauth": "secret2", "rename-command": ["STRLEN", "secret3"]}, shard_count)
+    client = server.client()
+    assert client("GET", "a").code == "NOAUTH"
+    for command in (("AUTH", "secret1"), ("SET", "secret4", "SECRET"), ("CLIENT", "SETNAME", "secret5"), ("secret6",), ("secret3", "a"),
+                    ("LPUSH", "secret4", 1), ("EVAL", "return {err = redis.call('GET', KEYS[1]) .. ' x'}", 1, "secret4"),
+                    ("EVAL", "return {err = '\"<secret> x'}", 0)):
+        client(*command)
+    for _ in range(50):
+        client("GET", "secret4")
+    client("DEBUG", "SLEEP", 0.35)
+    wait_until(lambda: total(server, lambda sample: sample["calls"].get("debug", [0])[0]) == 1)
+    found = status(server)
+    assert "secret" not in json.dumps(found).lower()
+    assert [total(server, lambda sample: sample["codes"].get(code, 0)) for code in ("WRONGTYPE", "ERR", "other")] == [1, 1, 2]
+    assert total(server, lambda sample: sample["hits"]) == 51 and total(server, lambda sample: sample["sent"]) > 600
+    assert max(sample["calls"].get("debug", [0] * 3)[2] for sample in complete_samples(server)) > 0.3
+    wait_until(lambda: max(sample["wait_max"] for sample in status(server)["samples"]) > 0.1)
+    assert (found["host"], found["lines"]["tcp_port"], len(found["shards"])) == (socket.gethostname(), str(server.port), shard_count)
+    last = found["samples"][-1]["t"]
+    assert all(sample["t"] > last for sample in status(server, last)["samples"])
+    assert get(server, "/status.json?after=x")[0] == 400
+
+
+@pytest.mark.slow
+def test_resetting_the_statistics_makes_no_spike(new_server):
+    server = start_sampled(new_server)
+    client = server.client()
+    for _ in range(100):
+        client("LPOP")
+        client("PING")
+    wait_until(lambda: total(server, lambda sample: sample["errors"]) == 100)
+    client("CONFIG", "RESETSTAT")
+    count = len(complete_samples(server))
+    wait_until(lambda: len(complete_samples(server)) > count)
+    assert total(server, lambda sample: sample["errors"]) == total(server, lambda sample: sum(sample["codes"].values())) == 100
+
+
+@pytest.mark.parametrize("args", [{}, {"cluster-enabled": "yes"}], ids=["standalone", "cluster"])
+def test_sampling_does_not_disturb_a_failed_start(new_server, args):
+    with pytest.raises(ServerDied, match="status 1"):
+        new_server(shards=4, args=args | {"metrics-port": free_port(), "cluster-port": free_port(), "unixsocket": "/nonexistent/socket"})
+
+
+def test_the_page_knows_the_error_codes_of_the_server():
+    known = set(re.findall(r'CODE\("(\w+)"\)', (ROOT / "shards/metrics/status.def").read_text()))
+    assert set(re.findall(r', "([A-Z]+) ', (ROOT / "core/resp/reply_err.def").read_text())) <= known
+
+
+# ---- the page
+
+
+@pytest.fixture(scope="module")
+def chromium():
+    with Browser(shutil.which("chromium") or pytest.skip("needs chromium: cmake/setup.sh long")) as browser:
+        yield browser
+
+
+class Page:
+    def __init__(self, browser):
+        self.browser, self.text, self.evaluate = browser, browser.text, browser.evaluate
+
+    def open(self, server):
+        self.browser.resize(1200)
+        self.browser.open(f"http://127.0.0.1:{server.args['metrics-port']}/")
+        wait_until(lambda: self.text("#state") not in ("", "connecting"))
+
+    def wait_for(self, selector, pattern):
+        return wait_until(lambda: re.search(pattern, self.text(selector)))
+
+    def look(self, name):
+        """Checks what must hold for any state, on a phone and on a desktop."""
+        for width in (360, 1200):
+            self.browser.resize(width)
+            wait_until(lambda: self.evaluate("document.documentElement.scrollWidth") <= width)
+            assert not re.search("undefined|NaN|null|Infinity|object", self.text("body"))
+            if directory := os.environ.get("BASALT_SCREENSHOTS"):
+                self.browser.screenshot(Path(directory) / f"{name}-{width}.png")
+
+
+@pytest.fixture
+def page(chromium):
+    yield Page(chromium)
+    chromium.open("about:blank")
+    errors, chromium.errors = chromium.errors, []
+    assert errors == []
+
+
+@pytest.mark.long_tools
+@pytest.mark.parametrize("problem", INCIDENTS)
+def test_the_banner_gives_the_reason(page, new_server, problem):
+    """The page is opened during the incident."""
+    cause, words = INCIDENTS[problem]
+    server, remedy = cause(new_server)
+    wait_until(lambda: problems(server)[:1] == [problem] and len(status(server)["samples"]) > 3)
+    page.open(server)
+    page.wait_for("#banner", re.escape(words))
+    assert re.fullmatch(f"⚠ {problem.replace('-', ' ')} · .* · Basalt", page.evaluate("document.title"), re.IGNORECASE)
+    page.look(problem)
+    if remedy:
+        remedy()
+        page.wait_for("#state", "^ready$")
+        assert page.text("#banner") == ""
+    server.kill()
+
+
+@pytest.mark.long_tools
+def test_the_first_load_has_history_and_no_empty_cards(page, new_server):
+    server = start_sampled(new_server)
+    with load(server, ("SET", "a", 1), ("GET", "a"), ("GET", "b")):
+        wait_until(lambda: len(complete_samples(server)) >= 5)
+        page.open(server)
+        assert page.evaluate("Chart.getChart(document.querySelector('#throughput canvas')).data.datasets[0].data.length") >= 5
+        assert page.evaluate("document.title") == f"{socket.gethostname()}:{server.port} · Basalt"
+        page.wait_for("#server", r"primary · 4 shards · 1 key · up \d+ (s|min)")
+        page.wait_for("#connections", "1 client,")
+        page.wait_for("#traffic", r"[1-9][\d.]* \w*B/s in")
+        page.look("healthy")
+    assert page.evaluate("[...document.querySelectorAll('section[hidden]')].map(card => card.id)") == [
+        "errors", "evictions", "stops", "persistence", "replication", "cluster"]
+    assert page.evaluate("[0, 59.6, 64, 3600, 90061].map(duration)") == ["0 s", "1 min", "1 min 4 s", "1 h", "1 d 1 h"]
+
+
+@pytest.mark.long_tools
+def test_errors_are_shown_by_code(page, new_server):
+    server, _ = out_of_memory(new_server)
+    with load(server, *[("SET", "a", 1)] * 5, ("LLEN", "key:1"), ("EVAL", "return {err = '<b>SECRET x'}", 0)):
+        page.open(server)
+        page.wait_for("#errors", r"mostly OOM\s+OOM: [\s\S]*WRONGTYPE: ")
+        assert "other: " in page.text("#errors") and "SECRET" not in page.text("body")
+        wait_until(lambda: len(complete_samples(server)) >= 5)
+        page.look("errors")
+
+
+@pytest.mark.long_tools
+def test_a_slow_script_shows_as_waiting_and_by_name(page, new_server):
+    server = start_sampled(new_server, shards=16)
+    with load(server, *[("GET", key) for key in range(30)]):
+        page.open(server)
+        wait_until(lambda: len(complete_samples(server)) >= 5)
+        with load(server, ("EVAL", SLOW_SCRIPT, 1, "a")):
+            page.wait_for("#latency", r"waits of up to (\d{3} ms|[\d.]+ s)")
+            page.wait_for("#slowest tr:nth-child(2)", r"^EVAL\s+(\d{3} ms|[\d.]+ s)")
+            wait_until(lambda: len(complete_samples(server)) >= 12)
+            page.look("slow-script")
+
+
+@pytest.mark.long_tools
+def test_a_hot_shard_stands_out_among_64(page, new_server):
+    server = start_sampled(new_server, shards=64)
+    with load(server, *[("GET", *keys_of(shard, 64)) for shard in [*range(64), 41, 41]]):
+        page.open(server)
+        page.wait_for("#shards", r"shard 41: (2\.[5-9]|3\.\d)× the mean")
+        top, tallest = page.evaluate("(c => [c.scales.y.max, c.data.datasets[0].data[41]])(Chart.getChart(document.querySelector('#shards canvas')))")
+        assert tallest >= top / 2
+        page.look("64-shards")
+
+
+@pytest.mark.long_tools
+def test_the_page_survives_a_restart(page, new_server):
+    server = start_sampled(new_server)
+    page.open(server)
+    page.wait_for("#server", "4 shards")
+    server.kill()
+    page.wait_for("#banner", "The server cannot be reached\nIt last answered at")
+    page.look("unreachable")
+    server.start(shards=1)
+    page.wait_for("#server", "1 shard ·")
+    assert (page.text("#state"), page.text("#shards")) == ("ready", "")
+
+
+@pytest.mark.long_tools
+def test_replicas_and_sentinels(page, new_server, tmp_path):
+    primary, path = start_sampled(new_server, {"appendonly": "yes", "save": "3600 1"}), tmp_path / "sentinel.conf"
+    replica = new_server(args={"replicaof": ["127.0.0.1", primary.port]})
+    page.open(primary)
+    page.wait_for("#replication", f"Replica 127.0.0.1:{replica.port}\\s+lag")
+    page.wait_for("#persistence", "Snapshot[\\s\\S]*AOF rewrite")
+    page.look("primary")
+    path.write_text(f"sentinel monitor <b>cache 127.0.0.1 {primary.port} 1\n")
+    sentinel = new_server(start=False, args={"metrics-port": free_port()})
+    sentinel.command = lambda: [sentinel.program, str(path), "--sentinel", *type(sentinel).command(sentinel)[1:]]
+    page.open(sentinel.start())
+    page.wait_for("#replication", f"<b>cache 127.0.0.1:{primary.port}\\s+ok")
+    page.look("sentinel")
