@@ -33,14 +33,17 @@ struct planned {
     struct command_keys keys;          /* of a single command; those of EXEC are in its batch */
     struct shard_set shards;           /* that a failed attempt has used or missed */
     const struct shard_random *random; /* of that attempt, or NULL */
+    uint64_t subject;                  /* for escalations.h, if a script may need a retry; else 0 */
     int pop_key;                       /* with PLAN_POP: the key to try */
 };
 
 /* ---- what it needs ---- */
 
 /* Adds the shards that recent calls of a script have turned out to need. */
-static void add_escalations(const struct shard *shard, struct plan_needs *needs, uint64_t subject,
+static void add_escalations(const struct shard *shard, struct planned *p, uint64_t subject,
                             struct bytes first_key) {
+    struct plan_needs *needs = &p->needs;
+    p->subject = subject;
     needs->may_retry = true;
     needs->all_shards |= escalations_has(shard, subject, first_key);
     escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);
@@ -68,7 +71,7 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
     struct scripting_plan script = scripting_plan(shard, r->command, r->argc, r->argv);
     r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
     if (script.retry_subject != 0)
-        add_escalations(shard, needs, script.retry_subject, script.first_key);
+        add_escalations(shard, p, script.retry_subject, script.first_key);
 }
 
 static void add_scope(const struct shard *shard, struct plan_needs *needs,
@@ -166,7 +169,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     if (subject != 0)
         batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
     if (batch->retry_subject != 0)
-        add_escalations(shard, needs, batch->retry_subject, multi_batch_first_key(batch));
+        add_escalations(shard, p, batch->retry_subject, multi_batch_first_key(batch));
 }
 
 /* Call command_keys_deinit on p->keys afterwards. */
@@ -174,6 +177,7 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
     p->request = r;
     p->pop_key = -1;
     p->random = NULL;
+    p->subject = 0;
     p->shards = (struct shard_set){{0}};
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
@@ -199,6 +203,9 @@ static void start_global(struct shard *shard, const struct planned *p) {
         shard_set_add(&shards, r->multi->keys.items[k].owner);
     if (r->slot_check != 0) /* it may be that of a channel */
         shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
+    bool is_found = p->random != NULL && !plan_stops_all(&p->needs); /* by attempts */
+    if (is_found && shard_set_count(&shards) == shard->server->shard_count)
+        escalations_extend_streak(shard, p->subject);
     txn_global_begin(shard, r, &shards, p->random);
 }
 
@@ -225,6 +232,8 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
 void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     struct planned p;
     find_needs(shard, r, &p);
+    if (UNLIKELY(p.subject != 0) && !p.needs.all_shards)
+        p.needs.all_shards = escalations_follow_streak(shard, p.subject);
     struct plan plan = plan_choose(&p.needs);
     bool tries_first_key = plan.method == PLAN_POP && p.pop_key == 0; /* no other owner has to be asked */
     if (plan.method == PLAN_ONE_SHARD || tries_first_key) {

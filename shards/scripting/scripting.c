@@ -249,7 +249,7 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out, struct
     return true;
 }
 
-/* `name` is the SHA-1 of a script or the name of a function. */
+/* `name` is the SHA-1 of a script or the name of a function as the call spells it. */
 static uint64_t scripting_subject(const struct shard *shard, struct bytes name) {
     return keyhash_hash(name, shard->engine.hash_seed) | 1;
 }
@@ -282,7 +282,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     bool is_attempt = x->engines != NULL ? !shard_stops_all(shard) && x->undo == NULL : !x->is_nested;
     bool has_undo = is_attempt && shard->server->shard_count > 1 && !(call->text && call->text->is_declared);
     if (has_undo)
-        undo_begin(&undo, x, scripting_subject(shard, run->name));
+        undo_begin(&undo, x, scripting_subject(shard, run->is_function ? x->argv[1] : run->name));
     script_wait_begin(shard, x);
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
     script_wait_end(shard);

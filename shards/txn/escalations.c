@@ -73,6 +73,41 @@ void escalations_get_subscribers(const struct shard *shard, uint64_t subject, st
         shards->words[w] |= atomic_load_explicit(&words[w], memory_order_relaxed);
 }
 
+static atomic_uint_fast64_t *streak_of(const struct shard *shard, uint64_t subject) {
+    return &shard->server->escalations->streaks[(subject >> 1) % ESCALATIONS_STREAKS]; /* subjects are odd */
+}
+
+static unsigned streak_get(const struct shard *shard, uint64_t subject) {
+    uint64_t streak = atomic_load_explicit(streak_of(shard, subject), memory_order_relaxed);
+    return (streak ^ subject) > UINT8_MAX ? 0 : (uint8_t)streak;
+}
+
+/* A concurrent change may be lost. The next attempt makes up for it. */
+static void streak_set(const struct shard *shard, uint64_t subject, unsigned calls) {
+    atomic_store_explicit(streak_of(shard, subject), (subject & ~(uint64_t)UINT8_MAX) | calls,
+                          memory_order_relaxed);
+}
+
+void escalations_extend_streak(const struct shard *shard, uint64_t subject) {
+    unsigned calls = streak_get(shard, subject);
+    if (calls < ESCALATIONS_STREAK_CALLS)
+        streak_set(shard, subject, calls + 1);
+}
+
+void escalations_end_streak(const struct shard *shard, uint64_t subject) {
+    if (UNLIKELY(streak_get(shard, subject) != 0))
+        streak_set(shard, subject, 0);
+}
+
+bool escalations_follow_streak(const struct shard *shard, uint64_t subject) {
+    unsigned calls = streak_get(shard, subject);
+    if (LIKELY(calls < ESCALATIONS_STREAK_CALLS))
+        return false;
+    unsigned skipped = (calls + 1) % ESCALATIONS_STREAK_CALLS;
+    streak_set(shard, subject, ESCALATIONS_STREAK_CALLS + skipped);
+    return skipped != 0;
+}
+
 bool escalations_may_log(const struct shard *shard) {
     atomic_int_fast64_t *logged_ms = &shard->server->escalations->logged_ms;
     int_fast64_t last_ms = atomic_load_explicit(logged_ms, memory_order_relaxed);

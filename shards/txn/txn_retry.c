@@ -78,10 +78,12 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     bool is_kept = !undo_has_failed(undo);
     undo->x->needs_retry = !is_kept;
-    if (is_kept)
+    if (is_kept) {
         notify_release_held(undo);
-    else
+        escalations_end_streak(shard, undo->subject);
+    } else {
         roll_back(undo, key);
+    }
     undo_end(undo);
     end_tracking(shard, is_kept);
     if (UNLIKELY(shard->stop != NULL))

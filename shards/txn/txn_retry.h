@@ -41,7 +41,7 @@ struct shard_set txn_retry_find_shards(const struct undo *undo);
 
 /* Ends an attempt that has an undo log. If it has failed, rolls it back, sets undo->x->needs_retry, and records an
  * escalation for `key`, its first, if it needed a command on all keys, a larger undo log or more subscribers. Otherwise
- * delivers its messages. */
+ * delivers its messages and ends the streak of its subject (escalations.h). */
 void txn_retry_end_attempt(struct undo *undo, struct bytes key);
 
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */

@@ -19,6 +19,7 @@ READS = "local n = 0 for i = 1, #ARGV do n = n + (redis.call('incr', ARGV[i]) > 
 CHAIN = "local key, n = ARGV[1], 0 while key ~= 'end' do key, n = redis.call('getset', key, 'seen'), n + 1 end return n"
 SHAPES = {"writes": WRITES, "reads": READS, "chain": CHAIN}
 RUNS_MAX = 6
+STREAK = 13
 
 
 @pytest.fixture(scope="module")
@@ -115,6 +116,27 @@ def test_a_call_on_all_shards_does_not_decide_for_later_calls(wide):
     with counting(wide) as counted:
         wide.pipeline(*[("EVAL", script, 0, *keys[:count]) for count in (64, 3, 3, 3)] * 3)
     assert counted.global_stops == 3
+
+
+@pytest.mark.parametrize("form", ["eval", "multi", "fcall"])
+@pytest.mark.parametrize("shards", [2, 4, 16])
+def test_a_streak_of_calls_on_all_shards_skips_most_attempts(new_server, shards, form):
+    """Each call declares another key. The streak ends with the first attempt that needs fewer shards."""
+    client = new_server(shards=shards).client()
+    client("FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('Count', function(KEYS, ARGV) {WRITES} end)")
+    keys = keys_on(range(shards), shards)
+
+    def run(declared, used):
+        call = (*(("FCALL", "COUNT") if form == "fcall" else ("EVAL", WRITES)), 1, declared, *used)
+        return client.pipeline("MULTI", call, "EXEC")[-1][0] if form == "multi" else client(*call)
+
+    with counting(client) as counted:
+        assert [run(f"user{i}", keys) for i in range(5 * STREAK)] == [shards] * 5 * STREAK
+    assert counted.rollbacks == STREAK + 4
+    with counting(client) as counted:
+        assert [run(keys[0], keys[:1]) for _ in range(3 * STREAK)] == [1] * 3 * STREAK
+    assert counted.global_stops == STREAK - 1
+    assert client("MGET", *keys) == [b"%d" % (8 * STREAK)] + [b"%d" % (5 * STREAK)] * (shards - 1)
 
 
 def test_a_guess_leaves_no_trace(many_shards, wide):
