@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 static bool is_either(const char *text, const char *a, const char *b) {
@@ -64,11 +65,16 @@ static struct modes options_to_lines(int argc, char *const argv[], int first, st
     return modes;
 }
 
-static void set_sentinel_defaults(struct config *cfg) {
+/* The container image sets the variable. An option would override the file, and be lost with another entrypoint. */
+static void set_defaults(struct config *cfg, bool is_sentinel) {
     enum { SENTINEL_PORT = 26379 };
-    cfg->is_sentinel = true;
-    cfg->port = SENTINEL_PORT;
-    cfg->protected_mode = false;
+    const char *protected_mode = getenv("BASALT_PROTECTED_MODE");
+    if (is_sentinel || (protected_mode && strcmp(protected_mode, "no") == 0))
+        cfg->protected_mode = false;
+    if (is_sentinel) {
+        cfg->is_sentinel = true;
+        cfg->port = SENTINEL_PORT;
+    }
 }
 
 /* Gives an absolute version of `path`, without resolving symbolic links. */
@@ -93,8 +99,7 @@ void config_check_args(struct config *cfg, int argc, char *const argv[], FILE *s
     struct buf text = {0}, lines = {0};
     bool has_file = argc > 1 && argv[1][0] != '-';
     struct modes modes = options_to_lines(argc, argv, has_file ? 2 : 1, &lines);
-    if (modes.is_sentinel)
-        set_sentinel_defaults(cfg);
+    set_defaults(cfg, modes.is_sentinel);
     if (has_file)
         config__check_file(cfg, argv[1], checker);
     if (modes.wants_input && !config__read_stream(standard_input, &text))
@@ -120,8 +125,7 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
     bool has_file = argc > 1 && argv[1][0] != '-';
     bool is_read = true;
     struct modes modes = options_to_lines(argc, argv, has_file ? 2 : 1, &lines);
-    if (modes.is_sentinel)
-        set_sentinel_defaults(cfg);
+    set_defaults(cfg, modes.is_sentinel);
     if (has_file) {
         mem_free(cfg->config_file);
         cfg->config_file = absolute_path(argv[1]);

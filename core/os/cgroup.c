@@ -38,18 +38,27 @@ static uint64_t read_cpus(const char *directory, bool is_v2) {
     return quota_us == 0 || period_us == 0 ? UINT64_MAX : (quota_us - 1) / period_us + 1;
 }
 
-static uint64_t read_free_bytes(const char *directory, bool is_v2) {
-    static const struct memory_names {
-        const char *limits[2], *usage, *cache[2];
-    } v1 = {{"memory.limit_in_bytes"}, "memory.usage_in_bytes", {"total_inactive_file", "total_active_file"}},
-      v2 = {{"memory.max", "memory.high"}, "memory.current", {"inactive_file", "active_file"}};
-    const struct memory_names *names = is_v2 ? &v2 : &v1;
-    uint64_t limit = UINT64_MAX, cache = 0;
+static const struct memory_names {
+    const char *limits[2], *usage, *cache[2];
+} v1_names = {{"memory.limit_in_bytes"},
+              "memory.usage_in_bytes",
+              {"total_inactive_file", "total_active_file"}},
+  v2_names = {{"memory.max", "memory.high"}, "memory.current", {"inactive_file", "active_file"}};
+
+static uint64_t read_limit_bytes(const char *directory, bool is_v2) {
+    const struct memory_names *names = is_v2 ? &v2_names : &v1_names;
+    uint64_t limit = UINT64_MAX;
     for (int i = 0; i < 2 && names->limits[i]; i++) {
         uint64_t bytes = kernel_file_column(directory, names->limits[i], 0);
         limit = bytes ? least(limit, bytes) : limit;
     }
-    if (limit > INT64_MAX / 2) /* v1 shows the lack of a limit as almost INT64_MAX */
+    return limit > INT64_MAX / 2 ? UINT64_MAX : limit; /* v1 shows the lack of a limit as almost INT64_MAX */
+}
+
+static uint64_t read_free_bytes(const char *directory, bool is_v2) {
+    const struct memory_names *names = is_v2 ? &v2_names : &v1_names;
+    uint64_t limit = read_limit_bytes(directory, is_v2), cache = 0;
+    if (limit == UINT64_MAX)
         return UINT64_MAX;
     for (int i = 0; i < 2; i++)
         cache += kernel_file_field(directory, "memory.stat", names->cache[i]);
@@ -174,4 +183,8 @@ void cgroup_find_memory(struct cgroup_mounts *mounts_out, const char *root) {
 
 uint64_t cgroup_free_bytes(const struct cgroup_mounts *mounts) {
     return tightest_limit(mounts, &memory_controller);
+}
+
+uint64_t cgroup_limit_bytes(const struct cgroup_mounts *mounts) {
+    return tightest_limit(mounts, &(struct controller){"memory", read_limit_bytes});
 }

@@ -13,9 +13,12 @@ struct cgroup_mounts {
     char lines[8192]; /* those of mountinfo, as many as fit */
 };
 
-/* Finds the mounts for cgroup_free_bytes, which takes milliseconds among thousands of others. Keeps `root`. */
+/* Finds the mounts for the functions below, which takes milliseconds among thousands of others. Keeps `root`. */
 void cgroup_find_memory(struct cgroup_mounts *mounts_out, const char *root);
 
 /* Returns the least memory that the process's cgroup and its visible ancestors have left, counting their page cache as
  * free; UINT64_MAX when none has a limit that can be read. Any thread. */
 uint64_t cgroup_free_bytes(const struct cgroup_mounts *mounts);
+
+/* Returns the smallest memory limit of the same cgroups; UINT64_MAX when none can be read. Any thread. */
+uint64_t cgroup_limit_bytes(const struct cgroup_mounts *mounts);

@@ -106,6 +106,8 @@ static void config_log_notes(const struct server *server, const struct config_id
             logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)line.len, line.ptr);
     }
     buf_deinit(&line);
+    if (config_ids_has(changed, CONFIG_maxmemory))
+        live_config_check_maxmemory(server);
 }
 
 /* The result of CONFIG SET on shard 0. */

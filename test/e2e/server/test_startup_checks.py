@@ -1,7 +1,9 @@
 """What the server says about a configuration or a host that does not suit it."""
 
 import os
+import re
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -64,6 +66,42 @@ def test_absent_cpus_are_rejected(tmp_path):
     cpu_list = f"{min(os.sched_getaffinity(0))},1020-1023"
     assert "names CPU 1020" in tool("--check-config", "/dev/null", "--dir", tmp_path, "--cpu-list", cpu_list, code=1)
     assert "names CPU 1020" in refusal(tmp_path, "--cpu-list", cpu_list)
+
+
+@pytest.mark.parametrize("variable, line, expected", [("no", "", b"no"), ("no", "protected-mode yes", b"yes"), ("", "", b"yes")])
+def test_the_environment_changes_only_the_default_of_protected_mode(new_server, tmp_path, monkeypatch, variable, line, expected):
+    """As in Redis 8.8's container image, where the default is no and a configuration file can turn it on."""
+    monkeypatch.setenv("BASALT_PROTECTED_MODE", variable)
+    (tmp_path / "a.conf").write_text(line)
+    assert new_server(args={"include": tmp_path / "a.conf"}).client()("CONFIG", "GET", "protected-mode")[1] == expected
+
+
+# ---- a container's memory limit
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("shards", [1, 4, 16])
+def test_maxmemory_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path, shards):
+    """Redis 8.8.0 says nothing and is killed. A directory stands in for the cgroup mounts, in both versions' format."""
+    mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines() if re.search(r" cgroup2 | cgroup .*memory", line)]
+    if not mounts:
+        pytest.skip("needs a cgroup mount")
+    script = "".join(f"mount --bind {tmp_path} {mount} && " for mount in mounts) + 'exec "$0" "$@"'
+    server = new_server(start=False, shards=shards)
+    server.command = lambda: ["unshare", "--mount", "sh", "-c", script, *type(server).command(server)]
+
+    def warnings():
+        return re.findall(r"limits memory to 400 MiB, but maxmemory is (.*?),.* about 300mb", server.log_since_start())
+
+    assert server.start().terminate() == 0
+    assert "limits memory" not in server.log_since_start()
+    for name in ("memory.max", "memory.limit_in_bytes"):
+        (tmp_path / name).write_text(str(400 << 20))
+    client = server.start().client()
+    assert warnings() == ["not set"]
+    for value in ("300mb", "400mb", "399mb", "0"):
+        assert client("CONFIG", "SET", "maxmemory", value) == client("CONFIG", "SET", "hz", 11) == "OK"
+    assert warnings() == ["not set", "not below that", "not set"]
 
 
 # ---- limited address space
