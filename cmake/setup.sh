@@ -16,7 +16,7 @@ build="gcc $tools $libraries"
 test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
       python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
-long="prometheus prometheus-redis-exporter chromium systemd
+long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc
       clang-tidy-19 debootstrap eatmydata systemd-container"
 
 # Programs that Debian lacks, installed from conda-forge if micromamba is available. Each gets its own directory,
@@ -116,7 +116,7 @@ fi
 policy=/usr/sbin/policy-rc.d
 drop_policy() { :; }
 case "$missing" in
-*redis-server* | *prometheus*)
+*redis-server* | *prometheus* | *podman*)
     if [ ! -e $policy ]; then
         printf '#!/bin/sh\nexit 101\n' | $root tee $policy >/dev/null
         $root chmod 755 $policy
@@ -134,6 +134,7 @@ $root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-rec
 for package in $missing; do
     case $package in
     redis-server | prometheus*) [ ! -d /run/systemd/system ] || $root systemctl disable --quiet "$package" || true ;;
+    podman) [ ! -d /run/systemd/system ] || $root systemctl disable --quiet podman podman.socket podman-restart podman-auto-update podman-auto-update.timer || true ;;
     esac
 done
 extras
