@@ -151,7 +151,9 @@ def main():
         medians[title] = {name: load.medians([row[name] for row in rounds[title]]) for name in programs}
     client, commands = host.output("memtier_benchmark", "--version").splitlines()[0], command_lines(cases, options.seconds)
     text = "\n".join([table(medians, list(programs)), "", "```sh", f"# {client}", *commands, "```"])
-    report.publish("memtier", text, {"client": client, "commands": commands, "rounds": rounds}, programs, options.write)
+    arguments = {title: f"{case.data_args()} {case.timed}".strip() for title, case in cases.items()}
+    data = {"client": client, "commands": commands, "arguments": arguments, "rounds": rounds}
+    report.publish("memtier", text, data, programs, options.write)
     if options.write:
         values = {title: {name: cost(result) for name, result in row.items()} for title, row in medians.items()}
         units = {title: "µs" if case.timed else "B/key" for title, case in CASES.items()}

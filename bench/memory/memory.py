@@ -140,10 +140,9 @@ def sizes(programs, options):
     for value_bytes, kind in [(32, "string"), *((size, "string with expiry") for size in SIZES)]:
         payload = options.key_bytes + value_bytes
         results = [size_bytes(name, program, value_bytes, COMMANDS[kind], options) for name, program in programs.items()]
-        target = payload + 20 if kind == "string" else 1.07 * payload + 32
-        rows.append([f"{value_bytes:,} B" + ", no TTL" * (kind == "string"), *(f"{n / payload:.3f}" for n in (*results, target))])
+        rows.append([f"{value_bytes:,} B" + ", no TTL" * (kind == "string"), *(f"{n / payload:.3f}" for n in results)])
         print("  ".join(rows[-1]), flush=True)
-    return ["RSS per byte of key and value", *programs, "target"], rows
+    return ["RSS per byte of key and value", *programs], rows
 
 
 def hash_bytes(name, program, fields, options):

@@ -14,6 +14,7 @@ import contextlib
 import os
 import pathlib
 import random
+import re
 import socket
 import statistics
 import struct
@@ -121,7 +122,7 @@ def measure_delay(name, program, results):
             for sock in (client, replica):
                 sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
             replica.sendall(b"SYNC\r\n")
-            while b"REDIS" not in receive(replica)[0]:
+            while not re.search(b"REDIS|VALKEY", receive(replica)[0]):
                 pass
             for label, pause, burst in ("single writes", 0.003, 1), ("continuous writes", 0, 40):
                 for i in range(300):

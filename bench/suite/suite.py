@@ -29,6 +29,8 @@ import scale  # noqa: E402
 import verdict  # noqa: E402
 import workload as workloads  # noqa: E402
 
+MEANS_HEADER = ["Workloads", "Count", "Geometric mean", "Above 1.0"]
+
 
 class State:
     """The rounds of each workload. The file has a line of JSON with the settings, then one for each round."""
@@ -70,7 +72,7 @@ def run_pass(title, pending, targets, state, seconds):
         print(f"[{title} {done}/{len(pending)}, {now - began:.1f} s, {minutes:.0f} min left] {workload.name}: {outcome}", file=sys.stderr)
 
 
-def means_table(compared, counted, options):
+def mean_rows(compared, counted, options):
     """Only the rounds that every workload gets count here: repeating just the high ratios would lower a mean."""
     subsets = {"all": compared, "pipelined": [w for w in compared if w.is_pipelined()],
                "not pipelined": [w for w in compared if not w.is_pipelined()]}  # fmt: skip
@@ -79,7 +81,7 @@ def means_table(compared, counted, options):
         if subset:
             mean = statistics.geometric_mean(verdict.ratio(counted[w.name][: options.rounds]) for w in subset)
             rows.append([title, len(subset), f"{mean:.3f}", sum(verdict.ratio(counted[w.name]) > 1 for w in subset)])
-    return report.table(["Workloads", "Count", "Geometric mean", "Above 1.0"], rows)
+    return rows
 
 
 def highest_table(ratios, counted, names, options):
@@ -98,12 +100,13 @@ def publish(selected, state, programs, options):
     failed = [w.name for w in selected if verdict.has_failed(state.of(w.name))]
     compared = sorted((w for w in selected if w.name not in reasons), key=lambda w: -verdict.ratio(counted[w.name]))
     ratios = {w.name: round(verdict.ratio(counted[w.name]), 3) for w in compared}
-    parts = [means_table(compared, counted, options), highest_table(ratios, counted, list(programs), options),
+    rows = mean_rows(compared, counted, options)
+    parts = [report.table(MEANS_HEADER, rows), highest_table(ratios, counted, list(programs), options),
              f"{list(programs)[-1]} failed where a peer did not: {', '.join(failed) or 'nowhere'}",
              f"Not compared: {len(reasons)} of {len(selected)}", "\n".join(f"* {name}: {text}" for name, text in reasons.items())]  # fmt: skip
     settings = {name: getattr(options, name) for name in ("keys", "seconds", "rounds", "repeats", "repeat_above", "only")}
-    data = {"settings": settings, "client": host.output("memtier_benchmark", "--version").splitlines()[0], "ratios": ratios,
-            "failed": failed, "not_compared": reasons}  # fmt: skip
+    data = {"settings": settings, "client": host.output("memtier_benchmark", "--version").splitlines()[0], "header": MEANS_HEADER,
+            "rows": rows, "ratios": ratios, "failed": failed, "not_compared": reasons}  # fmt: skip
     report.publish("suite", "\n\n".join(parts), data, programs, options.write)
     if compared and (options.write or options.chart):
         from lib import chart

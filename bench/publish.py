@@ -1,0 +1,75 @@
+#!/usr/bin/python3
+"""Runs every benchmark of docs/PERF.md and the README, one after another, and writes their tables again.
+
+    bench/publish.py --redis PATH --valkey PATH --suite FOLDER
+
+It takes about 80 minutes on two idle cores. It needs root, for network namespaces, and memtier_benchmark with TLS on PATH. FOLDER
+is that of bench/suite. A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
+
+import argparse
+import json
+import pathlib
+import shlex
+import subprocess
+import sys
+import time
+
+from lib import host, launch, report
+
+ALL = "--server {redis} --server {valkey} --server basalt --write"
+REDIS_ONLY = "--server {redis} --server basalt --write"
+MODELLED = "'^(8 connections(, 250 ns|, no pipeline)?|Zipf|MGET of 10|64 connections(, (shard ports|full cache|AOF everysec|a .* replica))?)$'"
+
+# name of the data file: the command that writes it, relative to bench/
+RUNS = {
+    "memtier": f"compare/memtier.py {ALL} --rounds 7",
+    "defaults": f"compare/defaults.py {ALL} --rounds 9",
+    "latency": f"compare/latency.py {ALL}",
+    "suite": f"suite/suite.py {{suite}} {ALL} --seconds 0.3 --state {{state}}",
+    "everysec": f"compare/compare.py everysec {ALL}",
+    "scripts": f"compare/compare.py scripts {ALL}",
+    "tls": f"compare/tls.py {ALL}",
+    "memory_sizes": f"memory/memory.py --sizes {ALL}",
+    "memory_hashes": f"memory/memory.py --hashes {ALL}",
+    "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
+    "replication": f"replication/replication.py {ALL} --shards 0",
+    "replication_losses": f"replication/losses.py {ALL} --shards 4",
+    "sync_failover": f"compare/sync_failover.py {REDIS_ONLY} --groups 6",
+    "model": f"model/model.py table --only {MODELLED} --shards 1 --shards 4 --shards 16 --shards 64 --write model",
+}
+
+
+def measured_commit(name):
+    return json.loads(host.read(report.DIRECTORY / f"{name}.json", "{}")).get("machine", {}).get("commit")
+
+
+def build():
+    for preset, targets in {"release": ["basalt-server", "basalt-load"], "model": ["basalt-model"]}.items():
+        subprocess.run(["cmake", "--preset", preset], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["cmake", "--build", f"build/{preset}", "--target", *targets], cwd=host.ROOT, check=True)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--redis", required=True, type=launch.Program, help="the server of Redis 8.8")
+    parser.add_argument("--valkey", required=True, type=launch.Program, help="the server of Valkey 9.1")
+    parser.add_argument("--suite", required=True, type=pathlib.Path, help="the YAML files of Redis's benchmark suite")
+    parser.add_argument("--only", action="append", choices=RUNS, help="run only this benchmark; may be repeated")
+    options = parser.parse_args()
+    commit = host.describe()["commit"]
+    if not commit.isalnum():
+        parser.error("commit your changes first: the results name the commit that they belong to")
+    words = {"redis": f"Redis 8.8={shlex.quote(options.redis.path)}", "valkey": f"Valkey 9.1={shlex.quote(options.valkey.path)}",
+             "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
+    pending = [name for name in options.only or RUNS if measured_commit(name) != commit]
+    build()
+    for done, name in enumerate(pending, 1):
+        print(f"==== {time.strftime('%T')} {name} ({done} of {len(pending)})", flush=True)
+        script, *arguments = (word.format_map(words) for word in shlex.split(RUNS[name]))
+        if subprocess.run([sys.executable, host.ROOT / "bench" / script, *arguments], check=False).returncode != 0:
+            raise SystemExit(f"{name} has failed: remove the cause, then run the same command to continue")
+    return subprocess.run([sys.executable, host.ROOT / "cmake" / "gen_perf_docs.py"], check=False).returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main())
