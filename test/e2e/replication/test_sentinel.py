@@ -350,7 +350,7 @@ def test_a_sentinel_describes_itself(site):
     greeting = dict(client("HELLO", 3))
     assert greeting[b"mode"] == b"sentinel" and b"role" not in greeting
     text = client("INFO", "everything")
-    assert [line[2:] for line in text.decode().splitlines() if line.startswith("#")] == ["Server", "Clients", "Stats", "CPU", "Sentinel"]
+    assert [line[2:] for line in text.decode().splitlines() if line.startswith("#")] == ["Server", "TLS", "Clients", "Stats", "CPU", "Sentinel"]
     assert info_dict(text)["redis_mode"] == "sentinel"
     assert info_dict(text)["master0"] == "name=m,status=ok,address=127.0.0.1:1,slaves=0,sentinels=1"
     assert sorted(name.decode() for name, _ in client("COMMAND", "DOCS")) == (
