@@ -25,12 +25,24 @@ extern char **environ;
 
 enum { PROCESS_SPARE_FILES_MIN = 32, PROCESS_METRICS_FILES = 68 };
 
-bool process_daemonize(const char *log_path) {
+bool process_daemonize(const char *log_path, int *parent_fd_out) {
+    int ends[2];
+    char byte;
+    *parent_fd_out = -1;
+    if (pipe2(ends, O_CLOEXEC) != 0)
+        return false;
     pid_t child = fork();
+    if (child > 0) {
+        close(ends[1]);
+        while (read(ends[0], &byte, 1) < 0 && errno == EINTR)
+            continue;
+        _exit(0);
+    }
+    close(ends[0]);
+    *parent_fd_out = fcntl(ends[1], F_DUPFD_CLOEXEC, STDERR_FILENO + 1); /* a standard stream may be closed */
+    close(ends[1]);
     if (child < 0)
         return false;
-    if (child > 0)
-        _exit(0);
     setsid();
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
     if (null < 0)

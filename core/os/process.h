@@ -21,8 +21,9 @@ struct process_title {
 bool process_raise_fd_limit(struct config *config, struct buf *notes);
 
 /* Forks into the background; the parent exits. Redirects standard error to `log_path`, unless NULL, so that fatal
- * messages such as out-of-memory are kept. Returns false and sets errno on failure. */
-bool process_daemonize(const char *log_path);
+ * messages such as out-of-memory are kept. Returns false and sets errno on failure.
+ * The parent exits with 0 once the child has closed *parent_fd_out or has ended. */
+bool process_daemonize(const char *log_path, int *parent_fd_out);
 
 /* Resolves the `supervised` directive against the environment (UPSTART_JOB, NOTIFY_SOCKET). */
 enum supervised_mode process_supervisor(const struct config *config);

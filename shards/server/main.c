@@ -90,7 +90,8 @@ static int main_serve(struct server *server) {
     const struct config *config = server->config;
     enum supervised_mode supervisor = process_supervisor(config);
     bool is_background = config->daemonize && supervisor == SUPERVISED_NONE;
-    if (is_background && !process_daemonize(server->logger.path)) {
+    int parent_fd = -1;
+    if (is_background && !process_daemonize(server->logger.path, &parent_fd)) {
         fprintf(stderr, "Can't daemonize: %s\n", strerror(errno));
         return 1;
     }
@@ -110,6 +111,8 @@ static int main_serve(struct server *server) {
     if (server->pid_file &&
         !process_pid_file_is_taken(&pid_file)) /* else it waits until the data is loaded */
         process_pid_file_claim(&pid_file, &server->logger);
+    if (parent_fd >= 0)
+        close(parent_fd);
     int code = is_bound ? main_run_shards(server) : 1;
     if (server->listeners->count != 0) /* shard 0 has not run */
         listeners_close(server);
