@@ -61,3 +61,9 @@ foreach(symbol luaO_str2num luaO_tostring lua_pushinteger lua_next luaL_checkint
                luaO_pushvfstring)
     target_link_options(lib_lua INTERFACE -Wl,--wrap=${symbol},--undefined=__wrap_${symbol})
 endforeach()
+
+# Files whose content becomes part of the server: archives, the chart library, and headers with inline functions.
+# The packages carry their licence notices (cmake/package/notices.sh).
+find_file(CK_HEADER ck_pr.h HINTS ${ck_INCLUDE_DIRS} REQUIRED)
+find_file(URING_HEADER liburing.h HINTS ${uring_INCLUDE_DIRS} REQUIRED)
+set(BASALT_BUILT_IN ${LUA_ARCHIVE} ${CJSON_ARCHIVE} ${CHART_JS} ${XXHASH_INCLUDE}/xxhash.h ${CK_HEADER} ${URING_HEADER})

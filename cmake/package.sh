@@ -1,5 +1,6 @@
 #!/bin/sh
-# Builds build/release/basalt_VERSION_ARCH.deb and basalt-redis-compat_VERSION_all.deb for this Debian release. Arguments are those of cpack.
+# Builds the release in build/release: the Debian packages basalt and basalt-redis-compat, the tarball, and SHA256SUMS.
+# docs/RELEASING.md lists the environment variables. Arguments are those of cpack.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -8,4 +9,15 @@ cmake --preset release >/dev/null
 cmake --build build/release --target basalt-server
 cd build/release
 umask 022
-exec cpack "$@"
+rm -rf basalt*.deb basalt-*-linux-* SHA256SUMS
+cpack "$@"
+
+name=basalt-$(./basalt-server --version | sed 's/.* basalt_version=\([^ ]*\).*/\1/')-linux-$(uname -m)
+../../cmake/package/tarball.sh . "$PWD/$name"
+tar --create --gzip --sort=name --owner=0 --group=0 --numeric-owner --file "$name.tar.gz" "$name"
+glibc=$(objdump -p "$name/bin/basalt-server" "$name"/lib/basalt/* | grep -o 'GLIBC_2[0-9.]*' | sort -V | tail -n 1)
+rm -r "$name"
+
+sha256sum basalt*.deb "$name.tar.gz" | tee SHA256SUMS
+echo "Maintainer: $(dpkg-deb --field basalt_*.deb Maintainer)"
+echo "The tarball needs glibc ${glibc#GLIBC_} or later. Debian 12 has 2.36: build there to run everywhere."

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Checks that the README's two commands and the package work on bare Debian systems, and that the server cross-compiles.
+"""Checks that the README's two commands and the release work on bare Debian systems, and that the server cross-compiles.
 
 Each system is a minimal root made by debootstrap, with a checkout of HEAD in /src (uncommitted changes are not tested).
 Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git and debootstrap;
@@ -9,19 +9,24 @@ the package targets also need systemd-nspawn (systemd-container).
 import argparse
 import contextlib
 import os
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT / "test"))
 
+from support import tls  # noqa: E402
 from support.resp import Client, Closed  # noqa: E402
+from support.server import free_port  # noqa: E402
 
 NAMESPACES = ["unshare", "--mount", "--propagation=private", "--pid", "--kill-child", "--mount-proc"]
+PRIVATE_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 # The root is moved onto /, so that tests can create namespaces in it. The inner shell stays as PID 1 to reap orphans.
 ENTER = """set -e
 mount --bind "$1" "$1"
@@ -87,9 +92,9 @@ def prepare(root, suite):
 
 
 @contextlib.contextmanager
-def running(root, command):
+def running(root, command, wrapper=()):
     """Starts a shell command in the root's checkout; kills it and its children on leaving the block."""
-    with subprocess.Popen([*NAMESPACES, "sh", "-c", ENTER, "sh", root, command], env=ENVIRONMENT,
+    with subprocess.Popen([*wrapper, *NAMESPACES, "sh", "-c", ENTER, "sh", root, command], env=ENVIRONMENT,
                           stdin=subprocess.DEVNULL) as process:
         try:
             yield process
@@ -107,8 +112,8 @@ def wait_until_ready(process, socket_path):
     raise TargetFailed(f"the server did not start (exit status {process.poll()})")
 
 
-def check_server(root, command):
-    """The command must start a server that passes the smoke test and shuts down cleanly."""
+def check_server(root, command, also=lambda: None):
+    """The command must start a server that passes the smoke test and `also`, and shuts down cleanly."""
     socket_path = str(root / "basalt.sock")
     with running(root, f"rm -rf data && {command} {SERVER_ARGUMENTS}") as process:
         wait_until_ready(process, socket_path)
@@ -116,28 +121,36 @@ def check_server(root, command):
             for request, expected in SMOKE_TEST:
                 if (reply := client(*request)) != expected:
                     raise TargetFailed(f"{request[0]} replied {reply!r}, expected {expected!r}")
+            also()
             with contextlib.suppress(Closed, ConnectionError):
                 client("SHUTDOWN")
         if process.wait(60) != 0:
             raise TargetFailed(f"the server exited with status {process.returncode}")
 
 
-def check_status(root, command):
+def check_status(root, command, wrapper=()):
     """The command must exit with status 0."""
-    with running(root, command) as process:
+    with running(root, command, wrapper) as process:
         if process.wait() != 0:
             raise TargetFailed(f"{command} exited with status {process.returncode}")
 
 
-def check_package(root, suite):
-    """Builds two revisions of the package in the root, and tests them in a new one: first bare, then under systemd."""
-    check_status(root, "rm -f build/release/*.deb && cmake/package.sh && cmake/package/check.sh lint && "
-                       "cmake/package.sh -D CPACK_DEBIAN_PACKAGE_RELEASE=2")
+def new_machine(root, suite, files):
+    """Returns a bare root beside the given one, with the files in /."""
     machine = root.with_suffix(".installed")
     shutil.rmtree(machine, ignore_errors=True)
     prepare(machine, suite)
-    for package in root.glob("src/build/release/*.deb"):
-        shutil.copy(package, machine)
+    for path in files:
+        shutil.copy(path, machine)
+    return machine
+
+
+def check_package(root, suite):
+    """Builds two revisions of the package in the root, and tests them in a new one: first bare, then under systemd."""
+    check_status(root, "cmake/package.sh && cmake/package/check.sh lint && cd build/release && rm -rf next && umask 022 && "
+                       "cpack -B next -D CPACK_DEBIAN_PACKAGE_RELEASE=2")
+    release = root / "src/build/release"
+    machine = new_machine(root, suite, [*release.glob("*.deb"), *release.glob("next/*.deb")])
     check_status(machine, "cmake/package/check.sh bare")
     subprocess.run(["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network", "--console=pipe",
                     "--directory", machine, "--boot", "systemd.unit=basalt-check.service"],
@@ -146,6 +159,29 @@ def check_package(root, suite):
     print(log, flush=True)
     if not log.endswith("passed\n"):
         raise TargetFailed("the package does not work under systemd")
+
+
+def check_tarball(root, suite):
+    """Builds the tarball in the root and runs it in a bare one: by the guide's three commands, and then moved and with TLS."""
+    check_status(root, "cmake/package.sh")
+    machine = new_machine(root, suite, root.glob("src/build/release/*.tar.gz"))
+    guides = "".join(page.read_text() for page in (root / "src/docs/guides").glob("*.md"))
+    (machine / "first.sh").write_text(re.search(r"^#+ From the tarball\n.*?\n\n((?:    [^\n]+\n){3})\n", guides, re.M | re.S)[1])
+    check_status(machine, "cd / && bash -e first.sh | grep +PONG && mv basalt-*/ '/opt/other place'", PRIVATE_NETWORK)
+
+    tls_port, metrics_port = free_port(), free_port()
+    options = f"--io-backend io_uring --bind localhost --tls-port {tls_port} --metrics-port {metrics_port}"
+    for name, path in tls.server_args().items():
+        shutil.copy(path, machine / name)
+        options += f" --{name} /{name}"
+
+    def uses_the_other_libraries():
+        with Client(tls_port, tls=tls.context()) as client, urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+                f"http://127.0.0.1:{metrics_port}/metrics") as page:
+            if client("PING") != "PONG" or b"\nbasalt_ready 1" not in page.read():
+                raise TargetFailed("TLS or the metrics port does not work")
+
+    check_server(machine, f"mkdir data && '/opt/other place/bin/redis-server' --dir data {options}", uses_the_other_libraries)
 
 
 # Naming the backend turns a fallback to epoll into a failure. QEMU does not emulate io_uring.
@@ -164,6 +200,9 @@ TARGETS = {
     "aarch64": ("aarch64", "trixie", check_server, CROSS_COMPILE),
     "debian12-package": ("debian12", "bookworm", check_package, "bookworm"),
     "debian13-package": ("debian13", "trixie", check_package, "trixie"),
+    "debian12-tarball": ("debian12", "bookworm", check_tarball, "bookworm"),
+    "debian13-tarball": ("debian12", "bookworm", check_tarball, "trixie"),
+    "testing-tarball": ("debian12", "bookworm", check_tarball, "testing"),
     "debian12-test": ("debian12", "bookworm", check_status, "cmake/test.sh {test_args}"),
     "debian13-test": ("debian13", "trixie", check_status, "cmake/test.sh {test_args}"),
 }

@@ -5,6 +5,7 @@ set -eu
 cd "$(dirname "$0")/.."
 
 cmake/setup.sh build
+command -v redis-cli >/dev/null || cmake/setup.sh client || echo "run: continuing without redis-cli" >&2
 cmake --preset release >/dev/null
 cmake --build build/release --target basalt-server
 

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Installs what Basalt needs on Debian 12 or later, and only what is missing. Usage: cmake/setup.sh [build|package|test|long|aarch64]
+# Installs what Basalt needs on Debian 12 or later, and only what is missing. Usage: cmake/setup.sh [build|client|package|test|long|aarch64]
 #   build    compiler, CMake and libraries: enough to build and run the server (the default)
+#   client   only redis-cli
 #   package  also what cmake/package.sh needs
 #   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
 #   long     only the large tools that the long tier adds to those, such as Prometheus, Chromium and Helm
@@ -13,6 +14,7 @@ tools="make cmake ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev
            libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev"
 build="gcc $tools $libraries"
+packaging="dpkg-dev file patchelf"
 test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
       python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
@@ -31,14 +33,15 @@ long helm          kubernetes-helm 4.2.0
 mode=${1:-build}
 case $mode in
 build) wanted=$build ;;
-package) wanted="$build dpkg-dev file" ;;
+client) wanted=redis-tools ;;
+package) wanted="$build $packaging" ;;
 long) wanted=$long ;;
 test)
-    wanted="$build $test"
+    wanted="$build $packaging $test"
     command -v npm >/dev/null 2>&1 || wanted="$wanted nodejs npm"
     ;;
 aarch64) wanted="gcc-aarch64-linux-gnu qemu-user $tools $(printf '%s:arm64 ' $libraries)" ;;
-*) echo "usage: $0 [build|package|test|long|aarch64]" >&2; exit 2 ;;
+*) echo "usage: $0 [build|client|package|test|long|aarch64]" >&2; exit 2 ;;
 esac
 
 if ! command -v apt-get >/dev/null 2>&1; then

@@ -1,4 +1,4 @@
-# What cpack makes of the components of package.cmake. It reads this file once for each generator, after its -D options.
+# What cpack makes of the components of package.cmake. It reads this file after its -D options.
 set(from ${CPACK_BASALT_FILES})
 
 # Two Debian packages, each a group of components.

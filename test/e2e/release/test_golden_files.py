@@ -1,0 +1,209 @@
+"""Files that each version of Basalt wrote must load in every later one, with any number of shards.
+
+Running this file as a program adds the set of the server under test (docs/RELEASING.md). Beside each file, NAME.txt describes what
+its writer held in memory.
+"""
+
+import hashlib
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from support import sample_data, sentinel
+from support.cluster import create_cluster
+from support.resp import info_dict
+from support.server import Server, free_port, tool
+from support.wait import wait_until
+
+GOLDEN = Path(__file__).with_name("golden")
+SETS = pytest.mark.parametrize("files", sorted(GOLDEN.glob("[0-9]*")), ids=lambda path: path.name)
+SHARDS = pytest.mark.parametrize("shards", [1, 4, 16])
+DEBUG = {"enable-debug-command": "yes"}
+
+
+def version():
+    return re.search(r"basalt_version=(\S+)", tool("--version"))[1]
+
+
+def describe_data(client):
+    """One line for each key. Long values are hashed."""
+    found, lines = sample_data.describe(client), []
+    functions = found.pop("functions")
+    for (db, key), (kind, value, deadline_ms, _) in found.items():
+        text = repr(value[0][b"entries"] if key.endswith(b"producers") else value)  # the IDs of producers expire
+        if kind == "hash":
+            text = repr([sorted(part.items()) for part in value])
+        lines.append(f"{db} {key.decode()} {kind} {deadline_ms} {text if len(text) < 200 else hashlib.sha256(text.encode()).hexdigest()}")
+    return [*lines, repr(functions)]
+
+
+def describe_cluster(client):
+    """What nodes.conf keeps, without the node's own address, which the test changes."""
+    nodes = [line.split() for line in client("CLUSTER", "NODES").decode().splitlines()]
+    lines = [" ".join([f[0], "myself" if "myself" in f[2] else f[1], re.search("master|slave", f[2])[0], f[3], f[6], *f[8:]]) for f in nodes]
+    return [*sorted(lines), info_dict(client("CLUSTER", "INFO"))["cluster_current_epoch"], client("CLUSTER", "MYSHARDID").decode()]
+
+
+def describe_sentinel(client):
+    master = sentinel.fields(client("SENTINEL", "MASTER", "m"))
+    lines = [f"{name} {master[name]}" for name in ("ip", "port", "quorum", "config-epoch", "down-after-milliseconds", "failover-timeout")]
+    for kind in ("REPLICAS", "SENTINELS"):
+        lines += sorted(f"{kind} {member['name']} {member['port']}" for member in map(sentinel.fields, client("SENTINEL", kind, "m")))
+    return [*lines, client("SENTINEL", "MYID").decode()]
+
+
+def expected(path):
+    return path.with_name(path.name + ".txt").read_text().splitlines()
+
+
+def test_this_version_has_a_set():
+    assert (GOLDEN / version()).is_dir(), "see docs/RELEASING.md"
+
+
+@SETS
+@SHARDS
+def test_the_snapshot_loads(new_server, files, shards):
+    server = new_server(start=False, shards=shards, args=DEBUG)
+    shutil.copy(files / "dump.rdb", server.data_dir)
+    assert describe_data(server.start().client()) == expected(files / "dump.rdb")
+
+
+@SETS
+@SHARDS
+def test_the_aof_loads_and_can_be_continued(new_server, files, shards):
+    server = new_server(start=False, shards=shards, args=DEBUG | {"appendonly": "yes", "aof-load-truncated": "no"})
+    shutil.copytree(files / "appendonlydir", server.data_dir / "appendonlydir")
+    assert server.start().client()("MSET", "new:a", 1, "new:b", 2) == "OK"
+    assert server.terminate() == 0
+    client = server.start().client()
+    assert client("DEL", "new:a", "new:b") == 2
+    assert describe_data(client) == expected(files / "appendonlydir")
+
+
+@SETS
+@SHARDS
+def test_the_cluster_state_loads(new_server, files, shards):
+    server = new_server(start=False, shards=shards, args={"cluster-enabled": "yes", "cluster-port": free_port()})
+    shutil.copy(files / "nodes.conf", server.data_dir)
+    assert describe_cluster(server.start().client()) == expected(files / "nodes.conf")
+
+
+@SETS
+def test_the_sentinel_state_loads(files):
+    with sentinel.Node(re.sub(r"(?m)^port .*", "", (files / "sentinel.conf").read_text()).splitlines(), flags=["--sentinel"]) as node:
+        assert describe_sentinel(node) == expected(files / "sentinel.conf")
+
+
+# ---- writing a set ----
+
+def write_values(client, profile):
+    run = sample_data.Filler(client)
+    for part in ("strings", "lists", "sets", "hashes", "streams", "producers"):
+        getattr(sample_data, f"fill_{part}")(run, profile)
+    run("RPUSH", f"{profile}:list:large", *(f"element {i}" for i in range(1000)))
+    run("ARSET", f"{profile}:array", 0, *sample_data.NUMBERS, *sample_data.TEXTS, *sample_data.FRACTIONS)
+    run("ARMSET", f"{profile}:array:sparse", 5, "a", 2**40, "b")
+    run("ARRING", f"{profile}:array:ring", 3, *"abcde")
+
+
+def write_across_shards(client, profile):
+    run, keys = sample_data.Filler(client), [f"{profile}:across:{i}" for i in range(8)]
+    run("MSET", *(word for key in keys for word in (key, 1)))
+    run("MULTI")
+    for key in keys:
+        run("INCRBY", key, 10)
+    run("EXEC")
+    run("EVAL", "for i, key in ipairs(KEYS) do redis.call('INCRBY', key, 100 * i) end", len(keys), *keys)
+    run("RENAME", keys[0], f"{profile}:renamed")
+    run("COPY", keys[1], f"{profile}:copied", "DB", 7)
+    run("BITOP", "XOR", f"{profile}:xor", *keys[2:5])
+    run("DEL", *keys[5:7])
+    run("SWAPDB", 7, 8)
+
+
+def keep(source, files, description, ports=()):
+    """`ports` become 1, 2 and so on, so that a server that loads the file cannot reach the servers of other tests."""
+    def renumber(text):
+        return re.sub(r"\b\d{4,5}\b", lambda word: str(ports.index(int(word[0])) + 1) if int(word[0]) in ports else word[0], text)
+
+    if ports:
+        (files / source.name).write_text(renumber(source.read_text()))
+    else:
+        (shutil.copytree if source.is_dir() else shutil.copy)(source, files / source.name)
+    (files / f"{source.name}.txt").write_text(renumber("\n".join(description)) + "\n")
+
+
+def write_data(start, files):
+    """The AOF has a base, the frames of a replica, those of each fsync policy, and generations of 4 and of 3 shards."""
+    primary = start(shards=4, args=DEBUG)
+    client = primary.client()
+    write_values(client, "default")
+    sample_data.fill(client, is_fixture=True)
+    write_values(client := primary.client(), "lowered")  # fill has lowered the limits of the compact encodings
+    assert client("SAVE") == "OK"
+    keep(primary.data_dir / "dump.rdb", files, describe_data(client))
+
+    server = start(shards=4, args=DEBUG | {"appendonly": "yes", "aof-timestamp-enabled": "yes"})
+    assert server.client()("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_until(lambda: (info := info_dict(server.client()("INFO")))["master_link_status"] == "up" and
+               info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0")
+    write_across_shards(client, "replicated")
+    assert client("WAIT", 1, 0) == 1 and (client := server.client())("REPLICAOF", "NO", "ONE") == "OK"
+    write_values(client, "logged")
+    write_across_shards(client, "everysec")
+    assert server.terminate() == 0
+    client = server.start(shards=3, args={"appendfsync": "always"}).client()
+    write_across_shards(client, "always")
+    assert client("FUNCTION", "LOAD", sample_data.LIBRARY.replace("kept", "logged")) == b"logged"
+    description = describe_data(client)
+    assert server.terminate() == 0
+    keep(server.data_dir / "appendonlydir", files, description)
+
+
+def write_cluster(start, files):
+    """The node is migrating one slot and importing another."""
+    first, second, *_ = nodes = create_cluster(start, primaries=3, replicas=1)
+    assert first("CLUSTER", "SETSLOT", 7, "MIGRATING", second.id) == first("CLUSTER", "SETSLOT", 6000, "IMPORTING", second.id) == "OK"
+    assert first("CLUSTER", "SAVECONFIG") == "OK"
+    keep(first.server.data_dir / "nodes.conf", files, describe_cluster(first), [port for node in nodes for port in (node.port, node.bus_port)])
+
+
+def write_sentinel(files):
+    """The group has had one failover."""
+    group = sentinel.Deployment()
+    try:
+        group.add_data(program=None)
+        replica = group.add_data(program=None)
+        first, _ = group.add_sentinel("dir /"), group.add_sentinel()
+        group.wait_for_discovery()
+        assert first("SENTINEL", "FAILOVER", "m") == "OK"
+        group.wait_for_primary(replica)
+        wait_until(lambda: first.master()["flags"] == "master" and [r["port"] for r in first.members("REPLICAS")] == [str(group.data[0].port)])
+        assert first("SENTINEL", "FLUSHCONFIG") == "OK"
+        keep(Path(shutil.copy(first.file, first.data_dir / "sentinel.conf")), files, describe_sentinel(first),
+             [node.port for node in group.data + group.sentinels])
+    finally:
+        group.stop()
+
+
+def main():
+    files, servers = GOLDEN / version(), []
+    files.mkdir()
+
+    def start(start=True, **options):
+        servers.append(Server(**options))
+        return servers[-1].start() if start else servers[-1]
+
+    try:
+        write_data(start, files)
+        write_cluster(start, files)
+        write_sentinel(files)
+    finally:
+        for server in servers:
+            server.stop()
+
+
+if __name__ == "__main__":
+    main()
