@@ -100,6 +100,27 @@ def test_cmake_install(tmp_path):
     assert "v=" in subprocess.check_output([tmp_path / "bin/basalt-server", "--version"], text=True)
 
 
+def test_the_tarball_has_its_libraries_notices_and_linked_pages(tmp_path):
+    """cmake/portability.py runs it on bare systems."""
+    subprocess.run([PACKAGE / "tarball.sh", Path(program_under_test()).parent, tmp_path / "built"], check=True)
+    tree = (tmp_path / "built").rename(tmp_path / "moved")
+    (tmp_path / "link").symlink_to(tree / "bin/redis-server")
+    assert "basalt_version=" in subprocess.check_output([tmp_path / "link", "--version"], text=True)
+    loaded = dict(re.findall(r"(\S+)\.so\S* => (\S+)", subprocess.check_output(["ldd", tree / "bin/basalt-server"], text=True)))
+    assert {name for name, path in loaded.items() if not path.startswith(str(tree))} <= {"libc", "libm", "libgcc_s"} and "libssl" in loaded
+
+    docs = tree / "share/doc/basalt"
+    sources = set(re.findall(r"^Debian-Source: (.*)=", (docs / "copyright").read_text(), re.MULTILINE))
+    assert sources >= {"lua5.4", "lua-cjson", "node-chart.js", "xxhash", "ck", "liburing", "openssl", "libmicrohttpd"}
+    links = [page.parent / path for page in docs.rglob("*.md") for path in re.findall(r"\]\(([^():# ]+)[#)]", page.read_text())]
+    assert docs / "guides/../examples/basalt.conf" in links and [link for link in links if not link.exists()] == []
+
+
+def test_code_without_a_licence_notice_fails_the_release():
+    done = subprocess.run([PACKAGE / "notices.sh"], input=f"{shutil.which('dpkg')}\n{__file__}\n", text=True, capture_output=True)
+    assert done.returncode == 1 and f"{__file__} is not from a Debian package" in done.stderr
+
+
 @pytest.mark.long_tools
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd: cmake/setup.sh long")
 def test_the_units_filter_allows_pinning_and_io_uring(new_server):
