@@ -6,6 +6,8 @@
 
 #include "core/ds/glob.h"
 
+#include <ctype.h>
+
 enum {
     SCAN_ARGS_MATCH = OPT_OWN,
     SCAN_ARGS_COUNT = OPT_OWN << 1,
@@ -15,6 +17,8 @@ enum {
 };
 
 bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) {
+    while (text.len > 0 && isspace((unsigned char)text.ptr[0]))
+        text = bytes_of(text.ptr + 1, text.len - 1);
     bool has_sign = text.len > 1 && (text.ptr[0] == '-' || text.ptr[0] == '+');
     bool ok = text.len > 0;
     uint64_t value = 0;
