@@ -59,7 +59,8 @@ static void record_success(struct shard *shard, const struct rdb_save_run *run) 
     save->saved_dirty = run->dirty;
     atomic_store(&save->last_save_s, wall_s(shard));
     save->counted_from_ns = io_fresh_ns(shard->io);
-    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "DB saved on disk");
+    if (!run->has_left_file)
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "DB saved on disk");
 }
 
 bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {

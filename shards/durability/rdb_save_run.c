@@ -30,8 +30,25 @@ static void run_open(struct background_io *bg_io) {
             snapshot_path_open(&run->names, run->fs, run->snapshot.server->run_id, &run->snapshot.fd);
 }
 
+/* A server that a package has just started has nothing to lose, and the operator who copies a snapshot into its
+ * directory and restarts it wants that one loaded (ADR 138). */
+static bool must_leave_file(const struct rdb_save_run *run) {
+    return run->fault == ERR_OK && run->snapshot.is_final && run->dirty == 0 &&
+           atomic_load(&run->snapshot.keys) == 0 && snapshot_path_is_foreign(&run->names);
+}
+
 static void run_close(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
+    run->has_left_file = must_leave_file(run);
+    if (run->has_left_file) {
+        logger_log(
+            &run->snapshot.server->logger, LOGLEVEL_WARNING,
+            "Not saving: this server has no data and no changes, and %s was put there after it started.",
+            run->names.path);
+        (void)io_fs_close(run->fs, run->snapshot.fd);
+        (void)!io_fs_unlink(run->fs, run->names.temporary); /* or the next save does */
+        return;
+    }
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->fs, run->snapshot.fd);
     if (run->fault == ERR_OK)

@@ -40,15 +40,24 @@ enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const cha
     return e != ERR_OK ? e : io_fs_open_temporary(fs, p->path, p->temporary, fd_out);
 }
 
+void snapshot_path_note_initial(struct server *server) {
+    (void)!lstat(server->config->dbfilename,
+                 &server->dir_watch->last_snapshot); /* all zeros without a file */
+}
+
+bool snapshot_path_is_foreign(const struct snapshot_path *p) {
+    struct stat found;
+    return !p->server->sim && lstat(p->path, &found) == 0 && !S_ISDIR(found.st_mode) &&
+           !runtime_file_is_same(&found, &p->server->dir_watch->last_snapshot);
+}
+
 enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) {
     struct dir_watch *watch = p->server->dir_watch;
-    struct stat found;
     struct timespec now;
     char kept[sizeof p->path + 32];
-    if (!p->is_in_new_dir)
+    if (p->server->sim)
         return ERR_OK;
-    if (watch->kept_snapshots < KEPT_SNAPSHOTS_MAX && lstat(p->path, &found) == 0 &&
-        !S_ISDIR(found.st_mode) && !runtime_file_is_same(&found, &watch->last_snapshot)) {
+    if (p->is_in_new_dir && watch->kept_snapshots < KEPT_SNAPSHOTS_MAX && snapshot_path_is_foreign(p)) {
         clock_gettime(CLOCK_REALTIME, &now);
         snprintf(kept, sizeof kept, "%s.replaced-%lld", p->path,
                  (long long)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS);

@@ -30,6 +30,12 @@ void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct 
 enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
                             int *fd_out) ATTR_MUST_USE;
 
+/* Records which file the server finds as dbfilename. Call in its directory, before its threads start. */
+void snapshot_path_note_initial(struct server *server);
+
+/* True if p->path is a file that the server has neither found at its start nor written. On the background thread. */
+bool snapshot_path_is_foreign(const struct snapshot_path *p);
+
 /* Call on the background thread before p->path is replaced by the complete file `fd`, or deleted. In a directory that
  * was mounted over `dir` or put in its place, a snapshot that this server did not write may be the only copy of other
  * data. It is kept as NAME.replaced-TIME (ADR 138). */

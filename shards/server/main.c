@@ -10,6 +10,7 @@
 #include "shards/control/crash_report.h"
 #include "shards/control/signals.h"
 #include "shards/control/version.h"
+#include "shards/durability/snapshot_path.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/runtime/server.h"
 #include "shards/sentinel/sentinel_host.h"
@@ -71,6 +72,7 @@ static void main_probe_syscalls(struct server *server) {
 static int main_run_shards(struct server *server) {
     main_tune_kernel(server);
     main_probe_syscalls(server);
+    snapshot_path_note_initial(server);
     server_add_shards(server);
     if (server->config->crash_log_enabled)
         crash_start(server);

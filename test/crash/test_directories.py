@@ -267,6 +267,27 @@ def test_a_snapshot_that_came_with_a_new_directory_is_kept(start, tmp_path, save
     assert keys_after_kill(server) == KEYS
 
 
+@pytest.mark.parametrize("shards", SHARD_COUNTS)
+@pytest.mark.parametrize("history, keys", [("first start", KEYS), ("restarted", KEYS), ("saved", KEYS), ("emptied", 0), ("in use", 1)])
+def test_a_snapshot_copied_under_an_unused_server_survives_its_restart(start, new_server, tmp_path, shards, history, keys):
+    """Redis 8.8 saves its empty data set over the copy. A server that has had data does so too."""
+    assert start(appendonly="no")[1]("SAVE") == "OK"
+    server = new_server(shards=shards, args={"save": [3600, 1]})
+    if history in ("in use", "emptied"):
+        assert server.client()("SET", "a", 1) == "OK"
+    if history == "emptied":
+        assert server.client()("DEL", "a") == 1
+    if history == "saved":
+        assert server.client()("SAVE") == "OK"
+    if history in ("restarted", "in use"):
+        assert server.terminate() == 0
+        server.start()
+    shutil.copyfile(tmp_path / "data/dump.rdb", server.data_dir / "dump.rdb")
+    assert server.terminate() == 0 and not list(server.data_dir.glob("*.tmp"))
+    assert ("DB saved on disk" in server.log_since_start().partition("SIGTERM")[2]) == (keys != KEYS)
+    assert server.start().client()("DBSIZE") == keys
+
+
 def test_a_crash_during_the_repair_leaves_the_files_that_were_in_place(start, tmp_path):
     server, client = start(program=failpoint_program(), appendfsync="always")
     assert client("DEBUG", "FAILPOINT", "manifest_rename", "exit") == "OK"
