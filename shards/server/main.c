@@ -24,6 +24,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sysexits.h>
 #include <unistd.h>
 
 /* Changes to the working directory and stores its absolute path for CONFIG GET. */
@@ -193,7 +194,10 @@ static int main_run(struct config *config, int argc, char **argv) {
         start_check_persistence(config, &notes);
         bool has_users = acl_update_load(server, &notes);
         main_log_lines(&server->logger, &notes);
+        pid_t launched = getpid(); /* a daemon has another, and its standard error is the log */
         code = has_users && main_load_tls(server) ? main_serve(server) : 1;
+        if (code != 0 && server->logger.path != NULL && getpid() == launched)
+            fprintf(stderr, "basalt-server: failed; the reason is at the end of %s\n", server->logger.path);
         logger_close(&server->logger);
     } else {
         fprintf(stderr, "Can't open the log file '%s': %s\n", config->logfile, err_explain_errno(errno));
@@ -204,7 +208,8 @@ static int main_run(struct config *config, int argc, char **argv) {
 out:
     buf_deinit(&notes);
     command_names_free(names);
-    return code;
+    /* The unit restarts a server that exits with 1 while it runs, but must not repeat a failed start (ADR 177). */
+    return code != 0 && process_supervisor(config) == SUPERVISED_SYSTEMD ? EX_UNAVAILABLE : code;
 }
 
 int main(int argc, char **argv) {

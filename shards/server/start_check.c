@@ -5,13 +5,21 @@
 #include "core/config/config.h"
 #include "core/os/workdir.h"
 
+#include <errno.h>
 #include <limits.h>
+#include <string.h>
+#include <unistd.h>
 
 void start_check_persistence(const struct config *config, struct buf *errors) {
     char dir[PATH_MAX];
     if (config->is_sentinel)
         return;
     (void)!workdir_resolve(config->dir, dir); /* for messages */
+    bool has_aof = config->appendonly && access(config->appenddirname, F_OK) == 0;
+    if (!has_aof && access(config->dbfilename, R_OK) != 0 && errno == EACCES)
+        buf_printf(errors,
+                   "dir: the snapshot %s/%s cannot be read: %s; give it to the server's user with chown\n",
+                   dir, config->dbfilename, strerror(EACCES));
     enum err e = config->save.count > 0 ? workdir_check_replaceable(config->dbfilename) : ERR_OK;
     if (e != ERR_OK)
         buf_printf(errors, "dir: the snapshot %s/%s cannot be saved: %s\n", dir, config->dbfilename,

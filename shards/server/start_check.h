@@ -1,4 +1,4 @@
-/* start_check.h: finds out before a start whether the configured persistence can write its files. */
+/* start_check.h: finds out before a start whether the configured persistence can read and write its files. */
 #pragma once
 
 struct buf;

@@ -86,6 +86,27 @@ def test_an_unwritable_dir_is_reported_before_the_first_save(new_server, tmp_pat
     assert "\n0 wrong" in tool("--check-config", path, "--appendonly", "yes")
 
 
+def test_check_config_finds_a_snapshot_that_cannot_be_read(tmp_path):
+    """As after `sudo cp`. It does not matter if an AOF is loaded instead."""
+    (tmp_path / "dump.rdb").touch(mode=0)
+    (tmp_path / "appendonlydir").mkdir()
+    unprivileged = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] * (os.geteuid() == 0)
+    for appendonly, code in ("no", 1), ("yes", 0):
+        done = subprocess.run([*unprivileged, program_under_test(), "--check-config", "/dev/null", "--dir", tmp_path,
+                               "--appendonly", appendonly], capture_output=True, text=True, timeout=60, check=False)
+        assert (done.returncode, "dump.rdb cannot be read: Permission denied" in done.stdout) == (code, code == 1)
+
+
+@pytest.mark.parametrize("supervised, code", [("no", 1), ("systemd", 69)])
+def test_a_failed_start_names_its_log(new_server, tmp_path, monkeypatch, supervised, code):
+    """Redis 8.8 prints nothing and exits with 1, so systemd tries again until it reaches the start limit."""
+    monkeypatch.setenv("NOTIFY_SOCKET", "@basalt-test-nobody-listens")
+    done = subprocess.run([program_under_test(), "--dir", tmp_path, "--port", str(new_server(shards=1).port), "--logfile", tmp_path / "log",
+                           "--supervised", supervised], capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == code and f"at the end of {tmp_path}/log" in done.stderr
+    assert "Address already in use" in "".join((tmp_path / "log").read_text().splitlines()[-2:])
+
+
 def test_check_config_finds_names_that_cannot_be_replaced(tmp_path):
     (path := tmp_path / "basalt.conf").write_text(f"dir {tmp_path}\nappendonly yes\n")
     (tmp_path / "directory").mkdir()
