@@ -1,7 +1,6 @@
 """The procedures of docs/guides/CLUSTER.md."""
 
 import os
-import re
 import signal
 import subprocess
 import threading
@@ -11,6 +10,7 @@ import pytest
 
 from support import network
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
+from support.guides import code_blocks
 from support.replication import PEERS, info
 from support.resp import Client, Error
 from support.server import ROOT, program_under_test
@@ -32,8 +32,7 @@ def run_beside_local_cluster(directory, commands):
 def test_the_commands_that_create_grow_and_shrink_a_cluster(tmp_path):
     if not network.is_available():
         pytest.skip("the guide's fixed ports need a network namespace")
-    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/guides/CLUSTER.md").read_text(), re.S)
-    commands = "".join(blocks).replace("build/release/basalt-server", program_under_test())
+    commands = "".join(code_blocks("CLUSTER.md")).replace("build/release/basalt-server", program_under_test())
     with network.Network() as hosts, hosts.router.entered():
         assert run_beside_local_cluster(tmp_path, commands).count(b"world\n") == 2
         assert run_beside_local_cluster(tmp_path, "redis-cli -c -p 7002 GET hello") == b"world\n"

@@ -10,13 +10,13 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from support import peer_writes
 from support.failpoints import failpoint_program
 from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary, make_rdb
+from support.guides import code_blocks
 from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info
 from support.resp import Error, info_dict
 from support.sample_data import commands_of, fill
@@ -620,8 +620,7 @@ def test_promotion_inside_exec_with_commands_in_flight(node, fake, shards):
 def test_the_commands_of_the_migration_guide(node, peer):
     old, new = node(peer), node()
     old.do("SET a 0")
-    guide = (Path(__file__).parents[3] / "docs/guides/LIVE_MIGRATION.md").read_text()
-    blocks = re.findall(r"```sh\n(.*?)```", guide, re.S)
+    blocks = code_blocks("LIVE_MIGRATION.md")
     for block, (primary, replica) in zip(blocks, [(old, new), (new, old), (old, new)], strict=True):
         script = re.sub("6379|6380", lambda port: str((old if port[0] == "6379" else new).server.port), block)
         subprocess.run(["sh", "-ec", script], check=True, timeout=30)

@@ -13,6 +13,7 @@ import redis.sentinel
 
 from support import network
 from support.failpoints import failpoint_program
+from support.guides import code_blocks
 from support.resp import info_dict
 from support.sentinel import PEER, Deployment, fields
 from support.server import ROOT, ServerDied, can_listen_on, free_port, program_under_test
@@ -182,7 +183,7 @@ def test_kills_pauses_and_partitions_converge(long):
 def test_the_commands_of_the_high_availability_guide(tmp_path):
     unused = list({str(free_port()) for _ in range(20)})
     ports = dict(zip("6379 6380 6381 26379 26380 26381".split(), unused))
-    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/guides/HIGH_AVAILABILITY.md").read_text(), re.S)
+    blocks = code_blocks("HIGH_AVAILABILITY.md")
     commands = re.sub(r"\d{4,5}", lambda port: ports[port[0]], "".join(blocks))
     with subprocess.Popen([ROOT / "cmake/run_ha.sh", "data/ha", *ports.values()], cwd=tmp_path, stdout=subprocess.PIPE,
                           env=os.environ | {"BASALT_SERVER": program_under_test()}) as group:
