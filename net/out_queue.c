@@ -83,6 +83,7 @@ size_t out_queue_peek(const struct out_queue *queue, struct iovec *pieces, size_
 void out_queue_consume(struct out_queue *queue, size_t bytes) {
     queue->bytes -= bytes;
     while (bytes != 0) {
+        dcheck(queue->ring != NULL);
         struct buf *block = &queue->ring[queue->head];
         size_t ref = queue->sent.ref;
         bytes -= next_piece(block, &queue->sent, bytes).len;

@@ -193,6 +193,7 @@ ATTR_NOINLINE static void span_free(struct heap *heap, struct page_span *span) {
         span->size_class->free_blocks -= span->capacity;
         span->size_class->total_blocks -= span->capacity;
     }
+    dcheck(heap != NULL);
     heap->capacity_bytes -= span->capacity * span->block_bytes;
     page_heap_free(&heap->pages, span);
 }
@@ -274,6 +275,7 @@ static void *class_pop_recycled(struct heap_class *c) {
 }
 
 void *heap_alloc_recycled(struct heap *heap, size_t bytes) {
+    dcheck(heap != NULL);
     struct heap_class *c = bytes <= RECYCLED_BLOCK_BYTES_MAX ? &heap->classes[size_class_of(bytes)] : NULL;
     return c != NULL && c->recycled != NULL ? class_pop_recycled(c) : heap_alloc(heap, bytes);
 }

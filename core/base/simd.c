@@ -104,7 +104,7 @@ VECTOR_TARGET static void raise_sextets(uint8_t *values, const uint8_t *packed, 
         v = (v >> 4 & 0x3f) | (v >> 2 & 0x3f00);
         vector_store(values, vector_max(vector_load(values), (vector)v));
         values += VECTOR_BYTES;
-        packed += VECTOR_BYTES / 4 * 3;
+        packed += (size_t)VECTOR_BYTES / 4 * 3;
     }
     simd_portable.raise_sextets(values, packed, count);
 }
@@ -117,7 +117,7 @@ VECTOR_TARGET static void pack_sextets(uint8_t *packed, const uint8_t *values, s
         v = (v & 0xfff) | (v & 0xfff0000) >> 4;
         vector_store_lanes(packed, LANE_PACKED_BYTES, vector_shuffle((vector)v, gather));
         values += VECTOR_BYTES;
-        packed += VECTOR_BYTES / 4 * 3;
+        packed += (size_t)VECTOR_BYTES / 4 * 3;
     }
     simd_portable.pack_sextets(packed, values, count);
 }

@@ -294,11 +294,10 @@ static bool read_text(struct parser *parser, struct bytes text) {
 }
 
 bool config__read_stream(FILE *stream, struct buf *text_out) {
-    size_t got;
     do {
-        got = fread(buf_room(text_out, READ_BYTES), 1, READ_BYTES, stream);
+        size_t got = fread(buf_room(text_out, READ_BYTES), 1, READ_BYTES, stream);
         buf_commit(text_out, got);
-    } while (got > 0);
+    } while (!feof(stream) && !ferror(stream));
     return !ferror(stream);
 }
 

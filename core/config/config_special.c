@@ -385,6 +385,7 @@ static bool save_set(struct config *cfg, void *field, const struct bytes *args, 
     size_t kept = source == CONFIG__FILE && cfg->save_is_given && count ? save->count : 0;
     size_t total = kept + count / 2;
     struct config_save_point *points = total ? mem_alloc(total * sizeof(*points)) : NULL;
+    dcheck(points != NULL || (kept == 0 && count == 0));
     for (size_t i = 0; i < kept; i++)
         points[i] = save->points[i];
     for (size_t i = 0; i < count; i += 2) {

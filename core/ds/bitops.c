@@ -137,7 +137,7 @@ void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count
         is_source |= sources[i].ptr == dst;
     for (struct block b = {simd(), 0, 0}; b.at < len; b.at += b.len) {
         uint8_t *to = is_source ? staged : (uint8_t *)dst + b.at;
-        const uint8_t *result = to;
+        const uint8_t *result = NULL;
         b.len = len - b.at < BLOCK_BYTES ? len - b.at : BLOCK_BYTES;
         switch (op) {
         case BITOPS_AND: result = fold(&b, SIMD_AND, sources, count, to); break;
@@ -149,6 +149,7 @@ void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count
         case BITOPS_DIFF1:
         case BITOPS_ANDOR: result = fold_first(&b, op, sources, count, to); break;
         }
+        must(result != NULL);
         if (result != (uint8_t *)dst + b.at)
             memcpy(dst + b.at, result, b.len);
     }

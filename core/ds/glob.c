@@ -13,7 +13,7 @@
 #include "core/ds/glob.h"
 
 static int fold(char c, bool nocase) {
-    int value = (signed char)c;
+    int value = (signed char)c; /* NOLINT(bugprone-signed-char-misuse): see the ranges above */
     return nocase && value >= 'A' && value <= 'Z' ? value + ('a' - 'A') : value;
 }
 

@@ -162,6 +162,7 @@ static int64_t read_int(const unsigned char *at) {
         bits = 13;
     } else {
         size_t bytes = head_bytes(first) - 1;
+        dcheck(bytes >= 1 && bytes <= sizeof raw);
         raw = load_le(at + 1, bytes);
         bits = (unsigned)bytes * 8;
     }

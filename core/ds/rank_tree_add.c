@@ -197,6 +197,7 @@ static void add_at(struct rank_tree *t, struct rank_path *path, struct zset_memb
     rank_tree__preserve_path(t, path);
     t->count++;
     for (unsigned level = 0; level < t->depth; level++)
+        /* NOLINTNEXTLINE(clang-analyzer-core.uninitialized.ArraySubscript): the depth has not changed */
         path->steps[level].node->sizes[path->steps[level].at]++;
     if (LIKELY(leaf->count < RANK_LEAF_MAX)) {
         leaf_insert(leaf, at, e);

@@ -30,6 +30,7 @@ struct rank_path {
 /* Call before changing the inner nodes of a path. */
 static inline void rank_tree__preserve_path(const struct rank_tree *t, const struct rank_path *path) {
     for (unsigned level = 0; cow_journal(&t->cow) != NULL && level < t->depth; level++)
+        /* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage): a path has a step for each level */
         journal_preserve(cow_journal(&t->cow), path->steps[level].node);
 }
 

@@ -191,6 +191,7 @@ static void replace_leaf(struct sparse_array *a, uint64_t index, const struct ar
         a->root = inner_new(a, (struct child[]){{bound, top.node}, top.upper}, 2);
         a->height++;
     }
+    dcheck(a->height == 0 || a->root != NULL);
     while (a->height > 0 && ((struct inner *)a->root)->count == 1) { /* I2 */
         struct inner *root = a->root;
         a->root = root->children[0].node;

@@ -84,7 +84,7 @@ void hidden_slots_finish_trim(struct engine *engine, unsigned slot) {
 }
 
 static void collect_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
-    buf_put(ctx, &e, sizeof e);
+    buf_put(ctx, &e, sizeof(struct entry *));
 }
 
 static void trim_by_scan(struct exec *x, const struct slot_set *slots) {

@@ -265,6 +265,7 @@ void directory_merge(struct directory *d, uint64_t hash, struct segment_env *env
         uint32_t depth = one.segment.depth;
         if (depth == d->roots[one.root].depth)
             return;
+        dcheck(depth > 0);
         struct directory_handle other = directory_open(d, hash ^ UINT64_C(1) << (64 - depth));
         if (other.segment.depth != depth ||
             one.segment.info->used + other.segment.info->used > DIRECTORY_MERGE_MAX)

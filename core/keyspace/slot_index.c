@@ -77,6 +77,7 @@ static void keys_resize(struct slot_index *index, unsigned slot, uint32_t chunk_
     keys->chunks[affected] = (struct slot_chunk){0};
     if (keys_size(chunk_count) != keys_size(old_count))
         keys = index->slots[slot] = index_resize(index, keys, keys_size(old_count), keys_size(chunk_count));
+    dcheck(keys != NULL);
     if (is_split)
         keys->chunks[old_count] = (struct slot_chunk){0};
     keys->chunk_count = chunk_count;
@@ -117,6 +118,7 @@ static void apply_add(struct slot_index *index, unsigned slot, uint32_t prefix) 
     struct slot_keys *keys = index->slots[slot];
     if (UNLIKELY(!keys)) {
         keys = index->slots[slot] = index_resize(index, NULL, 0, keys_size(1));
+        dcheck(keys != NULL);
         *keys = (struct slot_keys){.chunk_count = 1};
         keys->chunks[0] = (struct slot_chunk){0};
     }

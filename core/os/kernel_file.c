@@ -2,6 +2,7 @@
 #include "core/os/kernel_file.h"
 
 #include <limits.h>
+#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,11 +16,11 @@ uint64_t kernel_file_column(const char *directory, const char *name, unsigned co
     FILE *file = kernel_file_open(directory, name);
     if (!file)
         return 0;
-    for (unsigned i = 0; i <= column; i++)
-        if (fscanf(file, "%lld", &number) != 1)
-            number = 0;
+    bool is_read = true;
+    for (unsigned i = 0; is_read && i <= column; i++)
+        is_read = fscanf(file, "%lld", &number) == 1;
     fclose(file);
-    return number > 0 ? (uint64_t)number : 0;
+    return is_read && number > 0 ? (uint64_t)number : 0;
 }
 
 uint64_t kernel_file_field(const char *directory, const char *name, const char *field) {

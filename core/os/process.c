@@ -261,10 +261,10 @@ static int find_build_id(struct dl_phdr_info *object, size_t size, void *id_out)
         for (size_t at = 0; part->p_type == PT_NOTE && at + sizeof(ElfW(Nhdr)) <= part->p_memsz;) {
             ElfW(Nhdr) note;
             memcpy(&note, notes + at, sizeof note);
-            at += sizeof note + (note.n_namesz + 3) / 4 * 4;
+            at += sizeof note + ((size_t)note.n_namesz + 3) / 4 * 4;
             if (note.n_type == NT_GNU_BUILD_ID && note.n_descsz >= sizeof(uint64_t))
                 memcpy(id_out, notes + at, sizeof(uint64_t));
-            at += (note.n_descsz + 3) / 4 * 4;
+            at += ((size_t)note.n_descsz + 3) / 4 * 4;
         }
     }
     return 1;

@@ -18,9 +18,8 @@ static bool read_all(const char *path, struct buf *text) {
     if (!file)
         return false;
     char block[4096];
-    size_t got;
-    while ((got = fread(block, 1, sizeof block, file)) > 0)
-        buf_put(text, block, got);
+    while (!feof(file) && !ferror(file))
+        buf_put(text, block, fread(block, 1, sizeof block, file));
     bool is_read = !ferror(file);
     fclose(file);
     return is_read;

@@ -388,6 +388,7 @@ static bool take_word(const char **in, const char *end, char **scratch, struct b
         return true;
 
     char *out = *scratch;
+    dcheck(out != NULL); /* allocated for a line with a quote */
     memcpy(out, begin, word_out->len);
     char *after = out + word_out->len;
     *in = unquote(at, end, &after);

@@ -107,7 +107,7 @@ void lua_source_write(struct lua_source *s, struct buf *out) {
     size_t done = 0;
     if (edits)
         qsort(edits, edit_count(s), sizeof *edits, compare_edits);
-    for (size_t i = 0; i < edit_count(s); i++) {
+    for (size_t i = 0; edits && i < edit_count(s); i++) {
         buf_put(out, s->text.ptr + done, edits[i].at - done);
         buf_put(out, s->edit_texts.ptr + edits[i].text_at, edits[i].text_len);
         done = edits[i].at + edits[i].removed_bytes;

@@ -496,6 +496,7 @@ enum hash_result hash_batch_put(struct hash_batch *b, struct bytes field, struct
 enum hash_result hash__batch_put_one(struct entry *e, const struct hash_limits *limits, struct bytes field,
                                      struct bytes value, int64_t expire_ms) {
     struct hash_batch batch;
+    dcheck(e != NULL);
     hash_batch_begin(&batch, e, limits, (struct value_elements){.count = 1});
     enum hash_result result = hash_batch_put(&batch, field, value, expire_ms);
     hash_batch_end(&batch);

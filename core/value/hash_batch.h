@@ -72,6 +72,7 @@ void hash_batch__prefetch(const struct hash_batch *batch, size_t from);
 
 /* Returns the field with this index. Called in ascending order, it prefetches for the following ones. */
 static inline struct bytes hash_batch_field(const struct hash_batch *batch, size_t index) {
+    /* NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): hash_batch_begin sets it */
     if (index % VALUE_PREFETCH_BATCH == 0 && batch->fields.count > 1)
         hash_batch__prefetch(batch, index);
     return batch->fields.at[index * batch->fields.stride];

@@ -87,6 +87,7 @@ static struct entry *str_replace_big(struct entry *e, struct bytes value) {
         e = str_replace_blob(e, blob, value.len);
         big = entry__big(e);
     }
+    dcheck(big.blob != NULL);
     copy_cold(big.blob->data, value.ptr, value.len);
     big.len = value.len;
     entry__put_big(e, big);

@@ -42,10 +42,10 @@ static bool walk_set(struct walk *w, struct ordset *set, enum position position,
 /* Moves the object that an item points to. It starts with a view of its name, which is stored at `name_offset`. */
 static void *move_named(struct walk *w, void *item, size_t name_offset) {
     struct bytes *name;
-    memcpy(&name, item, sizeof name);
+    memcpy(&name, item, sizeof(struct bytes *));
     name = mem_defrag(w->defrag, name);
     name->ptr = (const char *)name + name_offset;
-    memcpy(item, &name, sizeof name);
+    memcpy(item, &name, sizeof(struct bytes *));
     return name;
 }
 

@@ -37,13 +37,13 @@ void stream_groups_init(struct stream *s) {
 
 struct stream_group *stream_group_at(const void *item) {
     struct stream_group *g;
-    memcpy(&g, item, sizeof(g));
+    memcpy(&g, item, sizeof(struct stream_group *));
     return g;
 }
 
 struct stream_consumer *stream_consumer_at(const void *item) {
     struct stream_consumer *c;
-    memcpy(&c, item, sizeof(c));
+    memcpy(&c, item, sizeof(struct stream_consumer *));
     return c;
 }
 

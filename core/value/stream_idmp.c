@@ -27,13 +27,13 @@ _Static_assert(offsetof(struct stream_iid, name) == 0, "the name is the ordset k
 
 struct stream_producer *stream_producer_at(const void *item) {
     struct stream_producer *p;
-    memcpy(&p, item, sizeof(p));
+    memcpy(&p, item, sizeof(struct stream_producer *));
     return p;
 }
 
 struct stream_iid *stream_iid_at(const void *item) {
     struct stream_iid *iid;
-    memcpy(&iid, item, sizeof(iid));
+    memcpy(&iid, item, sizeof(struct stream_iid *));
     return iid;
 }
 

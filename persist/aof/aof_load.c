@@ -127,6 +127,7 @@ static enum err aof_enqueue(struct aof_loader *l, uint64_t offset) {
     case AOF_ACTION_REFUSE: return ERR_CORRUPT;
     }
     const struct command *command = effect.command;
+    dcheck(command != NULL);
     if (l->db < 0)
         return aof_refuse(l, "missing SELECT before the command", offset);
     if (argc > AOF_WINDOW_ARGC_MAX) {

@@ -42,7 +42,8 @@ void info_put_loading(const struct info *info, struct buf *text) {
         return;
     uint64_t total = atomic_load_explicit(&loading->total_bytes, memory_order_relaxed);
     uint64_t loaded = atomic_load_explicit(&loading->loaded_bytes, memory_order_relaxed);
-    double seconds = (double)(info->now_us / US_PER_MS - loading->started_ms) / MS_PER_S;
+    int64_t elapsed_ms = info->now_us / US_PER_MS - loading->started_ms;
+    double seconds = (double)elapsed_ms / MS_PER_S;
     double eta = loaded ? seconds * (double)(total > loaded ? total - loaded : 0) / (double)loaded : 1;
     buf_printf(text,
                "loading_start_time:%" PRId64 "\r\nloading_total_bytes:%" PRIu64

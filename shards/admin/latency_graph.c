@@ -95,6 +95,7 @@ static void latency_describe(unsigned number, enum latency_event event, const st
                              struct buf *text) {
     uint64_t sum = 0;
     uint64_t deviation = 0;
+    dcheck(series->count > 0);
     for (unsigned i = 0; i < series->count; i++)
         sum += series->samples[i].ms;
     uint64_t mean = sum / series->count;

@@ -134,6 +134,7 @@ struct stop {
 
 static void stop_reply_error(struct shard *shard, struct stop *stop, struct bytes error) {
     struct resp_out out;
+    dcheck(stop->caller != NULL);
     resp_out_init(&out, &stop->caller->reply, stop->caller->request.proto);
     resp_error(&out, error);
     deferred_reply(shard, stop->caller);

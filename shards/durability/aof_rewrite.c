@@ -208,7 +208,7 @@ static void run_publish(struct aof_rewrite_run *run) {
         run->fault =
             aof_dir_set_aside(&run->location, run->dir_fd, run->number, run->aside, &run->has_set_aside);
     if (run->fault != ERR_OK) {
-        closed = io_fs_unlink(run->location.fs, run->base_path);
+        (void)!io_fs_unlink(run->location.fs, run->base_path);
         run_remove_unlisted_segments(run);
         return;
     }

@@ -26,9 +26,9 @@ static void apply(struct shard *shard, const void *input, ATTR_UNUSED void *resu
     for (size_t i = 0; i < count; i++)
         if (pauses[i] == pause)
             pauses[i] = pauses[--count];
-    local->pauses.len = count * sizeof pause;
+    local->pauses.len = count * sizeof(struct key_pause *);
     if (pause->is_on) {
-        buf_put(&local->pauses, &pause, sizeof pause);
+        buf_put(&local->pauses, &pause, sizeof(struct key_pause *));
     } else if (conn_suspend_has_any(shard, SUSPEND_MIGRATION)) {
         conn_suspend_end(shard, SUSPEND_MIGRATION);
         migration__wake(shard);

@@ -71,9 +71,10 @@ static bool step(struct shard *shard, struct task *task, int64_t deadline_ns) {
     struct dump *dump = CONTAINER_OF(task, struct dump, task);
     while (dump->keys.len != 0) {
         struct transfer_key *key;
-        memcpy(&key, dump->keys.ptr + dump->keys.len - sizeof key, sizeof key);
+        size_t size = sizeof(struct transfer_key *);
+        memcpy(&key, dump->keys.ptr + dump->keys.len - size, size);
         if (step_key(shard, dump, key))
-            dump->keys.len -= sizeof key;
+            dump->keys.len -= size;
         if (io_fresh_ns(shard->io) >= deadline_ns)
             return true;
     }
@@ -109,7 +110,7 @@ void migrate_dump__start(struct shard *shard, struct migrate_job *job) {
                 .message.run = on_arrival, .waiter.on_ready = on_locked, .task.step = step, .job = job};
             job->pending_dumps++;
         }
-        buf_put(&(*dump)->keys, &key, sizeof key);
+        buf_put(&(*dump)->keys, &key, sizeof(struct transfer_key *));
         buf_put(&(*dump)->hashes, &key->node.hash, sizeof key->node.hash);
     }
     for (unsigned i = 0; i < shard->server->shard_count; i++)

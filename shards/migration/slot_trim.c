@@ -92,6 +92,7 @@ void slot_trim__update(struct shard *shard, const struct slot_set *importing,
 void migration_trim(struct shard *shard, const struct slot_set *slots) {
     struct slot_tasks *tasks = shard->migration->tasks;
     struct slot_set trimmed = *slots;
+    dcheck(tasks != NULL);
     SLOT_SET_EACH(slot, &tasks->importing) { /* the import has trimmed them already */
         slot_set_remove(&trimmed, slot);
     }

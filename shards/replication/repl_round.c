@@ -63,6 +63,7 @@ static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_seg
     struct repl_reference reference;
     reference.count = 0;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        dcheck(segments[i] != NULL);
         struct buf *records = &segments[i]->head.records;
         if (records->len != 0 && primary->is_active) {
             reference.parts[reference.count] = (struct repl_reference_part){i, records->len};
@@ -305,7 +306,7 @@ void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct
     if (!repl_feed__is_waiting(session))
         return;
     repl_feed__start(shard, session, round->number);
-    buf_put(&round->new_feeds, &session->feeds, sizeof session->feeds);
+    buf_put(&round->new_feeds, &session->feeds, sizeof(struct repl_feeds *));
 }
 
 void repl_round__start(struct shard *shard) {

@@ -265,6 +265,7 @@ static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
         messages[to]->run = on_apply;
     }
     if (rounds->may_run_at_once) {
+        /* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage): `all` is shard 0 */
         on_apply(shard, messages[0]);
         return;
     }

@@ -95,7 +95,7 @@ static void end_slice(struct pass *pass) {
 }
 
 static void route(const struct pass *pass, const struct conn_request *request) {
-    buf_put(&pass->router->commands, &request->command, sizeof request->command);
+    buf_put(&pass->router->commands, &request->command, sizeof(struct command *));
     pass->shard->server->hooks->route_streamed(pass->router->conn, request);
 }
 

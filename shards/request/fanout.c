@@ -102,10 +102,12 @@ void fanout_split(struct shard *shard, const struct request *request, const stru
         for (int i = 0; i < first; i++)
             at[i] = request->argv[i];
         ends[part] = at + first;
+        /* NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): set with each part */
         at += first + key_counts[part] * step;
     }
     for (int k = 0; k < keys->count; k++)
         for (int i = 0; i < step; i++)
+            /* NOLINTNEXTLINE(clang-analyzer-core.uninitialized.Assign): each key has a part */
             *ends[f->key_part[k]]++ = request->argv[keys->index[k] + i];
     struct request r = *request;
     r.argv = argv;

@@ -42,6 +42,7 @@ void resolver_find_blocking(const char *host, char *ip_out) {
     char ip[INET6_ADDRSTRLEN] = "";
     if (getaddrinfo(host, NULL, &hints, &found) != 0)
         return;
+    dcheck(found != NULL);
     const struct addrinfo *best = found;
     while (best && best->ai_family != AF_INET)
         best = best->ai_next;

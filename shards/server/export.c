@@ -126,7 +126,7 @@ static int export_report(struct export *x, bool is_loaded) {
 
 int export_run(struct server *server, const char *path) {
     struct export x = {.server = server, .path = path, .file.fd = -1};
-    struct export_thread threads[SHARDS_MAX];
+    struct export_thread threads[SHARDS_MAX] = {0};
     if (!recovery_is_needed(server)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
                    server->config->dbfilename);

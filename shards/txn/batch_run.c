@@ -89,6 +89,7 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
         struct bytes text = bytes_of(reply, result->reply_bytes == BATCH_DEFERRED ? 0 : result->reply_bytes);
         reply += text.len;
         if (LIKELY(result->reply_bytes != BATCH_DEFERRED && item->to.fanout == NULL)) {
+            dcheck(item->to.conn != NULL);
             if (item->to.conn != group.conn) {
                 reply_group_end(&group);
                 group = (struct reply_group){.conn = item->to.conn};

@@ -128,6 +128,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         if (x->undo != NULL && x->undo->has_diverged)
             end = NESTED_FAILED;
         item->reply_bytes = x->out->buf->len - before;
+        dcheck(x->conn != NULL || !batch->uses_conn);
         if (batch->uses_conn) /* otherwise a SELECT pipelined after EXEC may have run already */
             x->conn->db = db;
         if (x->conn && !is_last_denied)

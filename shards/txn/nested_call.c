@@ -145,7 +145,7 @@ static void nested_run_all(struct shard *shard, const struct call *whole) {
     struct fanout f = {.command = r.command, .proto = r.proto, .part_count = count};
     f.parts = mem_zalloc(count * sizeof *f.parts);
     r.flags |= REQUEST_IS_PART;
-    for (r.to.part = 0; r.to.part < count; r.to.part++) {
+    for (r.to.part = 0; r.to.part < (uint16_t)count; r.to.part++) {
         struct fanout_part *part = &f.parts[r.to.part];
         struct call call = {.request = &r, .reply = &part->reply, .outer = whole->outer};
         must(call_run(shard->server->shards[r.to.part], &call) == CALL_DONE);

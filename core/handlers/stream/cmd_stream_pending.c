@@ -313,7 +313,7 @@ static void pending_range(struct exec *x, const struct stream_group *g, const st
 /* XPENDING key group [[IDLE min-idle-time] start end count [consumer]] */
 void cmd_xpending(struct exec *x) {
     struct key_view kv;
-    struct pending_args args;
+    struct pending_args args = {0};
     if (x->argc != 3 && !read_pending(x, &args))
         return;
     bool exists = key_open_read(x, x->argv[1], &kv);
