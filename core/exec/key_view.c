@@ -168,12 +168,15 @@ void key_edit(struct key_view *kv) {
         keyspace_edit_begin(kv->ks, kv->entry, kv->hash, &kv->edit);
 }
 
-/* The hostile test build validates a value after every modification. */
-static void key_verify(const struct entry *e) {
+/* The hostile test build validates a small value after every change. That takes time in proportion to the size, so a
+ * value n times as large is validated after one change in n. */
+static void key_verify(ATTR_UNUSED const struct key_view *kv, ATTR_UNUSED const struct entry *e) {
 #if BASALT_HOSTILE
-    entry_check(e);
-#else
-    (void)e;
+    enum { SMALL_BYTES = 4096 };
+    struct rng rng; /* not the engine's, whose numbers decide replies */
+    rng_init(&rng, kv->x->engine->stats.dirty + (uint64_t)kv->x->engine->now_us);
+    if (rng_below(&rng, entry_bytes(e)) < SMALL_BYTES)
+        entry_check(e);
 #endif
 }
 
@@ -189,7 +192,7 @@ static inline void key_note_writer(const struct exec *x, struct entry *e) {
 
 ATTR_HOT_INLINE enum key_overwrite key_store(struct key_view *kv, struct entry *e) {
     dcheck(e != NULL && (kv->x->lent == NULL || kv->x->lent->only_key == NULL || kv->hash != 0)); /* I5 */
-    key_verify(e);
+    key_verify(kv, e);
     key_note_writer(kv->x, e);
     bool is_new = kv->entry == NULL;
     bool is_same_type = !is_new && entry_type(kv->entry) == entry_type(e);
@@ -238,7 +241,7 @@ enum key_overwrite key_put_as_new(struct key_view *kv, struct entry *e) {
 
 void key_swap(struct key_view *kv, struct entry *updated) {
     dcheck(updated != NULL && kv->entry != NULL);
-    key_verify(updated);
+    key_verify(kv, updated);
     key_note_writer(kv->x, updated);
     if (kv->lent) { /* I2 */
         kv->lent->entry = updated;
