@@ -8,6 +8,7 @@ Criterion tests, other test programs, pytest cases, and rule and model checks, e
 """
 
 import argparse
+import contextlib
 import ctypes
 import errno
 import json
@@ -188,17 +189,16 @@ def tally_ctest(report, tally):
 def ctest(build_dir, labels, tally, jobs=JOBS):
     """Runs the tests with one of the labels. None of them may skip."""
     with tempfile.TemporaryDirectory() as directory:
-        report = Path(directory) / "ctest.xml"
+        report, log = Path(directory) / "ctest.xml", Path(directory) / "log"
         status = call("ctest", "--test-dir", build_dir, "-L", f"^({labels})$", "-j", jobs, "--quiet",
-                      "--output-on-failure", "--no-tests=ignore", "--output-junit", str(report),
-                      "--output-log", str(Path(directory) / "log"),
+                      "--output-on-failure", "--no-tests=error", "--output-junit", str(report), "--output-log", str(log),
                       "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000",
                       env={"CRITERION_VERBOSITY_LEVEL": "1"}, check=False)  # otherwise Criterion hides skips
         before, skipped = (tally.passed, tally.failed), []
         if report.exists():
             skipped = tally_ctest(report, tally)
             if status != 0:
-                show_failures(report)
+                show_failures(report, log.read_text(errors="replace"))
         passed, failed = tally.passed - before[0], tally.failed - before[1]
         print(f"{passed} passed, {failed} failed", flush=True)
         refuse_skips(skipped, tally)
@@ -206,13 +206,18 @@ def ctest(build_dir, labels, tally, jobs=JOBS):
             raise StageFailed(f"ctest exited with status {status}")
 
 
-def show_failures(report):
-    """Prints the output of the failed tests of a ctest run."""
+def show_failures(report, log):
+    """Prints how each failed program of a ctest run ended, its output, and the Criterion tests that it did not finish."""
+    endings = dict(re.findall(r"Test +#\d+: (\S+) \.*\**(.*)", log))  # the report does not tell a timeout from a signal
     for case in ElementTree.parse(report).getroot().iter("testcase"):
         if case.get("status") != "run":
-            print(f"---- {case.get('name')}: {case.get('status')}")
-            lines = (case.findtext("system-out") or "").splitlines()
-            print("\n".join([line for line in lines if not line.startswith(("[RUN ]", "[PASS]"))][-80:]), flush=True)
+            name, output = case.get("name"), case.findtext("system-out") or ""
+            print(f"---- {name}:", *endings.get(name, case.get("status")).split())
+            lines = [line for line in output.splitlines() if not line.startswith(("[RUN ]", "[PASS]"))]
+            finished = re.findall(r"^\[(?:PASS|FAIL|SKIP)\] (\w+::\w+)", output, re.MULTILINE)
+            lines += [f"{test} did not finish" for test in re.findall(r"^\[RUN \] (\w+::\w+)", output, re.MULTILINE)
+                      if test not in finished]
+            print("\n".join(lines[-80:]), flush=True)
 
 
 def pytest_skips(report):
@@ -275,20 +280,27 @@ def every(*steps):
         raise failures[0]
 
 
-def smoke_tests(preset, tier, matrix, tally):
-    """Runs the pytest cases marked smoke against a server with sanitizers. Any report fails the stage."""
+@contextlib.contextmanager
+def sanitizer_logs(preset):
+    """Yields the environment that makes sanitizers write their reports to files. Any report fails the stage."""
     logs = ROOT / "build" / preset / "sanitizer-logs-e2e"
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir()
-    env = {**servers(preset, tier),
-           "ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
-           "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1",
-           "BASALT_TLS": "7",  # about half of the cases
-           "BASALT_STOP": "gentle"}
     try:
-        pytest(tally, "test/e2e", "test/compat/test_pipelines.py", f"--matrix={matrix}", marks="smoke and not long_tools", env=env)
+        yield {"ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
+               "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1"}
     finally:
         call("cmake/sanitizers/check_logs.sh", str(logs), quiet=True)
+
+
+def smoke_tests(preset, tier, matrix, tally):
+    """Runs the pytest cases marked smoke against a server with sanitizers."""
+    env = {**servers(preset, tier),
+           "BASALT_TLS": "7",  # about half of the cases
+           "BASALT_STOP": "gentle"}
+    with sanitizer_logs(preset) as logging:
+        pytest(tally, "test/e2e", "test/compat/test_pipelines.py", f"--matrix={matrix}", marks="smoke and not long_tools",
+               env=env | logging)
 
 
 def stage_rules(_tier, tally):
@@ -356,12 +368,15 @@ def stage_e2e(tier, tally):
 def stage_tidy(tier, tally):
     """clang-tidy over the server's sources"""
     build("clang", tier, "basalt-server")  # for the generated headers
-    check(tally, "run-clang-tidy-19", "-quiet", "-j", JOBS, "-p", "build/clang",
-          re.escape(str(ROOT)) + "/(core|net|persist|cluster|shards)/")
+    sources = f"^{re.escape(str(ROOT))}/(core|net|persist|cluster|shards)/"
+    commands = json.loads((ROOT / "build/clang/compile_commands.json").read_text())
+    if not any(re.search(sources, command["file"]) for command in commands):  # run-clang-tidy would pass
+        raise StageFailed(f"build/clang compiles no file in {ROOT}; is a symbolic link in the path?")
+    check(tally, "run-clang-tidy-19", "-quiet", "-j", JOBS, "-p", "build/clang", sources)
 
 
 def stage_hostile(tier, tally):
-    """The asan stage, with each value validated after every change"""
+    """The asan stage, with values validated as they change"""
     build("hostile", tier)
     every((ctest, "build/hostile", "unit|sim", tally), (smoke_tests, "hostile", tier, 1, tally))
 
@@ -408,7 +423,8 @@ def stage_soak_rdb(tier, tally):
     """More damaged RDB files, under ASan"""
     program = "unit_core_rdb_rdb_file_reader_test"
     build("asan", tier, program)
-    check(tally, f"build/asan/test/{program}", env={"BASALT_LONG": "10"})
+    with sanitizer_logs("asan") as logging:  # Criterion exits with 0 after a leak
+        check(tally, f"build/asan/test/{program}", env=logging | {"BASALT_LONG": "10"})
 
 
 def stage_soak_history(tier, tally):

@@ -21,8 +21,8 @@ ALLOWED = (
     (r"network namespace", "unshare --net sh -ec 'ip link add type veth; ip rule add to 10.0.0.1 blackhole; "
                            "echo 1 >/proc/sys/net/ipv4/ip_forward'"),
     # Properties of the machine, which the tests read themselves.
-    (r"\bCPUs?\b|loopback address|^needs Linux \d|^the kernel does not |^ptrace is not permitted|^the ext4 shutdown ioctl"
-     r"|^this user's groups", ALWAYS),
+    (r"^needs (\w+ CPUs|CPUs 0|a .*cgroup|Linux \d)|loopback address|^the kernel does not |^ptrace is not permitted"
+     r"|^the ext4 shutdown ioctl|^this user's groups", ALWAYS),
 )
 
 

@@ -34,13 +34,36 @@ def test_an_unexpected_skip_of_a_case_or_a_file_fails_the_stage(tmp_path, capfd,
     assert "no_such_library" in refused[0] and "python3-rq" in refused[1]
 
 
+def criterion_program(directory, test, properties=""):
+    """Makes `directory` a build with one program, which has the label `unit`."""
+    source = "#include <criterion/criterion.h>\n#include <signal.h>\n#include <unistd.h>\nTest(a, passes) {}\n" + test
+    subprocess.run(["cc", "-x", "c", "-", "-o", directory / "unit", "-lcriterion"], input=source, text=True, check=True)
+    (directory / "CTestTestfile.cmake").write_text(
+        f"add_test(unit {directory}/unit)\nset_tests_properties(unit PROPERTIES LABELS unit {properties})\n")
+    return str(directory)
+
+
 @pytest.mark.parametrize("test", ['Test(a, b) { cr_skip_test("why"); }', "Test(a, b, .disabled = true) {}"], ids=["skip", "disabled"])
 def test_a_skipped_criterion_test_fails_the_stage(tmp_path, test):
-    source = "#include <criterion/criterion.h>\nTest(a, passes) {}\n" + test
-    subprocess.run(["cc", "-x", "c", "-", "-o", tmp_path / "unit", "-lcriterion"], input=source, text=True, check=True)
-    (tmp_path / "CTestTestfile.cmake").write_text(f"add_test(unit {tmp_path}/unit)\nset_tests_properties(unit PROPERTIES LABELS unit)\n")
     with pytest.raises(ci.StageFailed, match="1 skips"):
-        ci.ctest(str(tmp_path), "unit", ci.Tally())
+        ci.ctest(criterion_program(tmp_path, test), "unit", ci.Tally())
+
+
+def test_a_label_without_tests_fails_the_stage(tmp_path):
+    with pytest.raises(ci.StageFailed):
+        ci.ctest(criterion_program(tmp_path, ""), "sim", ci.Tally())
+
+
+@pytest.mark.parametrize("body, properties, expected", [
+    ('cr_assert(0, "the reason");', "", ["unit: Failed", "the reason"]),
+    ("pause();", "TIMEOUT 1", ["unit: Timeout"]),
+    ("kill(getppid(), SIGKILL);", "", ["killed", "a::b did not finish"]),
+], ids=["assertion", "timeout", "signal"])
+def test_a_failed_criterion_program_says_why(tmp_path, capfd, body, properties, expected):
+    with pytest.raises(ci.StageFailed):
+        ci.ctest(criterion_program(tmp_path, f"Test(a, b) {{ {body} }}", properties), "unit", ci.Tally())
+    output = capfd.readouterr().out
+    assert all(text in output for text in expected), output
 
 
 @pytest.mark.parametrize("reason, program, allowed_with, refused_with", [
@@ -73,7 +96,8 @@ def test_a_skip_is_accepted_only_in_the_stages_that_explain_it(reason, variable,
 
 
 @pytest.mark.parametrize("reason", ["python3-celery is not installed", "node or its packages are missing: npm ci in test/e2e/node",
-                                    "redis-cli is not installed", "no server with failpoints: build the preset dev", ""])
+                                    "redis-cli is not installed", "no server with failpoints: build the preset dev",
+                                    "the CPU was too slow", ""])
 def test_a_missing_package_or_build_is_never_accepted(reason):
     assert not skips.is_allowed(reason, {"PATH": os.devnull})
 

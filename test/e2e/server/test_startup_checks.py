@@ -61,7 +61,7 @@ def test_more_shards_than_cpus_give_a_warning(new_server, tmp_path, shards):
         assert f"more shards ({shards})" in new_server(shards=shards).log_since_start()
 
 
-@pytest.mark.skipif(os.cpu_count() > 1000, reason="the CPUs exist")
+@pytest.mark.skipif(os.cpu_count() > 1000, reason="needs fewer CPUs")
 def test_absent_cpus_are_rejected(tmp_path):
     cpu_list = f"{min(os.sched_getaffinity(0))},1020-1023"
     assert "names CPU 1020" in tool("--check-config", "/dev/null", "--dir", tmp_path, "--cpu-list", cpu_list, code=1)
