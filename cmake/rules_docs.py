@@ -12,6 +12,8 @@ WORD = re.compile(r"[\w./*<>{}$:-]+")
 ROOTED_PATH = re.compile(r"(?:core|shards|net|persist|cluster|bench|test|cmake|docs|findings)/[\w./-]*")
 FILE_NAME = re.compile(r"\w[\w./-]*\.(?:c|h|def|py|sh|cmake|md|pml)")
 IDENTIFIER = re.compile(r"`(?:struct |enum )?([a-z][a-z0-9]*(?:_+[a-z0-9]+)+)(?:\(\))?`")
+C_STRING = re.compile(r"""/\*.*?\*/ | '(?:\\.|[^'\\])' | "((?:\\.|[^"\\\n])*)" """, re.DOTALL | re.VERBOSE)
+TROUBLESHOOTING = "docs/guides/TROUBLESHOOTING.md"
 SOURCE_SUFFIXES = (".c", ".h", ".def", ".py", ".sh", ".cmake", ".pml")
 
 
@@ -58,14 +60,26 @@ def rule_file_names(tree):
 
 
 def rule_identifiers(tree):
-    """A name with an underscore in code font, in the internals, ADRs and READMEs, occurs in a source file or is the name of one."""
+    """A name with an underscore in code font, in the internals, ADRs, READMEs and troubleshooting guide, occurs in a source file or is the name of one."""
     known = {word for source in tree if source.suffix in SOURCE_SUFFIXES + (".txt",) and source.path != "cmake/rules_selftest.py"
              for word in re.findall(r"\w+", source.text + " " + source.path)}
     for page in pages(tree):
-        if page.path.startswith(("docs/internals/", "docs/adr/")) or (page.stem == "README" and "/" in page.path):
+        if page.path.startswith(("docs/internals/", "docs/adr/", TROUBLESHOOTING)) or (page.stem == "README" and "/" in page.path):
             for match in IDENTIFIER.finditer(page.text):
                 if match[1] not in known:
                     yield page.path, page.line_of(match.start()), f"{match[1]} is not in the source"
+
+
+def rule_messages(tree):
+    """What the troubleshooting guide has in quotation marks is in the server's string literals. An ellipsis stands for any text."""
+    code = (re.sub(r'"[ \\]*\n\s*"', "", source.text) for source in tree if source.is_c and source.in_layer)  # joins adjacent literals
+    literals = [match[1] for text in code for match in C_STRING.finditer(text) if match[1]]
+    for page in pages(tree):
+        if page.path == TROUBLESHOOTING:
+            for match in re.finditer(r'"([^"\n]+)"', page.text):
+                pattern = re.compile(".*".join(re.escape(part.strip()) for part in match[1].split("…")))
+                if not any(map(pattern.search, literals)):
+                    yield page.path, page.line_of(match.start()), f"the server has no message {match[0]}"
 
 
 def rule_readmes(tree):
@@ -78,4 +92,4 @@ def rule_readmes(tree):
             yield directory, 1, "has no README.md"
 
 
-RULES = [rule_links, rule_file_names, rule_identifiers, rule_readmes]
+RULES = [rule_links, rule_file_names, rule_identifiers, rule_messages, rule_readmes]

@@ -135,6 +135,8 @@ CASES += [
     (rules_docs.rule_file_names, "moved file", {"a.md": "net/a.c", "net/x/a.c": ""}, 1),
     (rules_docs.rule_identifiers, "docs/internals/a.md", "`conn_gone`, `struct conn_gone` and `conn_gone()`\n", 3),
     (rules_docs.rule_identifiers, "present", {"net/README.md": "`conn_open` `conn_read` `is_`", "net/conn_read.c": "conn_open();"}, 0),
+    (rules_docs.rule_messages, "reworded", {rules_docs.TROUBLESHOOTING: '"no disk", "a comment"', "net/a.c": '/* "a comment" */ f("no space");'}, 2),
+    (rules_docs.rule_messages, "present", {rules_docs.TROUBLESHOOTING: '"port … is in use"', "net/a.c": 'f("port %d is "\n  "in use.");'}, 0),
     (rules_docs.rule_readmes, "net/x/a.c", "", 2),
     (rules_docs.rule_readmes, "present", {"net/a.c": "", "net/README.md": "", "net/data/a.txt": ""}, 0),
     (rules_docs.rule_readmes, "unit tests", {"test/unit/net/a.c": "", "test/README.md": "", "test/unit/README.md": ""}, 0),
