@@ -1,4 +1,4 @@
-"""metrics-port: /metrics, /healthz and /readyz. test_monitoring_tools.py adds Prometheus."""
+"""metrics-port: /metrics, /healthz and /readyz. test_prometheus.py adds Prometheus."""
 
 import contextlib
 import http.client
@@ -61,8 +61,6 @@ def test_names_types_and_labels_are_those_of_redis_exporter(new_server, tmp_path
     expected = {name: (kind, set(labels)) for name, kind, *labels in (line.split() for line in lines if line[0] != "#")}
     del expected["redis_db_keys_cached"]  # it takes Redis's subexpiry for a field of KeyDB
     expected["redis_instance_info"][1].add("basalt_version")
-    expected |= {f"redis_tls_{kind}_cert_expires_in_seconds": ("gauge", set()) for kind in ("server", "client", "ca")}
-    expected |= {f"redis_acl_access_denied_{reason}_total": ("counter", set()) for reason in ("tls_cert", "db")}
     found = families(map(metrics_text, vars(start_all_kinds(new_server, tmp_path)).values()))
     assert {name: found[name] for name in found if name.startswith("redis_")} == expected
 
@@ -95,7 +93,7 @@ def test_certificate_expiry_follows_a_reload(new_server, tmp_path):
                 end = ssl.cert_time_to_seconds(date)
                 assert found[f'basalt_tls_certificate_expiry_timestamp_seconds{{certificate="{kind}",serial="{serial}"}}'] == end
             assert fields[f"tls_{kind}_cert_serial"] == serial
-            for left in (int(fields[f"tls_{kind}_cert_expires_in_seconds"]), found[f"redis_tls_{kind}_cert_expires_in_seconds"]):
+            for left in (int(fields[f"tls_{kind}_cert_expires_in_seconds"]), found[f"basalt_tls_{kind}_cert_expires_seconds"]):
                 assert left == pytest.approx(max(end - time.time(), 0), abs=3600)
 
     old, new, ca = tls.identity("server"), tls.identity("server", days=90), tls.identity("ca", None)

@@ -95,7 +95,8 @@ def test_one_version_number(new_server):
 def test_cmake_install(tmp_path):
     subprocess.run(["cmake", "--install", Path(program_under_test()).parent, "--prefix", tmp_path], check=True)
     assert (tmp_path / "bin/basalt-sentinel").resolve() == tmp_path / "bin/basalt-server"
-    for path in ("share/man/man1/basalt-server.1.gz", "share/doc/basalt/examples/basalt.conf", "lib/systemd/system/basalt-sentinel.service"):
+    examples = (f"share/doc/basalt/examples/{name}" for name in ("basalt.conf", "alerts.yml", "dashboard.json"))
+    for path in ("share/man/man1/basalt-server.1.gz", *examples, "lib/systemd/system/basalt-sentinel.service"):
         assert (tmp_path / path).stat().st_size > 0
     assert "v=" in subprocess.check_output([tmp_path / "bin/basalt-server", "--version"], text=True)
 
