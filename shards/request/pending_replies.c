@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/stats.h"
 
 enum { EXTENDED_BYTES_MAX = 512 }; /* keeps the limit on positions a limit on memory */
 
@@ -67,8 +68,16 @@ bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint
     return true;
 }
 
+/* The commands were counted as successful when they ran, so only the errors are added. */
+static void count_replaced(struct shard *shard, const char *error, uint32_t count) {
+    if (error == replica_error)
+        shard->counters.unconfirmed_replies += count;
+    for (uint32_t i = 0; i < count; i++)
+        stats_record_rejected(shard, NULL, bytes_cstr(error + 1));
+}
+
 const char *pending_replies_note_unconfirmed(struct shard *shard) {
-    shard->counters.unconfirmed_replies++;
+    count_replaced(shard, replica_error, 1);
     return replica_error;
 }
 
@@ -85,9 +94,8 @@ static void release(struct shard *shard, struct pending_source *source, unsigned
              q->head++, count++) {
             const char *text = UNLIKELY(p->lsn <= abandoned) ? replica_error : error;
             if (UNLIKELY(text != NULL) &&
-                reply_order_replace(&conn->order, p->position, p->reply_bytes, p->count, bytes_cstr(text)) &&
-                text == replica_error)
-                shard->counters.unconfirmed_replies += p->count;
+                reply_order_replace(&conn->order, p->position, p->reply_bytes, p->count, bytes_cstr(text)))
+                count_replaced(shard, text, p->count);
             reply_order_commit(&conn->order, p->position);
         }
         if (reply_order_release(&conn->order, &conn->out) && !conn->close_asap)

@@ -144,6 +144,7 @@ def test_after_the_timeout_the_outcome_is_unknown_and_writes_are_refused(new_ser
     replies = [writer.reply() for _ in range(4)]
     assert [is_unconfirmed(reply) for reply in replies] == [True, False, True, True] and replies[1] == b"1"
     assert info(client, "unconfirmed_replies") == "3" and info(client, "repl_ack_mode") == "sync"
+    assert (info(client, "errorstat_UNCONFIRMED"), info(client, "total_error_replies")) == ("count=3", "3")
     wait_for_info(client, "replication", "repl_acking_replicas", 0)
     assert client("SET", "refused", 1).startswith("NOREPLICAS")
     assert is_unconfirmed(client("GET", "a"))
