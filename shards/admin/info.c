@@ -26,6 +26,7 @@
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
 #include "shards/slots/shard_ports.h"
+#include "shards/stats/error_codes.h"
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/client_pause.h"
@@ -312,13 +313,7 @@ static void info_add_db(struct info_db *sum, const struct info_db *a) {
 
 static void info_add_errors(struct info_shard *sum, const struct info_shard *a) {
     for (unsigned e = 0; e < a->error_count; e++) {
-        unsigned i = 0;
-        while (i < sum->error_count && strcmp(sum->errors[i].code, a->errors[e].code) != 0)
-            i++;
-        if (i == STATS_ERRORS_MAX)
-            i--;
-        else if (i == sum->error_count)
-            memcpy(sum->errors[sum->error_count++].code, a->errors[e].code, sizeof sum->errors[i].code);
+        unsigned i = error_codes_find_or_add(sum->errors, &sum->error_count, bytes_cstr(a->errors[e].code));
         sum->errors[i].count += a->errors[e].count;
     }
 }

@@ -12,7 +12,7 @@ const IDLE_RATE = 10; // commands/s of the busiest shard below which imbalance m
 const scaled = (steps, zero) => value => {
   if (!Number.isFinite(value)) return '–';
   if (value === 0) return zero;
-  const [size, unit] = steps.findLast(([size]) => Number(value.toPrecision(3)) >= size) ?? steps[0];
+  const [size, unit] = steps.findLast(([size]) => Number((value / size).toPrecision(3)) >= 1) ?? steps[0];
   return Number((value / size).toPrecision(3)) + unit;
 };
 const count = scaled([[1, ''], [1e3, 'k'], [1e6, 'M'], [1e9, 'G']], '0');
@@ -151,10 +151,11 @@ const CARDS = {
       [commandName(name), [ORANGE, GREEN, PURPLE][i], s => callRate(s, name)])],
   })},
   latency: {title: 'Latency', format: latency, isLog: true, isLive: true, read({samples}) {
-    const longest = Math.max(...samples.slice(-5).map(s => s.wait_max));
+    const longest = Math.max(...samples.slice(-5).flatMap(s => [s.wait_max, s.wait_disk ?? 0]));
     return samples.length && {
       headline: flag(`waits of up to ${latency(longest)}`, longest >= SLOW_S),
-      lines: [['longest wait for a shard', ORANGE, 'wait_max'], ['mean wait', BLUE, 'wait'], ['p99 run time', GREEN, 'p99']],
+      lines: [['longest wait for a shard', ORANGE, 'wait_max'], ['mean wait', BLUE, 'wait'], ['p99 run time', GREEN, 'p99'],
+        ...samples.some(s => s.wait_disk) ? [['writes waiting for the disk', RED, 'wait_disk']] : []],
     };
   }},
   errors: {title: 'Errors by code', format: count, read: readErrors},
@@ -197,6 +198,9 @@ const CARDS = {
 
 // ---- drawing
 
+// A value between two gaps has no line, so it needs a dot.
+const isAlone = ({dataset, dataIndex: i}) => [i - 1, i + 1].every(n => !Number.isFinite(dataset?.data[n]?.y));
+
 // The y axis counts in `card.unit`, so that ticks are round numbers of KiB or MiB.
 function createChart(card, isBars) {
   const canvas = element('canvas', ''), format = value => card.format(value * card.unit);
@@ -208,7 +212,7 @@ function createChart(card, isBars) {
       animation: false,
       maintainAspectRatio: false,
       interaction: {mode: 'index', intersect: false},
-      elements: {point: {radius: 0}, line: {borderWidth: 1.5}},
+      elements: {point: {radius: context => !isBars && isAlone(context) ? 1.5 : 0}, line: {borderWidth: 1.5}},
       plugins: {
         legend: {display: false},
         tooltip: {callbacks: {
@@ -280,7 +284,11 @@ const DETAILS = {
   'snapshot-error': () => `Writes get MISCONF until BGSAVE succeeds. ${DISK_ADVICE}`,
   'replica-aof-error': () => DISK_ADVICE,
   'config-error': () => DISK_ADVICE,
-  'disk-stuck': view => `${stuckShards(view)}One file operation has taken over a second.`,
+  'disk-stuck': view => `${stuckShards(view)}One file operation has taken over a second. Check the disk and what else uses it.`,
+  'config-stuck': () => 'This node counts as down until it is saved. Check the disk and what else uses it.',
+  'superseded': () => 'It serves no data until a replica has been promoted in its place.',
+  'diverged': () => 'It needs a full sync; the log has the cause. If replication has stopped, repeat REPLICAOF or CLUSTER REPLICATE.',
+  'shutting-down': () => '',
   'script-stuck': view => `${stuckShards(view)}SCRIPT KILL or FUNCTION KILL ends a script that has not written.`,
   'shard-stuck': view => `${stuckShards(view)}If a command is the cause, SLOWLOG GET names it once it has ended.`,
   'syncing': view => view.lines.master_host ? `This replica does not have its primary's data yet. ${linkAdvice(view)}` : '',
@@ -293,7 +301,8 @@ const DETAILS = {
   'paused': view => `${pauseEnd(view)}.`,
   'writes-paused': view => `${pauseEnd(view)}, or with CLIENT UNPAUSE.`,
   'writes-wait': () => 'They wait for the disk, for replicas, or for a failover or shutdown to end.',
-  'refusing-connections': ({last, lines}) => `${plural(last.clients, 'client')} connected; maxclients is ${lines.maxclients}.`,
+  'refusing-connections': ({last, lines}) => `${plural(last.clients, 'client')} connected; maxclients is ${lines.maxclients}.` + (last.clients >= lines.maxclients ? '' :
+    ' Either that limit was reached for a moment, or protected mode refuses clients on other hosts, which it does until a password is set.'),
 };
 const WARNINGS = ['stale', 'writes-wait'];
 

@@ -7,6 +7,7 @@
 #include "shards/durability/write_check.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
+#include "shards/metrics/metrics_state.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
 #include "shards/suspend/client_pause.h"
@@ -19,8 +20,11 @@ void status_figures_read(struct shard *shard, const struct info *i, struct buf *
 #define REFUSAL(id, name, text, applies) figures_out->refusals[STATUS_REFUSAL_##id] = (applies);
 #include "shards/metrics/status.def"
     for (unsigned s = 0; s < shard->server->shard_count; s++) {
-        figures_out->shards[s].commands = (double)info_of_shard(i, s)->calls;
-        figures_out->shards[s].cpu_s = (double)info_of_shard(i, s)->cpu_us / US_PER_S;
+        const struct metrics_state *state = scatter_gather_result(i->results, s);
+        figures_out->shards[s].commands = (double)state->info.calls;
+        figures_out->shards[s].cpu_s = (double)state->info.cpu_us / US_PER_S;
+        figures_out->shards[s].at_s = (double)state->at_ns / NS_PER_S;
+        figures_out->at_s += figures_out->shards[s].at_s / shard->server->shard_count;
     }
     buf_printf(lines, "save_points:%zu\r\n", (size_t)i->config->save.count);
     if (shard->pause->until_ms != 0)

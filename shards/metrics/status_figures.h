@@ -22,11 +22,14 @@ enum status_refusal {
 struct status_figures {
     double values[STATUS_FIGURE_COUNT];
     bool refusals[STATUS_REFUSAL_COUNT];
+    double at_s; /* the mean of the shards' */
     struct {
         double commands, cpu_s; /* counters */
+        double at_s;            /* when they were read, which a busy shard does late; monotonic */
     } shards[SHARDS_MAX];
 };
 
-/* Also appends the LINE rows that INFO lacks to `lines`. The caller holds shard 0's baton. */
+/* Fills zeroed figures from the results of metrics_state_collect. Also appends the LINE rows that INFO lacks to
+ * `lines`. The caller holds shard 0's baton. */
 void status_figures_read(struct shard *shard, const struct info *info, struct buf *lines,
                          struct status_figures *figures_out);

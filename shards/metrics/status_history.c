@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "shards/durability/disk_stall.h"
 #include "shards/health/health.h"
 #include "shards/metrics/metrics_probe.h"
 #include "shards/metrics/status_sample.h"
@@ -27,6 +28,8 @@ enum {
     SHARD_AVERAGE_S = 5,
 };
 
+#define INTERVAL_S_MIN 0.05 /* rates over less time are noise */
+
 struct sample {
     int64_t t;
     struct buf json;
@@ -39,7 +42,6 @@ struct status_history {
     uint64_t rounds, sample_count;
     bool wants_report;
     struct metrics_report *base, *next;
-    int64_t base_ms, next_ms;
     int64_t refused_until_ms[STATUS_REFUSAL_COUNT];
     double averaged_s; /* the time that `shards` covers, up to SHARD_AVERAGE_S */
     struct {
@@ -76,14 +78,9 @@ void status_history_add_report(struct status_history *history, struct metrics_re
                                int64_t asked_ms) {
     /* One that has waited for a stuck shard has old numbers from the others. */
     history->wants_report = history->next_round_ms - asked_ms > ROUND_MS * ROUNDS_PER_SAMPLE;
-    if (!history->base) {
-        history->base = report;
-        history->base_ms = asked_ms;
-        return;
-    }
-    metrics_report_free(history->next);
-    history->next = report;
-    history->next_ms = asked_ms;
+    struct metrics_report **place = history->base ? &history->next : &history->base; /* I1 */
+    metrics_report_free(*place);
+    *place = report;
 }
 
 /* A report shows one instant. Memory and connections hover around their limits, so a refused client counts as well.
@@ -108,8 +105,9 @@ static void average_shards(struct status_history *history, double seconds, struc
     history->averaged_s = fmin(history->averaged_s + seconds, SHARD_AVERAGE_S);
     double weight = fmin(seconds / history->averaged_s, 1), cpu_sum = 0, cpu_max = 0;
     for (unsigned s = 0; s < history->server->shard_count; s++) {
-        double commands = status_sample_rate(before->shards[s].commands, now->shards[s].commands, seconds);
-        double cpu = fmin(status_sample_rate(before->shards[s].cpu_s, now->shards[s].cpu_s, seconds), 1);
+        double own_s = fmax(now->shards[s].at_s - before->shards[s].at_s, INTERVAL_S_MIN);
+        double commands = status_sample_rate(before->shards[s].commands, now->shards[s].commands, own_s);
+        double cpu = fmin(status_sample_rate(before->shards[s].cpu_s, now->shards[s].cpu_s, own_s), 1);
         history->shards[s].commands += (commands - history->shards[s].commands) * weight;
         history->shards[s].cpu += (cpu - history->shards[s].cpu) * weight;
         cpu_sum += cpu;
@@ -125,15 +123,17 @@ static void add_sample(struct status_history *history, int64_t now_ms) {
     sample->t = now_ms - history->started_ms;
     buf_clear(json, SIZE_MAX);
     buf_printf(json, "{\"t\":%" PRId64 ",\"wait\":%.3g,\"wait_max\":%.3g", sample->t, waits.mean, waits.max);
-    if (history->next && history->next_ms > history->base_ms) {
-        double seconds = (double)(history->next_ms - history->base_ms) / MS_PER_S;
-        buf_printf(json, ",\"seconds\":%.3f", seconds);
+    int64_t disk_since_ms = atomic_load(&history->server->aof_stall->awaited_since_ms);
+    if (disk_since_ms != 0)
+        buf_printf(json, ",\"wait_disk\":%.3g", (double)(disk_stall_now_ms() - disk_since_ms) / MS_PER_S);
+    double seconds = history->next ? history->next->figures.at_s - history->base->figures.at_s : 0;
+    if (seconds >= INTERVAL_S_MIN) {
+        buf_printf(json, ",\"seconds\":%.6g", seconds);
         average_shards(history, seconds, json);
         status_sample_put(history->base, history->next, seconds, json);
         note_refusals(history, now_ms);
         metrics_report_free(history->base);
         history->base = history->next; /* I1 */
-        history->base_ms = history->next_ms;
         history->next = NULL;
     }
     buf_put_char(json, '}');

@@ -26,9 +26,9 @@ void status_history_add_report(struct status_history *history, struct metrics_re
  *   stuck     {"shard number": seconds without an answer}
  *   shards    [[commands per second, share of a CPU]], averaged over some seconds
  *   lines     {"name": "value"} for the LINE rows
- *   samples   those whose "t" is above `after`, oldest first. Each has "t", "wait" and "wait_max" (metrics_probe.h). If
- *             the shards have answered, it also has "seconds", which they cover, "cpu", "cpu_max" and the members of
- *             status_sample_put */
+ *   samples   those whose "t" is above `after`, oldest first. Each has "t", "wait" and "wait_max" (metrics_probe.h),
+ *             and "wait_disk" while writes wait for the disk. If the shards have answered, it also has "seconds",
+ *             which they cover, "cpu", "cpu_max" and the members of status_sample_put */
 void status_history_put(const struct status_history *history, int64_t after, int64_t now_ms,
                         struct buf *json);
 

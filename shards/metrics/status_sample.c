@@ -1,10 +1,11 @@
 /* status_sample.c: subtracts the counters and histograms of two reports.
  *
- *   I1  Every name comes from status.def or the command table, never from a client or from rename-command, so none
- *       needs escaping or holds data. */
+ *   I1  Every name comes from status.def, the command table or the server's own error codes, never from a client or
+ *       from rename-command, so none needs escaping or holds data. */
 #include "shards/metrics/status_sample.h"
 
 #include "core/base/mem.h"
+#include "shards/stats/error_codes.h"
 
 enum { TOP_COMMANDS = 5 };
 
@@ -86,18 +87,16 @@ uint64_t status_sample_errors(const struct metrics_report *report, const char *c
 
 static void put_codes(const struct metrics_report *before, const struct metrics_report *now, double seconds,
                       struct buf *json) {
-    static const char *const codes[] = {
-#define CODE(code) code,
-#include "shards/metrics/status.def"
-    };
     uint64_t others_before = status_sample_errors(before, NULL), others = status_sample_errors(now, NULL);
     BUF_PUT_LIT(json, ",\"codes\":{");
-    for (size_t i = 0; i < COUNT_OF(codes); i++) {
-        uint64_t a = status_sample_errors(before, codes[i]), b = status_sample_errors(now, codes[i]);
-        others_before -= a;
-        others -= b;
-        if (b > a)
-            buf_printf(json, "\"%s\":%.6g,", codes[i], (double)(b - a) / seconds); /* I1 */
+    for (const struct error_stats *e = now->errors; e < now->errors + now->error_count; e++) {
+        if (!error_codes_is_own(bytes_cstr(e->code))) /* I1 */
+            continue;
+        uint64_t count_before = status_sample_errors(before, e->code);
+        others_before -= count_before;
+        others -= e->count;
+        if (e->count > count_before)
+            buf_printf(json, "\"%s\":%.6g,", e->code, (double)(e->count - count_before) / seconds);
     }
     buf_printf(json, "\"other\":%.6g}", status_sample_rate((double)others_before, (double)others, seconds));
 }

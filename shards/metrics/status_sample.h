@@ -17,6 +17,6 @@ uint64_t status_sample_errors(const struct metrics_report *report, const char *c
  *   "p99"    the run time of commands; absent without commands or latency-tracking
  *   "calls"  {"get": [rate, mean time, longest time]} for the five most frequent and the five slowest commands. Without
  *            latency-tracking, the longest time is the mean
- *   "codes"  {"OOM": rate} for the CODE rows and "other" */
+ *   "codes"  {"OOM": rate} for the server's own codes (error_codes.h) and "other" */
 void status_sample_put(const struct metrics_report *before, const struct metrics_report *now, double seconds,
                        struct buf *json);

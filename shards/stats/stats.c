@@ -11,6 +11,7 @@
 #include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/commandlog.h"
+#include "shards/stats/error_codes.h"
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/latency.h"
 
@@ -50,15 +51,7 @@ void stats_configure(struct shard *shard) {
 static unsigned stats_count_error(struct stats *stats, struct bytes code) {
     if (code.len > RESP_ERROR_CODE_MAX || code.len == 0)
         code = BYTES_LIT("ERR");
-    unsigned i = 0;
-    while (i < stats->error_count && !bytes_equal(bytes_cstr(stats->errors[i].code), code))
-        i++;
-    if (i == STATS_ERRORS_MAX) {
-        i--;
-    } else if (i == stats->error_count) {
-        memcpy(stats->errors[i].code, code.ptr, code.len);
-        stats->error_count++;
-    }
+    unsigned i = error_codes_find_or_add(stats->errors, &stats->error_count, code);
     stats->errors[i].count++;
     return i;
 }

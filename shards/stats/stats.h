@@ -31,7 +31,7 @@ struct error_stats {
 };
 
 enum {
-    STATS_ERRORS_MAX = 128, /* distinct codes per shard; further ones count as the last */
+    STATS_ERRORS_MAX = 128, /* distinct codes per shard; see error_codes.h */
     STATS_PRECISION = 4,    /* of command_stats.times, in bits */
     STATS_SAMPLES = 16,     /* of rates, one per tick */
 };

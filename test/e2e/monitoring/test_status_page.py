@@ -139,6 +139,11 @@ def orphan(new_server, args):
     return replica, lambda: client("REPLICAOF", "NO", "ONE")
 
 
+def syncing(new_server):
+    replica = start_sampled(new_server, {"replicaof": ["127.0.0.1", free_port()]})
+    return replica, lambda: replica.client()("REPLICAOF", "NO", "ONE")
+
+
 def failover_waits(new_server):
     primary = start_sampled(new_server)
     client, replica = primary.client(), new_server(args={"replicaof": ["127.0.0.1", primary.port]})
@@ -171,6 +176,7 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
     "loading": (loading, "Commands get LOADING"),
     "script-stuck": (script_stuck, "not responded for"),
     "shard-stuck": (shard_stuck, "not responded for"),
+    "syncing": (syncing, "does not have its primary's data yet. The primary is 127.0.0.1:"),
     "stale": (lambda new_server: orphan(new_server, {}), "serves old data\nThe primary is 127.0.0.1:"),
     "link-down": (lambda new_server: orphan(new_server, {"replica-serve-stale-data": "no"}), "Commands get MASTERDOWN"),
     "cluster-down": (cluster_down, "10000 of 16384 slots are served"),
@@ -238,6 +244,37 @@ def test_resetting_the_statistics_makes_no_spike(new_server):
     assert total(server, lambda sample: sample["errors"]) == total(server, lambda sample: sum(sample["codes"].values())) == 100
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("shard_count", [1, 4, 16])
+def test_invented_error_codes_do_not_crowd_out_the_servers_own(new_server, shard_count):
+    """Valkey 9.1 also goes on counting its own codes, and counts the excess as ERRORSTATS_OVERFLOW."""
+    server = start_sampled(new_server, shards=shard_count)
+    client = server.client()
+    for number in range(300):
+        assert client("EVAL", "return {err = ARGV[1] .. ' x'}", 1, number, f"E{number}").code == f"E{number}"
+    assert client("SET", "a", 1) == "OK" and client("LPOP", "a").code == "WRONGTYPE"
+    counts = {code: int(count) for code, count in re.findall(r"errorstat_(\w+):count=(\d+)", client("INFO", "errorstats").decode())}
+    assert sum(counts.values()) == 301 and {code for code, count in counts.items() if count > 1} == {"ERRORSTATS_OVERFLOW"}
+    wait_until(lambda: total(server, lambda sample: sample["errors"]) == 301)
+    assert [total(server, lambda sample: sample["codes"].get(code, 0)) for code in ("WRONGTYPE", "other")] == [1, 300]
+
+
+@pytest.mark.slow
+def test_a_late_report_makes_no_spike(new_server):
+    """Rates are over the time between the shard's answers, not between the questions, so it is never more than fully busy."""
+    server = start_sampled(new_server, shards=1)
+    client = server.client()
+    assert client("DEBUG", "SLEEP", 1.2) == client("DEBUG", "SLEEP", 1) == "OK"
+    wait_until(lambda: total(server, lambda sample: sample["calls"].get("debug", [0])[0]) == 2)
+    assert max(rate * mean for sample in complete_samples(server) for rate, mean, _ in sample["calls"].values()) < 1.05
+
+
+def test_every_problem_has_an_explanation():
+    rows = (ROOT / "shards/health/health.def").read_text() + (ROOT / "shards/metrics/status.def").read_text()
+    explained = re.findall(r"^  '([a-z-]+)': ", (ROOT / "shards/metrics/status.js").read_text(), re.MULTILINE)
+    assert {*re.findall(r'^(?:HEALTH|REFUSAL)\(\w+, "([a-z-]+)"', rows, re.MULTILINE), "shard-stuck"} == set(explained)
+
+
 @pytest.mark.parametrize("args", [{}, {"cluster-enabled": "yes"}], ids=["standalone", "cluster"])
 def test_sampling_does_not_disturb_a_failed_start(new_server, args):
     with pytest.raises(ServerDied, match="status 1"):
@@ -245,7 +282,7 @@ def test_sampling_does_not_disturb_a_failed_start(new_server, args):
 
 
 def test_the_page_knows_the_error_codes_of_the_server():
-    known = set(re.findall(r'CODE\("(\w+)"\)', (ROOT / "shards/metrics/status.def").read_text()))
+    known = set(re.findall(r'"([A-Z]+)",', (ROOT / "shards/stats/error_codes.c").read_text()))
     assert set(re.findall(r', "([A-Z]+) ', (ROOT / "core/resp/reply_err.def").read_text())) <= known
 
 
@@ -321,6 +358,7 @@ def test_the_first_load_has_history_and_no_empty_cards(page, new_server):
     assert page.evaluate("[...document.querySelectorAll('section[hidden]')].map(card => card.id)") == [
         "errors", "evictions", "stops", "persistence", "replication", "cluster"]
     assert page.evaluate("[0, 59.6, 64, 3600, 90061].map(duration)") == ["0 s", "1 min", "1 min 4 s", "1 h", "1 d 1 h"]
+    assert page.evaluate("[1023, 1024, 2 ** 30].map(bytes)") == ["1020 B", "1 KiB", "1 GiB"]
 
 
 @pytest.mark.long_tools
@@ -345,6 +383,35 @@ def test_a_slow_script_shows_as_waiting_and_by_name(page, new_server):
             page.wait_for("#slowest tr:nth-child(2)", r"^EVAL\s+(\d{3} ms|[\d.]+ s)")
             wait_until(lambda: len(complete_samples(server)) >= 12)
             page.look("slow-script")
+
+
+@pytest.mark.long_tools
+def test_a_wait_for_the_disk_shows_as_latency(page, new_server):
+    server, remedy = disk_stuck(new_server)
+    page.open(server)
+    page.wait_for("#latency", r"waits of up to [\d.]+ s[\s\S]*writes waiting for the disk")
+    remedy()
+
+
+@pytest.mark.long_tools
+def test_old_figures_are_dimmed_while_a_shard_is_stuck(page, new_server):
+    server = start_sampled(new_server)
+    with load(server, ("GET", "a")):
+        wait_until(lambda: len(complete_samples(server)) >= 3)
+    server.client().send("DEBUG", "SLEEP", 1000)
+    page.open(server)
+    page.wait_for("#throughput.stale", "commands/s")
+    page.wait_for("#latency:not(.stale)", r"waits of up to [\d.]+ s")
+    page.look("dimmed")
+    server.kill()
+
+
+@pytest.mark.long_tools
+def test_maxclients_is_not_blamed_when_it_is_not_reached(page, new_server):
+    """Protected mode counts as a rejected connection too, as in Redis 8.8."""
+    page.open(start_sampled(new_server))
+    detail = "DETAILS['refusing-connections']({last: {clients: %d}, lines: {maxclients: '100'}})"
+    assert "protected mode" in page.evaluate(detail % 2) and "protected mode" not in page.evaluate(detail % 100)
 
 
 @pytest.mark.long_tools
