@@ -100,12 +100,20 @@ static void explain_no_timestamps(void) {
 
 /* ---- Redis AOF ---- */
 
-static bool fix_redis_file(const char *path, FILE *answers) {
+/* `paths` are in load order. Only the last file can be truncated, or later commands would follow a gap. */
+static bool fix_redis_files(char *const *paths, size_t count, FILE *answers) {
+    for (size_t i = 0; i + 1 < count; i++) {
+        if (tool_check_redis_file(NULL, paths[i], UINT64_MAX).ok)
+            continue;
+        printf("%s: not the last file of the AOF, so it cannot be fixed\n", paths[i]);
+        return false;
+    }
+    const char *path = paths[count - 1];
     struct tool_check check =
         tool_check_redis_file(NULL, path, UINT64_MAX); /* an unknown command is not damage */
     if (check.ok)
         return true;
-    if (check.valid == 0) {
+    if (check.valid == 0 && !check.is_torn && count == 1) { /* perhaps not an AOF at all */
         printf("%s: no valid data to recover\n", path);
         return false;
     }
@@ -338,7 +346,7 @@ struct request {
 
 static bool truncate_redis_files(char *const *paths, size_t count, const struct request *request) {
     return request->is_cut ? cut_redis_files(paths, count, request->until_s)
-                           : fix_redis_file(paths[count - 1], request->answers);
+                           : fix_redis_files(paths, count, request->answers);
 }
 
 static bool truncate_directory(const struct manifest_location *location, const struct request *request) {

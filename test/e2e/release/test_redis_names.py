@@ -70,6 +70,24 @@ def test_fix_asks_first(run, tmp_path):
     assert "Continue" not in run("redis-check-aof --fix old.aof") + run("redis-check-aof old.aof")
 
 
+@pytest.mark.parametrize("tail", [SET[:10], b"\0" * 10, b"*1\r\n$5\r\nMULTI\r\n"])
+def test_fix_empties_a_last_file_without_a_whole_command(run, tmp_path, tail):
+    """As after a crash that follows a rewrite."""
+    (tmp_path / "a.manifest").write_text("file a.1.base.aof seq 1 type b\nfile a.1.incr.aof seq 1 type i\n")
+    (tmp_path / "a.1.base.aof").write_bytes(WHOLE)
+    (tmp_path / "a.1.incr.aof").write_bytes(tail)
+    run("redis-check-aof --fix a.manifest", answer="y\n")
+    assert [(tmp_path / f"a.1.{name}").read_bytes() for name in ("base.aof", "incr.aof", "incr.aof.damaged")] == [WHOLE, b"", tail]
+
+
+def test_fix_changes_nothing_if_an_earlier_file_is_damaged(run, tmp_path):
+    (tmp_path / "a.manifest").write_text("file a.1.base.aof seq 1 type b\nfile a.1.incr.aof seq 1 type i\n")
+    for name in ("a.1.base.aof", "a.1.incr.aof"):
+        (tmp_path / name).write_bytes(WHOLE[:-3])
+    assert "not the last file" in run("redis-check-aof --fix a.manifest", code=1, answer="y\n")
+    assert (tmp_path / "a.1.incr.aof").read_bytes() == WHOLE[:-3]
+
+
 @pytest.mark.parametrize("name", ["a.1.incr.aof", "a.manifest"])
 @pytest.mark.parametrize("seconds, code, kept", [(50, 1, WHOLE), (100, 0, EARLY), (199, 0, EARLY), (200, 0, WHOLE)])
 def test_truncating_a_redis_aof_keeps_transactions_whole(run, tmp_path, name, seconds, code, kept):
