@@ -167,7 +167,7 @@ class Cluster:
 
     def publish_names(self):
         partial = self.directory / "etc/hosts.partial"
-        partial.write_text("".join(f"{pod.host.ip} {pod.hostname}\n" for pod in self.all_pods() if pod.host))
+        partial.write_text("".join(f"{pod.host.ip} {pod.hostname} {pod.hostname.partition('.')[2]}\n" for pod in self.all_pods() if pod.host))
         partial.rename(partial.with_name("hosts"))
 
     def close(self):

@@ -9,6 +9,7 @@ import re
 import shutil
 import subprocess
 import time
+import unittest.mock
 from pathlib import Path
 
 import pytest
@@ -292,6 +293,93 @@ def test_after_a_loss_of_all_pods_the_data_decides(install):
     await_log(primary, "its volume is empty")
     replicas[1].execute("touch", "/data/force-start")
     assert release.settle() is replicas[1] and release.key_counts() == [1000] * 3
+
+
+def intercept(pod, pattern, action):
+    """Runs a shell command before each redis-cli of the pod whose arguments match."""
+    wrapper = pod.directory / "root/opt/redis-cli"
+    wrapper.write_text(f'#!/bin/sh\ncase "$*" in {pattern}) {action} ;; esac\nexec /usr/bin/redis-cli "$@"\n')
+    wrapper.chmod(0o755)
+
+
+@needs_helm
+@pytest.mark.parametrize("values, keys", [(OPEN, 1000), (OPEN | VOLATILE, 0)], ids=["persistent", "volatile"])
+def test_a_replica_is_not_promoted_before_its_first_sync(install, values, keys):
+    """The primary crashes while empty replicas wait for its data. It resumes, instead of copying one of them."""
+    release = install(HA | values)
+    primary = release.settle()
+    release.fill(primary)
+    assert release.ask(primary, "CONFIG", "SET", "repl-diskless-sync-delay", 1000) == "OK"
+    for pod in release.servers[1:]:
+        pod.delete()
+        shutil.rmtree(pod.directory / "data")
+        pod.create()
+    eventually(lambda: str(release.ask(primary, "INFO", "replication")).count("state=wait_bgsave") == 2)
+    primary.kill()
+    primary.start()
+    assert (release.settle(), release.key_counts()) == (primary, [keys] * 3)
+
+
+@needs_helm
+def test_an_empty_primary_does_not_take_silence_for_the_absence_of_replicas(install):
+    """Its questions about the replicas get no answers, as during a short failure of DNS."""
+    release = install(HA | OPEN | VOLATILE)
+    primary = release.settle()
+    release.fill(primary)
+    intercept(primary, "*REPLICAS* | *ROLE", '[ -e /data/dns ] || exit')
+    primary.kill()
+    primary.start()
+    eventually(lambda: primary.passes("startup") or release.primary() not in (primary, None))
+    (primary.directory / "data/dns").touch()
+    assert release.settle() is not primary and release.key_counts() == [1000] * 3
+
+
+@needs_helm
+def test_writes_stay_paused_while_only_one_sentinel_knows_the_successor(install):
+    release = install(HA | OPEN)
+    primary = release.settle()
+    # Once the leader has finished, the news has not reached the others for a few more questions.
+    intercept(primary, "*sentinel-[12].*GET-MASTER* | *UNPAUSE", f"""
+        case "$*" in *UNPAUSE) touch /data/unpaused ;; *)
+            /usr/bin/redis-cli -h {release.sentinels[0].hostname} -p 26379 SENTINEL MASTER mymaster | grep -q {primary.name} || echo >>/data/late
+            [ "$(cat /data/late | wc -l)" -gt 8 ] || exec echo {primary.hostname}
+        esac""")
+    primary.delete()
+    assert release.primary() is not primary and not (primary.directory / "data/unpaused").exists()
+
+
+@needs_helm
+def test_new_sentinels_learn_the_roles_from_the_replicas(install):
+    """The primary and all sentinels are lost with their state. The first server is a replica, and DNS is down at first."""
+    release = install(HA | OPEN | VOLATILE)
+    first = release.settle()
+    first.delete()
+    first.create()
+    primary = release.settle()
+    release.fill(primary)
+    lost = [*release.sentinels, primary]
+    for pod in lost:
+        pod.kill()
+        pod.delete()
+    with unittest.mock.patch.object(release, "publish_names"):
+        (release.directory / "etc/hosts").write_text("")
+        for pod in lost:
+            pod.create()
+        eventually(lambda: all(pod.log() for pod in lost))
+    release.publish_names()
+    assert release.settle() is not primary and release.key_counts() == [1000] * 3
+
+
+@needs_helm
+def test_a_primary_with_only_snapshots_resumes(install):
+    release = install(HA | OPEN | {"server": {"config": "appendonly no\nsave 60 1"}})
+    primary = release.settle()
+    release.fill(primary)
+    for pod in release.sentinels + release.servers[::-1]:
+        pod.delete()
+    for pod in release.all_pods():
+        pod.create()
+    assert release.settle() is primary and release.key_counts() == [1000] * 3
 
 
 @needs_helm

@@ -32,9 +32,16 @@ ask() {
     with_password timeout 3 redis-cli $cli_options $address --raw "$@" 2>/dev/null || true
 }
 
-# Prints master, slave, an error or nothing.
-role_of() {
-    ask "$1" $server_port ROLE | sed -n 1p
+# ask_other_servers COMMAND...: prints the first line of each reply.
+ask_other_servers() {
+    for server in $servers; do
+        [ "$server" = "$self" ] || ask "$server" $server_port "$@" | sed -n 1p &
+    done
+    wait
+}
+
+here() {
+    ask 127.0.0.1 $server_port "$@"
 }
 
 # Prints the server that each sentinel takes for the primary.

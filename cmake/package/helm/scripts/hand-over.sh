@@ -2,10 +2,6 @@
 . /run/chart/common.sh
 deadline=$(($(date +%s) + handover_seconds))
 
-here() {
-    ask 127.0.0.1 $server_port "$@"
-}
-
 has_time() {
     [ "$(date +%s)" -lt $deadline ]
 }
@@ -14,10 +10,11 @@ has_replica() {
     here INFO replication | grep -q '^slave[0-9]*:.*state=online'
 }
 
+# The leader may have finished, or stopped, before the other sentinels know of the promotion.
 is_failover_running() {
     for sentinel in $sentinels; do
         ask "$sentinel" $sentinel_port SENTINEL MASTER "$group" &
-    done | grep -q failover_in_progress
+    done | grep -q failover_in_progress || ask_other_servers ROLE | grep -qx master
 }
 
 # Asks the next sentinel only if one does not answer.

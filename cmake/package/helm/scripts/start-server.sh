@@ -4,52 +4,52 @@ config=/run/basalt/basalt.conf
 force=/data/force-start
 
 has_data() {
-    $is_persistent && [ -d /data/appendonlydir ]
+    $is_persistent && [ -n "$(ls /data/*.rdb /data/*/*.manifest 2>/dev/null)" ]
 }
 
-# Prints the flags of the replicas that the sentinels know: "slave" for one that is up.
+# Prints "answer" for each sentinel that answers, and the flags of the replicas it knows: "slave" for one that is up.
 replica_flags() {
     for sentinel in $sentinels; do
-        ask "$sentinel" $sentinel_port SENTINEL REPLICAS "$group" | sed -n '/^flags$/{n;p;}' &
+        ask "$sentinel" $sentinel_port SENTINEL REPLICAS "$group" | sed -n '1s/^\(name\)\{0,1\}$/answer/p;/^flags$/{n;p;}' &
     done
     wait
 }
 
-other_roles() {
-    for server in $servers; do
-        [ "$server" = "$self" ] || role_of "$server" &
-    done
-    wait
+# Whether the replicas may copy this server, when the sentinels have promoted none of them.
+may_resume() {
+    [ $(($(date +%s) - named_at)) -gt "$failover_seconds" ] || return 1
+    if $is_persistent; then has_data; else [ "$(ask_other_servers DBSIZE | sort -u)" = 0 ]; fi
 }
 
 # The sentinels still name this server, which may have lost writes or its whole volume. Prints why it must wait, if so.
 obstacle_as_primary() {
     flags=$(replica_flags)
-    roles=$(other_roles)
-    if echo "$roles" | grep -qx master; then
+    roles=$(ask_other_servers ROLE)
+    if [ "$(echo "$flags" | grep -cx answer)" -lt "$majority" ]; then
+        echo "$no_majority"
+    elif echo "$roles" | grep -qx master; then
         echo "another server is a primary, and the sentinels do not name it yet"
     elif [ -n "$roles" ] || echo "$flags" | grep -qx slave; then
-        has_data && [ $(($(date +%s) - named_at)) -gt "$failover_seconds" ] ||
-            echo "this was the primary, and the sentinels have not promoted a replica yet"
-    elif $is_persistent && ! has_data && [ -n "$flags" ]; then
+        may_resume || echo "this was the primary, and the sentinels have not promoted a replica yet"
+    elif $is_persistent && ! has_data && echo "$flags" | grep -q slave; then
         echo "this was the primary, but its volume is empty; create $force in the pod that has the data"
     fi
 }
 
 # Sets `primary`, and returns when this server may start.
 await_role() {
-    reported=
+    reported= no_majority="fewer than $majority sentinels answer and agree"
     while :; do
         primary=$(agreed_primary)
         [ "$primary" = "$self" ] && named_at=${named_at:-$(date +%s)} || named_at=
         if [ -z "$primary" ]; then
-            obstacle="fewer than $majority sentinels answer and agree"
+            obstacle=$no_majority
         elif [ -e $force ]; then
             obstacle=
         elif [ "$primary" = "$self" ]; then
             obstacle=$(obstacle_as_primary)
             [ "$(agreed_primary)" = "$self" ] || continue
-        elif [ "$(role_of "$primary")" = master ]; then
+        elif [ "$(ask "$primary" $server_port ROLE | sed -n 1p)" = master ]; then
             obstacle=
         else
             # A replica that ran now could be promoted with old data or none.
@@ -60,6 +60,12 @@ await_role() {
         reported=$obstacle
         sleep 1
     done
+}
+
+# A replica starts with priority 0. If the primary failed before the first sync, it would be promoted with old data or none.
+allow_promotion_after_sync() {
+    until [ -e $force ] || here INFO replication | grep -Eq '^master_link_(status:up|down_since_seconds:[0-9])'; do sleep 0.5; done
+    until [ "$(here CONFIG SET replica-priority 100)" = OK ]; do sleep 0.5; done
     rm -f $force
 }
 
@@ -70,6 +76,11 @@ await_role() {
 )
 if [ -n "$sentinels" ]; then
     echo "replica-announce-ip $self" >>$config
-    [ "$primary" = "$self" ] || echo "replicaof $primary $server_port" >>$config
+    if [ "$primary" = "$self" ]; then
+        rm -f $force
+    else
+        printf 'replicaof %s %s\nreplica-priority 0\n' "$primary" $server_port >>$config
+        allow_promotion_after_sync &
+    fi
 fi
 exec basalt-server $config
