@@ -293,7 +293,12 @@ def test_the_cluster_is_down(new_server):
     assert first("GET", "b") == b"v"
 
     for node in nodes:
-        configure(node, "cluster-node-timeout", 1000)
+        configure(node, "cluster-node-timeout", 1000, "cluster-replica-no-failover", "yes")
+    second.server.kill()
+    wait_until(lambda: shows(first("GET", "b"), "cluster is down"))
+    second.server.args["cluster-node-timeout"] = 1000
+    second.start()
+    wait_for_agreement(nodes)
     first.server.kill()
     wait_until(lambda: shows(second("GET", "a"), "cluster is down"))
     assert replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
