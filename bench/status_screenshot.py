@@ -16,7 +16,7 @@ sys.path += [str(ROOT / "test")]
 from lib import launch, memtier_benchmark  # noqa: E402
 from support.browser import Browser  # noqa: E402
 
-MARGIN_S = 10  # the load goes on while the page is drawn
+MARGIN_S = 5  # the load goes on until the page has its data
 WORKLOAD = ["--ratio", "1:4", "--pipeline", "16", "--clients", "25", "--data-size", "100", "--key-maximum", "1000000", "--distinct-client-seed"]
 
 
@@ -31,16 +31,18 @@ def main():
     program = launch.Program(launch.built("basalt-server"), "--metrics-port", str(port), "--maxmemory", "256mb")
     with Browser() as browser, launch.Server("Basalt", program, cpus=own, shards=shards) as server:
         server.wait_ready()
+        browser.resize(1200)
+        browser.open(f"http://127.0.0.1:{port}/")
+        while not browser.text("#throughput"):
+            time.sleep(0.1)
+        browser.evaluate("void (setTimeout = () => {})")  # stops polling, so that drawing takes no CPU time from the server
         args = [*WORKLOAD, "--threads", str(max(1, len(cpus) - shards)), "--test-time", str(options.seconds + MARGIN_S)]
         load = threading.Thread(target=memtier_benchmark.run, args=(server, args, ["taskset", "-c", ",".join(map(str, others))]))
         load.start()
         load.join(options.seconds)
         if not load.is_alive():
             raise SystemExit("memtier_benchmark has failed or is not on PATH")
-        browser.resize(1200)
-        browser.open(f"http://127.0.0.1:{port}/")
-        while load.is_alive() and not browser.text("#throughput"):
-            time.sleep(0.1)
+        browser.evaluate("poll()")
         browser.screenshot(options.output)
         load.join()
     print(options.output)
