@@ -315,6 +315,12 @@ void *mem_defrag(struct mem_defrag *defrag, void *block) {
     return moved;
 }
 
+/* glibc sets up its allocator at its first use, which it assumes to be before the second thread starts. While another
+ * library provides malloc, the first use would be mem_purge, on all shards at once. */
+__attribute__((constructor)) static void mem_prepare_trim(void) {
+    malloc_trim(0);
+}
+
 void mem_purge(void) {
     if (mem_has_heap())
         heap_purge(mem_heap);

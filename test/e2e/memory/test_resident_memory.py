@@ -3,8 +3,11 @@
 The cases come from production reports, scaled down. Redis 8.8.0 stays within 1.12 of maxmemory, returns deleted data to
 the operating system, and compacts sparse data to about 1.1 times its size. RSS is growth over the idle server."""
 
+from pathlib import Path
+
 import pytest
 
+from support.preload import build_library
 from support.resp import Error, info_dict
 from support.wait import wait_for_info, wait_until
 
@@ -103,6 +106,13 @@ def test_script_garbage_returns_to_the_operating_system(start, kind):
         assert node.client(kind, body if kind == "EVAL" else "f", 1, key, bytes(4 * MB)) == 4 * MB
     wait_until(lambda: node.info("allocator_allocated") < 2 * MB)
     node.wait_for_rss(MB)
+
+
+def test_shards_do_not_set_up_the_c_allocator_together(start, tmp_path, monkeypatch):
+    """Every shard calls malloc_trim for MEMORY PURGE. That is only safe once an earlier call has returned."""
+    start()  # skips under sanitizers, which must be loaded first
+    monkeypatch.setenv("LD_PRELOAD", str(build_library(Path(__file__).with_name("first_trim.c"), tmp_path)))
+    assert start().client("MEMORY", "PURGE") == "OK"
 
 
 def test_activedefrag_compacts_sparse_strings(start):
