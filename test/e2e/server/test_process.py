@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 
@@ -106,13 +107,15 @@ def test_a_daemon_serves_clients_and_writes_its_pid(tmp_path):
 @pytest.mark.parametrize("shards", (1, 4, 16))
 def test_a_daemon_listens_when_its_command_returns(tmp_path, shards):
     """So a script needs no pause before its first command. The command of Redis 8.8 returns before the server listens."""
-    port, pid_file = free_port(), tmp_path / "pid"
-    command = [program_under_test(), "--port", port, "--daemonize", "yes", "--dir", tmp_path, "--pidfile", pid_file, "--shards", shards]
-    try:
-        script = f'"$@" && (echo PING >&3; head -n 1 <&3) 3<>/dev/tcp/127.0.0.1/{port}'
-        assert subprocess.check_output(["bash", "-c", script, "bash", *map(str, command)], timeout=60) == b"+PONG\r\n"
-    finally:
-        os.kill(int(wait_until(lambda: pid_file.exists() and pid_file.read_text())), signal.SIGKILL)
+    for attempt in range(6):  # without the wait, the daemon wins most of these races
+        port, pid_file = free_port(), tmp_path / f"{attempt}.pid"
+        options = ["--port", port, "--daemonize", "yes", "--dir", tempfile.mkdtemp(dir=tmp_path), "--pidfile", pid_file, "--shards", shards]
+        subprocess.run([program_under_test(), *map(str, options)], check=True)
+        try:
+            with Client(port) as client:
+                assert client("PING") == "PONG"
+        finally:
+            os.kill(int(wait_until(lambda: pid_file.exists() and pid_file.read_text())), signal.SIGKILL)
 
 
 def test_a_daemon_logs_out_of_memory(tmp_path):
