@@ -3,13 +3,13 @@
 
 Each system is a minimal root made by debootstrap, with a checkout of HEAD in /src (uncommitted changes are not tested).
 Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git and debootstrap;
-the package targets also need systemd-nspawn (systemd-container).
+the package and guides targets also need systemd-nspawn (systemd-container).
 """
 
 import argparse
 import contextlib
+import fcntl
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -22,6 +22,7 @@ ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT / "test"))
 
 from support import tls  # noqa: E402
+from support.guides import code_blocks  # noqa: E402
 from support.resp import Client, Closed  # noqa: E402
 from support.server import free_port  # noqa: E402
 
@@ -35,6 +36,15 @@ for directory in dev proc sys; do mount --rbind /$directory $directory; done
 mount --move . /
 exec chroot . sh -c "cd /src && $2; exit"
 """
+CHECK_UNIT = """[Unit]
+SuccessAction=poweroff
+FailureAction=poweroff
+[Service]
+Type=oneshot
+ExecStart=/src/{command}
+StandardOutput=append:/check.log
+"""
+BOOT_LOCK = "/run/basalt-portability.lock"  # two containers would share their cgroups, and remove each other's
 HOST_CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
 HOST_APT_OPTIONS = ("Acquire::http", "Acquire::https", "Acquire::Check-Date", "Acquire::Check-Valid-Until")
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LC_ALL": "C.UTF-8",
@@ -145,6 +155,20 @@ def new_machine(root, suite, files):
     return machine
 
 
+def check_booted(machine, command):
+    """Boots the machine without a network and runs a command of its checkout as a service. Its last line must be "passed"."""
+    (machine / "etc/systemd/system/basalt-check.service").write_text(CHECK_UNIT.format(command=command))
+    with open(BOOT_LOCK, "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        subprocess.run(["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network", "--console=pipe",
+                        "--directory", machine, "--boot", "systemd.unit=basalt-check.service"],
+                       stdin=subprocess.DEVNULL, timeout=BUILD_SECONDS_MAX, check=False)
+    log = (machine / "check.log").read_text()
+    print(log, flush=True)
+    if not log.endswith("passed\n"):
+        raise TargetFailed(f"{command} failed under systemd")
+
+
 def check_package(root, suite):
     """Builds two revisions of the package in the root, and tests them in a new one: first bare, then under systemd."""
     check_status(root, "cmake/package.sh && cmake/package/check.sh lint && cd build/release && rm -rf next && umask 022 && "
@@ -152,21 +176,22 @@ def check_package(root, suite):
     release = root / "src/build/release"
     machine = new_machine(root, suite, [*release.glob("*.deb"), *release.glob("next/*.deb")])
     check_status(machine, "cmake/package/check.sh bare")
-    subprocess.run(["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network", "--console=pipe",
-                    "--directory", machine, "--boot", "systemd.unit=basalt-check.service"],
-                   stdin=subprocess.DEVNULL, timeout=BUILD_SECONDS_MAX, check=False)
-    log = (machine / "check.log").read_text()
-    print(log, flush=True)
-    if not log.endswith("passed\n"):
-        raise TargetFailed("the package does not work under systemd")
+    check_booted(machine, "cmake/package/check.sh booted")
+
+
+def check_guides(root, suite):
+    """Builds the packages in the root, and follows the guides in a new one."""
+    check_status(root, "cmake/package.sh")
+    machine = new_machine(root, suite, root.glob("src/build/release/*.deb"))
+    check_status(machine, "cmake/package/check.sh tools && cmake/package/check_guides.py prepare")
+    check_booted(machine, "cmake/package/check_guides.py booted")
 
 
 def check_tarball(root, suite):
     """Builds the tarball in the root and runs it in a bare one: by the guide's three commands, and then moved and with TLS."""
     check_status(root, "cmake/package.sh")
     machine = new_machine(root, suite, root.glob("src/build/release/*.tar.gz"))
-    guides = "".join(page.read_text() for page in (root / "src/docs/guides").glob("*.md"))
-    (machine / "first.sh").write_text(re.search(r"^#+ From the tarball\n.*?\n\n((?:    [^\n]+\n){3})\n", guides, re.M | re.S)[1])
+    (machine / "first.sh").write_text(*code_blocks("OPERATIONS.md", "From the tarball"))
     check_status(machine, "cd / && bash -e first.sh | grep +PONG && mv basalt-*/ '/opt/other place'", PRIVATE_NETWORK)
 
     tls_port, metrics_port = free_port(), free_port()
@@ -200,6 +225,8 @@ TARGETS = {
     "aarch64": ("aarch64", "trixie", check_server, CROSS_COMPILE),
     "debian12-package": ("debian12", "bookworm", check_package, "bookworm"),
     "debian13-package": ("debian13", "trixie", check_package, "trixie"),
+    "debian12-guides": ("debian12", "bookworm", check_guides, "bookworm"),
+    "debian13-guides": ("debian13", "trixie", check_guides, "trixie"),
     "debian12-tarball": ("debian12", "bookworm", check_tarball, "bookworm"),
     "debian13-tarball": ("debian12", "bookworm", check_tarball, "trixie"),
     "testing-tarball": ("debian12", "bookworm", check_tarball, "testing"),

@@ -3,6 +3,7 @@
 #   lint     in the root that built the package
 #   bare     in a new root that has two revisions of the package in /
 #   booted   in the same root, as a service of systemd
+#   tools    in a new root: installs what check_guides.py needs
 set -eux
 export DEBIAN_FRONTEND=noninteractive
 
@@ -56,15 +57,11 @@ bare() {
     dpkg --purge basalt
     [ ! -e /etc/basalt ]
     add systemd init-system-helpers redis-tools logrotate man-db
-    cat >/etc/systemd/system/basalt-check.service <<END
-[Unit]
-SuccessAction=poweroff
-FailureAction=poweroff
-[Service]
-Type=oneshot
-ExecStart=/src/cmake/package/check.sh booted
-StandardOutput=append:/check.log
-END
+}
+
+tools() {
+    apt-get update -qq
+    add systemd init-system-helpers sudo openssl python3-redis
 }
 
 serves() {
@@ -141,6 +138,6 @@ booted() {
 }
 
 case "${1:-}" in
-lint | bare | booted) "$1" ;;
+lint | bare | booted | tools) "$1" ;;
 *) exit 2 ;;
 esac
