@@ -45,7 +45,10 @@ Test(conn_describe, flags_are_letters_in_redis_order_and_n_when_there_are_none) 
     cr_assert(line_has(&conn, " name= age=60 idle=1 flags=N db=0 "));
     cr_assert(line_has(&conn, " cmd=client|list user=anna "));
     cr_assert(line_has(&conn, " lib-name= lib-ver= io-thread=3 "));
-    conn.is_monitor = conn.is_unix = conn.is_no_evict = conn.is_no_touch = true;
+    conn.is_monitor = true;
+    conn.is_unix = true;
+    conn.is_no_evict = true;
+    conn.is_no_touch = true;
     conn.close_after_reply = true;
     cr_assert(line_has(&conn, " flags=OcUeT "));
     conn = (struct conn){
