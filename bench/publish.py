@@ -3,7 +3,7 @@
 
     bench/publish.py --redis PATH --valkey PATH --suite FOLDER
 
-It takes about 80 minutes on two idle cores. It needs root, for network namespaces, and memtier_benchmark with TLS on PATH. FOLDER
+It takes about 90 minutes on two idle cores. It needs root, for network namespaces, and memtier_benchmark with TLS on PATH. FOLDER
 is that of bench/suite. A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
 import argparse

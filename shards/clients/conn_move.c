@@ -35,7 +35,7 @@
 enum {
     MOVE_VOTES_MIN = 256,
     SIMULATED_MOVE_VOTES_MIN = 4, /* the simulator's clients send few commands */
-    /* Rough costs, from docs/PERF.md. Measured CPU time would include spinning. */
+    /* Rough costs, as timed by bench/compare. Measured CPU time would include spinning. */
     WORK_READ_NS = 5500, /* with its send */
     WORK_COMMAND_NS = 250,
     WORK_HOP_NS = 150,

@@ -1,0 +1,195 @@
+#!/usr/bin/python3
+"""Writes the tables of docs/PERF.md and the README from the data in docs/perf, which bench/publish.py measures.
+
+    cmake/gen_perf_docs.py [--check]
+
+Each function in BLOCKS produces the text between the comments `<!-- NAME -->` and `<!-- end -->` of a page. The rest of a page is
+written by hand, and has no measured figures."""
+
+import argparse
+import json
+import re
+import statistics
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(ROOT / "bench"))
+
+from lib import report  # noqa: E402
+
+PAGES = ("README.md", "docs/PERF.md")
+PERF_BYTES_MAX = 10_000
+BLOCK = re.compile(r"(<!-- (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
+SERVERS = {"redis": "Redis 8.8", "valkey": "Valkey 9.1", "basalt": "Basalt"}
+RATIO = "Ratio"
+
+
+def data(name):
+    return json.loads((report.DIRECTORY / f"{name}.json").read_text(encoding="utf-8"))
+
+
+def server_of(label):
+    return SERVERS.get(label.split()[0].lower()) if label and "/" not in label else None
+
+
+def value_of(cell):
+    return float(str(cell).replace(",", ""))
+
+
+def ratio_cell(ratio, is_more_better=False):
+    """A loss is in bold."""
+    text = f"{ratio:.2f}"
+    return f"**{text}**" if (float(text) < 1 if is_more_better else float(text) > 1) else text
+
+
+def comparison(title, rows):
+    """`rows` is a dict from label to a dict from server to figure. Less is better, unless the label ends with `/s`.
+    A benchmark's own ratio is under the key RATIO."""
+    servers = [server for server in SERVERS.values() if any(server in figures for figures in rows.values())]
+    lines = []
+    for label, figures in rows.items():
+        is_more_better = label.endswith("/s")
+        best = (max if is_more_better else min)(figures[peer] for peer in servers[:-1] if peer in figures)
+        cells = [f"{figure:,}" if isinstance(figure, int) else report.number(figure) if figure else ""
+                 for figure in map(figures.get, servers)]  # fmt: skip
+        lines.append([label, *cells, ratio_cell(figures.get(RATIO, figures["Basalt"] / best), is_more_better) if best else ""])
+    return report.table([title, *servers, RATIO], lines)
+
+
+def by_column(name, labels):
+    """Rows of a saved table that has a column for each server. `labels` maps the saved titles to those shown."""
+    table = data(name)
+    rows = {title: dict(zip(table["header"][1:], cells)) for title, *cells in table["rows"]}
+    return {label: {server_of(column): value_of(cell) for column, cell in rows[title].items() if server_of(column)}
+            for title, label in labels.items()}  # fmt: skip
+
+
+def by_row(name, labels):
+    """Rows of a saved table that has a line for each case and server, or ratio. `labels` maps its columns to those shown after the case."""
+    table, rows = data(name), {}
+    for case, server, *cells in table["rows"]:
+        for column, cell in zip(table["header"][2:], cells):
+            if column in labels:
+                rows.setdefault(f"{case}: {labels[column]}", {})[server_of(server) or RATIO] = value_of(cell)
+    return rows
+
+
+def memtier_medians(field):
+    return {title: {server_of(name): statistics.median(results[name][field] for results in rounds) for name in rounds[0]}
+            for title, rounds in data("memtier")["rounds"].items() if field in rounds[0]["basalt"]}  # fmt: skip
+
+
+def scenario_rows(name, label):
+    return {label.format(case): {server_of(server): result["server_cpu_us"] for server, result in row.items()}
+            for case, row in data(name)["results"].items()}  # fmt: skip
+
+
+def block_memtier():
+    memory = {f"{title}, B per key": figures for title, figures in memtier_medians("bytes_per_key").items()}
+    return comparison("CPU per operation, µs", memtier_medians("server_cpu_us") | memory)
+
+
+def block_memtier_options():
+    arguments = data("memtier")["arguments"]
+    rows = [f"| {title} | {shares['Basalt']:.0%} | `{arguments[title].replace(' --key-minimum 1', '')}` |"
+            for title, shares in memtier_medians("kernel_share").items()]  # fmt: skip
+    return "\n".join(["| Workload | Kernel | Options |", "|---|---:|---|", *rows])
+
+
+def block_suite_mean():
+    _, count, mean, _ = data("suite")["rows"][0]
+    return f"Over {count} workloads of [Redis's own benchmark suite](docs/PERF.md#rediss-benchmark-suite), the geometric mean of that ratio is {float(mean):.2f}."
+
+
+def block_suite():
+    suite = data("suite")
+    losses = [f"`{name}` ({ratio_cell(ratio)})" for name, ratio in suite["ratios"].items() if ratio > 1]
+    rows = [[title, count, f"{float(mean):.2f}", above] for title, count, mean, above in suite["rows"]]
+    summary = f"{len(suite['not_compared'])} more could not be compared; the data gives each reason."
+    return f"{report.table(suite['header'], rows)}\n\n{summary}" + f" Above 1.0: {', '.join(losses)}." * bool(losses)
+
+
+def block_defaults():
+    return comparison("Workload", by_row("defaults", {"k op/s": "thousand op/s", "p99, ms": "p99, ms"}))
+
+
+def block_latency():
+    return comparison("Job, location", by_row("latency", {"p99 during, ms": "p99, ms", "duration, s": "duration, s"}))
+
+
+def block_features():
+    tls = {"CPU per operation, SET:GET 1:10, 32 B (µs)": "TLS, SET:GET 1:10, 50 x 1", "the same at pipeline 16 (µs)": "TLS, SET:GET 1:10, 50 x 16",
+           "CPU per GET of 64 KiB (µs)": "TLS, GET of 64 KiB", "CPU per handshake (µs)": "TLS handshake"}  # fmt: skip
+    rows = scenario_rows("everysec", "AOF `everysec`, {}") | scenario_rows("scripts", "Script with {}") | by_column("tls", tls)
+    return comparison("CPU per operation, µs", rows)
+
+
+def block_memory():
+    sizes = {size: f"Strings of {size}" for size in ("32 B, no TTL", "256 B", "1,000 B", "4,097 B", "65,536 B")}
+    hashes = {fields: f"Hashes of {fields}, B each" for fields in ("5 fields", "50 fields")}
+    return comparison("Resident memory", by_column("memory_sizes", sizes) | by_column("memory_hashes", hashes))
+
+
+def block_eviction():
+    table, rows = data("miss_ratio"), {}
+    for case, *cells in table["rows"][:-1]:  # the last has the mean
+        for column, cell in zip(table["header"][1:], cells):
+            if (server := server_of(column)) and (server != "Basalt" or column.endswith("auto")):
+                figures = rows.setdefault(case.split(",")[0], {})
+                figures[server] = min(100 * value_of(cell), figures.get(server, 100.0))
+    return comparison("Misses, %", rows)
+
+
+def block_replication():
+    titles = ["CPU per SET on the primary, pipeline 1, µs", "CPU per SET on the primary, pipeline 16, µs", "CPU per SET on the replica, pipeline 16, µs"]
+    rows = by_column("replication", dict(zip(titles, titles)) | {"Full sync, repl-diskless-load disabled, s": "Full sync of 5 million keys, s"})
+    losses = data("replication_losses")
+    for server, _, kills, _, with_loss, _, mebibytes, _ in losses["rows"]:
+        rows.setdefault("SET of 64 KiB, MiB/s", {})[server_of(server)] = mebibytes / losses["settings"]["seconds"]
+        rows.setdefault(f"Kills of the primary that lose a write, of {kills}", {})[server_of(server)] = with_loss
+    return comparison("Measurement", rows)
+
+
+def block_failover():
+    rows = {}
+    for case, faults, _, lost, _, downtime in data("sync_failover")["rows"]:
+        mode, server = case.split(", ")
+        rows.setdefault(f"{mode.capitalize()}: writes lost in {faults} faults", {})[server_of(server)] = lost
+        rows.setdefault(f"{mode.capitalize()}: median downtime, s", {})[server_of(server)] = value_of(downtime)
+    return comparison("Measurement", rows)
+
+
+def block_model():
+    results = data("model")["results"]
+    rows = [[title, *(report.number(result["million_ops_per_s"]) for result in row.values())] for title, row in results.items()]
+    return report.table(["Modelled million commands/s, by shards", *next(iter(results.values()))], rows)
+
+
+def block_machine():
+    machine = data("memtier")["machine"]
+    commits = sorted({data(path.stem)["machine"]["commit"][:8] for path in report.DIRECTORY.glob("*.json")})
+    source = f"one run of commit {commits[0]}" if len(commits) == 1 else "runs of several commits, named in the data"
+    return f"The figures are from {source}, on {machine['cores']} cores of an {machine['CPU']}, over loopback."
+
+
+BLOCKS = {name.removeprefix("block_"): function for name, function in list(globals().items()) if name.startswith("block_")}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--check", action="store_true")
+    is_check = parser.parse_args().check
+    for page in PAGES:
+        old = (ROOT / page).read_text(encoding="utf-8")
+        new = BLOCK.sub(lambda match: f"{match[1]}\n{BLOCKS[match[2]]()}\n\n{match[3]}", old)
+        if not is_check:
+            (ROOT / page).write_text(new, encoding="utf-8")
+        elif new != old:
+            return f"{page} is out of date: run cmake/gen_perf_docs.py"
+    size = (ROOT / "docs/PERF.md").stat().st_size
+    return f"docs/PERF.md has {size:,} bytes; the limit is {PERF_BYTES_MAX:,}" if size > PERF_BYTES_MAX else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
