@@ -62,17 +62,39 @@ static bool listener_address(const char *text, int port, struct sockaddr_storage
     return false;
 }
 
-const char *listener_check_address(const char *address) {
+/* Sets the options that decide whether bind succeeds. */
+static int listener_tcp_socket(int family) {
+    int fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd >= 0)
+        listener_set(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+    if (fd >= 0 && family == AF_INET6)
+        listener_set(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
+    return fd;
+}
+
+/* Binds without listening, so that no client can connect. Returns 0 or the errno; -1 for a wrong address. */
+static int listener_probe(const char *address, int port) {
     struct sockaddr_storage where;
     socklen_t len;
-    if (!listener_address(address, 0, &where, &len))
-        return "is not an IP address";
-    int fd = socket(where.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    bool is_missing = (fd < 0 || bind(fd, (struct sockaddr *)&where, len) != 0) &&
-                      (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT);
+    if (!listener_address(address, port, &where, &len))
+        return -1;
+    int fd = listener_tcp_socket(where.ss_family);
+    int error = fd < 0 || bind(fd, (struct sockaddr *)&where, len) != 0 ? errno : 0;
     if (fd >= 0)
         close(fd);
+    return error;
+}
+
+const char *listener_check_address(const char *address) {
+    int error = listener_probe(address, 0);
+    if (error < 0)
+        return "is not an IP address";
+    bool is_missing = error == EADDRNOTAVAIL || error == EAFNOSUPPORT;
     return is_missing && address[0] != '-' ? "is not an address of this host" : NULL;
+}
+
+bool listener_is_port_in_use(const char *address, int port) {
+    return listener_probe(address, port) == EADDRINUSE;
 }
 
 /* Deletes the socket file unless a process accepts connections on it. */
@@ -110,13 +132,10 @@ enum err listener_open_tcp(struct listener *listener, const char *address, int p
         snprintf(why, why_size, "'%s' is not an IP address", address);
         return ERR_INVALID;
     }
-    int fd = socket(where.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    int fd = listener_tcp_socket(where.ss_family);
     if (fd < 0)
         return listener_fail(fd, "socket for", address, port, why, why_size);
-    listener_set(fd, SOL_SOCKET, SO_REUSEADDR, 1);
     listener_set(fd, IPPROTO_TCP, TCP_NODELAY, 1);
-    if (where.ss_family == AF_INET6)
-        listener_set(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
     if (listener_bind(fd, (struct sockaddr *)&where, len) != 0)
         return listener_fail(fd, "bind", address, port, why, why_size);
     if (listen(fd, backlog) != 0)

@@ -26,6 +26,9 @@ enum err listener_open_tcp(struct listener *listener, const char *address, int p
  * message. Takes no port. */
 const char *listener_check_address(const char *address);
 
+/* True if another socket keeps listener_open_tcp from using this address and port now. */
+bool listener_is_port_in_use(const char *address, int port);
+
 /* Sets SO_MARK, which accepted sockets inherit, unless `mark` is 0. On failure closes the listener and writes `why`. */
 enum err listener_mark(struct listener *listener, uint32_t mark, char *why, size_t why_size) ATTR_MUST_USE;
 

@@ -34,9 +34,14 @@ bool process_daemonize(const char *log_path, int *parent_fd_out) {
     pid_t child = fork();
     if (child > 0) {
         close(ends[1]);
-        while (read(ends[0], &byte, 1) < 0 && errno == EINTR)
+        ssize_t len;
+        while ((len = read(ends[0], &byte, 1)) < 0 && errno == EINTR)
             continue;
-        _exit(0);
+        if (len == 1)
+            _exit(0);
+        close(ends[0]);
+        errno = ECHILD;
+        return false;
     }
     close(ends[0]);
     *parent_fd_out = fcntl(ends[1], F_DUPFD_CLOEXEC, STDERR_FILENO + 1); /* a standard stream may be closed */
@@ -57,6 +62,11 @@ bool process_daemonize(const char *log_path, int *parent_fd_out) {
         close(log);
     }
     return is_done;
+}
+
+void process_release_parent(int parent_fd) {
+    (void)!write(parent_fd, "", 1);
+    close(parent_fd);
 }
 
 /* ---- open files ---- */

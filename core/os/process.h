@@ -22,8 +22,11 @@ bool process_raise_fd_limit(struct config *config, struct buf *notes);
 
 /* Forks into the background; the parent exits. Redirects standard error to `log_path`, unless NULL, so that fatal
  * messages such as out-of-memory are kept. Returns false and sets errno on failure.
- * The parent exits with 0 once the child has closed *parent_fd_out or has ended. */
+ * The parent waits for process_release_parent. If the child ends first, the parent returns false with ECHILD. */
 bool process_daemonize(const char *log_path, int *parent_fd_out);
+
+/* Lets the parent exit with 0. Takes the descriptor that process_daemonize gave. */
+void process_release_parent(int parent_fd);
 
 /* Resolves the `supervised` directive against the environment (UPSTART_JOB, NOTIFY_SOCKET). */
 enum supervised_mode process_supervisor(const struct config *config);

@@ -95,7 +95,10 @@ static int main_serve(struct server *server) {
     bool is_background = config->daemonize && supervisor == SUPERVISED_NONE;
     int parent_fd = -1;
     if (is_background && !process_daemonize(server->logger.path, &parent_fd)) {
-        fprintf(stderr, "Can't daemonize: %s\n", strerror(errno));
+        fprintf(stderr, "Can't daemonize: %s\n",
+                errno == ECHILD
+                    ? "the server could not listen; its log, or a start without daemonize, says why"
+                    : strerror(errno));
         return 1;
     }
     server->supervisor = supervisor;
@@ -106,6 +109,8 @@ static int main_serve(struct server *server) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
         return 1;
     }
+    if (supervisor == SUPERVISED_SYSTEMD)
+        start_check_wait_for_ports(config, server->shard_count, &server->logger);
     signals_block();
     /* Listening comes first: a launcher may connect as soon as it has started the process. */
     bool is_bound = listeners_bind(server);
@@ -114,8 +119,8 @@ static int main_serve(struct server *server) {
     if (server->pid_file &&
         !process_pid_file_is_taken(&pid_file)) /* else it waits until the data is loaded */
         process_pid_file_claim(&pid_file, &server->logger);
-    if (parent_fd >= 0)
-        close(parent_fd);
+    if (is_background && is_bound)
+        process_release_parent(parent_fd);
     int code = is_bound ? main_run_shards(server) : 1;
     if (server->listeners->count != 0) /* shard 0 has not run */
         listeners_close(server);

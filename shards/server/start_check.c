@@ -1,14 +1,21 @@
-/* start_check.c: without this check, the first sign would be a failed save, when memory holds the only copy. */
+/* start_check.c: without the check of the files, the first sign would be a failed save, when memory holds the only
+ * copy. */
 #include "shards/server/start_check.h"
 
 #include "core/base/buf.h"
 #include "core/config/config.h"
+#include "core/log/logger.h"
 #include "core/os/workdir.h"
+#include "net/listener.h"
+#include "shards/gossip/gossip_host.h"
+#include "shards/slots/shard_ports.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <string.h>
 #include <unistd.h>
+
+enum { PORT_RANGES = 5, PORT_WAIT_S = 10, PORT_PROBES_PER_S = 10 };
 
 void start_check_persistence(const struct config *config, struct buf *errors) {
     char dir[PATH_MAX];
@@ -30,4 +37,74 @@ void start_check_persistence(const struct config *config, struct buf *errors) {
     if (e != ERR_OK)
         buf_printf(errors, "dir: the AOF cannot be written to %s/%s: %s\n", dir, config->appenddirname,
                    err_explain(e));
+}
+
+/* ---- ports ---- */
+
+struct port_ranges {
+    struct port_range {
+        const char *name;
+        int first, count;    /* unused if `first` is 0 */
+        const char *address; /* NULL for those of `bind` */
+    } items[PORT_RANGES];
+};
+
+static struct port_ranges list_ports(const struct config *config, unsigned shard_count) {
+    return (struct port_ranges){{
+        {"port", config->port, 1, NULL},
+        {"tls-port", config->tls_port, 1, NULL},
+        {"the cluster bus", config->cluster_enabled ? gossip_host_bus_port(config) : 0, 1, NULL},
+        {"shard-ports", config->shard_ports ? shard_ports_port(config, 0) : 0, (int)shard_count, NULL},
+        {"metrics-port", config->metrics_port, 1, config->metrics_bind ? config->metrics_bind : ""},
+    }};
+}
+
+/* True if the range is used, and certainly on an address of `bind`. Otherwise it may repeat another port. */
+static bool is_on_bind_address(const struct config *config, const struct port_range *range) {
+    bool is_on = range->address == NULL;
+    for (size_t i = 0; !is_on && i < config->bind.count; i++) {
+        const char *address = config->bind.items[i];
+        is_on = strcmp(address, range->address) == 0 ||
+                (strcmp(address, "*") == 0 && !strchr(range->address, ':'));
+    }
+    return is_on && range->first != 0;
+}
+
+void start_check_ports(const struct config *config, unsigned shard_count, struct buf *errors) {
+    const struct port_ranges ranges = list_ports(config, shard_count);
+    for (const struct port_range *a = ranges.items, *end = a + PORT_RANGES; a < end; a++) {
+        for (const struct port_range *b = a + 1; is_on_bind_address(config, a) && b < end; b++) {
+            int port = a->first > b->first ? a->first : b->first;
+            if (is_on_bind_address(config, b) && port < a->first + a->count && port < b->first + b->count)
+                buf_printf(errors, "%s and %s both use port %d\n", a->name, b->name, port);
+        }
+    }
+    if (config->shard_ports && shard_ports_port(config, shard_count - 1) > UINT16_MAX)
+        buf_printf(errors, "shard-ports needs %u consecutive ports up to 65535: set shard-port-base\n",
+                   shard_count);
+}
+
+static bool is_in_use(const struct config *config, const struct port_range *range, int port) {
+    if (range->address)
+        return listener_is_port_in_use(range->address, port);
+    for (size_t i = 0; i < config->bind.count; i++)
+        if (listener_is_port_in_use(config->bind.items[i], port))
+            return true;
+    return false;
+}
+
+void start_check_wait_for_ports(const struct config *config, unsigned shard_count,
+                                const struct logger *logger) {
+    const struct port_ranges ranges = list_ports(config, shard_count);
+    int probes = 0;
+    for (const struct port_range *range = ranges.items; range < ranges.items + PORT_RANGES; range++) {
+        for (int port = range->first; range->first && port < range->first + range->count; port++) {
+            while (probes < PORT_WAIT_S * PORT_PROBES_PER_S && is_in_use(config, range, port)) {
+                if (probes++ == 0)
+                    logger_log(logger, LOGLEVEL_NOTICE, "Port %d is in use; waiting up to %d seconds", port,
+                               PORT_WAIT_S);
+                usleep(1000000 / PORT_PROBES_PER_S);
+            }
+        }
+    }
 }

@@ -9,7 +9,6 @@
 #include "shards/server/server_lifecycle.h"
 #include "shards/server/start_check.h"
 #include "shards/server/tool.h"
-#include "shards/slots/shard_ports.h"
 #include "shards/slots/slots.h"
 
 #include <errno.h>
@@ -86,41 +85,6 @@ static void check_backend(const struct config *config, struct buf *errors) {
         buf_printf(errors, "io-backend: %s\n", why);
 }
 
-/* True if `bind` is certain to include metrics-bind. Otherwise metrics-port may repeat another port. */
-static bool binds_metrics_address(const struct config *config) {
-    const char *metrics = config->metrics_bind ? config->metrics_bind : "";
-    for (size_t i = 0; i < config->bind.count; i++) {
-        const char *address = config->bind.items[i];
-        if (strcmp(address, metrics) == 0 || (strcmp(address, "*") == 0 && !strchr(metrics, ':')))
-            return true;
-    }
-    return false;
-}
-
-static void check_ports(const struct config *config, unsigned shard_count, struct buf *errors) {
-    const struct {
-        const char *name;
-        int first, count; /* unused if `first` is 0 */
-    } ranges[] = {
-        {"port", config->port, 1},
-        {"tls-port", config->tls_port, 1},
-        {"the cluster bus", config->cluster_enabled ? gossip_host_bus_port(config) : 0, 1},
-        {"shard-ports", config->shard_ports ? shard_ports_port(config, 0) : 0, (int)shard_count},
-        {"metrics-port", binds_metrics_address(config) ? config->metrics_port : 0, 1},
-    };
-    for (size_t a = 0; a < COUNT_OF(ranges); a++) {
-        for (size_t b = a + 1; ranges[a].first && b < COUNT_OF(ranges); b++) {
-            int port = ranges[a].first > ranges[b].first ? ranges[a].first : ranges[b].first;
-            if (ranges[b].first && port < ranges[a].first + ranges[a].count &&
-                port < ranges[b].first + ranges[b].count)
-                buf_printf(errors, "%s and %s both use port %d\n", ranges[a].name, ranges[b].name, port);
-        }
-    }
-    if (config->shard_ports && shard_ports_port(config, shard_count - 1) > UINT16_MAX)
-        buf_printf(errors, "shard-ports needs %u consecutive ports up to 65535: set shard-port-base\n",
-                   shard_count);
-}
-
 /* Reports what server_new would refuse, and removes it from the configuration so that later checks can run. */
 static void check_layout(struct config *config, struct buf *errors) {
     char why[512];
@@ -139,7 +103,7 @@ static void check_layout(struct config *config, struct buf *errors) {
     } else {
         buf_printf(errors, "%s\n", why);
     }
-    check_ports(config, shard_count, errors);
+    start_check_ports(config, shard_count, errors);
     config->cluster_enabled = config->shard_ports = false;
     config->shards = 1;
     must(config_put(config, CONFIG_cpu_list, BYTES_LIT(""), errors));

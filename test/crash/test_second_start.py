@@ -98,13 +98,13 @@ def test_check_config_finds_a_snapshot_that_cannot_be_read(tmp_path):
 
 
 @pytest.mark.parametrize("supervised, code", [("no", 1), ("systemd", 69)])
-def test_a_failed_start_names_its_log(new_server, tmp_path, monkeypatch, supervised, code):
+def test_a_failed_start_names_its_log(tmp_path, monkeypatch, supervised, code):
     """Redis 8.8 prints nothing and exits with 1, so systemd tries again until it reaches the start limit."""
     monkeypatch.setenv("NOTIFY_SOCKET", "@basalt-test-nobody-listens")
-    done = subprocess.run([program_under_test(), "--dir", tmp_path, "--port", str(new_server(shards=1).port), "--logfile", tmp_path / "log",
+    done = subprocess.run([program_under_test(), "--dir", tmp_path, "--bind", "192.0.2.1", "--logfile", tmp_path / "log",
                            "--supervised", supervised], capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == code and f"at the end of {tmp_path}/log" in done.stderr
-    assert "Address already in use" in "".join((tmp_path / "log").read_text().splitlines()[-2:])
+    assert "bind 192.0.2.1" in "".join((tmp_path / "log").read_text().splitlines()[-2:])
 
 
 def test_check_config_finds_names_that_cannot_be_replaced(tmp_path):

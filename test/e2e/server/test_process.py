@@ -118,6 +118,15 @@ def test_a_daemon_listens_when_its_command_returns(tmp_path, shards):
             os.kill(int(wait_until(lambda: pid_file.exists() and pid_file.read_text())), signal.SIGKILL)
 
 
+@pytest.mark.parametrize("options, text", [([], "could not listen"), (["--logfile", "log"], "at the end of log")])
+def test_the_command_of_a_daemon_fails_if_the_port_is_in_use(tmp_path, options, text):
+    """Otherwise the next command reaches the server that has the port. Redis 8.8 prints nothing and exits with 0."""
+    with socket.create_server(("127.0.0.1", free_port())) as other:
+        done = subprocess.run([program_under_test(), "--port", str(other.getsockname()[1]), "--bind", "127.0.0.1", "--daemonize", "yes",
+                               "--dir", tmp_path, *options], capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and text in done.stderr
+
+
 def test_a_daemon_logs_out_of_memory(tmp_path):
     with daemonized(tmp_path) as (_, client):
         with pytest.raises(Closed):
@@ -177,6 +186,18 @@ def test_systemd_is_notified_of_startup_and_shutdown(new_server, mode, is_notifi
         assert b"READY=1" in listener.recv(1000)
         assert server.terminate() == 0
         assert b"STOPPING=1" in listener.recv(1000)
+
+
+@pytest.mark.parametrize("directive, args", [("cluster-port", {"cluster-enabled": "yes"}), ("metrics-port", {}), ("port", {}),
+                                             ("shard-port-base", {"shard-ports": "yes"})])
+def test_under_systemd_a_start_waits_for_its_ports(new_server, monkeypatch, directive, args):
+    """The unit does not repeat such a start (ADR 177). Redis 8.8 exits at once, and Debian's unit tries five times."""
+    monkeypatch.setenv("NOTIFY_SOCKET", "@basalt-test-nobody-listens")
+    with socket.create_server(("127.0.0.1", port := free_port())):
+        server = new_server(shards=1, args=args | {"supervised": "systemd", directive: port}, start=False).start(wait=False)
+        wait_until(lambda: f"Port {port} is in use" in server.log() or server.process.poll() is not None)
+    wait_until(lambda: "Ready to accept" in server.log() or server.process.poll() is not None)
+    socket.create_connection(("127.0.0.1", port)).close()
 
 
 def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
