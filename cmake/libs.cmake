@@ -64,6 +64,9 @@ endforeach()
 
 # Files whose content becomes part of the server: archives, the chart library, and headers with inline functions.
 # The packages carry their licence notices (cmake/package/notices.sh).
-find_file(CK_HEADER ck_pr.h HINTS ${ck_INCLUDE_DIRS} REQUIRED)
-find_file(URING_HEADER liburing.h HINTS ${uring_INCLUDE_DIRS} REQUIRED)
-set(BASALT_BUILT_IN ${LUA_ARCHIVE} ${CJSON_ARCHIVE} ${CHART_JS} ${XXHASH_INCLUDE}/xxhash.h ${CK_HEADER} ${URING_HEADER})
+set(BASALT_BUILT_IN ${LUA_ARCHIVE} ${CJSON_ARCHIVE} ${CHART_JS} ${XXHASH_INCLUDE}/xxhash.h)
+foreach(header ck_pr.h liburing.h hwloc.h openssl/err.h)
+    string(MAKE_C_IDENTIFIER "HEADER_${header}" variable)
+    find_file(${variable} ${header} HINTS ${ck_INCLUDE_DIRS} ${uring_INCLUDE_DIRS} ${hwloc_INCLUDE_DIRS} ${ssl_INCLUDE_DIRS} REQUIRED)
+    list(APPEND BASALT_BUILT_IN ${${variable}})
+endforeach()

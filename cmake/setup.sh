@@ -115,16 +115,27 @@ else
 fi
 
 # The tests need only the programs. A temporary policy stops Debian from starting them as services, Redis on Basalt's
-# port.
+# port. If it stayed behind, no later upgrade would restart its service.
 policy=/usr/sbin/policy-rc.d
-drop_policy() { :; }
+has_policy=false
+end_installation() {
+    ! $has_policy || $root rm -f $policy
+    [ -d /run/systemd/system ] || return 0
+    for package in $missing; do
+        case $package in
+        redis-server | prometheus*) $root systemctl disable --quiet "$package" || true ;;
+        podman) $root systemctl disable --quiet podman podman.socket podman-restart podman-auto-update podman-auto-update.timer || true ;;
+        esac
+    done
+}
+trap end_installation EXIT
+trap 'exit 1' HUP INT TERM # or dash does not run the other trap
 case "$missing" in
 *redis-server* | *prometheus* | *podman*)
     if [ ! -e $policy ]; then
+        has_policy=true
         printf '#!/bin/sh\nexit 101\n' | $root tee $policy >/dev/null
         $root chmod 755 $policy
-        drop_policy() { $root rm -f $policy; }
-        trap drop_policy EXIT
     fi
     ;;
 esac
@@ -133,11 +144,6 @@ echo "setup: installing$missing"
 [ "$mode" != aarch64 ] || $root dpkg --add-architecture arm64
 $root apt-get update -qq
 $root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null
-
-for package in $missing; do
-    case $package in
-    redis-server | prometheus*) [ ! -d /run/systemd/system ] || $root systemctl disable --quiet "$package" || true ;;
-    podman) [ ! -d /run/systemd/system ] || $root systemctl disable --quiet podman podman.socket podman-restart podman-auto-update podman-auto-update.timer || true ;;
-    esac
-done
+trap - EXIT
+end_installation
 extras

@@ -117,6 +117,33 @@ def test_the_tarball_has_its_libraries_notices_and_linked_pages(tmp_path):
     assert docs / "guides/../examples/basalt.conf" in links and [link for link in links if not link.exists()] == []
 
 
+def test_headers_that_add_code_have_notices():
+    """The line table names them. Those of glibc and of the compiler ask for none."""
+    def owners(paths):
+        return {line.split(":")[0] for line in subprocess.check_output(["dpkg-query", "--search", *paths], text=True).splitlines()}
+
+    lines = subprocess.check_output(["readelf", "--debug-dump=decodedline", program_under_test()], text=True)
+    headers = {"/usr/include/xxhash.h", *re.findall(r"^/usr/include/\S+\.h(?=:)", lines, re.MULTILINE)}
+    listed = (Path(program_under_test()).parent / "package/built-in.txt").read_text().split()
+    assert owners(headers) - owners(listed) <= {"libc6-dev", "linux-libc-dev"}
+
+
+def test_an_interrupted_setup_leaves_no_service_policy(tmp_path):
+    """With Debian's policy-rc.d left behind, no later upgrade would restart its service."""
+    programs = {"dpkg-query": "exit 1", "systemctl": f'echo "$@" >>{tmp_path}/systemctl.log',
+                "apt-get": f"[ $1 = update ] || {{ cp /usr/sbin/policy-rc.d {tmp_path}/policy; kill -INT 0; }}"}
+    for name, text in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    if subprocess.run(["unshare", "--mount", "true"], check=False).returncode != 0:
+        pytest.skip("needs a mount namespace")
+    script = f"""mount -t tmpfs none /usr/sbin && mount -t tmpfs none /run && mkdir -p /run/systemd/system || exit
+                 PATH={tmp_path}:$PATH setsid --wait env --default-signal=INT {ROOT}/cmake/setup.sh long; ls /usr/sbin"""
+    output = subprocess.check_output(["unshare", "--mount", "sh", "-c", script], text=True, timeout=60)
+    assert "exit 101" in (tmp_path / "policy").read_text() and "policy-rc.d" not in output
+    assert "disable --quiet prometheus\n" in (tmp_path / "systemctl.log").read_text()
+
+
 def test_code_without_a_licence_notice_fails_the_release():
     done = subprocess.run([PACKAGE / "notices.sh"], input=f"{shutil.which('dpkg')}\n{__file__}\n", text=True, capture_output=True)
     assert done.returncode == 1 and f"{__file__} is not from a Debian package" in done.stderr
