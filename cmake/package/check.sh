@@ -61,7 +61,7 @@ bare() {
 
 tools() {
     apt-get update -qq
-    add systemd init-system-helpers sudo openssl python3-redis
+    add systemd init-system-helpers sudo openssl python3-redis iproute2
 }
 
 serves() {
@@ -79,7 +79,6 @@ start_instances() {
     printf 'port 6380\ndir /var/lib/basalt\n' >/etc/basalt/basalt-cache.conf
     systemctl start basalt-server@cache && exit 1
     systemctl stop basalt-server@cache
-    systemctl reset-failed
     printf 'port 6380\nbind 127.0.0.1\nunixsocket /run/basalt-server-cache/sock\n' >/etc/basalt/basalt-cache.conf
     systemctl enable --now basalt-server@cache
     reply_is 0 -p 6380 dbsize
