@@ -19,6 +19,7 @@ import time
 import pytest
 
 from support.failpoints import failpoint_program
+from support.guides import code_blocks
 from support.placement import keys_of
 from support.server import Server, tool
 from support.wait import wait_for_info, wait_until
@@ -362,12 +363,13 @@ def test_zeroed_frames_are_damage_unless_the_file_is_a_copy(new_server, tmp_path
 @pytest.mark.parametrize("edited", [1, 16], ids=["one segment", "all segments"])
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_a_flushall_is_undone_by_deleting_it(new_server, shard_count, edited):
-    """Redis's recipe, followed by --fix-aof. Even the writes just before the FLUSHALL come back."""
+    """Redis's recipe, followed by --fix-aof. Even the writes just before the FLUSHALL come back, whatever their values."""
     server = new_server(shards=shard_count, args=AOF)
     client = server.client()
-    assert set(client.pipeline(*(("SET", f"key{i}", i) for i in range(200)))) == {"OK"}
+    assert set(client.pipeline(*(("SET", f"key{i}", "flushall") for i in range(200)))) == {"OK"}
     assert client("FLUSHALL") == "OK" and server.terminate() == 0
-    subprocess.run(["sed", "-i", r"/^FLUSHALL\r$/Id", *sorted(server.data_dir.glob("appendonlydir/*.seg"))[:edited]], check=True)
+    script = re.search(r"sed -i '(.*)'", *code_blocks("PERSISTENCE.md", "Undoing a FLUSHALL"))[1]
+    subprocess.run(["sed", "-i", script, *sorted(server.data_dir.glob("appendonlydir/*.seg"))[:edited]], check=True)
     assert "No errors found" in tool("--fix-aof", server.data_dir / "appendonlydir")
     assert server.start().client()("DBSIZE") == 200
 
