@@ -17,18 +17,23 @@ enum {
 };
 
 bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) {
+    const char *zero = text.len > 0 ? memchr(text.ptr, '\0', text.len) : NULL;
+    if (zero != NULL)
+        text.len = (size_t)(zero - text.ptr);
+    int64_t plain;
+    bool is_plain_negative = text.len > 0 && text.ptr[0] == '-' && num_parse_int(text, &plain);
     while (text.len > 0 && isspace((unsigned char)text.ptr[0]))
         text = bytes_of(text.ptr + 1, text.len - 1);
     bool has_sign = text.len > 1 && (text.ptr[0] == '-' || text.ptr[0] == '+');
-    bool ok = text.len > 0;
+    bool ok = text.len > 0 && !is_plain_negative;
     uint64_t value = 0;
     for (size_t at = has_sign ? 1 : 0; at < text.len && ok; at++) {
         unsigned digit = (unsigned char)text.ptr[at] - (unsigned)'0';
         ok = digit <= 9 && !__builtin_mul_overflow(value, 10, &value) &&
              !__builtin_add_overflow(value, digit, &value);
     }
-    *cursor_out = value;
-    return ok && (value == 0 || text.ptr[0] != '-');
+    *cursor_out = has_sign && text.ptr[0] == '-' ? 0 - value : value;
+    return ok;
 }
 
 bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) {

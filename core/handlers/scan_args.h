@@ -13,7 +13,8 @@ struct scan_args {
     bool has_no_values;   /* HSCAN NOVALUES, ZSCAN NOSCORES */
 };
 
-/* Parses a cursor without replying. As in Redis 8.8, an empty string and a negative number are invalid. */
+/* Parses a cursor without replying. As in Redis 8.8, it has the syntax of strtoull: it ends at a zero byte, may begin
+ * with white space and a sign, and wraps around if negative. Only a negative int64_t in canonical form is refused. */
 bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) ATTR_MUST_USE;
 
 /* Parses argv[i] as a cursor. */

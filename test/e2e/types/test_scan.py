@@ -22,10 +22,15 @@ def fill(client, count):
     return sorted(keys)
 
 
-def test_empty_and_negative_cursors_are_invalid(client):
-    for command in (["SCAN"], ["HSCAN", "k"], ["SSCAN", "k"], ["ZSCAN", "k"]):
-        for cursor in ("", "-1", "+"):
-            assert client(*command, cursor) == "ERR invalid cursor"
+def test_cursors_have_the_syntax_of_redis(client):
+    """As Redis 8.8.0 replies. Each valid cursor is paired with its value."""
+    invalid = ["", " ", "+", "-", "- 1", "+-1", "1 ", "0x1", "1.0", "\0", "\x001", "-1", "-1\0", -2**63, 2**64, -2**64, f" {-2**64}"]
+    valid = {" -1": 2**64 - 1, "\t-1": 2**64 - 1, "-01": 2**64 - 1, -2**63 - 1: 2**63 - 1, 1 - 2**64: 1, "-0": 0, "\v+1": 1, "1\0x": 1, "0" * 50: 0}
+    client.pipeline("HSET h a 1", "SADD s a", "ZADD z 1 a")
+    for command in (["SCAN"], ["HSCAN", "h"], ["SSCAN", "s"], ["ZSCAN", "z"], ["HSCAN", "absent"]):
+        assert set(client.pipeline(*[(*command, cursor) for cursor in invalid])) == {"ERR invalid cursor"}
+        for cursor, value in valid.items():
+            assert client(*command, cursor) == client(*command, value) != "ERR invalid cursor", cursor
 
 
 def pages(client, *command, options=()):
