@@ -116,6 +116,17 @@ def test_aof_write_error_rejects_writes_until_it_clears(failpoint_server, action
     check_rounds(server.client(), reached)
 
 
+def test_errors_that_replace_held_replies_are_counted(new_server):
+    """Redis 8.8 counts every error reply in INFO errorstats, but acknowledges these writes."""
+    client = new_server(program=failpoint_program(), shards=4, args={"appendonly": "yes", "enable-debug-command": "yes"}).client()
+    assert client("CONFIG", "RESETSTAT") == client("DEBUG", "FAILPOINT", "aof_write", "enospc") == "OK"
+    replies = client.pipeline(*[("SET", key, 1) for key in "aaabbbcccddd"])
+    assert {reply.code for reply in replies} == {"MISCONF"} and any("was executed" in reply for reply in replies)
+    found = info_dict(client("INFO"))
+    assert (found["errorstat_MISCONF"], found["total_error_replies"]) == ("count=12", "12")
+    assert client("DEBUG", "FAILPOINT", "aof_write", "off") == "OK"
+
+
 def files(server):
     return {path.name for path in (server.data_dir / "appendonlydir").iterdir()}
 
