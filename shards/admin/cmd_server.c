@@ -102,11 +102,11 @@ void cmd_module_help(struct exec *x) {
 /* ---- SHUTDOWN ---- */
 
 static void shutdown_abort(struct exec *x) {
-    struct shard *shard = x->host;
-    if (shutdown_cancel(shard))
+    const char *error = shutdown_cancel(x->host);
+    if (error == NULL)
         resp_ok(x->out);
     else
-        resp_errorf(x->out, "ERR No shutdown in progress.");
+        resp_errorf(x->out, "%s", error);
 }
 
 void cmd_shutdown(struct exec *x) {

@@ -278,7 +278,9 @@ void shutdown_describe(const struct server *server, struct buf *text) {
     buf_printf(text, "shutdown_in_milliseconds:%" PRId64 "\r\n", left_ms < 0 ? 0 : left_ms);
 }
 
-bool shutdown_cancel(struct shard *shard) {
+const char *shutdown_cancel(struct shard *shard) {
+    if (!rdb_save_can_abort_stop(shard->server))
+        return "ERR It is too late to abort the shutdown: the final snapshot has been written.";
     struct stop *stop = shard->server->shutdown->draining;
     bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
     if (stop != NULL) {
@@ -287,7 +289,7 @@ bool shutdown_cancel(struct shard *shard) {
                 stop_refuse(shard, stop);
         drain_end(shard->server);
     }
-    return rdb_save_abort_stop(shard) || is_canceled;
+    return rdb_save_abort_stop(shard) || is_canceled ? NULL : "ERR No shutdown in progress.";
 }
 
 /* Runs once every shard has been between two commands since the request. */

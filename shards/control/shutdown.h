@@ -41,8 +41,8 @@ void shutdown_by_command(struct shard *shard, unsigned options, struct deferred 
 unsigned shutdown_count_callers(const struct shutdown *shutdown);
 void shutdown_describe(const struct server *server, struct buf *text);
 
-/* SHUTDOWN ABORT. Returns false if no shutdown is in progress. On shard 0. */
-bool shutdown_cancel(struct shard *shard);
+/* SHUTDOWN ABORT. Returns NULL, or the static text of the error reply. On shard 0. */
+const char *shutdown_cancel(struct shard *shard);
 
 /* Handles shutdown requests delayed by a busy script or by replicas. Call periodically on shard 0. */
 void shutdown_tick(struct shard *shard);

@@ -257,8 +257,14 @@ bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_for
     aof_rewrite_cancel(server);
     rdb_save_refuse(shard, save->next.caller);
     save->next = (struct rdb_save_request){.kind = RDB_SAVE_FINAL, .caller = caller, .is_forced = is_forced};
+    atomic_store(&save->has_final, true);
     rdb_save_start_pending(shard);
     return true;
+}
+
+bool rdb_save_can_abort_stop(const struct server *server) {
+    const struct rdb_save_run *run = server->save->run;
+    return run == NULL || run->request.kind != RDB_SAVE_FINAL || !run->is_closing;
 }
 
 bool rdb_save_abort_stop(struct shard *shard) {
@@ -266,9 +272,11 @@ bool rdb_save_abort_stop(struct shard *shard) {
     if (rdb_save_can_stop(shard->server))
         return false;
     if (save->run != NULL && save->run->request.kind == RDB_SAVE_FINAL) {
+        save->run->request.is_forced = false; /* it may have failed already */
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
         return true;
     }
+    atomic_store(&save->has_final, false);
     rdb_save_refuse(shard, save->next.caller);
     save->next = (struct rdb_save_request){0};
     return true;

@@ -55,6 +55,7 @@ struct rdb_save {
     uint64_t saved_dirty;         /* the dirty counter as of the last snapshot */
     struct link flushall_waiters; /* struct deferred: FLUSHALLs waiting for the next save */
     atomic_bool is_failing;       /* the last background save failed */
+    atomic_bool has_final;        /* a final save is queued, is running or has succeeded */
     /* The snapshot of a full sync, or NULL. Saves and AOF rewrites wait for it. */
     struct snapshot *sync_snapshot;
     enum rdb_save_hold hold;
@@ -109,7 +110,11 @@ bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_for
 /* True unless a final save is running or queued. */
 bool rdb_save_can_stop(const struct server *server);
 
-/* SHUTDOWN ABORT. False: there is nothing to abort. */
+/* False once a final save is completing its file. That file may record the end of the replication stream, so no write
+ * must follow it. */
+bool rdb_save_can_abort_stop(const struct server *server);
+
+/* SHUTDOWN ABORT; requires rdb_save_can_abort_stop. False: there is nothing to abort. */
 bool rdb_save_abort_stop(struct shard *shard);
 
 /* Cancels the running save and waits for it to end. Call when shard 0's thread exits. */

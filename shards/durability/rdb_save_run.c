@@ -98,6 +98,7 @@ static void run_complete(struct shard *shard, struct rdb_save_run *run) {
     } else if (run->request.kind == RDB_SAVE_FINAL) {
         run_reply(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
         (void)server_cancel_stop_signal(shard->server);
+        atomic_store(&shard->server->save->has_final, false);
         atomic_fetch_sub(&shard->server->aof->full_count, 1); /* resume writes */
     } else {
         run_reply(shard, run, ok ? NULL : "ERR", "OK");
@@ -118,6 +119,7 @@ static void run_on_end(struct shard *shard, struct snapshot *snapshot) {
     struct rdb_save_run *run = CONTAINER_OF(snapshot, struct rdb_save_run, snapshot);
     run->fault = (enum err)atomic_load(&snapshot->fault);
     run->dirty = snapshot->dirty;
+    run->is_closing = true;
     run->bg_io.work = run_close;
     run->bg_io.done = run_closed;
     background_io_submit(shard, &run->bg_io);

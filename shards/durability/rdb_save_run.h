@@ -22,6 +22,7 @@ struct rdb_save_run {
     struct link flushall_waiters; /* FLUSHALLs waiting for this save */
     unsigned fences;              /* in flight */
     enum err fault;
+    bool is_closing;    /* the last step has begun, which cannot be canceled */
     bool has_left_file; /* succeeded without replacing the snapshot */
     struct snapshot_path names;
 };

@@ -50,7 +50,8 @@ struct health health_check(const struct server *server) {
     unsigned ignored = atomic_load(&server->health->ignored);
     int64_t disk_ms = age_ms(disk_since_ms(server)), script_ms = age_ms(script_since_ms(server));
     unsigned reasons = atomic_load(&server->health->reported) |
-                       bit(HEALTH_SHUTTING_DOWN, atomic_load(&server->is_stopping)) |
+                       bit(HEALTH_SHUTTING_DOWN,
+                           atomic_load(&server->is_stopping) || atomic_load(&server->save->has_final)) |
                        bit(HEALTH_LOADING, atomic_load(&server->is_loading)) |
                        bit(HEALTH_REPLICA_AOF_ERROR, has_aof_error && atomic_load(&server->is_replica)) |
                        bit(HEALTH_AOF_ERROR, disk_stall_is_active(server->aof_stall)) |

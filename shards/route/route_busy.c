@@ -16,10 +16,11 @@ static void route_busy_shutdown(struct shard *shard, struct conn *conn, const st
     if (!shutdown_parse_options(r->argc, r->argv, &options)) {
         route_fail(shard, conn, r->command, "ERR syntax error");
     } else if ((options & SHUTDOWN_ABORT) && shard->index == 0) {
-        if (shutdown_cancel(shard))
+        const char *error = shutdown_cancel(shard);
+        if (error == NULL)
             route_reply(shard, conn, buf_span_plain(BYTES_LIT("+OK\r\n")), 0);
         else
-            route_fail(shard, conn, r->command, "ERR No shutdown in progress.");
+            route_fail(shard, conn, r->command, error);
     } else if (!(options & CONFIG_SHUTDOWN_NOSAVE)) {
         struct buf error;
         buf_init(&error);

@@ -43,6 +43,32 @@ def test_probes_name_the_reason(new_server):
     wait_until(lambda: get(server, "/readyz")[0] == 200)
 
 
+def test_a_server_is_not_ready_during_its_final_snapshot(new_server, tmp_path):
+    """Writes wait for it. Redis 8.8 answers nothing meanwhile. SHUTDOWN ABORT replies OK only if the server goes on."""
+    def shut_down_until(point):
+        before = dict(client("DEBUG", "FAILPOINT"))[point.encode()]
+        assert client("DEBUG", "FAILPOINT", point, "hang") == "OK"
+        server.process.terminate()
+        wait_until(lambda: dict(client("DEBUG", "FAILPOINT"))[point.encode()] > before)
+        assert info_dict(client("INFO"))["health_status"] == "shutting-down" and get(server, "/readyz") == (503, "shutting down\n")
+
+    (directory := tmp_path / "data").mkdir()
+    args = {"dir": directory, "save": "3600 1", "enable-debug-command": "yes", "disk-stall-timeout": 0, "shutdown-on-sigterm": "force"}
+    server = start_with_metrics(new_server, args, program=failpoint_program(), shards=4)
+    client = server.client()
+    for can_save in (True, False):  # FORCE would ignore the error
+        shut_down_until("snapshot_open")
+        if not can_save:
+            directory.rmdir()
+        assert client("SHUTDOWN", "ABORT") == client("DEBUG", "FAILPOINT", "snapshot_open", "off") == client("SET", "a", 1) == "OK"
+        wait_until(lambda: get(server, "/readyz")[0] == 200)
+    directory.mkdir()
+    shut_down_until("snapshot_fsync")
+    assert "too late" in client("SHUTDOWN", "ABORT")
+    client.send("DEBUG", "FAILPOINT", "snapshot_fsync", "off")
+    assert server.wait_for_exit() == 0
+
+
 @pytest.mark.parametrize("shard_count", [4, 16])
 def test_ping_and_replicated_writes_wait_for_a_script_on_another_shard(new_server, shard_count):
     """As in Redis 8.8, so that sentinels count from the script's start and a failover loses no later write."""
