@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from support.browser import Browser
-from support.cluster import Node
+from support.cluster import Node, create_cluster
 from support.failpoints import failpoint_program
 from support.metrics import get, start_with_metrics
 from support.placement import keys_of
@@ -144,12 +144,18 @@ def syncing(new_server):
     return replica, lambda: replica.client()("REPLICAOF", "NO", "ONE")
 
 
-def failover_waits(new_server):
-    primary = start_sampled(new_server)
+def lagging_replica(new_server, args=None):
+    primary = start_sampled(new_server, args)
     client, replica = primary.client(), new_server(args={"replicaof": ["127.0.0.1", primary.port]})
     assert client("SET", "a", 0) == "OK" and client("WAIT", 1, 25000) == 1
     replica.process.send_signal(signal.SIGSTOP)
-    assert client("SET", "a", 1) == client("FAILOVER") == "OK"
+    assert client("SET", "a", 1) == "OK"
+    return primary, client, replica
+
+
+def failover_waits(new_server):
+    primary, client, replica = lagging_replica(new_server)
+    assert client("FAILOVER") == "OK"
     return primary, lambda: (client("FAILOVER", "ABORT"), replica.kill())
 
 
@@ -157,6 +163,72 @@ def cluster_down(new_server):
     node = Node(new_server, {"metrics-port": free_port()})
     node("CLUSTER", "ADDSLOTSRANGE", 0, 9999)
     return node.server, lambda: node("CLUSTER", "ADDSLOTSRANGE", 10000, 16383)
+
+
+def replica_aof_error(new_server):
+    primary = new_server()
+    replica = start_sampled(new_server, {"replicaof": ["127.0.0.1", primary.port], "appendonly": "yes"}, program=failpoint_program())
+    client, writer = replica.client(), primary.client()
+    wait_for_info(client, "replication", "master_link_status", "up")
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
+    assert client("DEBUG", "FAILPOINT", "aof_write", "enospc") == "OK"
+    wait_until(lambda: writer("INCR", "a") and problems(replica)[:1] == ["replica-aof-error"])
+    return replica, lambda: client("DEBUG", "FAILPOINT", "aof_write", "off")
+
+
+def diverged(new_server):
+    """A key that was written on the replica makes a command of the primary fail."""
+    primary = new_server()
+    upstream = ["127.0.0.1", primary.port]
+    replica = start_sampled(new_server, {"replicaof": upstream, "replica-read-only": "no", "propagation-error-behavior": "stop"})
+    client, writer = replica.client(), primary.client()
+    wait_for_info(client, "replication", "master_link_status", "up")
+    assert client("SET", "a", 1) == client("CONFIG", "SET", "replica-read-only", "yes") == "OK" and writer("LPUSH", "a", 1) == 1
+    return replica, lambda: client("REPLICAOF", *upstream)
+
+
+def superseded(new_server):
+    """The only primary of a cluster restarts after a crash, and nobody can elect its replica."""
+    nodes = primary, _ = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
+    for node in nodes:
+        wait_for_info(node, "replication", "witness_replicas", 1)
+    primary.server.kill()
+    primary.server.args["metrics-port"] = free_port()
+    primary.start()
+    return primary.server, lambda: [node("CONFIG", "SET", "min-replicas-to-ack", 0) for node in nodes]
+
+
+def config_stuck(new_server):
+    node = Node(new_server, {"metrics-port": free_port(), "cluster-node-timeout": 100})
+    assert node("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == node("CLUSTER", "SAVECONFIG") == "OK"
+    wait_until(lambda: node.info("cluster_state") == "ok")
+    os.mkfifo(node.server.data_dir / f"nodes.conf.{node.server.process.pid}.tmp")  # opening it blocks
+    node.client.send("CLUSTER", "SAVECONFIG")
+    return node.server, None
+
+
+def start_sentinel(new_server, name, port):
+    sentinel = new_server(start=False, args={"metrics-port": free_port()})
+    (path := sentinel.data_dir / "etc/sentinel.conf").parent.mkdir()
+    path.write_text(f"sentinel monitor {name} 127.0.0.1 {port} 2\n")
+    sentinel.command = lambda: [sentinel.program, str(path), "--sentinel", *type(sentinel).command(sentinel)[1:]]
+    return sentinel.start()
+
+
+def config_error(new_server):
+    sentinel = start_sentinel(new_server, "cache", 1)
+    client, directory = sentinel.client(), sentinel.data_dir / "etc"
+    assert client("SENTINEL", "FLUSHCONFIG") == "OK"
+    directory.rename(sentinel.data_dir / "away")
+    directory.touch()  # a missing directory would be created
+    assert client("SENTINEL", "FLUSHCONFIG").code == "ERR"
+    return sentinel, directory.unlink
+
+
+def shutting_down(new_server):
+    primary, client, replica = lagging_replica(new_server, {"shutdown-timeout": 600})
+    primary.process.terminate()
+    return primary, lambda: (client("SHUTDOWN", "ABORT"), replica.kill())
 
 
 def after(command, remedy):
@@ -172,6 +244,12 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
     "out-of-memory": (out_of_memory, "of 2 MiB in use, and maxmemory-policy noeviction"),
     "aof-error": (aof_error, "The AOF cannot be written\nWrites get MISCONF"),
     "snapshot-error": (snapshot_error, "A snapshot cannot be saved\nWrites get MISCONF"),
+    "replica-aof-error": (replica_aof_error, "Replication waits until the AOF can be written\nThis replica serves old data"),
+    "config-error": (config_error, "and does not vote\nMake the file and its directory writable"),
+    "config-stuck": (config_stuck, "than cluster-node-timeout\nThis node counts as down"),
+    "superseded": (superseded, "must be replaced\nIt serves no data"),
+    "diverged": (diverged, "from the primary's\nIt needs a full sync"),
+    "shutting-down": (shutting_down, "Shutting down\nWrites wait"),
     "disk-stuck": (disk_stuck, "Writes are waiting for the disk"),
     "loading": (loading, "Commands get LOADING"),
     "script-stuck": (script_stuck, "not responded for"),
@@ -269,10 +347,10 @@ def test_a_late_report_makes_no_spike(new_server):
     assert max(rate * mean for sample in complete_samples(server) for rate, mean, _ in sample["calls"].values()) < 1.05
 
 
-def test_every_problem_has_an_explanation():
+def test_every_problem_has_an_explanation_and_an_incident():
     rows = (ROOT / "shards/health/health.def").read_text() + (ROOT / "shards/metrics/status.def").read_text()
     explained = re.findall(r"^  '([a-z-]+)': ", (ROOT / "shards/metrics/status.js").read_text(), re.MULTILINE)
-    assert {*re.findall(r'^(?:HEALTH|REFUSAL)\(\w+, "([a-z-]+)"', rows, re.MULTILINE), "shard-stuck"} == set(explained)
+    assert {*re.findall(r'^(?:HEALTH|REFUSAL)\(\w+, "([a-z-]+)"', rows, re.MULTILINE), "shard-stuck"} == set(explained) == set(INCIDENTS)
 
 
 @pytest.mark.parametrize("args", [{}, {"cluster-enabled": "yes"}], ids=["standalone", "cluster"])
@@ -439,16 +517,13 @@ def test_the_page_survives_a_restart(page, new_server):
 
 
 @pytest.mark.long_tools
-def test_replicas_and_sentinels(page, new_server, tmp_path):
-    primary, path = start_sampled(new_server, {"appendonly": "yes", "save": "3600 1"}), tmp_path / "sentinel.conf"
+def test_replicas_and_sentinels(page, new_server):
+    primary = start_sampled(new_server, {"appendonly": "yes", "save": "3600 1"})
     replica = new_server(args={"replicaof": ["127.0.0.1", primary.port]})
     page.open(primary)
     page.wait_for("#replication", f"Replica 127.0.0.1:{replica.port}\\s+lag")
     page.wait_for("#persistence", "Snapshot[\\s\\S]*AOF rewrite")
     page.look("primary")
-    path.write_text(f"sentinel monitor <b>cache 127.0.0.1 {primary.port} 1\n")
-    sentinel = new_server(start=False, args={"metrics-port": free_port()})
-    sentinel.command = lambda: [sentinel.program, str(path), "--sentinel", *type(sentinel).command(sentinel)[1:]]
-    page.open(sentinel.start())
+    page.open(start_sentinel(new_server, "<b>cache", primary.port))
     page.wait_for("#replication", f"<b>cache 127.0.0.1:{primary.port}\\s+ok")
     page.look("sentinel")
