@@ -527,7 +527,10 @@ static const char *find_fault(const struct server *server, int64_t now_ms, char 
         (!replica->stream.is_starved || replica->rounds != NULL))
         return NULL;
     if (replica->is_input_ended)
-        return replica->handshake.state == REPL_HANDSHAKE_PING ? "cannot connect" : "connection lost";
+        return replica->handshake.state != REPL_HANDSHAKE_PING ? "connection lost"
+               : outbound_was_connected(replica->socket)
+                   ? "closed without a reply; check the port and tls-replication"
+                   : "cannot connect";
     if (replica->state == REPLICA_LINK_UP && replica->streams != NULL &&
         replica_streams__find_error(replica->streams, text))
         return text;

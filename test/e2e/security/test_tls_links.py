@@ -36,6 +36,14 @@ def test_replication_in_both_directions(new_server, peer):
         assert f"port={downstream.tls_port}," in info(primary, "slave0")
 
 
+def test_a_plain_replica_of_a_tls_port_does_not_blame_the_network(new_server):
+    primary = new_server(tls=True)
+    replica = new_server().client()
+    for port, reason in ((primary.tls_port, "tls-replication"), (free_port(), "cannot connect")):
+        assert replica("REPLICAOF", "127.0.0.1", port) == "OK"
+        wait_until(lambda: reason in info_dict(replica("INFO")).get("master_link_error", ""))
+
+
 def test_a_replica_checks_the_primary_and_presents_its_client_certificate(new_server):
     primary = new_server(tls=True, args={"tls-auth-clients-user": "CN"})
     assert primary.client().do("ACL SETUSER alice on +@all") == "OK"
