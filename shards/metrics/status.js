@@ -138,7 +138,7 @@ function readReplication(view) {
 function readCluster(view) {
   const {cluster_state: state, cluster_slots_ok: served} = view.lines;
   return state && {rows: [
-    ['State', state === 'ok' ? 'up' : {bad: 'down'}],
+    ['State', state === 'ok' && !view.problems.some(({id}) => id === 'cluster-down') ? 'up' : {bad: 'down'}],
     ['Slots served', flag(`${served} of ${SLOTS}`, served < SLOTS)],
     ...view.records('slot_owner').map(({node, myself, slots}) => [myself === '1' ? 'This node' : node, `${slots} slots`]),
   ]};
@@ -294,7 +294,8 @@ const DETAILS = {
   'syncing': view => view.lines.master_host ? `This replica does not have its primary's data yet. ${linkAdvice(view)}` : '',
   'link-down': view => `Commands get MASTERDOWN. ${view.lines.master_host ? linkAdvice(view) : ''}`,
   'stale': linkAdvice,
-  'cluster-down': ({lines}) => `${lines.cluster_slots_ok} of ${SLOTS} slots are served. Commands get CLUSTERDOWN; see CLUSTER NODES.`,
+  'cluster-down': ({lines}) => (lines.cluster_slots_ok < SLOTS ? `${lines.cluster_slots_ok} of ${SLOTS} slots are served. ` : '') +
+    'Commands get CLUSTERDOWN; see CLUSTER NODES.',
   'out-of-memory': ({last, lines}) => `${bytes(last.used)} of ${bytes(last.maxmemory)} in use, and maxmemory-policy ${lines.maxmemory_policy} ` +
     'frees nothing. Raise maxmemory, delete keys or change the policy.',
   'too-few-replicas': view => `Writes get NOREPLICAS because of min-replicas-to-write or min-replicas-to-ack. Connected: ${plural(view.records('slave').length, 'replica')}.`,

@@ -422,6 +422,15 @@ def test_the_banner_gives_the_reason(page, new_server, problem):
 
 
 @pytest.mark.long_tools
+def test_a_node_that_is_down_does_not_show_its_cluster_as_up(page, new_server):
+    server, _ = config_stuck(new_server)
+    page.open(server)
+    page.wait_for("#banner", "The cluster is down\nCommands get CLUSTERDOWN")
+    page.wait_for("#cluster", r"State\s+down")
+    server.kill()
+
+
+@pytest.mark.long_tools
 def test_the_first_load_has_history_and_no_empty_cards(page, new_server):
     server = start_sampled(new_server)
     with load(server, ("SET", "a", 1), ("GET", "a"), ("GET", "b")):
