@@ -1,5 +1,5 @@
 # A layer can include only the layers in its USES list; cmake/layers.cmake enforces this.
-# New source files are found automatically.
+# New source files are found automatically, and so are the directories of data types (cmake/types.cmake).
 cmake_minimum_required(VERSION 3.25)
 file(READ shards/control/version.h version_header)
 string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version_header}")
@@ -21,6 +21,7 @@ set(BASALT_SANITIZE "" CACHE STRING "Value for -fsanitize=, for example address,
 include(cmake/flags.cmake)
 include(cmake/libs.cmake)
 include(cmake/layers.cmake)
+include(cmake/types.cmake)
 include(cmake/embed.cmake)
 
 add_layer(core/base     USES)
@@ -38,6 +39,8 @@ add_layer(core/keyspace USES core/base core/ds core/value core/command)
 add_layer(core/exec     USES core/base core/ds core/value core/command core/keyspace core/resp core/config)
 add_layer(core/handlers      USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb)
+add_type_layers(        USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
+                             core/rdb core/handlers)
 add_layer(core/script   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb core/handlers)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value

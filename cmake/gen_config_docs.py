@@ -42,10 +42,16 @@ Besides the directives below, a file may hold `include PATH` (a pattern may matc
 """
 
 
+def read_table(path):
+    """The text of a table, with the rows of the data types' directories."""
+    rows = "".join(part.read_text() for part in sorted(ROOT.glob(f"core/types/*/{path.name}")))
+    return path.read_text().replace(f'#include "types_{path.stem}.inc"', rows)
+
+
 def words_by_enum():
     """Returns ({enum: accepted values}, {enumerator: value})."""
     words, word_of, current = {}, {}, None
-    for line in ENUMS.read_text().splitlines():
+    for line in read_table(ENUMS).splitlines():
         if found := re.match(r"CONFIG_ENUM\((\w+)\)", line):
             current = words.setdefault(found[1], [])
         elif found := re.match(r'\s+CONFIG_WORD\((\w+), "([^"]+)"\)', line):
@@ -140,7 +146,7 @@ SPECIAL_VALUES = {
 def read_groups():
     """The headings with their rows."""
     enums = words_by_enum()
-    text = re.sub(r"/\*.*?\*/", "", ROWS.read_text(), flags=re.DOTALL)
+    text = re.sub(r"/\*.*?\*/", "", read_table(ROWS), flags=re.DOTALL)
     text = re.sub(r"^#.*$", "", text, flags=re.MULTILINE)
     groups, differences = [], {}
     for kind, body in re.findall(r"^ROW_(\w+)\(((?:\"(?:\\.|[^\"\\])*\"|[^\"()]|\([^()]*\))*)\)", text, re.MULTILINE):

@@ -21,7 +21,7 @@ def rule_command_ids(tree):
 def rule_handler_clock(tree):
     """Handlers read the time through exec_now_ms, which checks the command's row, or exec_local_ms."""
     for source in tree:
-        if source.is_c and source.path.startswith("core/handlers/"):
+        if source.is_c and source.path.startswith(("core/handlers/", "core/types/")):
             for match in re.finditer(r"\bengine->now_[mu]s\b", source.code):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use exec_now_ms or exec_local_ms"
 

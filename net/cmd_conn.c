@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/exec/exec.h"
+#include "core/exec/modules.h"
 #include "net/conn.h"
 #include "net/conn_name.h"
 #include "net/conn_user.h"
@@ -177,7 +178,7 @@ void cmd_hello(struct exec *x) {
         resp_bulk_cstr(x->out, x->engine->is_replica ? "replica" : "master");
     }
     resp_bulk_cstr(x->out, "modules");
-    resp_array(x->out, 0);
+    modules_reply_list(x);
     if (zone) {
         resp_bulk_cstr(x->out, "availability_zone");
         resp_bulk_cstr(x->out, zone);

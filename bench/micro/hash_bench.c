@@ -66,8 +66,8 @@ static double find(struct bench *b, bool has_prefetch) {
         uint64_t begin = thread_cpu_ns();
         for (unsigned stage = 0; has_prefetch && stage < VALUE_PREFETCH_STAGES; stage++)
             for (size_t i = 0; i < BATCH; i++)
-                hash_ops.prefetch(entry_object(hashes[i]), entry_object_encoding(hashes[i]), &fields[i],
-                                  stage);
+                hash_value_ops.prefetch(entry_object(hashes[i]), entry_object_encoding(hashes[i]), &fields[i],
+                                        stage);
         for (size_t i = 0; i < BATCH; i++)
             if (!hash_find(hashes[i], fields[i].element, &item))
                 abort();

@@ -8,9 +8,9 @@
 #include "bench/micro/measure.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
-#include "core/value/stream.h"
-#include "core/value/stream_group.h"
-#include "core/value/stream_iter.h"
+#include "core/types/stream/stream.h"
+#include "core/types/stream/stream_group.h"
+#include "core/types/stream/stream_iter.h"
 
 #include <inttypes.h>
 #include <stdio.h>

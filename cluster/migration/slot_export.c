@@ -5,6 +5,7 @@
 
 #include "cluster/migration/slot_task.h"
 #include "cluster/replication/repl_names.h"
+#include "cluster/replication/repl_types.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_file_writer.h"
 #include "core/rdb/rdb_skip.h"
@@ -53,7 +54,7 @@ static void convert_collection(struct rdb_window *w, enum rdb_type type, int64_t
     resp_bulk_int(out, expire_ms);
     const unsigned char *body = w->reader.at;
     unsigned version = rdb_version_of(type);
-    rdb_skip(w, rdb_layout_of(type));
+    rdb_value_skip(w, type);
     if (rdb_reader_has_failed(&w->reader))
         return;
     size_t body_bytes = (size_t)(w->reader.at - body);
@@ -141,22 +142,33 @@ void slot_export_filter(const struct engine *engine, struct repl_stream *stream,
     }
 }
 
-const struct command *slot_export_find_renamed(const struct engine *engine, struct bytes commands) {
-    const struct command *renamed = NULL;
+static const char *why_unknown(const struct engine *engine, const struct conn_request *r) {
+    if (engine->names != NULL && !repl_names_can_relay(engine, r))
+        return "which rename-command has changed here; see repl-command-names";
+    if (r->command != NULL && command_arity_ok(r->command, r->argc) &&
+        repl_types_level_of_call(engine->config, r->command, r->argv) == REPL_LEVEL_BASALT)
+        return "with a module type that is not in repl-redis-modules";
+    return NULL;
+}
+
+const struct command *slot_export_find_unknown(const struct engine *engine, struct bytes commands,
+                                               const char **why_out) {
+    const struct command *unknown = NULL;
+    *why_out = NULL;
     struct repl_stream stream;
     struct conn_window window;
     repl_stream_init(&stream);
     repl_stream_feed(&stream, commands);
-    while (renamed == NULL && !stream.is_starved) {
+    while (unknown == NULL && !stream.is_starved) {
         repl_stream_parse(&stream, &window);
         must(!stream.is_corrupt);
         for (struct conn_request *r = window.requests; r < window.requests + window.count; r++) {
             r->command = repl_names_find(engine, false, r->argc, r->argv);
-            if (renamed == NULL && !repl_names_can_relay(engine, r))
-                renamed = r->command;
+            if (unknown == NULL && (*why_out = why_unknown(engine, r)) != NULL)
+                unknown = r->command;
             (void)repl_stream_drop(&stream, r);
         }
     }
     repl_stream_deinit(&stream);
-    return renamed;
+    return unknown;
 }

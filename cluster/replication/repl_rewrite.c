@@ -1,12 +1,14 @@
 /* repl_rewrite.c: the effects that Redis 7.0 would not apply as they are.
  *
  * Handlers already emit old forms where the AOF can use them (SET, DEL, HDEL, PEXPIREAT). A stock replica skips a
- * command that it does not know and still acknowledges it, so every newer effect needs the repl_level column in its
- * command's row, or a rewrite here. A rewrite that is larger than the effect is used only if a replica needs it. */
+ * command that it does not know and still acknowledges it, so every effect that is newer than its type needs the
+ * repl_level column in its command's row, or a rewrite here. A rewrite that is larger than the effect is used only if a
+ * replica needs it. */
 #include "cluster/replication/repl_rewrite.h"
 
 #include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_relay.h"
+#include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/rdb/rdb_dump.h"
@@ -156,7 +158,8 @@ static void put_value(const struct rewrite *r) {
     bool is_new = rdb_version_of((enum rdb_type)dump.ptr[0]) > RDB_VERSION_COMMON;
     struct bytes argv[] = {BYTES_LIT("RESTORE"), r->effect->key,      expire_ms,
                            buf_bytes(&dump),     BYTES_LIT("ABSTTL"), BYTES_LIT("REPLACE")};
-    put(r, is_new ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
+    put(r, is_new ? REPL_LEVEL_REDIS_8 : repl_types_level(r->engine->config, entry_type(e)), COUNT_OF(argv),
+        argv);
     buf_deinit(&dump);
 }
 
@@ -220,19 +223,24 @@ static rewrite_fn *const rewrites[COMMAND_COUNT] = {
     [COMMAND_SORT] = check_sort,
 };
 
-static bool is_as_in_redis_7(const struct command *command) {
-    return command == NULL || (command->repl_level == REPL_LEVEL_REDIS_7 && rewrites[command->id] == NULL);
+static enum repl_level level_of(const struct rewrite *r, const struct command *command) {
+    enum repl_level of_type = repl_types_level_of_call(r->engine->config, command, r->effect->argv);
+    return of_type > command->repl_level ? of_type : (enum repl_level)command->repl_level;
+}
+
+ATTR_UNUSED static bool is_as_in_redis_7(const struct rewrite *r, const struct command *command) {
+    return command == NULL || (rewrites[command->id] == NULL && level_of(r, command) == REPL_LEVEL_REDIS_7);
 }
 
 void repl_rewrite(struct repl_log *log, const struct engine *engine, const struct effect *effect) {
     const struct rewrite r = {log, engine, effect};
     bool is_set_or_del = effect->argv[0].len == sizeof "SET" - 1; /* the most common effects need no lookup */
-    dcheck(!is_set_or_del || is_as_in_redis_7(command_find(effect->argc, effect->argv)));
+    dcheck(!is_set_or_del || is_as_in_redis_7(&r, command_find(effect->argc, effect->argv)));
     const struct command *command = is_set_or_del ? NULL : command_find(effect->argc, effect->argv);
-    if (is_as_in_redis_7(command))
+    if (command == NULL)
         put_unchanged(&r, REPL_LEVEL_REDIS_7);
     else if (rewrites[command->id] != NULL)
         rewrites[command->id](&r);
     else
-        put_unchanged(&r, command->repl_level);
+        put_unchanged(&r, level_of(&r, command));
 }

@@ -4,6 +4,7 @@
 #include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_reference.h"
 #include "cluster/replication/repl_relay.h"
+#include "cluster/replication/repl_types.h"
 #include "core/base/num.h"
 #include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
@@ -221,7 +222,9 @@ void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *r
     if (UNLIKELY(s->engine != NULL))
         command.is_renamed = !repl_names_can_relay(s->engine, request);
     if (request->command != NULL && command_arity_ok(request->command, request->argc))
-        command.excluded_levels = repl_relay_excluded_levels(request->command, request->argc, request->argv);
+        command.excluded_levels =
+            repl_relay_excluded_levels(request->command, request->argc, request->argv) |
+            ((1u << repl_types_level_of_call(s->config, request->command, request->argv)) - 1);
     command.is_store = command.excluded_levels != 0 && repl_relay_is_store(request->command);
     buf_put(&s->pending, &command, sizeof command);
     s->routed = request->end;

@@ -10,6 +10,7 @@
 #include "cluster/replication/repl_handshake.h"
 #include "net/conn.h"
 
+struct config;
 struct engine;
 
 enum repl_command_kind {
@@ -29,6 +30,7 @@ struct repl_stream {
     bool (*may_skip)(void *ctx, const char *failure);
     void *ctx;
     const struct engine *engine; /* borrowed; needed only if it has renamed commands (repl_names.h) */
+    const struct config *config; /* borrowed, for repl_types.h; may be NULL */
 
     /* Private. */
     struct buf input;

@@ -380,19 +380,15 @@ bool command_keys_find(const struct command *c, int argc, const struct bytes *ar
 
 const char *command_group_name(enum command_group group) {
     static const char *const names[GROUP_COUNT] = {
-        [GROUP_STRING] = "string",
+#define TYPE(id, prefix, name, group, ...) [GROUP_##id] = group,
+#define MODULE_TYPE(id, ...)               [GROUP_##id] = "module",
+#include "core/types/types.def"
         [GROUP_BITMAP] = "bitmap",
         [GROUP_GENERIC] = "generic",
         [GROUP_CONNECTION] = "connection",
         [GROUP_SERVER] = "server",
-        [GROUP_LIST] = "list",
-        [GROUP_SET] = "set",
-        [GROUP_HASH] = "hash",
-        [GROUP_SORTED_SET] = "sorted-set",
         [GROUP_GEO] = "geo",
         [GROUP_HYPERLOGLOG] = "hyperloglog",
-        [GROUP_STREAM] = "stream",
-        [GROUP_ARRAY] = "array",
         [GROUP_PUBSUB] = "pubsub",
         [GROUP_SCRIPTING] = "scripting",
         [GROUP_TRANSACTIONS] = "transactions",

@@ -35,11 +35,12 @@ enum command_merge {
     MERGE_RANDOM, /* RANDOMKEY: one reply is picked, weighted by each shard's key count */
 };
 
-/* Flags, with the names that COMMAND prints. */
+/* Flags, with the names that COMMAND prints. MODULE follows from the group, and is in no row. */
 #define COMMAND_FLAGS(X)                                                                                     \
     X(WRITE, "write")                                                                                        \
     X(READONLY, "readonly")                                                                                  \
     X(DENYOOM, "denyoom")                                                                                    \
+    X(MODULE, "module")                                                                                      \
     X(ADMIN, "admin")                                                                                        \
     X(PUBSUB, "pubsub")                                                                                      \
     X(NOSCRIPT, "noscript")                                                                                  \
@@ -131,21 +132,18 @@ enum command_key_flag {
 #undef X
 };
 
-/* Command groups, as in COMMAND DOCS. */
+/* Command groups, as in COMMAND DOCS. That of a data type has the number of its enum value_type. */
 enum command_group {
-    GROUP_STRING,
-    GROUP_BITMAP,
+#define TYPE(id, ...)        GROUP_##id,
+#define MODULE_TYPE(id, ...) GROUP_##id,
+#include "core/types/types.def"
+    GROUP_TYPE_COUNT,
+    GROUP_BITMAP = GROUP_TYPE_COUNT,
     GROUP_GENERIC,
     GROUP_CONNECTION,
     GROUP_SERVER,
-    GROUP_LIST,
-    GROUP_SET,
-    GROUP_HASH,
-    GROUP_SORTED_SET,
     GROUP_GEO,
     GROUP_HYPERLOGLOG,
-    GROUP_STREAM,
-    GROUP_ARRAY,
     GROUP_PUBSUB,
     GROUP_SCRIPTING,
     GROUP_TRANSACTIONS,
@@ -205,7 +203,7 @@ struct command {
     uint8_t
         element_at; /* argv index of the first member or index that it looks up, for prefetching; 0: none */
     uint8_t secret; /* enum command_secret */
-    uint8_t repl_level; /* enum repl_level: the oldest replica that can apply it as an effect */
+    uint8_t repl_level; /* enum repl_level: the oldest replica that can apply it, if newer than its type's */
     uint32_t
         categories; /* ACL categories in place of its group's, also for its subcommands; 0: the group's */
     struct command_keyspec keys[COMMAND_KEYSPECS_MAX];
@@ -244,11 +242,16 @@ static inline bool command_has(const struct command *c, uint32_t traits) {
     return (c->traits & traits) != 0;
 }
 
+/* True if the command's group is a data type. */
+static inline bool command_has_type(const struct command *c) {
+    return c->group < GROUP_TYPE_COUNT;
+}
+
 /* True if the reply or effect of a call may depend on the time, other than through keys and fields that expire. All
  * such commands of a transaction must see the same time. exec_now_ms asserts it. */
 static inline bool command_uses_clock(const struct command *c, int argc) {
     return command_has(c, argc > 3 ? TRAIT_USES_CLOCK | TRAIT_TTL_OPTION : TRAIT_USES_CLOCK) ||
-           c->group == GROUP_STREAM || c->group == GROUP_SCRIPTING;
+           c->group == GROUP_SCRIPTING;
 }
 
 /* True if the command, or a command nested in it, may modify data. */

@@ -6,6 +6,8 @@ static const char *const names[CATEGORY_COUNT] = {
 #define X(name, text) [CATEGORY_##name] = text,
     COMMAND_CATEGORIES(X)
 #undef X
+#define MODULE_TYPE(id, prefix, name, module, category) category([CATEGORY_##id] = #prefix, )
+#include "core/types/types.def"
 };
 
 const char *command_category_name(enum command_category category) {
@@ -40,18 +42,14 @@ static uint32_t flag_bits(const struct command *c) {
 
 static uint32_t group_bits(const struct command *c) {
     static const uint32_t table[GROUP_COUNT] = {
-        [GROUP_STRING] = CATEGORY(STRING),
+#define TYPE(id, ...)                                   [GROUP_##id] = 1U << CATEGORY_##id,
+#define MODULE_TYPE(id, prefix, name, module, category) category([GROUP_##id] = 1U << CATEGORY_##id, )
+#include "core/types/types.def"
         [GROUP_BITMAP] = CATEGORY(BITMAP),
         [GROUP_GENERIC] = CATEGORY(KEYSPACE),
         [GROUP_CONNECTION] = CATEGORY(CONNECTION),
-        [GROUP_LIST] = CATEGORY(LIST),
-        [GROUP_SET] = CATEGORY(SET),
-        [GROUP_HASH] = CATEGORY(HASH),
-        [GROUP_SORTED_SET] = CATEGORY(SORTEDSET),
         [GROUP_GEO] = CATEGORY(GEO),
         [GROUP_HYPERLOGLOG] = CATEGORY(HYPERLOGLOG),
-        [GROUP_STREAM] = CATEGORY(STREAM),
-        [GROUP_ARRAY] = CATEGORY(ARRAY),
         [GROUP_SCRIPTING] = CATEGORY(SCRIPTING),
         [GROUP_TRANSACTIONS] = CATEGORY(TRANSACTION),
     };

@@ -5,13 +5,13 @@
 
 #include "core/command/command.h"
 
-/* Categories and their names, in the order of Redis's ACL CAT. */
+/* Categories and their names, in the order of Redis's ACL CAT. Those of module types follow. */
 #define COMMAND_CATEGORIES(X)                                                                                \
     X(KEYSPACE, "keyspace")                                                                                  \
     X(READ, "read")                                                                                          \
     X(WRITE, "write")                                                                                        \
     X(SET, "set")                                                                                            \
-    X(SORTEDSET, "sortedset")                                                                                \
+    X(ZSET, "sortedset")                                                                                     \
     X(LIST, "list")                                                                                          \
     X(HASH, "hash")                                                                                          \
     X(STRING, "string")                                                                                      \
@@ -34,8 +34,12 @@ enum command_category {
 #define X(name, text) CATEGORY_##name,
     COMMAND_CATEGORIES(X)
 #undef X
+#define MODULE_TYPE(id, prefix, name, module, category) category(CATEGORY_##id, )
+#include "core/types/types.def"
         CATEGORY_COUNT
 };
+
+_Static_assert(CATEGORY_COUNT <= 32, "a set of categories is a uint32_t");
 
 /* The mask of one category: CATEGORY(READ). */
 #define CATEGORY(name) (1U << CATEGORY_##name)

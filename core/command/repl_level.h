@@ -9,6 +9,6 @@ enum repl_level {
     REPL_LEVEL_REDIS_8_0, /* the same commands, with Redis's RDB format */
     REPL_LEVEL_REDIS_8_2, /* adds XDELEX, XACKDEL, DELREF and ACKED */
     REPL_LEVEL_REDIS_8,   /* 8.8: adds IDMP, XNACK and arrays */
-    REPL_LEVEL_BASALT,    /* also reads what only Valkey sends, and the original names of renamed commands */
+    REPL_LEVEL_BASALT, /* adds all module types, what only Valkey sends, and the original names of renamed commands */
     REPL_LEVEL_COUNT,
 };

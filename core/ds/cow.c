@@ -112,10 +112,17 @@ static void copy_for_reader(struct cow **slot, const void *start, size_t bytes) 
         record_and_unlock(cow, start, memcpy(mem_alloc(bytes), start, bytes));
 }
 
-void cow_preserve_bytes(struct cow **slot, const void *block, const void *start, size_t bytes) {
-    if (cow_journal(slot) != NULL)
-        journal_preserve_bytes(cow_journal(slot), block, start, bytes);
-    copy_for_reader(slot, start, bytes);
+static size_t page_bytes(struct bytes area, size_t offset) {
+    return area.len - offset < COW_PAGE_BYTES ? area.len - offset : COW_PAGE_BYTES;
+}
+
+void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area, size_t offset, size_t len) {
+    for (size_t at = offset - offset % COW_PAGE_BYTES; *slot != NULL && at < offset + len;
+         at += COW_PAGE_BYTES) {
+        if (cow_journal(slot) != NULL)
+            journal_preserve_bytes(cow_journal(slot), block, area.ptr + at, page_bytes(area, at));
+        copy_for_reader(slot, area.ptr + at, page_bytes(area, at));
+    }
 }
 
 ATTR_NOINLINE void cow__preserve(struct cow **slot, const void *block) {
@@ -215,6 +222,11 @@ const void *cow_read(const struct cow *cow, const void *block) {
     const void *contents = CONTAINER_OF(node, struct cow_record, node)->contents;
     must(contents != NULL || block == NULL);
     return contents;
+}
+
+struct bytes cow_read_page(const struct cow *cow, struct bytes area, size_t offset) {
+    dcheck(offset % COW_PAGE_BYTES == 0);
+    return bytes_of(cow_read(cow, area.ptr + offset), page_bytes(area, offset));
 }
 
 bool cow_finish(struct cow *cow) {

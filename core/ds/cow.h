@@ -11,6 +11,7 @@
  * must report every block that it changes, gains or loses, except the one that holds the slot. */
 #pragma once
 
+#include "core/base/bytes.h"
 #include "core/base/mem.h"
 #include "core/ds/journal.h"
 
@@ -46,8 +47,11 @@ static inline void cow_preserve(struct cow **slot, const void *block) {
         cow__preserve(slot, block);
 }
 
-/* The same for a part of a block, which the reader looks up by the same address. */
-void cow_preserve_bytes(struct cow **slot, const void *block, const void *start, size_t bytes);
+enum { COW_PAGE_BYTES = 4096 };
+
+/* The same for `len` bytes at `offset` of `area`, a part of the block that does not begin at its address. It is copied
+ * in pages, which are counted from the start of the area. */
+void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area, size_t offset, size_t len);
 
 /* Declares a block new, so that it is neither copied nor kept. */
 static inline void cow_note_new(struct cow **slot, const void *block) {
@@ -95,6 +99,9 @@ void cow_unlock(struct cow *cow);
 
 /* The contents that `block` had, valid until cow_unlock. Returns `block` if either argument is NULL. */
 const void *cow_read(const struct cow *cow, const void *block);
+
+/* The contents that the page at `offset`, a multiple of COW_PAGE_BYTES, had; see cow_preserve_pages. */
+struct bytes cow_read_page(const struct cow *cow, struct bytes area, size_t offset);
 
 /* Ends reading and refunds the account. Returns true if the structure was abandoned: the caller must free it. */
 bool cow_finish(struct cow *cow) ATTR_MUST_USE;

@@ -376,19 +376,15 @@ uint64_t *effect_dirty_counter(const struct key_view *kv);
 /* ---- keyspace events: classes of notify-keyspace-events ---- */
 enum event_class {
     EVENT_GENERIC = 1 << 0,
-    EVENT_STRING = 1 << 1,
-    EVENT_LIST = 1 << 2,
-    EVENT_SET = 1 << 3,
-    EVENT_HASH = 1 << 4,
-    EVENT_ZSET = 1 << 5,
-    EVENT_EXPIRED = 1 << 6,
-    EVENT_EVICTED = 1 << 7,
-    EVENT_STREAM = 1 << 8,
-    EVENT_NEW = 1 << 9,
-    EVENT_KEY_MISS = 1 << 10,
-    EVENT_ARRAY = 1 << 11,
-    EVENT_OVERWRITTEN = 1 << 12,
-    EVENT_TYPE_CHANGED = 1 << 13,
+    EVENT_EXPIRED = 1 << 1,
+    EVENT_EVICTED = 1 << 2,
+    EVENT_NEW = 1 << 3,
+    EVENT_KEY_MISS = 1 << 4,
+    EVENT_OVERWRITTEN = 1 << 5,
+    EVENT_TYPE_CHANGED = 1 << 6,
+    EVENT_MODULE = 1 << 7, /* of all module types */
+#define TYPE(id, ...) EVENT_##id = EVENT_MODULE << (1 + GROUP_##id),
+#include "core/types/types.def"
 };
 
 /* Publishes the keyspace notification `name` ("set", "expire", "del" ...). Call it after the mutation. */

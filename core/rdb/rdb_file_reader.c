@@ -1,10 +1,11 @@
 /* rdb_file_reader.c: parses opcodes and records.
  *
- *   I1  Between calls the position is at an opcode, or at a value (`layout` is then set).
+ *   I1  Between calls the position is at an opcode, or at a value (`has_value`).
  *   I2  expire_ms and access apply to the next record only. */
 #include "core/rdb/rdb_file_reader.h"
 
 #include "core/base/time_units.h"
+#include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_skip.h"
 
 #include <ctype.h>
@@ -14,9 +15,7 @@
 enum {
     VERSION_WITH_CHECKSUM = 5,
     NAME_BYTES_MAX = 100,
-    OPCODES_FROM = 200,       /* lower numbers are value types */
-    MODULE_VERSION_BITS = 10, /* low bits of a module ID */
-    MODULE_LETTER_BITS = 6,
+    OPCODES_FROM = 200, /* lower numbers are value types */
 };
 
 void rdb_file_open(struct rdb_file_reader *f, struct rdb_source source) {
@@ -37,7 +36,7 @@ void rdb_file_jump(struct rdb_file_reader *f, uint64_t from, uint64_t limit) {
     f->db = from == 0 ? 0 : UINT64_MAX;
     f->db_keys = 0;
     f->limit = limit;
-    f->layout = NULL;
+    f->has_value = false;
     f->is_at_limit = false;
 }
 
@@ -68,15 +67,6 @@ static enum rdb_item file_refuse(struct rdb_file_reader *f, uint64_t offset, con
     return RDB_ITEM_BAD;
 }
 
-/* A module ID is nine 6-bit characters followed by a version. */
-size_t rdb_file_module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
-    static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    number >>= MODULE_VERSION_BITS;
-    for (int i = RDB_MODULE_NAME_MAX - 1; i >= 0; i--, number >>= MODULE_LETTER_BITS)
-        name[i] = letters[number & 63];
-    return RDB_MODULE_NAME_MAX;
-}
-
 static void describe_value(struct bytes key, uint64_t db, uint64_t key_at, const char *what, char *why_out) {
     struct buf name = {0};
     rdb_file_put_name(&name, key);
@@ -101,15 +91,6 @@ static enum rdb_item file_refuse_value(struct rdb_file_reader *f, const char *wh
         return file_refuse(f, f->key_at, what);
     describe_value(f->key.bytes, f->db, f->key_at, what, f->why);
     return RDB_ITEM_BAD;
-}
-
-static void file_refuse_module(struct rdb_file_reader *f) {
-    char name[RDB_MODULE_NAME_MAX];
-    char what[100];
-    size_t len = rdb_file_module_name(rdb_reader_length(&f->window.reader), name);
-    snprintf(what, sizeof what, "belongs to the module type '%.*s'; modules are not supported", (int)len,
-             name);
-    (void)file_refuse_value(f, what);
 }
 
 /* ---- parts ---- */
@@ -148,8 +129,8 @@ static enum rdb_item file_read_function(struct rdb_file_reader *f, uint64_t at) 
 
 static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
     struct rdb_window *w = &f->window;
-    size_t len = rdb_file_module_name(rdb_reader_length(&w->reader), f->name.scratch);
-    f->name.bytes = bytes_of(f->name.scratch, len);
+    rdb_module_name(rdb_reader_length(&w->reader), f->name.scratch);
+    f->name.bytes = bytes_of(f->name.scratch, RDB_MODULE_NAME_BYTES);
     rdb_skip(w, "m");
     return rdb_reader_has_failed(&w->reader) ? file_refuse(f, at, "module data is truncated or corrupt")
                                              : RDB_ITEM_MODULE_AUX;
@@ -172,8 +153,8 @@ static enum rdb_item file_read_key(struct rdb_file_reader *f, unsigned type, uin
     rdb_reader_string(&f->window.reader, &f->key);
     if (rdb_reader_has_failed(&f->window.reader))
         return file_refuse(f, at, "a key is truncated or corrupt");
-    f->layout = rdb_layout_of(f->type);
-    if (f->layout != NULL)
+    f->has_value = rdb_type_is_known(f->type);
+    if (f->has_value)
         return RDB_ITEM_ENTRY;
     char what[80];
     snprintf(what, sizeof what, "is of type %u, which this version does not support", type);
@@ -236,9 +217,9 @@ static enum rdb_item file_read_item(struct rdb_file_reader *f, unsigned opcode, 
 
 /* Skips the value if the caller did not load it. */
 static bool file_skip_value(struct rdb_file_reader *f) {
-    if (f->layout != NULL)
-        rdb_skip(&f->window, f->layout);
-    f->layout = NULL;
+    if (f->has_value)
+        rdb_value_skip(&f->window, f->type);
+    f->has_value = false;
     if (!rdb_reader_has_failed(&f->window.reader))
         return true;
     (void)file_refuse_value(f, failure_text(RDB_LOAD_CORRUPT));
@@ -273,11 +254,21 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
 
 /* ---- values ---- */
 
+/* Looks at the ID of a module value without consuming it. A damaged ID is left to whoever reads the value. */
 static bool file_is_value_supported(struct rdb_file_reader *f) {
-    must(f->layout != NULL);
-    if (UNLIKELY(f->type == RDB_MODULE))
-        file_refuse_module(f);
-    return f->type != RDB_MODULE;
+    struct rdb_reader *r = &f->window.reader;
+    struct rdb_reader ahead;
+    char why[RDB_MODULE_WHY_MAX];
+    must(f->has_value);
+    if (LIKELY(f->type != RDB_MODULE))
+        return true;
+    (void)rdb_reader_ensure(r, RDB_MODULE_ID_BYTES);
+    rdb_reader_init(&ahead, bytes_of(r->at, rdb_reader_left(r)));
+    uint64_t id = rdb_reader_length(&ahead);
+    if (rdb_reader_has_failed(&ahead) || rdb_module_can_load(id, why))
+        return true;
+    (void)file_refuse_value(f, why);
+    return false;
 }
 
 struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *rules,
@@ -290,7 +281,7 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
     struct entry *e = rdb_load_value(&f->window.reader, f->type, &how, result_out);
     f->window.reader.pace = NULL;
     if (*result_out == RDB_LOADED || *result_out == RDB_LOAD_EMPTY)
-        f->layout = NULL;
+        f->has_value = false;
     else
         (void)file_refuse_value(f, failure_text(*result_out));
     return e;
@@ -301,11 +292,10 @@ bool rdb_file_skip_value(struct rdb_file_reader *f) {
 }
 
 enum rdb_taken rdb_file_take_value(struct rdb_file_reader *f, size_t bytes_max, struct bytes *value_out) {
-    const char *layout = f->layout;
     rdb_window_begin_keeping(&f->window, bytes_max);
     bool is_valid = rdb_file_skip_value(f);
     if (rdb_window_end_keeping(&f->window, value_out))
         return is_valid ? RDB_TAKEN : RDB_TAKE_BAD;
-    f->layout = layout;
+    f->has_value = true;
     return RDB_TAKE_TOO_LARGE;
 }

@@ -24,10 +24,7 @@ enum rdb_item {
     RDB_ITEM_BAD,        /* why */
 };
 
-enum { RDB_FILE_WHY_MAX = 512, RDB_MODULE_NAME_MAX = 9 };
-
-/* Writes the name of the module type with this ID, without a NUL, and returns its length. */
-size_t rdb_file_module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]);
+enum { RDB_FILE_WHY_MAX = 512 };
 
 struct rdb_file_reader {
     struct rdb_window window;
@@ -52,7 +49,7 @@ struct rdb_file_reader {
         is_at_limit; /* with RDB_ITEM_BAD: nothing is wrong, except that the limit comes before the next record */
 
     /* Private. */
-    const char *layout; /* layout of the pending value; NULL: none */
+    bool has_value; /* of the last entry, unread */
     uint64_t limit;
 };
 

@@ -26,7 +26,7 @@ enum rdb_type {
     RDB_ZSET = 3,                 /* count, (member, score as text) */
     RDB_HASH = 4,                 /* count, (field, value) */
     RDB_ZSET_2 = 5,               /* count, (member, score in binary) */
-    RDB_MODULE = 7,               /* module ID and opaque data: unsupported */
+    RDB_MODULE = 7,               /* module ID and fields: rdb_module.h */
     RDB_HASH_ZIPMAP = 9,          /* one string: a zipmap */
     RDB_LIST_ZIPLIST = 10,        /* one string: a ziplist */
     RDB_SET_INTSET = 11,          /* one string: an intset */
@@ -68,14 +68,6 @@ enum {
 
     RDB_NODE_PLAIN = 1,  /* RDB_LIST_QUICKLIST_2: the node is one element */
     RDB_NODE_PACKED = 2, /* the node is a listpack */
-};
-
-/* How an element of RDB_ARRAY is written. */
-enum rdb_element {
-    RDB_ELEMENT_STRING,
-    RDB_ELEMENT_INT,    /* 8 bytes, little endian; Redis uses it for 62 bits */
-    RDB_ELEMENT_DOUBLE, /* stands for its shortest text, with ".0" after a whole number */
-    RDB_ELEMENT_SHORT,  /* a string of up to 7 bytes */
 };
 
 static inline bool rdb_format_is_known_version(unsigned version) {

@@ -262,5 +262,22 @@ static struct entry *hash_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(e, how->expire_ms);
 }
 
+static const struct rdb_form forms[] = {
+    {RDB_HASH, RDB_VERSION_OLDEST, "(ss)", NULL},
+    {RDB_HASH_ZIPMAP, RDB_VERSION_OLDEST, "s", "Zipmap"},
+    {RDB_HASH_ZIPLIST, RDB_VERSION_OLDEST, "s", "Hash ziplist"},
+    {RDB_HASH_LISTPACK, 10, "s", "Hash listpack"},
+    {RDB_HASH_METADATA_RC, RDB_VERSION_FIELD_TTL, "(lss)", NULL},
+    {RDB_HASH_LISTPACK_EX_RC, RDB_VERSION_FIELD_TTL, "s", "Hash listpack"},
+    {RDB_HASH_METADATA, RDB_VERSION_FIELD_TTL, "8(lss)", NULL},
+    {RDB_HASH_LISTPACK_EX, RDB_VERSION_FIELD_TTL, "8s", "Hash listpack"},
+    {RDB_HASH_VALKEY, RDB_VERSION_VALKEY, "(ss8)", NULL},
+    {0},
+};
+
 const struct rdb_type_ops rdb_hash_ops = {
-    .type_of = hash_type_of, .save_step = hash_save_step, .load = hash_load};
+    .forms = forms,
+    .type_of = hash_type_of,
+    .save_step = hash_save_step,
+    .load = hash_load,
+};

@@ -116,5 +116,17 @@ static struct entry *list_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(list_entry(&list, how->key), how->expire_ms);
 }
 
+static const struct rdb_form forms[] = {
+    {RDB_LIST, RDB_VERSION_OLDEST, "(s)", NULL},
+    {RDB_LIST_ZIPLIST, RDB_VERSION_OLDEST, "s", "List ziplist"},
+    {RDB_LIST_QUICKLIST, 7, "(s)", "Quicklist"},
+    {RDB_LIST_QUICKLIST_2, 10, "(ls)", "Quicklist"},
+    {0},
+};
+
 const struct rdb_type_ops rdb_list_ops = {
-    .type_of = list_type_of, .save_step = list_save_step, .load = list_load};
+    .forms = forms,
+    .type_of = list_type_of,
+    .save_step = list_save_step,
+    .load = list_load,
+};

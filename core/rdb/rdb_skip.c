@@ -3,17 +3,9 @@
  * Each iteration consumes at least one byte, so a corrupt count stops at the end of the file. */
 #include "core/rdb/rdb_skip.h"
 
-enum { ID_BYTES = 16, DOUBLE_TEXT_MAX = 252 };
+#include "core/rdb/rdb_module.h"
 
-/* Parts of a module's value. */
-enum module_part {
-    MODULE_END,
-    MODULE_SIGNED,
-    MODULE_UNSIGNED,
-    MODULE_FLOAT,
-    MODULE_DOUBLE,
-    MODULE_STRING,
-};
+enum { DOUBLE_TEXT_MAX = 252 };
 
 static void skip_string(struct rdb_window *w) {
     rdb_window_skip(w, rdb_reader_string_head(&w->reader));
@@ -31,28 +23,12 @@ static void skip_length(struct rdb_window *w) {
 static void skip_module(struct rdb_window *w) {
     while (!rdb_reader_has_failed(&w->reader)) {
         switch (rdb_reader_length(&w->reader)) {
-        case MODULE_END: return;
-        case MODULE_SIGNED:
-        case MODULE_UNSIGNED: skip_length(w); break;
-        case MODULE_FLOAT: rdb_window_skip(w, 4); break;
-        case MODULE_DOUBLE: rdb_window_skip(w, 8); break;
-        case MODULE_STRING: skip_string(w); break;
-        default: rdb_reader_fail(&w->reader); return;
-        }
-    }
-}
-
-static void skip_array(struct rdb_window *w) {
-    uint64_t count = rdb_reader_length(&w->reader);
-    if (rdb_reader_length(&w->reader) != 0)
-        skip_length(w);
-    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(&w->reader); i++) {
-        skip_length(w);
-        switch (rdb_reader_length(&w->reader)) {
-        case RDB_ELEMENT_STRING:
-        case RDB_ELEMENT_SHORT: skip_string(w); break;
-        case RDB_ELEMENT_INT:
-        case RDB_ELEMENT_DOUBLE: rdb_window_skip(w, 8); break;
+        case RDB_MODULE_END: return;
+        case RDB_MODULE_SIGNED:
+        case RDB_MODULE_UNSIGNED: skip_length(w); break;
+        case RDB_MODULE_FLOAT: rdb_window_skip(w, 4); break;
+        case RDB_MODULE_DOUBLE: rdb_window_skip(w, 8); break;
+        case RDB_MODULE_STRING: skip_string(w); break;
         default: rdb_reader_fail(&w->reader); return;
         }
     }
@@ -81,8 +57,6 @@ static void skip_parts(struct rdb_window *w, const char *layout) {
         case 'l': skip_length(w); break;
         case 's': skip_string(w); break;
         case 'd': skip_double_text(w); break;
-        case 'i': rdb_window_skip(w, ID_BYTES); break;
-        case 'a': skip_array(w); break;
         case 'm': skip_module(w); break;
         case '(':
             skip_group(w, layout);

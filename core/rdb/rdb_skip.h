@@ -3,8 +3,7 @@
  * A layout string lists the fields from left to right:
  *
  *   l   length                s   string             8, 4, 1   that many bytes
- *   d   double as text        i   16-byte stream ID  m         module value, after its ID
- *   a   array
+ *   d   double as text        m   the fields of a module value
  *   ( ) a count, then that many repetitions of the enclosed layout
  *
  * For example, a hash is (ss) and a sorted set (s8). */

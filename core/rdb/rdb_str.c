@@ -14,37 +14,10 @@ static enum rdb_type str_type_of(const struct entry *e, enum rdb_target target) 
     return RDB_STRING;
 }
 
-/* Compression needs the pages of a frozen string in one piece. */
-static void save_frozen_whole(const struct rdb_saver *saver, struct rdb_writer *w, size_t len) {
-    struct buf text = {0};
-    buf_reserve(&text, len);
-    while (text.len < len)
-        buf_put_bytes(&text, str_frozen_page(saver->entry, saver->cow, text.len));
-    rdb_writer_string(w, buf_bytes(&text));
-    buf_deinit(&text);
-}
-
 static bool str_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     char scratch[NUM_INT_TEXT_MAX];
-    struct bytes text = str_view(saver->entry, scratch);
-    if (text.len <= bytes_max && saver->cow == NULL) {
-        rdb_writer_string(w, text);
-        return true;
-    }
-    if (text.len <= bytes_max && !saver->is_begun && w->is_compressing) {
-        save_frozen_whole(saver, w, text.len);
-        return true;
-    }
-    if (!saver->is_begun)
-        rdb_writer_length(w, text.len);
-    saver->is_begun = true;
-    size_t left = text.len - saver->at.bytes;
-    struct bytes piece = saver->cow
-                             ? str_frozen_page(saver->entry, saver->cow, saver->at.bytes)
-                             : bytes_of(text.ptr + saver->at.bytes, left < bytes_max ? left : bytes_max);
-    rdb_writer_raw(w, piece.ptr, piece.len);
-    saver->at.bytes += piece.len;
-    return piece.len == left;
+    return rdb_writer_string_step(w, str_view(saver->entry, scratch), saver->cow, &saver->at.bytes,
+                                  bytes_max);
 }
 
 static struct entry *str_new(struct rdb_reader *r, const struct rdb_load *how,
@@ -71,5 +44,14 @@ static struct entry *str_load(struct rdb_reader *r, enum rdb_type type, const st
     return e;
 }
 
+static const struct rdb_form forms[] = {
+    {RDB_STRING, RDB_VERSION_OLDEST, "s", NULL},
+    {0},
+};
+
 const struct rdb_type_ops rdb_str_ops = {
-    .type_of = str_type_of, .save_step = str_save_step, .load = str_load};
+    .forms = forms,
+    .type_of = str_type_of,
+    .save_step = str_save_step,
+    .load = str_load,
+};

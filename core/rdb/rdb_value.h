@@ -12,8 +12,9 @@
 #include "core/value/hash.h"
 #include "core/value/list.h"
 #include "core/value/set.h"
-#include "core/value/stream.h"
 #include "core/value/zset.h"
+
+struct rdb_window;
 
 /* The intended reader. */
 enum rdb_target {
@@ -21,14 +22,6 @@ enum rdb_target {
     RDB_TARGET_BASALT,   /* Basalt's own AOF: lossless */
     RDB_TARGET_REPLICA, /* like PORTABLE, but a hash whose field TTLs are all gone is an ordinary hash again */
     RDB_TARGET_VALKEY,  /* like REPLICA, with the encoding of Valkey 9 for field TTLs; not for rdb_dump */
-};
-
-/* Position in a stream: node or group (outer), within a group (middle), within a consumer (inner). */
-struct rdb_stream_cursor {
-    uint8_t stage;
-    struct ordset_reader outer;
-    struct ordset_reader middle;
-    struct ordset_reader inner;
 };
 
 struct rdb_hash_cursor {
@@ -49,20 +42,22 @@ struct rdb_frozen {
     struct buf tail; /* the end of the body, if copy-on-write does not cover it */
 };
 
+enum { RDB_CURSOR_WORDS = 82 };
+
 struct rdb_saver {
     const struct entry *entry; /* borrowed */
     struct cow *cow;           /* of a frozen value, else NULL */
     struct bytes tail;         /* of a frozen value */
     enum rdb_type type;
     bool is_begun; /* the header has been written */
+    bool has_module_id;
     union {
         size_t bytes; /* string: bytes written */
         struct rdb_list_cursor list;
         struct set_iter set;
         struct rdb_hash_cursor hash;
         struct rank_cursor zset;
-        struct rdb_stream_cursor stream;
-        uint64_t array_index; /* the next to write */
+        uint64_t own[RDB_CURSOR_WORDS]; /* see RDB_SAVER_CURSOR */
     } at;
 };
 
@@ -78,8 +73,11 @@ unsigned rdb_type_out(enum rdb_type type);
 /* Name of the type's container encoding, for log messages. Static string. */
 const char *rdb_container_name(unsigned type);
 
-/* Layout string of the type, for rdb_skip; NULL if unknown. */
-const char *rdb_layout_of(unsigned type);
+/* True if a body of this type can be skipped, and loaded unless it belongs to an unknown module. */
+bool rdb_type_is_known(unsigned type);
+
+/* As rdb_skip, for a body of a known type. */
+void rdb_value_skip(struct rdb_window *w, unsigned type);
 
 /* Starts saving the entry's value, which it borrows. The caller writes saver->type before the body. */
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target);
@@ -107,13 +105,14 @@ struct rdb_load {
     struct bytes key;
     int64_t expire_ms;             /* unix time, or ENTRY_NO_EXPIRE */
     const struct rdb_rules *rules; /* borrowed */
+    unsigned module_version;       /* set for rdb_type_ops.load of a module type */
 };
 
 enum rdb_loaded {
     RDB_LOADED,
     RDB_LOAD_EMPTY,     /* an empty collection: no key is created */
     RDB_LOAD_CORRUPT,   /* truncated or invalid data */
-    RDB_LOAD_UNKNOWN,   /* no such type */
+    RDB_LOAD_UNKNOWN,   /* no such type, module type or encoding version */
     RDB_LOAD_NO_MEMORY, /* allocation failed */
 };
 

@@ -6,6 +6,7 @@
 
 #include "core/base/num.h"
 #include "core/ds/compress.h"
+#include "core/ds/cow.h"
 
 #include <endian.h>
 
@@ -93,6 +94,37 @@ void rdb_writer_string(struct rdb_writer *w, struct bytes text) {
         return;
     rdb_writer_length(w, text.len);
     rdb_writer_raw(w, text.ptr, text.len);
+}
+
+/* Compression needs the pages of a frozen string in one piece. */
+static void write_frozen_whole(struct rdb_writer *w, struct bytes text, const struct cow *cow) {
+    struct buf whole = {0};
+    buf_reserve(&whole, text.len);
+    while (whole.len < text.len)
+        buf_put_bytes(&whole, cow_read_page(cow, text, whole.len));
+    rdb_writer_string(w, buf_bytes(&whole));
+    buf_deinit(&whole);
+}
+
+bool rdb_writer_string_step(struct rdb_writer *w, struct bytes text, const struct cow *cow, size_t *done,
+                            size_t bytes_max) {
+    bool is_one_step = *done == 0 && text.len <= bytes_max;
+    if (is_one_step && (cow == NULL || text.len == 0)) {
+        rdb_writer_string(w, text);
+        return true;
+    }
+    if (is_one_step && w->is_compressing) {
+        write_frozen_whole(w, text, cow);
+        return true;
+    }
+    if (*done == 0)
+        rdb_writer_length(w, text.len);
+    size_t left = text.len - *done;
+    struct bytes piece = cow ? cow_read_page(cow, text, *done)
+                             : bytes_of(text.ptr + *done, left < bytes_max ? left : bytes_max);
+    rdb_writer_raw(w, piece.ptr, piece.len);
+    *done = piece.len == left ? 0 : *done + piece.len;
+    return piece.len == left;
 }
 
 void rdb_writer_int(struct rdb_writer *w, int64_t value) {

@@ -6,6 +6,8 @@
 #include "core/base/buf.h"
 #include "core/rdb/rdb_format.h"
 
+struct cow;
+
 struct rdb_writer {
     struct buf *out;     /* borrowed */
     bool is_compressing; /* try LZF on strings longer than 20 bytes */
@@ -23,6 +25,12 @@ void rdb_writer_length(struct rdb_writer *w, uint64_t length);
 
 /* Writes a string as a 32-bit integer if possible, else compressed if that is smaller, else raw. */
 void rdb_writer_string(struct rdb_writer *w, struct bytes text);
+
+/* Writes a string in steps of about `bytes_max`, and returns true after the last. If it takes several, it is not
+ * compressed. *done is 0 before the first step, and again after the last. `cow` is NULL, or has the pages of a frozen
+ * `text` (cow_preserve_pages). */
+bool rdb_writer_string_step(struct rdb_writer *w, struct bytes text, const struct cow *cow, size_t *done,
+                            size_t bytes_max);
 
 /* Writes LZF data whose uncompressed size is `len` bytes. */
 void rdb_writer_compressed(struct rdb_writer *w, struct bytes packed, size_t len);

@@ -143,5 +143,17 @@ static struct entry *zset_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(zset_entry(how->key, &zset), how->expire_ms);
 }
 
+static const struct rdb_form forms[] = {
+    {RDB_ZSET, RDB_VERSION_OLDEST, "(sd)", NULL},
+    {RDB_ZSET_2, 8, "(s8)", NULL},
+    {RDB_ZSET_ZIPLIST, RDB_VERSION_OLDEST, "s", "Zset ziplist"},
+    {RDB_ZSET_LISTPACK, 10, "s", "Zset listpack"},
+    {0},
+};
+
 const struct rdb_type_ops rdb_zset_ops = {
-    .type_of = zset_type_of, .save_step = zset_save_step, .load = zset_load};
+    .forms = forms,
+    .type_of = zset_type_of,
+    .save_step = zset_save_step,
+    .load = zset_load,
+};

@@ -8,7 +8,6 @@
 enum reply_err {
 #define REPLY_ERR_ROW(name, text) REPLY_ERR_##name,
 #include "core/resp/reply_err.def"
-#undef REPLY_ERR_ROW
     REPLY_ERR_COUNT
 };
 

@@ -272,6 +272,8 @@ const char *entry_encoding_name(const struct entry *e) {
                    : "raw";
     case ENTRY_BIG: return "raw";
     case ENTRY_OBJECT:
+        if (data_type_get(entry_type(e))->module != NULL)
+            return "raw";
         return value_ops(entry_type(e))->encoding_name(entry_object(e), entry_object_encoding(e));
     }
     must(false);

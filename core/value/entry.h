@@ -41,6 +41,8 @@ enum { ENTRY_ALIGNMENT = 8 };
 enum { ENTRY_ALIGNMENT = 16 };
 #endif
 
+_Static_assert(VALUE_TYPE_COUNT <= 16, "a type fits into four bits of `meta`");
+
 #define ENTRY_NO_EXPIRE INT64_C(-1)
 
 enum entry_payload {

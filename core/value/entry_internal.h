@@ -49,8 +49,10 @@ static inline void entry__release_blob(struct entry *e) {
 
 /* The copy-on-write slot of the value, or NULL if it cannot be frozen. */
 static inline struct cow **entry__cow(const struct entry *e) {
-    if (entry_payload(e) == ENTRY_OBJECT)
-        return value_ops(entry_type(e))->cow(entry_object(e), entry_object_encoding(e));
+    if (entry_payload(e) == ENTRY_OBJECT) {
+        const struct value_ops *ops = value_ops(entry_type(e));
+        return ops->cow != NULL ? ops->cow(entry_object(e), entry_object_encoding(e)) : NULL;
+    }
     return entry_payload(e) == ENTRY_BIG ? &entry__big(e).blob->cow : NULL;
 }
 

@@ -13,6 +13,8 @@ enum {
     ENTRY_LENGTH_NO_BIN = ENTRY_LENGTH_TYPES * ENTRY_LENGTH_CLASSES, /* for the other types */
 };
 
+_Static_assert(ENTRY_LENGTH_TYPES == 5, "the types with a histogram are the first rows of types.def");
+
 static inline unsigned entry_length_class(uint64_t length) {
     return 63 ^ (unsigned)__builtin_clzll(2 * length + 1);
 }

@@ -414,7 +414,7 @@ static struct cow **hash_object_cow(void *object, uint8_t encoding) {
     return hash__is_table(encoding) ? packed_table_cow(object) : NULL;
 }
 
-const struct value_ops hash_ops = {
+const struct value_ops hash_value_ops = {
     .free = hash_object_free,
     .free_step = hash_object_free_step,
     .bytes = hash_object_bytes,

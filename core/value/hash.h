@@ -55,7 +55,7 @@ enum hash_result {
     HASH_NO_MEMORY, /* nothing changed */
 };
 
-extern const struct value_ops hash_ops;
+extern const struct value_ops hash_value_ops;
 
 /* ---- creating ---- */
 

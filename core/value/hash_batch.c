@@ -364,7 +364,7 @@ void hash_batch__prefetch(const struct hash_batch *b, size_t from) {
             packed_table_prefetch_all(entry_object(b->entry));
         return;
     }
-    value_prefetch_ahead(&hash_ops, object, HASH_TABLE, b->fields, from);
+    value_prefetch_ahead(&hash_value_ops, object, HASH_TABLE, b->fields, from);
 }
 
 bool hash_batch_find(struct hash_batch *b, struct bytes field, struct hash_item *item_out) {

@@ -43,7 +43,7 @@ struct list list_new(void) {
 }
 
 void list_free(struct list *l) {
-    list_ops.free(l->object, l->encoding);
+    list_value_ops.free(l->object, l->encoding);
     l->object = NULL;
 }
 
@@ -282,7 +282,7 @@ static struct cow **ops_cow(void *object, uint8_t encoding) {
     return encoding == LIST_QUICKLIST ? qlist_cow(object) : NULL;
 }
 
-const struct value_ops list_ops = {
+const struct value_ops list_value_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
     .bytes = ops_bytes,

@@ -29,7 +29,7 @@ struct list_rules {
     size_t element_max; /* longer elements get a plain node; 0: use max_listpack_size */
 };
 
-extern const struct value_ops list_ops;
+extern const struct value_ops list_value_ops;
 
 /* Creates an empty list. Store it in an entry or free it with list_free. */
 struct list list_new(void);

@@ -397,7 +397,7 @@ static struct cow **op_cow(void *object, uint8_t encoding) {
     return encoding == SET_TABLE ? packed_table_cow(object) : NULL;
 }
 
-const struct value_ops set_ops = {
+const struct value_ops set_value_ops = {
     .free = op_free,
     .free_step = op_free_step,
     .bytes = op_bytes,

@@ -60,7 +60,7 @@ struct set_visitor {
 };
 
 /* The value_ops of sets. */
-extern const struct value_ops set_ops;
+extern const struct value_ops set_value_ops;
 
 /* ---- members ---- */
 
@@ -103,7 +103,7 @@ static inline bool set_has(struct set set, const struct set_member *member) {
 
 /* See value_prefetch_ahead. */
 static inline void set_prefetch_ahead(struct set set, struct value_elements members, size_t nth) {
-    value_prefetch_ahead(&set_ops, set.object, (uint8_t)set.encoding, members, nth);
+    value_prefetch_ahead(&set_value_ops, set.object, (uint8_t)set.encoding, members, nth);
 }
 
 /* A uniformly random member. The set must not be empty. */

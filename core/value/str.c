@@ -16,7 +16,6 @@
 
 #define STR_GROW_AHEAD_MAX  ((size_t)1 << 20)
 #define STR_COPY_AHEAD_PART 32
-#define STR_PAGE_BYTES      ((size_t)4096)
 
 ATTR_NOINLINE static struct bytes str_view_other(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]) {
     if (entry_payload(e) == ENTRY_INT)
@@ -225,18 +224,10 @@ char *str_overwritable(struct entry *e, size_t len) {
     return blob->data;
 }
 
-static size_t str_page_bytes(struct entry_big big, size_t at) {
-    return big.len - at < STR_PAGE_BYTES ? big.len - at : STR_PAGE_BYTES;
-}
-
 void str_prepare_write(struct entry *e, size_t offset, size_t len) {
     struct blob *blob = str_blob(e);
-    for (size_t at = offset - offset % STR_PAGE_BYTES; blob && blob->cow && at < offset + len;
-         at += STR_PAGE_BYTES)
-        cow_preserve_bytes(&blob->cow, blob, blob->data + at, str_page_bytes(entry__big(e), at)); /* I5 */
+    if (blob && blob->cow)
+        cow_preserve_pages(&blob->cow, blob, bytes_of(blob->data, entry__big(e).len), offset, len); /* I5 */
 }
 
-struct bytes str_frozen_page(const struct entry *e, const struct cow *cow, size_t at) {
-    dcheck(at % STR_PAGE_BYTES == 0);
-    return bytes_of(cow_read(cow, entry__big(e).blob->data + at), str_page_bytes(entry__big(e), at));
-}
+const struct value_ops str_value_ops = {0}; /* a string is part of its entry */

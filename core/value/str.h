@@ -47,6 +47,3 @@ char *str_overwritable(struct entry *e, size_t len);
 /* Like str_mutable, for a few writes to a long value. Call str_prepare_write for each range before writing it. */
 char *str_extend(struct entry **e, size_t min_len, size_t *len_out);
 void str_prepare_write(struct entry *e, size_t offset, size_t len);
-
-/* The next few KiB of a frozen string (frozen_entry.h). `at` is 0 or the end of the previous page. */
-struct bytes str_frozen_page(const struct entry *e, const struct cow *cow, size_t at);

@@ -1,13 +1,13 @@
-/* value.h: the value types, and the operations that the keyspace needs from each.
+/* value.h: the operations that the keyspace needs from each data type.
  *
  * A string is stored in its entry (entry.h, str.h). Every other type is an object: the entry owns a pointer to it and
  * records a type-specific encoding number. struct value_ops lets generic code free, measure and copy any object.
  *
- * To add a type, write its module in this directory, export a `const struct value_ops` and add it to the table in
- * value.c. */
+ * Each row of core/types/types.def has a `const struct value_ops <prefix>_value_ops`. */
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/value/data_type.h"
 
 struct cow;
 struct digest;
@@ -33,19 +33,8 @@ struct value_cursor {
 
 #define VALUE_NEVER_DUE INT64_C(-1)
 
-enum value_type {
-    VALUE_STRING,
-    VALUE_LIST,
-    VALUE_SET,
-    VALUE_ZSET,
-    VALUE_HASH,
-    VALUE_STREAM,
-    VALUE_ARRAY,
-    VALUE_TYPE_COUNT,
-};
-
 struct value_ops {
-    /* Frees the object. */
+    /* Frees the object, unless cow_abandon takes it. So does free_step. */
     void (*free)(void *object, uint8_t encoding);
 
     /* Frees about `effort_max` allocations. Returns true when done; until then no other operation is allowed. If NULL,
@@ -73,13 +62,19 @@ struct value_ops {
     /* Returns a deep copy with the same encoding. */
     void *(*dup)(const void *object, uint8_t encoding);
 
-    /* The object's copy-on-write slot (core/ds/cow.h); NULL for an encoding that is a single block. */
+    /* Optional. The object's copy-on-write slot (core/ds/cow.h, and flat.h for large arrays), which must be in the
+     * object's own, small block; NULL for an encoding that is a single block.
+     *
+     * A value without a slot needs no care, but is handled whole while its shard waits. A snapshot serializes it into
+     * memory, once, when it reaches the key or before the first write. A script that may be rolled back copies it with
+     * `dup` before its first write, on every call. That suits values of up to about 100 KB. */
     struct cow **(*cow)(void *object, uint8_t encoding);
 
-    /* The name reported by OBJECT ENCODING. */
+    /* The name reported by OBJECT ENCODING. NULL for a module type, whose encoding is "raw". */
     const char *(*encoding_name)(const void *object, uint8_t encoding);
 
-    /* Adds the elements to a digest, in the way Redis's DEBUG DIGEST does for this type; see digest.h. */
+    /* Adds the elements to a digest, in the way Redis's DEBUG DIGEST does for this type; see digest.h. A module type
+     * gets an empty digest. If this is NULL, as for a Redis module without a digest, only the type is added. */
     void (*digest)(const void *object, uint8_t encoding, struct digest *digest);
 
     /* Asserts all invariants. */
@@ -108,8 +103,8 @@ static inline void value_prefetch_ahead(const struct value_ops *ops, const void 
                                                       elements.count - nth, elements.stride});
 }
 
-/* The name reported by TYPE: "string", "list", "set", "zset", "hash", "stream" or "array". */
-const char *value_type_name(enum value_type type);
-
 /* The operations of an object type. `type` must not be VALUE_STRING. */
-const struct value_ops *value_ops(enum value_type type);
+static inline const struct value_ops *value_ops(enum value_type type) {
+    dcheck(type != VALUE_STRING);
+    return data_type_get(type)->value;
+}

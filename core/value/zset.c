@@ -636,7 +636,7 @@ static struct cow **ops_cow(void *object, uint8_t encoding) {
     return encoding == ZSET_INDEX ? &((struct zset_index *)object)->tree.cow : NULL;
 }
 
-const struct value_ops zset_ops = {
+const struct value_ops zset_value_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
     .bytes = ops_bytes,

@@ -30,7 +30,7 @@ struct zset_limits {
     uint64_t seed;      /* hash seed for the zset index */
 };
 
-extern const struct value_ops zset_ops;
+extern const struct value_ops zset_value_ops;
 
 /* ---- creating ---- */
 
@@ -78,7 +78,7 @@ static inline struct zset_pos zset_lookup(const struct zset *z, struct bytes nam
 /* Looks up the nth of several names, and prefetches for those after it (value_prefetch_ahead). */
 static inline struct zset_pos zset_lookup_nth(const struct zset *z, struct value_elements names, size_t nth,
                                               struct listpack_finder *finder) {
-    value_prefetch_ahead(&zset_ops, z->object, (uint8_t)z->encoding, names, nth);
+    value_prefetch_ahead(&zset_value_ops, z->object, (uint8_t)z->encoding, names, nth);
     return zset_lookup_with(z, names.at[nth * names.stride], finder);
 }
 

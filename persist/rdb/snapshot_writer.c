@@ -183,6 +183,7 @@ static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill
     else
         rdb_saver_begin(&record->saver, record->entry, w->options.target);
     rdb_file_put_head(&rdb, &record->saver, record->access);
+    w->types |= 1u << entry_type(record->entry);
     unsigned version = rdb_version_of(record->saver.type);
     if (version > w->version && version != RDB_VERSION_VALKEY) /* the user of that target sets the version */
         w->version = version;

@@ -85,6 +85,7 @@ struct snapshot_writer {
     struct buf index;        /* its section of the index (rdb_index.h) */
     unsigned incompressible; /* consecutive strings that compression did not shrink */
     unsigned version;        /* lowest RDB version that supports the saved values */
+    unsigned types;          /* of the saved values, as bits 1 << enum value_type */
     enum err fault;          /* first I/O error */
 };
 

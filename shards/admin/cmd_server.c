@@ -1,5 +1,6 @@
 /* cmd_server.c: TIME, LASTSAVE, LOLWUT, MODULE, SHUTDOWN. */
 #include "core/base/time_units.h"
+#include "core/exec/modules.h"
 #include "core/handlers/cmd.h"
 #include "shards/control/shutdown.h"
 #include "shards/control/version.h"
@@ -69,7 +70,7 @@ void cmd_lolwut(struct exec *x) {
 /* ---- MODULE: Basalt has no module API ---- */
 
 void cmd_module_list(struct exec *x) {
-    resp_array(x->out, 0);
+    modules_reply_list(x);
 }
 
 /* MODULE LOAD and MODULE LOADEX */
@@ -82,19 +83,23 @@ void cmd_module_load(struct exec *x) {
 }
 
 void cmd_module_unload(struct exec *x) {
-    resp_errorf(x->out, "ERR Error unloading module: no such module with that name");
+    const struct data_type_module *module = modules_of(x->engine->config);
+    while (module->name != NULL && !bytes_equal_nocase(x->argv[2], bytes_cstr(module->name)))
+        module++;
+    resp_errorf(x->out, "ERR Error unloading module: %s",
+                module->name != NULL ? "the module can't be unloaded" : "no such module with that name");
 }
 
 void cmd_module_help(struct exec *x) {
     static const char *const lines[] = {
         "LIST",
-        "    The loaded modules: always none.",
+        "    The Redis modules whose types are built in.",
         "LOAD <path> [<arg> ...]",
         "    Fails: Basalt does not support modules.",
         "LOADEX <path> [CONFIG <name> <value> ...] [ARGS <arg> ...]",
         "    Fails likewise.",
         "UNLOAD <name>",
-        "    Fails: no module is loaded.",
+        "    Fails: what is built in cannot be unloaded.",
     };
     cmd_reply_help(x, "MODULE", lines, COUNT_OF(lines));
 }

@@ -156,6 +156,7 @@ void info_put_listeners(const struct info *info, struct buf *text);
 void info_put_loading(const struct info *info, struct buf *text);
 void info_put_shards(const struct info *info, struct buf *text);
 void info_put_commandstats(const struct info *info, struct buf *text);
+void info_put_modules(const struct info *info, struct buf *text);
 void info_put_errorstats(const struct info *info, struct buf *text);
 void info_put_latencystats(const struct info *info, struct buf *text);
 void info_put_hotkeys(const struct info *info, struct buf *text);

@@ -1,6 +1,7 @@
 /* info_lines.c: the sections of INFO that have a line for each command, error, shard or database. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/exec/modules.h"
 #include "core/value/entry_length.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
@@ -108,6 +109,12 @@ void info_put_primary(const struct info *info, struct buf *text) {
 
 void info_put_replicas(const struct info *info, struct buf *text) {
     replication_describe(info->server, text);
+}
+
+void info_put_modules(const struct info *info, struct buf *text) {
+    for (const struct data_type_module *module = modules_of(info->config); module->name != NULL; module++)
+        buf_printf(text, "module:name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]\r\n",
+                   module->name, module->version);
 }
 
 void info_put_errorstats(const struct info *info, struct buf *text) {

@@ -11,17 +11,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/value/value.h"
 #include "shards/runtime/yield.h"
-
-static enum value_type value_type_of_group(const struct command *command) {
-    if (command->group == GROUP_LIST)
-        return VALUE_LIST;
-    if (command->group == GROUP_SORTED_SET)
-        return VALUE_ZSET;
-    must(command->group == GROUP_STREAM);
-    return VALUE_STREAM;
-}
 
 /* An open-addressing set of entry indexes (plus one), at most half full. Finds duplicate keys. */
 struct entry_table {
@@ -101,7 +91,8 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
     w->is_null_array = how->is_null_array;
     w->needs_all_keys = how->needs_all_keys;
     w->mode = mode;
-    w->value_type = (uint8_t)value_type_of_group(x->command);
+    must(command_has_type(x->command));
+    w->value_type = x->command->group;
     w->part_count = part_count;
     make_entries(w, x, how, key_part);
     return w;

@@ -183,7 +183,10 @@ static bool part_run_slice(struct snapshot_part *part) {
         part_abort(part);
     if (!part->is_scan_done && may_scan(part))
         part_scan(part);
-    if (s->version_max != 0 && w->version > s->version_max)
+    unsigned refused = w->types & s->refused_types;
+    if (refused != 0)
+        atomic_fetch_or(&s->refused_types_found, refused);
+    if (refused != 0 || (s->version_max != 0 && w->version > s->version_max))
         snapshot_fail(s, ERR_UNSUPPORTED);
     if (!has_failed(s))
         snapshot_writer_submit(w, part->shard->io, s->fd);

@@ -56,6 +56,7 @@ struct snapshot {
     int fd;                 /* an empty file; borrowed */
     enum rdb_target target; /* RDB_TARGET_BASALT: the base file of an AOF */
     unsigned version_max;   /* a value that needs a newer RDB version fails with ERR_UNSUPPORTED; 0: any */
+    unsigned refused_types; /* likewise a value of these types, as bits 1 << enum value_type */
     const struct slot_set *slots; /* whose keys are saved; borrowed. NULL: all */
     bool has_checksum;
     bool is_uncompressed; /* overrides rdbcompression */
@@ -80,6 +81,7 @@ struct snapshot {
     struct snapshot_frame frame;
     atomic_uint_fast64_t end; /* file offset of the next block */
     atomic_int fault;         /* enum err: the first error */
+    atomic_uint refused_types_found;
     atomic_uint_fast64_t keys, keys_done;
     atomic_bool has_throttled;       /* and has logged it */
     atomic_uint_fast64_t peak_bytes; /* sum of the shards' peak memory; valid in on_end */

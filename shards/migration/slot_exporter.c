@@ -170,18 +170,16 @@ static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) 
     scatter_gather_start_silent(shard, &ops, exporter);
 }
 
-/* Redis skips a command that it has under another name, and takes over the slots without those keys. On failure
- * frees the commands and fails the task. */
-static bool check_names(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
-    if (LIKELY(shard->engine.names == NULL) || exporter->is_to_basalt)
+/* Redis skips a command that it lacks or has under another name, and takes over the slots without those keys. On
+ * failure frees the commands and fails the task. */
+static bool check_commands(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
+    const char *why;
+    if (exporter->is_to_basalt)
         return true;
-    const struct command *renamed = slot_export_find_renamed(&shard->engine, buf_bytes(commands));
-    if (renamed == NULL)
+    const struct command *unknown = slot_export_find_unknown(&shard->engine, buf_bytes(commands), &why);
+    if (unknown == NULL)
         return true;
-    slot_task_fail(exporter->task,
-                   "the destination may not know '%s', which rename-command has changed here; see "
-                   "repl-command-names",
-                   renamed->fullname);
+    slot_task_fail(exporter->task, "the destination may not know '%s', %s", unknown->fullname, why);
     buf_deinit(commands);
     return false;
 }
@@ -194,7 +192,7 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     exporter->key_counts = NULL;
     bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
     slot_export_convert(&exporter->converter, is_complete, &out);
-    if (!check_names(shard, exporter, &out))
+    if (!check_commands(shard, exporter, &out))
         return;
     exporter->ack_ms = migration__now_ms(shard); /* the destination is not late */
     if (out.len == 0 && exporter->ack_ms - exporter->snapshot.sent_ms >= KEEPALIVE_MS)
@@ -228,7 +226,7 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     repl_stream_feed(&exporter->stream, buf_bytes(&piece));
     buf_deinit(&piece);
     slot_export_filter(&shard->engine, &exporter->stream, &task->slots, &out);
-    if (!check_names(shard, exporter, &out))
+    if (!check_commands(shard, exporter, &out))
         return;
     exporter->sent_bytes += (int64_t)out.len;
     if (task->state == SLOT_TASK_SEND_STREAM && is_current && exporter->acked_bytes >= 0 &&

@@ -43,15 +43,12 @@ struct notify_batch {
 static unsigned notify_flag(unsigned event_class) {
     switch ((enum event_class)event_class) {
     case EVENT_GENERIC: return CONFIG_NOTIFY_GENERIC;
-    case EVENT_STRING: return CONFIG_NOTIFY_STRING;
-    case EVENT_LIST: return CONFIG_NOTIFY_LIST;
-    case EVENT_SET: return CONFIG_NOTIFY_SET;
-    case EVENT_HASH: return CONFIG_NOTIFY_HASH;
-    case EVENT_ZSET: return CONFIG_NOTIFY_ZSET;
+#define TYPE(id, ...)                                                                                        \
+    case EVENT_##id: return CONFIG_NOTIFY_##id;
+#include "core/types/types.def"
+    case EVENT_MODULE: return CONFIG_NOTIFY_MODULE;
     case EVENT_EXPIRED: return CONFIG_NOTIFY_EXPIRED;
     case EVENT_EVICTED: return CONFIG_NOTIFY_EVICTED;
-    case EVENT_STREAM: return CONFIG_NOTIFY_STREAM;
-    case EVENT_ARRAY: return CONFIG_NOTIFY_ARRAY;
     case EVENT_NEW: return CONFIG_NOTIFY_NEW;
     case EVENT_KEY_MISS: return CONFIG_NOTIFY_KEY_MISS;
     case EVENT_OVERWRITTEN: return CONFIG_NOTIFY_OVERWRITTEN;

@@ -9,6 +9,7 @@
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
  *   I3  a sync is freed when it is no longer primary->sync and no session refers to it. */
+#include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim.h"
@@ -196,11 +197,23 @@ void repl_sync__read(struct shard *shard, struct repl_session *session) {
 
 /* ---- writing ---- */
 
+/* A module type that has failed the snapshot, or NULL. No newer version is sure to have it. */
+static const struct data_type *lacked_type(const struct repl_sync *sync) {
+    unsigned types = atomic_load(&sync->pipe.snapshot.refused_types_found);
+    return types != 0 ? data_type_get((enum value_type)__builtin_ctz(types)) : NULL;
+}
+
 static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_session *session) {
     struct repl_replica *replica = &session->replica;
     char text[REPL_ERROR_SIZE];
     const char *reason = text;
-    if (sync->result == ERR_UNSUPPORTED)
+    const struct data_type *lacked = lacked_type(sync);
+    if (lacked != NULL)
+        snprintf(text, sizeof text,
+                 "this replica may lack the type '%s'; if it is Redis 8 with the module '%s', add that to "
+                 "repl-redis-modules",
+                 lacked->name, lacked->module->name);
+    else if (sync->result == ERR_UNSUPPORTED)
         reason = repl_peer_limitation(sync->level);
     else if (sync->result == ERR_CANCELED)
         reason = "the snapshot was canceled";
@@ -253,7 +266,7 @@ static void on_finished(struct shard *shard, struct background_io *io) {
         if (sync->result == ERR_OK)
             repl_version_note_fits(&primary->versions, sync->level);
         if (sync->result == ERR_UNSUPPORTED && session->replica.is_level_assumed &&
-            session->replica.may_raise_level) {
+            session->replica.may_raise_level && lacked_type(sync) == NULL) {
             repl_primary__raise_level(shard, session, session->replica.offset);
         } else if (can_stream_instead(sync)) {
             repl_replica_fail_file(&session->replica);
@@ -495,6 +508,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     sync->pipe.snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
     sync->pipe.snapshot.version_max =
         level == REPL_LEVEL_VALKEY_9 ? RDB_VERSION_COMMON : repl_peer_rdb_version(level);
+    sync->pipe.snapshot.refused_types = repl_types_lacked_modules(server->config, level);
     sync->pipe.snapshot.is_uncompressed = should_stream(server, first);
     sync->pipe.snapshot.has_checksum = server->config->rdbchecksum;
     sync->pipe.snapshot.on_snapshot_point = on_snapshot_start;

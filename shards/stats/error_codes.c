@@ -7,11 +7,13 @@
 
 /* clang-format off */
 static const char *const own_codes[] = {
-    "ASK", "BUSY", "BUSYGROUP", "BUSYKEY", "CLUSTERDOWN", "CROSSSLOT", "DENIED", "ERR",
+    "ASK", "BUSY", "BUSYKEY", "CLUSTERDOWN", "CROSSSLOT", "DENIED", "ERR",
     "EXECABORT", "INPROG", "INVALIDOBJ", "IOERR", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOAUTH",
-    "NOGOODSLAVE", "NOGROUP", "NOMASTERLINK", "NOPERM", "NOPROTO", "NOQUORUM", "NOREPLICAS", "NOSCRIPT", "NOTBUSY",
+    "NOGOODSLAVE", "NOMASTERLINK", "NOPERM", "NOPROTO", "NOQUORUM", "NOREPLICAS", "NOSCRIPT", "NOTBUSY",
     "NOTREADY", "OOM", "READONLY", "REDIRECT", "TRYAGAIN", "UNBLOCKED", "UNCONFIRMED", "UNKILLABLE", "WRONGPASS",
     "WRONGTYPE",
+#define REPLY_ERR_CODE(code) code,
+#include "core/resp/reply_err.def"
 };
 /* clang-format on */
 

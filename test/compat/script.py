@@ -256,6 +256,7 @@ MODES = {
     "shape": lambda reply: repr(shape(reply)),
     "code": lambda reply: reply.code if isinstance(reply, Error) else repr(reply),
     "payload": lambda reply: repr(reply[:-PAYLOAD_FOOTER_BYTES] if isinstance(reply, bytes) else reply),
+    "categories": lambda reply: repr(reply[:reply.index(b"scripting") + 1]),
     "hello": lambda reply: repr(without_server_details(reply)),
 }
 

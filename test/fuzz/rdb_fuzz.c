@@ -1,7 +1,6 @@
 /* Fuzz target: an untrusted RDB type byte and value. A loaded value must be valid and survive a save and reload. */
 #include "core/base/mem.h"
 #include "core/rdb/rdb_value.h"
-#include "core/value/array.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 
@@ -22,28 +21,6 @@ static struct entry *load(struct bytes body) {
     return rdb_load_value(&r, rdb_reader_byte(&r), &how, &result);
 }
 
-static void check(const struct entry *e) {
-    entry_check(e);
-    switch (entry_type(e)) {
-    case VALUE_LIST: {
-        struct list list = list_of(e);
-        list_check(&list);
-        return;
-    }
-    case VALUE_SET: set_check(set_of(e)); return;
-    case VALUE_ZSET: {
-        struct zset zset = zset_of(e);
-        zset_check(&zset);
-        return;
-    }
-    case VALUE_HASH: hash_check(e); return;
-    case VALUE_STREAM: stream_check(entry_object(e)); return;
-    case VALUE_ARRAY: sparse_array_check(&array_of(e)->elements); return;
-    case VALUE_STRING:
-    case VALUE_TYPE_COUNT: return;
-    }
-}
-
 static struct digest digest_of(const struct entry *e) {
     struct digest digest = {{0}};
     entry_digest(&digest, e);
@@ -54,7 +31,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct entry *e = load(bytes_of(data, size));
     if (e == NULL)
         return 0;
-    check(e);
+    entry_check(e);
     struct buf body;
     struct rdb_writer w;
     struct rdb_saver saver;
@@ -66,7 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     }
     struct entry *again = load(buf_bytes(&body));
     must(again != NULL);
-    check(again);
+    entry_check(again);
     struct digest before = digest_of(e);
     struct digest after = digest_of(again);
     must(memcmp(&before, &after, sizeof before) == 0);

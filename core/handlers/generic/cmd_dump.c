@@ -7,7 +7,7 @@
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/handlers/opts.h"
 #include "core/rdb/rdb_dump.h"
-#include "core/rdb/rdb_file_reader.h"
+#include "core/rdb/rdb_module.h"
 
 /* DUMP key */
 void cmd_dump(struct exec *x) {
@@ -115,16 +115,13 @@ static void reply_corrupt(struct exec *x) {
             ops->ctx, x->argv[3].len > 0 ? rdb_container_name((unsigned char)x->argv[3].ptr[0]) : "");
 }
 
-/* Replies that the payload belongs to a module, such as a vector set or JSON. Returns false if it does not. */
+/* Replies that the payload has a module type, or a version of one, that cannot be loaded. False if it does not. */
 static bool reply_module(struct exec *x) {
-    struct rdb_reader r;
-    char name[RDB_MODULE_NAME_MAX];
-    rdb_reader_init(&r, x->argv[3]);
-    if (rdb_reader_byte(&r) != RDB_MODULE || *r.at != RDB_LENGTH_64)
+    char why[RDB_MODULE_WHY_MAX];
+    uint64_t id;
+    if (!rdb_module_id_of_payload(x->argv[3], &id) || rdb_module_can_load(id, why))
         return false;
-    int len = (int)rdb_file_module_name(rdb_reader_length(&r), name);
-    resp_errorf(x->out, "%s: the value belongs to the module type '%.*s'; modules are not supported",
-                "ERR Bad data format", len, name);
+    resp_errorf(x->out, "ERR Bad data format: the value %s", why);
     return true;
 }
 

@@ -57,7 +57,7 @@ void cmd_touch(struct exec *x) {
 void cmd_type(struct exec *x) {
     struct key_view kv;
     if (cmd_open_no_touch(x, x->argv[1], &kv))
-        resp_simple(x->out, bytes_cstr(value_type_name(entry_type(kv.entry))));
+        resp_simple(x->out, bytes_cstr(data_type_get(entry_type(kv.entry))->name));
     else
         RESP_SIMPLE_LIT(x->out, "none");
 }
@@ -143,7 +143,8 @@ void cmd_copy(struct exec *x) {
         return;
     }
     enum key_overwrite overwrite = key_put_as_new(&to, e);
-    cmd_effect_store(&to, true);
+    cmd_effect_store(&to,
+                     data_type_get(entry_type(e))->module == NULL); /* Redis cannot copy most module types */
     exec_event(&to, EVENT_GENERIC, "copy_to");
     key_publish_overwrite(&to, overwrite);
     resp_int(x->out, 1);

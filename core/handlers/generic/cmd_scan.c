@@ -60,7 +60,8 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct bytes key = entry_key(e);
     if (scan->pattern.ptr != NULL && !glob_match(scan->pattern, key, GLOB_CASE))
         return;
-    if (scan->type.ptr != NULL && !bytes_is_word(scan->type, value_type_name(entry_type(e))))
+    if (scan->type.ptr != NULL &&
+        !bytes_equal_nocase(scan->type, bytes_cstr(data_type_get(entry_type(e))->name)))
         return;
     if (hidden_slots_has_entry(scan->engine, e))
         return;

@@ -5,6 +5,7 @@
 #include "core/command/command_category.h"
 #include "core/command/command_docs.h"
 #include "core/ds/glob.h"
+#include "core/exec/modules.h"
 #include "core/handlers/server/cmd_docs.h"
 
 /* ---- iterating over the command table ---- */
@@ -189,7 +190,7 @@ static void reply_metadata(struct exec *x, const struct command *c) {
     resp_array(x->out, 10);
     resp_bulk_cstr(x->out, c->fullname);
     resp_int(x->out, c->arity);
-    reply_command_flags(x, c->flags);
+    reply_command_flags(x, c->flags | (modules_find_by_command(c) != NULL ? CMD_MODULE : 0));
     reply_legacy_range(x, c);
     reply_categories(x, c);
     reply_tips(x, c);
@@ -276,6 +277,11 @@ static bool has_category(const struct command *c, struct bytes name) {
     return category != CATEGORY_COUNT && (command_category_bits(c) >> category & 1);
 }
 
+static bool has_module(const struct command *c, struct bytes name) {
+    const struct data_type_module *module = modules_find_by_command(c);
+    return module != NULL && bytes_equal_nocase(name, bytes_cstr(module->name));
+}
+
 /* COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern] */
 void cmd_command_list(struct exec *x) {
     bool has_filter = x->argc == 5 && bytes_is_word(x->argv[2], "filterby");
@@ -290,8 +296,10 @@ void cmd_command_list(struct exec *x) {
     size_t count = 0;
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
-        bool is_wanted = is_shown(x, c) && !by_module;
-        if (by_category)
+        bool is_wanted = is_shown(x, c);
+        if (by_module)
+            is_wanted = is_wanted && has_module(c, x->argv[4]);
+        else if (by_category)
             is_wanted = is_wanted && has_category(c, x->argv[4]);
         else if (by_pattern)
             is_wanted = is_wanted && glob_match(x->argv[4], bytes_cstr(c->fullname), GLOB_NOCASE);

@@ -5,6 +5,7 @@
 #include "core/handlers/server/cmd_docs.h"
 
 #include "core/command/command_docs.h"
+#include "core/exec/modules.h"
 
 struct reader {
     const char *at;
@@ -240,7 +241,10 @@ static size_t reply_metadata(struct exec *x, const struct command *c) {
     reply_pair(x, "since", bytes_cstr(c->since));
     reply_pair(x, "group", bytes_cstr(command_group_name((enum command_group)c->group)));
     reply_pair(x, "complexity", bytes_cstr(c->complexity));
-    size_t pairs = 4 + reply_doc_flags(x, docs);
+    const struct data_type_module *module = modules_find_by_command(c);
+    if (module != NULL)
+        reply_pair(x, "module", bytes_cstr(module->name));
+    size_t pairs = (module != NULL ? 5 : 4) + reply_doc_flags(x, docs);
     if (docs->syntax[0] != '\0') {
         resp_bulk_cstr(x->out, "arguments");
         reply_arguments(x, docs->syntax);

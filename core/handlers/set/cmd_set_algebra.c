@@ -219,7 +219,7 @@ static bool copy_largest(const struct set *largest, struct sink *sink) {
     if (!sink->is_deduping || count <= sink->rules.intset_max || count <= sink->rules.listpack_max ||
         largest->encoding != SET_TABLE)
         return false;
-    sink->set = (struct set){set_ops.dup(largest->object, SET_TABLE), SET_TABLE};
+    sink->set = (struct set){set_value_ops.dup(largest->object, SET_TABLE), SET_TABLE};
     return true;
 }
 

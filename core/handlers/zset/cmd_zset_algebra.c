@@ -127,7 +127,7 @@ static bool input_iter_next(struct zinput_iter *it) {
         if (it->probed != NULL && it->probed->kind == ZINPUT_SET)
             set_prefetch_ahead(it->probed->set, batch, 0);
         else if (it->probed != NULL && it->probed->kind == ZINPUT_ZSET)
-            value_prefetch_ahead(&zset_ops, it->probed->zset.object, (uint8_t)it->probed->zset.encoding,
+            value_prefetch_ahead(&zset_value_ops, it->probed->zset.object, (uint8_t)it->probed->zset.encoding,
                                  batch, 0);
     }
     it->name = it->names[it->at];

@@ -360,8 +360,9 @@ def test_sampling_does_not_disturb_a_failed_start(new_server, args):
 
 
 def test_the_page_knows_the_error_codes_of_the_server():
-    known = set(re.findall(r'"([A-Z]+)",', (ROOT / "shards/stats/error_codes.c").read_text()))
-    assert set(re.findall(r', "([A-Z]+) ', (ROOT / "core/resp/reply_err.def").read_text())) <= known
+    tables = "".join(path.read_text() for path in [ROOT / "core/resp/reply_err.def", *ROOT.glob("core/types/*/errors.def")])
+    known = set(re.findall(r'"([A-Z]+)",', (ROOT / "shards/stats/error_codes.c").read_text()) + re.findall(r'_CODE\("(.+)"', tables))
+    assert {code.replace(":", "_") for code in re.findall(r'_ROW\(\w+,\s*"([^ "]+) ', tables)} <= known
 
 
 # ---- the page

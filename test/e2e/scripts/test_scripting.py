@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from support.data_types import COMMAND_TABLES
 from support.resp import Error, Status, info_dict
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -175,7 +176,7 @@ def test_blocking_commands_do_not_block(server):
 
 def command_words():
     """The names of all commands, with their subcommands, from the table."""
-    for path in sorted((ROOT / "core/command/table").glob("*.def")):
+    for path in COMMAND_TABLES:
         for name in re.findall(r'COMMAND\((?:\w+, )?\w+, "([^"]+)"', path.read_text()):
             yield name.split("|")
 

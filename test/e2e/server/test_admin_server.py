@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support.data_types import has_toy
 from support.resp import Closed, Error, Status, info_dict
 from support.wait import wait_until
 
@@ -249,7 +250,7 @@ def test_lastsave_is_initially_the_start_time(server):
 
 def test_there_are_no_modules(client, server):
     """The replies are those of Redis 8.8.0 and Valkey 9.1.0 for a missing file."""
-    assert client("MODULE", "LIST") == []
+    assert (client("MODULE", "LIST") == []) != has_toy(client)
     for reply in client.do("MODULE LOAD /no/such.so"), client.do("MODULE LOADEX /no/such.so ARGS a"):
         assert reply == "ERR Error loading the extension. Please check the server logs."
     assert "does not support modules" in server.log()

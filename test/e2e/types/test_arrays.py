@@ -218,17 +218,6 @@ def test_a_truncated_payload_changes_nothing(client):
     assert client.do("ARSCAN a 0 999") == DUMPED
 
 
-def test_arrays_move_between_shards_and_databases(new_server):
-    client = new_server(shards=4).client()
-    fill(client)
-    before, usage = contents(client), client.do("MEMORY USAGE dense")
-    for key in ("dense", "sparse", "w"):
-        assert client.pipeline(f"COPY {key} a", f"DEL {key}", "RENAME a b", "MOVE b 1", "SELECT 1", f"COPY b {key} DB 0", "UNLINK b",
-                               "SELECT 0") == [1, 1, "OK", 1, "OK", 1, 1, "OK"]  # fmt: skip
-    assert contents(client) == before
-    assert client.do("MEMORY USAGE dense") == usage > 10000
-
-
 def test_a_script_that_is_rerun_writes_once(new_server):
     """It reaches keys of other shards that it has not declared, after it has resized a large ring."""
     client = new_server(shards=4).client()

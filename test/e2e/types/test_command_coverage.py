@@ -11,13 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from support.data_types import COMMAND_TABLES
+
 TEST = Path(__file__).resolve().parents[2]
-TABLES = TEST.parent / "core/command/table"
 ROW = re.compile(r'^(?:SUB)?COMMAND\([^"]*"([^"]+)"', re.MULTILINE)
 
 
 def rows():
-    text = "".join(table.read_text() for table in sorted(TABLES.glob("*.def")))
+    text = "".join(table.read_text() for table in COMMAND_TABLES)
     text = re.sub(r"/\*.*?\*/", "", text, flags=re.DOTALL)
     return sorted(set(ROW.findall(text)))
 

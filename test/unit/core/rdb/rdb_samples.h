@@ -3,12 +3,12 @@
 
 #include "core/base/rng.h"
 #include "core/rdb/rdb_value.h"
-#include "core/value/array.h"
+#include "core/types/array/array.h"
+#include "core/types/stream/stream_group.h"
+#include "core/types/stream/stream_idmp.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 #include "core/value/str.h"
-#include "core/value/stream_group.h"
-#include "core/value/stream_idmp.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -188,24 +188,6 @@ static const struct {
 /* Verifies every invariant of the value. */
 static inline void sample_check(const struct entry *e) {
     entry_check(e);
-    switch (entry_type(e)) {
-    case VALUE_LIST: {
-        struct list list = list_of(e);
-        list_check(&list);
-        break;
-    }
-    case VALUE_SET: set_check(set_of(e)); break;
-    case VALUE_ZSET: {
-        struct zset zset = zset_of(e);
-        zset_check(&zset);
-        break;
-    }
-    case VALUE_HASH: hash_check(e); break;
-    case VALUE_STREAM: stream_check(entry_object(e)); break;
-    case VALUE_ARRAY: sparse_array_check(&array_of(e)->elements); break;
-    case VALUE_STRING:
-    case VALUE_TYPE_COUNT: break;
-    }
     (void)entry_bytes(e);
 }
 

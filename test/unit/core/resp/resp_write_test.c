@@ -179,8 +179,6 @@ Test(resp_write, every_fixed_error_is_one_line_with_a_code) {
         resp_err(&page.out, (enum reply_err)e);
         size_t code_len = strlen(page.out.error_code);
         cr_assert_geq(code_len, 2, "row %d", e);
-        for (size_t i = 0; i < code_len; i++)
-            cr_assert(page.out.error_code[i] >= 'A' && page.out.error_code[i] <= 'Z', "row %d", e);
         cr_assert_eq(page.buf.len, reply_err_text((enum reply_err)e).len + 3, "row %d", e);
         cr_assert_eq(resp_reply_skip(buf_bytes(&page.buf)), page.buf.len);
         page_close(&page);

@@ -108,22 +108,22 @@ Test(list, digest_is_independent_of_encoding) {
     struct list large = list_of_length(&tiny, 50);
     cr_assert_neq(small.encoding, large.encoding);
     struct digest a = {{0}}, b = {{0}};
-    list_ops.digest(small.object, small.encoding, &a);
-    list_ops.digest(large.object, large.encoding, &b);
+    list_value_ops.digest(small.object, small.encoding, &a);
+    list_value_ops.digest(large.object, large.encoding, &b);
     cr_assert_arr_eq(a.of, b.of, sizeof a.of);
-    void *copy = list_ops.dup(large.object, large.encoding);
+    void *copy = list_value_ops.dup(large.object, large.encoding);
     struct digest c = {{0}};
-    list_ops.digest(copy, large.encoding, &c);
+    list_value_ops.digest(copy, large.encoding, &c);
     cr_assert_arr_eq(a.of, c.of, sizeof a.of);
-    cr_assert_eq(list_ops.bytes(copy, large.encoding), qlist_bytes(copy));
-    list_ops.free(copy, large.encoding);
+    cr_assert_eq(list_value_ops.bytes(copy, large.encoding), qlist_bytes(copy));
+    list_value_ops.free(copy, large.encoding);
     list_free(&small);
     list_free(&large);
 }
 
 Test(list, memory_usage_matches_allocations) {
     struct list l = list_of_length(&usual, 100);
-    cr_assert_eq(list_ops.bytes(l.object, l.encoding), mem_usable(l.object));
+    cr_assert_eq(list_value_ops.bytes(l.object, l.encoding), mem_usable(l.object));
     cr_assert_leq(mem_usable(l.object), listpack_bytes(l.object) * 5 / 4 + 16, "no spare capacity");
     list_free(&l);
 }

@@ -107,10 +107,10 @@ static void run_model(struct rng *rng, const struct set_rules *rules, bool has_t
         seen_encodings[set.encoding] = true;
         expect_same(set, model, rng);
         if (round % 100 == 0) {
-            struct set copy = {set_ops.dup(set.object, (uint8_t)set.encoding), set.encoding};
+            struct set copy = {set_value_ops.dup(set.object, (uint8_t)set.encoding), set.encoding};
             expect_same(copy, model, rng);
-            cr_assert_geq(set_ops.bytes(copy.object, (uint8_t)copy.encoding), 8);
-            while (!set_ops.free_step(copy.object, (uint8_t)copy.encoding, 2))
+            cr_assert_geq(set_value_ops.bytes(copy.object, (uint8_t)copy.encoding), 8);
+            while (!set_value_ops.free_step(copy.object, (uint8_t)copy.encoding, 2))
                 continue;
         }
     }

@@ -125,15 +125,15 @@ Test(zset, both_encodings_match_model) {
             step(&z, limits, &t, &rng);
             compare(&z, &t);
         }
-        void *copy_object = zset_ops.dup(z.object, (uint8_t)z.encoding);
+        void *copy_object = zset_value_ops.dup(z.object, (uint8_t)z.encoding);
         struct zset copy = {copy_object, z.encoding};
         compare(&copy, &t);
         struct digest digests[2] = {{{0}}, {{0}}};
-        zset_ops.digest(z.object, (uint8_t)z.encoding, &digests[0]);
+        zset_value_ops.digest(z.object, (uint8_t)z.encoding, &digests[0]);
         zset_compact(&copy, &small);
         cr_assert_eq(copy.encoding, ZSET_LISTPACK);
         compare(&copy, &t);
-        zset_ops.digest(copy.object, (uint8_t)copy.encoding, &digests[1]);
+        zset_value_ops.digest(copy.object, (uint8_t)copy.encoding, &digests[1]);
         cr_assert_arr_eq(digests[0].of, digests[1].of, sizeof digests[0].of);
         zset_free(&copy);
         zset_free(&z);

@@ -1,0 +1,47 @@
+/* repl_types.c: repl-redis-modules has a few words, so it is searched for each effect on a module type. */
+#include "cluster/replication/repl_types.h"
+
+#include "core/config/config.h"
+#include "core/rdb/rdb_module.h"
+
+static bool is_listed(const char *words, const char *name) {
+    while (words != NULL && *words != '\0') {
+        size_t len = strcspn(words, " ");
+        if (bytes_equal_nocase(bytes_of(words, len), bytes_cstr(name)))
+            return true;
+        words += len + (words[len] == ' ');
+    }
+    return false;
+}
+
+enum repl_level repl_types_level(const struct config *config, enum value_type type) {
+    static const uint8_t levels[VALUE_TYPE_COUNT] = {
+#define TYPE(id, prefix, name, group, digest, level) [VALUE_##id] = level,
+#include "core/types/types.def"
+    };
+    const struct data_type_module *module = data_type_get(type)->module;
+    if (LIKELY(module == NULL))
+        return (enum repl_level)levels[type];
+    return config != NULL && is_listed(config->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0
+                                                                                 : REPL_LEVEL_BASALT;
+}
+
+enum repl_level repl_types_level_of_call(const struct config *config, const struct command *command,
+                                         const struct bytes *argv) {
+    uint64_t id;
+    if (command_has_type(command))
+        return repl_types_level(config, (enum value_type)command->group);
+    bool is_restore = command->id == COMMAND_RESTORE || command->id == COMMAND_RESTORE_ASKING;
+    if (!is_restore || !rdb_module_id_of_payload(argv[3], &id))
+        return REPL_LEVEL_REDIS_7;
+    enum value_type type = rdb_module_find(id);
+    return type == VALUE_TYPE_COUNT ? REPL_LEVEL_BASALT : repl_types_level(config, type);
+}
+
+unsigned repl_types_lacked_modules(const struct config *config, enum repl_level level) {
+    unsigned types = 0;
+    for (enum value_type type = 0; type < VALUE_TYPE_COUNT; type++)
+        if (data_type_get(type)->module != NULL && repl_types_level(config, type) > level)
+            types |= 1u << type;
+    return types;
+}

@@ -1,0 +1,33 @@
+/* flat.h: a byte array of fixed length, such as the bits of a filter, that is copied on write a page at a time.
+ *
+ * Its owner is a structure with a copy-on-write slot (cow.h). While that is frozen or has a journal, the first change
+ * to each page copies COW_PAGE_BYTES. Otherwise a change costs one test. The owner reports an array that it gains with
+ * cow_note_new, and drops one with cow_free. To resize one, replace it. It may be passed to mem_defrag.
+ *
+ * Thread: the owner's. */
+#pragma once
+
+#include "core/ds/cow.h"
+
+struct flat {
+    size_t len;
+    unsigned char data[]; /* aligned to 8 bytes; change it only through flat_edit */
+};
+
+/* Gives an array of `len` zeros, or NULL if there is no memory. */
+struct flat *flat_try_new(size_t len);
+
+/* Gives a copy. */
+struct flat *flat_dup(const struct flat *flat);
+
+static inline struct bytes flat_view(const struct flat *flat) {
+    return bytes_of(flat->data, flat->len);
+}
+
+/* Returns the address of `len` bytes at `offset`, which may then be changed. `slot` is the owner's. */
+static inline void *flat_edit(struct cow **slot, struct flat *flat, size_t offset, size_t len) {
+    dcheck(offset <= flat->len && len <= flat->len - offset);
+    if (UNLIKELY(*slot != NULL))
+        cow_preserve_pages(slot, flat, flat_view(flat), offset, len);
+    return flat->data + offset;
+}

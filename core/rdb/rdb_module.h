@@ -1,0 +1,68 @@
+/* rdb_module.h: the values of module types. Source: the output of DUMP in Redis 8.8.0.
+ *
+ *   length   the ID: nine characters of six bits each, the type's name; then ten bits, its encoding version
+ *   fields   each a length, enum rdb_module_field, and then the number or string
+ *   length   RDB_MODULE_END
+ *
+ * rdb_value.c writes and checks the ID and the end, so a type's rdb_type_ops see only the fields. Reading a field of
+ * another kind fails the reader (rdb_reader.h). The type must still check what the fields say. Thread: any. */
+#pragma once
+
+#include "core/ds/flat.h"
+#include "core/rdb/rdb_value.h"
+
+enum rdb_module_field {
+    RDB_MODULE_END,
+    RDB_MODULE_SIGNED, /* Redis writes signed integers as RDB_MODULE_UNSIGNED */
+    RDB_MODULE_UNSIGNED,
+    RDB_MODULE_FLOAT,
+    RDB_MODULE_DOUBLE,
+    RDB_MODULE_STRING,
+};
+
+/* ---- fields ---- */
+
+void rdb_module_put_uint(struct rdb_writer *w, uint64_t value);
+void rdb_module_put_double(struct rdb_writer *w, double value);
+void rdb_module_put_string(struct rdb_writer *w, struct bytes text);
+
+/* Writes an array of the saver's value as a string, in steps of about `bytes_max`, and returns true after the last.
+ * *done is part of the type's cursor. It is 0 before the first step, and again after the last. */
+bool rdb_module_put_flat(const struct rdb_saver *saver, struct rdb_writer *w, const struct flat *flat,
+                         size_t *done, size_t bytes_max);
+
+/* Fails the reader, and returns 0, if the number is above `max`. */
+uint64_t rdb_module_get_uint(struct rdb_reader *r, uint64_t max);
+
+/* May be NaN or infinite. */
+double rdb_module_get_double(struct rdb_reader *r);
+
+/* As rdb_reader_string. */
+void rdb_module_get_string(struct rdb_reader *r, struct rdb_string *text_out);
+
+/* Gives a string of exactly `len` bytes as an array, or fails the reader and returns NULL. It allocates only what the
+ * input holds, so `len` may be untrusted. */
+struct flat *rdb_module_get_flat(struct rdb_reader *r, uint64_t len);
+
+/* ---- IDs ---- */
+
+enum { RDB_MODULE_NAME_BYTES = 9, RDB_MODULE_ID_BYTES = 9, RDB_MODULE_WHY_MAX = 128 };
+
+/* The ID with which a module type is written. */
+uint64_t rdb_module_id(enum value_type type);
+
+/* Writes the name in an ID, without a NUL. */
+void rdb_module_name(uint64_t id, char name[RDB_MODULE_NAME_BYTES]);
+
+static inline unsigned rdb_module_version(uint64_t id) {
+    return id & 1023;
+}
+
+/* The module type with the name in this ID, or VALUE_TYPE_COUNT. */
+enum value_type rdb_module_find(uint64_t id);
+
+/* True if values with this ID can be loaded. Otherwise writes why not, in words that follow "the value". */
+bool rdb_module_can_load(uint64_t id, char why_out[RDB_MODULE_WHY_MAX]);
+
+/* True if a DUMP payload, which may be invalid, begins like a module value. */
+bool rdb_module_id_of_payload(struct bytes dump, uint64_t *id_out);

@@ -1,0 +1,115 @@
+/* sparse_array.h: an ordered map from 64-bit indexes to strings, compact for both consecutive and scattered indexes.
+ *
+ * Time and memory depend on the number of elements, never on their indexes: a lookup, write or removal is O(log n) and
+ * an iterator step is O(1). Elements are read as cells (array_cell.h), which stay valid until the next change.
+ *
+ * A zeroed struct is an empty array, and it may be moved. It supports snapshots through `pool.cow`; the reader uses
+ * a copy of the struct. Not thread-safe. */
+#pragma once
+
+#include "core/types/array/array_leaf.h"
+
+#define SPARSE_ARRAY_INDEX_MAX (UINT64_MAX - 1)
+
+struct sparse_array {
+    void *root;      /* private; NULL while empty */
+    unsigned height; /* private; levels above the leaves */
+    uint64_t count;
+    struct array_cell_pool pool;
+};
+
+/* Frees about `effort_max` blocks. Returns true when the array is empty. */
+bool sparse_array_clear_step(struct sparse_array *a, size_t effort_max);
+
+/* Gives a deep copy. */
+struct sparse_array sparse_array_dup(const struct sparse_array *a);
+
+/* ---- reading ---- */
+
+/* The cell at `index`, or ARRAY_CELL_EMPTY. */
+uint64_t sparse_array_find(const struct sparse_array *a, uint64_t index);
+
+/* The greatest index plus one; 0 if the array is empty. */
+uint64_t sparse_array_length(const struct sparse_array *a);
+
+enum { SPARSE_ARRAY_PREFETCH_STAGES = 3 };
+
+/* Prefetches for a lookup: in stage 0 the leaf, then the row, then the cell's block. Do other work in between. */
+void sparse_array_prefetch(const struct sparse_array *a, uint64_t index, unsigned stage);
+
+/* Any change invalidates an iterator, as does cow_unlock. */
+struct sparse_array_iter {
+    uint64_t index; /* of the current element */
+    uint64_t cell;
+    /* The rest is private. */
+    const struct sparse_array *array;
+    const struct cow *cow;
+    const struct array_leaf *leaf; /* NULL at the end */
+    uint64_t low;
+    uint64_t span;
+    int row; /* the next to read */
+    int step;
+};
+
+/* Starts at `from` and ends at `to`, both inclusive; backwards if `from` is greater. Reads the array as it was frozen
+ * or, if `cow` is NULL, as it is. */
+void sparse_array_iter_init(struct sparse_array_iter *it, const struct sparse_array *a, const struct cow *cow,
+                            uint64_t from, uint64_t to);
+
+void sparse_array__next_leaf(struct sparse_array_iter *it);
+
+/* Moves to the next element. Returns false if there is none. */
+static inline bool sparse_array_iter_next(struct sparse_array_iter *it) {
+    while (it->leaf != NULL) {
+        if (UNLIKELY((unsigned)it->row >= it->leaf->rows)) {
+            sparse_array__next_leaf(it);
+            continue;
+        }
+        it->index = array_leaf_index(it->leaf, it->row);
+        it->cell = array_leaf_cell(it->leaf, it->row);
+        it->row += it->step;
+        if (it->index - it->low > it->span)
+            it->leaf = NULL;
+        else if (it->cell != ARRAY_CELL_EMPTY)
+            return true;
+    }
+    return false;
+}
+
+/* Writes the cells of the next elements and returns their number; 0 at the end. */
+size_t sparse_array_iter_cells(struct sparse_array_iter *it, uint64_t cells_out[ARRAY_LEAF_COUNT_MAX]);
+
+/* ---- modifying ---- */
+
+/* Takes a new cell for an index up to SPARSE_ARRAY_INDEX_MAX. Returns true if that had no element. */
+bool sparse_array_put_cell(struct sparse_array *a, uint64_t index, uint64_t cell);
+
+/* The same with a copy of `text`. */
+static inline bool sparse_array_put(struct sparse_array *a, uint64_t index, struct bytes text) {
+    return sparse_array_put_cell(a, index, array_cell_new(text));
+}
+
+/* Removes the elements from `low` to `high`, inclusive, and returns their number. */
+uint64_t sparse_array_remove(struct sparse_array *a, uint64_t low, uint64_t high);
+
+/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe. */
+bool sparse_array_defrag(struct sparse_array *a, uint64_t *cursor, struct mem_defrag *defrag);
+
+/* ---- inspection ---- */
+
+struct sparse_array_stats {
+    uint64_t leaves;
+    uint64_t inner_nodes;
+    uint64_t root_children; /* 1 if the root is a leaf */
+    /* Only if the leaves are read: */
+    uint64_t dense_leaves;
+    uint64_t dense_rows; /* allocated */
+    uint64_t dense_elements;
+    uint64_t sparse_rows; /* allocated */
+};
+
+/* Reads all inner nodes and, if asked to, all leaves. */
+struct sparse_array_stats sparse_array_stats(const struct sparse_array *a, bool has_leaves);
+
+/* Asserts all invariants. */
+void sparse_array_check(const struct sparse_array *a);
