@@ -108,7 +108,7 @@ def check_wrong_directory():
     """The unit's sandbox makes /srv read-only."""
     configure("dir /srv/basalt")
     run("sudo install -d -o basalt /srv/basalt; sudo systemctl restart basalt-server", status=1)
-    wait_until(lambda: "Read-only file system" in run("sudo systemctl status -l basalt-server", status=3))
+    wait_until(lambda: "Read-only file system" in run("sudo journalctl -n 20 -u basalt-server"))
     run("sudo sed -i '$d' /etc/basalt/basalt.conf; sudo systemctl start basalt-server")
 
 
@@ -221,7 +221,7 @@ def check_copy_without_a_guide():
     """What someone does who has read nothing: copy a snapshot under the server that the package has started, and restart it."""
     install()
     run("sudo install -m 600 backup.rdb /var/lib/basalt/dump.rdb; sudo systemctl restart basalt-server", status=1)
-    wait_until(lambda: "chown" in run("sudo systemctl status -l basalt-server", status=3))
+    wait_until(lambda: "chown" in run("sudo journalctl -n 20 -u basalt-server"))
     run("sudo chown basalt: /var/lib/basalt/dump.rdb; sudo systemctl start basalt-server")
     assert holds(redis.Redis(), "backup.rdb")
 
