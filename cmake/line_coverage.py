@@ -6,6 +6,7 @@ Fails if a directory is below its minimum or a function was never called. Profil
 BUILD/coverage.lcov holds the count of each line.
 """
 
+import re
 import subprocess
 import sys
 from collections import Counter, defaultdict
@@ -27,20 +28,24 @@ def export(build):
 def parse(lcov, root):
     """Returns {directory: Counter of lines by whether they ran} and {(path, line, function): calls}.
 
-    Each file that includes an inline function has its own copy, named FILE:FUNCTION. Their calls are added up."""
-    lines, calls = defaultdict(Counter), Counter()
+    Each layer reaches a header by a link of its own (layers.cmake), and each file that includes an inline function has its own
+    copy, named FILE:FUNCTION. Their counts are added up."""
+    runs, calls = Counter(), Counter()
     for record in lcov.split("end_of_record\n")[:-1]:
         fields = [line.split(":", 1) for line in record.splitlines()]
-        path = dict(fields)["SF"].removeprefix(f"{root}/")
-        directory, starts = path.split("/")[0], {}
-        for kind, value in fields if directory in PERCENT_MIN else ():
+        path = re.sub(r".*/layers/\w+/include/", "", dict(fields)["SF"]).removeprefix(f"{root}/")
+        starts = {}
+        for kind, value in fields if path.split("/")[0] in PERCENT_MIN else ():
             number, _, rest = value.partition(",")
             if kind == "FN":
                 starts[rest] = int(number)
             elif kind == "FNDA":
                 calls[path, starts[rest], rest.split(":")[-1].split(";")[-1]] += int(number)
             elif kind == "DA":
-                lines[directory][int(rest) > 0] += 1
+                runs[path, number] += int(rest)
+    lines = defaultdict(Counter)
+    for (path, _), count in runs.items():
+        lines[path.split("/")[0]][count > 0] += 1
     return lines, calls
 
 

@@ -115,7 +115,10 @@ def record(path, missed=0, function="f", calls=1):
     (record("core/b.c", calls=0), 1),
     (record("test/b.c", calls=0), 0),
     (record("net/b.h", function="a.c:f", calls=0) + record("net/b.h", function="b.c:f"), 0),
-], ids=["90 %", "85 %", "core has no minimum", "unreached function", "test code", "inline function"])
+    (record("net/b.h", missed=10, calls=0) + record("build/coverage/layers/cluster/include/net/b.h"), 0),
+    (record("build/coverage/layers/cluster/include/net/b.h", calls=0), 1),
+], ids=["90 %", "85 %", "core has no minimum", "unreached function", "test code", "inline function", "reached through a link",
+        "unreached through a link"])
 def test_coverage_limits(added, status):
     complete = "".join(record(f"{directory}/a.c") for directory in line_coverage.PERCENT_MIN)
     assert line_coverage.report(*line_coverage.parse(complete + added, "/src")) == status
