@@ -32,12 +32,12 @@ static bool parse_in(struct bytes text, int64_t min, int64_t end, int64_t *value
     return num_parse_int(text, value_out) && *value_out >= min && *value_out < end;
 }
 
-bool repl_reference_parse(int argc, const struct bytes *argv, unsigned stream_count, int db_count,
+bool repl_reference_parse(int argc, const struct bytes *argv, unsigned stream_count,
                           struct repl_reference *reference_out) {
     int64_t bytes, before, after, stream;
     if (argc < FIXED_ARGS || (argc - FIXED_ARGS) % 2 != 0 || (argc - FIXED_ARGS) / 2 > SHARDS_MAX ||
-        !parse_in(argv[2], 0, BYTES_MAX, &bytes) || !parse_in(argv[3], REPL_DB_UNKNOWN, db_count, &before) ||
-        !parse_in(argv[4], REPL_DB_UNKNOWN, db_count, &after))
+        !parse_in(argv[2], 0, BYTES_MAX, &bytes) || !parse_in(argv[3], REPL_DB_UNKNOWN, INT32_MAX, &before) ||
+        !parse_in(argv[4], REPL_DB_UNKNOWN, INT32_MAX, &after))
         return false;
     reference_out->extent = (struct repl_extent){bytes, (int)before, (int)after};
     reference_out->count = 0;

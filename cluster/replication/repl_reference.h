@@ -26,6 +26,7 @@ void repl_reference_put(struct buf *to, const struct repl_reference *reference);
 /* True if a command is a reference. */
 bool repl_reference_matches(int argc, const struct bytes *argv);
 
-/* Parses such arguments. Returns false if they are malformed, or exceed one of the two counts. */
-bool repl_reference_parse(int argc, const struct bytes *argv, unsigned stream_count, int db_count,
+/* Parses such arguments. Returns false if they are malformed or name a stream beyond `stream_count`. The databases
+ * are the primary's, and this server may lack them. */
+bool repl_reference_parse(int argc, const struct bytes *argv, unsigned stream_count,
                           struct repl_reference *reference_out) ATTR_MUST_USE;

@@ -6,6 +6,7 @@
 #include "cluster/replication/repl_relay.h"
 #include "cluster/replication/repl_types.h"
 #include "core/base/num.h"
+#include "core/resp/reply_err.h"
 #include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
 
@@ -132,7 +133,7 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s) {
     for (struct bytes rest = repl_stream_unread(s), command;
          (command = take_command(&parser, &rest)).len != 0;)
         if (repl_reference_matches(parser.argc, parser.argv) &&
-            repl_reference_parse(parser.argc, parser.argv, SHARDS_MAX, INT32_MAX, &reference))
+            repl_reference_parse(parser.argc, parser.argv, SHARDS_MAX, &reference))
             bytes += reference.extent.bytes - (int64_t)command.len;
     resp_parser_deinit(&parser);
     return bytes;
@@ -257,9 +258,11 @@ struct bytes repl_stream_take_error(struct bytes *replies, bool is_exec) {
 }
 
 void repl_stream_describe(char *text_out, struct bytes name, int64_t offset, struct bytes error) {
-    snprintf(text_out, REPL_ERROR_SIZE, "cannot apply '%.*s' after offset %" PRId64 ": %.*s",
+    bool lacks_db = bytes_equal(error, reply_err_text(REPLY_ERR_DB_INDEX));
+    snprintf(text_out, REPL_ERROR_SIZE, "cannot apply '%.*s' after offset %" PRId64 ": %.*s%s",
              (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX), name.ptr, offset,
-             (int)(error.len < REPLY_BYTES_MAX ? error.len : REPLY_BYTES_MAX), error.ptr);
+             (int)(error.len < REPLY_BYTES_MAX ? error.len : REPLY_BYTES_MAX), error.ptr,
+             lacks_db ? "; restart this server with as many `databases` as the primary has" : "");
     for (char *c = text_out; *c != '\0'; c++)
         *c = isprint((unsigned char)*c) ? *c : '?';
 }

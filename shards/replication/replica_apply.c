@@ -161,7 +161,7 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
         replica->streams == NULL || conn->is_queueing ||
         shard->server->primary->backlog.end < replica->merged_end ||
         !repl_reference_parse(request->argc, request->argv, replica_streams__count(replica->streams),
-                              shard->engine.db_count, &reference) ||
+                              &reference) ||
         (reference.count == 0 && reference.extent.bytes != 0);
     if (replica->stream.is_corrupt ||
         (reference.count != 0 ? !replica_rounds__add(shard, &reference) : replica->rounds != NULL))
@@ -197,7 +197,7 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
         answer(conn, BYTES_LIT("-ERR unknown command, or not supported in a replication stream\r\n"));
     } else if (selects_missing_db(shard, request)) {
         replica->is_halted = true;
-        answer(conn, BYTES_LIT("-ERR DB index is out of range; raise `databases`\r\n"));
+        answer(conn, BYTES_LIT("-ERR DB index is out of range\r\n"));
     } else if (!shard->server->hooks->route_replicated(conn, request)) {
         return false;
     } else if (request->command->id == COMMAND_EXEC) {

@@ -273,9 +273,13 @@ static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
     shard_set_add_all(&shard->outbox.to_wake, &all);
 }
 
-/* The announced size must be one that a merge can have. */
-static bool check_round(const struct replica_rounds *rounds, struct round *round) {
+/* The announced size must be one that a merge can have. Records for a missing database make the rounds serial, and
+ * its SELECT then fails. Parallel rounds adopt the announced databases, which therefore must exist. */
+static bool check_round(const struct replica_rounds *rounds, struct round *round, int db_count) {
     struct repl_summary sum = {0};
+    if (rounds->check == REPLICA_CHECK_PARALLEL &&
+        (round->extent.db_before >= db_count || round->extent.db_after >= db_count))
+        return false;
     for (unsigned i = 0; i < round->part_count; i++)
         repl_summary_add(&sum, &ITEMS(struct part, rounds->parts)[round->first_part + i].summary);
     round->levels = sum.levels;
@@ -283,13 +287,13 @@ static bool check_round(const struct replica_rounds *rounds, struct round *round
            round->extent.bytes <= repl_merge_estimate(&sum, round->extent.db_before).bytes;
 }
 
-static void combine_checks(struct replica_rounds *rounds) {
+static void combine_checks(struct replica_rounds *rounds, int db_count) {
     EACH_SHARD(host, &rounds->hosts) {
         rounds->check = rounds->tasks[host].check > rounds->check ? rounds->tasks[host].check : rounds->check;
     }
     for (unsigned i = 0; i < ITEM_COUNT(struct round, rounds->rounds); i++)
         if (rounds->check <= REPLICA_CHECK_SERIAL &&
-            !check_round(rounds, &ITEMS(struct round, rounds->rounds)[i]))
+            !check_round(rounds, &ITEMS(struct round, rounds->rounds)[i], db_count))
             rounds->check = REPLICA_CHECK_MALFORMED;
 }
 
@@ -311,7 +315,7 @@ static void on_returned(struct shard *shard, struct message *message) {
 
 static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
     if (rounds->step == STEP_CHECK)
-        combine_checks(rounds);
+        combine_checks(rounds, shard->engine.db_count);
     if (rounds->step == STEP_NEW || (rounds->step == STEP_CHECK && rounds->check <= REPLICA_CHECK_SERIAL)) {
         begin_step(shard, rounds, rounds->step + 1);
         return;

@@ -69,7 +69,7 @@ static void check_reference(struct bytes input) {
     struct repl_reference reference;
     struct buf text = {0};
     int argc = (int)split(input, BYTES_LIT(" "), argv, ARGS_MAX);
-    if (!repl_reference_matches(argc, argv) || !repl_reference_parse(argc, argv, STREAMS_MAX, 16, &reference))
+    if (!repl_reference_matches(argc, argv) || !repl_reference_parse(argc, argv, STREAMS_MAX, &reference))
         return;
     for (unsigned i = 0; i < reference.count; i++)
         must(reference.parts[i].stream < STREAMS_MAX && reference.parts[i].bytes != 0);

@@ -220,6 +220,23 @@ def test_a_failed_command_stops_the_link_unacknowledged(node, fake, lines, reaso
     assert info(replica, "slave_priority") == "100"
 
 
+@pytest.mark.parametrize("program", [None, REDIS])
+def test_a_write_to_a_missing_database_stops_the_link_and_names_the_directive(node, program):
+    """Basalt sends shard streams, and Redis 8.8 the standard stream."""
+    primary, replica = node(program), node(databases=2, propagation_error_behavior="stop")
+    for lines in (["SELECT 2", "SET b 1"], ["SELECT 2", "FLUSHDB"], ["MOVE a 2"], ["COPY a b DB 2"], ["SWAPDB 0 2"],
+                  ["MULTI", "SET b 1", "SELECT 2", "SET c 1", "EXEC"]):
+        primary.pipeline("SELECT 0", "FLUSHALL", "SET a 1")
+        assert replica("REPLICAOF", "127.0.0.1", primary.server.port) == "OK"
+        wait_for_info(replica, "replication", "master_link_status", "up")
+        primary.pipeline(*lines)
+        wait_until(lambda: info(replica, "master_link_status") == "down")
+        assert "as many `databases` as the primary" in wait_until(lambda: info_dict(replica("INFO")).get("master_link_error")), lines
+        wait_for_info(replica, "replication", "master_link_stopped", 1)
+        wait_until(lambda: info(replica, "health_status") == "diverged")
+        assert replica("KEYS", "*") == [b"a"], lines
+
+
 def test_changes_to_the_script_cache_are_applied(node, fake):
     """Redis 6.2 propagates SCRIPT LOAD and SCRIPT FLUSH."""
     replica, sha = follow_fake(node(), fake), hashlib.sha1(b"return(7)").hexdigest()

@@ -644,7 +644,7 @@ def edit_reference(position, value):
     (1, lambda frame: b"", "a frame is missing"),
     (LINK, edit_reference(2, b"9999"), "a round does not match"),
     (LINK, edit_reference(2, b"-1"), "protocol error"),
-    (LINK, edit_reference(4, b"16"), "protocol error"),
+    (LINK, edit_reference(4, b"16"), "a round does not match"),
     (LINK, edit_reference(5, b"4"), "protocol error"),
     (LINK, edit_reference(6, b"20"), "a record is malformed"),
 ], ids="garbage damaged repeated missing size negative database stream length".split())

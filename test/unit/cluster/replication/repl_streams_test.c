@@ -209,13 +209,13 @@ static bool parse(const char *text, struct repl_reference *reference_out) {
         length = strcspn(text, " ");
         argv[argc++] = bytes_of(text, length);
     }
-    return repl_reference_matches(argc, argv) && repl_reference_parse(argc, argv, 4, 16, reference_out);
+    return repl_reference_matches(argc, argv) && repl_reference_parse(argc, argv, 4, reference_out);
 }
 
 Test(repl_reference, every_value_is_checked) {
     static const char *const malformed[] = {
-        "1 0",       "-1 0 0",     "1 -2 0",    "1 0 16", "1 0 0 1",
-        "1 0 0 4 1", "1 0 0 -1 1", "1 0 0 1 0", "x 0 0",  "1 0 0 1 1099511627776"};
+        "1 0",       "-1 0 0",     "1 -2 0",    "1 0 2147483648", "1 0 0 1",
+        "1 0 0 4 1", "1 0 0 -1 1", "1 0 0 1 0", "x 0 0",          "1 0 0 1 1099511627776"};
     struct repl_reference r;
     for (size_t i = 0; i < COUNT_OF(malformed); i++)
         cr_assert_not(parse(malformed[i], &r), "%s", malformed[i]);
