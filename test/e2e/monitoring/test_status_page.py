@@ -277,6 +277,9 @@ def test_each_incident_is_named_until_it_ends(new_server):
         remedies[problem] = cause(new_server)
     for problem, (server, remedy) in remedies.items():
         wait_until(lambda: problems(server)[:1] == [problem])
+        if problem == "superseded":  # it has no replicas either, but that is a consequence
+            wait_until(lambda: complete_samples(server))
+            assert "too-few-replicas" not in problems(server)
         remedy() if remedy else server.kill()
     for server, remedy in remedies.values():
         wait_until(lambda: not remedy or problems(server) == [])
