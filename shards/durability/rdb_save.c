@@ -86,6 +86,10 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    run->request.is_forced ? "Error trying to save the DB. Exit anyway."
                                           : "Error trying to save the DB, can't exit.");
+    if (run->request.kind == RDB_SAVE_FINAL && !run->request.is_forced)
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "Correct the error and stop the server again, or give up the unsaved data with SHUTDOWN NOSAVE.");
     return run->request.is_forced;
 }
 

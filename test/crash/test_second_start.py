@@ -8,7 +8,7 @@ import pytest
 from support.mounts import mounted
 from support.resp import Client
 from support.server import ROOT, free_port, program_under_test, tool
-from support.wait import wait_for_info
+from support.wait import wait_for_info, wait_until
 
 SHARD_COUNTS = [1, 4, 16]
 
@@ -75,12 +75,19 @@ def test_aofs_with_different_names_share_a_directory(new_server, tmp_path, shard
 
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_an_unwritable_dir_is_reported_before_the_first_save(new_server, tmp_path, shard_count):
-    """Like Redis 8.8, the server still starts without an AOF."""
+    """Like Redis 8.8, the server still starts without an AOF, serves, and refuses SIGTERM. Unlike it, it says what to do."""
     (path := tmp_path / "basalt.conf").write_text(f"dir {tmp_path}\n")
     problem = f"{tmp_path}/dump.rdb cannot be saved: Read-only file system; mount it writable or, under systemd, add it to ReadWritePaths="
     with mounted("--bind", "-o", "ro", tmp_path, tmp_path):
         assert problem in tool("--check-config", path, code=1)
-        assert problem in new_server(shards=shard_count, args={"dir": tmp_path, "save": [3600, 1]}).log()
+        server = new_server(shards=shard_count, args={"dir": tmp_path, "save": [3600, 1]})
+        assert problem in server.log() and 'if it needs no snapshots, set save ""' in server.log()
+        assert server.client()("SET", "a", 1) == "OK"
+        server.process.terminate()
+        wait_until(lambda: "give up the unsaved data with SHUTDOWN NOSAVE" in server.log())
+        assert (client := server.client())("GET", "a") == b"1"
+        client.send("SHUTDOWN", "NOSAVE")
+        assert server.wait_for_exit() == 0
         assert "appendonlydir: Read-only file system" in tool("--check-config", path, "--save", "", "--appendonly", "yes", code=1)
         assert tool("--check-config", path, "--save", "").startswith("0 wrong")
     assert "\n0 wrong" in tool("--check-config", path, "--appendonly", "yes")
