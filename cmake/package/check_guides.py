@@ -262,6 +262,18 @@ def check_port_in_use():
     assert is_basalt(redis.Redis())
 
 
+def check_stopped_redis():
+    """It is still enabled, and will want the port at the next boot."""
+    start_redis(has_aof=False)
+    run("sudo systemctl stop redis-server")
+    assert "NOT ENABLED: redis-server is" in paste(code_blocks("OPERATIONS.md", "Installing")[0])
+    assert state("basalt-server") == ["disabled", "inactive"] and state("redis-server") == ["enabled", "inactive"]
+    run("sudo dpkg -i build/release/basalt_*.deb")  # like an upgrade
+    assert state("basalt-server") == ["disabled", "inactive"]
+    run("sudo systemctl disable redis-server; sudo systemctl enable --now basalt-server")
+    assert is_basalt(redis.Redis())
+
+
 def check_migration(has_aof):
     configuration, data = code_blocks("MIGRATION.md", "From Debian's Redis package")
     leave, export_aof, start = code_blocks("MIGRATION.md", "Back to Debian's Redis package")
@@ -320,6 +332,7 @@ SCENARIOS = {
     "a late port and a damaged snapshot": [install, check_late_port, check_damaged_snapshot],
     "a stop that cannot save": [install, check_stop_that_cannot_save],
     "Redis has the port": [check_port_in_use],
+    "Redis is enabled but stopped": [check_stopped_redis],
     "from Debian's Redis and back": [lambda: check_migration(has_aof=False)],
     "from Debian's Redis and back, with the AOF": [lambda: check_migration(has_aof=True)],
     "mistakes in the move from Redis": [check_migration_mistakes],
