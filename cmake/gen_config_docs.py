@@ -1,10 +1,8 @@
 """Writes docs/guides/CONFIG.md from core/config/config.def and config_enum.def.
 
     cmake/gen_config_docs.py           writes the page
-    cmake/gen_config_docs.py --check   fails if the page is out of date
-    cmake/gen_config_docs.py --audit   compares each row's Effect with the code: fails for rows that claim an effect
-                                       though nothing outside core/config reads their field, and for rows that deny
-                                       one though something does
+    cmake/gen_config_docs.py --check   fails if the page is out of date, if a row claims an effect though nothing
+                                       outside core/config reads its field, or if it denies one though something does
 """
 
 import argparse
@@ -18,6 +16,7 @@ ROWS = ROOT / "core/config/config.def"
 ENUMS = ROOT / "core/config/config_enum.def"
 PAGE = ROOT / "docs/guides/CONFIG.md"
 CODE_DIRECTORIES = ("core", "net", "persist", "cluster", "shards")
+ONLY_REPORTED = {"io_threads"}  # read for /metrics, which is no effect
 
 PREAMBLE = """\
 # Configuration
@@ -183,7 +182,7 @@ def fields_in_use():
             if path.is_relative_to(ROOT / "core/config") and path.name != "config_set.c":
                 continue
             used.update(re.findall(r"(?:\bcfg\w*|\bconfig\w*)(?:->|\.)(\w+)", path.read_text()))
-    return used
+    return used - ONLY_REPORTED
 
 
 def audit(groups):
@@ -196,24 +195,20 @@ def audit(groups):
             elif row.grade == "none" and row.field in used:
                 print(f"{row.name}: denies an effect, but something reads the field")
                 findings += 1
-    print(f"{findings} findings")
     return findings
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--check", action="store_true")
-    parser.add_argument("--audit", action="store_true")
     arguments = parser.parse_args()
     groups = read_groups()
-    if arguments.audit:
-        return 1 if audit(groups) else 0
     text = page(groups)
     if arguments.check:
         if not PAGE.exists() or PAGE.read_text() != text:
             print("docs/guides/CONFIG.md is out of date: run cmake/gen_config_docs.py")
             return 1
-        return 0
+        return 1 if audit(groups) else 0
     PAGE.write_text(text)
     return 0
 
