@@ -1,7 +1,7 @@
 /* wait_queue_serve.c: retries blocked commands in the step in which their key becomes ready.
  *
  *   I1  A shard runs a blocked command only between a claim and its finish or release.
- *   I2  Among clients that compete for elements (all but XREAD), none overtakes one with a pending retry. The queue
+ *   I2  Among clients that compete for elements (all that write), none overtakes one with a pending retry. The queue
  *       is *held* until that retry ends.
  *   I3  A served client's effects directly follow those of the command that woke it, in the same AOF frame.
  *   I4  If that frame was reserved before other commands ran (after a lock wait, or in a transaction), I3
@@ -171,7 +171,7 @@ static void serve_key(struct shard *shard, struct wait_queue_key *key) {
             (!w->needs_all_keys && (!e || entry_type(e) != w->value_type)))
             continue;
         entry->seen = key->events;
-        if (!wake(shard, entry) && (w->value_type != VALUE_STREAM || w->needs_all_keys)) {
+        if (!wake(shard, entry) && (w->request.command->flags & CMD_WRITE)) {
             key->is_held = true; /* I2 */
             return;
         }
