@@ -39,7 +39,7 @@ enum command_category {
         CATEGORY_COUNT
 };
 
-_Static_assert(CATEGORY_COUNT <= 32, "a set of categories is a uint32_t");
+_Static_assert(CATEGORY_COUNT <= 32, "there are more than 32 ACL categories: widen their uint32_t sets");
 
 /* The mask of one category: CATEGORY(READ). */
 #define CATEGORY(name) (1U << CATEGORY_##name)

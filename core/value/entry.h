@@ -41,7 +41,8 @@ enum { ENTRY_ALIGNMENT = 8 };
 enum { ENTRY_ALIGNMENT = 16 };
 #endif
 
-_Static_assert(VALUE_TYPE_COUNT <= 16, "a type fits into four bits of `meta`");
+_Static_assert(VALUE_TYPE_COUNT <= 16,
+               "types.def has more than 16 types: widen the type field of entry.meta");
 
 #define ENTRY_NO_EXPIRE INT64_C(-1)
 

@@ -74,7 +74,9 @@ struct value_ops {
     const char *(*encoding_name)(const void *object, uint8_t encoding);
 
     /* Adds the elements to a digest, in the way Redis's DEBUG DIGEST does for this type; see digest.h. A module type
-     * gets an empty digest. If this is NULL, as for a Redis module without a digest, only the type is added. */
+     * gets an empty digest. For each of its module's sequences, it passes the strings and decimal numbers to digest_mix
+     * on another empty digest, and the bytes of that to digest_xor. If this is NULL, as for a Redis module without a
+     * digest, only the type is added. */
     void (*digest)(const void *object, uint8_t encoding, struct digest *digest);
 
     /* Asserts all invariants. */

@@ -8,6 +8,7 @@ from support.cluster import create_cluster
 from support.counts import stop_count
 from support.data_types import Sample, run, type_names
 from support.replication import DEBUG, info, start_replica, wait_for_replicas
+from support.server import tool
 from support.wait import wait_for_info, wait_until
 
 pytestmark = pytest.mark.smoke  # the sanitizer build also has the toy type
@@ -50,6 +51,33 @@ def test_dump_restore_copy_rename_and_scan(new_server, seed):
         run(client, [("RESTORE", "restored", max(0, wanted[1]), client("DUMP", key), "ABSTTL", "REPLACE"),
                      ("COPY", key, "copy", "REPLACE"), ("RENAME", "copy", "renamed"), *sample.commands("change")])
         assert sample.state(client, "restored") == sample.state(client, "renamed") == wanted, key
+
+
+def test_the_state_of_a_sample_shows_its_changes(new_server, seed):
+    """Otherwise the other tests could not fail for a type without a digest."""
+    client = new_server(args=DEBUG).client()
+    samples = fill(client, seed)
+    before = states(client, samples)
+    change(client, samples)
+    assert [key for key, state in states(client, samples).items() if state == before[key]] == []
+
+
+def test_offline_tools(new_server, seed, tmp_path):
+    server = new_server(shards=2, args=DEBUG | {"appendonly": "yes"})
+    client = server.client()
+    samples = fill(client, seed)
+    client("BGREWRITEAOF")
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
+    change(client, samples)
+    wanted = states(client, samples)
+    assert server.terminate() == 0
+    assert "No errors" in tool("--check-aof", server.data_dir / "appendonlydir")
+    for option, name in ("--export-rdb", "dump.rdb"), ("--export-aof", "appendonlydir"):
+        (directory := tmp_path / option.strip("-")).mkdir()
+        tool(option, directory / name, "--dir", server.data_dir, "--appendonly", "yes")
+        assert f" {len(samples)} keys" in tool(option.replace("export", "check"), directory / name)
+        loaded = new_server(data_dir=directory, args=DEBUG | {"appendonly": "no" if name == "dump.rdb" else "yes"})
+        assert states(loaded.client(), samples) == wanted
 
 
 def test_a_snapshot_has_none_of_the_writes_during_it(new_server, seed):
