@@ -127,6 +127,7 @@ SPECIAL_VALUES = {
     "cluster-slot-stats-enabled": "yes, no, cpu, net, mem",
     "bind": "addresses",
     "rdma-bind": "addresses",
+    "repl-redis-modules": "names",
     "replicaof": "host and port, or `no one`",
     "unixsocketperm": "octal, 0 to 777",
     "oom-score-adj-values": "three numbers, -2000 to 2000",

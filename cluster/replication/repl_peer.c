@@ -132,8 +132,8 @@ static const struct {
         {RDB_VERSION_FIELD_TTL,
          "Redis 8.2 cannot receive IDMP, XNACK, arrays or newer relayed commands; if this "
          "replica is 8.8, set repl-redis8-version or repl-unidentified-version"},
-    [REPL_LEVEL_REDIS_8] = {RDB_VERSION_REDIS_8_8, "this replica cannot receive a relayed command that Redis "
-                                                   "8.8 lacks, or whose module is not in repl-redis-modules"},
+    [REPL_LEVEL_REDIS_8] = {RDB_VERSION_REDIS_8_8,
+                            "this replica cannot receive a relayed command that Redis 8.8 lacks"},
     [REPL_LEVEL_BASALT] = {RDB_VERSION_REDIS_8_8, "this replica cannot receive the data; upgrade it"},
 };
 

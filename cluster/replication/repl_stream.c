@@ -6,6 +6,7 @@
 #include "cluster/replication/repl_relay.h"
 #include "cluster/replication/repl_types.h"
 #include "core/base/num.h"
+#include "core/exec/exec.h"
 #include "core/resp/reply_err.h"
 #include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
@@ -20,7 +21,7 @@ struct pending_command {
     size_t bytes;
     enum repl_command_kind kind;
     unsigned excluded_levels;
-    bool is_renamed, is_store;
+    bool needs_basalt, is_store;
 };
 
 /* The primary has accepted these commands, so the limits for clients do not apply. */
@@ -220,12 +221,16 @@ bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
     struct pending_command command = {request->end - s->routed, kind, 0, false, false};
-    if (UNLIKELY(s->engine != NULL))
-        command.is_renamed = !repl_names_can_relay(s->engine, request);
-    if (request->command != NULL && command_arity_ok(request->command, request->argc))
+    if (s->engine != NULL && UNLIKELY(s->engine->names != NULL))
+        command.needs_basalt = !repl_names_can_relay(s->engine, request);
+    if (request->command != NULL && command_arity_ok(request->command, request->argc)) {
+        enum repl_level level =
+            s->engine != NULL ? repl_types_level_of_call(s->engine->config, request->command, request->argv)
+                              : REPL_LEVEL_REDIS_7;
+        command.needs_basalt |= level == REPL_LEVEL_BASALT;
         command.excluded_levels =
-            repl_relay_excluded_levels(request->command, request->argc, request->argv) |
-            ((1u << repl_types_level_of_call(s->config, request->command, request->argv)) - 1);
+            repl_relay_excluded_levels(request->command, request->argc, request->argv) | ((1u << level) - 1);
+    }
     command.is_store = command.excluded_levels != 0 && repl_relay_is_store(request->command);
     buf_put(&s->pending, &command, sizeof command);
     s->routed = request->end;
@@ -294,17 +299,17 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         s->answered += command.bytes;
         s->is_ack_due |= command.kind == REPL_COMMAND_GETACK;
         s->excluded_levels |= command.excluded_levels;
-        s->has_renamed |= command.is_renamed;
+        s->needs_basalt |= command.needs_basalt;
         s->has_store |= command.is_store;
         if (command.kind == REPL_COMMAND_QUEUED)
             continue;
         s->applied = s->answered;
         int64_t end = backlog->end + (int64_t)(s->applied - from);
-        if (s->has_renamed)
+        if (s->needs_basalt)
             backlog->level_end[REPL_LEVEL_BASALT] = end;
         if (s->has_store)
             backlog->store_end = end;
-        s->has_renamed = s->has_store = false;
+        s->needs_basalt = s->has_store = false;
         for (unsigned level = 0; s->excluded_levels != 0; level++, s->excluded_levels >>= 1)
             if (s->excluded_levels & 1)
                 backlog->excluded_end[level] = end;

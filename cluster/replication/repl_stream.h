@@ -10,7 +10,6 @@
 #include "cluster/replication/repl_handshake.h"
 #include "net/conn.h"
 
-struct config;
 struct engine;
 
 enum repl_command_kind {
@@ -29,15 +28,14 @@ struct repl_stream {
     /* Optional. Gets the description of a failed command; true confirms it all the same. */
     bool (*may_skip)(void *ctx, const char *failure);
     void *ctx;
-    const struct engine *engine; /* borrowed; needed only if it has renamed commands (repl_names.h) */
-    const struct config *config; /* borrowed, for repl_types.h; may be NULL */
+    const struct engine *engine; /* borrowed, for repl_names.h and repl_types.h; NULL: neither is applied */
 
     /* Private. */
     struct buf input;
     size_t applied, answered, routed; /* positions in `input`, ascending */
     struct buf pending;               /* one record per command between `answered` and `routed` */
     unsigned excluded_levels;         /* of the commands between `applied` and `answered` (repl_relay.h) */
-    bool has_renamed;                 /* stock replicas may not know the name of one of them */
+    bool needs_basalt;                /* stock replicas may lack the name or the module of one of them */
     bool has_store;                   /* one with excluded levels satisfies repl_relay_is_store */
     struct resp_parser parser;
 };

@@ -4,13 +4,10 @@
 #include "core/config/config.h"
 #include "core/rdb/rdb_module.h"
 
-static bool is_listed(const char *words, const char *name) {
-    while (words != NULL && *words != '\0') {
-        size_t len = strcspn(words, " ");
-        if (bytes_equal_nocase(bytes_of(words, len), bytes_cstr(name)))
+static bool is_listed(const struct config_list *names, const char *name) {
+    for (size_t i = 0; i < names->count; i++)
+        if (bytes_equal_nocase(bytes_cstr(names->items[i]), bytes_cstr(name)))
             return true;
-        words += len + (words[len] == ' ');
-    }
     return false;
 }
 
@@ -22,8 +19,7 @@ enum repl_level repl_types_level(const struct config *config, enum value_type ty
     const struct data_type_module *module = data_type_get(type)->module;
     if (LIKELY(module == NULL))
         return (enum repl_level)levels[type];
-    return config != NULL && is_listed(config->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0
-                                                                                 : REPL_LEVEL_BASALT;
+    return is_listed(&config->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_BASALT;
 }
 
 enum repl_level repl_types_level_of_call(const struct config *config, const struct command *command,

@@ -9,7 +9,7 @@
 
 struct config;
 
-/* The oldest replica that has the type. If `config` is NULL, Redis has no modules. */
+/* The oldest replica that has the type. */
 enum repl_level repl_types_level(const struct config *config, enum value_type type);
 
 /* The same for the type that a command works on, or the module type that it restores. The arity must be valid. */

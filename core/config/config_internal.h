@@ -104,6 +104,7 @@ extern const struct config__row config__rows[CONFIG_COUNT];
 
 extern const struct config__special config__special_rdma_bind;
 extern const struct config__special config__special_bind;
+extern const struct config__special config__special_repl_redis_modules;
 extern const struct config__special config__special_cluster_slot_stats_enabled;
 extern const struct config__special config__special_unixsocketperm;
 extern const struct config__special config__special_oom_score_adj_values;

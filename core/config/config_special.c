@@ -62,19 +62,26 @@ static void list_deinit(void *field) {
     config__list_deinit(field);
 }
 
-static bool bind_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
-                     enum config__source source, struct buf *error_out) {
+static bool words_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
+                      enum config__source source, struct buf *error_out) {
     (void)cfg;
     (void)source;
     count = effective_count(args, count);
-    if (count > BIND_ADDRESS_COUNT_MAX)
-        return reject(error_out, "Too many bind addresses specified.");
     for (size_t i = 0; i < count; i++)
         if (args[i].len == 0 || memchr(args[i].ptr, 0, args[i].len) || memchr(args[i].ptr, ' ', args[i].len))
-            return reject(error_out, "an address must not be empty or contain spaces");
+            return reject(error_out, "a name or address must not be empty or contain spaces");
     config__list_deinit(field);
     *(struct config_list *)field = config__list_of(args, count);
     return true;
+}
+
+const struct config__special config__special_repl_redis_modules = {words_set, list_print, list_deinit};
+
+static bool bind_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
+                     enum config__source source, struct buf *error_out) {
+    if (count > BIND_ADDRESS_COUNT_MAX)
+        return reject(error_out, "Too many bind addresses specified.");
+    return words_set(cfg, field, args, count, source, error_out);
 }
 
 const struct config__special config__special_bind = {bind_set, list_print, list_deinit};

@@ -6,6 +6,7 @@
  *       the pause timeout ends the pause.
  *   I3  each shard writes the `key_counts` of its own slots, while the count is pending on the snapshot channel. */
 #include "cluster/migration/slot_export.h"
+#include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/exec/hidden_slots.h"
@@ -174,7 +175,8 @@ static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) 
  * failure frees the commands and fails the task. */
 static bool check_commands(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
     const char *why;
-    if (exporter->is_to_basalt)
+    bool lacks_modules = repl_types_lacked_modules(shard->engine.config, REPL_LEVEL_REDIS_8) != 0;
+    if (exporter->is_to_basalt || (shard->engine.names == NULL && !lacks_modules))
         return true;
     const struct command *unknown = slot_export_find_unknown(&shard->engine, buf_bytes(commands), &why);
     if (unknown == NULL)

@@ -208,9 +208,14 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
     char text[REPL_ERROR_SIZE];
     const char *reason = text;
     const struct data_type *lacked = lacked_type(sync);
-    if (lacked != NULL)
+    if (lacked != NULL && sync->level < REPL_LEVEL_REDIS_8_0)
         snprintf(text, sizeof text,
-                 "this replica may lack the type '%s'; if it is Redis 8 with the module '%s', add that to "
+                 "only Redis 8 can have the type '%s'; if this replica is that, with the module '%s', set "
+                 "repl-unidentified-version and repl-redis-modules",
+                 lacked->name, lacked->module->name);
+    else if (lacked != NULL)
+        snprintf(text, sizeof text,
+                 "this replica may lack the type '%s'; if it has the module '%s', add that to "
                  "repl-redis-modules",
                  lacked->name, lacked->module->name);
     else if (sync->result == ERR_UNSUPPORTED)

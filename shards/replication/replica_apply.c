@@ -59,8 +59,7 @@ void replica_apply__begin(struct shard *shard) {
     replica->is_halted = false;
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
-    replica->stream.config = shard->engine.config;
-    replica->stream.engine = shard->engine.names != NULL ? &shard->engine : NULL;
+    replica->stream.engine = &shard->engine;
 }
 
 void replica_apply__end(struct shard *shard) {

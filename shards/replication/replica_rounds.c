@@ -438,7 +438,7 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
     EACH_SHARD(host, &rounds->hosts) {
         const struct replica_outcome *outcome = &rounds->tasks[host].outcome;
         primary->counters.apply_errors += outcome->skipped;
-        all.has_renamed |= outcome->has_renamed;
+        all.needs_basalt |= outcome->needs_basalt;
         all.has_store |= outcome->has_store;
         if (outcome->error[0] != '\0')
             memcpy(replica->stream.error, outcome->error, sizeof outcome->error);
@@ -447,7 +447,7 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
         return;
     for (unsigned i = 0; i < ITEM_COUNT(struct round, rounds->rounds); i++)
         keep_round(shard, rounds, &ITEMS(struct round, rounds->rounds)[i]);
-    if (all.has_renamed)
+    if (all.needs_basalt)
         primary->backlog.level_end[REPL_LEVEL_BASALT] = primary->backlog.end;
     if (all.has_store)
         primary->backlog.store_end = primary->backlog.end;

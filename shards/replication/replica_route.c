@@ -11,6 +11,7 @@
 
 #include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_relay.h"
+#include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
 #include "core/command/command_names.h"
 #include "core/resp/resp_parse_fast.h"
@@ -123,9 +124,14 @@ static void route_step(struct pass *pass, const struct step *step, struct conn_r
     }
     if (UNLIKELY(engine->names != NULL)) {
         repl_names_resolve(engine, false, request);
-        pass->outcome->has_renamed |= !repl_names_can_relay(engine, request);
+        pass->outcome->needs_basalt |= !repl_names_can_relay(engine, request);
     }
-    pass->outcome->has_store |= step->needs_newer_level && repl_relay_is_store(request->command);
+    if (UNLIKELY(step->needs_newer_level)) {
+        pass->outcome->has_store |= repl_relay_is_store(request->command);
+        /* The record's level follows the primary's repl-redis-modules, which may list more than this server's. */
+        pass->outcome->needs_basalt |=
+            repl_types_level_of_call(engine->config, request->command, request->argv) == REPL_LEVEL_BASALT;
+    }
     select_db(pass, step->db);
     if (UNLIKELY(step->begins_transaction))
         route_words(pass, COMMAND_MULTI, 1, &BYTES_LIT("MULTI"));

@@ -36,9 +36,9 @@ struct replica_batch {
 
 /* What applying some records has shown. Initially all zero. */
 struct replica_outcome {
-    char error[REPL_ERROR_SIZE]; /* of the first command that has failed and may not be skipped */
-    uint64_t skipped;            /* failed commands that may be */
-    bool has_renamed, has_store; /* as in struct repl_stream */
+    char error[REPL_ERROR_SIZE];  /* of the first command that has failed and may not be skipped */
+    uint64_t skipped;             /* failed commands that may be */
+    bool needs_basalt, has_store; /* as in struct repl_stream */
 };
 
 enum replica_check {

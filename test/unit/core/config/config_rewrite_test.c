@@ -148,6 +148,7 @@ static const char *other_value(enum config_id id) {
     } table[] = {
         {CONFIG_bind, "127.0.0.1 -::1"},
         {CONFIG_rdma_bind, "127.0.0.1"},
+        {CONFIG_repl_redis_modules, "bf ReJSON"},
         {CONFIG_requirepass, "some \\'text\""},
         {CONFIG_masterauth, "secret"},
         {CONFIG_replicaof, "host 6379"},
