@@ -3,8 +3,8 @@
  *
  * A Redis AOF is truncated at the first invalid command. The segments of a Basalt AOF must end at a consistent cut,
  * which is computed as at startup (persist/aof/aof_cut.h) except that it may drop acknowledged writes. Everything
- * later is dropped, including whole generations. --cut-aof ends at the marker before the first one with a later
- * timestamp.
+ * later is dropped, including whole generations. --cut-aof ends at the last common marker that no later write can
+ * precede.
  *   I1  No file is modified in place. The prefix to keep is copied, fsynced and renamed; the original is kept under
  *       an unused name.
  *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut. */
@@ -22,6 +22,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { FIX_WHY_MAX = 1024 };
@@ -286,13 +287,41 @@ static bool fix_segments(struct fix *fix, FILE *answers) {
     return ok;
 }
 
-/* Returns the index of this generation's first marker after `until_ms`, or marker_count. */
-static size_t find_later(const struct fix *fix, uint64_t until_ms) {
-    const struct segment_scan *scan = &fix->scans[0];
-    size_t i = 0;
-    while (i < scan->marker_count && scan->markers[i].time_ms <= until_ms)
-        i++;
-    return i;
+/* Where a generation must end so that it has no write after a given time. */
+struct time_cut {
+    bool is_later;   /* it may have such a write */
+    uint64_t epoch;  /* if so, the last one to keep; 0: none */
+    bool has_time;   /* some marker has a timestamp */
+    bool is_untimed; /* the last marker that is kept has none */
+};
+
+/* A marker dates the writes before it. After a crash and in a copy, the last ones have only the file's time. */
+static bool has_later_tail(const struct fix *fix, unsigned k, uint64_t until_ms) {
+    const struct segment_scan *scan = &fix->scans[k];
+    struct stat status;
+    return !fix_generation(fix)->segments[k].is_closed && scan->marker_count != 0 &&
+           scan->markers[scan->marker_count - 1].end < scan->end &&
+           (fstat(fix->readers[k].fd, &status) != 0 || (uint64_t)status.st_mtime > until_ms / MS_PER_S);
+}
+
+static struct time_cut find_time_cut(const struct fix *fix, uint64_t until_ms) {
+    struct time_cut cut = {.epoch = UINT64_MAX};
+    for (unsigned k = 0; k < fix_generation(fix)->shard_count; k++) {
+        const struct segment_scan *scan = &fix->scans[k];
+        size_t kept = 0;
+        for (; kept < scan->marker_count && scan->markers[kept].time_ms <= until_ms; kept++)
+            cut.has_time |= scan->markers[kept].time_ms != 0;
+        bool has_later_marker = kept < scan->marker_count;
+        bool is_untimed = kept != 0 && scan->markers[kept - 1].time_ms == 0;
+        cut.has_time |= has_later_marker;
+        cut.is_untimed |= is_untimed;
+        if (!has_later_marker && (is_untimed || !has_later_tail(fix, k, until_ms)))
+            continue;
+        uint64_t epoch = kept != 0 ? scan->markers[kept - 1].epoch : 0;
+        cut.is_later = true;
+        cut.epoch = epoch < cut.epoch ? epoch : cut.epoch;
+    }
+    return cut;
 }
 
 /* Truncates the AOF at this generation's last common marker that is at most `epoch`. */
@@ -307,14 +336,13 @@ static bool end_at(struct fix *fix, uint64_t epoch) {
 }
 
 static bool cut_segments(struct fix *fix, uint64_t until_ms) {
-    uint64_t epoch = 0;
-    bool ok = true, is_later = false, is_damaged = false, has_time = false;
-    for (fix->at = 0; ok && !is_later && fix->at < fix->manifest.count; fix->at++) {
+    struct time_cut cut = {0};
+    bool ok = true, is_damaged = false, has_time = false;
+    for (fix->at = 0; ok && !cut.is_later && fix->at < fix->manifest.count; fix->at++) {
         ok = fix_open(fix, &is_damaged) && !is_damaged;
-        has_time |= ok && find_later(fix, 0) < fix->scans[0].marker_count;
-        size_t later = ok ? find_later(fix, until_ms) : 0;
-        is_later = ok && later < fix->scans[0].marker_count;
-        epoch = is_later && later > 0 ? fix->scans[0].markers[later - 1].epoch : 0;
+        if (ok)
+            cut = find_time_cut(fix, until_ms);
+        has_time |= cut.has_time;
         fix_close(fix);
     }
     if (ok && !has_time) {
@@ -322,17 +350,19 @@ static bool cut_segments(struct fix *fix, uint64_t until_ms) {
         puts("To undo a FLUSHALL, delete its line in a segment and run --fix-aof.");
         return false;
     }
-    if (!ok || !is_later) {
+    if (ok && cut.is_untimed)
+        puts("Writes made while aof-timestamp-enabled was off are kept, although they may be later.");
+    if (!ok || !cut.is_later) {
         puts(ok ? "The AOF has no later timestamp; nothing to truncate."
                 : "The AOF is damaged: run --fix-aof first.");
-        return ok;
+        return ok && !cut.is_untimed;
     }
-    fix->at -= epoch ? 1 : 2; /* if this generation starts too late, end at the previous one */
+    fix->at -= cut.epoch ? 1 : 2; /* if this generation starts too late, end at the previous one */
     if (fix->at >= fix->manifest.count) {
         puts("The AOF begins after that time.");
         return false;
     }
-    ok = fix_open(fix, &is_damaged) && end_at(fix, epoch ? epoch : UINT64_MAX);
+    ok = fix_open(fix, &is_damaged) && end_at(fix, cut.epoch ? cut.epoch : UINT64_MAX);
     fix_close(fix);
     return ok;
 }

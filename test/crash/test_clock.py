@@ -122,3 +122,31 @@ def test_aof_can_be_truncated_to_a_timestamp(new_server, set_clock):
         assert server.terminate() == 0
     assert "begins after that time" in tool("--cut-aof", now - DAY, data_dir, code=1)
     assert "Unix time" in tool("--cut-aof", "yesterday", data_dir, code=2)
+
+
+def end_with_one_marker(data_dir):
+    last_lines = [path.read_bytes().splitlines()[-1].split() for path in data_dir.glob("*.seg")]
+    return all(words[:1] == [b"#m"] for words in last_lines) and len({tuple(words[4:5]) for words in last_lines}) == 1
+
+
+@pytest.mark.parametrize("shard_count", [1, 3])
+def test_a_cut_drops_later_writes_that_no_marker_follows(new_server, set_clock, shard_count):
+    """As after a crash. Redis 8.8 puts a timestamp before the writes, and so drops them too."""
+    set_clock(-DAY)
+    server = new_server(shards=shard_count, args={"appendonly": "yes", "aof-timestamp-enabled": "yes"})
+    client, data_dir = server.client(), server.data_dir / "appendonlydir"
+    assert client("MSET", "a", 1, "b", 2) == "OK"
+    wait_until(lambda: end_with_one_marker(data_dir))
+    set_clock(0)
+    assert client("FLUSHALL") == "OK"
+    server.kill()
+    assert "no later timestamp" in tool("--cut-aof", int(time.time()) + 60, data_dir)
+    assert ".whole" in tool("--cut-aof", int(time.time()) - 3600, data_dir)
+    assert server.start().client()("MGET", "a", "b") == [b"1", b"2"]
+
+
+def test_a_cut_fails_if_the_last_writes_have_no_timestamps(new_server):
+    server = new_server(shards=2, args={"appendonly": "yes", "aof-timestamp-enabled": "yes"})
+    assert server.client().pipeline("SET a 1", "CONFIG SET aof-timestamp-enabled no", "FLUSHALL") == ["OK"] * 3
+    assert server.terminate() == 0
+    assert "was off are kept" in tool("--cut-aof", int(time.time()), server.data_dir / "appendonlydir", code=1)
