@@ -1,4 +1,4 @@
-/* histogram.c: reading log-linear histograms.
+/* histogram.c: log-linear histograms.
  *
  * With a precision of 4 bits, bucket b < 16 holds the value b.
  * Bucket b = 16 * (o + 1) + s holds the values whose highest bit is bit o + 4 and
@@ -23,6 +23,10 @@ static struct histogram *new_range(unsigned precision, unsigned first, unsigned 
 
 struct histogram *histogram_new(unsigned precision) {
     return new_range(precision, 0, histogram_bucket_count(precision));
+}
+
+void histogram_add(struct histogram *h, uint64_t value, uint32_t count) {
+    h->counts[histogram_bucket(h->precision, value)] += count;
 }
 
 static bool is_group_empty(const struct histogram *h, unsigned bucket) {

@@ -39,9 +39,7 @@ static inline unsigned histogram_bucket(unsigned precision, uint64_t value) {
 uint64_t histogram_bucket_end(unsigned precision, unsigned bucket);
 
 /* Records `value` `count` times. */
-static inline void histogram_add(struct histogram *h, uint64_t value, uint32_t count) {
-    h->counts[histogram_bucket(h->precision, value)] += count;
-}
+void histogram_add(struct histogram *h, uint64_t value, uint32_t count);
 
 /* Removes one occurrence of `value`. */
 static inline void histogram_remove(struct histogram *h, uint64_t value) {

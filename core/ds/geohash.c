@@ -16,9 +16,7 @@
  * Cost: nine seeks, and one distance per point in the cells, which cover about ten times the shape's area. */
 #include "core/ds/geohash.h"
 
-#include <inttypes.h>
 #include <math.h>
-#include <stdio.h>
 
 #define EARTH_RADIUS   6372797.560856 /* metres */
 #define MERCATOR_RANGE 20037726.37    /* metres, half the equator */
@@ -316,13 +314,5 @@ void geohash_check(const struct geohash_shape *shape, const struct geohash_range
         must(ranges[i].to - ranges[i].from == size && ranges[i].from % size == 0);
         for (unsigned j = 0; j < i; j++)
             must(ranges[i].from != ranges[j].from);
-    }
-}
-
-void geohash_dump(const struct geohash_range *ranges, unsigned count) {
-    for (unsigned i = 0; i < count; i++) {
-        struct geohash_point point = geohash_decode(ranges[i].from + (ranges[i].to - ranges[i].from) / 2);
-        fprintf(stderr, "cell %u: %" PRIx64 " .. %" PRIx64 ", middle %f %f\n", i, ranges[i].from,
-                ranges[i].to - 1, point.lon, point.lat);
     }
 }

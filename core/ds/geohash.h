@@ -68,8 +68,5 @@ bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point p
  * outside it. Order: centre, north, south, east, west, corners. */
 unsigned geohash_cover(const struct geohash_shape *shape, struct geohash_range ranges_out[GEOHASH_CELLS_MAX]);
 
-/* Prints the ranges to stderr, for debugging. */
-void geohash_dump(const struct geohash_range *ranges, unsigned count);
-
 /* Asserts that the ranges are distinct cells of one size and that the first contains the centre. */
 void geohash_check(const struct geohash_shape *shape, const struct geohash_range *ranges, unsigned count);

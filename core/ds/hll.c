@@ -13,7 +13,6 @@
 #include "core/base/simd.h"
 
 #include <math.h>
-#include <stdio.h>
 
 enum {
     DENSE = 0,
@@ -420,26 +419,4 @@ void hll_put_runs(struct bytes hll, struct buf *out) {
         else
             buf_printf(out, "%c:%u", run.bytes == 1 ? 'z' : 'Z', run.length);
     }
-}
-
-void hll_dump(struct bytes hll) {
-    fprintf(stderr, "hyperloglog %p: %zu bytes, %s:", (const void *)hll.ptr, hll.len,
-            hll_is_dense(hll) ? "dense" : "sparse");
-    if (!hll_is_dense(hll)) {
-        struct buf runs;
-        buf_init(&runs);
-        hll_put_runs(hll, &runs);
-        fprintf(stderr, " %.*s\n", (int)runs.len, runs.ptr);
-        buf_deinit(&runs);
-        return;
-    }
-    uint8_t registers[HLL_REGISTERS] = {0};
-    unsigned counts[VALUE_BITS + 2] = {0};
-    (void)hll_merge(registers, hll);
-    for (unsigned i = 0; i < HLL_REGISTERS; i++)
-        counts[registers[i] <= VALUE_BITS ? registers[i] : VALUE_BITS + 1]++;
-    for (unsigned value = 0; value < COUNT_OF(counts); value++)
-        if (counts[value])
-            fprintf(stderr, " %u x %u", counts[value], value);
-    fputc('\n', stderr);
 }

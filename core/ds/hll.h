@@ -80,8 +80,5 @@ uint64_t hll_registers_count(const uint8_t *registers);
  * HyperLogLog key. */
 void hll_check(struct bytes hll);
 
-/* Prints the sparse runs, or a histogram of the dense registers, to stderr. */
-void hll_dump(struct bytes hll);
-
 /* Appends the sparse opcodes as text: "z:LEN" (ZERO), "Z:LEN" (XZERO), "v:VALUE,LEN" (VAL). */
 void hll_put_runs(struct bytes hll, struct buf *out);

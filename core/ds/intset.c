@@ -11,8 +11,6 @@
 #include "core/base/mem.h"
 #include "core/base/simd.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are copied in native byte order");
@@ -202,11 +200,4 @@ bool intset_is_valid(const unsigned char *is, size_t size) {
 void intset_check(const unsigned char *is) {
     must(intset_is_valid(is, intset_bytes(is))); /* I1 I2 */
     must(mem_usable(is) >= intset_bytes(is));
-}
-
-void intset_dump(const unsigned char *is) {
-    fprintf(stderr, "intset %p: %zu numbers of %zu bytes:", (const void *)is, intset_count(is), width_of(is));
-    for (size_t i = 0; i < intset_count(is); i++)
-        fprintf(stderr, " %" PRId64, intset_at(is, i));
-    fputc('\n', stderr);
 }

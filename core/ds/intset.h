@@ -63,6 +63,3 @@ bool intset_is_valid(const unsigned char *is, size_t size);
 
 /* Asserts all invariants. */
 void intset_check(const unsigned char *is);
-
-/* Prints the contents to stderr, for debugging. */
-void intset_dump(const unsigned char *is);

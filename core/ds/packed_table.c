@@ -35,8 +35,6 @@
 #include "core/base/num.h"
 #include "core/ds/packed_node.h"
 
-#include <stdio.h>
-
 enum {
     LOAD = 12,             /* items per node on average, at most */
     CHUNK = 64,            /* nodes per chunk of the directory */
@@ -668,7 +666,7 @@ bool packed_table_expire_step(struct packed_table *t, int64_t now_ms, size_t ite
     return is_done;
 }
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 /* Checks one node and adds it to the totals. */
 static void check_node(const struct packed_table *t, size_t index, size_t *count, size_t *long_count,
@@ -716,20 +714,4 @@ void packed_table_check(const struct packed_table *t) {
     must(expiring == t->expiring);
     must(bytes == t->bytes);
     must(t->count <= t->node_count * LOAD); /* I5 */
-}
-
-void packed_table_dump(const struct packed_table *t) {
-    size_t node_bytes = 0;
-    size_t used = 0;
-    for (size_t i = 0; i < t->node_count; i++) {
-        const struct packed_node *n = *node_ref(t, i);
-        node_bytes += packed_node_bytes(n);
-        used += n == NULL ? 0 : n->used;
-    }
-    fprintf(
-        stderr,
-        "packed_table %p: %zu items (%zu long, %zu expiring) in %zu nodes, max fill %zu; %zu bytes, %zu of "
-        "them nodes, of which records use %zu\n",
-        (const void *)t, t->count, t->long_count, t->expiring, t->node_count, t->max_fill, t->bytes,
-        node_bytes, used);
 }

@@ -157,10 +157,7 @@ int64_t packed_table_expire_hint(const struct packed_table *t);
 bool packed_table_expire_step(struct packed_table *t, int64_t now_ms, size_t items_max,
                               struct packed_visitor visitor);
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 /* Asserts all invariants. O(n). */
 void packed_table_check(const struct packed_table *t);
-
-/* Prints shape and fill to stderr. */
-void packed_table_dump(const struct packed_table *t);

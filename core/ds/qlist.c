@@ -19,8 +19,6 @@
 
 #include "core/base/mem.h"
 
-#include <stdio.h>
-
 struct qlist *qlist_new(const struct qlist_limits *limits) {
     struct qlist *q = mem_zalloc(sizeof *q);
     q->limits = *limits;
@@ -385,16 +383,4 @@ void qlist_check(const struct qlist *q) {
     }
     must(q->tail == prev);
     must(count == q->count && nodes == q->nodes && bytes == q->memory.bytes); /* I2 */
-}
-
-void qlist_dump(const struct qlist *q) {
-    static const char *const kinds[] = {
-        [QLIST_PACKED] = "packed", [QLIST_PLAIN] = "plain", [QLIST_LZF] = "lzf"};
-    fprintf(stderr, "qlist: %zu elements, %zu nodes, %zu bytes\n", q->count, q->nodes, q->memory.bytes);
-    for (const struct qlist_span *s = q->head; s != NULL; s = s->next) {
-        fprintf(stderr, "  span of %u, nodes from %u, %zu elements\n", s->capacity, s->first, s->elements);
-        for (uint32_t i = s->first; i < s->first + s->used; i++)
-            fprintf(stderr, "    %s, %u elements, gap %u, block %zu\n", kinds[s->nodes[i].kind],
-                    s->nodes[i].count, s->nodes[i].gap, mem_usable(s->nodes[i].block));
-    }
 }

@@ -117,7 +117,7 @@ struct qlist_reader {
 struct qlist_raw_node qlist_reader_next(struct qlist_reader *reader, const struct qlist *q,
                                         const struct cow *cow);
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 /* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
  * The caller may move the list itself. */
@@ -125,6 +125,3 @@ bool qlist_defrag(struct qlist *q, uint64_t *cursor, struct mem_defrag *defrag);
 
 /* Asserts all invariants. */
 void qlist_check(const struct qlist *q);
-
-/* Prints nodes and sizes to stderr, for debugging. */
-void qlist_dump(const struct qlist *q);

@@ -148,6 +148,3 @@ size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag
 
 /* Asserts all invariants. */
 void rank_tree_check(const struct rank_tree *t);
-
-/* Prints the structure to stderr. */
-void rank_tree_dump(const struct rank_tree *t);

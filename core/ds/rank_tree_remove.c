@@ -4,8 +4,6 @@
  * splitting and merging. Otherwise it stays underfull until it is empty. */
 #include "core/ds/rank_tree_internal.h"
 
-#include <stdio.h>
-
 enum {
     LEAF_SMALL = RANK_LEAF_MAX / 2,
     LEAF_JOINED_MAX = RANK_LEAF_MAX * 3 / 4,
@@ -259,7 +257,7 @@ size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag
     return rank;
 }
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 struct check {
     const struct rank_tree *t;
@@ -320,13 +318,4 @@ void rank_tree_check(const struct rank_tree *t) {
     must(t->last == c.leaf); /* I5 */
     must(t->last->next == NULL);
     must(c.bytes == t->bytes); /* I6 */
-}
-
-void rank_tree_dump(const struct rank_tree *t) {
-    fprintf(stderr, "rank_tree: %zu elements, %zu bytes, %u levels of nodes; leaves:", t->count, t->bytes,
-            t->depth);
-    for (const struct rank_leaf *leaf = t->first; leaf != NULL; leaf = leaf->next)
-        fprintf(stderr, " %u/%g", leaf->count,
-                leaf->count == 0 ? 0 : zset_member_of_word(leaf->words[0])->score);
-    fprintf(stderr, "\n");
 }

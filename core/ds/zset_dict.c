@@ -30,9 +30,6 @@
 #include "core/base/num.h"
 #include "core/ds/journal.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 enum {
     TAG_BITS = 16,
     DEPTH_MAX = 48, /* unreachable without deliberate collisions */
@@ -414,7 +411,7 @@ void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint6
         segment_resize(dict, hash, size_for(s->used));
 }
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 static void segment_check(const struct zset_dict *dict, const struct zset_dict_segment *s,
                           uint64_t first_hash) {
@@ -460,12 +457,4 @@ void zset_dict_check(const struct zset_dict *dict) {
     }
     must(count == dict->count);
     must(bytes == dict->bytes); /* I5 */
-}
-
-void zset_dict_dump(const struct zset_dict *dict) {
-    fprintf(stderr, "zset_dict: %zu elements, %zu bytes, depth %u\n", dict->count, dict->bytes, dict->depth);
-    for (size_t i = 0; i < dict->directory_len; i++)
-        if (i == 0 || dict->directory[i] != dict->directory[i - 1])
-            fprintf(stderr, "  %zu: depth %u, %u of %u\n", i, dict->directory[i]->depth,
-                    dict->directory[i]->used, dict->directory[i]->cap);
 }

@@ -68,6 +68,3 @@ bool zset_dict_defrag(struct zset_dict *dict, uint64_t *cursor, struct mem_defra
 
 /* Asserts all invariants. */
 void zset_dict_check(const struct zset_dict *dict);
-
-/* Prints the segments and their sizes to stderr. */
-void zset_dict_dump(const struct zset_dict *dict);

@@ -135,8 +135,3 @@ void zset_index_check(const struct zset_index *r) {
     }
     must(bytes == r->element_bytes); /* I2 */
 }
-
-void zset_index_dump(const struct zset_index *r) {
-    rank_tree_dump(&r->tree);
-    zset_dict_dump(&r->index);
-}

@@ -61,4 +61,3 @@ bool zset_index_defrag(struct zset_index *r, uint64_t cursor[2], struct mem_defr
 
 /* Asserts all invariants. */
 void zset_index_check(const struct zset_index *r);
-void zset_index_dump(const struct zset_index *r);

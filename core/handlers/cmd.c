@@ -119,10 +119,6 @@ void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, 
     RESP_SIMPLE_LIT(x->out, "    Prints this help.");
 }
 
-void cmd_container(struct exec *x) {
-    cmd_reply_arity(x);
-}
-
 /* ---- keys ---- */
 
 bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out) {

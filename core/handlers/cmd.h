@@ -48,7 +48,8 @@ void cmd_reply_str(struct exec *x, const struct entry *e);
 /* Replies with `part`, a range of str_view(e). */
 void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part);
 
-/* Replies "wrong number of arguments for 'name' command", for constraints that the arity cannot express. */
+/* Replies "wrong number of arguments for 'name' command", for constraints that the arity cannot express. It is also
+ * the handler of container commands, which lack a subcommand. */
 void cmd_reply_arity(struct exec *x);
 
 /* Replies with an OOM error after an allocation of client-controlled size has failed. */
@@ -56,9 +57,6 @@ void cmd_reply_no_memory(struct exec *x);
 
 /* Writes a HELP reply, an array of simple strings: a title for command `name`, then `lines`, then HELP's own entry. */
 void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, size_t count);
-
-/* Handler of container commands: reports a missing subcommand. */
-void cmd_container(struct exec *x);
 
 /* ---- keys ---- */
 

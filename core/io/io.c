@@ -186,7 +186,7 @@ enum err io_stream_start(struct io *io, struct io_stream *stream, const struct i
 }
 
 void io_stream_enable_nagle(struct io *io, const struct io_stream *stream) {
-    if (strcmp(io_backend_name(io), "sim") != 0)
+    if (io->ops->has_sockets)
         (void)setsockopt(stream->fd, IPPROTO_TCP, TCP_NODELAY, &(int){0}, sizeof(int));
 }
 

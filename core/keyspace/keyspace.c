@@ -19,8 +19,6 @@
 #include "core/keyspace/expire.h"
 #include "core/value/lazyfree.h"
 
-#include <stdio.h>
-
 enum {
     KEYSPACE_SHRINK_PERCENT = 45,
     KEYSPACE_LATENESS_PER_ENTRY_MS = 2,
@@ -392,26 +390,6 @@ void keyspace_check(const struct keyspace *ks) {
         /* I1 of prefetch_cache.h */
         must(e == NULL || keyspace_find(ks, entry_key(e), keyspace_hash(ks, entry_key(e))) == e);
     }
-}
-
-void keyspace_dump(const struct keyspace *ks) {
-    uint32_t segments[SEGMENT_BUCKETS_MAX + 1] = {0};
-    size_t used[SEGMENT_BUCKETS_MAX + 1] = {0};
-    uint64_t hash = 0;
-    do {
-        struct directory_handle handle = directory_open(&ks->directory, hash);
-        uint32_t size = segment_is_empty(&handle.segment) ? 0 : handle.segment.bucket_count;
-        segments[size]++;
-        used[size] += handle.segment.info->used;
-        hash = directory_next_hash(&handle, hash);
-    } while (hash != 0);
-    fprintf(stderr, "keyspace: %zu entries, %zu expiring, %zu bytes, table %zu bytes, depth %u, 2^%u roots\n",
-            ks->count, ks->expiring, ks->bytes, keyspace_table_bytes(ks), directory_depth(&ks->directory),
-            ks->directory.root_bits);
-    for (uint32_t size = 0; size <= SEGMENT_BUCKETS_MAX; size++)
-        if (segments[size] > 0)
-            fprintf(stderr, "  %7u segments of %2u buckets, load %.3f\n", segments[size], size,
-                    size ? (double)used[size] / ((double)segments[size] * size * BUCKET_SLOTS) : 0.0);
 }
 
 void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree) {

@@ -169,8 +169,5 @@ bool keyspace_clear_step(struct keyspace *ks, size_t count_max);
 /* Asserts all invariants. O(n). */
 void keyspace_check(const struct keyspace *ks);
 
-/* Prints the structure of the table to stderr, for debugging. */
-void keyspace_dump(const struct keyspace *ks);
-
 /* Replaces keyspace_options.lazyfree, when the keyspace moves to another engine. */
 void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree);

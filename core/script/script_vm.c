@@ -39,12 +39,6 @@ static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes)
     return now;
 }
 
-static int vm_panic(lua_State *L) {
-    (void)L;
-    must(false); /* a Lua error outside of a protected call */
-    return 0;
-}
-
 static void vm_hook(lua_State *L, lua_Debug *at) {
     (void)at;
     struct script_vm *vm = script_lua_vm(L);
@@ -100,9 +94,8 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     if (!host->random)
         vm->host.random = &vm->random;
     vm->max_bytes = memory_max_bytes;
-    vm->L = lua_newstate(vm_allocate, vm);
+    vm->L = lua_newstate(vm_allocate, vm); /* Lua aborts on an error outside of a protected call */
     must(vm->L);
-    lua_atpanic(vm->L, vm_panic);
     lua_readonly_check(vm->L);
     lua_numbers_check(vm->L);
     lua_operators_check(vm->L);

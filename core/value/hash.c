@@ -13,8 +13,6 @@
 #include "core/base/mem.h"
 #include "core/value/digest.h"
 
-#include <stdio.h>
-
 static unsigned char *rows_of(const struct entry *e) {
     dcheck(!hash_is_table(e) && !hash__is_shared(e));
     return entry_object(e);
@@ -429,18 +427,9 @@ const struct value_ops hash_value_ops = {
     .check = hash_object_check,
 };
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 void hash_check(const struct entry *e) {
     must(entry_type(e) == VALUE_HASH);
     hash_object_check(entry_object(e), entry_object_encoding(e));
-}
-
-void hash_dump(const struct entry *e) {
-    struct hash_iter iter = hash_iter_begin(e);
-    struct hash_item item;
-    fprintf(stderr, "hash (%s), %zu fields\n", entry_encoding_name(e), hash_count(e));
-    while (hash_iter_next(&iter, &item))
-        fprintf(stderr, "  %.*s = %.*s, expires %lld\n", (int)item.field.len, item.field.ptr,
-                (int)item.value.len, item.value.ptr, (long long)item.expire_ms);
 }

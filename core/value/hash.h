@@ -140,6 +140,3 @@ void hash_sample_distinct(const struct entry *e, size_t count, struct rng *rng, 
 
 /* Asserts all invariants. */
 void hash_check(const struct entry *e);
-
-/* Prints the contents to stderr. */
-void hash_dump(const struct entry *e);

@@ -208,13 +208,6 @@ void list_check(const struct list *l) {
         qlist_check(l->object);
 }
 
-void list_dump(const struct list *l) {
-    if (l->encoding == LIST_LISTPACK)
-        listpack_dump(l->object);
-    else
-        qlist_dump(l->object);
-}
-
 /* ---- value_ops ---- */
 
 static void ops_free(void *object, uint8_t encoding) {

@@ -116,6 +116,3 @@ struct qlist_raw_node list_raw_node(const struct list *l, size_t number);
 
 /* Asserts all invariants. */
 void list_check(const struct list *l);
-
-/* Prints the contents to stderr, for debugging. */
-void list_dump(const struct list *l);

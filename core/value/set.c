@@ -411,20 +411,12 @@ const struct value_ops set_value_ops = {
     .check = op_check,
 };
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 void set_check(struct set set) {
     switch (set.encoding) {
     case SET_INTSET: intset_check(set.object); break;
     case SET_LISTPACK: listpack_check(set.object); break;
     case SET_TABLE: packed_table_check(set.object); break;
-    }
-}
-
-void set_dump(struct set set) {
-    switch (set.encoding) {
-    case SET_INTSET: intset_dump(set.object); break;
-    case SET_LISTPACK: listpack_dump(set.object); break;
-    case SET_TABLE: packed_table_dump(set.object); break;
     }
 }

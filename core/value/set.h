@@ -137,10 +137,7 @@ void set_reserve(struct set *set, size_t members, const struct set_rules *rules)
 /* For a fully built result: converts to an intset if possible, or releases a listpack's spare capacity. */
 void set_compact(struct set *set, const struct set_rules *rules);
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 /* Asserts all invariants. */
 void set_check(struct set set);
-
-/* Prints the contents to stderr, for debugging. */
-void set_dump(struct set set);

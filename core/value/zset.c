@@ -12,7 +12,6 @@
 #include "core/value/digest.h"
 
 #include <math.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #define SCORE_INT_MAX 4611686018427387904.0 /* 2^62 */
@@ -534,7 +533,7 @@ void zset_batch_end(struct zset_batch *batch) {
     batch->change_count = 0;
 }
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 void zset_check(const struct zset *z) {
     if (z->encoding == ZSET_INDEX) {
@@ -550,13 +549,6 @@ void zset_check(const struct zset *z) {
         must(zset_find(z, &probe) == rank + 1); /* I1 */
         must(zset_lookup(z, w.name).score == w.score);
     }
-}
-
-void zset_dump(const struct zset *z) {
-    if (z->encoding == ZSET_INDEX)
-        zset_index_dump(zset_index_in(z));
-    else
-        listpack_dump(listpack_in(z));
 }
 
 /* ---- value_ops ---- */

@@ -191,10 +191,7 @@ bool zset_batch_set(struct zset_batch *batch, const struct zset_limits *limits, 
 /* Completes the changes and releases the batch's memory. */
 void zset_batch_end(struct zset_batch *batch);
 
-/* ---- validation and debugging ---- */
+/* ---- validation ---- */
 
 /* Asserts all invariants. */
 void zset_check(const struct zset *z);
-
-/* Prints the contents to stderr, for debugging. */
-void zset_dump(const struct zset *z);

@@ -127,11 +127,6 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd);
 /* Discards all data that is not in flight, to abort the snapshot. */
 void snapshot_writer_drop(struct snapshot_writer *w);
 
-/* True if all complete blocks have been written. */
-static inline bool snapshot_writer_is_idle(const struct snapshot_writer *w) {
-    return w->in_flight == 0 && link_is_empty(&w->ready);
-}
-
 /* True if the scan must go on whatever is buffered, because those blocks may be waiting for its reserved range. */
 static inline bool snapshot_writer_must_continue(const struct snapshot_writer *w) {
     return w->scan.record.entry != NULL && w->scan.record.stage == RECORD_WRITING && w->scan_chunks == 0;

@@ -264,11 +264,3 @@ void wait_queue_check(const struct wait_queue *queue) {
         must(count != 0 || key->is_busy || link_is_linked(&key->ready));
     }
 }
-
-void wait_queue_dump(const struct wait_queue *queue, struct buf *text) {
-    for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {
-        const struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
-        buf_printf(text, "db %d key %.*s: %u wait%s%s\n", key->db, (int)key->name_bytes, key->name,
-                   key->count, key->is_held ? ", held" : "", link_is_linked(&key->ready) ? ", ready" : "");
-    }
-}

@@ -97,6 +97,3 @@ unsigned wait_queue_nokey_count(const struct wait_queue *queue);
 
 /* Verifies the invariants; aborts on a violation. */
 void wait_queue_check(const struct wait_queue *queue);
-
-/* Prints the queues. */
-void wait_queue_dump(const struct wait_queue *queue, struct buf *text);

@@ -25,7 +25,7 @@ enum { EXPORT_PATH_MAX = 4096 };
 struct export {
     struct server *server;
     const char *path;
-    char temporary[EXPORT_PATH_MAX];
+    char temporary[EXPORT_PATH_MAX + sizeof ".tmp"]; /* a truncated name is too long to exist */
     struct rdb_write_file file;
     pthread_barrier_t barrier;
     atomic_int fault; /* enum err */

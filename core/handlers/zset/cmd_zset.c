@@ -184,8 +184,3 @@ void cmd_zset_reply_current_pair(struct exec *x, const struct zset_iter *it) {
     char text[NUM_DOUBLE_SHORT_MAX];
     reply_pair(x->out, it->name, zset_iter_score_text(it, text));
 }
-
-void cmd_zset_reply_pair(struct exec *x, struct bytes name, double score) {
-    char text[NUM_DOUBLE_SHORT_MAX];
-    reply_pair(x->out, name, bytes_of(text, num_from_double(text, score)));
-}

@@ -61,10 +61,7 @@ size_t cmd_zset_range_ranks(const struct zset *z, const struct cmd_zset_range *r
 /* Writes the array header for `count` members. Member-score pairs are flattened in RESP2 and nested in RESP3. */
 void cmd_zset_reply_header(struct exec *x, size_t count, bool has_scores);
 
-/* Writes one member-score pair of such an array. */
-void cmd_zset_reply_pair(struct exec *x, struct bytes name, double score);
-
-/* The same for the current member of an iteration, which may have come from zset_iter_next_name. */
+/* Writes one pair of such an array: the current member of an iteration, which may come from zset_iter_next_name. */
 void cmd_zset_reply_current_pair(struct exec *x, const struct zset_iter *it);
 
 static inline void cmd_zset_reply_element(struct exec *x, const struct zset_iter *it, bool has_scores) {

@@ -27,8 +27,6 @@
 
 #include "core/base/mem.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 enum {
@@ -643,19 +641,6 @@ size_t ordset_check(const struct ordset *set) {
     must(seen.items == set->count);
     must(seen.bytes <= *set->bytes); /* I4; other sets may share the counter */
     return seen.bytes;
-}
-
-static void dump_below(const struct ordset *set, const struct ordset_node *node, size_t level) {
-    fprintf(stderr, "%*slevel %zu: %u of %u\n", (int)(2 * (set->height - level)), "", level, node->count,
-            node->cap);
-    for (size_t i = 0; level > 0 && i < node->count; i++)
-        dump_below(set, inner_children(node)[i], level - 1);
-}
-
-void ordset_dump(const struct ordset *set) {
-    fprintf(stderr, "ordset: %zu items, %u levels\n", set->count, set->height);
-    if (set->root != NULL)
-        dump_below(set, set->root, set->height - 1u);
 }
 
 /* ---- defragmentation ---- */

@@ -133,6 +133,3 @@ void ordset_reader_next(struct ordset_reader *reader);
 
 /* Asserts all invariants. Returns the bytes of all nodes. */
 size_t ordset_check(const struct ordset *set);
-
-/* Prints the structure to stderr, for debugging. */
-void ordset_dump(const struct ordset *set);

@@ -122,6 +122,3 @@ void stream_update_first_id(struct stream *s);
 
 /* Asserts all invariants. */
 void stream_check(const struct stream *s);
-
-/* Prints a summary of the stream to stderr. */
-void stream_dump(const struct stream *s);

@@ -8,9 +8,6 @@
 #include "core/types/stream/stream_node.h"
 #include "core/value/digest.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 static bool stream_free_step(void *object, uint8_t encoding, size_t effort_max) {
     struct stream *s = object;
     struct stream_node node;
@@ -141,15 +138,4 @@ void stream_check(const struct stream *s) {
     stream_iter_init(&it, s, STREAM_ID_MIN, STREAM_ID_MAX, false);
     struct stream_id first = stream_iter_next(&it) ? it.id : STREAM_ID_MIN;
     must(stream_id_compare(first, s->first_id) == 0); /* I3 */
-}
-
-void stream_dump(const struct stream *s) {
-    struct ordset_iter pos;
-    fprintf(stderr, "stream: %" PRIu64 " entries in %zu nodes, %zu bytes, last %" PRIu64 "-%" PRIu64 "\n",
-            s->length, s->log.count, s->bytes, s->last_id.ms, s->last_id.seq);
-    for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos)) {
-        const struct stream_group *g = stream_group_at(item);
-        fprintf(stderr, "  group %.*s: %zu pending, %zu released, %zu consumers\n", (int)g->name.len,
-                g->name.ptr, g->pel.count, g->released_count, g->consumers.count);
-    }
 }

@@ -91,7 +91,5 @@ Test(geohash, cover_cells_are_distinct) {
         struct geohash_range ranges[GEOHASH_CELLS_MAX];
         unsigned count = geohash_cover(&shape, ranges);
         geohash_check(&shape, ranges, count);
-        if (i == 0)
-            geohash_dump(ranges, count);
     }
 }

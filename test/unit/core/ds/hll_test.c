@@ -34,8 +34,6 @@ Test(hll, matches_register_array_model) {
     buf_init(&hll);
     hll_put_empty(&hll);
     for (int round = 0; round < 6000; round++) {
-        if (round % 2000 == 10)
-            hll_dump(buf_bytes(&hll));
         /* Adjacent registers force run splits and merges; later values exceed the sparse maximum. */
         unsigned index = (unsigned)(rng_below(&rng, 40) * 409 + rng_below(&rng, 30));
         unsigned value = 1 + (unsigned)rng_below(&rng, round < 4000 ? 4 : 50);

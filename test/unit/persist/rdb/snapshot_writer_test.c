@@ -147,7 +147,7 @@ Test(snapshot_writer, writers_share_a_file) {
         struct snapshot_writer *w = &fixture.writers[i];
         drain(&fixture, w);
         snapshot_writer_finish(w);
-        while (!snapshot_writer_is_idle(w))
+        while (w->in_flight != 0 || !link_is_empty(&w->ready))
             iterate(&fixture);
         cr_expect_eq(w->fault, ERR_OK);
         cr_expect_eq(snapshot_writer_memory(w), 0);
