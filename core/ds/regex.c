@@ -108,10 +108,9 @@ static void rewrite_escape(struct rewriter *r) {
     } else if (take(r, "x")) {
         rewrite_hex(r);
     } else if (take(r, "Q")) {
-        for (r->can_repeat = false; r->at < r->end && !take(r, "\\E"); r->can_repeat = true) {
-            r->item_at = r->out.len;
+        r->can_repeat = false; /* a repetition after \E repeats nothing */
+        while (r->at < r->end && !take(r, "\\E"))
             put_byte(r, (unsigned char)*r->at++);
-        }
     } else {
         put_byte(r, (unsigned char)*r->at++);
     }

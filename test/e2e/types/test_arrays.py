@@ -116,6 +116,18 @@ SCENARIOS = {
         ("ARGREP a - + RE \\Q.\\E\\x35", [3]),
         ("ARGREP none - + MATCH a", []),
     ],
+    "a repetition of a repetition or of nothing": [
+        ('ARSET a 0 "" a aa aaaa abab *a abb ab', 8),
+        ("ARGREP a - + RE ^a{2}{2}$", [3]),
+        ("ARGREP a - + RE ^(ab){1}{2}$", [4]),
+        ("ARGREP a - + RE ^[ab]{2}?{2}{1}$", [3, 4]),
+        ("ARGREP a - + RE ^a???$", [0, 1]),
+        ("ARGREP a - + RE ^(*a)$", [1]),
+        ("ARGREP a - + RE ^a(?#comment)*$", [1]),
+        ("ARGREP a - + RE ^\\Qab\\E*$", [7]),
+        ("ARGREP a - + RE ^\\Qa\\E{2}$", [1]),
+        ("ARGREP a - + RE ^a{2}*", Error("ERR invalid regular expression: Invalid use of repetition operators")),
+    ],
     "errors": [
         ("SET s 1", "OK"),
         ("ARGET s x", WRONGTYPE),
