@@ -221,10 +221,10 @@ int main(int argc, char **argv) {
     struct config config;
     struct buf error;
     int code = 1;
+    failpoint_read_environment();
     if (tool_run(argc, argv, &code))
         return code;
     address_space_prepare(argv);
-    failpoint_read_environment();
     buf_init(&error);
     config_init_defaults(&config);
     switch (config_load_args(&config, argc, argv, stdin, &error)) {

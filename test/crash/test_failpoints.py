@@ -6,6 +6,7 @@ BASALT_FAILPOINT_SERVER. Each test runs in one fixed server configuration; BASAL
 
 import itertools
 import os
+import subprocess
 import time
 import zlib
 from pathlib import Path
@@ -266,6 +267,17 @@ def test_a_failed_rewrite_loses_no_data(failpoint_server, failpoint, skip, actio
     assert check_rounds(server.client(), 60) == 60
 
 
+def test_enabling_the_aof_leaves_no_files_if_a_segment_cannot_be_hidden(failpoint_server):
+    server, client = start_with_rounds(failpoint_server, 5, shards=2, appendonly="no")
+    client("DEBUG", "FAILPOINT", "aof_rename", "eio", 0, 1)
+    assert client("CONFIG", "SET", "appendonly", "yes") == "OK"
+    wait_until(lambda: persistence_info(client)["aof_last_bgrewrite_status"] == "err")
+    assert client("CONFIG", "SET", "appendonly", "no") == "OK"
+    wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
+    assert [path.name for path in (server.data_dir / "appendonlydir").iterdir() if path.suffix != ".lock"] == []
+    check_rounds(client, 5)
+
+
 def test_an_unsynced_manifest_is_not_relied_on(failpoint_server):
     """The manifest is renamed, but the directory fsync and its retry fail. A power cut could restore the old
     manifest, which does not list the new segments.
@@ -463,6 +475,18 @@ def test_a_crash_at_each_step_of_a_snapshot(failpoint_server, failpoint, step):
     assert check_rounds(client, last) == last
     assert client("SAVE") == "OK"
     assert [path.name for path in server.data_dir.glob("*.rdb*")] == ["dump.rdb"]
+
+
+@pytest.mark.parametrize("fault", ["open eio", "write enospc 1", "write short 1 1", "fsync eio", "rename eio"])
+def test_a_failed_export_keeps_the_previous_file(failpoint_server, tmp_path, fault):
+    server, _ = start_with_rounds(failpoint_server, 20)
+    assert server.terminate() == 0
+    target = tmp_path / "out.rdb"
+    target.write_text("previous")
+    done = subprocess.run([server.program, "--export-rdb", target, "--dir", server.data_dir, "--appendonly", "yes", "--shards", "3"],
+                          env=os.environ | {"BASALT_FAILPOINT": "snapshot_" + fault}, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 1 and f"{target} could not be written" in done.stdout, done.stdout + done.stderr
+    assert list(tmp_path.iterdir()) == [target] and target.read_text() == "previous"
 
 
 def test_release_builds_have_no_failpoints(new_server):

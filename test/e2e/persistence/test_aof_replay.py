@@ -18,7 +18,7 @@ if __name__ == "__main__":
 from support import peer_writes  # noqa: E402
 from support.sample_data import describe  # noqa: E402
 from support.resp import encode, split_line  # noqa: E402
-from support.server import Server, tool  # noqa: E402
+from support.server import Server, free_port, tool  # noqa: E402
 
 RECORDED = Path(__file__).parents[1] / "fixtures"
 AOF = {"appendonly": "yes", "enable-debug-command": "yes"}
@@ -69,6 +69,24 @@ def test_commands_after_the_preamble_of_a_base_are_replayed(stopped):
     (directory / "appendonly.aof.1.incr.aof").touch()
     (directory / "appendonly.aof.manifest").write_text("file appendonly.aof seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n")
     assert stopped.start().client().do("MGET a b") == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("cluster", ["no", "yes"])
+@pytest.mark.parametrize("lines", [["TRIMSLOTS RANGES 2 3300 3300 15000 16383"], ["CLUSTER FLUSHSLOT 3300", "CLUSTER FLUSHSLOT 15495 ASYNC"]],
+                         ids=["redis", "valkey"])
+def test_trimmed_slots_stay_deleted(new_server, cluster, lines):
+    """Redis 8.8 and Valkey 9.1 log these after a slot migration. The tags a, b and c have the slots 15495, 3300 and 7365."""
+    args = AOF | {"cluster-enabled": cluster} | ({"cluster-port": free_port()} if cluster == "yes" else {})
+    server = new_server(start=False, shards=3, args=args)
+    fill = [f"SET {{{tag}}}{i} v PXAT {EXPIRY_MS}" for tag in "abc" for i in range(200)]
+    other_db = ["SELECT 5", "HSET {a} f v", "SADD {c} m", "SELECT 0"] if cluster == "no" else []
+    (server.data_dir / "appendonly.aof").write_bytes(commands(*fill, *other_db, *lines, "SET {a}later v"))
+    for _ in range(2):  # the second start loads Basalt's own files
+        client = server.start().client()
+        assert set(client("KEYS", "*")) == {b"{a}later", *(b"{c}%d" % i for i in range(200))}
+        assert b"db0:keys=201,expires=200," in client("INFO", "keyspace")
+        assert not other_db or client.pipeline("SELECT 5", "KEYS *")[1] == [b"{c}"]
+        assert server.terminate() == 0
 
 
 # ---- refused commands ----

@@ -237,6 +237,28 @@ def test_one_vote_per_epoch_even_across_a_crash(site):
     assert vote(sentinel, 7, sentinel("SENTINEL", "MYID")) == [b"*", 0]
 
 
+def test_renamed_commands_are_set_replaced_removed_and_limited(site):
+    """A command that is renamed to itself is no longer renamed."""
+    sentinel = site.add_sentinel()
+
+    def rename(*pairs):
+        return sentinel("SENTINEL", "SET", "m", *(word for pair in pairs for word in ("rename-command", *pair)))
+
+    def saved():
+        return sorted(re.findall(r"^sentinel rename-command m (.*)", sentinel.file.read_text(), re.MULTILINE))
+
+    assert rename(("CONFIG", "a"), ("SLAVEOF", "b"), ("config", "two words")) == "OK"
+    assert saved() == ["SLAVEOF b", 'config "two words"']
+    assert rename(("slaveof", "SLAVEOF"), ("INFO", "")).startswith("ERR Invalid argument '' for SENTINEL SET")
+    assert rename(("INFO",)).code == "ERR" and len(saved()) == 2
+    assert rename(("slaveof", "SLAVEOF")) == "OK" and saved() == ['config "two words"']
+    assert rename(*((f"c{i}", "x") for i in range(16))).startswith("ERR Too many renamed commands")
+    assert rename(*((f"c{i}", "x") for i in range(15))) == "OK"
+    before = saved()
+    sentinel.kill()
+    assert sentinel.start()("SENTINEL", "FLUSHCONFIG") == "OK" and saved() == before and len(before) == 16
+
+
 def test_no_vote_while_the_file_cannot_be_written(site):
     sentinel = site.add_sentinel()
     assert sentinel("SENTINEL", "SET", "m", "quorum", 1) == "OK"

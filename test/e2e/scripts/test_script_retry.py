@@ -6,6 +6,7 @@ import random
 import pytest
 
 from support.counts import stop_count
+from support.placement import client_on, keys_of
 from support.resp import encode, info_dict
 from support.wait import wait_for_info, wait_until
 
@@ -91,6 +92,27 @@ def test_a_large_value_returns_from_another_database(new_server, command):
     client.pipeline(*(with_key(fill, "{k}") for fill in FILL["set"]))
     client("EVAL", RUN, 1, "{k}", 2, "SPOP", "{k}", len(command.split()), *command.split(), 1)
     assert client.pipeline("SELECT 1", "SCARD {k}") == ["OK", SIZE - 1]
+
+
+@pytest.mark.parametrize("early, late", [(1, 0), (0, 1), (1, 1)])
+def test_a_rollback_after_the_busy_threshold_keeps_earlier_writes_in_the_aof(new_server, early, late):
+    """The busy shard writes the effects of the preceding commands to the AOF, while the script's own stay behind."""
+    server = new_server(shards=2, args={"appendonly": "yes", "busy-reply-threshold": 1, "visiting": "no"})
+    (key,), (remote,) = keys_of(0, 2), keys_of(1, 2)
+    script = f"""for i = 1, {early} do redis.call('append', KEYS[1], 'e') end
+        for round = 1, 10 do local t = os.clock() repeat for i = 1, 1e5 do end until os.clock() > t + 0.002 end
+        for i = 1, {late} do redis.call('append', KEYS[1], 'l') end
+        return redis.call('incr', ARGV[1])"""
+    client = client_on(server, 0)
+    client("SELECT", 11)
+    stops = stop_count(client)
+    assert client.pipeline(("APPEND", key, "before:"), ("EVAL", script, 1, key, remote))[1] == 1
+    assert stop_count(client) > stops and "Slow script" in server.log()
+    client("APPEND", key, ":after")
+    expected = ["OK", [b"before:" + b"e" * early + b"l" * late + b":after", b"1"]]
+    assert client.pipeline("SELECT 11", ("MGET", key, remote)) == expected
+    server.kill()
+    assert server.start().client().pipeline("SELECT 11", ("MGET", key, remote)) == expected
 
 
 def test_a_snapshot_keeps_the_value_from_before_the_script(new_server):

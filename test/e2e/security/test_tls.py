@@ -360,3 +360,17 @@ def test_shard_ports_use_tls_with_tls_cluster(new_server):
     first = server.tls_port + 1
     assert Client(first, tls=tls.context())("SET", "foo", "v") == f"MOVED 12182 127.0.0.1:{first + 1}"
     assert run("redis-cli", "-c", "-p", first, *tool_options(), "SET", "foo", "v") == "OK\n"
+
+
+def test_shard_ports_follow_a_change_of_tls_cluster(new_server):
+    server = new_server(shards=2, tls=True, args={"shard-ports": "yes"})
+    client = server.client()
+    for value, port, context in (("yes", server.tls_port, tls.context()), ("no", server.port, None)):
+        assert client("CONFIG", "SET", "tls-cluster", value) == "OK"
+        with Client(port + 1, tls=context) as first:
+            assert first("SET", "foo", "v") == f"MOVED 12182 127.0.0.1:{port + 2}"
+    with Client(server.port) as plain:
+        assert plain("CONFIG", "SET", "tls-port", 0) == "OK"
+        assert "Unable to listen" in plain("CONFIG", "SET", "tls-cluster", "yes")
+    with Client(server.port + 1) as first:
+        assert first("CONFIG", "GET", "tls-cluster") == [b"tls-cluster", b"no"]

@@ -241,6 +241,17 @@ def test_crash_report_can_be_disabled(new_server):
     assert "CRASH REPORT" not in server.log()
 
 
+@pytest.mark.parametrize("first, then", [("yes", "no"), ("no", "yes")])
+def test_crash_report_can_be_switched_at_run_time(new_server, first, then):
+    server = new_server(args={"enable-debug-command": "yes", "crash-log-enabled": first})
+    assert server.client()("CONFIG", "SET", "crash-log-enabled", then) == "OK"
+    with pytest.raises((Closed, ConnectionError)):
+        server.client()("DEBUG", "PANIC")
+    assert server.wait_for_exit() == -signal.SIGABRT
+    assert ("CRASH REPORT" in server.log(200)) == (then == "yes")
+    server.log_path.write_text("")
+
+
 def test_lastsave_is_initially_the_start_time(server):
     client = server.client()
     info = info_dict(client("INFO", "persistence"))

@@ -6,7 +6,10 @@ import time
 
 import pytest
 
+from support import stall
+from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
+from support.wait import wait_until
 
 LOADING = "LOADING Redis is loading the dataset in memory"
 DEBUG = {"enable-debug-command": "yes"}
@@ -258,6 +261,67 @@ def test_shards_and_locks_are_described(aof_server):
     assert all(re.match(rf"shard {i}: (awake|visited), iteration \d+, \d+ keys, ", line) for i, line in enumerate(shards))
     locks = client("DEBUG", "LOCKS").decode().splitlines()
     assert [line for line in locks if line.startswith("shard")] == [f"shard {i}:" for i in range(aof_server.shards)]
+
+
+def test_locks_shows_the_queue_of_a_key(new_server):
+    """RENAME holds its source while the owner of the target is stopped."""
+    server = new_server(shards=3, args=DEBUG | stall.ARGS)
+    (source,), (target,) = keys_of(0, 3), keys_of(2, 3)
+    renamer, reader, observer, idle = [client_on(server, 0) for _ in range(4)]
+    renamer("SET", source, "v")
+    with stall.stalled(server, 2):
+        for client, command in ((renamer, ("RENAME", source, target)), (reader, ("GET", source)), (observer, ("DEBUG", "LOCKS"))):
+            client.send(*command)
+            stall.settle(idle)
+    assert re.match(r"shard 0:\n  key [0-9a-f]{16}: 2 in its queue, the first for \d+ ms\n", observer.reply().decode())
+    assert (renamer.reply(), reader.reply()) == ("OK", None)
+    wait_until(lambda: observer("DEBUG", "LOCKS") == b"shard 0:\nshard 1:\nshard 2:\n")
+
+
+def test_help_names_the_subcommands(client):
+    lines = client("DEBUG", "HELP")
+    assert lines[0] == "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
+    assert {"HELP", "LOCKS", "OBJECT", "RELOAD", "SLEEP"} <= {line.split(" ")[0] for line in lines}
+    assert client("DEBUG", "NOSUCH") == "ERR unknown subcommand or wrong number of arguments for 'NOSUCH'. Try DEBUG HELP."
+
+
+def test_an_attribute_precedes_the_reply_in_resp3_only(server):
+    """The bytes of Redis 8.8.0."""
+    attribute = b"|1\r\n$14\r\nkey-popularity\r\n*2\r\n$7\r\nkey:123\r\n:90\r\n"
+    reply = b"$39\r\nSome real reply following the attribute\r\n"
+    assert [server.client(resp).call_raw("DEBUG", "PROTOCOL", "attrib")[1] for resp in (2, 3)] == [reply, attribute + reply]
+
+
+def test_replybuffer_resizing_decides_whether_an_idle_client_keeps_its_buffers(new_server):
+    server = new_server(shards=2, args=DEBUG)
+    client, idle = client_on(server, 0), client_on(server, 1)
+
+    def idle_field(name):
+        return int(re.search(rb" %s=(\d+)" % name, bytes(client("CLIENT", "LIST", "ID", number)))[1])
+
+    assert client.pipeline("DEBUG REPLYBUFFER RESIZING 0", "DEBUG REPLYBUFFER OTHER 1") == ["OK", "ERR syntax error"]
+    number, _ = idle.pipeline("CLIENT ID", ("ECHO", "x" * 8000))
+    time.sleep(2.3)  # buffers are freed after two seconds
+    kept = idle_field(b"tot-mem")
+    assert client.do("DEBUG REPLYBUFFER RESIZING 1") == "OK"
+    wait_until(lambda: idle_field(b"tot-mem") <= kept - 8000)
+
+
+def test_a_file_with_every_directive_starts_the_same_server(new_server, tmp_path):
+    path = tmp_path / "basalt.conf"
+    path.write_text("# kept\nhz 20\n")
+    server = new_server(shards=2, config_file=path, args=DEBUG)
+
+    def settings():
+        words = server.client()("CONFIG", "GET", "*")
+        return {name: value for name, value in zip(words[::2], words[1::2]) if name != b"port"}
+
+    before = settings()
+    assert server.client()("DEBUG", "CONFIG-REWRITE-FORCE-ALL") == "OK"
+    assert {"# kept", "hz 20", "maxmemory-policy noeviction"} <= set(path.read_text().splitlines())
+    server.kill()
+    server.start()
+    assert settings() == before
 
 
 def test_change_repl_id(new_server):

@@ -200,6 +200,16 @@ def test_under_systemd_a_start_waits_for_its_ports(new_server, monkeypatch, dire
     socket.create_connection(("127.0.0.1", port)).close()
 
 
+def test_under_upstart_the_server_stops_itself_until_it_is_continued(new_server, monkeypatch):
+    """For the stanza `expect stop`. It does not daemonize."""
+    monkeypatch.setenv("UPSTART_JOB", "basalt")
+    server = new_server(args={"supervised": "upstart", "daemonize": "yes"}, start=False).start(wait=False)
+    wait_until(lambda: Path(f"/proc/{server.process.pid}/stat").read_text().rpartition(")")[2].split()[0] == "T")
+    server.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: "Ready to accept" in server.log())
+    assert b"process_supervised:upstart\r\n" in server.client()("INFO", "server")
+
+
 def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     server = new_server(shards=2, start=False)
     plain = server.command

@@ -25,6 +25,20 @@ def test_cardinality_of_unions_and_differences(client):
     assert client("SUNIONCARD", "1", "a", "APPROX", "LIMIT").code == "ERR"
 
 
+@pytest.mark.parametrize("tag", ["{t}", ""], ids=["one slot", "any slot"])
+def test_a_large_set_minus_many_small_ones(client, tag):
+    """The small sets, of every encoding, are merged first. "007" is not the number 7, and the empty string is a member."""
+    large = {b"", b"007", b"x" * 100, *(b"%d" % i for i in range(600)), *(b"m%d" % i for i in range(600))}
+    small = [{b"7", b"8", b"-1"}, {b"m1", b"8", b"other"}, {b"x" * 100, b"9"}, {b"m2"}, {b"599"}]
+    keys = [tag + key for key in KEYS[:8]]  # the last two do not exist
+    client.pipeline(*(("SADD", key, *members) for key, members in zip(keys, [large, *small])))
+    expected = large.difference(*small)
+    assert sorted(client("SDIFF", *keys)) == sorted(expected)
+    assert client.pipeline(("SDIFFCARD", 8, *keys), ("SDIFFCARD", 8, *keys, "LIMIT", 5)) == [len(expected), 5]
+    assert client("SDIFFSTORE", keys[1], *keys) == len(expected)
+    assert set(client("SMEMBERS", keys[1])) == expected and set(client("SMEMBERS", keys[2])) == small[1]
+
+
 def test_pfselftest(client):
     assert client("PFSELFTEST") == "OK"
 

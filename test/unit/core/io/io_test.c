@@ -618,6 +618,39 @@ Test(io, a_failed_accept_is_reported_and_accepting_goes_on_later) {
     }
 }
 
+Test(io, stopping_a_listener_closes_a_connection_that_was_accepted_but_not_dispatched) {
+    cr_assert(fixture_open(fixture, (struct io_options){.backend = IO_EPOLL}));
+    struct peer p = peer_connect(fixture);
+    while (io_poll(fixture->io, 2000000) == 0) {
+    }
+    io_listener_stop(fixture->io, &fixture->listener);
+    io_dispatch(fixture->io);
+    cr_assert_eq(io_listener_start(fixture->io, &fixture->listener), ERR_OK);
+    char byte;
+    for (unsigned i = 0; i < 2000 && peer_read(p, &byte, 1) == PEER_NOTHING; i++)
+        fixture_step(fixture);
+    cr_assert_eq(peer_read(p, &byte, 1), 0);
+    cr_assert_eq(fixture->conn_count, 0);
+    peer_close(p);
+    fixture_close(fixture);
+}
+
+Test(io, enabling_nagle_clears_tcp_nodelay) {
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = peer_connect(fixture);
+        fixture_await_conns(fixture, 1);
+        const struct io_stream *stream = &fixture->conns[0]->stream;
+        int is_on = 1;
+        socklen_t size = sizeof is_on;
+        if (!fixture->sim)
+            cr_assert_eq(setsockopt(stream->fd, IPPROTO_TCP, TCP_NODELAY, &is_on, size), 0);
+        io_stream_enable_nagle(fixture->io, stream);
+        if (!fixture->sim)
+            cr_assert(getsockopt(stream->fd, IPPROTO_TCP, TCP_NODELAY, &is_on, &size) == 0 && !is_on);
+        peer_close(p);
+    }
+}
+
 Test(io, a_stopped_listener_accepts_nobody_and_can_be_started_again) {
     FOR_EACH_BACKEND(fixture) {
         io_listener_stop(fixture->io, &fixture->listener);

@@ -1,8 +1,10 @@
 /* The keyspace against a reference model: an array with one record per possible key. */
+#include "core/base/heap.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/keyspace/expire.h"
 #include "core/keyspace/keyspace.h"
+#include "core/keyspace/keyspace_defrag.h"
 #include "core/keyspace/keyspace_internal.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "core/value/str.h"
@@ -531,4 +533,34 @@ Test(keyspace, a_slot_is_counted_scanned_and_dropped_without_touching_others) {
         keyspace_check(m.ks);
         keyspace_free(m.ks);
     }
+}
+
+/* Between the steps, chunks are split and merged, and slots become empty. */
+Test(keyspace, defragmentation_moves_the_slot_index_while_it_changes) {
+    struct heap *heap = heap_new();
+    mem_use_heap(heap);
+    struct slot_model m = {.ks = keyspace_new(&(struct keyspace_options){.has_slot_index = true})};
+    struct keyspace_defrag pass = {0};
+    for (size_t id = 0; id < SLOT_KEYS; id++)
+        slot_toggle(&m, id);
+    struct slot_keys *keys = slot_index_keys(m.ks->slot_index, SLOT_A);
+    uintptr_t first_chunk = (uintptr_t)keys->chunks[0].prefixes, old_keys = (uintptr_t)keys;
+    cr_assert(keyspace_defrag_step(m.ks, &pass,
+                                   &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .effort_left = INT32_MAX}));
+    keys = slot_index_keys(m.ks->slot_index, SLOT_A);
+    cr_assert((uintptr_t)keys != old_keys && (uintptr_t)keys->chunks[0].prefixes != first_chunk);
+
+    size_t next = 0;
+    while (!keyspace_defrag_step(m.ks, &pass, &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .effort_left = 1}))
+        for (int i = 0; pass.index_cursor >> 32 == SLOT_A && i < 1000; i++)
+            slot_toggle(&m, next++ % SLOT_KEYS);
+    cr_assert_geq(next, SLOT_KEYS);
+    keyspace_check(m.ks);
+    for (uint64_t at = 0; at < KEYSPACE_POSITION_END;)
+        at = keyspace_slot_scan(m.ks, SLOT_A, at, 50, (struct keyspace_visitor){slot_visit, &m});
+    for (size_t id = 0; id < SLOT_KEYS; id++)
+        cr_assert_eq(m.visits[id], m.present[id] && id % 2 == 0, "key %zu", id);
+    keyspace_free(m.ks);
+    mem_use_heap(NULL);
+    heap_delete(heap);
 }

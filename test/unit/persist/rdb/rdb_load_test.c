@@ -19,7 +19,8 @@ struct host {
     atomic_uint_fast64_t loaded;
     uint64_t since_turn[THREADS]; /* progress */
     uint64_t step_max[THREADS];
-    uint64_t cancel_at; /* progress */
+    uint64_t cancel_at;       /* progress */
+    uint64_t bad_at[THREADS]; /* if not 0: the thread's reads that end beyond this offset fail */
     bool is_stream, is_check;
     struct rdb_index arriving; /* if not empty: its blocks arrive apart from the rest */
     size_t next[THREADS];
@@ -32,6 +33,9 @@ static _Thread_local unsigned this_thread;
 
 static enum err read_file(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     const struct host *host = ctx;
+    *read_out = 0;
+    if (host->bad_at[this_thread] != 0 && offset + len > host->bad_at[this_thread])
+        return ERR_IO;
     *read_out = len < host->file.len - offset ? len : (size_t)(host->file.len - offset);
     memcpy(to, host->file.ptr + offset, *read_out);
     return ERR_OK;
@@ -170,6 +174,23 @@ Test(rdb_load, a_huge_value_loads_in_steps_below_one_percent_and_can_be_canceled
         cr_assert_eq(host.step_max[1] > 0, i % 2 == 1);
         host = (struct host){.file = host.file, .cancel_at = 50 * percent};
         cr_assert_eq(load(&host), ERR_CANCELED, "case %zu", i);
+        buf_deinit(&host.file);
+    }
+}
+
+/* The owner of the key "a" reads the value from the file itself. */
+Test(rdb_load, a_read_error_inside_a_huge_value_is_not_reported_as_bad_data) {
+    static const enum rdb_type types[] = {RDB_STRING, RDB_HASH};
+    char expected[RDB_FILE_WHY_MAX];
+    snprintf(expected, sizeof expected, "read error: %s", err_text(ERR_IO));
+    for (size_t i = 0; i < THREADS * COUNT_OF(types); i++) {
+        size_t thread = i % THREADS;
+        struct host host = {.file = file_of_one_value(types[i / THREADS], thread ? "a" : "b"),
+                            .cancel_at = UINT64_MAX};
+        host.bad_at[thread] = host.file.len / 2;
+        cr_assert_neq(load(&host), ERR_OK, "case %zu", i);
+        cr_assert_str_eq(host.result.why, expected, "case %zu: %s", i, host.result.why);
+        cr_assert_eq(host.contents, 0);
         buf_deinit(&host.file);
     }
 }
