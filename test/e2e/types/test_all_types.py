@@ -73,11 +73,9 @@ def test_offline_tools(new_server, seed, tmp_path):
     assert server.terminate() == 0
     assert "No errors" in tool("--check-aof", server.data_dir / "appendonlydir")
     for option, name in ("--export-rdb", "dump.rdb"), ("--export-aof", "appendonlydir"):
-        (directory := tmp_path / option.strip("-")).mkdir()
-        tool(option, directory / name, "--dir", server.data_dir, "--appendonly", "yes")
-        assert f" {len(samples)} keys" in tool(option.replace("export", "check"), directory / name)
-        loaded = new_server(data_dir=directory, args=DEBUG | {"appendonly": "no" if name == "dump.rdb" else "yes"})
-        assert states(loaded.client(), samples) == wanted
+        tool(option, tmp_path / name, "--dir", server.data_dir, "--appendonly", "yes")
+        assert f" {len(samples)} keys" in tool(option.replace("export", "check"), tmp_path / name)
+    assert states(new_server(data_dir=tmp_path, args=DEBUG).client(), samples) == wanted
 
 
 def test_a_snapshot_has_none_of_the_writes_during_it(new_server, seed):

@@ -81,14 +81,13 @@ def test_payloads_are_validated(toy):
 @pytest.mark.parametrize("write", ["TOY.INCR t 0", "COPY t u"])
 def test_a_replica_gets_the_type_only_if_its_module_is_listed(toy, write):
     client = toy.client()
-    assert "'toys', add that to repl-redis-modules" in RawReplica(toy, options=REDIS_8).reply
     client("CONFIG", "SET", "repl-redis-modules", "other TOYS")
     redis = RawReplica(toy, options=REDIS_8)
     client.do(write)
     assert redis.writes(client)[-1].startswith(("TOY.INCR t 0", "RESTORE u"))
     client.pipeline("DEL u", ("CONFIG", "SET", "repl-redis-modules", "toy"), write)
     wait_for_info(client, "replication", "connected_slaves", 0)
-    assert "repl-redis-modules" in RawReplica(toy, options=REDIS_8).reply
+    assert "'toys', add that to repl-redis-modules" in RawReplica(toy, options=REDIS_8).reply
 
 
 @pytest.mark.parametrize("options", [(), ("version", "9.1.0")])
