@@ -422,8 +422,7 @@ int tool_fix_aof(int argc, char **argv, exec_handler *const *handlers, FILE *ans
 
 int tool_cut_aof(int argc, char **argv) {
     struct request request = {.is_cut = true};
-    if (argc != 4 || !num_parse_uint(bytes_cstr(argv[2]), &request.until_s) ||
-        request.until_s > INT32_MAX * UINT64_C(1000)) {
+    if (argc != 4 || !num_parse_uint(bytes_cstr(argv[2]), &request.until_s) || request.until_s > UINT32_MAX) {
         puts("Expected a Unix time in seconds and an AOF.");
         return 2;
     }

@@ -122,6 +122,7 @@ def test_aof_can_be_truncated_to_a_timestamp(new_server, set_clock):
         assert server.terminate() == 0
     assert "begins after that time" in tool("--cut-aof", now - DAY, data_dir, code=1)
     assert "Unix time" in tool("--cut-aof", "yesterday", data_dir, code=2)
+    assert "in seconds" in tool("--cut-aof", now * 1000, data_dir, code=2)
 
 
 def end_with_one_marker(data_dir):
