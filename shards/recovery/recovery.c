@@ -42,9 +42,15 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
+#include <string.h>
 
 static const int64_t RECOVERY_REPORT_NS = 2000000000;
+
+static struct io_fs *recovery_fs(const struct server *server) {
+    return server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
+}
 
 struct recovery *recovery_new(struct server *server) {
     struct recovery *r = mem_zalloc(sizeof *r);
@@ -53,8 +59,8 @@ struct recovery *recovery_new(struct server *server) {
     r->config = config_clone(server->config);
     r->is_aof = server->config->appendonly;
     r->what = r->is_aof ? "The AOF" : "The snapshot";
-    r->location = (struct manifest_location){server->sim ? io_sim_fs(server->sim, 0) : io_fs_real(),
-                                             server->config->appenddirname, server->config->appendfilename};
+    r->location = (struct manifest_location){recovery_fs(server), server->config->appenddirname,
+                                             server->config->appendfilename};
     pthread_barrier_init(&r->barrier, NULL, r->threads);
     return r;
 }
@@ -73,7 +79,7 @@ void recovery_free(struct recovery *r) {
 }
 
 bool recovery_is_needed(const struct server *server) {
-    struct io_fs *fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
+    struct io_fs *fs = recovery_fs(server);
     int fd;
     if (server->config->appendonly)
         return true;
@@ -81,6 +87,39 @@ bool recovery_is_needed(const struct server *server) {
     if (e == ERR_OK)
         io_fs_close(fs, fd);
     return e != ERR_NOTFOUND;
+}
+
+struct manifest_search {
+    const char *own_name;
+    bool has_own;
+    char other[NAME_MAX + 1]; /* the appendfilename of another manifest, or empty */
+};
+
+static void recovery_on_file(void *ctx, const char *file) {
+    struct manifest_search *search = ctx;
+    const char *suffix = strrchr(file, '.');
+    if (suffix == NULL || strcmp(suffix, ".manifest") != 0)
+        return;
+    struct bytes name = {file, (size_t)(suffix - file)};
+    if (bytes_equal(name, bytes_cstr(search->own_name)))
+        search->has_own = true;
+    else
+        snprintf(search->other, sizeof search->other, "%.*s", (int)name.len, file);
+}
+
+void recovery_report_unused_aof(struct server *server) {
+    const struct config *config = server->config;
+    struct manifest_search search = {.own_name = config->appendfilename};
+    if (io_fs_list(recovery_fs(server), config->appenddirname, recovery_on_file, &search) != ERR_OK)
+        return;
+    if (!config->appendonly && search.has_own)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "The AOF in %s is not loaded. To use it, restart with appendonly yes",
+                   config->appenddirname);
+    else if (config->appendonly && !search.has_own && search.other[0] != '\0')
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "The AOF in %s is not loaded. To use it, restart with appendfilename %s",
+                   config->appenddirname, search.other);
 }
 
 void recovery_set_serving(struct recovery *r) {

@@ -15,6 +15,9 @@ struct shard;
 /* True if there is a file to load or an AOF to open. */
 bool recovery_is_needed(const struct server *server);
 
+/* Logs a warning if the configuration leaves an AOF unloaded that is probably this server's. Call before recovery. */
+void recovery_report_unused_aof(struct server *server);
+
 /* Call before the shard threads start. Paths come from the configuration, relative to the working directory (`dir`). */
 struct recovery *recovery_new(struct server *server);
 void recovery_free(struct recovery *recovery);

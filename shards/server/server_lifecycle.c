@@ -464,6 +464,8 @@ static bool server_start_metrics(struct server *server) {
 }
 
 int server_run(struct server *server) {
+    if (!server->config->is_sentinel)
+        recovery_report_unused_aof(server);
     if (!server->config->is_sentinel && recovery_is_needed(server))
         server_prepare_recovery(server);
     disk_stall_tick(server, false);

@@ -150,3 +150,18 @@ def test_run_ha_leaves_running_nodes_alone(tmp_path):
             assert again.returncode == 1 and "already running" in again.stderr
         finally:
             group.terminate()
+
+
+@pytest.mark.parametrize("changed, remedy", [({"appendonly": "no"}, "appendonly yes"),
+                                             ({"appendfilename": "other.aof"}, "appendfilename appendonly.aof")])
+def test_a_start_that_leaves_the_aof_unloaded_says_so(new_server, changed, remedy):
+    """Redis 8.8 also starts empty, without a warning."""
+    settings = {"appendonly": "yes", "appendfilename": "appendonly.aof", "save": ""}
+    server = new_server(shards=2, args=settings)
+    assert server.client()("SET", "k", "v") == "OK"
+    server.terminate()
+    server.start(args=changed)
+    assert server.client()("GET", "k") is None and f"is not loaded. To use it, restart with {remedy}" in server.log_since_start()
+    server.terminate()
+    server.start(args=settings)
+    assert server.client()("GET", "k") == b"v" and "is not loaded" not in server.log_since_start()
