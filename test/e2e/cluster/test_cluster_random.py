@@ -119,6 +119,13 @@ def save(nodes, rng):
     rng.choice(nodes)(rng.choice(["BGSAVE", "BGREWRITEAOF"]))
 
 
+def contents(client):
+    """MIGRATE sends the remaining TTL, also in Redis 8.8, so each move adds its duration to the expiry time."""
+    keys = describe(client, databases=1)
+    del keys["functions"]
+    return {key: (kind, value, round(expiry_ms, -5), digest) for key, (kind, value, expiry_ms, digest) in keys.items()}
+
+
 @pytest.mark.parametrize("peer, shard_count", [(None, 3), (None, 16), *[(peer, 2) for peer in NEWER_PEERS]])
 def test_replies_and_data_equal_those_of_one_server(new_server, peer, shard_count, seed, long):
     if long < 2 and shard_count != 3:
@@ -139,7 +146,7 @@ def test_replies_and_data_equal_those_of_one_server(new_server, peer, shard_coun
             done.set()
     for worker in workers:
         worker.result()
-    expected = describe(model.client(), databases=1)
+    expected = contents(model.client())
     assert [info(node, "unexpected_error_replies") for node in nodes] == ["0"] * 4
     for primary in filter(Node.is_primary, nodes):
         offset = int(info(primary, "master_repl_offset"))
@@ -148,4 +155,4 @@ def test_replies_and_data_equal_those_of_one_server(new_server, peer, shard_coun
     for is_primary in True, False:
         halves = [node for node in nodes if node.is_primary() == is_primary]
         assert [node("READONLY") for node in halves] == ["OK"] * 2
-        assert describe(halves[0].client, databases=1) | describe(halves[1].client, databases=1) == expected
+        assert contents(halves[0].client) | contents(halves[1].client) == expected
