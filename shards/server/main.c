@@ -70,7 +70,7 @@ static void main_probe_syscalls(struct server *server) {
     }
 }
 
-static int main_run_shards(struct server *server) {
+static int main_run_shards(struct server *server, int parent_fd) {
     main_tune_kernel(server);
     main_probe_syscalls(server);
     snapshot_path_note_initial(server);
@@ -81,7 +81,7 @@ static int main_run_shards(struct server *server) {
         crash_stop();
     int code = 1;
     if (signals_start(server)) {
-        code = server_run(server);
+        code = server_run(server, parent_fd);
         signals_stop(server);
     }
     crash_stop();
@@ -119,9 +119,7 @@ static int main_serve(struct server *server) {
     if (server->pid_file &&
         !process_pid_file_is_taken(&pid_file)) /* else it waits until the data is loaded */
         process_pid_file_claim(&pid_file, &server->logger);
-    if (is_background && is_bound)
-        process_release_parent(parent_fd);
-    int code = is_bound ? main_run_shards(server) : 1;
+    int code = is_bound ? main_run_shards(server, parent_fd) : 1;
     if (server->listeners->count != 0) /* shard 0 has not run */
         listeners_close(server);
     runtime_file_remove(&pid_file.file);

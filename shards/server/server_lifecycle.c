@@ -110,6 +110,7 @@ struct server_block {
     struct shutdown shutdown;
     struct metrics_http *http;      /* NULL without metrics-port */
     struct heap *heaps[SHARDS_MAX]; /* freed last: any object may have blocks of any heap */
+    int parent_fd;                  /* see server_run */
 };
 
 static struct server *server_alloc(void) {
@@ -347,6 +348,13 @@ static void server_abandon_shard(struct shard *shard) {
     event_loop_close(shard);
 }
 
+static void server_report_listening(struct server *server) {
+    int parent_fd = CONTAINER_OF(server, struct server_block, server)->parent_fd;
+    banner_log_listening(server);
+    if (parent_fd >= 0)
+        process_release_parent(parent_fd);
+}
+
 /* Opens the listeners (shard 0) and loads the data. Stops the server on failure. */
 static void server_begin_shard(struct shard *shard) {
     struct server *server = shard->server;
@@ -357,7 +365,7 @@ static void server_begin_shard(struct shard *shard) {
     if (!ok)
         server_stop(server);
     else if (is_first)
-        banner_log_listening(server);
+        server_report_listening(server);
     bool is_loaded = !server->recovery || recovery_run(server->recovery, shard);
     if (!is_first)
         return;
@@ -463,7 +471,8 @@ static bool server_start_metrics(struct server *server) {
     return server->failed == 0;
 }
 
-int server_run(struct server *server) {
+int server_run(struct server *server, int parent_fd) {
+    CONTAINER_OF(server, struct server_block, server)->parent_fd = parent_fd;
     if (!server->config->is_sentinel)
         recovery_report_unused_aof(server);
     if (!server->config->is_sentinel && recovery_is_needed(server))

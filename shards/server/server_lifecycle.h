@@ -25,8 +25,9 @@ struct server *server_new(struct config *config, const char *executable, char *w
 void server_free(struct server *server);
 
 /* Starts the shards' threads, recovers the data, opens the listeners, and returns when the server has been stopped. The
- * value is the exit code of the process. */
-int server_run(struct server *server);
+ * value is the exit code of the process. `parent_fd` is -1 or from process_daemonize; that parent is released once
+ * every port is open, before the data is loaded. */
+int server_run(struct server *server, int parent_fd);
 
 /* Shuts a shard down in step with the others: closes its clients, drains its messages, then closes its AOF and I/O. */
 void server_end_shard(struct shard *shard);

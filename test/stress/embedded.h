@@ -24,7 +24,7 @@ struct embedded {
 
 static inline void *embedded_serve(void *ctx) {
     struct embedded *h = ctx;
-    must(server_run(h->server) == 0);
+    must(server_run(h->server, -1) == 0);
     return NULL;
 }
 

@@ -127,6 +127,16 @@ def test_the_command_of_a_daemon_fails_if_the_port_is_in_use(tmp_path, options, 
     assert done.returncode == 1 and text in done.stderr
 
 
+@pytest.mark.parametrize("options", [["--metrics-port"], ["--cluster-enabled", "yes", "--cluster-port"],
+                                     ["--shard-ports", "yes", "--shard-port-base"]], ids=lambda options: options[-1])
+def test_the_command_of_a_daemon_fails_if_a_further_port_is_in_use(tmp_path, options):
+    """These are opened after the main port. Redis 8.8 exits with 0 before it opens any."""
+    with socket.create_server(("127.0.0.1", free_port())) as other:
+        done = subprocess.run([program_under_test(), "--port", str(free_port()), "--shards", "1", "--daemonize", "yes", "--dir", tmp_path,
+                               "--pidfile", "pid", *options, str(other.getsockname()[1])], capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and "could not listen" in done.stderr
+
+
 def test_a_daemon_logs_out_of_memory(tmp_path):
     with daemonized(tmp_path) as (_, client):
         with pytest.raises(Closed):
