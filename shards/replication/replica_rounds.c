@@ -274,11 +274,13 @@ static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
 }
 
 /* The announced size must be one that a merge can have. Records for a missing database make the rounds serial, and
- * its SELECT then fails. Parallel rounds adopt the announced databases, which therefore must exist. */
+ * its SELECT then fails. So a round can begin in a missing database only after a round that ends there, or its writes
+ * would have no SELECT. Parallel rounds adopt the announced databases, which therefore must exist. */
 static bool check_round(const struct replica_rounds *rounds, struct round *round, int db_count) {
     struct repl_summary sum = {0};
-    if (rounds->check == REPLICA_CHECK_PARALLEL &&
-        (round->extent.db_before >= db_count || round->extent.db_after >= db_count))
+    int last_db = round == ITEMS(struct round, rounds->rounds) ? REPL_DB_UNKNOWN : round[-1].extent.db_after;
+    if ((round->extent.db_before >= db_count && round->extent.db_before != last_db) ||
+        (round->extent.db_after >= db_count && rounds->check == REPLICA_CHECK_PARALLEL))
         return false;
     for (unsigned i = 0; i < round->part_count; i++)
         repl_summary_add(&sum, &ITEMS(struct part, rounds->parts)[round->first_part + i].summary);

@@ -73,3 +73,13 @@ class StreamProxy:
     def close(self):
         self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
+
+
+def edit_reference(position, value):
+    """Returns an edit of the link that replaces one argument of the first REPLCONF ROUND."""
+    def edit(data):
+        start = data.index(b"$8\r\nREPLCONF\r\n$5\r\nROUND")
+        lines = data[start:].split(b"\r\n")
+        lines[2 * position:2 * position + 2] = b"$%d" % len(value), value
+        return data[:start] + b"\r\n".join(lines)
+    return edit

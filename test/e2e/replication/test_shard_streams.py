@@ -18,7 +18,7 @@ from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, WRITES, Ra
 from support.resp import Error, encode
 from support.sentinel import Deployment
 from support.server import program_under_test
-from support.stream_proxy import LINK, StreamProxy
+from support.stream_proxy import LINK, StreamProxy, edit_reference
 from support.wait import wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb", "hz": 100}
@@ -628,15 +628,6 @@ def test_a_broken_stream_ends_the_link_while_a_round_waits_for_another(proxied):
     assert syncs(primary) == (1, 1)
 
 
-def edit_reference(position, value):
-    def edit(data):
-        start = data.index(b"$8\r\nREPLCONF\r\n$5\r\nROUND")
-        lines = data[start:].split(b"\r\n")
-        lines[2 * position:2 * position + 2] = b"$%d" % len(value), value
-        return data[:start] + b"\r\n".join(lines)
-    return edit
-
-
 @pytest.mark.parametrize("name, edit, reason", [
     (1, lambda frame: b"garbage\r\n" + frame, "a frame is malformed"),
     (1, lambda frame: frame[:-3] + b"?\r\n", "a frame is damaged"),
@@ -655,6 +646,17 @@ def test_bad_input_closes_the_link_and_is_repaired(proxied, name, edit, reason):
     assert [primary("INCR", KEYS[1]) for _ in range(3)] == [1, 2, 3]
     wait_until(lambda: reason in replica.server.log())
     assert_same(primary, replica)
+
+
+def test_a_round_that_claims_to_begin_in_a_missing_database_is_refused(proxied, node):
+    """Its write has no SELECT, and would change the database that was selected last."""
+    primary, proxy, _ = proxied
+    replica = follow(node(databases=2, propagation_error_behavior="stop"), primary, proxy.port)
+    size = b"%d" % len(encode("INCR", KEYS[1]))
+    proxy.edit_once(LINK, lambda data: edit_reference(2, size)(edit_reference(3, b"2")(data)))
+    assert primary.pipeline("SELECT 2", ("INCR", KEYS[1])) == ["OK", 1]
+    wait_until(lambda: "a round does not match" in replica.server.log() or replica("DBSIZE") != 0)
+    assert replica("DBSIZE") == 0
 
 
 def test_streams_that_are_exchanged_are_refused(proxied):
