@@ -304,7 +304,8 @@ static bool has_later_tail(const struct fix *fix, unsigned k, uint64_t until_ms)
            (fstat(fix->readers[k].fd, &status) != 0 || (uint64_t)status.st_mtime > until_ms / MS_PER_S);
 }
 
-static struct time_cut find_time_cut(const struct fix *fix, uint64_t until_ms) {
+/* `previous` is the result for the generation before, where the AOF ends if nothing of this one is kept. */
+static struct time_cut find_time_cut(const struct fix *fix, uint64_t until_ms, struct time_cut previous) {
     struct time_cut cut = {.epoch = UINT64_MAX};
     for (unsigned k = 0; k < fix_generation(fix)->shard_count; k++) {
         const struct segment_scan *scan = &fix->scans[k];
@@ -321,6 +322,8 @@ static struct time_cut find_time_cut(const struct fix *fix, uint64_t until_ms) {
         cut.is_later = true;
         cut.epoch = epoch < cut.epoch ? epoch : cut.epoch;
     }
+    if (cut.epoch == 0)
+        cut.is_untimed = previous.is_untimed;
     return cut;
 }
 
@@ -341,7 +344,7 @@ static bool cut_segments(struct fix *fix, uint64_t until_ms) {
     for (fix->at = 0; ok && !cut.is_later && fix->at < fix->manifest.count; fix->at++) {
         ok = fix_open(fix, &is_damaged) && !is_damaged;
         if (ok)
-            cut = find_time_cut(fix, until_ms);
+            cut = find_time_cut(fix, until_ms, cut);
         has_time |= cut.has_time;
         fix_close(fix);
     }

@@ -151,3 +151,14 @@ def test_a_cut_fails_if_the_last_writes_have_no_timestamps(new_server):
     assert server.client().pipeline("SET a 1", "CONFIG SET aof-timestamp-enabled no", "FLUSHALL") == ["OK"] * 3
     assert server.terminate() == 0
     assert "was off are kept" in tool("--cut-aof", int(time.time()), server.data_dir / "appendonlydir", code=1)
+
+
+def test_a_cut_between_generations_reports_writes_without_timestamps(new_server, set_clock):
+    """A new shard count begins a generation, which is dropped whole."""
+    server = new_server(shards=1, args={"appendonly": "yes"})
+    assert server.client()("SET", "a", 1) == "OK" and server.terminate() == 0
+    set_clock(DAY)
+    server.start(shards=2, args={"aof-timestamp-enabled": "yes"})
+    assert server.client()("SET", "a", 2) == "OK" and server.terminate() == 0
+    output = tool("--cut-aof", int(time.time()) - 3600, server.data_dir / "appendonlydir")
+    assert "was off are kept" in output
