@@ -241,7 +241,7 @@ def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server, retry):
     check_rounds(server.client(), 1)
 
 
-# Rewrite failpoints: name, number of hits to skip, and whether the AOF keeps its size after the failure.
+# Rewrite failpoints: name and number of hits to skip.
 REWRITE_FAILPOINTS = [("aof_open", 0), ("aof_write", 0), ("aof_fsync", 0), ("dir_fsync", 0), ("base_open", 0), ("base_write", 0),
                   ("base_write", 1), ("base_fsync", 0), ("manifest_open", 0), ("manifest_write", 0), ("manifest_fsync", 0),
                   ("manifest_rename", 0), ("dir_fsync", 1), ("dir_fsync", 2), ("manifest_open", 1), ("manifest_write", 1),
@@ -252,7 +252,10 @@ REWRITE_FAILPOINTS = [("aof_open", 0), ("aof_write", 0), ("aof_fsync", 0), ("dir
 @pytest.mark.parametrize("failpoint, skip", REWRITE_FAILPOINTS)
 def test_a_failed_rewrite_loses_no_data(failpoint_server, failpoint, skip, action):
     """The failure is reported, appending continues, and a later rewrite succeeds."""
-    server, client = start_with_rounds(failpoint_server, 20)
+    # The marker that follows the last write must not take the fault. WAITAOF waits for it only under everysec.
+    policy = "everysec" if failpoint in ("aof_write", "aof_fsync") else "always"
+    server, client = start_with_rounds(failpoint_server, 20, appendfsync=policy)
+    assert client("WAITAOF", 1, 0, 0) == [1, 0]
     client("DEBUG", "FAILPOINT", failpoint, action, 1, skip)
     assert rewrite(client) == "err"
     assert "The append-only file could not be rewritten" in server.log()
