@@ -94,8 +94,7 @@ if(BASALT_COVERAGE)
     # differences of counters: without atomic updates, a lost one would make a line look covered.
     set(profile -fprofile-instr-generate=${CMAKE_BINARY_DIR}/profiles/%m%c.profraw)
     add_compile_options(${profile} -fcoverage-mapping -fprofile-update=atomic "SHELL:-mllvm -runtime-counter-relocation")
-    # The counters follow the build ID in that file. A copy that patchelf has changed does not find its ID, and would shift them.
-    add_link_options(${profile} LINKER:--build-id=none)
+    add_link_options(${profile})
 endif()
 if(BASALT_LTO)
     set(CMAKE_INTERPROCEDURAL_OPTIMIZATION ON)

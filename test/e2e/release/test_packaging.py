@@ -101,8 +101,9 @@ def test_cmake_install(tmp_path):
     assert "v=" in subprocess.check_output([tmp_path / "bin/basalt-server", "--version"], text=True)
 
 
-def test_the_tarball_has_its_libraries_notices_and_linked_pages(tmp_path):
+def test_the_tarball_has_its_libraries_notices_and_linked_pages(tmp_path, monkeypatch):
     """cmake/portability.py runs it on bare systems."""
+    monkeypatch.setenv("LLVM_PROFILE_FILE", "/dev/null")  # after patchelf, a coverage build writes its counters at the wrong offset
     subprocess.run([PACKAGE / "tarball.sh", Path(program_under_test()).parent, tmp_path / "built"], check=True)
     tree = (tmp_path / "built").rename(tmp_path / "moved")
     (tmp_path / "link").symlink_to(tree / "bin/redis-server")
