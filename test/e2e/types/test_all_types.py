@@ -122,7 +122,7 @@ def test_lazy_free_and_eviction_return_all_accounted_memory(new_server, seed):
         samples = fill(client, seed)
         change(client, samples)
         usage = [client("MEMORY", "USAGE", sample.key) for sample in samples]
-        assert all(small <= large for small, large in zip(usage[::2], usage[1::2]))
+        assert all(small < large for small, large in zip(usage[::2], usage[1::2])), dict(zip((sample.key for sample in samples), usage))
         full = int(info(client, "used_memory"))
         if how == "UNLINK":
             client("UNLINK", *(sample.key for sample in samples))
