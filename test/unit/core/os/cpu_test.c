@@ -4,8 +4,11 @@
 #include "core/base/buf.h"
 
 #include <criterion/criterion.h>
+#include <pthread.h>
 #include <sched.h>
+#include <stdatomic.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 /* Two nodes of four cores. As on Linux, CPU n + 8 is the second hardware thread of CPU n. */
 #define TWO_SOCKETS "package:2 [numa] core:4 pu:2(indexes=0,8,1,9,2,10,3,11,4,12,5,13,6,14,7,15)"
@@ -68,4 +71,30 @@ Test(cpu, a_function_runs_pinned_and_the_affinity_is_restored) {
     cr_assert(CPU_EQUAL(&before, &after));
     cpu_run_on(-1, get_affinity, &during);
     cr_assert(CPU_EQUAL(&before, &during));
+}
+
+static void *spin(void *is_done) {
+    while (!atomic_load((atomic_bool *)is_done)) {
+    }
+    return NULL;
+}
+
+/* Gives the CPU to another thread until the wait for it has been counted. */
+static void wait_behind_another_thread(void *unused) {
+    (void)unused;
+    atomic_bool is_done = false;
+    pthread_t other;
+    int64_t before_ns = cpu_run_delay_ns();
+    cr_assert_eq(pthread_create(&other, NULL, spin, &is_done), 0);
+    while (cpu_run_delay_ns() < before_ns + 1000000)
+        sched_yield();
+    atomic_store(&is_done, true);
+    cr_assert_eq(pthread_join(other, NULL), 0);
+}
+
+Test(cpu, the_run_delay_grows_while_another_thread_has_the_cpu) {
+    if (access("/proc/thread-self/schedstat", R_OK) == 0)
+        cpu_run_on(sched_getcpu(), wait_behind_another_thread, NULL);
+    else
+        cr_assert_eq(cpu_run_delay_ns(), 0);
 }
