@@ -280,7 +280,7 @@ void shutdown_describe(const struct server *server, struct buf *text) {
 
 const char *shutdown_cancel(struct shard *shard) {
     if (!rdb_save_can_abort_stop(shard->server))
-        return "ERR It is too late to abort the shutdown: the final snapshot has been written.";
+        return "ERR It is too late to abort the shutdown: the final snapshot is in its last step.";
     struct stop *stop = shard->server->shutdown->draining;
     bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
     if (stop != NULL) {
