@@ -104,10 +104,12 @@ static void request_votes(struct gossip *g) {
     gossip_link_broadcast(g, &packet);
 }
 
-/* True if another replica of `primary` can be elected and has announced at least this offset. */
-static bool has_successor(const struct gossip_node *primary, int64_t offset_min) {
-    GOSSIP_EACH_REPLICA(node, primary) {
-        if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) && node->offset >= offset_min)
+/* True if another replica of this shard can be elected, and has announced at least this offset or can prove that it has
+ * every acknowledged write: a superseded primary has writes that no replica will accept. An unfit one announces 0. */
+static bool has_successor(const struct gossip *g, int64_t offset_min) {
+    GOSSIP_EACH_REPLICA(node, gossip_primary_of(g->myself)) {
+        if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) &&
+            (node->offset >= offset_min || (node->offset != 0 && gossip_fencing_is_provable(g, node))))
             return true;
     }
     return false;
@@ -120,7 +122,7 @@ bool gossip_failover_is_refused(const struct gossip *g, struct buf *why) {
     int64_t age_max_ms = g->settings.data_age_max_ms;
     if (!primary || primary->slot_count == 0 || !(primary->flags & NODE_FAIL))
         return false;
-    if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(primary, 1)))
+    if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(g, 1)))
         BUF_PUT_LIT(why, "this node has stopped applying its writes");
     else if (age_max_ms != 0 && !gossip_fencing_is_needed(g) &&
              (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
@@ -223,7 +225,7 @@ void gossip_failover_run(struct gossip *g) {
 
 /* The other nodes believe a FAIL message from any node, so the replicas need not wait for the node timeout. */
 bool gossip_resign(struct gossip *g) {
-    if (g->myself->slot_count == 0 || !has_successor(g->myself, INT64_MIN))
+    if (g->myself->slot_count == 0 || !has_successor(g, INT64_MIN))
         return false;
     struct bus_packet packet;
     gossip_packet_init(g, BUS_FAIL, &packet);
@@ -241,7 +243,7 @@ static bool is_election_likely(const struct gossip *g) {
     }
     int64_t offset_min = gossip_clamp(g->resignation.offsets[0], 1, INT64_MAX);
     return voters >= gossip_quorum(g) &&
-           has_successor(g->myself, offset_min < g->myself->offset ? offset_min : g->myself->offset);
+           has_successor(g, offset_min < g->myself->offset ? offset_min : g->myself->offset);
 }
 
 /* This node still answers heartbeats, which clears FAIL after two node timeouts. An attempt therefore repeats the

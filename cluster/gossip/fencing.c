@@ -21,7 +21,7 @@ static const struct gossip_node *next_in_shard(const struct gossip *g, const str
 
 /* The primary is fenced only when it has paused for a manual failover. */
 static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
-    return !(node->flags & NODE_FAILING) && (node != g->myself->primary || g->manual.is_ready);
+    return !(node->flags & NODE_FAILING) && (node->primary || g->manual.is_ready);
 }
 
 bool gossip_fencing_is_needed(const struct gossip *g) {
@@ -33,16 +33,22 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
     return false;
 }
 
-static struct witness_proof prove(const struct gossip *g, uint64_t term) {
-    struct witness_proof proof = witness_proof_begin(&g->myself->witness, term);
+static struct witness_proof prove(const struct gossip *g, const struct gossip_node *candidate,
+                                  uint64_t term) {
+    struct witness_proof proof = witness_proof_begin(&candidate->witness, term);
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
         if (term != 0 || is_asked(g, node))
             witness_proof_add(&proof, &node->witness);
     return proof;
 }
 
+bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node *replica) {
+    struct witness_proof proof = prove(g, replica, 0);
+    return witness_proof_holds(&proof);
+}
+
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why) {
-    struct witness_proof proof = prove(g, 0);
+    struct witness_proof proof = prove(g, g->myself, 0);
     if (!gossip_fencing_is_needed(g) || witness_proof_holds(&proof))
         return true;
     if (why)
@@ -57,7 +63,7 @@ static void fence(struct gossip *g, uint64_t term) {
 
 bool gossip_fencing_run(struct gossip *g) {
     struct gossip_election *e = &g->election;
-    struct witness_proof proof = prove(g, e->term);
+    struct witness_proof proof = prove(g, g->myself, e->term);
     uint64_t latest = 0;
     if (!gossip_fencing_is_needed(g) || (e->term != 0 && witness_proof_holds(&proof)))
         return true;

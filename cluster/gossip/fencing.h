@@ -6,6 +6,9 @@
 /* True if the nodes of this shard report min-replicas-to-ack, and the election is not forced. */
 bool gossip_fencing_is_needed(const struct gossip *g);
 
+/* True if the last records of this shard's replicas would give that one a proof. */
+bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node *replica);
+
 /* False if an election needs a proof and fencing would not give this replica one. Appends why, unless `why` is NULL. */
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why);
 

@@ -552,6 +552,18 @@ static void inject_sync_fault(struct world *w) {
     }
 }
 
+/* An unfit primary makes way for a replica with every acknowledged write, however many other writes it has itself. */
+static void check_sync_resignation(struct world *w) {
+    for (unsigned i = 1; i < SYNC_NODES; i++)
+        w->sync->is_cut[0][i] = true;
+    run_for(w, 3 * TIMEOUT_MS);
+    w->hosts->fitness.is_failing = true;
+    run_for(w, 3 * TIMEOUT_MS);
+    heal(w);
+    expect(w, w->votes != 0, "a resignation despite unacknowledged writes");
+    settle(w, "acknowledged writes after a resignation");
+}
+
 static void run_sync_seed(struct world *w, unsigned primaries) {
     w->sync = sync_new(w->seed, w->bug);
     w->sync->now_ms = w->now_ms;
@@ -564,6 +576,8 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
         sync_start(w->sync, h->sync);
     }
     settle(w, "a roster");
+    if (!w->bug && w->seed % 9 == 0)
+        check_sync_resignation(w);
     w->delay_steps = 1 + pick(w, 10);
     for (int i = 0; i < 2 * FAULTS && !w->sync->has_lost_write; i++) {
         inject_sync_fault(w);
