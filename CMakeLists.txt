@@ -26,6 +26,7 @@ include(cmake/embed.cmake)
 
 add_layer(core/base     USES)
 add_layer(core/ds       USES core/base)
+add_layer(core/json     USES core/base core/ds)
 add_layer(core/io       USES core/base)
 add_layer(core/resp     USES core/base)
 add_layer(core/config   USES core/base core/ds)
@@ -40,7 +41,7 @@ add_layer(core/exec     USES core/base core/ds core/value core/command core/keys
 add_layer(core/handlers      USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb)
 add_type_layers(        USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
-                             core/rdb core/handlers)
+                             core/rdb core/handlers core/json)
 add_layer(core/script   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb core/handlers)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
@@ -105,6 +106,7 @@ layer_library(core_base lib_mimalloc)
 layer_library(core_base lib_crypto)
 layer_library(core_ds lib_lzf)
 layer_library(core_ds lib_pcre2)
+layer_library(core_json lib_yajl)
 layer_library(core_io lib_uring)
 layer_library(core_io lib_ssl)
 layer_library(core_script lib_lua)
