@@ -82,6 +82,9 @@ class Row:
             self.values, self.default = "yes, no", "yes" if middle[0] == "true" else "no"
         elif kind in ("INT", "INT64", "MEMORY"):
             self.values, self.default = self.range(kind, middle[0], middle[1]), self.number(kind, middle[2])
+        elif kind == "DOUBLE":
+            low, high, cap, self.default = middle
+            self.values = f"above {low} and below {high}" + f"; lowered to at most {cap}" * (cap != high)
         elif kind == "ENUM":
             self.values, self.default = ", ".join(words[middle[0]]), word_of[middle[1]]
         elif kind == "STRING":

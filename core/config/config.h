@@ -146,13 +146,14 @@ struct config_rename {
 /* ---- the configuration */
 
 struct config {
-#define ROW_BOOL(id, name, alias, value, flags, help)                bool id;
-#define ROW_INT(id, name, alias, min, max, value, flags, help)       int id;
-#define ROW_INT64(id, name, alias, min, max, value, flags, help)     int64_t id;
-#define ROW_MEMORY(id, name, alias, min, max, value, flags, help)    uint64_t id;
-#define ROW_ENUM(id, name, alias, type, value, flags, help)          enum type id;
-#define ROW_STRING(id, name, alias, value, flags, help)              char *id;
-#define ROW_SPECIAL(id, name, alias, field_type, value, flags, help) field_type id;
+#define ROW_BOOL(id, name, alias, value, flags, help)                  bool id;
+#define ROW_INT(id, name, alias, min, max, value, flags, help)         int id;
+#define ROW_INT64(id, name, alias, min, max, value, flags, help)       int64_t id;
+#define ROW_DOUBLE(id, name, alias, min, max, cap, value, flags, help) double id;
+#define ROW_MEMORY(id, name, alias, min, max, value, flags, help)      uint64_t id;
+#define ROW_ENUM(id, name, alias, type, value, flags, help)            enum type id;
+#define ROW_STRING(id, name, alias, value, flags, help)                char *id;
+#define ROW_SPECIAL(id, name, alias, field_type, value, flags, help)   field_type id;
 #include "core/config/config.def"
 
     /* Startup-only directives, which CONFIG GET does not list. */
@@ -170,13 +171,14 @@ struct config {
 };
 
 enum config_id {
-#define ROW_BOOL(id, name, alias, value, flags, help)                CONFIG_##id,
-#define ROW_INT(id, name, alias, min, max, value, flags, help)       CONFIG_##id,
-#define ROW_INT64(id, name, alias, min, max, value, flags, help)     CONFIG_##id,
-#define ROW_MEMORY(id, name, alias, min, max, value, flags, help)    CONFIG_##id,
-#define ROW_ENUM(id, name, alias, type, value, flags, help)          CONFIG_##id,
-#define ROW_STRING(id, name, alias, value, flags, help)              CONFIG_##id,
-#define ROW_SPECIAL(id, name, alias, field_type, value, flags, help) CONFIG_##id,
+#define ROW_BOOL(id, name, alias, value, flags, help)                  CONFIG_##id,
+#define ROW_INT(id, name, alias, min, max, value, flags, help)         CONFIG_##id,
+#define ROW_INT64(id, name, alias, min, max, value, flags, help)       CONFIG_##id,
+#define ROW_DOUBLE(id, name, alias, min, max, cap, value, flags, help) CONFIG_##id,
+#define ROW_MEMORY(id, name, alias, min, max, value, flags, help)      CONFIG_##id,
+#define ROW_ENUM(id, name, alias, type, value, flags, help)            CONFIG_##id,
+#define ROW_STRING(id, name, alias, value, flags, help)                CONFIG_##id,
+#define ROW_SPECIAL(id, name, alias, field_type, value, flags, help)   CONFIG_##id,
 #include "core/config/config.def"
     CONFIG_COUNT
 };

@@ -58,6 +58,7 @@ enum config__kind {
     CONFIG__BOOL,
     CONFIG__INT,
     CONFIG__INT64,
+    CONFIG__DOUBLE,
     CONFIG__MEMORY,
     CONFIG__ENUM,
     CONFIG__STRING,
@@ -85,6 +86,11 @@ struct config__enum_value {
     int value;
 };
 
+/* The columns of a ROW_DOUBLE. */
+struct config__real {
+    double min, max, cap, value;
+};
+
 struct config__row {
     const char *name;
     const char *alias;
@@ -96,6 +102,7 @@ struct config__row {
     uint64_t number;                        /* default of a bool, a number or an enum */
     const char *text;                       /* default of a string or a special row */
     const struct config__enum_value *words; /* enum values, terminated by a NULL text */
+    const struct config__real *real;
     const struct config__special *special;
     const char *help;
 };

@@ -1,6 +1,6 @@
 /* config_table.c: expands config.def into one config__row per directive, indexed by enum config_id.
  *
- * All numeric kinds store their bounds and default as uint64_t; config_value.c casts them back. Lookup by name is a
+ * All integer kinds store their bounds and default as uint64_t; config_value.c casts them back. Lookup by name is a
  * linear search, which only startup and CONFIG commands need. */
 #include "core/config/config_internal.h"
 
@@ -34,6 +34,14 @@ const struct config__row config__rows[CONFIG_COUNT] = {
     NUMBER_ROW(CONFIG__INT64, id, name, alias, min, max, value, flags, help)
 #define ROW_MEMORY(id, name, alias, min, max, value, flags, help)                                            \
     NUMBER_ROW(CONFIG__MEMORY, id, name, alias, min, max, value, flags, help)
+#define ROW_DOUBLE(row_id, row_name, row_alias, min, max, cap, value, row_flags, row_help)                   \
+    [CONFIG_##row_id] = {.name = (row_name),                                                                 \
+                         .alias = (row_alias),                                                               \
+                         .kind = CONFIG__DOUBLE,                                                             \
+                         .flags = (row_flags),                                                               \
+                         .offset = offsetof(struct config, row_id),                                          \
+                         .real = &(const struct config__real){min, max, cap, value},                         \
+                         .help = (row_help)},
 #define ROW_ENUM(row_id, row_name, row_alias, type, value, row_flags, row_help)                              \
     [CONFIG_##row_id] = {.name = (row_name),                                                                 \
                          .alias = (row_alias),                                                               \

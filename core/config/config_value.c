@@ -151,6 +151,24 @@ static bool set_int(enum config_id id, int *field, struct bytes text, struct buf
     return true;
 }
 
+/* The texts are those of Redis 8.8 for bf-error-rate. */
+static bool set_double(const struct config__row *row, double *field, struct bytes text,
+                       struct buf *error_out) {
+    const struct config__real *real = row->real;
+    double value;
+    if (!num_parse_double(text, &value)) {
+        buf_printf(error_out, "Invalid value for `%s`", row->name);
+        return false;
+    }
+    if (value <= real->min || value >= real->max) {
+        buf_printf(error_out, "Value for `%s` must be in the range (%f, %f)", row->name, real->min,
+                   real->max);
+        return false;
+    }
+    *field = value < real->cap ? value : real->cap;
+    return true;
+}
+
 static bool set_memory(enum config_id id, uint64_t *field, struct bytes text, struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
     uint64_t value = 0; /* an empty string means 0 */
@@ -205,6 +223,7 @@ static bool set_single(struct config *cfg, enum config_id id, struct bytes text,
     case CONFIG__BOOL: return set_bool(field, text, error_out);
     case CONFIG__INT: return set_int(id, field, text, error_out);
     case CONFIG__INT64: return read_int(row, text, field, error_out);
+    case CONFIG__DOUBLE: return set_double(row, field, text, error_out);
     case CONFIG__MEMORY: return set_memory(id, field, text, error_out);
     case CONFIG__ENUM: return set_enum(row, field, text, error_out);
     case CONFIG__STRING: return set_string(id, field, text, source, error_out);
@@ -257,6 +276,7 @@ void config__set_default(struct config *cfg, enum config_id id) {
     case CONFIG__BOOL: *(bool *)field = row->number != 0; break;
     case CONFIG__INT: *(int *)field = (int)(int64_t)row->number; break;
     case CONFIG__INT64: *(int64_t *)field = (int64_t)row->number; break;
+    case CONFIG__DOUBLE: *(double *)field = row->real->value; break;
     case CONFIG__MEMORY: *(uint64_t *)field = row->number; break;
     case CONFIG__ENUM: *(int *)field = (int)row->number; break;
     case CONFIG__STRING: *(char **)field = row->text ? config__dup(bytes_cstr(row->text)) : NULL; break;
@@ -289,6 +309,7 @@ bool config__is_default(const struct config *cfg, enum config_id id) {
     case CONFIG__BOOL: return *(const bool *)field == (row->number != 0);
     case CONFIG__INT: return *(const int *)field == (int)(int64_t)row->number;
     case CONFIG__INT64: return *(const int64_t *)field == (int64_t)row->number;
+    case CONFIG__DOUBLE: return *(const double *)field == row->real->value;
     case CONFIG__MEMORY: return *(const uint64_t *)field == row->number;
     case CONFIG__ENUM: return *(const int *)field == (int)row->number;
     case CONFIG__STRING:
@@ -319,6 +340,11 @@ void config_print(const struct config *cfg, enum config_id id, struct buf *text_
     case CONFIG__BOOL: buf_printf(text_out, "%s", *(const bool *)field ? "yes" : "no"); break;
     case CONFIG__INT: buf_printf(text_out, "%d", *(const int *)field); break;
     case CONFIG__INT64: buf_printf(text_out, "%" PRId64, *(const int64_t *)field); break;
+    case CONFIG__DOUBLE: {
+        char text[NUM_DOUBLE_SHORT_MAX];
+        buf_put(text_out, text, num_from_double(text, *(const double *)field));
+        break;
+    }
     case CONFIG__MEMORY: buf_printf(text_out, "%" PRIu64, *(const uint64_t *)field); break;
     case CONFIG__ENUM: buf_printf(text_out, "%s", enum_name(row, *(const int *)field)); break;
     case CONFIG__STRING: {

@@ -59,6 +59,21 @@ def test_introspection_events_directives_and_errors(toy):
     assert info(client, "errorstat_TOY_") == "count=1"
 
 
+def test_a_directive_that_holds_a_double(new_server, tmp_path):
+    """The errors and the cap are those of bf-error-rate in Redis 8.8.0."""
+    path = tmp_path / "toy.conf"
+    path.write_text("toy-ratio 1e-3\n")
+    client = new_server(program=failpoint_program(), config_file=path).client()
+    for text in "0", "1", "-0.1", "inf":
+        assert client("CONFIG", "SET", "toy-ratio", text).endswith("Value for `toy-ratio` must be in the range (0.000000, 1.000000)")
+    for text in "", "nan", " 0.1", "0.1x":
+        assert client("CONFIG", "SET", "toy-ratio", text).endswith("Invalid value for `toy-ratio`")
+    assert client.do("CONFIG GET toy-ratio")[1] == b"0.001"
+    for text, shown in ("0.9", "0.25"), ("1e-300", "1e-300"), ("0.12345678901234568", "0.12345678901234568"):
+        assert client.pipeline(f"CONFIG SET toy-ratio {text}", "CONFIG REWRITE", "CONFIG GET toy-ratio")[2][1] == shown.encode()
+        assert f"toy-ratio {shown}\n" in path.read_text()
+
+
 def test_the_digest_is_composed_as_in_redis(toy):
     """Redis 8.8.0 gives the first for VADD v VALUES 2 1 2 a: the count and dimension, then the quantized vector and its name."""
     assert module_digest([b"1", b"2"], [bytes([63, 127]), b"a"]) == "229d506d913ac982a028e098df4c8948875e38b3"

@@ -1,4 +1,5 @@
 /* CONFIG REWRITE. */
+#include "core/base/num.h"
 #include "core/config/config_internal.h"
 
 #include <criterion/criterion.h>
@@ -132,6 +133,11 @@ static const char *other_value(enum config_id id) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)value);
         if ((int64_t)value < 0)
             snprintf(text, sizeof(text), "%lld", (long long)(int64_t)value);
+        return text;
+    }
+    case CONFIG__DOUBLE: {
+        static char text[NUM_DOUBLE_SHORT_MAX + 1];
+        text[num_from_double(text, (row->real->min + row->real->value) / 3)] = 0;
         return text;
     }
     case CONFIG__ENUM:
