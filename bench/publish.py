@@ -4,7 +4,8 @@
     bench/publish.py --redis PATH --valkey PATH --suite FOLDER
 
 It takes about 90 minutes on two idle cores. It needs root, for network namespaces, and memtier_benchmark with TLS on PATH. FOLDER
-is that of bench/suite. A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
+is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
+A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
 import argparse
 import json
@@ -18,6 +19,7 @@ from lib import host, launch, report
 
 ALL = "--server {redis} --server {valkey} --server basalt --write"
 REDIS_ONLY = "--server {redis} --server basalt --write"
+MODULE_FAMILIES = [path.stem for path in sorted(host.ROOT.glob("bench/compare/families/*.py")) if "\nMODULE = " in host.read(path)]
 MODELLED = "'^(8 connections(, 250 ns|, no pipeline)?|Zipf|MGET of 10|64 connections(, (shard ports|full cache|AOF everysec|a .* replica))?)$'"
 
 # name of the data file: the command that writes it, relative to bench/
@@ -31,6 +33,7 @@ RUNS = {
     "tls": f"compare/tls.py {ALL}",
     "memory_sizes": f"memory/memory.py --sizes {ALL}",
     "memory_hashes": f"memory/memory.py --hashes {ALL}",
+    **{f"{family}_cpu": f"compare/data_types.py {family} {REDIS_ONLY}" for family in MODULE_FAMILIES},
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
     "replication": f"replication/replication.py {ALL} --shards 0",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",

@@ -37,22 +37,31 @@ def control(server, *args):
     subprocess.run(["callgrind_control", *args, str(server.pid)], check=True, capture_output=True)
 
 
-def count(server, label, directory, settings, case, requests):
-    """Instructions per operation of one run; its profile is renamed after the case."""
-    for name in ("seconds", "warmup"):
-        settings.pop(name, None)
-    load.run(server, **settings, requests=WARM_UP * requests, seed=1)
+def count_during(server, directory, name, run):
+    """Instructions per operation of run(), which returns the number of operations. The profile is renamed to `name`."""
     control(server, "--instr=on")
     control(server, "--zero")
-    load.run(server, **settings, requests=requests, seed=2)  # other keys, or ZADD would change nothing
+    operations = run()
     before = set(directory.iterdir())
     control(server, "--dump")
     control(server, "--instr=off")
     total = 0
     for path in set(directory.iterdir()) - before:
         total += sum(int(n) for n in re.findall(r"^totals: (\d+)", path.read_text(errors="replace"), re.MULTILINE))
-        path.rename(directory / f"{label}, {case}")
-    return total / requests
+        path.rename(directory / name)
+    return total / operations
+
+
+def count(server, label, directory, settings, case, requests):
+    """Instructions per operation of one case, after a warm-up."""
+    def run():
+        load.run(server, **settings, requests=requests, seed=2)  # other keys, or ZADD would change nothing
+        return requests
+
+    for name in ("seconds", "warmup"):
+        settings.pop(name, None)
+    load.run(server, **settings, requests=WARM_UP * requests, seed=1)
+    return count_during(server, directory, f"{label}, {case}", run)
 
 
 def main():

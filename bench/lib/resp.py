@@ -27,6 +27,11 @@ class Client:
         self.socket.sendall(self._request(args))
         return self._reply()
 
+    def pipeline(self, commands):
+        """Sends all commands, then returns their replies."""
+        self.socket.sendall(b"".join(map(self._request, commands)))
+        return [self._reply() for _ in commands]
+
     def call_and_discard(self, *args):
         """Like call, but does not parse a reply that is no error: much faster for a large one."""
         marker = "end of a discarded reply"
@@ -43,7 +48,7 @@ class Client:
     def _request(args):
         parts = [f"*{len(args)}\r\n".encode()]
         for arg in args:
-            data = str(arg).encode()
+            data = arg if isinstance(arg, bytes) else str(arg).encode()
             parts.append(b"$%d\r\n%s\r\n" % (len(data), data))
         return b"".join(parts)
 

@@ -1,0 +1,172 @@
+#!/usr/bin/python3
+"""Measures bytes and server CPU time per command for a family of data types. The first server should be Redis 8.8.
+
+    BASALT_PEER_MODULES=redisbloom.so bench/compare/data_types.py probabilistic --server redis=PATH --server basalt
+
+The rows are in families/. Servers other than Basalt load the files in BASALT_PEER_MODULES, which colons separate.
+Memory is the growth of used_memory, so it includes the keys. In each round the servers take turns."""
+
+import contextlib
+import importlib
+import itertools
+import os
+import pathlib
+import random
+import re
+import statistics
+import sys
+import tempfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from lib import launch, load, report  # noqa: E402
+from lib.resp import Client  # noqa: E402
+
+import instructions  # noqa: E402
+
+FAMILIES = sorted(path.stem for path in pathlib.Path(__file__).with_name("families").glob("*.py"))
+FIRST = 1_000_000  # the numbers of basalt-load have seven digits from here on
+PIPELINE = 16
+TIMEOUT_SECONDS = 600  # callgrind is slow
+
+
+def send(server, commands):
+    """Returns the number of commands."""
+    commands, count = iter(commands), 0
+    with Client(server.port, TIMEOUT_SECONDS) as client:
+        while batch := list(itertools.islice(commands, 50 * PIPELINE)):
+            client.pipeline(batch)
+            count += len(batch)
+    return count
+
+
+def run_template(server, template, options, **settings):
+    return load.run(server, commands=[(template, 1)], cpus=[1], keys=options.count, key_min=FIRST, key_bytes=7, key_prefix="",
+                    data_bytes=32, **settings)  # fmt: skip
+
+
+def run(server, commands, seed, options):
+    """Sends up to --requests commands of either form, and returns their number."""
+    if callable(commands):
+        return send(server, itertools.islice(commands(random.Random(seed), options.count), options.requests))
+    run_template(server, commands, options, connections=50, pipeline=PIPELINE, requests=options.requests, seed=seed)
+    return options.requests
+
+
+def fill(server, steps, options):
+    server.call("FLUSHALL", "SYNC")
+    for step in steps if isinstance(steps, list) else [steps]:
+        if callable(step):
+            send(server, step(random.Random(0), options.count))
+        else:
+            run_template(server, step, options, requests=options.count, key_dist="sequential", connections=1, pipeline=64)
+
+
+def cpu_us(server, commands, seed, options):
+    if not callable(commands):
+        return run_template(server, commands, options, connections=50, pipeline=PIPELINE, seconds=options.seconds, warmup=0.1,
+                            seed=seed)["server_cpu_us"]  # fmt: skip
+    before = server.cpu_seconds()
+    count = run(server, commands, seed, options)
+    return (server.cpu_seconds() - before) / count * 1e6
+
+
+def instruction_count(server, commands, seed, options):
+    return instructions.count_during(server, options.profiles, server.name, lambda: run(server, commands, seed, options))
+
+
+@contextlib.contextmanager
+def started(name, program, family):
+    with launch.Server(name, program, cpus=[0]) as server:
+        server.wait_ready()
+        if (module := getattr(family, "MODULE", None)) and module not in [entry[1] for entry in server.call("MODULE", "LIST")]:
+            raise SystemExit(f"{name} lacks the module {module}: name its file in BASALT_PEER_MODULES")
+        yield server
+
+
+def row(title, figures, show=lambda figure: f"{figure:,.2f}"):
+    return [title, *map(show, figures), f"{figures[-1] / figures[0]:.2f} x" if figures[0] else ""]
+
+
+def used_bytes(server):
+    return int(server.info("memory")["used_memory"])
+
+
+def memory_rows(family, programs, options):
+    for title, make in family.SHAPES.items():
+        if not re.search(options.rows, title):
+            continue
+        units, commands = make(random.Random(1), options.count)
+        commands, sizes = list(commands), []
+        for name, program in programs.items():
+            with started(name, program, family) as server:
+                send(server, commands[:1] + [("FLUSHALL", "SYNC")])  # whatever the first use allocates
+                before = used_bytes(server)
+                send(server, commands)
+                sizes.append((used_bytes(server) - before) / units)
+        yield row(title, sizes)
+
+
+def workload_rows(family, servers, measure, options):
+    """Returns the rows of the costs and those of the other figures."""
+    costs, figures, seeds = [], [], itertools.count(1)
+    for data, (steps, measured) in family.WORKLOADS.items():
+        selected = {title: commands for name, commands in measured.items() if re.search(options.rows, title := f"{name}; {data}")}
+        if not selected:
+            continue
+        for server in servers:
+            fill(server, steps, options)
+        for name, figure in getattr(family, "FIGURES", {}).get(data, {}).items():
+            with contextlib.ExitStack() as stack:
+                clients = [stack.enter_context(Client(server.port, TIMEOUT_SECONDS)) for server in servers]
+                figures.append(row(f"{name}; {data}", [figure(client, options.count) for client in clients], "{:.4g}".format))
+        for title, commands in selected.items():
+            rounds = [[measure(server, commands, seed, options) for server in servers] for seed in itertools.islice(seeds, options.rounds)]
+            costs.append(row(title, [statistics.median(column) for column in zip(*rounds)]))
+    return costs, figures
+
+
+def parse_options():
+    parser = launch.argument_parser(__doc__)
+    parser.add_argument("family", choices=FAMILIES)
+    parser.add_argument("--only", choices=("memory", "cpu", "instructions"), help="default: memory and cpu; instructions requires valgrind")
+    parser.add_argument("--rows", type=launch.pattern, default="", help="regular expression that selects rows by title")
+    parser.add_argument("--count", type=launch.count, help="of keys or elements, at most 9 million; default: the family's")
+    parser.add_argument("--seconds", type=float, default=1, help="of a round with a template")
+    parser.add_argument("--requests", type=launch.count, default=instructions.REQUESTS, help="of other rounds, and to count instructions")
+    parser.add_argument("--rounds", type=launch.count, help="default: 3, or 1 to count instructions")
+    return parser.parse_args()
+
+
+def main():
+    options = parse_options()
+    family = importlib.import_module(f"families.{options.family}")
+    is_counting = options.only == "instructions"
+    options.count, options.rounds = options.count or family.COUNT, options.rounds or (1 if is_counting else 3)
+    programs = launch.parse(options.server)
+    for program in programs.values():
+        for path in filter(None, os.environ.get("BASALT_PEER_MODULES", "").split(":")):
+            program.extra += [] if program.is_basalt else ["--loadmodule", os.path.abspath(path)]
+    columns = [*programs, f"{list(programs)[-1]} / {list(programs)[0]}"]
+
+    def publish(name, title, rows):
+        report.publish_table(f"{options.family}_{name}", [title, *columns], rows, programs, options)
+
+    if options.only in (None, "memory"):
+        publish("memory", "bytes", list(memory_rows(family, programs, options)))
+    if options.only == "memory":
+        return
+    with contextlib.ExitStack() as stack:
+        if is_counting:
+            options.profiles = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-instructions-")))
+            for program in programs.values():
+                instructions.use_callgrind(program, options.profiles)
+        servers = [stack.enter_context(started(name, program, family)) for name, program in programs.items()]
+        costs, figures = workload_rows(family, servers, instruction_count if is_counting else cpu_us, options)
+    if figures:
+        publish("figures", "figure", figures)
+    publish(*(("instructions", "instructions per command") if is_counting else ("cpu", "server CPU, µs per command")), costs)
+
+
+if __name__ == "__main__":
+    main()
