@@ -12,7 +12,7 @@ import sys
 
 from gen_config_docs import ROOT, read_groups
 
-NAMES = ROOT / "test/compat/recorded/peer_names.tsv"
+NAMES = list(ROOT.glob("test/compat/recorded/**/peer_names.tsv"))
 PAGE = ROOT / "docs/guides/SUPPORT.md"
 COMMAND_TABLES = [*ROOT.glob("core/command/table/*.def"), *ROOT.glob("core/types/*/commands.def")]
 COMMAND_ROW = re.compile(r'^(?:SUB)?COMMAND\([^"]*"([^"]+)"', re.MULTILINE)
@@ -55,7 +55,7 @@ def section(title, rows):
 
 
 def page():
-    recorded = [line.split("\t") for line in NAMES.read_text().splitlines()]
+    recorded = sorted(line.split("\t") for path in NAMES for line in path.read_text().splitlines())
     commands = {name for table in COMMAND_TABLES for name in COMMAND_ROW.findall(table.read_text())}
     directives = {name: DIRECTIVE_STATUS[row.grade] for _, rows in read_groups() for row in rows for name in (row.name, *row.alias.split())}
     return (PREAMBLE

@@ -13,6 +13,7 @@ ALLOWED = (
     (r"runs in the long tier", '[ "${BASALT_LONG:-1}" != 1 ]'),
     (r"^not a release build|^sanitizers ", 'case $BASALT_SERVER in */release/*) ;; *) false ;; esac'),
     (r"^needs Redis 8\.8|^no other servers are installed|^got empty parameter set .{1,6}peer\b", "command -v micromamba"),
+    (r"^needs a module in BASALT_PEER_MODULES", '[ -n "$BASALT_PEER_MODULES" ]'),  # no distribution packages them
     (r"^memtier_benchmark ", ALWAYS),  # Debian has no such package
     (r"needs? root|^needs a user without other processes", '[ "$(id -u)" = 0 ]'),
     (r"^mount: |^mount(s|ing) needs? root|mount namespace", MOUNT("true")),

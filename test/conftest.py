@@ -17,7 +17,7 @@ import pytest
 from support import history
 from support.matrix import BACKENDS, select
 from support.pool import Pool, reset_server
-from support.reference import RECORD_COMMAND, Reference, find_peer
+from support.reference import Reference, find_peer
 from support.server import REDIS, Server, program_under_test, redis_server
 
 SHARDS = (1, 2, 7)
@@ -28,6 +28,7 @@ def pytest_addoption(parser):
     parser.addoption("--matrix", type=int, default=0, metavar="N",
                      help="run each test in N combinations of shards, backend and protocol (default: all)")
     parser.addoption("--record", action="store_true", help="run only the differential tests, and record the results of Redis 8.8")
+    parser.addoption("--module", metavar="NAME", help="run only the tests that compare with this module of Redis 8.8")
     parser.addoption("--replay", action="store_true", help="compare with the recorded results even if Redis 8.8 is installed")
 
 
@@ -48,14 +49,20 @@ def pytest_itemcollected(item):
             item.add_marker(marker)
 
 
+def keep(config, items, selected):
+    config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in selected])
+    items[:] = [item for item in items if item.nodeid in selected]
+
+
 def pytest_collection_modifyitems(config, items):
+    if module := config.getoption("module"):
+        keep(config, items, {item.nodeid for item in items if hasattr(item, "callspec") and item.callspec.params.get("peer_module") == module})
     if config.getoption("record") or config.getoption("matrix"):
         if config.getoption("record"):
             selected = select([item for item in items if "reference" in item.fixturenames], 1, "0", axes=("shards", "backend"))
         else:
             selected = select(items, config.getoption("matrix"), os.environ.get("BASALT_ROTATION", "0"))
-        config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in selected])
-        items[:] = [item for item in items if item.nodeid in selected]
+        keep(config, items, selected)
     if program_under_test() is None:
         reason = pytest.mark.skip(reason="no server: build it or set BASALT_SERVER")
         for item in items:
@@ -149,18 +156,37 @@ def redis_7():
 
 
 @pytest.fixture(scope="session")
-def shared_reference(request):
-    reference = Reference(request.config.redis_8, request.config.getoption("record"))
-    yield reference
-    reference.stop()
+def references():
+    """The references that a worker has used, by module."""
+    references = {}
+    yield references
+    for reference in references.values():
+        reference.stop()
 
 
 @pytest.fixture
-def reference(request, shared_reference):
+def peer_module():
+    """The module that `reference` stands for, as MODULE LIST names it. A test selects one by a parameter of this name."""
+    return None
+
+
+@pytest.fixture
+def reference(request, references, peer_module):
     """Redis 8.8's results, live or recorded: support/reference.py."""
-    shared_reference.module, shared_reference.stale = request.path.stem.removeprefix("test_"), []
-    yield shared_reference
-    assert not shared_reference.stale, f"the recording of {shared_reference.stale} is out of date; run: {RECORD_COMMAND}"
+    if peer_module not in references:
+        references[peer_module] = Reference(request.config.redis_8, request.config.getoption("record"), peer_module)
+    reference = references[peer_module]
+    reference.test, reference.stale = request.path.stem.removeprefix("test_"), []
+    yield reference
+    assert not reference.stale, f"the recording of {reference.stale} is out of date; run: {reference.record_command}"
+
+
+@pytest.fixture
+def live_reference(request, reference):
+    """Like `reference`, for a test that needs the server itself."""
+    if not reference.program:
+        pytest.skip("needs a module in BASALT_PEER_MODULES" if request.config.redis_8 else "needs Redis 8.8")
+    return reference
 
 
 @pytest.fixture(scope="session")

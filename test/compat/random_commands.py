@@ -5,14 +5,15 @@ their keys reach deep states. Some commands are damaged to compare the checks of
 run inside MULTI or a script.
 """
 
+import functools
 import random
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from extension import extension
 from support.resp import split_line
 
-TEMPLATES = sorted(Path(__file__).parent.glob("random_*.txt"))
 TOKEN = re.compile(r"#\(|[][(){}|]|\.\.\.|(?:(?!\.\.\.)[^][(){}|\s])+")
 CLOSERS = {"(": ")", "#(": ")", "[": "]", "{": "}"}
 RARE_SHARE = 0.04
@@ -32,6 +33,7 @@ class Command:
     mode: str
     is_fixed: bool
     nodes: list
+    words: set
 
 
 @dataclass
@@ -57,7 +59,7 @@ def parse_nodes(tokens, closer=None):
 
 def parse_command(text):
     mode, fixed, rest = re.fullmatch(r"(?:~(\S+) )?(!?)(.*)", text.strip()).groups()
-    return Command(mode or "exact", bool(fixed), parse_nodes(TOKEN.findall(rest)[::-1])[0])
+    return Command(mode or "exact", bool(fixed), parse_nodes(TOKEN.findall(rest)[::-1])[0], set(TOKEN.findall(rest)))
 
 
 def parse_values(text):
@@ -73,14 +75,41 @@ def read_templates(paths):
             variables[match[1].encode()] = parse_values(match[2]), parse_values(match[3] or match[2])
         elif match := re.fullmatch(r"== (\w+) (\d+)( isolated)?(.*)", line):
             family = families[match[1]] = Family(int(match[2]), split_line(match[4]), bool(match[3]))
-        elif line and not line.startswith("#"):
+        elif line and not line.startswith(("#", "@")):
             weight, text = re.fullmatch(r"(?:(\d+)x )?(.*)", line).groups()
             family.steps += [[parse_command(part) for part in text.split(" ; ")]] * int(weight or 1)
     return variables, families
 
 
-VARIABLES, FAMILIES = read_templates(TEMPLATES)
-SETUP, GENERIC = FAMILIES.pop("setup"), FAMILIES.pop("generic")
+def directive(paths, name):
+    return [word for path in paths for line in re.findall(rf"^@{name} (.*)", path.read_text(), re.MULTILINE) for word in line.split()]
+
+
+# The files of each module; None has those of Redis itself.
+PATHS = {}
+for template_path in sorted(Path(__file__).parent.glob("random_*.txt")):
+    PATHS.setdefault(next(iter(directive([template_path], "module")), None), []).append(template_path)
+
+
+class Templates:
+    """The templates of Redis itself or of a module. A module extends the variables, `setup` and `generic` of the former."""
+
+    def __init__(self, module):
+        self.module, self.without = module, set(directive(PATHS[module], "without"))
+        self.variables, self.families = read_templates(PATHS[module])
+        self.setup, self.generic = (self.families.pop(name, None) for name in ("setup", "generic"))
+        if module:
+            base = templates_of(None)
+            self.variables = base.variables | self.variables
+            self.setup, self.generic = self.extend(base.setup, self.setup), self.extend(base.generic, self.generic)
+
+    def extend(self, base, own):
+        kept = [step for step in base.steps if all(self.without.isdisjoint(command.words) for command in step)]
+        return replace(own or base, steps=kept + (own.steps if own else []))
+
+
+templates_of = functools.cache(Templates)
+FAMILIES = templates_of(None).families
 
 
 class Expander:
@@ -122,11 +151,13 @@ class Expander:
 class Generator(Expander):
     """Makes the steps of one episode. A step is a list of (comparison mode, arguments)."""
 
-    def __init__(self, seed, families=None):
-        super().__init__(seed, VARIABLES)
-        weights = [family.weight for family in FAMILIES.values()]
-        self.families = families or self.random.choices(list(FAMILIES.values()), weights, k=self.random.randint(1, 3))
-        self.any_keys = [key for family in self.families if not family.is_isolated for key in family.keys] + GENERIC.keys
+    def __init__(self, seed, families=None, module=None):
+        self.templates = templates_of(module)
+        super().__init__(seed, self.templates.variables)
+        self.COMPUTED = self.COMPUTED | extension(module, "COMPUTED", {})
+        known = list(self.templates.families.values())
+        self.families = families or self.random.choices(known, [family.weight for family in known], k=self.random.randint(1, 3))
+        self.any_keys = [key for family in self.families if not family.is_isolated for key in family.keys] + self.templates.generic.keys
         self.family = None
         self.step_key = None
         self.ttls = set()
@@ -174,8 +205,8 @@ class Generator(Expander):
     def plain_step(self):
         self.family = self.pick(self.families)
         self.step_key = self.key()
-        is_generic = self.random.random() * 100 < GENERIC.weight
-        return [self.command(template) for template in self.pick((GENERIC if is_generic else self.family).steps)]
+        is_generic = self.random.random() * 100 < self.templates.generic.weight
+        return [self.command(template) for template in self.pick((self.templates.generic if is_generic else self.family).steps)]
 
     def step(self):
         if self.random.random() >= MULTI_SHARE:
@@ -186,12 +217,12 @@ class Generator(Expander):
         return [*watch, ("exact", [b"MULTI"]), *queued, ("exec", [b"EXEC"])]
 
     def setup(self):
-        return [self.command(template) for step in SETUP.steps for template in step]
+        return [self.command(template) for step in self.templates.setup.steps for template in step]
 
 
-def episode(seed, count):
+def episode(seed, count, module=None):
     """Returns steps with at least `count` commands. The first step sets the server up."""
-    generator = Generator(seed)
+    generator = Generator(seed, module=module)
     steps = [generator.setup()]
     while count > 0:
         steps.append(generator.step())

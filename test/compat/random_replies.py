@@ -3,8 +3,9 @@
 import re
 import time
 
-from script import MODES, unordered
-from support.resp import Client, Map, encode, parse
+from random_commands import templates_of
+from script import reduce, tolerance, unordered
+from support.resp import Client, Error, Map, encode, parse
 
 CHUNK_STEPS = 40
 END = b"end of a chunk"
@@ -57,8 +58,8 @@ def flat(reply):
     return [leaf for item in reply for leaf in flat(item)] if isinstance(reply, list) else [reply]
 
 
+# Modes beside those of script.py.
 REDUCERS = {
-    **{name: lambda reply, args, reduce=reduce: reduce(reply) for name, reduce in MODES.items()},
     "exact": lambda reply, args: reply,
     "ttl": ttl,
     "flat": lambda reply, args: sorted(flat(reply), key=repr),
@@ -78,17 +79,33 @@ def read_until(client, end):
     return data
 
 
-def reduce_replies(commands, data):
-    """Returns a text for each command."""
+def reduce_reply(reply, mode, args, module, numbers):
+    """Appends (value, tolerance) to `numbers` for those that are compared apart."""
+    if mode in REDUCERS:
+        return REDUCERS[mode](reply, args)
+    reduced = reduce(reply, mode, module)
+    if not tolerance(mode):
+        return reduced
+    numbers += [(number, tolerance(mode)) for number in reduced[1]]
+    return reduced[0]
+
+
+def reduce_replies(commands, data, module):
+    """Returns a text and a list of inexact numbers for each command."""
     texts, at, queued = [], 0, []
     for mode, args in commands:
         reply, end = parse(data, at)
+        numbers = []
         if reply == "QUEUED":
             queued.append((mode, args))
         if mode == "exec" and isinstance(reply, list):
-            texts.append(repr([REDUCERS[how](item, words) for (how, words), item in zip(queued, reply, strict=True)]))
+            kept = [item if isinstance(item, Error) else reduce_reply(item, *command, module, numbers)
+                    for command, item in zip(queued, reply, strict=True)]
+        elif mode in ("exact", "exec") or reply == "QUEUED" or isinstance(reply, Error if tolerance(mode) else str):
+            kept = data[at:end]
         else:
-            texts.append(repr(data[at:end] if mode in ("exact", "exec") or isinstance(reply, str) else REDUCERS[mode](reply, args)))
+            kept = reduce_reply(reply, mode, args, module, numbers)
+        texts.append((repr(kept), numbers))
         queued = [] if mode == "exec" else queued
         at = end
     return texts
@@ -105,14 +122,16 @@ def reduce_events(data):
     return [repr((key, [b" ".join(event) for event in events])) for key, events in sorted(by_key.items())]
 
 
-def run_steps(server, steps, resp):
-    """Pipelines the steps in chunks. Yields for each its commands, and texts of its replies, its events and the data set."""
+def run_steps(server, steps, resp, module):
+    """Pipelines the steps in chunks. Yields for each its commands, and (text, numbers) of its replies, its events and the data set."""
+    digest_command = ("PING",) if "DIGEST" in templates_of(module).without else ("DEBUG", "DIGEST")
     with Client(server.port, resp=resp) as client, Client(server.port) as subscriber:
         client.pipeline(*(args for _, args in steps[0]))
         subscriber.pipeline(("PSUBSCRIBE", "__*"), ("SUBSCRIBE", END))
         for first in range(1, len(steps), CHUNK_STEPS):
             commands = [command for step in steps[first:first + CHUNK_STEPS] for command in step]
             client.send_raw(b"".join(encode(*args) for _, args in commands) + encode("ECHO", END))
-            replies = reduce_replies(commands, read_until(client, END + b"\r\n"))
-            digest, _ = client.pipeline(("DEBUG", "DIGEST"), ("PUBLISH", END, "."))
-            yield commands, [*replies, *reduce_events(read_until(subscriber, END + b"\r\n$1\r\n.\r\n")), f"digest {digest}"]
+            replies = reduce_replies(commands, read_until(client, END + b"\r\n"), module)
+            digest, _ = client.pipeline(digest_command, ("PUBLISH", END, "."))
+            events = reduce_events(read_until(subscriber, END + b"\r\n$1\r\n.\r\n"))
+            yield commands, replies + [(text, []) for text in (*events, f"digest {digest}")]

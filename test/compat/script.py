@@ -5,10 +5,12 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from extension import extension
 from support.resp import Client, Closed, Error, Map, SetReply, Status, encode, show, split_line
 
 SILENCE_SECONDS = 0.02
 PAYLOAD_FOOTER_BYTES = 10  # RDB version and checksum
+NUMBER = re.compile(r"-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?")
 
 
 @dataclass
@@ -17,15 +19,18 @@ class Line:
     text: str
     args: list
     how: str = "exact"
+    module: str = None
 
 
 @dataclass
 class Section:
     path: str
     title: str
+    module: str = None
     lines: list = field(default_factory=list)
     cleanup: list = field(default_factory=list)
     resps: tuple = (2, 3)
+    has_same_events: bool = True
 
     @property
     def name(self):
@@ -38,15 +43,19 @@ class Section:
 
 def read_script(path):
     """Parses a script file into sections."""
-    sections = []
+    sections, module = [], None
     for number, text in enumerate(Path(path).read_text().splitlines(), 1):
         text = text.strip()
         if not text or text.startswith("# ") or text == "#":
             continue
         if text.startswith("== "):
-            sections.append(Section(str(path), text[3:]))
+            sections.append(Section(str(path), text[3:], module))
+        elif text.startswith("@module "):
+            module = text[8:]
         elif text.startswith("@only "):
             sections[-1].resps = (int(text[-1]),)
+        elif text.startswith("@no-events "):
+            sections[-1].has_same_events = False
         elif text.startswith("@cleanup "):
             sections[-1].cleanup.append(split_line(text[9:]))
         else:
@@ -59,7 +68,7 @@ def read_script(path):
                 args = split_line(command)
             except ValueError as error:
                 raise ValueError(f"{path}:{number}: {error}") from error
-            sections[-1].lines.append(Line(number, text, args, how))
+            sections[-1].lines.append(Line(number, text, args, how, module))
     return sections
 
 
@@ -240,6 +249,20 @@ def with_numbers(reply):
     return reply if isinstance(reply, int) else repr(reply)
 
 
+def split_numbers(reply):
+    """Returns a text of the reply without the numbers in its doubles and strings, and those numbers."""
+    if isinstance(reply, (list, tuple)):
+        parts = [split_numbers(item) for item in reply]
+        return [f"{kind(reply)}({', '.join(text for text, _ in parts)})", [number for _, numbers in parts for number in numbers]]
+    if isinstance(reply, (int, Error)):
+        return [repr(reply), []]
+    return [kind(reply) + NUMBER.sub("#", repr(reply)), [float(number) for number in NUMBER.findall(repr(reply))]]
+
+
+def is_close(a, b, limit):
+    return a == b or abs(a - b) / max(1, abs(a), abs(b)) <= limit
+
+
 def unordered(reply):
     if isinstance(reply, tuple):
         return [unordered(item) for item in reply]
@@ -252,6 +275,7 @@ def unordered(reply):
 MODES = {
     "unordered": lambda reply: repr(unordered(reply)),
     "near": with_numbers,
+    "close": split_numbers,
     "type": kind,
     "shape": lambda reply: repr(shape(reply)),
     "code": lambda reply: reply.code if isinstance(reply, Error) else repr(reply),
@@ -259,6 +283,19 @@ MODES = {
     "categories": lambda reply: repr(reply[:reply.index(b"scripting") + 1]),
     "hello": lambda reply: repr(without_server_details(reply)),
 }
+
+
+def reduce(reply, how, module):
+    """Applies a comparison mode. One of a module comes first in `name+close:N`."""
+    modes = MODES | extension(module, "MODES", {})
+    for name in how.partition(":")[0].split("+"):
+        reply = modes[name](reply)
+    return reply
+
+
+def tolerance(how):
+    """Returns N of the mode close:N, or None."""
+    return float(how.partition("close:")[2]) if "close:" in how else None
 
 
 def without_server_details(reply):
@@ -276,10 +313,12 @@ def comparable(line, reply):
         return [len(reply.raw), reply.closed, show(reply.raw)]
     if line.how == "exact" or not reply.replies:
         return show(reply.raw) + (" (closed)" if reply.closed else "")
-    return MODES[line.how.partition(":")[0]](reply.replies if len(reply.replies) > 1 else reply.replies[0])
+    return reduce(reply.replies if len(reply.replies) > 1 else reply.replies[0], line.how, line.module)
 
 
 def same(line, a, b):
+    if tolerance(line.how) and isinstance(a, list) and isinstance(b, list):
+        return a[0] == b[0] and all(is_close(x, y, tolerance(line.how)) for x, y in zip(a[1], b[1]))
     return near(a, b, int(line.how[5:])) if line.how.startswith("near:") else a == b
 
 

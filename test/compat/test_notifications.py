@@ -11,13 +11,8 @@ import pytest
 from script import SectionRunner, read_script
 from support.resp import info_dict
 
-EXCLUDED = (
-    "bitmap:bitfield_errors",  # allocates a 512 MB string
-    "connection:client_errors",  # also closes the test's connections
-    "string_set:set_with_times_to_live",  # keys that expire between commands
-)
 SECTIONS = [section for path in sorted(Path(__file__).parent.glob("scripts/*.txt")) for section in read_script(path)
-            if 2 in section.resps and section.name not in EXCLUDED and path.stem not in ("protocol", "cluster")]
+            if 2 in section.resps and section.has_same_events and path.stem not in ("protocol", "cluster")]
 CHANNELS = "__key*@*__:*"
 END = b"end of a command"
 
@@ -85,7 +80,7 @@ def run_with_events(server, section, expected=None):
 
 
 @pytest.mark.parametrize("server", [(7, "io_uring")], indirect=True, ids=["7-io_uring"])
-@pytest.mark.parametrize("section", [pytest.param(section, id=section.name) for section in SECTIONS])
+@pytest.mark.parametrize("section, peer_module", [pytest.param(section, section.module, id=section.name) for section in SECTIONS])
 def test_notifications_match_redis(section, server, reference):
     theirs, their_changes, outputs = reference(section.name, section.inputs, lambda redis: run_with_events(redis, section))
     ours, our_changes, _ = run_with_events(server, section, outputs)

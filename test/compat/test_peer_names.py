@@ -2,22 +2,32 @@
 
 import pytest
 
-from support.reference import RECORD_COMMAND, RECORDED, find_peer
+from support.data_types import MODULES
+from support.reference import find_peer
 
-NAMES = RECORDED / "peer_names.tsv"
+
+def names_of(server):
+    client = server.client()
+    return {(kind, name.decode().lower())
+            for kind, names in (("command", client("COMMAND", "LIST")), ("directive", client("CONFIG", "GET", "*")[::2])) for name in names}
 
 
-def test_recorded_names_are_those_of_the_peers(new_server, reference):
-    programs = {"Redis": reference.program, "Valkey": find_peer("Valkey server v=9.1.")}
-    if not all(programs.values()):
-        pytest.skip("needs Redis 8.8 and Valkey 9.1")
-    peers_of = {}
-    for peer, program in programs.items():
-        client = new_server(program=program).client()
-        for kind, names in (("command", client("COMMAND", "LIST")), ("directive", client("CONFIG", "GET", "*")[::2])):
-            for name in names:
-                peers_of.setdefault((kind, name.decode().lower()), []).append(peer)
-    text = "".join(f"{kind}\t{name}\t{', '.join(peers)}\n" for (kind, name), peers in sorted(peers_of.items()))
-    if reference.is_recording:
-        NAMES.write_text(text)
-    assert NAMES.read_text() == text, f"the recording is out of date; run: {RECORD_COMMAND}"
+def check_or_record(reference, names_by_peer):
+    rows = [(*name, ", ".join(peer for peer, names in names_by_peer.items() if name in names))
+            for name in sorted(set().union(*names_by_peer.values()))]
+    path, text = reference.directory / "peer_names.tsv", "".join("\t".join(row) + "\n" for row in rows)
+    if reference.is_recording and text:
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(text)
+    assert (path.read_text() if path.exists() else "") == text, f"the recording is out of date; run: {reference.record_command}"
+
+
+@pytest.mark.parametrize("peer_module", [None, *MODULES])
+def test_recorded_names_are_those_of_the_peers(new_server, live_reference, peer_module):
+    """The file of a module has the names that loading it adds."""
+    redis = names_of(new_server(program=live_reference.program))
+    if peer_module:
+        check_or_record(live_reference, {"Redis": names_of(new_server(program=live_reference.program, args=live_reference.args)) - redis})
+    else:
+        valkey = find_peer("Valkey server v=9.1.") or pytest.skip("needs Redis 8.8 and Valkey 9.1")
+        check_or_record(live_reference, {"Redis": redis, "Valkey": names_of(new_server(program=valkey))})

@@ -9,8 +9,8 @@ from script import differences, run_section, read_script
 SECTIONS = [section for path in sorted(Path(__file__).parent.glob("scripts/*.txt")) for section in read_script(path)]
 
 
-@pytest.mark.parametrize("section, resp", [pytest.param(section, resp, id=f"{section.name}-resp{resp}")
-                                           for section in SECTIONS for resp in section.resps])
+@pytest.mark.parametrize("section, resp, peer_module", [pytest.param(section, resp, section.module, id=f"{section.name}-resp{resp}")
+                                                        for section in SECTIONS for resp in section.resps])
 def test_replies_match_redis(section, server, resp, reference):
     theirs = reference(f"{section.name} {resp}", section.inputs, lambda redis: run_section(redis, section, resp),
                        same=lambda live, recorded: not differences(section, live, recorded))

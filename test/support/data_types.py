@@ -1,12 +1,17 @@
 """The rows of core/types/types.def, and the samples of test/types/samples, whose README has their format."""
 
 import itertools
+import random
 import re
 
 from support.resp import Error, split_line
 from support.server import ROOT
 
-ROW = re.compile(r'^(?:MODULE_)?TYPE\(\w+, (\w+), "([^"]+)"', re.MULTILINE)
+ROW = re.compile(r'^(?:MODULE_)?TYPE\(\w+, (\w+), "([^"]+)", (\w*)', re.MULTILINE)
+MODULE_ROW = re.compile(r'^MODULE\((\w+), "([^"]+)"', re.MULTILINE)
+TABLE = (ROOT / "core/types/types.def").read_text()
+MODULES = [name for _, name in MODULE_ROW.findall(TABLE)]  # those that Redis has too
+SIZES = (10, 400)
 COMMAND_TABLES = sorted([*ROOT.glob("core/command/table/*.def"), *ROOT.glob("core/types/*/commands.def")])
 
 
@@ -14,10 +19,23 @@ def has_toy(client):
     return client("COMMAND", "INFO", "toy.get") != [None]
 
 
+def table_of(client):
+    return TABLE + (ROOT / "test/types/types.def").read_text() * has_toy(client)
+
+
+def module_names(client):
+    return [name for _, name in MODULE_ROW.findall(table_of(client))]
+
+
 def type_names(client):
     """Maps the prefix of each of the server's types to its name."""
-    tables = ["core/types/types.def"] + ["test/types/types.def"] * has_toy(client)
-    return dict(row for table in tables for row in ROW.findall((ROOT / table).read_text()))
+    return {prefix: name for prefix, name, _ in ROW.findall(table_of(client))}
+
+
+def types_of_module(module):
+    """Like type_names, for the types of one of MODULES, or with None for those of Redis itself."""
+    modules = dict(MODULE_ROW.findall(TABLE))
+    return {prefix: name for prefix, name, owner in ROW.findall(TABLE) if modules.get(owner) == module}
 
 
 class Sample:
@@ -42,6 +60,24 @@ class Sample:
         key = key or self.key
         assert client("TYPE", key) == self.name
         return run(client, [("DEBUG", "DIGEST-VALUE", key), ("PEXPIRETIME", key), *self.commands("read", key)])
+
+    def peer_state(self, client, key=None):
+        """What must be equal in Basalt and Redis."""
+        return run(client, self.commands("peer", key)) if "peer" in self.lines else self.state(client, key)
+
+
+def filled_samples(client, types, seed, tag=""):
+    """Creates a small and a large key of each type in {prefix: name}. Some get a TTL."""
+    rng = random.Random(seed)
+    samples = [Sample(*row, size, rng, tag) for row in types.items() for size in SIZES]
+    for sample in samples:
+        sample.fill(client)
+    run(client, [("EXPIRE", sample.key, 100000) for sample in samples[::3]])
+    return samples
+
+
+def change(client, samples):
+    run(client, [command for sample in samples for _ in range(3) for command in sample.commands("change")])
 
 
 def run(client, commands):

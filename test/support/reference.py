@@ -3,12 +3,16 @@
 A test passes its inputs and a function that observes a server. The result is plain data: text, numbers, lists. With Redis 8.8
 installed the function runs against it, and the test also fails if the recording differs. Without it, the result is read from
 test/compat/recorded, which has one line per result: its name, a digest of the inputs, and JSON in which long texts are digests.
+
+Each of Redis's modules is a reference of its own: a server with that module alone, and a subdirectory of recordings.
 """
 
 import base64
+import functools
 import hashlib
 import json
 import operator
+import os
 import subprocess
 
 from support.server import NEWER_PEERS, ROOT, Server
@@ -25,6 +29,16 @@ def find_peer(version):
         if subprocess.run([path, "--version"], capture_output=True, check=False).stdout.startswith(version.encode()):
             return path
     return None
+
+
+@functools.cache
+def module_args(program):
+    """Maps the name of each module that is built in, or whose file BASALT_PEER_MODULES lists, to the options that load it."""
+    found = {}
+    for args in [{}, *({"loadmodule": os.path.abspath(path)} for path in os.environ.get("BASALT_PEER_MODULES", "").split(":") if path)]:
+        with Server(program=program, args=args) as redis:
+            found = {entry[1].decode(): args for entry in redis.client()("MODULE", "LIST")} | found
+    return found
 
 
 def digest(text):
@@ -59,7 +73,7 @@ def expand(value):
 
 
 class Recording:
-    """The recorded results of one test module."""
+    """The recorded results of one file of tests."""
 
     def __init__(self, path):
         self.path = path
@@ -78,12 +92,17 @@ class Recording:
 
 
 class Reference:
-    """What Redis 8.8 does. One instance serves all tests of a worker; the `reference` fixture sets `module`."""
+    """What Redis 8.8 does. One instance per module serves all tests of a worker; the `reference` fixture sets `test`.
+    `program` is None unless both the server and the module are installed."""
 
-    def __init__(self, program, is_recording):
-        self.program = program
+    def __init__(self, program, is_recording, module=None):
+        self.args = module_args(program).get(module) if program and module else {}
+        self.program = None if self.args is None else program
         self.is_recording = is_recording
-        self.module = None
+        self.directory = RECORDED / (module or "")
+        self.peer = "Redis 8.8" + f" and its module {module}" * bool(module)
+        self.record_command = RECORD_COMMAND + f" --module {module}" * bool(module)
+        self.test = None
         self.stale = []  # names of the current test's results that must be recorded again
         self.recordings = {}
         self.results = {}
@@ -91,7 +110,7 @@ class Reference:
 
     def new_server(self, args=None):
         """Returns a Redis 8.8 server, not yet started."""
-        return Server(program=self.program, args={"enable-debug-command": "yes", **(args or {})})
+        return Server(program=self.program, args={"enable-debug-command": "yes", **self.args, **(args or {})})
 
     def server(self):
         """Returns the shared Redis 8.8 server."""
@@ -114,18 +133,18 @@ class Reference:
     def __call__(self, name, inputs, observe, args=None, same=operator.eq):
         """Returns observe(Redis). `inputs` is whatever determines that. With `args`, Redis is started just for this call.
         `same(result, recorded)` decides whether the recording is current."""
-        if self.module not in self.recordings:
-            self.recordings[self.module] = Recording(RECORDED / f"{self.module}.tsv")
-        recording = self.recordings[self.module]
+        if self.test not in self.recordings:
+            self.recordings[self.test] = Recording(self.directory / f"{self.test}.tsv")
+        recording = self.recordings[self.test]
         recorded = recording.find(name, inputs)
         if not self.program:
-            assert recorded is not None, f"'{name}' is not recorded for these inputs; with Redis 8.8, run: {RECORD_COMMAND}"
+            assert recorded is not None, f"'{name}' is not recorded for these inputs; with {self.peer}, run: {self.record_command}"
             return recorded
-        if (self.module, name) not in self.results:
-            result = self.results[self.module, name] = map_texts(self.observe(observe, args), str)
+        if (self.test, name) not in self.results:
+            result = self.results[self.test, name] = map_texts(self.observe(observe, args), str)
             if recorded is None or not same(result, recorded):
                 if self.is_recording:
                     recording.put(name, inputs, result)
                 else:
                     self.stale.append(name)
-        return self.results[self.module, name]
+        return self.results[self.test, name]

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.data_types import has_toy
+from support.data_types import module_names
 from support.resp import Closed, Error, Status, info_dict
 from support.wait import wait_until
 
@@ -259,13 +259,13 @@ def test_lastsave_is_initially_the_start_time(server):
     assert abs(client("LASTSAVE") - time.time()) < 100_000
 
 
-def test_there_are_no_modules(client, server):
+def test_modules_are_those_of_the_types_and_none_can_be_loaded(client, server):
     """The replies are those of Redis 8.8.0 and Valkey 9.1.0 for a missing file."""
-    assert (client("MODULE", "LIST") == []) != has_toy(client)
+    assert [entry[1].decode() for entry in server.client()("MODULE", "LIST")] == module_names(server.client())
     for reply in client.do("MODULE LOAD /no/such.so"), client.do("MODULE LOADEX /no/such.so ARGS a"):
         assert reply == "ERR Error loading the extension. Please check the server logs."
     assert "does not support modules" in server.log()
-    assert client("MODULE", "UNLOAD", "search") == "ERR Error unloading module: no such module with that name"
+    assert client("MODULE", "UNLOAD", "nosuch") == "ERR Error unloading module: no such module with that name"
     assert "LIST" in client("MODULE", "HELP")
 
 

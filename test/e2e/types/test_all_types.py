@@ -1,19 +1,16 @@
 """What every row of core/types/types.def must get from the server. Each test has a small and a large key of all types."""
 
-import random
-
 import pytest
 
 from support.cluster import create_cluster
 from support.counts import stop_count
-from support.data_types import Sample, run, type_names
+from support.data_types import change, filled_samples, run, type_names
 from support.replication import DEBUG, info, start_replica, wait_for_replicas
 from support.server import tool
 from support.wait import wait_for_info, wait_until
 
 pytestmark = pytest.mark.smoke  # the sanitizer build also has the toy type
 
-SIZES = (10, 400)
 # Returns the dump of its key, runs the commands in ARGV, each preceded by its length, and then needs all shards.
 RERUN = """local before, at = redis.call('dump', KEYS[1]), 1
 while at < #ARGV do
@@ -25,16 +22,7 @@ return before"""
 
 
 def fill(client, seed, tag=""):
-    rng = random.Random(seed)
-    samples = [Sample(*row, size, rng, tag) for row in type_names(client).items() for size in SIZES]
-    for sample in samples:
-        sample.fill(client)
-    run(client, [("EXPIRE", sample.key, 100000) for sample in samples[::3]])
-    return samples
-
-
-def change(client, samples):
-    run(client, [command for sample in samples for _ in range(3) for command in sample.commands("change")])
+    return filled_samples(client, type_names(client), seed, tag)
 
 
 def states(client, samples):
