@@ -27,6 +27,7 @@
 #include "shards/server/server_hooks.h"
 #include "shards/server/server_lifecycle.h"
 #include "shards/server/shard_lifecycle.h"
+#include "test/sim/harness/seeds.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -69,15 +70,6 @@ struct power_model {
     bool has_token;
     bool has_digits;
 };
-
-/* A crashed server cannot be freed cleanly; this list keeps it reachable for the leak checker. */
-struct crashed_server {
-    struct crashed_server *next;
-    struct server *server;
-    struct config *config;
-};
-
-static struct crashed_server *crashed_servers;
 
 struct power_run {
     uint64_t seed;
@@ -181,9 +173,6 @@ static void power_crash(struct power_run *run, bool is_power_cut) {
         io_sim_close_fd(run->sim, listening);
     mem_free(run->listener);
     run->listener = NULL;
-    struct crashed_server *record = mem_zalloc(sizeof *record);
-    *record = (struct crashed_server){crashed_servers, run->server, run->config};
-    crashed_servers = record;
 }
 
 /* ---- clients ---- */
@@ -516,19 +505,8 @@ static bool power_one(uint64_t seed) {
     return true;
 }
 
-/* Simulated crashes leak by design. */
-const char *__asan_default_options(void);
-const char *__asan_default_options(void) {
-    return "detect_leaks=0";
-}
-
+/* Simulated crashes leak about 2 MB per seed. */
 int main(int argc, char **argv) {
-    uint64_t seeds = argc > 1 ? strtoull(argv[1], NULL, 10) : 200;
-    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
-    uint64_t failed = 0;
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        if (!power_one(seed) && ++failed == 3)
-            break;
-    printf("%llu passed, %llu failed\n", (unsigned long long)(seeds - failed), (unsigned long long)failed);
-    return failed != 0;
+    return seeds_main(
+        argc, argv, &(struct seeds_options){.one = power_one, .count = 200, .per_child = 25, .leaks = true});
 }
