@@ -9,7 +9,7 @@
  * A stream owns all of its parts, and `bytes` is their exact allocated size. Not thread-safe. */
 #pragma once
 
-#include "core/types/stream/ordset.h"
+#include "core/ds/ordset.h"
 #include "core/types/stream/stream_id.h"
 
 enum {

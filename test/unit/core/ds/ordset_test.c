@@ -2,7 +2,7 @@
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
-#include "core/types/stream/ordset.h"
+#include "core/ds/ordset.h"
 #include "test/unit/seed.h"
 
 #include <criterion/criterion.h>

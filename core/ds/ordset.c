@@ -23,7 +23,7 @@
  * stale separator could be a dangling pointer.
  *
  * Cost: a binary search in each of log32(n) nodes, and a memmove within one leaf. */
-#include "core/types/stream/ordset.h"
+#include "core/ds/ordset.h"
 
 #include "core/base/mem.h"
 
