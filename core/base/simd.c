@@ -204,8 +204,75 @@ VECTOR_TARGET static size_t filter(struct simd_sorted sorted, int64_t *values, s
     return BY_WIDTH(filter_by, sorted, values, count, is_present);
 }
 
+/* ---- distances ---- */
+
+enum { WORDS = VECTOR_BYTES / 4 }; /* of 32 bits in a vector */
+
+/* The arrays are short, so the scalar instruction is faster than adding up the bytes of a vector. */
+VECTOR_TARGET static uint64_t count_differences(const uint8_t *a, const uint8_t *b, size_t len) {
+    uint64_t count = 0;
+    size_t i = 0;
+#pragma GCC unroll 2
+    for (uint64_t words[2]; i + 8 <= len; i += 8) {
+        __builtin_memcpy(&words[0], a + i, 8);
+        __builtin_memcpy(&words[1], b + i, 8);
+        count += (uint64_t)__builtin_popcountll(words[0] ^ words[1]);
+    }
+    return i == len ? count : count + simd_portable.count_differences(a + i, b + i, len - i);
+}
+
+VECTOR_INLINE vector_i32 multiply_bytes(const int8_t *a, const int8_t *b) {
+    return vector_dot_bytes(vector_load((const uint8_t *)a), vector_load((const uint8_t *)b));
+}
+
+VECTOR_TARGET static int32_t dot_bytes(const int8_t *a, const int8_t *b, size_t count) {
+    vector_i32 sums = {0};
+    size_t done = 0;
+    for (; done + STEP_BYTES <= count; done += STEP_BYTES) {
+#pragma GCC unroll 4
+        for (size_t i = 0; i < STEP_BYTES; i += VECTOR_BYTES)
+            sums += multiply_bytes(a + done + i, b + done + i);
+    }
+    for (; done + VECTOR_BYTES <= count; done += VECTOR_BYTES)
+        sums += multiply_bytes(a + done, b + done);
+    int32_t sum = vector_sum_i32(sums);
+    return done == count ? sum : sum + simd_portable.dot_bytes(a + done, b + done, count - done);
+}
+
+VECTOR_INLINE void add_products(vector_f32 *sums, const float *a, const float *b) {
+#pragma GCC unroll 8
+    for (size_t i = 0; i < SIMD_FLOAT_SUMS / WORDS; i++)
+        sums[i] += (vector_f32)vector_load((const uint8_t *)(a + i * WORDS)) *
+                   (vector_f32)vector_load((const uint8_t *)(b + i * WORDS));
+}
+
+/* The end of the arrays is padded with zeros, which change no sum. */
+VECTOR_TARGET static float dot_floats(const float *a, const float *b, size_t count) {
+    vector_f32 sums[SIMD_FLOAT_SUMS / WORDS] = {0};
+    for (; count >= SIMD_FLOAT_SUMS; count -= SIMD_FLOAT_SUMS, a += SIMD_FLOAT_SUMS, b += SIMD_FLOAT_SUMS)
+        add_products(sums, a, b);
+    if (count != 0) {
+        float ends[2][SIMD_FLOAT_SUMS] = {0};
+        __builtin_memcpy(ends[0], a, count * sizeof *a);
+        __builtin_memcpy(ends[1], b, count * sizeof *b);
+        add_products(sums, ends[0], ends[1]);
+    }
+#pragma GCC unroll 4
+    for (size_t half = SIMD_FLOAT_SUMS / WORDS / 2; half > 0; half /= 2) {
+#pragma GCC unroll 4
+        for (size_t i = 0; i < half; i++)
+            sums[i] += sums[half + i];
+    }
+    float four[4];
+#pragma GCC unroll 4
+    for (size_t i = 0; i < 4; i++)
+        four[i] = WORDS == 4 ? sums[0][i] : sums[0][i] + sums[0][WORDS - 4 + i];
+    return (four[0] + four[2]) + (four[1] + four[3]);
+}
+
 static const struct simd_kernels vector_kernels = {
-    count_bits, span, combine, raise_sextets, pack_sextets, count_sextets, rank, filter,
+    count_bits, span,   combine,           raise_sextets, pack_sextets, count_sextets,
+    rank,       filter, count_differences, dot_bytes,     dot_floats,
 };
 #endif
 

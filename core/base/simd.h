@@ -3,8 +3,8 @@
  * The build targets the architecture's baseline. A function that needs more is marked SIMD_TARGET(feature), and is
  * called only if SIMD_HAS(feature), which reads a word that the C runtime has set before main.
  *
- * A kernel is a pure function of borrowed memory. It accepts any length and alignment, touches no byte outside its
- * arrays, and has the same result in every version. Thread: any. */
+ * A kernel is a pure function of borrowed memory. It accepts any length, and any alignment that its types
+ * allow. It touches no byte outside its arrays, and has the same result in every version. Thread: any. */
 #pragma once
 
 #include <stdbool.h>
@@ -24,7 +24,7 @@ enum simd_op {
     SIMD_NOT,     /* ~a; b is ignored, but must be valid */
 };
 
-enum { SIMD_SEXTET_VALUES = 64 };
+enum { SIMD_SEXTET_VALUES = 64, SIMD_FLOAT_SUMS = 32 };
 
 /* `count` strictly ascending signed integers of `width` bytes each: 2, 4 or 8. */
 struct simd_sorted {
@@ -57,6 +57,16 @@ struct simd_kernels {
     /* Keeps those of `count` ascending values, which must fit the width, whose presence in `sorted` equals
      * `is_present`. Moves them to the front and returns their number. */
     size_t (*filter)(struct simd_sorted sorted, int64_t *values, size_t count, bool is_present);
+
+    /* The number of bits that differ. */
+    uint64_t (*count_differences)(const uint8_t *a, const uint8_t *b, size_t len);
+
+    /* The dot product of at most 2^17 integers from -127 to 127. */
+    int32_t (*dot_bytes)(const int8_t *a, const int8_t *b, size_t count);
+
+    /* The dot product, rounded alike everywhere. Product i is rounded and added to sum i % SIMD_FLOAT_SUMS. Then the
+     * upper half of the sums is added to the lower half, until one is left. */
+    float (*dot_floats)(const float *a, const float *b, size_t count);
 };
 
 /* The fastest kernels that this CPU can run. */

@@ -108,6 +108,36 @@ static size_t filter(struct simd_sorted sorted, int64_t *values, size_t count, b
     return kept;
 }
 
+/* ---- distances ---- */
+
+static uint64_t count_differences(const uint8_t *a, const uint8_t *b, size_t len) {
+    uint64_t count = 0;
+    size_t i = 0;
+    for (; i + 8 <= len; i += 8)
+        count += count_word(load_word(a + i) ^ load_word(b + i));
+    for (; i < len; i++)
+        count += count_word(a[i] ^ b[i]);
+    return count;
+}
+
+static int32_t dot_bytes(const int8_t *a, const int8_t *b, size_t count) {
+    int32_t sum = 0;
+    for (size_t i = 0; i < count; i++)
+        sum += a[i] * b[i];
+    return sum;
+}
+
+static float dot_floats(const float *a, const float *b, size_t count) {
+    float sums[SIMD_FLOAT_SUMS] = {0};
+    for (size_t i = 0; i < count; i++)
+        sums[i % SIMD_FLOAT_SUMS] += a[i] * b[i];
+    for (size_t half = SIMD_FLOAT_SUMS / 2; half > 0; half /= 2)
+        for (size_t i = 0; i < half; i++)
+            sums[i] += sums[half + i];
+    return sums[0];
+}
+
 const struct simd_kernels simd_portable = {
-    count_bits, span, combine, raise_sextets, pack_sextets, count_sextets, rank, filter,
+    count_bits, span,   combine,           raise_sextets, pack_sextets, count_sextets,
+    rank,       filter, count_differences, dot_bytes,     dot_floats,
 };

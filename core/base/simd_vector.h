@@ -6,6 +6,8 @@
  *   vector_max, vector_count_bits   byte by byte
  *   vector_shuffle                  byte i of each lane becomes its byte order[i], or 0 if that is 255
  *   vector_sum                      the sum of all bytes
+ *   vector_sum_i32                  the sum of all 32-bit integers
+ *   vector_dot_bytes                32-bit integers whose sum is the dot product of bytes from -127 to 127
  *   vector_is_zero                  true if no bit is set
  *   vector_count_true               the number of bytes that a comparison has set
  *   vector_load_lanes, _store_lanes the lanes are `step` bytes apart in memory, and are stored in ascending order */
@@ -39,6 +41,7 @@ typedef int32_t vector_i32 __attribute__((vector_size(VECTOR_BYTES)));
 typedef int64_t vector_i64 __attribute__((vector_size(VECTOR_BYTES)));
 typedef uint16_t vector_u16 __attribute__((vector_size(VECTOR_BYTES)));
 typedef uint32_t vector_u32 __attribute__((vector_size(VECTOR_BYTES)));
+typedef float vector_f32 __attribute__((vector_size(VECTOR_BYTES)));
 typedef vector vector_unaligned __attribute__((aligned(1), may_alias));
 
 VECTOR_INLINE vector vector_load(const uint8_t *at) {
@@ -68,6 +71,19 @@ VECTOR_INLINE uint32_t vector_sum(vector v) {
     __m256i four = _mm256_sad_epu8((__m256i)v, _mm256_setzero_si256());
     __m128i two = _mm_add_epi32(_mm256_castsi256_si128(four), _mm256_extracti128_si256(four, 1));
     return (uint32_t)_mm_cvtsi128_si32(_mm_add_epi32(two, _mm_srli_si128(two, 8)));
+}
+
+VECTOR_INLINE int32_t vector_sum_i32(vector_i32 v) {
+    __m128i four = _mm_add_epi32(_mm256_castsi256_si128((__m256i)v), _mm256_extracti128_si256((__m256i)v, 1));
+    __m128i two = _mm_add_epi32(four, _mm_srli_si128(four, 8));
+    return _mm_cvtsi128_si32(_mm_add_epi32(two, _mm_srli_si128(two, 4)));
+}
+
+/* The instruction takes one unsigned operand, so the sign of `a` moves to `b`. */
+VECTOR_INLINE vector_i32 vector_dot_bytes(vector a, vector b) {
+    __m256i pairs =
+        _mm256_maddubs_epi16(_mm256_abs_epi8((__m256i)a), _mm256_sign_epi8((__m256i)b, (__m256i)a));
+    return (vector_i32)_mm256_madd_epi16(pairs, _mm256_set1_epi16(1));
 }
 
 VECTOR_INLINE bool vector_is_zero(vector v) {
@@ -101,6 +117,15 @@ VECTOR_INLINE vector vector_count_bits(vector v) {
 
 VECTOR_INLINE uint32_t vector_sum(vector v) {
     return vaddlvq_u8((uint8x16_t)v);
+}
+
+VECTOR_INLINE int32_t vector_sum_i32(vector_i32 v) {
+    return vaddvq_s32((int32x4_t)v);
+}
+
+VECTOR_INLINE vector_i32 vector_dot_bytes(vector a, vector b) {
+    int16x8_t low = vmull_s8(vget_low_s8((int8x16_t)a), vget_low_s8((int8x16_t)b));
+    return (vector_i32)vpaddlq_s16(vmlal_high_s8(low, (int8x16_t)a, (int8x16_t)b));
 }
 
 VECTOR_INLINE bool vector_is_zero(vector v) {

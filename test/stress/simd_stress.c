@@ -127,6 +127,32 @@ static bool sorted_agree(struct arrays *t) {
            memcmp(values[0], values[1], kept * sizeof(int64_t)) == 0;
 }
 
+/* Random bytes, and then the extremes, whose sums must not saturate. */
+static bool byte_distances_agree(struct arrays *t) {
+    uint8_t *a = place_random(t, 0, t->len, 0xff), *b = place_random(t, 1, t->len, 0xff);
+    for (size_t i = 0; i < t->len; i++) {
+        a[i] = a[i] == 128 ? 0 : a[i];
+        b[i] = b[i] == 128 ? 0 : b[i];
+    }
+    return simd()->count_differences(a, b, t->len) == simd_portable.count_differences(a, b, t->len) &&
+           simd()->dot_bytes((int8_t *)a, (int8_t *)b, t->len) ==
+               simd_portable.dot_bytes((int8_t *)a, (int8_t *)b, t->len) &&
+           simd()->dot_bytes(memset(a, 127, t->len), memset(b, -127, t->len), t->len) ==
+               -127 * 127 * (int32_t)t->len;
+}
+
+static bool dot_floats_agrees(struct arrays *t) {
+    float *a = (void *)place(t, 0, t->len), *b = (void *)place(t, 1, t->len);
+    size_t count = t->len / sizeof(float);
+    if ((uintptr_t)a % sizeof(float) != 0)
+        return true;
+    for (size_t i = 0; i < count; i++) {
+        a[i] = (float)(rng_unit(&t->rng) - 0.5);
+        b[i] = (float)(rng_unit(&t->rng) - 0.5);
+    }
+    return simd()->dot_floats(a, b, count) == simd_portable.dot_floats(a, b, count);
+}
+
 static bool agrees_everywhere(struct arrays *t, bool (*agrees)(struct arrays *t)) {
     for (t->len = 0; t->len < LONG_MAX_BYTES; t->len += t->len < SHORT_MAX ? 1 : 331)
         for (size_t i = 0; i <= ALIGNMENTS; i++) {
@@ -158,5 +184,8 @@ int main(void) {
     stress_expect(&tally, "combine", agrees_everywhere(&t, combine_agrees), true);
     stress_expect(&tally, "sextets", agrees_everywhere(&t, sextets_agree), true);
     stress_expect(&tally, "rank and filter", agrees_everywhere(&t, sorted_agree), true);
+    stress_expect(&tally, "count_differences and dot_bytes", agrees_everywhere(&t, byte_distances_agree),
+                  true);
+    stress_expect(&tally, "dot_floats", agrees_everywhere(&t, dot_floats_agrees), true);
     return stress_end(&tally);
 }
