@@ -53,6 +53,21 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     engine->stats.errors += x->out->errors - errors_before;
 }
 
+void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps) {
+    bool can_defer = exec_can_defer(x) && !x->engine->is_replaying && !(task->keeps_key && x->lent != NULL);
+    for (unsigned steps = 1; !task->step(x->engine, task, x->out); steps++) {
+        if (can_defer && steps >= first_steps) {
+            x->engine->ops.defer(x->engine->ops.ctx, x, task);
+            return;
+        }
+    }
+    if (x->part != NULL) {
+        *x->part = task->part;
+        task->part = (struct exec_part){0};
+    }
+    task->free(task);
+}
+
 uint64_t exec_string_bytes_max(const struct exec *x) {
     uint64_t max = x->engine->config->proto_max_bulk_len, replay_max = x->engine->replay_string_bytes_max;
     return exec_is_replay(x) && replay_max > max ? replay_max : max;

@@ -62,12 +62,18 @@ struct exec_part {
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms);
 
 /* The remaining work of a long command (KEYS on a large database), run incrementally with other commands in between.
- * The task owns copies of the arguments it needs. */
+ * The task owns copies of the arguments it needs.
+ *
+ * With `keeps_key`, the command's only key, argv[1], stays locked until the task ends, so the command is still atomic:
+ * the value is neither used by other commands, nor expired, evicted or moved, and the task may point into it. A write
+ * must have made its visible change and its effect before. Its task may only rearrange the value, without changing its
+ * size, and with the usual calls of core/ds/cow.h. */
 struct exec_task {
     /* Runs for a few tens of microseconds. Returns true when done, with the reply written to `out`. */
     bool (*step)(struct engine *engine, struct exec_task *task, struct resp_out *out);
     void (*free)(struct exec_task *task);
     struct exec_part part; /* for a multi-shard command; taken by the code that sends the reply */
+    bool keeps_key;
 };
 
 /* Parameters of exec_block(). */
@@ -313,6 +319,9 @@ void exec_block(struct exec *x, const struct exec_block *how);
 static inline bool exec_can_defer(const struct exec *x) {
     return x->engine->ops.defer != NULL && !x->is_nested;
 }
+
+/* Takes the task and runs it. If it needs more than `first_steps` and the command can be deferred, the rest is. */
+void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps);
 
 struct key_view;
 

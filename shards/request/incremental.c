@@ -1,11 +1,15 @@
 /* incremental.c: runs the remainder of a long command in time slices.
  *
- * The command scans the keyspace while other commands change it. Lent keys are absent from the table, so a slice
- * that ran then would miss keys that exist throughout. While any key is locked, the slice therefore waits as a
- * barrier. The command's execution time is the sum of its slices. */
+ * The command's execution time is the sum of its slices. There are two kinds of command.
+ *
+ * One kind keeps its key locked from its handler to its last slice. Later requests for the key wait, as for a lent key.
+ *
+ * The other scans the keyspace while other commands change it. Lent keys are absent from the table, so a slice that
+ * ran then would miss keys that exist throughout. While any key is locked, the slice therefore waits as a barrier. */
 #include "shards/request/incremental.h"
 
 #include "core/base/attr.h"
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/io/io.h"
 #include "core/resp/resp_write.h"
@@ -35,7 +39,12 @@ static bool incremental_run(struct shard *shard, struct incremental *p, int64_t 
     p->deferred->part = p->rest->part;
     p->rest->part = (struct exec_part){0};
     deferred_reply(shard, p->deferred);
+    bool has_key = p->rest->keeps_key;
     p->rest->free(p->rest);
+    if (has_key) {
+        key_locks_leave(&shard->locks, &p->waiter);
+        key_locks_run_ready(shard, &shard->locks);
+    }
     mem_free(p);
     return false;
 }
@@ -50,12 +59,16 @@ static void incremental_on_barrier(struct shard *shard, struct lock_waiter *wait
 
 static bool incremental_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
     struct incremental *p = CONTAINER_OF(task, struct incremental, task);
-    if (key_locks_is_empty(&shard->locks))
+    if (p->rest->keeps_key || key_locks_is_empty(&shard->locks))
         return incremental_run(shard, p, deadline_ns);
     p->waiter.on_ready = incremental_on_barrier;
     key_locks_enter(&shard->locks, &p->waiter, NULL, 0, shard->engine.now_ms);
     key_locks_run_ready(shard, &shard->locks);
     return false;
+}
+
+static void incremental_on_key(struct shard *shard, struct lock_waiter *waiter) {
+    task_add(shard, &CONTAINER_OF(waiter, struct incremental, waiter)->task);
 }
 
 void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
@@ -65,5 +78,11 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     p->rest = rest;
     p->deferred = deferred_begin(x);
     deferred_pause(p->deferred);
-    task_add(shard, &p->task);
+    if (rest->keeps_key) {
+        p->waiter.on_ready = incremental_on_key;
+        key_locks_keep(&shard->locks, &p->waiter, keyhash_hash(x->argv[1], shard->engine.hash_seed),
+                       shard->engine.now_ms);
+    }
+    if (!rest->keeps_key || p->waiter.is_running)
+        task_add(shard, &p->task);
 }

@@ -3,7 +3,7 @@
  *   I1  A key_lock exists exactly while its queue is not empty.
  *   I2  waiter->waiting counts its entries that are not first in their queue.
  *   I3  A pending barrier is first in `barrier_queue`. No new waiter joins a key's queue while that list is not
- *       empty.
+ *       empty, except to continue an older one (key_locks_keep).
  *   I4  The barrier becomes ready when no key is locked. When it leaves, the waiters after it enter in order. */
 #include "shards/runtime/key_locks.h"
 
@@ -117,6 +117,22 @@ void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const 
         return;
     }
     key_locks_enter_queues(locks, waiter, hashes, count);
+}
+
+void key_locks_keep(struct key_locks *locks, struct lock_waiter *waiter, uint64_t hash, int64_t now_ms) {
+    assert_baton(locks);
+    *waiter = (struct lock_waiter){.on_ready = waiter->on_ready, .entered_ms = now_ms};
+    locks->waiters++;
+    key_locks_enter_queues(locks, waiter, &hash, 1);
+    if (waiter->waiting == 0) {
+        link_remove(&waiter->link);
+        waiter->is_running = true;
+        return;
+    }
+    struct link *first = waiter->entries->lock->queue.next;
+    must(CONTAINER_OF(first, struct lock_entry, link)->waiter->is_running);
+    link_remove(&waiter->entries->link);
+    link_insert_before(&waiter->entries->link, first->next);
 }
 
 static void key_locks_dequeue(struct key_locks *locks, struct lock_entry *entry) {

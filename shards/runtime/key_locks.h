@@ -75,6 +75,11 @@ uint64_t key_locks_hash(const struct lock_entry *entry);
 void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const uint64_t *hashes,
                      unsigned count, int64_t now_ms);
 
+/* Like key_locks_enter, for a running command that goes on using its key. The waiter precedes all others, even a
+ * barrier, except the one under which that command is running. If there is no such one, it holds the lock at once:
+ * is_running is set, and on_ready is not called. */
+void key_locks_keep(struct key_locks *locks, struct lock_waiter *waiter, uint64_t hash, int64_t now_ms);
+
 /* Releases the locks of a ready waiter. Other waiters may become ready. */
 void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter);
 

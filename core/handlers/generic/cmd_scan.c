@@ -189,17 +189,7 @@ void cmd_keys(struct exec *x) {
     buf_init(&keys->pattern);
     buf_init(&keys->keys);
     buf_put_bytes(&keys->pattern, x->argv[1]);
-    for (int i = 0; !exec_can_defer(x) || i < KEYS_FIRST_STEPS; i++) {
-        if (keys_step(x->engine, &keys->task, x->out)) {
-            if (x->part != NULL) {
-                *x->part = keys->task.part;
-                keys->task.part = (struct exec_part){0};
-            }
-            keys_free(&keys->task);
-            return;
-        }
-    }
-    x->engine->ops.defer(x->engine->ops.ctx, x, &keys->task);
+    exec_run_task(x, &keys->task, KEYS_FIRST_STEPS);
 }
 
 /* RANDOMKEY. With several shards, each replies [key count, key], so that the coordinator can weight its choice and
