@@ -601,13 +601,13 @@ struct ordset_checked {
     const unsigned char *last; /* key of the item before, or NULL */
 };
 
-/* Converts a stored key to a search argument. */
-static const void *search_key_of(const struct ordset *set, const unsigned char *key) {
-    const void *pointer;
-    if (set->type->compare == NULL)
-        return key;
-    memcpy(&pointer, key, sizeof(pointer));
-    return pointer;
+static int compare_keys(const struct ordset *set, const unsigned char *a, const unsigned char *b) {
+    const void *wanted = a;
+    if (set->type->compare_keys != NULL)
+        return set->type->compare_keys(a, b);
+    if (set->type->compare != NULL)
+        memcpy(&wanted, a, sizeof(wanted));
+    return compare(set, wanted, b);
 }
 
 static void check_below(const struct ordset *set, const struct ordset_node *node, size_t level,
@@ -624,7 +624,7 @@ static void check_below(const struct ordset *set, const struct ordset_node *node
     for (size_t i = 0; level == 0 && i < node->count; i++) {
         const unsigned char *item = leaf_item(set, node, i);
         if (seen->last != NULL)
-            must(compare(set, search_key_of(set, seen->last), item) < 0); /* I1 */
+            must(compare_keys(set, seen->last, item) < 0); /* I1 */
         seen->last = item;
         seen->items++;
     }

@@ -1,9 +1,9 @@
 /* ordset.h: an ordered set (B+ tree) of small fixed-size items. Streams use it where Redis uses a radix tree: for nodes
- * by ID, pending entries lists, and groups and consumers by name.
+ * by ID, pending entries lists, and groups and consumers by name. Vector sets keep their names in one.
  *
  * An item has `item_bytes` bytes and starts with a unique key of `key_bytes`. By default keys compare as stream IDs:
  * two native 64-bit integers, most significant first. With a custom comparator, the key is a pointer to an object that
- * starts with its name.
+ * has a name.
  *
  * Any insert or removal invalidates iterators and item pointers. Items may be modified in place, except for the key.
  *
@@ -36,6 +36,8 @@ struct ordset_type {
     /* NULL if keys are struct ordset_id. Otherwise `key` is the address of a stored pointer, and this returns <0, 0 or
      * >0 as *wanted sorts before, equal to or after that pointer's target. */
     int (*compare)(const void *wanted, const void *key);
+    /* The same for two keys, for ordset_check. NULL if the objects start with their names, in the form of `wanted`. */
+    int (*compare_keys)(const void *a, const void *b);
 };
 
 struct ordset_node;

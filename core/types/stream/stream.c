@@ -23,7 +23,8 @@ enum {
     NODE_OVERHEAD_MAX = 128, /* fixed overhead of a node with one entry, in bytes */
 };
 
-static const struct ordset_type node_type = {sizeof(struct stream_node), sizeof(struct stream_id), NULL};
+static const struct ordset_type node_type = {sizeof(struct stream_node), sizeof(struct stream_id), NULL,
+                                             NULL};
 
 struct stream *stream_new(void) {
     struct stream *s = mem_zalloc(sizeof(*s));

@@ -19,11 +19,12 @@ static int name_compare(const void *wanted, const void *key) {
     return bytes_compare(*(const struct bytes *)wanted, **named);
 }
 
-static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), name_compare};
-static const struct ordset_type pending_type = {sizeof(struct stream_pending), sizeof(struct stream_id),
+static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), name_compare, NULL};
+static const struct ordset_type pending_type = {sizeof(struct stream_pending), sizeof(struct stream_id), NULL,
                                                 NULL};
-static const struct ordset_type id_type = {sizeof(struct stream_id), sizeof(struct stream_id), NULL};
-static const struct ordset_type delivery_type = {sizeof(struct stream_delivery), 2 * sizeof(uint64_t), NULL};
+static const struct ordset_type id_type = {sizeof(struct stream_id), sizeof(struct stream_id), NULL, NULL};
+static const struct ordset_type delivery_type = {sizeof(struct stream_delivery), 2 * sizeof(uint64_t), NULL,
+                                                 NULL};
 
 _Static_assert(offsetof(struct stream_group, name) == 0, "the name is the ordset key");
 _Static_assert(offsetof(struct stream_consumer, name) == 0, "the name is the ordset key");

@@ -20,7 +20,7 @@ static int name_compare(const void *wanted, const void *key) {
     return bytes_compare(*(const struct bytes *)wanted, **named);
 }
 
-static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), name_compare};
+static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), name_compare, NULL};
 
 _Static_assert(offsetof(struct stream_producer, name) == 0, "the name is the ordset key");
 _Static_assert(offsetof(struct stream_iid, name) == 0, "the name is the ordset key");

@@ -15,7 +15,7 @@ struct thing {
     uint64_t value;
 };
 
-static const struct ordset_type thing_type = {sizeof(struct thing), sizeof(struct ordset_id), NULL};
+static const struct ordset_type thing_type = {sizeof(struct thing), sizeof(struct ordset_id), NULL, NULL};
 
 struct model {
     struct ordset set;
@@ -202,7 +202,8 @@ static int named_compare(const void *wanted, const void *key) {
     return bytes_compare(*(const struct bytes *)wanted, named->name);
 }
 
-static const struct ordset_type named_type = {sizeof(struct named *), sizeof(struct named *), named_compare};
+static const struct ordset_type named_type = {sizeof(struct named *), sizeof(struct named *), named_compare,
+                                              NULL};
 
 Test(ordset, keeps_no_pointer_to_a_name_that_was_removed) {
     struct rng rng = seeded();
