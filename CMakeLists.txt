@@ -27,6 +27,7 @@ include(cmake/embed.cmake)
 add_layer(core/base     USES)
 add_layer(core/ds       USES core/base)
 add_layer(core/json     USES core/base core/ds)
+add_layer(core/vector   USES core/base core/ds)
 add_layer(core/io       USES core/base)
 add_layer(core/resp     USES core/base)
 add_layer(core/config   USES core/base core/ds)
@@ -41,7 +42,7 @@ add_layer(core/exec     USES core/base core/ds core/value core/command core/keys
 add_layer(core/handlers      USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb)
 add_type_layers(        USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
-                             core/rdb core/handlers core/json)
+                             core/rdb core/handlers core/json core/vector)
 add_layer(core/script   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb core/handlers)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
@@ -102,6 +103,10 @@ add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shar
                                    shards/migration shards/metrics EXCEPT main.c)
 
 include(cmake/command_index.cmake)
+# A fused multiply-add rounds differently, and only some CPUs have it. Stored vectors must be the same on all.
+foreach(target core_base core_vector core_types_vectorset)
+    target_compile_options(${target} PRIVATE -ffp-contract=off)
+endforeach()
 layer_library(core_base lib_mimalloc)
 layer_library(core_base lib_crypto)
 layer_library(core_ds lib_lzf)

@@ -20,7 +20,6 @@ DIRECTIVE_STATUS = {"yes": "implemented", "none": "accepted, no effect", "refuse
 
 # Commands that are not simply implemented, by a pattern of their names. A missing command must have a row.
 COMMAND_NOTES = {
-    r"v(add|card|dim|emb|getattr|info|ismember|links|randmember|range|rem|setattr|sim)": "missing: vector sets are not planned",
     r"module\|(load|loadex|unload)": "returns an error: modules are not planned",
     r"script\|debug": "only NO: there is no Lua debugger",
     r"debug": "without the subcommands about the peers' internals",

@@ -6,6 +6,6 @@
 
 #include "core/base/bytes.h"
 
-/* `name` is a full name (such as "vadd") or a category with its "@", in any case. Ask only after the lookup in
+/* `name` is a full name (such as "clusterscan") or a category with its "@", in any case. Ask only after the lookup in
  * the command table has failed. */
 bool command_absent_has(struct bytes name);

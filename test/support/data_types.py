@@ -85,3 +85,9 @@ def run(client, commands):
     errors = [(command, reply) for command, reply in zip(commands, replies) if isinstance(reply, Error)]
     assert not errors, errors[0]
     return replies
+
+
+def unknown_module_file():
+    """An RDB file of Redis 8.8 without a checksum, in which the type of a vector set is renamed to 'wectorset'."""
+    file = (ROOT / "test/e2e/fixtures/redis-8.8-vectors.rdb").read_bytes()
+    return file.replace(b"\x81\xbd\xe7\x2d", b"\x81\xc1\xe7\x2d")[:-8] + bytes(8)

@@ -15,6 +15,7 @@ import pytest
 if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parents[2]))
 
+from support.data_types import unknown_module_file
 from support.sample_data import commands_of, describe, fill  # noqa: E402
 from support.resp import encode, info_dict  # noqa: E402
 from support.server import NEWER_PEERS, Server, tool  # noqa: E402
@@ -68,16 +69,22 @@ def test_files_of_newer_servers(new_server, expected, name):
     assert describe(server.client()) == expected[name.split("-")[0]]
 
 
-@pytest.mark.parametrize("name, why", [("redis-8.8-vectors.rdb", "belongs to the module type 'vectorset'")])
-def test_unsupported_types_are_named_in_the_error(new_server, name, why):
+def test_a_vector_set_of_redis(new_server, tmp_path):
+    shutil.copy(FIXTURES / "redis-8.8-vectors.rdb", tmp_path / "dump.rdb")
+    client = new_server(data_dir=tmp_path).client()
+    assert client.pipeline("VSIM points VALUES 2 1 1", "VEMB points here") == [[b"here"], [b"0.992125928401947", b"2"]]
+
+
+def test_unsupported_types_are_named_in_the_error(new_server):
     """Startup fails and leaves the file intact."""
     server = new_server(start=False, shards=2)
     path = server.data_dir / "dump.rdb"
-    shutil.copy(FIXTURES / name, path)
+    path.write_bytes(unknown_module_file())
     server.start(wait=False)
     assert server.wait_for_exit() == 1
+    why = "belongs to the module type 'wectorset'"
     assert why in server.log() and why in tool("--check-rdb", path, code=1)
-    assert path.read_bytes() == (FIXTURES / name).read_bytes()
+    assert path.read_bytes() == unknown_module_file()
 
 
 def test_idempotent_stream_entries_in_an_aof(new_server):

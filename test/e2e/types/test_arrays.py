@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from support.data_types import unknown_module_file
 from support.fake_primary import FakePrimary
 from support.replication import DEBUG, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
 from support.resp import Error
@@ -294,10 +295,10 @@ def test_payloads_and_replication_to_and_from_redis(new_server, peer):
 
 
 def test_a_payload_of_a_module_is_refused_by_name(client):
-    file = (FIXTURES / "redis-8.8-vectors.rdb").read_bytes()
-    module_id = file[file.index(b"\x81\xbd\xe7\x2d"):][:9]
+    file = unknown_module_file()
+    module_id = file[file.index(b"\x81\xc1\xe7\x2d"):][:9]
     reply = client("RESTORE", "v", 0, b"\x07" + module_id + b"\x00" + DUMP[-10:-8] + bytes(8))
-    assert reply == Error("ERR Bad data format: the value belongs to the module type 'vectorset'; modules are not supported")
+    assert reply == Error("ERR Bad data format: the value belongs to the module type 'wectorset'; modules are not supported")
 
 
 def test_a_replica_names_the_module_type_that_it_cannot_load(new_server):
@@ -305,5 +306,5 @@ def test_a_replica_names_the_module_type_that_it_cannot_load(new_server):
     with closing(FakePrimary()) as primary:
         client("REPLICAOF", "127.0.0.1", primary.port)
         primary.accept()
-        primary.send_rdb((FIXTURES / "redis-8.8-vectors.rdb").read_bytes())
-        wait_until(lambda: "module type 'vectorset'" in info(client, "master_link_error"))
+        primary.send_rdb(unknown_module_file())
+        wait_until(lambda: "module type 'wectorset'" in info(client, "master_link_error"))

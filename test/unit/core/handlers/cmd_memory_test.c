@@ -198,7 +198,7 @@ static void oom_intset(void) {
 }
 
 static void oom_ordset(void) {
-    static const struct ordset_type type = {.item_bytes = 16, .key_bytes = 16};
+    static const struct ordset_type type = {.item_bytes = 16, .key_bytes = 16, NULL};
     struct ordset set;
     size_t bytes = 0;
     ordset_init(&set, &type, &bytes);

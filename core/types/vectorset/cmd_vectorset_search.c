@@ -1,0 +1,200 @@
+/* cmd_vectorset_search.c: VSIM. The search and its reply are one task, which keeps the key locked if it takes long. */
+#include "core/types/vectorset/cmd_vectorset.h"
+#include "core/types/vectorset/vectorset_filter.h"
+
+enum { COUNT_DEFAULT = 10, BREADTH_DEFAULT = 100, EXPANSIONS_PER_RESULT = 100, RESULT_WORK = 200 };
+
+struct search_args {
+    int64_t count;
+    int64_t breadth;
+    int64_t expansions_max; /* FILTER-EF, or 0 */
+    double epsilon;
+    bool has_scores, has_attributes, is_exact, is_unthreaded;
+};
+
+struct search_task {
+    struct exec_task task;
+    const struct vectorset *set;
+    struct vector *vector;
+    struct vectorset_filter *filter; /* may be NULL */
+    struct search_args args;
+    struct hnsw_search search;
+    int64_t work_left; /* negative after a step that took too long */
+    size_t written;
+    struct buf results; /* that are written, RESP-encoded */
+};
+
+static void put_result(const struct search_task *t, struct hnsw_result result, struct resp_out *out) {
+    const struct vectorset_element *element = vectorset_get(t->set, result.id);
+    resp_bulk(out, vectorset_name(element));
+    if (out->proto >= 3 && t->args.has_scores && t->args.has_attributes)
+        resp_array(out, 2);
+    if (t->args.has_scores)
+        resp_double(out, cmd_vectorset_score(result.distance));
+    if (t->args.has_attributes)
+        cmd_vectorset_reply_attribute(out, element);
+}
+
+static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out) {
+    struct search_task *t = CONTAINER_OF(task, struct search_task, task);
+    t->work_left += CMD_VECTORSET_STEP_WORK;
+    if (!hnsw_search_step(&t->search, &t->work_left))
+        return false;
+    struct resp_out results;
+    resp_out_init(&results, &t->results, out->proto);
+    for (; t->written < hnsw_search_count(&t->search); t->written++) {
+        struct hnsw_result result = hnsw_search_get(&t->search, t->written);
+        if (result.distance / 2 > (float)t->args.epsilon)
+            break;
+        if (t->work_left <= 0)
+            return false;
+        size_t before = t->results.len;
+        put_result(t, result, &results);
+        t->work_left -= RESULT_WORK + (int64_t)(t->results.len - before) / 8;
+    }
+    size_t extras = (size_t)t->args.has_scores + t->args.has_attributes;
+    if (out->proto >= 3 && extras != 0)
+        resp_map(out, t->written);
+    else
+        resp_array(out, t->written * (1 + extras));
+    resp_raw(out, buf_bytes(&t->results));
+    return true;
+}
+
+static void search_free(struct exec_task *task) {
+    struct search_task *t = CONTAINER_OF(task, struct search_task, task);
+    hnsw_search_deinit(&t->search);
+    buf_deinit(&t->results);
+    vectorset_filter_free(t->filter);
+    mem_free(t->vector);
+    mem_free(t);
+}
+
+static bool passes_filter(void *filter, const void *item, int64_t *work_left) {
+    const struct flat *attribute = ((const struct vectorset_element *)item)->attribute;
+    return attribute != NULL && vectorset_filter_matches(filter, flat_view(attribute), work_left);
+}
+
+/* ---- arguments ---- */
+
+/* Gives the vector that VEMB shows, normalized again, as Redis does. Quantization has changed its length a little. */
+static struct vector *query_of(const struct hnsw *graph, uint32_t id) {
+    float *components = mem_alloc(graph->space.dimension * sizeof(float));
+    for (uint32_t i = 0; i < graph->space.dimension; i++)
+        components[i] = vector_component(&graph->space, hnsw_get(graph, id)->vector, i);
+    struct vector *vector = vector_new(&graph->space, components);
+    mem_free(components);
+    return vector;
+}
+
+/* Sets t->vector, and outputs the index of the first option. */
+static bool parse_query(struct exec *x, struct search_task *t, int *end_out) {
+    struct cmd_vectorset_input input = {.end = 4};
+    bool is_element = bytes_is_word(x->argv[2], "ele");
+    const struct vectorset_element *element = is_element ? vectorset_find(t->set, x->argv[3]) : NULL;
+    if (element != NULL) {
+        t->vector = query_of(&t->set->graph, element->id);
+    } else if (is_element) {
+        resp_err(x->out, REPLY_ERR_VECTORSET_NO_ELEMENT);
+    } else if (cmd_vectorset_parse_input(x, false, &input)) {
+        t->vector = cmd_vectorset_new_vector(x, t->set, &input);
+        mem_free(input.components);
+    }
+    *end_out = input.end;
+    return t->vector != NULL;
+}
+
+static bool parse_filter(struct exec *x, struct bytes text, struct search_task *t) {
+    struct vectorset_filter_error error;
+    vectorset_filter_free(t->filter);
+    t->filter = vectorset_filter_new(text, &error);
+    if (t->filter == NULL && error.is_too_long)
+        resp_err(x->out, REPLY_ERR_VECTORSET_FILTER_SIZE);
+    else if (t->filter == NULL)
+        resp_errorf(x->out, "ERR syntax error in FILTER expression near: %.*s", (int)error.near.len,
+                    error.near.len != 0 ? error.near.ptr : "");
+    return t->filter != NULL;
+}
+
+static bool parse_epsilon(struct exec *x, struct bytes text, struct search_args *args) {
+    if (num_parse_double(text, &args->epsilon) && args->epsilon > 0)
+        return true;
+    resp_err(x->out, REPLY_ERR_VECTORSET_EPSILON);
+    return false;
+}
+
+/* Parses the option at argv[*at], and moves to its last argument. */
+static bool parse_option(struct exec *x, int *at, struct search_task *t) {
+    struct search_args *args = &t->args;
+    const struct {
+        const char *word;
+        bool *flag;
+        int64_t *number;
+        int64_t max;
+        enum reply_err err;
+    } options[] = {
+        {"withscores", .flag = &args->has_scores},
+        {"withattribs", .flag = &args->has_attributes},
+        {"truth", .flag = &args->is_exact},
+        {"nothread", .flag = &args->is_unthreaded}, /* changes nothing */
+        {"count", NULL, &args->count, INT64_MAX, REPLY_ERR_VECTORSET_COUNT},
+        {"ef", NULL, &args->breadth, CMD_VECTORSET_BREADTH_MAX, REPLY_ERR_VECTORSET_EF},
+        {"filter-ef", NULL, &args->expansions_max, INT64_MAX, REPLY_ERR_VECTORSET_FILTER_EF},
+    };
+    struct bytes word = x->argv[*at];
+    bool has_value = *at + 1 < x->argc;
+    for (size_t i = 0; i < COUNT_OF(options); i++) {
+        if (options[i].flag != NULL && bytes_is_word(word, options[i].word))
+            return *options[i].flag = true;
+        if (has_value && bytes_is_word(word, options[i].word))
+            return cmd_vectorset_parse_int(x, ++*at, 1, options[i].max, options[i].err, options[i].number);
+    }
+    if (has_value && bytes_is_word(word, "epsilon"))
+        return parse_epsilon(x, x->argv[++*at], args);
+    if (has_value && bytes_is_word(word, "filter"))
+        return parse_filter(x, x->argv[++*at], t);
+    resp_err(x->out, REPLY_ERR_VECTORSET_SEARCH_SYNTAX);
+    return false;
+}
+
+static void begin_search(struct search_task *t) {
+    const struct search_args *args = &t->args;
+    const struct hnsw *graph = &t->set->graph;
+    struct hnsw_query query = {.vector = t->vector,
+                               .count = args->count < graph->count ? (size_t)args->count : graph->count,
+                               .breadth = (size_t)args->breadth,
+                               .is_exact = args->is_exact};
+    if (t->filter != NULL) {
+        query.accepts = passes_filter;
+        query.ctx = t->filter;
+        query.expansions_max =
+            args->expansions_max != 0 ? (size_t)args->expansions_max : query.count * EXPANSIONS_PER_RESULT;
+    }
+    hnsw_search_begin(&t->search, graph, &query);
+}
+
+/* VSIM key (ELE element | FP32 blob | VALUES count value...) [WITHSCORES] [WITHATTRIBS] [COUNT count] [EPSILON delta]
+ *      [EF breadth] [FILTER expression] [FILTER-EF effort] [TRUTH] [NOTHREAD] */
+void cmd_vsim(struct exec *x) {
+    struct vectorset *set;
+    if (!cmd_vectorset_open(x, &set))
+        return;
+    if (set == NULL) {
+        resp_array(x->out, 0);
+        return;
+    }
+    struct search_task *t = mem_zalloc(sizeof *t);
+    t->task = (struct exec_task){.step = search_step, .free = search_free, .keeps_key = true};
+    t->set = set;
+    t->args = (struct search_args){.count = COUNT_DEFAULT, .breadth = BREADTH_DEFAULT, .epsilon = 1};
+    int at;
+    bool is_valid = parse_query(x, t, &at);
+    for (; is_valid && at < x->argc; at++)
+        is_valid = parse_option(x, &at, t);
+    if (!is_valid) {
+        search_free(&t->task);
+        return;
+    }
+    begin_search(t);
+    exec_run_task(x, &t->task, CMD_VECTORSET_FIRST_STEPS);
+}

@@ -1,0 +1,313 @@
+/* rdb_vectorset.c: the fields of a vector set. Source: the output of DUMP in Redis 8.8.0.
+ *
+ *   unsigned  the dimension
+ *   unsigned  the number of elements
+ *   unsigned  the quantization (enum vector_kind), plus M << 8
+ *   unsigned  flags
+ *   unsigned, string   with HAS_PROJECTION: the input dimension, and the matrix
+ *   each element:
+ *     string    its name
+ *     string    with HAS_ATTRIBUTES: its attribute, or nothing
+ *     string    the vector's data
+ *     unsigned  how many numbers follow
+ *     unsigned  its ID: any unique number
+ *     unsigned  its level, plus NODE_VERSION << 24
+ *     each level, from 0: the number of links; the capacity; their IDs; the bits of the distance of the farthest link
+ *               << 32, plus its position. Nodes of version 0 lack this last number.
+ *     unsigned  the bits of the vector's range << 32, plus those of its norm
+ *
+ * The graph is loaded as it is, without computing a distance. Links may point ahead, so they are resolved last. */
+#include "core/rdb/rdb_module.h"
+#include "core/rdb/rdb_types.h"
+#include "core/types/vectorset/vectorset.h"
+
+#include <math.h>
+
+enum { HAS_PROJECTION = 1, HAS_ATTRIBUTES = 2 };
+enum { NODE_VERSION = 1, VERSION_SHIFT = 24, DEGREE_SHIFT = 8, DEGREE_UNSTATED = 16 };
+
+static uint64_t bits_of(float value) {
+    uint32_t bits;
+    memcpy(&bits, &value, sizeof bits);
+    return bits;
+}
+
+static float float_of(uint64_t low_bits) {
+    float value;
+    memcpy(&value, &(uint32_t){(uint32_t)low_bits}, sizeof value);
+    return value;
+}
+
+/* Redis may have saved NaN. */
+static float distance_in_range(float distance) {
+    return distance >= 0 && distance < 2 ? distance : 2;
+}
+
+/* ---- saving ---- */
+
+struct cursor {
+    bool has_projection; /* written */
+    size_t projection_bytes;
+    uint32_t id;
+};
+
+static void put_header(struct rdb_writer *w, const struct vectorset *set) {
+    rdb_module_put_uint(w, set->graph.space.dimension);
+    rdb_module_put_uint(w, set->graph.count);
+    rdb_module_put_uint(w, set->graph.space.kind | set->graph.degree << DEGREE_SHIFT);
+    rdb_module_put_uint(w, (set->projection ? HAS_PROJECTION : 0u) |
+                               (set->attribute_count ? HAS_ATTRIBUTES : 0u));
+    if (set->projection != NULL)
+        rdb_module_put_uint(w, set->input_dimension);
+}
+
+static void put_node(struct rdb_writer *w, struct hnsw_slot slot, uint32_t id) {
+    uint64_t numbers = 3;
+    for (uint32_t level = 0; level <= slot.node->level; level++)
+        numbers += 3u + hnsw_links_of(slot.node, level)->count;
+    rdb_module_put_uint(w, numbers);
+    rdb_module_put_uint(w, id + 1);
+    rdb_module_put_uint(w, slot.node->level | NODE_VERSION << VERSION_SHIFT);
+    for (uint32_t level = 0; level <= slot.node->level; level++) {
+        const struct hnsw_links *links = hnsw_links_of(slot.node, level);
+        rdb_module_put_uint(w, links->count);
+        rdb_module_put_uint(w, links->capacity);
+        for (uint32_t i = 0; i < links->count; i++)
+            rdb_module_put_uint(w, links->ids[i] + 1);
+        rdb_module_put_uint(w, bits_of(distance_in_range(links->farthest)) << 32);
+    }
+    rdb_module_put_uint(w, bits_of(slot.vector->range) << 32 | bits_of(slot.vector->norm));
+}
+
+static void put_element(struct rdb_writer *w, const struct vectorset *set, const struct cow *cow,
+                        uint32_t id) {
+    struct hnsw_slot slot = hnsw_read(&set->graph, cow, id);
+    const struct vectorset_element *element = cow_read(cow, slot.node->item);
+    rdb_module_put_string(w, vectorset_name(element));
+    if (set->attribute_count != 0)
+        rdb_module_put_string(w, element->attribute ? flat_view(cow_read(cow, element->attribute))
+                                                    : BYTES_LIT(""));
+    rdb_module_put_string(w, bytes_of(slot.vector->data, set->graph.space.data_bytes));
+    put_node(w, slot, id);
+}
+
+static bool vectorset_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
+    const struct vectorset *set = entry_object(saver->entry);
+    struct cursor *cursor = RDB_SAVER_CURSOR(saver, struct cursor);
+    if (!saver->is_begun)
+        put_header(w, set);
+    saver->is_begun = true;
+    if (set->projection != NULL && !cursor->has_projection) {
+        cursor->has_projection =
+            rdb_module_put_flat(saver, w, set->projection, &cursor->projection_bytes, bytes_max);
+        return false;
+    }
+    size_t begin = w->out->len;
+    do
+        put_element(w, set, saver->cow, cursor->id++);
+    while (cursor->id < set->graph.count && w->out->len - begin < bytes_max);
+    return cursor->id == set->graph.count;
+}
+
+/* ---- loading ---- */
+
+struct loader {
+    struct rdb_reader *r;
+    struct vectorset *set;
+    uint64_t seed;
+    bool has_attributes;
+    struct buf ids;   /* struct hashtable_node, for each node: hash_of its ID in the file */
+    struct buf links; /* uint64_t: the IDs in the file of all links, in order */
+};
+
+/* What follows a vector's data. */
+struct node_fields {
+    uint32_t level;
+    uint16_t counts[HNSW_LEVEL_MAX + 1];
+    float farthest[HNSW_LEVEL_MAX + 1];
+    uint64_t scales;
+};
+
+/* A bijection, so equal hashes mean equal IDs. The seed keeps a file from choosing the buckets. */
+static uint64_t hash_of(const struct loader *loader, uint64_t id) {
+    for (int round = 0; round < 2; round++) {
+        id = (id ^ loader->seed) * UINT64_C(0x9e3779b97f4a7c15);
+        id ^= id >> 32;
+    }
+    return id;
+}
+
+static uint64_t *links_of(const struct loader *loader) {
+    return (uint64_t *)(void *)loader->links.ptr;
+}
+
+static void read_links(struct loader *loader, struct node_fields *fields, uint32_t level, bool has_farthest) {
+    struct rdb_reader *r = loader->r;
+    uint64_t count = rdb_module_get_uint(r, HNSW_LINKS_MAX);
+    size_t first = loader->links.len / sizeof(uint64_t);
+    if (rdb_module_get_uint(r, UINT32_MAX) < count)
+        rdb_reader_fail(r);
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i++)
+        buf_put(&loader->links, &(uint64_t){rdb_module_get_uint(r, UINT64_MAX)}, sizeof(uint64_t));
+    uint64_t farthest = has_farthest ? rdb_module_get_uint(r, UINT64_MAX) : bits_of(INFINITY) << 32;
+    if (count != 0 && (uint32_t)farthest >= count)
+        rdb_reader_fail(r);
+    fields->counts[level] = (uint16_t)count;
+    if (count == 0 || rdb_reader_has_failed(r))
+        return;
+    fields->farthest[level] = distance_in_range(float_of(farthest >> 32));
+    uint64_t *ids = links_of(loader) + first, id = ids[(uint32_t)farthest];
+    ids[(uint32_t)farthest] = ids[0];
+    ids[0] = id;
+}
+
+static void read_node(struct loader *loader, struct node_fields *fields) {
+    struct rdb_reader *r = loader->r;
+    uint64_t stated = rdb_module_get_uint(r, UINT32_MAX), numbers = 3;
+    uint64_t id = rdb_module_get_uint(r, UINT64_MAX);
+    uint64_t level = rdb_module_get_uint(r, NODE_VERSION << VERSION_SHIFT | HNSW_LEVEL_MAX);
+    bool has_farthest = level >> VERSION_SHIFT != 0;
+    fields->level = level % (1 << VERSION_SHIFT);
+    if (fields->level > HNSW_LEVEL_MAX)
+        rdb_reader_fail(r);
+    for (uint32_t i = 0; i <= fields->level && !rdb_reader_has_failed(r); i++) {
+        read_links(loader, fields, i, has_farthest);
+        numbers += 2u + has_farthest + fields->counts[i];
+    }
+    fields->scales = rdb_module_get_uint(r, UINT64_MAX);
+    if (numbers != stated)
+        rdb_reader_fail(r);
+    buf_put(&loader->ids, &(struct hashtable_node){.hash = hash_of(loader, id)},
+            sizeof(struct hashtable_node));
+    if (id > loader->set->insertions && id <= INT64_MAX / 2)
+        loader->set->insertions = id;
+}
+
+struct element_fields {
+    struct rdb_string name, attribute, data;
+    struct node_fields node;
+};
+
+/* Returns false if there is no memory. */
+static bool add_element(struct vectorset *set, const struct element_fields *fields) {
+    const struct node_fields *node = &fields->node;
+    struct flat *attribute;
+    if (!vectorset_try_new_attribute(fields->attribute.bytes, &attribute))
+        return false;
+    struct vector *vector = vector_from_data(&set->graph.space, fields->data.bytes.ptr,
+                                             float_of(node->scales), float_of(node->scales >> 32));
+    struct vectorset_element *element =
+        vectorset_add(set, fields->name.bytes, vector, node->level, node->counts);
+    if (element == NULL) {
+        mem_free(vector);
+        mem_free(attribute);
+        return false;
+    }
+    vectorset_put_attribute(set, element, attribute);
+    for (uint32_t level = 0; level <= node->level; level++) {
+        struct hnsw_links *links = hnsw_links_of(hnsw_edit(&set->graph, element->id), level);
+        links->count = node->counts[level];
+        links->farthest = node->farthest[level];
+    }
+    return true;
+}
+
+static void read_element(struct loader *loader) {
+    struct rdb_reader *r = loader->r;
+    struct element_fields fields = {0};
+    rdb_module_get_string(r, &fields.name);
+    if (loader->has_attributes)
+        rdb_module_get_string(r, &fields.attribute);
+    rdb_module_get_string(r, &fields.data);
+    read_node(loader, &fields.node);
+    if (fields.data.bytes.len != loader->set->graph.space.data_bytes ||
+        vectorset_find(loader->set, fields.name.bytes) != NULL)
+        rdb_reader_fail(r);
+    if (!rdb_reader_has_failed(r) && !add_element(loader->set, &fields)) {
+        r->is_out_of_memory = true;
+        rdb_reader_fail(r);
+    }
+    rdb_string_deinit(&fields.name);
+    rdb_string_deinit(&fields.attribute);
+    rdb_string_deinit(&fields.data);
+}
+
+/* Gives the loader's caller a turn, in which it may give up. */
+static bool pace_node(const struct loader *loader, uint32_t id) {
+    return pace_step(loader->r->pace,
+                     (size_t)hnsw_get_links(&loader->set->graph, id, 0)->count * CACHE_LINE_BYTES, 0);
+}
+
+/* Replaces the file's IDs by the graph's. An unknown one becomes a number that is out of range. */
+static bool resolve_links(struct loader *loader) {
+    struct hnsw *graph = &loader->set->graph;
+    struct hashtable_node *ids = (struct hashtable_node *)(void *)loader->ids.ptr;
+    struct hashtable table = {0};
+    bool is_valid = true;
+    for (uint32_t id = 0; id < graph->count && is_valid; id++) {
+        is_valid = hashtable_find(&table, ids[id].hash) == NULL && pace_step(loader->r->pace, 0, 0);
+        hashtable_add(&table, &ids[id]);
+    }
+    size_t next = 0;
+    for (uint32_t id = 0; id < graph->count && is_valid; id++) {
+        struct hnsw_node *node = hnsw_edit(graph, id);
+        for (uint32_t level = 0; level <= node->level; level++) {
+            struct hnsw_links *links = hnsw_links_of(node, level);
+            for (uint32_t i = 0; i < links->count; i++) {
+                const struct hashtable_node *found =
+                    hashtable_find(&table, hash_of(loader, links_of(loader)[next++]));
+                links->ids[i] = found != NULL ? (uint32_t)(found - ids) : UINT32_MAX;
+            }
+        }
+        hnsw_sort_links(graph, id);
+        is_valid = pace_node(loader, id);
+    }
+    hashtable_deinit(&table);
+    for (uint32_t id = 0; id < graph->count && is_valid; id++)
+        is_valid = hnsw_has_valid_links(graph, id) && pace_node(loader, id);
+    return is_valid;
+}
+
+/* Returns the number of elements. Leaves loader->set NULL if it fails. */
+static uint64_t read_header(struct loader *loader) {
+    struct rdb_reader *r = loader->r;
+    uint64_t dimension = rdb_module_get_uint(r, VECTOR_DIMENSION_MAX);
+    uint64_t count = rdb_module_get_uint(r, HNSW_COUNT_MAX);
+    uint64_t settings = rdb_module_get_uint(r, HNSW_DEGREE_MAX << DEGREE_SHIFT | UINT8_MAX);
+    uint64_t flags = rdb_module_get_uint(r, HAS_PROJECTION | HAS_ATTRIBUTES);
+    uint64_t input_dimension = flags & HAS_PROJECTION ? rdb_module_get_uint(r, VECTOR_DIMENSION_MAX) : 1;
+    uint32_t kind = settings & UINT8_MAX;
+    uint32_t degree = settings >> DEGREE_SHIFT != 0 ? (uint32_t)(settings >> DEGREE_SHIFT) : DEGREE_UNSTATED;
+    if (dimension == 0 || input_dimension == 0 || kind >= VECTOR_KIND_COUNT || degree < HNSW_DEGREE_MIN)
+        rdb_reader_fail(r);
+    struct flat *projection =
+        flags & HAS_PROJECTION ? rdb_module_get_flat(r, input_dimension * dimension * sizeof(float)) : NULL;
+    if (!rdb_reader_has_failed(r))
+        loader->set =
+            vectorset_new(vector_space_of((enum vector_kind)kind, (uint32_t)dimension), degree, projection);
+    loader->has_attributes = flags & HAS_ATTRIBUTES;
+    return count;
+}
+
+static struct entry *vectorset_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
+                                    const struct rdb_load *how, enum rdb_loaded *result_out) {
+    struct loader loader = {.r = r, .seed = how->rules->zset.seed};
+    uint64_t count = read_header(&loader);
+    if (loader.set == NULL)
+        return NULL;
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i++)
+        read_element(&loader);
+    if (!rdb_reader_has_failed(r) && !resolve_links(&loader))
+        rdb_reader_fail(r);
+    buf_deinit(&loader.ids);
+    buf_deinit(&loader.links);
+    if (count == 0)
+        *result_out = RDB_LOAD_EMPTY;
+    return entry_set_expire(entry_new_object(how->key, VALUE_VECTORSET, 0, loader.set), how->expire_ms);
+}
+
+const struct rdb_type_ops rdb_vectorset_ops = {
+    .module_versions = {.oldest = 0, .newest = 0, .written = 0},
+    .save_step = vectorset_save_step,
+    .load = vectorset_load,
+};

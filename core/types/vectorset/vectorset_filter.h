@@ -1,0 +1,28 @@
+/* vectorset_filter.h: the FILTER expressions of VSIM, which test the top-level members of a JSON attribute.
+ *
+ * The syntax and its meaning are in docs/guides/VECTOR_SETS.md. Source: the replies of Redis 8.8.0. Not thread-safe. */
+#pragma once
+
+#include "core/base/bytes.h"
+
+enum {
+    VECTORSET_FILTER_BYTES_MAX = 1 << 20,
+    VECTORSET_FILTER_TERMS_MAX = 4096, /* operands and operators; a list is one operand */
+};
+
+struct vectorset_filter;
+
+struct vectorset_filter_error {
+    bool is_too_long;
+    struct bytes near; /* of a syntax error: the text from there on, or all of it */
+};
+
+/* Gives the compiled expression, or NULL. */
+struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorset_filter_error *error_out);
+
+/* NULL is allowed. */
+void vectorset_filter_free(struct vectorset_filter *filter);
+
+/* True if the attribute, which may be any text, has all members that the expression names, and the expression is true.
+ * Subtracts an estimate of the nanoseconds taken from *work_left. */
+bool vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute, int64_t *work_left);

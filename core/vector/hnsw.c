@@ -1,0 +1,275 @@
+/* hnsw.c: the storage of the graph.
+ *
+ * A link is a 32-bit number, which a table of pages maps to the node's two blocks. The vector is a block of its own, so
+ * that a change of links during a snapshot or a script copies only the lists. A list is allocated with its full
+ * capacity, so that choosing links never allocates.
+ *
+ *   I1  If a links to b on a level, b has that level and links to a on it. No node links to itself, or twice to any.
+ *   I2  There are as many pages as the nodes need, and no directory if there are none.
+ *   I3  `bytes` is the usable size of all blocks. */
+#include "core/vector/hnsw.h"
+
+#include "core/base/rng.h"
+
+#include <stdlib.h>
+
+enum { FIRST_PAGE_SLOTS = 2 };
+
+static size_t page_count(const struct hnsw *graph) {
+    return ((size_t)graph->count + HNSW_PAGE_SLOTS - 1) / HNSW_PAGE_SLOTS;
+}
+
+static void *gain(struct hnsw *graph, void *block) {
+    graph->bytes += mem_usable(block); /* I3 */
+    cow_note_new(&graph->cow, block);
+    return block;
+}
+
+static void lose(struct hnsw *graph, void *block) {
+    graph->bytes -= mem_usable(block);
+    cow_free(&graph->cow, block);
+}
+
+/* Returns an array with room for one more item. `array` is NULL if `used_bytes` is 0. */
+static void *extend(struct hnsw *graph, void *array, size_t used_bytes, size_t item_bytes,
+                    size_t first_bytes) {
+    if (used_bytes == 0)
+        return gain(graph, mem_alloc(first_bytes));
+    if (used_bytes + item_bytes <= mem_usable(array)) {
+        cow_preserve(&graph->cow, array);
+        return array;
+    }
+    void *larger = memcpy(gain(graph, mem_alloc(2 * used_bytes)), array, used_bytes);
+    lose(graph, array);
+    return larger;
+}
+
+static struct hnsw_slot *edit_slot(struct hnsw *graph, uint32_t id) {
+    struct hnsw_slot *page = graph->pages[id / HNSW_PAGE_SLOTS];
+    cow_preserve(&graph->cow, page);
+    return &page[id % HNSW_PAGE_SLOTS];
+}
+
+static void push_slot(struct hnsw *graph, struct hnsw_slot slot) {
+    size_t nth = graph->count / HNSW_PAGE_SLOTS, used = graph->count % HNSW_PAGE_SLOTS;
+    struct hnsw_slot *old = used != 0 ? graph->pages[nth] : NULL;
+    struct hnsw_slot *page = extend(graph, old, used * sizeof slot, sizeof slot,
+                                    (nth == 0 ? FIRST_PAGE_SLOTS : HNSW_PAGE_SLOTS) * sizeof slot);
+    if (used == 0)
+        graph->pages = extend(graph, graph->pages, nth * sizeof(void *), sizeof(void *), sizeof(void *));
+    else if (page != old)
+        cow_preserve(&graph->cow, graph->pages);
+    if (page != old)
+        graph->pages[nth] = page;
+    page[used] = (struct hnsw_slot){gain(graph, slot.vector), gain(graph, slot.node)};
+    graph->count++;
+}
+
+static void pop_slot(struct hnsw *graph) {
+    if (--graph->count % HNSW_PAGE_SLOTS == 0) /* I2 */
+        lose(graph, graph->pages[graph->count / HNSW_PAGE_SLOTS]);
+    if (graph->count == 0) {
+        lose(graph, graph->pages);
+        graph->pages = NULL;
+    }
+}
+
+static void lose_node(struct hnsw *graph, uint32_t id) {
+    struct hnsw_slot slot = *hnsw_get(graph, id);
+    lose(graph, slot.vector);
+    lose(graph, slot.node);
+}
+
+void hnsw_init(struct hnsw *graph, struct vector_space space, uint32_t degree) {
+    *graph = (struct hnsw){.space = space, .degree = degree};
+}
+
+bool hnsw_free_step(struct hnsw *graph, size_t nodes_max) {
+    for (; graph->count > 0 && nodes_max > 0; nodes_max--) {
+        lose_node(graph, graph->count - 1);
+        pop_slot(graph);
+    }
+    return graph->count == 0;
+}
+
+static void *copy_block(const void *block) {
+    return memcpy(mem_alloc_tight(mem_usable(block)), block, mem_usable(block));
+}
+
+void hnsw_init_copy(struct hnsw *graph, const struct hnsw *from) {
+    hnsw_init(graph, from->space, from->degree);
+    graph->entry = from->entry;
+    for (uint32_t id = 0; id < from->count; id++) {
+        const struct hnsw_slot *slot = hnsw_get(from, id);
+        push_slot(graph, (struct hnsw_slot){copy_block(slot->vector), copy_block(slot->node)});
+    }
+}
+
+struct hnsw_slot hnsw_read(const struct hnsw *graph, const struct cow *cow, uint32_t id) {
+    struct hnsw_slot *const *pages = cow_read(cow, graph->pages);
+    const struct hnsw_slot *page = cow_read(cow, pages[id / HNSW_PAGE_SLOTS]);
+    struct hnsw_slot slot = page[id % HNSW_PAGE_SLOTS];
+    return (struct hnsw_slot){(void *)(uintptr_t)cow_read(cow, slot.vector),
+                              (void *)(uintptr_t)cow_read(cow, slot.node)};
+}
+
+/* ---- changing ---- */
+
+uint32_t hnsw_choose_level(const struct hnsw *graph, uint64_t hash) {
+    struct rng rng;
+    uint32_t level = 0;
+    rng_init(&rng, hash);
+    while (level < HNSW_LEVEL_MAX && rng_below(&rng, graph->degree) == 0)
+        level++;
+    return level;
+}
+
+bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t level,
+              const uint16_t *link_counts) {
+    uint16_t capacities[HNSW_LEVEL_MAX + 1];
+    size_t bytes = offsetof(struct hnsw_node, level) + sizeof level;
+    must(level <= HNSW_LEVEL_MAX);
+    for (uint32_t i = 0; i <= level; i++) {
+        capacities[i] = (uint16_t)hnsw_capacity(graph, i);
+        if (link_counts != NULL && link_counts[i] > capacities[i])
+            capacities[i] = link_counts[i];
+        bytes += sizeof(struct hnsw_links) + capacities[i] * sizeof(uint32_t);
+    }
+    struct hnsw_node *node = graph->count < HNSW_COUNT_MAX ? mem_try_alloc(bytes) : NULL;
+    if (node == NULL)
+        return false;
+    node->item = item;
+    node->level = level;
+    for (uint32_t i = 0; i <= level; i++)
+        *hnsw_links_of(node, i) = (struct hnsw_links){.capacity = capacities[i]};
+    push_slot(graph, (struct hnsw_slot){vector, node});
+    return true;
+}
+
+struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id) {
+    struct hnsw_node *node = hnsw_get(graph, id)->node;
+    cow_preserve(&graph->cow, node);
+    return node;
+}
+
+static void renumber(struct hnsw *graph, uint32_t from, uint32_t to) {
+    struct hnsw_slot slot = *hnsw_get(graph, from);
+    for (uint32_t level = 0; level <= slot.node->level; level++) {
+        const struct hnsw_links *links = hnsw_links_of(slot.node, level);
+        for (uint32_t i = 0; i < links->count; i++) {
+            uint32_t *back = hnsw_links_of(hnsw_edit(graph, links->ids[i]), level)->ids;
+            while (*back != from) /* I1 */
+                back++;
+            *back = to;
+        }
+    }
+    *edit_slot(graph, to) = slot;
+}
+
+void hnsw_remove(struct hnsw *graph, uint32_t id) {
+    uint32_t last = graph->count - 1;
+    lose_node(graph, id);
+    if (id != last)
+        renumber(graph, last, id);
+    pop_slot(graph);
+    if (graph->entry == last)
+        graph->entry = id != last ? id : 0;
+}
+
+void hnsw_replace_vector(struct hnsw *graph, uint32_t id, struct vector *vector) {
+    struct hnsw_slot *slot = edit_slot(graph, id);
+    lose(graph, slot->vector);
+    slot->vector = gain(graph, vector);
+}
+
+/* ---- loading ---- */
+
+static int compare_ids(const void *a, const void *b) {
+    uint32_t first = *(const uint32_t *)a, second = *(const uint32_t *)b;
+    return (first > second) - (first < second);
+}
+
+/* The farthest link stays in front. */
+void hnsw_sort_links(struct hnsw *graph, uint32_t id) {
+    struct hnsw_node *node = hnsw_edit(graph, id);
+    for (uint32_t level = 0; level <= node->level; level++) {
+        struct hnsw_links *links = hnsw_links_of(node, level);
+        if (links->count > 2)
+            qsort(links->ids + 1, links->count - 1u, sizeof *links->ids, compare_ids);
+    }
+    if (node->level > hnsw_get(graph, graph->entry)->node->level)
+        graph->entry = id;
+}
+
+static bool has_sorted_link(const struct hnsw *graph, uint32_t from, uint32_t to, uint32_t level) {
+    if (from >= graph->count || hnsw_get(graph, from)->node->level < level)
+        return false;
+    const struct hnsw_links *links = hnsw_get_links(graph, from, level);
+    return links->count != 0 && (links->ids[0] == to || bsearch(&to, links->ids + 1, links->count - 1u,
+                                                                sizeof to, compare_ids) != NULL);
+}
+
+bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id) {
+    for (uint32_t level = 0; level <= hnsw_get(graph, id)->node->level; level++) {
+        const struct hnsw_links *links = hnsw_get_links(graph, id, level);
+        for (uint32_t i = 0; i < links->count; i++) {
+            uint32_t other = links->ids[i];
+            bool is_repeated = i > 0 && (other == links->ids[0] || other == links->ids[i - 1]);
+            if (other == id || is_repeated || !has_sorted_link(graph, other, id, level)) /* I1 */
+                return false;
+        }
+    }
+    return true;
+}
+
+/* ---- maintenance ---- */
+
+bool hnsw_defrag(struct hnsw *graph, uint64_t *cursor, struct mem_defrag *defrag) {
+    if (*cursor == 0)
+        graph->pages = mem_defrag(defrag, graph->pages);
+    while (*cursor < graph->count) {
+        struct hnsw_slot **page = &graph->pages[*cursor / HNSW_PAGE_SLOTS];
+        if (*cursor % HNSW_PAGE_SLOTS == 0)
+            *page = mem_defrag(defrag, *page);
+        struct hnsw_slot *slot = *page + (*cursor)++ % HNSW_PAGE_SLOTS;
+        *slot = (struct hnsw_slot){mem_defrag(defrag, slot->vector), mem_defrag(defrag, slot->node)};
+        if (defrag->effort_left <= 0)
+            break;
+    }
+    return *cursor >= graph->count;
+}
+
+static uint32_t count_links_to(const struct hnsw_links *links, uint32_t id) {
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < links->count; i++)
+        count += links->ids[i] == id;
+    return count;
+}
+
+static void check_links(const struct hnsw *graph, uint32_t id, uint32_t level) {
+    const struct hnsw_links *links = hnsw_get_links(graph, id, level);
+    must(links->count <= links->capacity);
+    must(links->capacity >= hnsw_capacity(graph, level));
+    for (uint32_t i = 0; i < links->count; i++) { /* I1 */
+        uint32_t other = links->ids[i];
+        must(other < graph->count);
+        must(other != id);
+        must(hnsw_get(graph, other)->node->level >= level);
+        must(count_links_to(hnsw_get_links(graph, other, level), id) == 1);
+    }
+}
+
+void hnsw_check(const struct hnsw *graph) {
+    must((graph->pages == NULL) == (graph->count == 0)); /* I2 */
+    must(graph->entry < graph->count || graph->entry == 0);
+    size_t bytes = graph->pages != NULL ? mem_usable(graph->pages) : 0;
+    for (size_t i = 0; i < page_count(graph); i++)
+        bytes += mem_usable(graph->pages[i]);
+    for (uint32_t id = 0; id < graph->count; id++) {
+        const struct hnsw_slot *slot = hnsw_get(graph, id);
+        bytes += mem_usable(slot->vector) + mem_usable(slot->node);
+        for (uint32_t level = 0; level <= slot->node->level; level++)
+            check_links(graph, id, level);
+    }
+    must(bytes == graph->bytes); /* I3 */
+}

@@ -1,0 +1,119 @@
+/* hnsw.h: a hierarchical navigable small world graph (Malkov and Yashunin, 2016), for finding near vectors (ADR 181).
+ *
+ * A node has a vector, an *item* that belongs to the graph's owner, and a list of links on each level from 0 up to its
+ * own. Links are reciprocal. Nodes are numbered from 0 without gaps, so removing one renumbers another.
+ *
+ * This header stores the graph. hnsw_search.h searches it, and hnsw_update.h chooses its links. All changes are
+ * reported to the slot `cow` (core/ds/cow.h); so the struct must be part of its owner's own block. Not thread-safe. */
+#pragma once
+
+#include "core/ds/cow.h"
+#include "core/vector/vector_space.h"
+
+enum {
+    HNSW_DEGREE_MIN = 4,
+    HNSW_DEGREE_MAX = 4096,
+    HNSW_LEVEL_MAX = 16,
+    HNSW_LINKS_MAX = UINT16_MAX, /* in one list */
+    HNSW_COUNT_MAX = INT32_MAX,
+    HNSW_PAGE_SLOTS = 256,
+};
+
+struct hnsw_links {
+    /* The distance to ids[0], which is the farthest link; infinite while that is unknown. Only a hint. */
+    float farthest;
+    uint16_t count;
+    uint16_t capacity;
+    uint32_t ids[];
+};
+
+/* Followed by level + 1 lists, the lowest first. */
+struct hnsw_node {
+    void *item;
+    uint32_t level;
+};
+
+struct hnsw_slot {
+    struct vector *vector; /* immutable */
+    struct hnsw_node *node;
+};
+
+struct hnsw {
+    struct cow *cow;
+    struct vector_space space;
+    struct hnsw_slot **pages; /* HNSW_PAGE_SLOTS each; the first begins smaller */
+    size_t bytes;             /* of all its blocks, without the items */
+    uint32_t count;
+    uint32_t degree; /* a list has room for this many links, and on level 0 for twice as many */
+    uint32_t entry;  /* where searches begin, if there are nodes: one with a high level */
+};
+
+void hnsw_init(struct hnsw *graph, struct vector_space space, uint32_t degree);
+
+/* Frees up to `nodes_max` nodes, but not their items. Returns true when none is left; until then no other operation is
+ * allowed. The graph must not be frozen. */
+bool hnsw_free_step(struct hnsw *graph, size_t nodes_max);
+
+/* Initializes a deep copy, whose nodes have the same items. */
+void hnsw_init_copy(struct hnsw *graph, const struct hnsw *from);
+
+/* ---- reading ---- */
+
+static inline const struct hnsw_slot *hnsw_get(const struct hnsw *graph, uint32_t id) {
+    dcheck(id < graph->count);
+    return &graph->pages[id / HNSW_PAGE_SLOTS][id % HNSW_PAGE_SLOTS];
+}
+
+/* The node and vector as they were frozen, valid until cow_unlock. `cow` may be NULL. */
+struct hnsw_slot hnsw_read(const struct hnsw *graph, const struct cow *cow, uint32_t id);
+
+static inline struct hnsw_links *hnsw_links_of(struct hnsw_node *node, uint32_t level) {
+    dcheck(level <= node->level);
+    struct hnsw_links *links = (struct hnsw_links *)(void *)(&node->level + 1);
+    for (; level > 0; level--)
+        links = (struct hnsw_links *)(void *)(links->ids + links->capacity);
+    return links;
+}
+
+static inline const struct hnsw_links *hnsw_get_links(const struct hnsw *graph, uint32_t id, uint32_t level) {
+    return hnsw_links_of(hnsw_get(graph, id)->node, level);
+}
+
+static inline float hnsw_distance(const struct hnsw *graph, const struct vector *from, uint32_t id) {
+    return graph->space.distance(&graph->space, from, hnsw_get(graph, id)->vector);
+}
+
+/* The usual capacity of a list. */
+static inline uint32_t hnsw_capacity(const struct hnsw *graph, uint32_t level) {
+    return level == 0 ? 2 * graph->degree : graph->degree;
+}
+
+/* ---- changing ---- */
+
+/* The level for a new node, given a hash of it. Each level has 1 / degree of the nodes of the one below. */
+uint32_t hnsw_choose_level(const struct hnsw *graph, uint64_t hash);
+
+/* Adds node count - 1, without links, and takes the vector. `link_counts` is NULL, or for each level a capacity that is
+ * needed in place of a smaller usual one. Returns false, changing and taking nothing, if there is no room. */
+bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t level,
+              const uint16_t *link_counts) ATTR_MUST_USE;
+
+/* Frees a node that has no links, but not its item. The last node, if it is another, gets its number. */
+void hnsw_remove(struct hnsw *graph, uint32_t id);
+
+/* Takes the new vector of a node that has no links. */
+void hnsw_replace_vector(struct hnsw *graph, uint32_t id, struct vector *vector);
+
+/* Returns a node that may then be changed. */
+struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id);
+
+/* For a loader that has filled the lists of all nodes with any numbers. Call hnsw_sort_links for each node, and then
+ * hnsw_has_valid_links for each. Unless that is always true, the graph can only be freed. */
+void hnsw_sort_links(struct hnsw *graph, uint32_t id);
+bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id);
+
+/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe. */
+bool hnsw_defrag(struct hnsw *graph, uint64_t *cursor, struct mem_defrag *defrag);
+
+/* Asserts all invariants. */
+void hnsw_check(const struct hnsw *graph);

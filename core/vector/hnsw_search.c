@@ -1,0 +1,284 @@
+/* hnsw_search.c: a greedy descent through the upper levels, then a best-first search.
+ *
+ * A node and its distance form one *key*, an integer that sorts like the distance. The results are a heap with the
+ * farthest on top. The candidates, whose links are still to be followed, are the same kind of heap, of inverted keys.
+ *
+ * The time goes to cache misses. The unvisited links of a node are therefore collected first, and their vectors are
+ * prefetched together.
+ *
+ * A search that runs out of candidates before it has enough results goes on at any unvisited node. A graph in several
+ * pieces thus cannot make a result short, and insertions join the pieces. */
+#include "core/vector/hnsw_search.h"
+
+enum {
+    BATCH = 32,         /* nodes that are prefetched together */
+    AHEAD = 2,          /* vectors that are prefetched whole */
+    AHEAD_BYTES = 1024, /* of a longer vector, the CPU prefetches the rest */
+    HEAP_WORK = 32,
+};
+
+#define SIGN_BIT UINT32_C(0x80000000)
+
+static uint64_t key_of(float distance, uint32_t id) {
+    uint32_t bits;
+    memcpy(&bits, &distance, sizeof bits);
+    return (uint64_t)(bits & SIGN_BIT ? ~bits : bits | SIGN_BIT) << 32 | id;
+}
+
+static struct hnsw_result result_of(uint64_t key) {
+    struct hnsw_result result = {.id = (uint32_t)key};
+    uint32_t bits = (uint32_t)(key >> 32);
+    bits = bits & SIGN_BIT ? bits ^ SIGN_BIT : ~bits;
+    memcpy(&result.distance, &bits, sizeof bits);
+    return result;
+}
+
+/* ---- heaps, with the greatest key first ---- */
+
+static uint64_t *keys_of(const struct buf *heap) {
+    return (uint64_t *)(void *)heap->ptr;
+}
+
+static size_t count_of(const struct buf *heap) {
+    return heap->len / sizeof(uint64_t);
+}
+
+static void sift_up(uint64_t *keys, size_t at, uint64_t key) {
+    for (; at > 0 && keys[(at - 1) / 2] < key; at = (at - 1) / 2)
+        keys[at] = keys[(at - 1) / 2];
+    keys[at] = key;
+}
+
+static void push(struct buf *heap, uint64_t key) {
+    (void)buf_room(heap, sizeof key);
+    sift_up(keys_of(heap), count_of(heap), key);
+    buf_commit(heap, sizeof key);
+}
+
+/* Moves the gap to a leaf first, which needs no unpredictable branch. */
+static void replace_top(struct buf *heap, uint64_t key) {
+    uint64_t *keys = keys_of(heap);
+    size_t count = count_of(heap), at = 0;
+    for (size_t child = 1; child < count; at = child, child = 2 * child + 1) {
+        if (child + 1 < count)
+            child += keys[child + 1] > keys[child];
+        keys[at] = keys[child];
+    }
+    sift_up(keys, at, key);
+}
+
+static uint64_t pop(struct buf *heap) {
+    uint64_t top = keys_of(heap)[0];
+    heap->len -= sizeof top;
+    replace_top(heap, keys_of(heap)[count_of(heap)]);
+    return top;
+}
+
+void hnsw__clear_marks(struct buf *marks, const struct hnsw *graph) {
+    size_t bytes = ((size_t)graph->count / 64 + 1) * sizeof(uint64_t);
+    buf_reserve(marks, bytes);
+    memset(marks->ptr, 0, bytes);
+}
+
+/* ---- comparing ---- */
+
+/* Writes the keys of at most BATCH nodes. */
+static void measure(struct hnsw_search *search, const uint32_t *ids, size_t count, uint64_t *keys_out) {
+    const struct vector_space *space = &search->graph->space;
+    const struct vector *vectors[BATCH];
+    size_t bytes =
+        sizeof(struct vector) + (space->data_bytes < AHEAD_BYTES ? space->data_bytes : AHEAD_BYTES);
+    for (size_t i = 0; i < count; i++) {
+        vectors[i] = hnsw_get(search->graph, ids[i])->vector;
+        prefetch_line(vectors[i]);
+        prefetch_line((const char *)vectors[i] + CACHE_LINE_BYTES);
+    }
+    for (size_t i = 0; i < count && i < AHEAD; i++)
+        prefetch_lines(vectors[i], bytes);
+    for (size_t i = 0; i < count; i++) {
+        if (i + AHEAD < count)
+            prefetch_lines(vectors[i + AHEAD], bytes);
+        keys_out[i] = key_of(space->distance(space, search->query.vector, vectors[i]), ids[i]);
+    }
+    search->work_left -= (int64_t)count * hnsw_distance_work(search->graph);
+}
+
+static bool is_full(const struct hnsw_search *search) {
+    return count_of(&search->results) >= search->query.breadth;
+}
+
+static bool is_too_far(const struct hnsw_search *search, uint64_t key) {
+    return is_full(search) && key > keys_of(&search->results)[0];
+}
+
+/* Adds a node that is not too far. */
+static void offer(struct hnsw_search *search, uint64_t key) {
+    const struct hnsw_query *query = &search->query;
+    const struct hnsw_node *node = hnsw_get(search->graph, (uint32_t)key)->node;
+    search->work_left -= HEAP_WORK;
+    if (search->phase == HNSW_EXPANDING)
+        push(&search->candidates, ~key);
+    if (node == query->excluded ||
+        (query->accepts != NULL && !query->accepts(query->ctx, node->item, &search->work_left)))
+        return;
+    if (is_full(search))
+        replace_top(&search->results, key);
+    else
+        push(&search->results, key);
+}
+
+static void offer_batch(struct hnsw_search *search, const uint32_t *ids, size_t count) {
+    uint64_t keys[BATCH];
+    measure(search, ids, count, keys);
+    for (size_t i = 0; i < count; i++) {
+        if (is_too_far(search, keys[i]))
+            continue;
+        if (search->query.accepts != NULL) /* which may take long, so a step can end before each call */
+            push(&search->unfiltered, ~keys[i]);
+        else
+            offer(search, keys[i]);
+    }
+}
+
+static void offer_unfiltered(struct hnsw_search *search) {
+    uint64_t key = ~pop(&search->unfiltered);
+    if (!is_too_far(search, key))
+        offer(search, key);
+}
+
+/* ---- phases ---- */
+
+static void visit(struct hnsw_search *search, uint32_t id) {
+    hnsw__toggle_mark(&search->visited, id);
+    offer_batch(search, &id, 1);
+}
+
+static size_t batch_size(size_t done, size_t count) {
+    return count - done < BATCH ? count - done : BATCH;
+}
+
+static void descend(struct hnsw_search *search) {
+    uint64_t keys[BATCH];
+    uint64_t before = search->nearest;
+    if (search->level == search->query.level) {
+        search->phase = HNSW_EXPANDING;
+        hnsw__clear_marks(&search->visited, search->graph);
+        visit(search, (uint32_t)before);
+        return;
+    }
+    const struct hnsw_links *links = hnsw_get_links(search->graph, (uint32_t)before, search->level);
+    for (size_t done = 0; done < links->count; done += BATCH) {
+        size_t count = batch_size(done, links->count);
+        measure(search, links->ids + done, count, keys);
+        for (size_t i = 0; i < count; i++)
+            if (keys[i] < search->nearest &&
+                hnsw_get(search->graph, (uint32_t)keys[i])->node != search->query.excluded)
+                search->nearest = keys[i];
+    }
+    search->level -= search->nearest == before;
+}
+
+/* Returns false if there is none. */
+static bool visit_any(struct hnsw_search *search) {
+    while (search->next_id < search->graph->count && hnsw__is_marked(&search->visited, search->next_id))
+        search->next_id++;
+    if (search->next_id == search->graph->count)
+        return false;
+    visit(search, search->next_id);
+    return true;
+}
+
+static void follow_links(struct hnsw_search *search, uint32_t id) {
+    const struct hnsw_links *links = hnsw_get_links(search->graph, id, search->query.level);
+    uint64_t *visited = keys_of(&search->visited);
+    uint32_t fresh[BATCH];
+    search->work_left -= HEAP_WORK + 2 * links->count;
+    for (size_t done = 0; done < links->count; done += BATCH) {
+        size_t count = 0;
+        for (size_t i = done, end = done + batch_size(done, links->count); i < end; i++) {
+            uint32_t other = fresh[count] = links->ids[i];
+            uint64_t word = visited[other / 64], bit = UINT64_C(1) << other % 64;
+            visited[other / 64] = word | bit;
+            count += !(word & bit);
+        }
+        offer_batch(search, fresh, count);
+    }
+}
+
+/* Returns false if the search is over. */
+static bool expand(struct hnsw_search *search) {
+    if (search->candidates.len == 0)
+        return !is_full(search) && search->query.level == 0 && visit_any(search);
+    uint64_t key = ~pop(&search->candidates);
+    if (is_too_far(search, key))
+        return false;
+    if (search->candidates.len != 0) /* probably the next */
+        prefetch_lines(hnsw_get(search->graph, (uint32_t)~keys_of(&search->candidates)[0])->node,
+                       2 * CACHE_LINE_BYTES);
+    follow_links(search, (uint32_t)key);
+    return ++search->expansions != search->query.expansions_max;
+}
+
+static bool scan(struct hnsw_search *search) {
+    uint32_t ids[BATCH];
+    size_t count = batch_size(search->next_id, search->graph->count);
+    for (size_t i = 0; i < count; i++)
+        ids[i] = search->next_id++;
+    offer_batch(search, ids, count);
+    return count != 0;
+}
+
+/* One step of heapsort. */
+static void sort(struct hnsw_search *search) {
+    if (search->results.len == 0) {
+        search->phase = HNSW_FOUND;
+        return;
+    }
+    uint64_t key = pop(&search->results);
+    keys_of(&search->results)[count_of(&search->results)] = key;
+    search->result_count += count_of(&search->results) < search->query.count;
+    search->work_left -= HEAP_WORK;
+}
+
+void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, const struct hnsw_query *query) {
+    search->graph = graph;
+    search->query = *query;
+    search->query.breadth = query->breadth > query->count ? query->breadth : query->count;
+    search->expansions = search->result_count = search->next_id = 0;
+    search->candidates.len = search->results.len = search->unfiltered.len = 0;
+    if (query->level == 0 && (query->is_exact || graph->count <= search->query.breadth)) {
+        search->query.breadth = query->count;
+        search->phase = HNSW_SCANNING;
+        return;
+    }
+    search->level = hnsw_get(graph, graph->entry)->node->level;
+    search->nearest = key_of(hnsw_distance(graph, query->vector, graph->entry), graph->entry);
+    search->phase = search->level >= query->level ? HNSW_DESCENDING : HNSW_FOUND;
+}
+
+void hnsw_search_deinit(struct hnsw_search *search) {
+    buf_deinit(&search->visited);
+    buf_deinit(&search->candidates);
+    buf_deinit(&search->results);
+    buf_deinit(&search->unfiltered);
+}
+
+bool hnsw_search_step(struct hnsw_search *search, int64_t *work_left) {
+    for (search->work_left = *work_left; search->work_left > 0 && search->phase != HNSW_FOUND;) {
+        if (search->unfiltered.len != 0)
+            offer_unfiltered(search);
+        else if (search->phase == HNSW_DESCENDING)
+            descend(search);
+        else if (search->phase == HNSW_SORTING)
+            sort(search);
+        else if (!(search->phase == HNSW_EXPANDING ? expand(search) : scan(search)))
+            search->phase = HNSW_SORTING;
+    }
+    *work_left = search->work_left;
+    return search->phase == HNSW_FOUND;
+}
+
+struct hnsw_result hnsw_search_get(const struct hnsw_search *search, size_t nth) {
+    dcheck(nth < search->result_count);
+    return result_of(keys_of(&search->results)[nth]);
+}

@@ -1,0 +1,79 @@
+/* hnsw_search.h: finds the nodes nearest to a vector, in steps.
+ *
+ * Time is counted as *work*, an estimate in nanoseconds that does not depend on the machine. A step subtracts what it
+ * does from *work_left, and returns soon after that is 0: it completes the distances to the links of one node.
+ *
+ * The graph must not change between hnsw_search_begin and the last step. The result depends only on the graph and the
+ * query. Not thread-safe. */
+#pragma once
+
+#include "core/base/buf.h"
+#include "core/vector/hnsw.h"
+
+/* Everything is borrowed until the search ends. */
+struct hnsw_query {
+    const struct vector *vector;
+    size_t count;   /* of results, at most; not 0 */
+    size_t breadth; /* the nearest nodes so far whose links are followed ("ef"); at least `count` is used */
+    size_t expansions_max; /* nodes whose links are followed, in all; 0: no limit */
+    bool is_exact;         /* compare with every node */
+    /* If not NULL, only the nodes for whose items it returns true are results. It subtracts its own work. */
+    bool (*accepts)(void *ctx, const void *item, int64_t *work_left);
+    void *ctx;
+
+    /* For hnsw_update.c. */
+    uint32_t level;
+    const struct hnsw_node *excluded; /* may be NULL */
+};
+
+struct hnsw_result {
+    uint32_t id;
+    float distance;
+};
+
+enum hnsw_search_phase { HNSW_DESCENDING, HNSW_EXPANDING, HNSW_SCANNING, HNSW_SORTING, HNSW_FOUND };
+
+/* Fields are private. Initially zero; it can be used for several searches. */
+struct hnsw_search {
+    const struct hnsw *graph;
+    struct hnsw_query query;
+    enum hnsw_search_phase phase;
+    uint32_t level;   /* while descending */
+    uint64_t nearest; /* the same */
+    uint32_t next_id; /* of a scan, or of the search for an unvisited node */
+    size_t expansions;
+    size_t result_count;
+    int64_t work_left;
+    struct buf visited, candidates, results, unfiltered;
+};
+
+void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, const struct hnsw_query *query);
+void hnsw_search_deinit(struct hnsw_search *search);
+
+/* Returns true when the results are complete. */
+bool hnsw_search_step(struct hnsw_search *search, int64_t *work_left);
+
+static inline size_t hnsw_search_count(const struct hnsw_search *search) {
+    return search->result_count;
+}
+
+/* Results are in ascending order of distance, and then of ID. */
+struct hnsw_result hnsw_search_get(const struct hnsw_search *search, size_t nth);
+
+/* The work of one distance. */
+static inline int64_t hnsw_distance_work(const struct hnsw *graph) {
+    return 24 + graph->space.data_bytes / 16;
+}
+
+/* ---- a set of IDs, for this directory: one bit for each node ---- */
+
+/* Makes it empty, and as large as the graph needs. */
+void hnsw__clear_marks(struct buf *marks, const struct hnsw *graph);
+
+static inline bool hnsw__is_marked(const struct buf *marks, uint32_t id) {
+    return ((const uint64_t *)(const void *)marks->ptr)[id / 64] >> id % 64 & 1;
+}
+
+static inline void hnsw__toggle_mark(struct buf *marks, uint32_t id) {
+    ((uint64_t *)(void *)marks->ptr)[id / 64] ^= UINT64_C(1) << id % 64;
+}

@@ -1,0 +1,364 @@
+/* hnsw_update.c: chooses links.
+ *
+ * Links are reciprocal and lists are bounded, so a link to a node whose list is full displaces another link at both of
+ * its ends. Dropping the farthest would cut the few links between clusters first.
+ *
+ *   I1  Linking never disconnects two nodes. A displaced link either closes a triangle, or is *split*: both its ends
+ *       are linked to the new node.
+ *
+ * A node goes through its nearest neighbours in up to three passes (`passes`). The first takes only those that are
+ * nearer to it than to any that it has taken, as in the paper, so that its links point in different directions.
+ *
+ * The neighbours of a removed node are *orphans*. Each has room for one link, and takes the nearest other orphan that
+ * it is not linked to. One that is left with few links searches for more, like a new node. */
+#include "core/vector/hnsw_update.h"
+
+#include <math.h>
+
+enum {
+    VICTIM_TRIES = 4,     /* the farthest links of a full list that are considered */
+    REPAIR_BREADTH = 100, /* at least */
+};
+
+struct pass {
+    bool is_diverse;
+    bool is_forced;  /* it displaces even links that are nearer */
+    uint8_t eighths; /* the pass ends when the list is so full */
+};
+
+static const struct pass passes[] = {
+    {.is_diverse = true, .eighths = 8},
+    {.eighths = 4},
+    {.is_forced = true, .eighths = 1},
+};
+
+struct list_name {
+    uint32_t id, level;
+};
+
+static struct list_name *names_of(const struct buf *names) {
+    return (struct list_name *)(void *)names->ptr;
+}
+
+static size_t count_of(const struct buf *names) {
+    return names->len / sizeof(struct list_name);
+}
+
+/* ---- lists of the current level ---- */
+
+static const struct hnsw_links *list(const struct hnsw_update *update, uint32_t id) {
+    return hnsw_get_links(update->graph, id, update->level);
+}
+
+static struct hnsw_links *edit_list(struct hnsw_update *update, uint32_t id) {
+    return hnsw_links_of(hnsw_edit(update->graph, id), update->level);
+}
+
+static uint32_t room(const struct hnsw_links *links) {
+    return (uint32_t)links->capacity - links->count;
+}
+
+static float measure(struct hnsw_update *update, uint32_t a, uint32_t b) {
+    update->work_left -= hnsw_distance_work(update->graph);
+    return hnsw_distance(update->graph, hnsw_get(update->graph, a)->vector, b);
+}
+
+static uint32_t position(const struct hnsw_links *links, uint32_t id) {
+    uint32_t at = 0;
+    while (at < links->count && links->ids[at] != id)
+        at++;
+    return at;
+}
+
+static bool has_link(const struct hnsw_links *links, uint32_t id) {
+    return position(links, id) < links->count;
+}
+
+static void toggle_marks(struct hnsw_update *update, const struct hnsw_links *links) {
+    for (uint32_t i = 0; i < links->count; i++)
+        hnsw__toggle_mark(&update->marks, links->ids[i]);
+}
+
+static void set_farthest(struct hnsw_links *links, uint32_t at, float distance) {
+    uint32_t id = links->ids[at];
+    links->ids[at] = links->ids[0];
+    links->ids[0] = id;
+    links->farthest = distance;
+}
+
+static void add_link(struct hnsw_links *links, uint32_t id, float distance) {
+    must(room(links) > 0);
+    links->ids[links->count++] = id;
+    if (links->count == 1 || distance > links->farthest)
+        set_farthest(links, links->count - 1u, distance);
+}
+
+static void drop_link(struct hnsw_links *links, uint32_t id) {
+    uint32_t at = position(links, id);
+    must(at < links->count);
+    links->ids[at] = links->ids[--links->count];
+    if (at == 0)
+        links->farthest = links->count != 0 ? INFINITY : 0;
+}
+
+static void join(struct hnsw_update *update, uint32_t a, uint32_t b, float distance) {
+    add_link(edit_list(update, a), b, distance);
+    add_link(edit_list(update, b), a, distance);
+}
+
+/* Returns the distance of each link, valid until the next call. */
+static float *measure_links(struct hnsw_update *update, uint32_t id) {
+    const struct hnsw_links *links = list(update, id);
+    buf_reserve(&update->distances, links->count * sizeof(float));
+    float *distances = (float *)(void *)update->distances.ptr;
+    for (uint32_t i = 0; i < links->count; i++)
+        prefetch_lines(hnsw_get(update->graph, links->ids[i])->vector, 2 * CACHE_LINE_BYTES);
+    for (uint32_t i = 0; i < links->count; i++)
+        distances[i] = measure(update, id, links->ids[i]);
+    return distances;
+}
+
+static uint32_t find_greatest(const float *distances, uint32_t count) {
+    uint32_t at = 0;
+    for (uint32_t i = 1; i < count; i++)
+        at = distances[i] > distances[at] ? i : at;
+    return at;
+}
+
+/* Finds the farthest link if it is unknown. */
+static void refresh(struct hnsw_update *update, uint32_t id) {
+    if (!isinf(list(update, id)->farthest))
+        return;
+    const float *distances = measure_links(update, id);
+    struct hnsw_links *links = edit_list(update, id);
+    uint32_t at = find_greatest(distances, links->count);
+    set_farthest(links, at, distances[at]);
+}
+
+/* ---- linking ---- */
+
+static bool has_marked_link(const struct hnsw_update *update, const struct hnsw_links *links) {
+    for (uint32_t i = 0; i < links->count; i++)
+        if (hnsw__is_marked(&update->marks, links->ids[i]))
+            return true;
+    return false;
+}
+
+/* Returns the position of a link that is farther than `limit` and is part of a triangle once `id` is linked to the
+ * current node, or links->count. */
+static uint32_t find_redundant(struct hnsw_update *update, uint32_t id, float *distances, float limit) {
+    const struct hnsw_links *links = list(update, id);
+    uint32_t tried[VICTIM_TRIES], found = links->count, tries = 0;
+    float saved[VICTIM_TRIES];
+    toggle_marks(update, links);
+    hnsw__toggle_mark(&update->marks, update->id);
+    for (; tries < VICTIM_TRIES && found == links->count; tries++) {
+        uint32_t at = tried[tries] = find_greatest(distances, links->count);
+        const struct hnsw_links *victim = list(update, links->ids[at]);
+        saved[tries] = distances[at];
+        if (distances[at] > limit && victim->count > victim->capacity / 4 && has_marked_link(update, victim))
+            found = at;
+        distances[at] = -INFINITY;
+    }
+    while (tries-- > 0)
+        distances[tried[tries]] = saved[tries];
+    toggle_marks(update, links);
+    hnsw__toggle_mark(&update->marks, update->id);
+    return found;
+}
+
+/* Links the current node to one whose list is full, in place of a link that is farther than `limit` (I1). */
+static void displace(struct hnsw_update *update, struct hnsw_result full, float limit) {
+    float *distances = measure_links(update, full.id);
+    uint32_t count = list(update, full.id)->count;
+    uint32_t at = find_redundant(update, full.id, distances, limit);
+    bool is_split = at == count;
+    at = is_split ? find_greatest(distances, count) : at;
+    uint32_t victim = list(update, full.id)->ids[at];
+    const struct hnsw_links *own = list(update, update->id);
+    is_split = is_split && !has_link(own, victim);
+    if (distances[at] <= limit || (is_split && room(own) < 2))
+        return;
+    struct hnsw_links *links = edit_list(update, full.id);
+    links->ids[at] = update->id;
+    distances[at] = full.distance;
+    at = find_greatest(distances, count);
+    set_farthest(links, at, distances[at]);
+    add_link(edit_list(update, update->id), full.id, full.distance);
+    drop_link(edit_list(update, victim), full.id);
+    if (is_split)
+        join(update, update->id, victim, measure(update, update->id, victim));
+    refresh(update, victim);
+}
+
+/* True if a link of the current node is nearer to the candidate than that node is. */
+static bool is_covered(struct hnsw_update *update, struct hnsw_result candidate) {
+    const struct hnsw_links *own = list(update, update->id);
+    for (uint32_t i = 1; i <= own->count; i++) /* the farthest last */
+        if (measure(update, candidate.id, own->ids[i < own->count ? i : 0]) < candidate.distance)
+            return true;
+    return false;
+}
+
+static void consider(struct hnsw_update *update, const struct pass *pass, struct hnsw_result candidate) {
+    const struct hnsw_links *own = list(update, update->id), *other = list(update, candidate.id);
+    float limit = pass->is_forced ? -INFINITY : candidate.distance;
+    update->work_left -= 16 + own->count;
+    if ((room(other) == 0 && other->farthest <= limit) || has_link(own, candidate.id) ||
+        (pass->is_diverse && is_covered(update, candidate)))
+        return;
+    if (room(other) > 0)
+        join(update, update->id, candidate.id, candidate.distance);
+    else
+        displace(update, candidate, limit);
+}
+
+/* Considers one candidate. Returns false after the last pass. */
+static bool select_next(struct hnsw_update *update) {
+    const struct pass *pass = &passes[update->pass];
+    const struct hnsw_links *own = list(update, update->id);
+    if (update->next < hnsw_search_count(&update->search) && own->count * 8 < own->capacity * pass->eighths) {
+        consider(update, pass, hnsw_search_get(&update->search, update->next++));
+        return true;
+    }
+    update->next = 0;
+    return ++update->pass < COUNT_OF(passes);
+}
+
+static void begin_search(struct hnsw_update *update) {
+    update->unlinked.len -= sizeof(struct list_name);
+    struct list_name name = names_of(&update->unlinked)[count_of(&update->unlinked)];
+    const struct hnsw_slot *slot = hnsw_get(update->graph, name.id);
+    update->id = name.id;
+    update->level = name.level;
+    update->next = update->pass = 0;
+    update->phase = HNSW_SEARCHING;
+    hnsw_search_begin(
+        &update->search, update->graph,
+        &(struct hnsw_query){
+            .vector = slot->vector, .count = update->breadth, .level = name.level, .excluded = slot->node});
+}
+
+/* A node becomes the entry only when it has all its links, which the searches for them could not follow before. */
+static void end_selection(struct hnsw_update *update) {
+    struct hnsw *graph = update->graph;
+    if (update->level == 0 &&
+        hnsw_get(graph, update->id)->node->level > hnsw_get(graph, graph->entry)->node->level)
+        graph->entry = update->id;
+    update->phase = HNSW_PAIRING;
+}
+
+/* ---- removing ---- */
+
+static void pair_orphan(struct hnsw_update *update, struct list_name orphan) {
+    update->level = orphan.level;
+    refresh(update, orphan.id);
+    const struct hnsw_links *own = list(update, orphan.id);
+    struct hnsw_result best = {orphan.id, INFINITY};
+    update->work_left -= 8 * (int64_t)count_of(&update->orphans);
+    toggle_marks(update, own);
+    for (size_t i = 0; room(own) > 0 && i < count_of(&update->orphans); i++) {
+        struct list_name other = names_of(&update->orphans)[i];
+        if (other.level != orphan.level || other.id == orphan.id ||
+            hnsw__is_marked(&update->marks, other.id) || room(list(update, other.id)) == 0)
+            continue;
+        float distance = measure(update, orphan.id, other.id);
+        best = distance < best.distance ? (struct hnsw_result){other.id, distance} : best;
+    }
+    toggle_marks(update, own);
+    if (best.id != orphan.id)
+        join(update, orphan.id, best.id, best.distance);
+    if (own->count < own->capacity / 4 && own->count + 1u < update->graph->count)
+        buf_put(&update->unlinked, &orphan, sizeof orphan);
+}
+
+/* Makes the highest neighbour the entry, or any other node. */
+static void replace_entry(struct hnsw_update *update, uint32_t id) {
+    struct hnsw *graph = update->graph;
+    graph->entry = id == 0 && graph->count > 1;
+    for (size_t i = 0; i < count_of(&update->orphans); i++) {
+        uint32_t other = names_of(&update->orphans)[i].id;
+        if (hnsw_get(graph, other)->node->level >= hnsw_get(graph, graph->entry)->node->level)
+            graph->entry = other;
+    }
+}
+
+static void unlink_node(struct hnsw_update *update, uint32_t id) {
+    struct hnsw_node *node = hnsw_edit(update->graph, id);
+    for (update->level = 0; update->level <= node->level; update->level++) {
+        struct hnsw_links *links = hnsw_links_of(node, update->level);
+        for (uint32_t i = 0; i < links->count; i++) { /* the farthest is first, and so has most choice */
+            drop_link(edit_list(update, links->ids[i]), id);
+            buf_put(&update->orphans, &(struct list_name){links->ids[i], update->level},
+                    sizeof(struct list_name));
+        }
+        links->count = 0;
+        links->farthest = 0;
+    }
+    if (update->graph->entry == id)
+        replace_entry(update, id);
+}
+
+/* ---- updates ---- */
+
+static void begin(struct hnsw_update *update, struct hnsw *graph, size_t breadth) {
+    update->graph = graph;
+    update->breadth = breadth;
+    hnsw__clear_marks(&update->marks, graph);
+}
+
+void hnsw_update_link(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth) {
+    begin(update, graph, breadth > graph->degree ? breadth : graph->degree);
+    for (uint32_t level = 0; level <= hnsw_get(graph, id)->node->level; level++)
+        buf_put(&update->unlinked, &(struct list_name){id, level}, sizeof(struct list_name));
+}
+
+void hnsw_update_move(struct hnsw_update *update, struct hnsw *graph, uint32_t id, struct vector *vector,
+                      size_t breadth) {
+    hnsw_update_link(update, graph, id, breadth);
+    unlink_node(update, id);
+    hnsw_replace_vector(graph, id, vector);
+}
+
+void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t id) {
+    begin(update, graph, REPAIR_BREADTH > graph->degree ? REPAIR_BREADTH : graph->degree);
+    unlink_node(update, id);
+    hnsw_remove(graph, id);
+    for (size_t i = 0; i < count_of(&update->orphans); i++)
+        if (names_of(&update->orphans)[i].id == graph->count)
+            names_of(&update->orphans)[i].id = id;
+}
+
+/* Returns false if nothing is left to do. */
+static bool advance(struct hnsw_update *update) {
+    if (update->phase == HNSW_SEARCHING) {
+        if (hnsw_search_step(&update->search, &update->work_left))
+            update->phase = HNSW_SELECTING;
+    } else if (update->phase == HNSW_SELECTING) {
+        if (!select_next(update))
+            end_selection(update);
+    } else if (update->orphans_done < count_of(&update->orphans)) {
+        pair_orphan(update, names_of(&update->orphans)[update->orphans_done++]);
+    } else if (update->unlinked.len != 0) {
+        begin_search(update);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool hnsw_update_step(struct hnsw_update *update, int64_t *work_left) {
+    bool is_done = false;
+    for (update->work_left = *work_left; update->work_left > 0 && !is_done;)
+        is_done = !advance(update);
+    *work_left = update->work_left;
+    return is_done;
+}
+
+void hnsw_update_deinit(struct hnsw_update *update) {
+    hnsw_search_deinit(&update->search);
+    buf_deinit(&update->orphans);
+    buf_deinit(&update->unlinked);
+    buf_deinit(&update->marks);
+    buf_deinit(&update->distances);
+}

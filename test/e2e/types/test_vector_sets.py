@@ -1,0 +1,195 @@
+"""Vector sets: long commands, propagation, limits, and graphs in the RDB form. Replies are compared with Redis in test/compat."""
+
+import random
+import struct
+
+import pytest
+
+from support.data_types import run
+from support.replication import DEBUG, start_replica, wait_for_replicas
+from support.resp import Error
+from support.wait import wait_for_info
+
+MODULE_ID = bytes.fromhex("81bde72da2bb1eb400")
+WIDE_COUNT = 70  # comparing so many wide vectors is more work than a command does in one piece
+
+
+def floats(rng, count):
+    return struct.pack(f"<{count}f", *(rng.gauss(0, 1) for _ in range(count)))
+
+
+def add_wide(rng, name):
+    return ("VADD", "wide", "FP32", floats(rng, 16) * 4096, name, "NOQUANT", "M", 8)
+
+
+def fill_wide(client, rng):
+    assert run(client, [add_wide(rng, name) for name in range(WIDE_COUNT)]) == [1] * WIDE_COUNT
+
+
+def order_of_completion(client, *commands):
+    client("SLOWLOG", "RESET")
+    replies = run(client, commands)
+    return replies, [entry[3][0].decode() for entry in reversed(client("SLOWLOG", "GET", 100))][1:]
+
+
+def graph(client, key):
+    names = client("VRANGE", key, "-", "+")
+    return dict(zip(names, run(client, [("VLINKS", key, name) for name in names])))
+
+
+def test_long_commands_let_other_keys_run_and_stay_atomic(new_server, seed):
+    rng = random.Random(seed)
+    server = new_server(args=DEBUG | {"slowlog-log-slower-than": 0})
+    client = server.client()
+    fill_wide(client, rng)
+    search = ("VSIM", "wide", "ELE", 0, "COUNT", 1000)
+    for command in search, add_wide(rng, "new"), add_wide(rng, 1), ("VREM", "wide", 2):
+        assert order_of_completion(client, command, "VCARD wide", "GET other")[1] == ["GET", command[0], "VCARD"]
+    found = client(*search)
+    assert len(found) == WIDE_COUNT and found[0] == b"0"
+    assert order_of_completion(client, "MULTI", search, "GET other", "EXEC")[0][3] == [found, None]
+    assert client("EVAL", "return redis.call(unpack(ARGV))", 1, "wide", *search) == found
+    # The second search begins under the lock for which it has waited, ahead of the commands and the barrier behind it.
+    replies = run(client, [search, search, "RENAME wide moved", "RENAME moved wide", search, "DBSIZE", search, "PEXPIREAT wide 1", search])
+    assert replies == [found, found, "OK", "OK", found, 1, found, 1, []]
+
+
+def test_a_long_command_outlasts_its_client_and_precedes_what_removes_its_key(new_server, seed):
+    rng = random.Random(seed)
+    server = new_server(shards=3, args=DEBUG)
+    client = server.client()
+    fill_wide(client, rng)
+    with server.client() as gone:
+        gone.send(*add_wide(rng, "new"))
+    wait_for_info(client, "clients", "connected_clients", 1)
+    dump, search = client("DUMP", "wide"), ("VSIM", "wide", "ELE", "new", "COUNT", 1000)
+    for removal in "CONFIG SET maxmemory-policy allkeys-lru maxmemory 1", "FLUSHALL ASYNC", "SWAPDB 0 1", "MOVE wide 2", "DEL wide a b c":
+        replies = run(client, [search, removal, "CONFIG SET maxmemory 0", ("RESTORE", "wide", 0, dump, "REPLACE")])
+        assert len(replies[0]) == WIDE_COUNT + 1
+    for _ in range(5):
+        client.send(*search)
+    assert server.terminate() == 0
+
+
+def test_replicas_and_the_aof_get_updates_and_build_the_same_graph(new_server, seed):
+    """Redis 8.8.0 propagates no VADD that updates an element."""
+    rng = random.Random(seed)
+    server = new_server(shards=2, args=DEBUG | {"appendonly": "yes"})
+    client = server.client()
+    replica = start_replica(new_server, server, None)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    fill_wide(client, rng)
+    run(client, [add_wide(rng, 1), "VREM wide 2"])
+    run(client, [("VADD", "small", "FP32", floats(rng, 8), rng.randrange(100), "M", 4, "SETATTR", i) if i % 4 else
+                 ("VREM", "small", rng.randrange(100)) for i in range(400)])
+
+    def state(side):
+        return side("DEBUG", "DIGEST-VALUE", "small"), graph(side, "small"), graph(side, "wide"), side.do("VEMB wide 1 RAW")
+
+    wanted = state(client)
+    wait_for_replicas(client)
+    assert state(replica) == wanted
+    server.kill()
+    assert state(server.start(shards=3).client()) == wanted
+
+
+def test_a_rolled_back_script_leaves_the_graph_as_it_was(new_server, seed):
+    rng = random.Random(seed)
+    client = new_server(shards=4, args=DEBUG).client()
+    changes = """for i = 1, 300 do
+        redis.call('VADD', KEYS[1], 'VALUES', 2, i % 17 - 8, i % 13 - 6.5, i * 2, 'M', 4, 'SETATTR', i)
+        redis.call('VREM', KEYS[1], i * 3)
+    end"""
+    for key, rest in ("once", ""), ("rerun", " for i = 1, 30 do redis.call('get', 'other:' .. i) end"):
+        rng.seed(seed)
+        run(client, [("VADD", key, "FP32", floats(rng, 2), name, "M", 4) for name in range(250)])
+        run(client, [("EVAL", changes + rest, 1, key)])
+    assert graph(client, "rerun") == graph(client, "once")
+    assert len(set(client("DEBUG", "DIGEST-VALUE", "once", "rerun"))) == 1
+
+
+@pytest.mark.parametrize("peer_module", ["vectorset"])
+def test_graphs_work_on_the_other_server(client, live_reference, new_server, seed):
+    """Redis searches the links of a payload as they are."""
+    rng = random.Random(seed)
+    redis = new_server(program=live_reference.program).client(client.resp)
+    for source, dest in (client, redis), (redis, client):
+        source("DEL", "v")
+        run(source, [("VADD", "v", "FP32", floats(rng, 8), name, "M", 6, "EF", 40) for name in range(500)])
+        run(source, [("VREM", "v", name) for name in range(0, 500, 3)])
+        run(dest, [("RESTORE", "v", 0, source("DUMP", "v"), "REPLACE")])
+        assert {name: list(map(sorted, levels)) for name, levels in graph(dest, "v").items()} == {
+            name: list(map(sorted, levels)) for name, levels in graph(source, "v").items()}
+        run(dest, [("VADD", "v", "FP32", floats(rng, 8), name, "M", 6, "EF", 40) for name in range(450, 550)])
+        queries = [("VSIM", "v", "FP32", floats(rng, 8), "EF", 40, "NOTHREAD") for _ in range(20)]
+        exact = run(dest, [(*query, "TRUTH") for query in queries])
+        assert sum(len(set(a) & set(b)) for a, b in zip(run(dest, queries), exact)) >= 185
+
+
+def number(value):
+    return b"\x02\x81" + struct.pack(">Q", value)
+
+
+def text(value):
+    return b"\x05" + bytes([len(value)]) + value
+
+
+def node(name, node_id, *levels, data=b"\x7f\x00", version=1, capacity=32, farthest=0):
+    numbers = [node_id, len(levels) - 1 | version << 24]
+    for links in levels:
+        numbers += [len(links), capacity, *links] + [farthest] * (version != 0)
+    numbers.append(0x3F800000_3F800000)
+    return text(name) + text(data) + b"".join(map(number, [len(numbers), *numbers]))
+
+
+def restore(client, *nodes, header=None):
+    body = b"".join([*map(number, header or (2, len(nodes), 16 << 8 | 1, 0)), *nodes])
+    return client("RESTORE", "v", 0, b"\x07" + MODULE_ID + body + b"\x00\x0a\x00" + bytes(8), "REPLACE")
+
+
+def test_payloads_are_validated(client):
+    a, b = node(b"a", 7, [1 << 40]), node(b"b", 1 << 40, [7], [])
+    assert restore(client, a, b) == "OK"
+    assert graph(client, "v") == {b"a": [[b"b"]], b"b": [[], [b"a"]]}
+    damaged = {
+        "one way": (node(b"a", 1, [2]), node(b"b", 2, [])),
+        "unknown ID": (node(b"a", 1, [3]),),
+        "to itself": (node(b"a", 1, [1]),),
+        "twice": (node(b"a", 1, [2, 2]), node(b"b", 2, [1, 1])),
+        "to a missing level": (node(b"a", 1, [], [2]), node(b"b", 2, [1])),
+        "equal IDs": (node(b"a", 1, []), node(b"b", 1, [])),
+        "equal names": (node(b"a", 1, []), node(b"a", 2, [])),
+        "too high": (node(b"a", 1, *[[]] * 18),),
+        "short vector": (node(b"a", 1, [], data=b"x"),),
+        "newer node": (node(b"a", 1, [], version=2),),
+        "over its capacity": (node(b"a", 7, [1 << 40], capacity=0), b),
+        "no such farthest link": (node(b"a", 7, [1 << 40], farthest=1), b),
+        "no element": (),
+    }
+    for why, nodes in damaged.items():
+        assert restore(client, *nodes) == Error("ERR Bad data format"), why
+    for header in (0, 2, 1, 0), (2, 1 << 30, 1, 0), (2, 2, 3, 0), (2, 2, 3 << 8, 0), (2, 2, 1, 4), (2, 2, 1, 1, 3), (2, 2, 1, 2):
+        assert restore(client, a, b, header=header) == Error("ERR Bad data format"), header
+
+
+def test_unusual_graphs_are_searched_and_changed(client):
+    star = [node(b"hub", 100, range(20), version=0), *(node(b"%d" % i, i, [100], data=bytes([128, i]), farthest=0x7FC00000 << 32) for i in range(20))]
+    unlinked = [node(b"%d" % i, i, [], [], data=bytes([i, 127])) for i in range(21)]
+    for nodes in star, unlinked:
+        assert restore(client, *nodes, header=(2, 21, 4 << 8 | 1, 0)) == "OK"
+        assert len(client.do("VSIM v ELE 3 COUNT 20 EF 1")) == 20
+        run(client, [("VADD", "v", "VALUES", 2, i, 1, i, "M", 4, "EF", 5) for i in range(10, 40)] + ["VREM v hub", "VREM v 0"])
+        run(client, [("RESTORE", "again", 0, client("DUMP", "v"), "REPLACE")])
+
+
+def test_limits_and_deliberate_differences(client):
+    invalid = Error("ERR invalid vector specification")
+    assert client.pipeline("VADD v VALUES 2 inf 1 a", "VADD v VALUES 2 1e30 1 a", ("VADD", "v", "FP32", b"\xff" * 8, "a")) == [invalid] * 3
+    assert "must not exceed" in client("VADD", "v", "REDUCE", 257, "FP32", bytes(4 << 16), "a")
+    assert client("EXISTS", "v") == 0
+    run(client, [("VADD", "v", "REDUCE", 3, "VALUES", 3, 1, 2, 3, "a", "SETATTR", r'{"\u006e": "\u00e9"}')])
+    assert client.pipeline("VSIM v VALUES 3 1 2 3 EPSILON 0.001", "VSIM v VALUES 3 inf 2 3") == [[b"a"], invalid]
+    for expression in "not not .n == 1", "(.n != null)", ".n == 'é'", "(" * 4000 + "1" + ")" * 4000, "1 in [" + "0," * 100000 + "1]":
+        assert client("VSIM", "v", "ELE", "a", "FILTER", expression, "COUNT", 2**63 - 1) == [b"a"]
+    for expression in "(" * 5000, "1" + "+1" * 2048, " " * (1 << 20) + "1":
+        assert "exceeds" in client("VSIM", "v", "ELE", "a", "FILTER", expression)

@@ -1,0 +1,167 @@
+/* The graph against exact searches, through insertions and removals. */
+#include "core/base/rng.h"
+#include "core/vector/hnsw_update.h"
+
+#include <criterion/criterion.h>
+
+enum { DIMENSION = 24, QUERIES = 50, RESULTS = 10, BREADTH = 40, STEP_WORK = 500 };
+
+struct fixture {
+    struct hnsw graph;
+    struct rng rng;
+    unsigned clusters;
+    double spread;
+    int64_t longest_step;
+};
+
+static struct fixture fixture_of(enum vector_kind kind, unsigned clusters, double spread) {
+    struct fixture f = {.clusters = clusters, .spread = spread};
+    hnsw_init(&f.graph, vector_space_of(kind, DIMENSION), 8);
+    rng_init(&f.rng, 1);
+    return f;
+}
+
+static struct vector *random_vector(struct fixture *f) {
+    float components[DIMENSION];
+    struct rng centre;
+    rng_init(&centre, rng_below(&f->rng, f->clusters));
+    for (int i = 0; i < DIMENSION; i++)
+        components[i] = (float)(rng_unit(&centre) - 0.5 + f->spread * (rng_unit(&f->rng) - 0.5));
+    return vector_new(&f->graph.space, components);
+}
+
+static void note_step(struct fixture *f, int64_t work_left) {
+    if (STEP_WORK - work_left > f->longest_step)
+        f->longest_step = STEP_WORK - work_left;
+}
+
+static void finish(struct fixture *f, struct hnsw_update *update) {
+    for (bool is_done = false; !is_done;) {
+        int64_t work_left = STEP_WORK;
+        is_done = hnsw_update_step(update, &work_left);
+        note_step(f, work_left);
+    }
+    hnsw_update_deinit(update);
+}
+
+static void add(struct fixture *f, unsigned count) {
+    while (count-- > 0) {
+        struct hnsw_update update = {0};
+        void *item = (void *)(uintptr_t)f->graph.count;
+        cr_assert(hnsw_add(&f->graph, random_vector(f), item, hnsw_choose_level(&f->graph, rng_next(&f->rng)),
+                           NULL));
+        hnsw_update_link(&update, &f->graph, f->graph.count - 1, BREADTH);
+        finish(f, &update);
+    }
+}
+
+static void change(struct fixture *f, unsigned count, bool is_removal) {
+    while (count-- > 0) {
+        struct hnsw_update update = {0};
+        uint32_t id = (uint32_t)rng_below(&f->rng, f->graph.count);
+        if (is_removal)
+            hnsw_update_remove(&update, &f->graph, id);
+        else
+            hnsw_update_move(&update, &f->graph, id, random_vector(f), BREADTH);
+        finish(f, &update);
+    }
+    hnsw_check(&f->graph);
+}
+
+static void find(struct fixture *f, struct hnsw_search *search, struct hnsw_query query) {
+    hnsw_search_begin(search, &f->graph, &query);
+    for (bool is_done = false; !is_done;) {
+        int64_t work_left = STEP_WORK;
+        is_done = hnsw_search_step(search, &work_left);
+        note_step(f, work_left);
+    }
+}
+
+static double recall(struct fixture *f, struct hnsw_query query) {
+    struct hnsw_search found = {0}, exact = {0};
+    unsigned hits = 0;
+    for (int i = 0; i < QUERIES; i++) {
+        struct vector *vector = random_vector(f);
+        find(f, &found, (struct hnsw_query){vector, RESULTS, BREADTH, .accepts = query.accepts});
+        find(f, &exact, (struct hnsw_query){vector, RESULTS, .is_exact = true, .accepts = query.accepts});
+        cr_assert_eq(hnsw_search_count(&found), RESULTS);
+        for (size_t nth = 0; nth < RESULTS; nth++) {
+            struct hnsw_result result = hnsw_search_get(&found, nth);
+            must(result.distance == hnsw_distance(&f->graph, vector, result.id));
+            must(nth == 0 || result.distance >= hnsw_search_get(&found, nth - 1).distance);
+            hits += result.distance <= hnsw_search_get(&exact, RESULTS - 1).distance;
+        }
+        mem_free(vector);
+    }
+    hnsw_search_deinit(&found);
+    hnsw_search_deinit(&exact);
+    return (double)hits / QUERIES / RESULTS;
+}
+
+static void expect_recall(struct fixture *f, const char *when) {
+    double share = recall(f, (struct hnsw_query){0});
+    cr_expect_geq(share, 0.92, "%s, %u clusters: %.3f", when, f->clusters, share);
+}
+
+Test(hnsw, recall_stays_high_through_removals_and_updates_in_short_steps) {
+    struct fixture fixtures[] = {fixture_of(VECTOR_INT8, 1, 100), fixture_of(VECTOR_FLOATS, 15, 0.2),
+                                 fixture_of(VECTOR_SIGNS, 4, 2)};
+    for (struct fixture *f = fixtures; f < fixtures + COUNT_OF(fixtures); f++) {
+        add(f, 1500);
+        expect_recall(f, "new");
+        change(f, 700, true);
+        change(f, 400, false);
+        expect_recall(f, "changed");
+        change(f, 600, true);
+        expect_recall(f, "mostly removed");
+        cr_expect_lt(f->longest_step, 5 * STEP_WORK);
+        change(f, f->graph.count, true);
+        cr_expect_eq(f->graph.bytes, 0);
+    }
+}
+
+static uint32_t count_reachable(const struct hnsw *graph) {
+    uint32_t *queue = mem_zalloc(graph->count * sizeof *queue), count = 1;
+    bool *is_seen = mem_zalloc(graph->count);
+    is_seen[0] = true;
+    for (uint32_t done = 0; done < count; done++) {
+        const struct hnsw_links *links = hnsw_get_links(graph, queue[done], 0);
+        for (uint32_t i = 0; i < links->count; i++) {
+            if (!is_seen[links->ids[i]])
+                queue[count++] = links->ids[i];
+            is_seen[links->ids[i]] = true;
+        }
+    }
+    mem_free(queue);
+    mem_free(is_seen);
+    return count;
+}
+
+Test(hnsw, insertions_keep_tight_clusters_and_duplicates_connected) {
+    for (int i = 0; i < 2; i++) {
+        struct fixture f = fixture_of(VECTOR_INT8, 8, i * 0.05);
+        add(&f, 800);
+        cr_expect_eq(count_reachable(&f.graph), 800);
+        cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
+    }
+}
+
+static bool is_rare(ATTR_UNUSED void *ctx, const void *item, int64_t *work_left) {
+    *work_left -= STEP_WORK;
+    return (uintptr_t)item % 20 == 0;
+}
+
+Test(hnsw, a_filter_is_called_in_steps_and_its_effort_is_limited) {
+    struct fixture f = fixture_of(VECTOR_INT8, 1, 100);
+    struct hnsw_search search = {0};
+    add(&f, 1000);
+    cr_expect_geq(recall(&f, (struct hnsw_query){.accepts = is_rare}), 0.98);
+    cr_expect_lt(f.longest_step, 5 * STEP_WORK);
+    find(&f, &search,
+         (struct hnsw_query){hnsw_get(&f.graph, 20)->vector, 50, .expansions_max = 10, .accepts = is_rare});
+    cr_expect(hnsw_search_count(&search) > 0 && hnsw_search_count(&search) < 25);
+    for (size_t i = 0; i < hnsw_search_count(&search); i++)
+        cr_expect_eq(hnsw_search_get(&search, i).id % 20, 0);
+    hnsw_search_deinit(&search);
+    cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
+}
