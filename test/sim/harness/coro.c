@@ -1,6 +1,8 @@
-/* coro.c: ucontext coroutines with AddressSanitizer fiber annotations.
+/* coro.c: coroutines with AddressSanitizer fiber annotations.
  *
- * ASan builds call libc's swapcontext directly, to avoid the warning in ASan's interceptor.
+ * A ucontext starts a coroutine. Later switches use _longjmp, because swapcontext makes a system call and saves the
+ * floating-point environment, which is 40 % of a simulator's time. It is libc's own _longjmp: the versions of ASan and
+ * _FORTIFY_SOURCE assume that a jump abandons frames of the same stack.
  *
  * I1. coro_running is the current coroutine, or NULL on the main stack. Coroutines do not resume each other. */
 #include "test/sim/harness/coro.h"
@@ -9,6 +11,7 @@
 #include "core/base/mem.h"
 
 #include <dlfcn.h>
+#include <setjmp.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <ucontext.h>
@@ -37,11 +40,13 @@ void __asan_unpoison_memory_region(void const volatile *address, size_t size);
 enum { CORO_STACK_BYTES = 512 << 10, CORO_GUARD_BYTES = 1 << 16 };
 
 struct coro {
-    ucontext_t context;
-    ucontext_t main;
+    ucontext_t start;
+    jmp_buf own;
+    jmp_buf main;
     char *stack; /* starts with a guard region */
     void (*body)(void *ctx);
     void *ctx;
+    bool is_started;
     bool is_done;
     struct heap *heap; /* its choice of mem_use_heap, which is thread-local */
     /* ASan: saved fake stacks and the bounds of the main stack. */
@@ -57,20 +62,24 @@ static struct coro *coro_running; /* I1 */
 static char *coro_spare[CORO_SPARE_STACKS];
 static unsigned coro_spare_count;
 
-typedef int coro_swap(ucontext_t *from, const ucontext_t *to);
-
-static coro_swap *coro_find_swap(void) {
-#ifdef CORO_ASAN
-    static coro_swap *swap;
-    if (!swap) {
-        void *symbol = dlsym(dlopen("libc.so.6", RTLD_LAZY | RTLD_NOLOAD), "swapcontext");
+static void coro_jump(jmp_buf to) {
+    static void (*jump)(jmp_buf to, int value);
+    if (!jump) {
+        void *symbol = dlsym(dlopen("libc.so.6", RTLD_LAZY | RTLD_NOLOAD), "_longjmp");
         must(symbol != NULL);
-        memcpy(&swap, &symbol, sizeof swap);
+        memcpy(&jump, &symbol, sizeof jump);
     }
-    return swap;
-#else
-    return swapcontext;
-#endif
+    jump(to, 1);
+}
+
+/* Continues at `to`, or else at `start`. Returns when something jumps to `from`. */
+static void coro_switch(jmp_buf from, jmp_buf to, const ucontext_t *start) {
+    if (_setjmp(from) != 0)
+        return;
+    if (to)
+        coro_jump(to);
+    setcontext(start);
+    must(false);
 }
 
 static char *coro_take_stack(void) {
@@ -93,13 +102,13 @@ static void coro_give_stack(char *stack) {
 
 static void coro_main(void) {
     struct coro *coro = coro_running;
+    coro->is_started = true;
     CORO_ARRIVE(NULL, &coro->main_bottom, &coro->main_bytes);
     coro->body(coro->ctx);
     coro->is_done = true;
     coro_running = NULL;
     CORO_LEAVE(NULL, coro->main_bottom, coro->main_bytes);
-    setcontext(&coro->main);
-    must(false);
+    coro_jump(coro->main);
 }
 
 struct coro *coro_new(void (*body)(void *ctx), void *ctx) {
@@ -107,10 +116,10 @@ struct coro *coro_new(void (*body)(void *ctx), void *ctx) {
     coro->body = body;
     coro->ctx = ctx;
     coro->stack = coro_take_stack();
-    must(getcontext(&coro->context) == 0);
-    coro->context.uc_stack.ss_sp = coro->stack + CORO_GUARD_BYTES;
-    coro->context.uc_stack.ss_size = CORO_STACK_BYTES - CORO_GUARD_BYTES;
-    makecontext(&coro->context, coro_main, 0);
+    must(getcontext(&coro->start) == 0);
+    coro->start.uc_stack.ss_sp = coro->stack + CORO_GUARD_BYTES;
+    coro->start.uc_stack.ss_size = CORO_STACK_BYTES - CORO_GUARD_BYTES;
+    makecontext(&coro->start, coro_main, 0);
     return coro;
 }
 
@@ -125,7 +134,7 @@ void coro_resume(struct coro *coro) {
     coro_running = coro;
     struct heap *outer = mem_use_heap(coro->heap);
     CORO_LEAVE(&coro->main_fake, coro->stack + CORO_GUARD_BYTES, CORO_STACK_BYTES - CORO_GUARD_BYTES);
-    must(coro_find_swap()(&coro->main, &coro->context) == 0);
+    coro_switch(coro->main, coro->is_started ? coro->own : NULL, &coro->start);
     CORO_ARRIVE(coro->main_fake, NULL, NULL);
     coro->heap = mem_use_heap(outer);
 }
@@ -135,7 +144,7 @@ void coro_yield(void) {
     must(coro != NULL);
     coro_running = NULL;
     CORO_LEAVE(&coro->fake, coro->main_bottom, coro->main_bytes);
-    must(coro_find_swap()(&coro->context, &coro->main) == 0);
+    coro_switch(coro->own, coro->main, NULL);
     CORO_ARRIVE(coro->fake, &coro->main_bottom, &coro->main_bytes);
 }
 
