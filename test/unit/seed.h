@@ -1,4 +1,4 @@
-/* seed.h: the seed of randomised unit tests. */
+/* seed.h: the seed and the length of randomised unit tests. */
 #pragma once
 
 #include <inttypes.h>
@@ -12,4 +12,16 @@ static inline uint64_t test_seed(void) {
     uint64_t seed = given ? strtoull(given, NULL, 10) : 1;
     printf("BASALT_SEED=%" PRIu64 "\n", seed);
     return seed;
+}
+
+/* Multiplies a number of repetitions by BASALT_LONG, which may be a fraction. The result is at least 1. */
+static inline unsigned test_rounds(unsigned count) {
+    const char *given = getenv("BASALT_LONG");
+    double rounds = count * (given ? strtod(given, NULL) : 1);
+    return rounds < 1 ? 1 : (unsigned)rounds;
+}
+
+/* The step of a loop over all offsets: 1, unless BASALT_LONG is a fraction. It is odd, to meet every alignment. */
+static inline unsigned test_stride(void) {
+    return (1000 / test_rounds(1000)) | 1;
 }

@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 
@@ -248,7 +249,8 @@ Test(glob, random_patterns_agree_with_a_recursive_matcher) {
     struct rng rng;
     rng_init(&rng, seed);
     size_t matches = 0;
-    for (int round = 0; round < 300000; round++) {
+    int rounds = (int)test_rounds(300000);
+    for (int round = 0; round < rounds; round++) {
         size_t pattern_len = (size_t)rng_below(&rng, 9), text_len = 1 + (size_t)rng_below(&rng, 7);
         char *pattern = mem_alloc(pattern_len + 1), *text = mem_alloc(text_len);
         for (size_t i = 0; i < pattern_len; i++)
@@ -269,5 +271,6 @@ Test(glob, random_patterns_agree_with_a_recursive_matcher) {
         mem_free(pattern);
         mem_free(text);
     }
-    cr_assert_gt(matches, 10000, "%zu", matches); /* the generator makes patterns that match, too */
+    cr_assert_gt(matches, (size_t)rounds / 30, "%zu",
+                 matches); /* the generator makes patterns that match, too */
 }

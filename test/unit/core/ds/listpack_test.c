@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -348,7 +349,7 @@ static unsigned char *step_remove(unsigned char *lp, struct model *m, struct rng
 
 Test(listpack, random_changes_agree_with_an_array, .timeout = 60) {
     static char buffer[TEXT_MAX];
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         struct rng rng;
         rng_init(&rng, seed);
         struct model m = {.count = 0};
@@ -384,7 +385,7 @@ Test(listpack, random_changes_agree_with_an_array, .timeout = 60) {
 Test(listpack, finder_agrees_with_find) {
     struct rng rng;
     rng_init(&rng, 1);
-    for (int round = 0; round < 40; round++) {
+    for (unsigned round = 0; round < test_rounds(40); round++) {
         struct listpack_finder room;
         struct listpack_finder *finder = listpack_finder_init(&room, 8 + rng_below(&rng, 300));
         size_t skip = rng_below(&rng, 2);

@@ -129,7 +129,7 @@ static struct rng seeded(void) {
 
 Test(ordset, matches_sorted_array_in_random_order) {
     struct rng rng = seeded();
-    for (int round = 0; round < 12; round++) {
+    for (unsigned round = 0; round < test_rounds(12); round++) {
         struct model *m = model_new();
         uint64_t range = 1 + rng_below(&rng, 3000);
         for (int step = 0; step < 6000; step++) {

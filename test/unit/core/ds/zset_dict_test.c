@@ -2,6 +2,7 @@
 #include "core/ds/zset_dict.h"
 
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -48,7 +49,7 @@ static void churn(struct zset_dict *ix, struct rng *rng, unsigned times, unsigne
 
 Test(zset_dict, scan_returns_stable_members_exactly_once) {
     static const size_t counts[] = {1, 10, 100, 1000};
-    for (uint64_t seed = 1; seed <= 8; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(8); seed++) {
         struct rng rng;
         rng_init(&rng, seed);
         struct zset_dict ix;

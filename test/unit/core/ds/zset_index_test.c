@@ -2,6 +2,7 @@
 #include "core/ds/zset_index.h"
 
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
@@ -139,6 +140,7 @@ static void step(struct zset_index *r, struct model *t, struct rng *rng, unsigne
 
 Test(zset_index, behaves_like_a_sorted_array) {
     struct model t = {calloc(NAMES + 1, sizeof(*t.all)), 0};
+    unsigned steps = test_rounds(STEPS);
     for (unsigned kind = 0; kind < 6; kind++) {
         uint64_t seed = 100 + kind;
         cr_log_info("seed %llu", (unsigned long long)seed);
@@ -146,7 +148,7 @@ Test(zset_index, behaves_like_a_sorted_array) {
         rng_init(&rng, seed);
         struct zset_index *r = zset_index_new(seed);
         t.count = 0;
-        for (unsigned i = 0; i < STEPS; i++) {
+        for (unsigned i = 0; i < steps; i++) {
             step(r, &t, &rng, kind, i % 10000 < 7000);
             if (i % CHECK_EVERY == 0 || i < 300) {
                 zset_index_check(r);

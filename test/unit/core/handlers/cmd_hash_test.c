@@ -408,12 +408,14 @@ Test(cmd_hash, hash_table_fields_expire_actively) {
 
 Test(cmd_hash, active_expiry_is_incremental_and_deletes_the_empty_hash) {
     struct harness h;
-    char line[64];
+    char line[256];
     struct buf effects;
     harness_init(&h);
     buf_init(&effects);
-    for (int i = 0; i < 1000; i++) {
-        snprintf(line, sizeof line, "HSETEX h PX %d FIELDS 1 field:%d %d", 10 + i % 7, i, i);
+    for (int i = 0; i < 1000; i += 10) {
+        int len = snprintf(line, sizeof line, "HSETEX h PX %d FIELDS 10", 10 + i % 7);
+        for (int field = i; field < i + 10; field++)
+            len += snprintf(line + len, sizeof line - (size_t)len, " field:%d %d", field, field);
         buf_clear(&effects, SIZE_MAX);
         cr_assert_str_eq(harness_run(&h, line, &effects), ":1");
     }

@@ -1,5 +1,6 @@
 /* List commands: replies, effects, events and encodings. */
 #include "test/unit/core/handlers/cmd_harness.h"
+#include "test/unit/seed.h"
 
 /* clang-format off */
 
@@ -219,7 +220,7 @@ Test(cmd_list, random_commands_replay_to_the_same_lists, .timeout = 60) {
         rng_init(&rng, seed);
         h.config.list_max_listpack_size = seed % 3 == 0 ? 3 : seed % 3 == 1 ? 10 : -1;
         h.config.list_compress_depth = (int)(seed % 2);
-        for (int step = 0; step < 1500; step++) {
+        for (int step = 0; step < (int)test_rounds(1500); step++) {
             char line[200];
             struct buf effects = {0};
             const char *form = forms[rng_below(&rng, COUNT_OF(forms))];

@@ -204,10 +204,13 @@ Test(cmd_set, scanning_a_table_gives_every_member) {
     int round = 0;
     harness_init(&h);
     buf_init(&effects);
-    for (int i = 0; i < 2000; i++) {
-        snprintf(text, sizeof(text), "SADD s member:%d", i);
-        harness_run(&h, text, &effects);
-    }
+    struct buf fill = {0};
+    BUF_PUT_LIT(&fill, "SADD s");
+    for (int i = 0; i < 2000; i++)
+        buf_printf(&fill, " member:%d", i);
+    buf_put_char(&fill, '\0');
+    harness_run(&h, fill.ptr, &effects);
+    buf_deinit(&fill);
     do {
         snprintf(text, sizeof(text), "SSCAN s %llu COUNT 50", cursor);
         const char *at = harness_run(&h, text, &effects);

@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/keyspace/expire.h"
 #include "core/value/str.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -129,7 +130,7 @@ static void run_snapshot(struct model *m, size_t changes_max) {
 }
 
 Test(keyspace_snapshot, saves_point_in_time_state_under_writes) {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= 20; seed += test_stride()) {
         struct model *m = mem_zalloc(sizeof *m);
         rng_init(&m->rng, seed);
         m->ks = keyspace_new(&(struct keyspace_options){.hash_seed = seed});

@@ -287,7 +287,7 @@ Test(keyspace, matches_model_with_good_hash) {
     uint64_t seed = test_seed();
     run_model(NULL, 10, 20000, seed);
     run_model(NULL, 300, 30000, seed);
-    run_model(NULL, 20000, 200000, seed);
+    run_model(NULL, 20000, test_rounds(200000), seed);
 }
 
 static uint64_t all_equal(struct bytes key, uint64_t seed) {
@@ -315,10 +315,10 @@ static uint64_t tags_equal(struct bytes key, uint64_t seed) {
 
 Test(keyspace, matches_model_with_bad_hashes) {
     uint64_t seed = test_seed();
-    run_model(all_equal, 800, 8000, seed);
-    run_model(few_values, 2000, 10000, seed);
-    run_model(lower_bits_only, 3000, 20000, seed);
-    run_model(tags_equal, 4000, 20000, seed);
+    run_model(all_equal, 800, test_rounds(8000), seed);
+    run_model(few_values, 2000, test_rounds(10000), seed);
+    run_model(lower_bits_only, 3000, test_rounds(20000), seed);
+    run_model(tags_equal, 4000, test_rounds(20000), seed);
 }
 
 Test(keyspace, is_small_when_empty) {
@@ -424,7 +424,7 @@ Test(keyspace, random_key_is_uniform) {
 }
 
 Test(keyspace, presized_keyspace_behaves_normally) {
-    static const size_t expected[] = {1, 7, 480, 481, 5000, 100000};
+    const size_t expected[] = {1, 7, 480, 481, 5000, test_rounds(100000)};
     for (size_t i = 0; i < COUNT_OF(expected); i++)
         for (size_t real = expected[i] / 4; real <= expected[i] * 4; real += 1 + expected[i]) {
             struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 3});

@@ -4,6 +4,7 @@
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
 #include "test/unit/core/rdb/rdb_samples.h"
+#include "test/unit/seed.h"
 
 #include <stdlib.h>
 
@@ -116,7 +117,7 @@ Test(rdb_file_reader, a_truncated_file_is_rejected) {
     rng_init(&rng, 7);
     buf_init(&out);
     make_file(&rng, COUNT_OF(digests), &out, digests);
-    for (size_t len = 0; len < out.len; len++) {
+    for (size_t len = 0; len < out.len; len += test_stride()) {
         char *copy = mem_alloc(len + 1); /* exact size, so that ASan detects overreads */
         memcpy(copy, out.ptr, len);
         struct bytes file = bytes_of(copy, len);
@@ -140,16 +141,16 @@ Test(rdb_file_reader, a_changed_byte_is_noticed) {
     buf_init(&out);
     make_file(&rng, COUNT_OF(digests), &out, digests);
     struct bytes file = buf_bytes(&out);
-    int step = getenv("BASALT_LONG") ? 1 : 8; /* every bit, or one per byte */
-    for (size_t at = 0; at < out.len; at++)
-        for (int bit = (int)at % step; bit < 8; bit += step) {
+    size_t step = test_rounds(1) > 1 ? 1 : 8; /* every bit, or one per byte */
+    for (size_t at = 0; at < out.len; at += test_stride())
+        for (size_t bit = at % step; bit < 8; bit += step) {
             struct rdb_file_reader f;
             out.ptr[at] = (char)(out.ptr[at] ^ 1 << bit);
             enum rdb_item item = read_share(&file, 0, 1, NULL, &f);
             cr_expect(item == RDB_ITEM_BAD ||
                           !rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed) ||
                           (at >= RDB_FILE_MAGIC_BYTES - 1 && f.version < 5),
-                      "bit %d of byte %zu", bit, at);
+                      "bit %zu of byte %zu", bit, at);
             rdb_file_close(&f);
             out.ptr[at] = (char)(out.ptr[at] ^ 1 << bit);
         }

@@ -4,6 +4,7 @@
 
 #include "core/base/mem.h"
 #include "test/unit/core/rdb/rdb_samples.h"
+#include "test/unit/seed.h"
 
 static void save(const struct entry *e, enum rdb_target target, size_t step, struct buf *out) {
     struct rdb_writer w;
@@ -33,7 +34,7 @@ Test(rdb_value, values_round_trip_with_any_step_size) {
     buf_init(&whole);
     buf_init(&stepwise);
     for (size_t s = 0; s < COUNT_OF(samples); s++) {
-        for (int round = 0; round < 200; round++) {
+        for (int round = 0; round < (int)test_rounds(200); round++) {
             struct entry *e = samples[s].make(&rng);
             struct digest digest = sample_digest(e);
             save(e, RDB_TARGET_BASALT, SIZE_MAX, &whole);

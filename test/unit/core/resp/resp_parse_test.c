@@ -4,6 +4,7 @@
 #include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -436,7 +437,7 @@ Test(resp_parse, split_input_parses_like_contiguous_input) {
     buf_init(&whole);
     buf_init(&pieces);
     struct resp_limits limits = normal;
-    for (int round = 0; round < 4000; round++) {
+    for (int round = 0; round < (int)test_rounds(4000); round++) {
         limits.inline_max_bytes = rng_below(&rng, 4) ? 64 << 10 : 8;
         limits.authenticated = rng_below(&rng, 4) != 0;
         buf_clear(&input, SIZE_MAX);

@@ -215,8 +215,9 @@ Test(script_keys, a_script_with_a_proof_uses_no_other_key) {
     struct rng rng;
     rng_init(&rng, test_seed());
     struct buf text = {0};
+    int statements = (int)test_rounds(RANDOM_STATEMENTS);
     /* A script grows by the statements with which it keeps its proof and runs to its end. */
-    for (int i = 0; i < RANDOM_STATEMENTS; i++) {
+    for (int i = 0; i < statements; i++) {
         if (i % SCRIPT_STATEMENTS == 0) {
             text.len = 0;
             BUF_PUT_LIT(&text, "local a, b = KEYS[1], KEYS[2] ");
@@ -232,7 +233,7 @@ Test(script_keys, a_script_with_a_proof_uses_no_other_key) {
         if (!has_proof || fixture.out.ptr[0] == '-')
             text.len = kept;
     }
-    cr_expect_gt(fixture.calls, RANDOM_STATEMENTS / 10, "only %d commands were checked", fixture.calls);
+    cr_expect_gt(fixture.calls, statements / 10, "only %d commands were checked", fixture.calls);
     buf_deinit(&text);
     script_fixture_close(&fixture);
 }

@@ -6,6 +6,7 @@
 #include "core/keyspace/keyspace_defrag.h"
 #include "core/rdb/rdb_value.h"
 #include "core/value/entry_undo.h"
+#include "test/unit/seed.h"
 
 /* In a command, # is a random number below the size, ? one below 4, @ a counter and ~ a text of random length. */
 static const struct kind {
@@ -215,8 +216,7 @@ static void run_case(const struct kind *kind, unsigned mask, uint64_t seed) {
 }
 
 Test(frozen_value, commands_do_not_change_what_is_saved) {
-    const char *factor = getenv("BASALT_LONG");
-    for (uint64_t seed = 0; seed < 2 * (factor ? strtoul(factor, NULL, 10) : 1); seed++) {
+    for (uint64_t seed = 0; seed < test_rounds(2); seed++) {
         for (const struct kind *kind = kinds; kind < kinds + COUNT_OF(kinds); kind++) {
             for (unsigned i = 0; kind->changes[i] != NULL; i++)
                 run_case(kind, 1u << i, seed);
@@ -229,7 +229,7 @@ Test(frozen_value, commands_do_not_change_what_is_saved) {
 Test(frozen_value, a_rollback_restores_the_structure) {
     for (const struct kind *kind = kinds; kind < kinds + COUNT_OF(kinds); kind++) {
         struct run r = {.size = 4000};
-        rng_init(&r.rng, getenv("BASALT_SEED") ? strtoull(getenv("BASALT_SEED"), NULL, 10) : 1);
+        rng_init(&r.rng, test_seed());
         harness_init(&r.h);
         r.h.engine.effects_on = false;
         r.h.engine.ops.on_event = NULL;

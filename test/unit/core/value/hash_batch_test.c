@@ -248,7 +248,8 @@ static void step(struct world *w) {
 
 Test(hash_batch, batches_and_shared_names_match_single_changes) {
     static const struct {
-        size_t names, fields_max, string_bytes_max, steps;
+        size_t names, fields_max, string_bytes_max;
+        unsigned steps;
     } runs[] = {{3, 512, 64, 3000},   {6, 512, 200, 3000}, {12, 11, 64, 2000},
                 {20, 512, 200, 2000}, {70, 512, 200, 600}, {ROWS_MAX, 512, 200, 80}};
     static struct world w;
@@ -260,7 +261,7 @@ Test(hash_batch, batches_and_shared_names_match_single_changes) {
         w.limits = (struct hash_limits){runs[r].fields_max, runs[r].string_bytes_max, 7, w.pools[0]};
         for (size_t i = 0; i < HASHES; i++)
             renew(&w, &w.models[i]);
-        for (size_t i = 0; i < runs[r].steps; i++)
+        for (size_t i = 0; i < test_rounds(runs[r].steps); i++)
             step(&w);
         for (size_t i = 0; i < HASHES; i++) {
             entry_free(w.models[i].entry);
@@ -272,7 +273,7 @@ Test(hash_batch, batches_and_shared_names_match_single_changes) {
             hash_names_pool_free(w.pools[i]);
         }
     }
-    cr_assert_gt(w.shared_seen, 2000);
+    cr_assert_gt(w.shared_seen, test_rounds(2000));
 }
 
 /* A hash under the key `key` whose names are made from `names`, built field by field. */

@@ -231,7 +231,7 @@ Test(hash, both_encodings_match_model) {
     uint64_t seed = test_seed();
     static const size_t limits[] = {0, 1, 10, 1000};
     for (size_t i = 0; i < COUNT_OF(limits); i++) {
-        for (uint64_t round = 0; round < 4; round++) {
+        for (uint64_t round = 0; round < test_rounds(4); round++) {
             model_run(seed + round, limits[i], false);
             model_run(seed + round, limits[i], true);
         }

@@ -124,7 +124,7 @@ Test(set, matches_model_in_every_encoding) {
     struct set_rules rules = small_rules();
     bool seen_encodings[3] = {false, false, false};
     rng_init(&rng, seed);
-    for (int run = 0; run < 40; run++)
+    for (unsigned run = 0; run < test_rounds(40); run++)
         run_model(&rng, &rules, run % 2 == 0, seen_encodings);
     for (int i = 0; i < 3; i++)
         cr_assert(seen_encodings[i]);

@@ -4,6 +4,7 @@
 #include "core/base/rng.h"
 #include "core/ds/listpack.h"
 #include "core/value/digest.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
@@ -114,7 +115,7 @@ static void step(struct zset *z, const struct zset_limits *limits, struct model 
 }
 
 Test(zset, both_encodings_match_model) {
-    for (uint64_t seed = 1; seed <= 6; seed++) {
+    for (uint64_t seed = 1; seed <= 1 + test_rounds(5); seed++) {
         cr_log_info("seed %llu", (unsigned long long)seed);
         const struct zset_limits *limits = seed % 2 == 0 ? &small : &tiny;
         struct rng rng;

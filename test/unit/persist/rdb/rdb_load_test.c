@@ -4,6 +4,7 @@
 
 #include "core/base/crc64.h"
 #include "persist/rdb/rdb_index.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <pthread.h>
@@ -286,7 +287,7 @@ Test(rdb_load, damage_in_any_part_of_an_indexed_file_is_noticed) {
     size_t small_bytes;
     struct buf file = file_with_index(0, &small_bytes);
     for (size_t at = RDB_FILE_MAGIC_BYTES; at < file.len;
-         at += at < 30 || at > file.len - 9000 ? 1 + (file.len - at) % 97 / 2 : 8191) {
+         at += test_stride() * (at < 30 || at > file.len - 9000 ? 1 + (file.len - at) % 97 / 2 : 8191)) {
         struct host host = {.file = file, .cancel_at = UINT64_MAX, .is_check = at % 2};
         file.ptr[at] ^= 4;
         cr_assert(load(&host) == ERR_CORRUPT || !host.result.is_checksum_valid, "offset %zu", at);

@@ -2,6 +2,7 @@
 #include "core/base/num.h"
 #include "core/base/rng.h"
 #include "core/types/array/sparse_array.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
@@ -150,8 +151,7 @@ static void run_model(uint64_t seed) {
 }
 
 Test(sparse_array, matches_the_model) {
-    const char *factor = getenv("BASALT_LONG");
-    for (uint64_t seed = 0; seed < 14 * (factor ? strtoul(factor, NULL, 10) : 1); seed++)
+    for (uint64_t seed = 0; seed < test_rounds(14); seed++)
         run_model(seed);
 }
 
