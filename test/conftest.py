@@ -6,6 +6,7 @@ if the server crashed or reported an internal error. docs/internals/TESTING.md l
 """
 
 import fcntl
+import gc
 import itertools
 import os
 import random
@@ -37,6 +38,15 @@ def pytest_configure(config):
     config.redis_8 = None if config.getoption("replay") else find_peer("Redis server v=8.8.")
     if config.getoption("record") and (not config.redis_8 or config.getoption("numprocesses", None)):
         raise pytest.UsageError("--record needs Redis 8.8 (see BASALT_PEERS) and cannot be combined with -n or --replay")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_collection():
+    """Spares the garbage collector the objects of thousands of cases."""
+    gc.disable()
+    yield
+    gc.freeze()
+    gc.enable()
 
 
 def pytest_report_header(config):

@@ -151,6 +151,8 @@ _ESCAPES = {"n": b"\n", "r": b"\r", "t": b"\t", "b": b"\b", "a": b"\a"}
 
 def split_line(text):
     """Splits a line into arguments as redis-cli does: "..." with \\n, \\xHH; '...' with \\' only."""
+    if '"' not in text and "'" not in text:
+        return [word.encode() for word in text.split()]
     args = []
     i = 0
     while True:
@@ -223,16 +225,19 @@ class Client:
 
     def read(self, timeout=None):
         """The next reply, pushes included; `raw` then holds its bytes."""
-        self.sock.settimeout(self.timeout if timeout is None else timeout)
+        timeout = self.timeout if timeout is None else timeout
+        if self.sock.gettimeout() != timeout:  # setting it is a system call
+            self.sock.settimeout(timeout)
         while True:
-            try:
-                reply, end = parse(self.buffer)
-            except Incomplete:
-                pass
-            else:
-                self.raw = bytes(self.buffer[:end])
-                del self.buffer[:end]
-                return reply
+            if self.buffer:
+                try:
+                    reply, end = parse(self.buffer)
+                except Incomplete:
+                    pass
+                else:
+                    self.raw = bytes(self.buffer[:end])
+                    del self.buffer[:end]
+                    return reply
             try:
                 more = self.sock.recv(max(1 << 16, 8 * len(self.buffer)))  # parsing restarts after every read
             except ConnectionResetError:

@@ -9,10 +9,11 @@ WAIT_SECONDS_MAX = 30
 
 def wait_until(condition, seconds=WAIT_SECONDS_MAX):
     """Polls condition() until it returns a true value, and returns that value. Fails the test after `seconds`."""
-    deadline = time.monotonic() + seconds
+    started = time.monotonic()
     while not (value := condition()):
-        assert time.monotonic() < deadline, f"the condition was still false after {seconds} s"
-        time.sleep(0.005)
+        waited = time.monotonic() - started
+        assert waited < seconds, f"the condition was still false after {seconds} s"
+        time.sleep(min(0.005 + waited / 20, 0.025))  # polling costs both sides CPU time
     return value
 
 
