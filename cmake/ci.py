@@ -82,7 +82,7 @@ def build_commands(preset, tier, target=None):
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', tier.fuzz_seconds)}"]}
-    flags = tier.fuzz_flags if preset == "fuzz" else tier.flags
+    flags = tier.short_run_flags if preset in ("tsan", "fuzz") else tier.flags
     target = target or (tier.release_target if preset == "release" else "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
             ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
@@ -186,14 +186,14 @@ def tally_ctest(report, tally):
     return skipped
 
 
-def ctest(build_dir, labels, tally, jobs=JOBS):
+def ctest(build_dir, labels, tally, jobs=JOBS, env=None):
     """Runs the tests with one of the labels. None of them may skip."""
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory) / "ctest.xml", Path(directory) / "log"
         status = call("ctest", "--test-dir", build_dir, "-L", f"^({labels})$", "-j", jobs, "--quiet",
                       "--output-on-failure", "--no-tests=error", "--output-junit", str(report), "--output-log", str(log),
                       "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000",
-                      env={"CRITERION_VERBOSITY_LEVEL": "1"}, check=False)  # otherwise Criterion hides skips
+                      env={"CRITERION_VERBOSITY_LEVEL": "1", **(env or {})}, check=False)  # otherwise Criterion hides skips
         before, skipped = (tally.passed, tally.failed), []
         if report.exists():
             skipped = tally_ctest(report, tally)
@@ -340,7 +340,8 @@ def stage_release(tier, _tally):
 def stage_asan(tier, tally):
     """ASan and UBSan: unit tests, simulators, and the end-to-end tests marked smoke"""
     build("asan", tier)
-    every((ctest, "build/asan", "unit|sim", tally), (smoke_tests, "asan", tier, tier.asan_matrix, tally))
+    every((ctest, "build/asan", "unit|sim", tally, JOBS, {"BASALT_LONG": tier.asan_share}),
+          (smoke_tests, "asan", tier, tier.asan_matrix, tally))
 
 
 def stage_tsan(tier, tally):
@@ -500,14 +501,15 @@ class Tier:
     dev_labels: str = "unit|sim|stress"
     release_target: str = "basalt-server"
     asan_seeds: int = 40  # per simulator
+    asan_share: str = "0.25"  # of the repetitions of unit tests, which the dev stage runs in full: test/unit/seed.h
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
     e2e_matrix: int = 2
     e2e_preset: str = "release"
     e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
     e2e_marks: str = "not long_tools"
     model_arguments: tuple = ()
-    fuzz_seconds: int = 3  # per target
-    fuzz_flags: str = "-O0"  # optimising takes longer than so short a run
+    fuzz_seconds: int = 1  # per target; libFuzzer adds up to one
+    short_run_flags: str = "-O0"  # for the compiler in tsan and fuzz, where optimising takes longer than the run
     flags: str = ""  # for the compiler, in the other builds
     has_new_seed: bool = False  # otherwise randomised tests use fixed seeds
 
@@ -518,8 +520,8 @@ TIERS = {
     "ci": Tier(),
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_labels="unit|sim|stress|long",
-                 release_target="all", asan_seeds=300, asan_matrix=0, e2e_matrix=0, model_arguments=("long",),
-                 fuzz_seconds=60, fuzz_flags="", has_new_seed=True),
+                 release_target="all", asan_seeds=300, asan_share="1", asan_matrix=0, e2e_matrix=0,
+                 model_arguments=("long",), fuzz_seconds=60, short_run_flags="", has_new_seed=True),
 }
 
 

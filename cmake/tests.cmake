@@ -10,9 +10,10 @@ set(BASALT_SIM_SEEDS "" CACHE STRING "Seeds per simulator under ctest; empty for
 
 # A sanitizer's report goes to a file: Criterion hides what its workers print, and a leaking test still exits with 0.
 # The fixture makes ctest itself fail when a run of tests has left such a file.
+# Each assertion of Criterion calls __tls_get_addr, whose interceptor is slow.
 set(sanitizer_logs ${CMAKE_BINARY_DIR}/sanitizer-logs)
 set(sanitizer_env
-    "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1"
+    "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:intercept_tls_get_addr=0"
     "UBSAN_OPTIONS=log_path=${sanitizer_logs}/ubsan:print_stacktrace=1"
     "TSAN_OPTIONS=log_path=${sanitizer_logs}/tsan:suppressions=${CMAKE_SOURCE_DIR}/cmake/sanitizers/tsan.supp")
 if(BASALT_SANITIZE)
@@ -137,7 +138,7 @@ endif()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
-    set(rare_bugs 8 12 15 16 17) # these take seconds to find
+    set(rare_bugs 8 9 12 15 16 17 18 35 49 51) # these take seconds to find
     foreach(bug RANGE 1 53)
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52)

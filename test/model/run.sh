@@ -1,7 +1,7 @@
 #!/bin/sh
 # Explores each *.pml file: an unmodified model must pass, and every injected bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
-# `run.sh long` also explores more pipelines.
+# `run.sh long` explores more pipelines, and all injected bugs instead of the first of each model.
 set -eu
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -39,7 +39,13 @@ explore() {
 }
 
 running=0
+tier=${1:-}
+bug_model=
 start() {
+    if [ "$2" = found ]; then
+        [ "$tier" = long ] || [ "$bug_model" != "$model" ] || return 0
+        bug_model=$model
+    fi
     explore "$@" &
     running=$((running + 1))
     if [ "$running" -ge "$jobs" ]; then
@@ -89,7 +95,7 @@ BATON_NO_CAS found 200030 -DSLEEPS
 NO_CLEAR_WAKING found 000032 -DSLEEPS
 END
 
-if [ "${1:-}" = long ]; then
+if [ "$tier" = long ]; then
     for shards in 211230 121212 122112 212112 301212 302112 301230; do
         start "pipelines_$shards" holds $(commands $shards)
     done
@@ -104,7 +110,7 @@ start streams holds $(commands 316470)
 for name in REPLY_BEFORE_SEND SEND_PAST_RESERVATION NO_COMMIT_GROUP NO_GROUP_CHAIN NO_CUT KEEP_AFTER_DROP; do
     start $name found -D$name $(commands 316470)
 done
-if [ "${1:-}" = long ]; then
+if [ "$tier" = long ]; then
     for shards in 365120 172530 563710; do
         start "streams_$shards" holds $(commands $shards)
     done
@@ -118,7 +124,7 @@ done
 
 model=election.pml
 start one_election holds -DTERMS=2 -DCHANGES=1
-if [ "${1:-}" = long ]; then
+if [ "$tier" = long ]; then
     start two_elections holds
     start member_leaves holds -DTERMS=2 -DCHANGES=2
     start member_joins holds -DTERMS=2 -DCHANGES=2 -DMEMBERS=3

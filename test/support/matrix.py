@@ -1,8 +1,9 @@
 """Selects a deterministic subset of the shards x backend x protocol matrix (pytest --matrix=N).
 
 Cases of one test function that differ only in those parameters form a group. Every group keeps at least one case, so no
-test function and no row of its own parameter table is dropped. A hash of the case's id decides which, so the
-configurations rotate over the suite and adding a test does not change the selection for any other.
+test function and no row of its own parameter table is dropped, unless it names that parameter in the mark `axes`. A hash of
+the case's id decides which, so the configurations rotate over the suite and adding a test does not change the selection for
+any other.
 """
 
 import hashlib
@@ -39,10 +40,10 @@ def choose(positions, count, rotation):
 
 
 def select(items, count, rotation, axes=AXES):
-    """Returns the ids of the pytest items to run: `count` per group, or one if the test is marked slow."""
+    """Returns the ids of the pytest items to run: `count` per group, or one if the test is marked slow or starts its own servers."""
     groups = defaultdict(dict)
     for item in items:
-        position, others = split_parameters(item, axes)
-        limit = 1 if item.get_closest_marker("slow") else count
+        position, others = split_parameters(item, axes + tuple(name for mark in item.iter_markers("axes") for name in mark.args))
+        limit = 1 if item.get_closest_marker("slow") or "new_server" in item.fixturenames else count
         groups[item.nodeid.partition("[")[0], others, limit][item.nodeid] = position
     return {case for (_, _, limit), positions in groups.items() for case in choose(positions, limit, rotation)}

@@ -34,6 +34,7 @@ def wait_for_short_ttls(client):
         wait_until(lambda: all(ttl == -1 or ttl > 1000 for ttl in [client("PTTL", key) for key in client("KEYS", "*")]))
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", PEERS)
 @pytest.mark.parametrize("setup", ["1 io_uring no", "4 epoll yes", pytest.param("4 io_uring no", marks=pytest.mark.smoke),
                                    "16 io_uring no", "16 io_uring yes"])
