@@ -53,6 +53,7 @@ def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs,
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [1, 4])
 @pytest.mark.parametrize("load", ADMIN_LOADS)
 def test_administrative_commands_have_a_place_in_the_order(history_program, new_server, load, shard_count, long, seed):
@@ -80,7 +81,9 @@ def test_administrative_workloads_accept_redis(history_program, new_server, seed
             assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_checker_accepts_redis(history_program, redis_7, seed):
+def test_checker_accepts_redis(history_program, redis_7, seed, long):
+    if long < 2:
+        pytest.skip("tests no code of the server: runs in the long tier")
     for load in LOADS:
         result = run_load(history_program, redis_7, load, 0.4, seed)
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"

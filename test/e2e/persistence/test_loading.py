@@ -13,6 +13,7 @@ from support.wait import wait_for_info
 pytestmark = pytest.mark.slow
 
 LOADING = "LOADING Redis is loading the dataset in memory"
+OK = b"+OK\r\n"
 COUNT = 600_000
 BATCH_SIZE = 20_000
 
@@ -20,10 +21,10 @@ BATCH_SIZE = 20_000
 def fill(server):
     """Writes an AOF that takes a few hundred milliseconds to load."""
     client = server.client(timeout=60)
-    for first in range(0, COUNT, BATCH_SIZE):
-        client.send_raw(b"".join(b"SET k%d %d\r\n" % (i % 5000, i) for i in range(first, first + BATCH_SIZE)))
-        for _ in range(BATCH_SIZE):
-            client.reply()
+    with client.sock.makefile("rb") as replies:
+        for first in range(0, COUNT, BATCH_SIZE):
+            client.send_raw(b"".join(b"SET k%d %d\r\n" % (i % 5000, i) for i in range(first, first + BATCH_SIZE)))
+            assert replies.read(len(OK) * BATCH_SIZE) == OK * BATCH_SIZE  # parsing them would take seconds
     assert client("DBSIZE") == 5000
 
 
