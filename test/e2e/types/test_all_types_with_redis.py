@@ -6,6 +6,7 @@ import pytest
 
 from support.data_types import MODULES, change, filled_samples, run, types_of_module
 from support.replication import DEBUG, info, wait_for_replicas
+from support.wait import wait_for_info
 
 pytestmark = [pytest.mark.parametrize("peer_module", [None, *MODULES]),
               pytest.mark.parametrize("is_from_redis", [False, True], ids=["to_redis", "from_redis"])]
@@ -44,7 +45,7 @@ def test_full_sync_and_stream(pair, peer_module, seed):
     source, dest = (server.client() for server in pair)
     samples = filled_samples(source, types_of_module(peer_module), seed)
     run(dest, [("REPLICAOF", "127.0.0.1", pair[0].port)])
-    wait_for_replicas(source)
+    wait_for_info(dest, "replication", "master_link_status", "up")  # WAIT at offset 0 also counts a replica that is still loading
     assert_equal(source, dest, samples)
     samples += filled_samples(source, types_of_module(peer_module), seed, tag="streamed:")
     change(source, samples)
