@@ -210,13 +210,13 @@ static bool expand(struct hnsw_search *search) {
     if (search->candidates.len == 0)
         return !is_full(search) && search->query.level == 0 && visit_any(search);
     uint64_t key = ~pop(&search->candidates);
-    if (is_too_far(search, key))
+    if (is_too_far(search, key) || ++search->expansions == search->query.expansions_max)
         return false;
     if (search->candidates.len != 0) /* probably the next */
         prefetch_lines(hnsw_get(search->graph, (uint32_t)~keys_of(&search->candidates)[0])->node,
                        2 * CACHE_LINE_BYTES);
     follow_links(search, (uint32_t)key);
-    return ++search->expansions != search->query.expansions_max;
+    return true;
 }
 
 static bool scan(struct hnsw_search *search) {
@@ -246,7 +246,9 @@ void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, con
     search->query.breadth = query->breadth > query->count ? query->breadth : query->count;
     search->expansions = search->result_count = search->next_id = 0;
     search->candidates.len = search->results.len = search->unfiltered.len = 0;
-    if (query->level == 0 && (query->is_exact || graph->count <= search->query.breadth)) {
+    bool would_visit_all = graph->count <= search->query.breadth &&
+                           (query->expansions_max == 0 || graph->count <= query->expansions_max);
+    if (query->level == 0 && (query->is_exact || would_visit_all)) {
         search->query.breadth = query->count;
         search->phase = HNSW_SCANNING;
         return;

@@ -15,7 +15,7 @@ struct hnsw_query {
     const struct vector *vector;
     size_t count;   /* of results, at most; not 0 */
     size_t breadth; /* the nearest nodes so far whose links are followed ("ef"); at least `count` is used */
-    size_t expansions_max; /* nodes whose links are followed, in all; 0: no limit */
+    size_t expansions_max; /* it ends instead of following the links of so many nodes; 0: no limit */
     bool is_exact;         /* compare with every node */
     /* If not NULL, only the nodes for whose items it returns true are results. It subtracts its own work. */
     bool (*accepts)(void *ctx, const void *item, int64_t *work_left);
