@@ -302,12 +302,6 @@ static const uint64_t scales[] = {
     0x80444b5e7aa7cf85, 0xbf21e44003acdd2d, 0x8e679c2f5e44ff8f, 0xd433179d9c8cb841, 0x9e19db92b4e31ba9,
     0xeb96bf6ebadf77d9, 0xaf87023b9bf0ee6b};
 
-/* A decimal number: digits * 10^exponent. */
-struct decimal {
-    uint64_t digits;
-    int exponent;
-};
-
 /* The numbers that parse to one double, in fixed point: all fields have `shift` bits after the binary point. */
 struct interval {
     uint64_t upper;
@@ -363,7 +357,9 @@ static uint64_t closest_digits(uint64_t digits, uint64_t rest, uint64_t unit, co
 }
 
 /* Takes as few leading digits of the upper bound as stay within the interval. */
-static struct decimal decimal_of(double value) {
+struct num_decimal num_decimal_of(double value) {
+    if (fpclassify(value) == FP_ZERO)
+        return (struct num_decimal){0, 0};
     struct interval in = scaled_interval(value);
     uint64_t one = UINT64_C(1) << in.shift;
     uint32_t whole = (uint32_t)(in.upper >> in.shift);
@@ -376,7 +372,7 @@ static struct decimal decimal_of(double value) {
             unit *= 10;
             in.exponent++;
         }
-        return (struct decimal){closest_digits(whole, rest, unit, &in), in.exponent};
+        return (struct num_decimal){closest_digits(whole, rest, unit, &in), in.exponent};
     }
     uint64_t digits = whole;
     do {
@@ -387,11 +383,11 @@ static struct decimal decimal_of(double value) {
         digits = digits * 10 + (rest >> in.shift);
         rest &= one - 1;
     } while (rest >= in.width);
-    return (struct decimal){closest_digits(digits, rest, one, &in), in.exponent};
+    return (struct num_decimal){closest_digits(digits, rest, one, &in), in.exponent};
 }
 
 /* Formats a decimal as Redis 7.2 and later do. */
-static size_t put_decimal(char *text, struct decimal d) {
+static size_t put_decimal(char *text, struct num_decimal d) {
     int count = (int)count_digits(d.digits);
     int magnitude = d.exponent + count - 1; /* of the first digit */
     int distance = magnitude < 0 ? -magnitude : magnitude;
@@ -435,8 +431,7 @@ size_t num_from_double_digits(char *text, double value) {
         memcpy(text + sign, "inf", 3);
         return sign + 3;
     }
-    bool is_zero = fpclassify(value) == FP_ZERO;
-    return sign + put_decimal(text + sign, is_zero ? (struct decimal){0, 0} : decimal_of(fabs(value)));
+    return sign + put_decimal(text + sign, num_decimal_of(fabs(value)));
 }
 
 size_t num_from_double(char *text, double value) {

@@ -49,6 +49,15 @@ size_t num_from_double(char *text, double value);
 /* Like num_from_double, but a round integer also gets an exponent: "1e+17". */
 size_t num_from_double_digits(char *text, double value);
 
+/* digits * 10^exponent */
+struct num_decimal {
+    uint64_t digits;
+    int exponent;
+};
+
+/* The digits that num_from_double_digits prints for a finite value that is not negative. */
+struct num_decimal num_decimal_of(double value);
+
 /* Formats as INCRBYFLOAT does: 17 decimals, trailing zeros removed, no exponent. Writes at most NUM_DOUBLE_TEXT_MAX
  * bytes and no NUL; returns the length. */
 size_t num_from_longdouble(char *text, long double value);

@@ -9,12 +9,11 @@
 static const char *const names[] = {
     "clusterscan", "cluster|flushslot",
     "cluster|migrateslots", "cluster|getslotmigrations", "cluster|cancelslotmigrations",
-    "@bloom", "@cms", "@cuckoo", "@json", "@search", "@tdigest", "@timeseries", "@topk",
+    "@bloom", "@cms", "@cuckoo", "@search", "@tdigest", "@timeseries", "@topk",
 };
 /* clang-format on */
 
-static const char *const module_prefixes[] = {"bf.",   "cf.",      "cms.",  "ft.",
-                                              "json.", "tdigest.", "topk.", "ts."};
+static const char *const module_prefixes[] = {"bf.", "cf.", "cms.", "ft.", "tdigest.", "topk.", "ts."};
 
 static bool is_module_command(struct bytes name, struct bytes prefix) {
     if (name.len <= prefix.len || !bytes_equal_nocase(bytes_of(name.ptr, prefix.len), prefix))

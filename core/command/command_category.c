@@ -53,7 +53,7 @@ static uint32_t group_bits(const struct command *c) {
         [GROUP_SCRIPTING] = CATEGORY(SCRIPTING),
         [GROUP_TRANSACTIONS] = CATEGORY(TRANSACTION),
     };
-    return command_sub_next(c, NULL) ? 0 : table[c->group];
+    return command_is_container(c) ? 0 : table[c->group];
 }
 
 uint32_t command_category_bits(const struct command *c) {

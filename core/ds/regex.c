@@ -1,6 +1,6 @@
 /* regex.c: implements regex.h with PCRE2. No other file depends on the library.
  *
- * A pattern is first rewritten into PCRE2's syntax. That passes on only what the dialect has, so PCRE2's recursion,
+ * ARGREP's patterns are rewritten into PCRE2's syntax. That passes on only what the dialect has, so PCRE2's recursion,
  * lookaround and verbs cannot be reached. PCRE2's own match limit starts again at each position of the text, so the
  * steps are counted in a callout instead. Source of the dialect and the messages: the replies of Redis 8.8.0. */
 #include "core/ds/regex.h"
@@ -282,9 +282,8 @@ static int on_step(pcre2_callout_block *block, void *ctx) {
     return 0;
 }
 
-static pcre2_code *compile(struct bytes pattern, bool is_caseless, char *why_out) {
-    uint32_t options = PCRE2_AUTO_CALLOUT | PCRE2_DOTALL | PCRE2_DOLLAR_ENDONLY | PCRE2_NEVER_UTF |
-                       (is_caseless ? PCRE2_CASELESS : 0);
+static struct regex *compile(struct bytes pattern, uint32_t options, char *why_out) {
+    options |= PCRE2_AUTO_CALLOUT | PCRE2_DOLLAR_ENDONLY;
     int error;
     PCRE2_SIZE offset;
     PCRE2_UCHAR text[120] = "";
@@ -293,24 +292,62 @@ static pcre2_code *compile(struct bytes pattern, bool is_caseless, char *why_out
     if (code == NULL) {
         (void)pcre2_get_error_message(error, text, sizeof text);
         snprintf(why_out, REGEX_ERROR_MAX, INVALID("%s"), (const char *)text);
-    }
-    return code;
-}
-
-struct regex *regex_new(struct bytes pattern, bool is_caseless, char why_out[REGEX_ERROR_MAX]) {
-    struct rewriter r = {.at = pattern.ptr, .end = pattern.ptr + pattern.len};
-    rewrite(&r);
-    snprintf(why_out, REGEX_ERROR_MAX, "%s", r.error != NULL ? r.error : "");
-    pcre2_code *code = r.error != NULL ? NULL : compile(buf_bytes(&r.out), is_caseless, why_out);
-    buf_deinit(&r.out);
-    if (code == NULL)
         return NULL;
+    }
     struct regex *regex = mem_alloc(sizeof *regex);
     *regex = (struct regex){.code = code, .context = pcre2_match_context_create(NULL)};
     must(regex->context != NULL);
     pcre2_set_callout(regex->context, on_step, regex);
     pcre2_set_heap_limit(regex->context, BACKTRACK_KIB_MAX);
     pcre2_set_match_limit(regex->context, UINT32_MAX);
+    return regex;
+}
+
+struct regex *regex_new(struct bytes pattern, bool is_caseless, char why_out[REGEX_ERROR_MAX]) {
+    struct rewriter r = {.at = pattern.ptr, .end = pattern.ptr + pattern.len};
+    uint32_t options = PCRE2_DOTALL | PCRE2_NEVER_UTF | (is_caseless ? PCRE2_CASELESS : 0);
+    rewrite(&r);
+    snprintf(why_out, REGEX_ERROR_MAX, "%s", r.error != NULL ? r.error : "");
+    struct regex *regex = r.error != NULL ? NULL : compile(buf_bytes(&r.out), options, why_out);
+    buf_deinit(&r.out);
+    return regex;
+}
+
+/* After "(": only plain groups, named groups and flags. Flag x is left out, as its comments could hide a bracket. */
+static bool is_common_group(struct rewriter r) {
+    if (!take(&r, "?"))
+        return !take(&r, "*");
+    if (take(&r, "P<") || take(&r, "<"))
+        return !is_next(&r, "=!*");
+    while (is_next(&r, "imsU-"))
+        r.at++;
+    return is_next(&r, ":)");
+}
+
+/* Brackets are followed only to let "[(*]" pass; whatever gets through is still limited by its steps. */
+static bool is_common_syntax(struct bytes pattern) {
+    struct rewriter r = {.at = pattern.ptr, .end = pattern.ptr + pattern.len};
+    for (bool is_in_bracket = false; r.at < r.end;) {
+        char c = *r.at++;
+        if (c == '\\' ? is_next(&r, "0123456789cgkCEGKQRX")
+                      : c == '(' && !is_in_bracket && !is_common_group(r))
+            return false;
+        r.at += c == '\\' && r.at < r.end;
+        is_in_bracket = c == '[' || (is_in_bracket && c != ']');
+    }
+    return true;
+}
+
+struct regex *regex_new_unicode(struct bytes pattern, bool is_whole) {
+    char why[REGEX_ERROR_MAX];
+    struct buf text = {0};
+    if (!is_common_syntax(pattern))
+        return NULL;
+    BUF_PUT_LIT(&text, "(*ANYCRLF)");
+    buf_put_bytes(&text, pattern);
+    struct regex *regex = compile(
+        buf_bytes(&text), PCRE2_UTF | PCRE2_UCP | (is_whole ? PCRE2_ANCHORED | PCRE2_ENDANCHORED : 0), why);
+    buf_deinit(&text);
     return regex;
 }
 

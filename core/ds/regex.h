@@ -13,6 +13,11 @@ struct regex;
 /* Gives the compiled pattern. Returns NULL if it is invalid, with a message in `why_out`, which is otherwise empty. */
 struct regex *regex_new(struct bytes pattern, bool is_caseless, char why_out[REGEX_ERROR_MAX]);
 
+/* Gives a pattern for UTF-8 text, or NULL if it is invalid. This dialect is what Perl and Rust have in common, which
+ * includes I-Regexp (RFC 9485): no back references, lookaround or recursion. A dot matches neither CR nor LF. With
+ * `is_whole` it must match all of the text. */
+struct regex *regex_new_unicode(struct bytes pattern, bool is_whole);
+
 /* NULL is allowed. */
 void regex_free(struct regex *regex);
 

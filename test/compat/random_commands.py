@@ -212,7 +212,7 @@ class Generator(Expander):
         if self.random.random() >= MULTI_SHARE:
             return self.plain_step()
         before = self.plain_step()
-        watch = [("exact", [b"WATCH", self.key()]), *before] if self.random.random() < 0.3 else []
+        watch = [("exact", [b"WATCH", self.key()]), *before] if self.random.random() < 0.3 and "WATCH" not in self.templates.without else []
         queued = [command for _ in range(self.random.randint(1, 5)) for command in self.plain_step()]
         return [*watch, ("exact", [b"MULTI"]), *queued, ("exec", [b"EXEC"])]
 

@@ -13,7 +13,7 @@ PROGRAM = r"""
 #include "core/command/command_category.c"
 #include <stdio.h>
 const struct command *command_get(enum command_id id) { return NULL; }
-const struct command *command_sub_next(const struct command *c, const struct command *sub) { return NULL; }
+bool command_is_container(const struct command *c) { return false; }
 int main(void) {
     uint32_t bits = command_category_bits(&(struct command){.flags = CMD_WRITE, .group = GROUP_T0});
     for (unsigned i = 0; i < CATEGORY_COUNT; i++)

@@ -1,0 +1,114 @@
+/* json_build.c: a container is packed in the buffer until it is too large, gets a reference or repeats a name. Then its
+ * items move to a tree, and so does each later one as soon as it is complete. */
+#include "core/json/json_build.h"
+
+#include "core/json/json_doc_internal.h"
+
+void json_build_init(struct json_build *b, uint64_t seed, size_t bytes_hint) {
+    b->depth = b->depth_max = 0;
+    b->pool = (struct json_pool){.seed = seed};
+    b->levels[0].needs_tree = false;
+    buf_init(&b->bytes);
+    buf_reserve(&b->bytes, JSON_REFERENCE_BYTES_MAX +
+                               (bytes_hint < JSON_PACKED_BYTES_MAX ? bytes_hint : JSON_PACKED_BYTES_MAX));
+}
+
+static struct json_value *value_at(const struct json_build *b, size_t offset) {
+    return (struct json_value *)b->bytes.ptr + offset;
+}
+
+/* An open container still has the length 0, so this also visits its items. */
+void json_build_deinit(struct json_build *b) {
+    for (size_t at = 0; b->pool.blocks != 0; at += json_value_bytes(value_at(b, at)))
+        json_doc__release(&b->pool, value_at(b, at));
+    buf_deinit(&b->bytes);
+}
+
+const struct json_value *json_build_value(const struct json_build *b) {
+    return value_at(b, 0);
+}
+
+struct json_doc json_build_take(struct json_build *b) {
+    struct json_doc doc = json_doc__adopt(&b->pool, json_build_value(b));
+    b->pool.blocks = 0;
+    return doc;
+}
+
+static ATTR_NOINLINE void move_to_tree(struct json_build *b, struct json_build_level *level) {
+    struct json_value tree[JSON_REFERENCE_BYTES_MAX];
+    const struct json_value *container = value_at(b, level->start);
+    const struct json_value *end = value_at(b, b->bytes.len);
+    bool is_object = json_value_kind(container) == JSON_OBJECT;
+    if (json_value_is_reference(container))
+        memcpy(tree, container, json_value_bytes(container));
+    else
+        (void)json_tree_new(&b->pool, is_object, tree);
+    for (const struct json_value *at = json_value_after(container); at < end;
+         at = json_tree_skip(at, 1, is_object))
+        json_doc__add(&b->pool, tree, is_object ? at : NULL, is_object ? json_value_after(at) : at);
+    b->bytes.len = level->start;
+    buf_put_bytes(&b->bytes, json_value_view(tree));
+    level->needs_tree = true;
+}
+
+static void end_item(struct json_build *b) {
+    struct json_build_level *level = &b->levels[b->depth];
+    if (b->depth != 0 && (level->needs_tree || ++level->count > JSON_PACKED_COUNT_MAX ||
+                          b->bytes.len - level->start > JSON_PACKED_BYTES_MAX))
+        move_to_tree(b, level);
+}
+
+static void end_container(struct json_build *b) {
+    const struct json_build_level *level = &b->levels[b->depth--];
+    if (level->needs_tree) {
+        b->levels[b->depth].needs_tree = true;
+    } else {
+        uint8_t *header = (uint8_t *)value_at(b, level->start);
+        memcpy(header + 1, &(uint16_t){(uint16_t)(b->bytes.len - level->start - JSON_PACKED_HEADER_BYTES)},
+               2);
+        header[3] = (uint8_t)level->count;
+    }
+    end_item(b);
+}
+
+static bool is_repeated(const struct json_build *b, struct json_build_level *level, struct bytes name) {
+    size_t hash =
+        name.len != 0 ? name.len + 5u * (uint8_t)name.ptr[0] + 11u * (uint8_t)name.ptr[name.len - 1] : 0;
+    uint64_t bit = UINT64_C(1) << hash % 64;
+    uint32_t suspects = (level->names & bit) != 0 ? level->count : 0;
+    level->names |= bit;
+    for (const struct json_value *at = value_at(b, level->start + JSON_PACKED_HEADER_BYTES); suspects != 0;
+         suspects--, at = json_tree_skip(at, 1, true))
+        if (bytes_equal(json_value_string(at), name))
+            return true;
+    return false;
+}
+
+bool json_build_add(void *ctx, const struct json_token *token) {
+    struct json_build *b = ctx;
+    struct json_build_level *level = &b->levels[b->depth];
+    union json_scratch scratch;
+    if (token->kind == JSON_TOKEN_END) {
+        end_container(b);
+        return true;
+    }
+    const struct json_value *value = json_value_from_token(token, &scratch);
+    if (UNLIKELY(json_value_is_reference(value))) {
+        value = json_doc__copy(&b->pool, value, &scratch);
+        level->needs_tree = true;
+    }
+    struct bytes view = json_value_view(value);
+    size_t start = b->bytes.len;
+    (void)bytes_copy_short(buf_room(&b->bytes, view.len), view);
+    buf_commit(&b->bytes, view.len);
+    if (token->kind == JSON_TOKEN_NAME) {
+        level->needs_tree = level->needs_tree || is_repeated(b, level, token->text);
+    } else if (token->kind == JSON_TOKEN_ARRAY || token->kind == JSON_TOKEN_OBJECT) {
+        must(b->depth < JSON_DEPTH_MAX);
+        b->levels[++b->depth] = (struct json_build_level){.start = start};
+        b->depth_max = b->depth > b->depth_max ? b->depth : b->depth_max;
+    } else {
+        end_item(b);
+    }
+    return true;
+}

@@ -1,0 +1,35 @@
+/* json_build.h: makes a document from tokens (json_parse.h), in one pass. Of members with equal names, the last value
+ * takes the first position. Thread: any. */
+#pragma once
+
+#include "core/json/json_doc.h"
+#include "core/json/json_tree.h"
+
+struct json_build_level {
+    size_t start;    /* offset in `bytes` of the container */
+    uint64_t names;  /* a Bloom filter of the names */
+    uint32_t count;  /* while it is packed */
+    bool needs_tree; /* it is one, or must become one after this item */
+};
+
+struct json_build {
+    unsigned depth_max; /* the deepest nesting so far; the other fields are private */
+    unsigned depth;
+    struct buf bytes; /* the open containers, each followed by its unfinished item */
+    struct json_pool pool;
+    struct json_build_level levels[JSON_DEPTH_MAX + 1];
+};
+
+/* `seed` is a secret for the hashes of names. `bytes_hint` is the size of the input. */
+void json_build_init(struct json_build *b, uint64_t seed, size_t bytes_hint);
+
+/* Frees all that has not been given away, at any point. */
+void json_build_deinit(struct json_build *b);
+
+/* A json_on_token for a struct json_build; it always returns true. The tokens must be well-formed, and nested at most
+ * JSON_DEPTH_MAX deep. Their `depth` is not used, and the `text` of a number may be empty. */
+bool json_build_add(void *b, const struct json_token *token);
+
+/* After the last token: borrows the value, or gives it as a document. */
+const struct json_value *json_build_value(const struct json_build *b);
+struct json_doc json_build_take(struct json_build *b);

@@ -1,0 +1,434 @@
+/* json_path_parse.c: a recursive descent parser for the grammar of RFC 9535, appendix A, with the extensions.
+ *
+ * The first error skips the rest of the text, so the callers need not test for it. A new part may move all others. */
+#include "core/base/num.h"
+#include "core/ds/regex.h"
+#include "core/json/json_path_internal.h"
+#include "core/json/json_string.h"
+
+enum { FILTER_NESTING = 8, PARTS_RESERVED = 8 };
+
+#define EXACT_INT_MAX ((INT64_C(1) << 53) - 1)
+
+struct parser {
+    struct json_path *path;
+    const char *at;
+    const char *end;
+    const char *error;
+    const char *error_at;
+    unsigned nesting;
+};
+
+#define PART(p, number) json_path__part((p)->path, (number))
+
+static void fail(struct parser *p, const char *error) {
+    if (p->error == NULL) {
+        p->error = error;
+        p->error_at = p->at;
+    }
+    p->at = p->end;
+}
+
+static unsigned char peek(const struct parser *p) {
+    return p->at < p->end ? (unsigned char)*p->at : 0;
+}
+
+static bool is_next(const struct parser *p, const char *set) {
+    return peek(p) != 0 && strchr(set, *p->at) != NULL;
+}
+
+static inline bool take(struct parser *p, const char *word) {
+    size_t len = strlen(word);
+    bool is_there = (size_t)(p->end - p->at) >= len && memcmp(p->at, word, len) == 0;
+    p->at += is_there ? len : 0;
+    return is_there;
+}
+
+static bool is_blank(char c) {
+    return c <= ' ' && (c == ' ' || c == '\t' || c == '\n' || c == '\r');
+}
+
+static inline void skip_blanks(struct parser *p) {
+    for (; p->at < p->end && is_blank(*p->at); p->at++)
+        p->path->is_plain = false;
+}
+
+/* Also passes the blanks before the word, and those after it if it is there. */
+static bool take_spaced(struct parser *p, const char *word) {
+    skip_blanks(p);
+    bool is_there = take(p, word);
+    skip_blanks(p);
+    return is_there;
+}
+
+static uint32_t add(struct parser *p, struct json_part part) {
+    size_t number = p->path->parts.len / sizeof part;
+    if (number >= JSON_PATH_PARTS_MAX)
+        fail(p, "too many parts");
+    buf_put(&p->path->parts, &part, sizeof part);
+    return (uint32_t)number;
+}
+
+static uint32_t add_parent(struct parser *p, enum json_part_kind kind, uint32_t first) {
+    return add(p, (struct json_part){.kind = kind, .first = first});
+}
+
+/* Makes `child` the next child after *last, which is 0 at first. */
+static void append(struct parser *p, uint32_t parent, uint32_t *last, uint32_t child) {
+    *(*last != 0 ? &PART(p, *last)->next : &PART(p, parent)->first) = child;
+    *last = child;
+}
+
+static void nest(struct parser *p, unsigned levels) {
+    p->nesting += levels;
+    if (p->nesting > JSON_PATH_NESTING_MAX)
+        fail(p, "nested too deeply");
+}
+
+/* ---- strings and numbers; json_path.strings has room for the whole text, so it never moves ---- */
+
+static void put_utf8(struct buf *out, uint32_t code) {
+    unsigned more = (unsigned)(code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
+    buf_put_char(out, (char)((more != 0 ? 0xff80u >> more : 0) | code >> 6 * more));
+    while (more-- > 0)
+        buf_put_char(out, (char)(0x80 | (code >> 6 * more & 0x3f)));
+}
+
+static void read_escape(struct parser *p, char quote, struct buf *out) {
+    const char letters[] = {'\\', '/', 'b', 'f', 'n', 'r', 't', quote, '\0'};
+    const char bytes[] = {'\\', '/', '\b', '\f', '\n', '\r', '\t', quote};
+    uint32_t code;
+    size_t len = json_string_read_unicode(bytes_of(p->at, (size_t)(p->end - p->at)), &code);
+    p->path->is_plain = false;
+    p->at += len != 0 ? len : 1;
+    if (len != 0)
+        put_utf8(out, code);
+    else if (is_next(p, letters))
+        buf_put_char(out, bytes[strchr(letters, *p->at++) - letters]);
+    else
+        fail(p, "invalid escape");
+}
+
+static struct bytes read_string(struct parser *p) {
+    struct buf *out = &p->path->strings;
+    size_t start = out->len;
+    char quote = *p->at++;
+    while (p->at < p->end && *p->at != quote) {
+        if (*p->at == '\\')
+            read_escape(p, quote, out);
+        else
+            buf_put_char(out, *p->at++);
+    }
+    if (p->at < p->end)
+        p->at++;
+    else
+        fail(p, "expected a closing quote");
+    return bytes_of(out->ptr + start, out->len - start);
+}
+
+static bool is_digit(unsigned c) {
+    return c - '0' <= 9;
+}
+
+static uint32_t parse_shorthand(struct parser *p) {
+    struct buf *out = &p->path->strings;
+    const char *start = p->at;
+    if (take(p, "*"))
+        return add_parent(p, PART_WILDCARD, 0);
+    for (unsigned c;
+         (c = peek(p)) >= 0x80 || (c | 0x20) - 'a' < 26 || is_digit(c) || is_next(p, "_-$/:#%+~^`"); p->at++)
+        p->path->is_plain &= c < 0x80;
+    struct bytes name = bytes_of(out->ptr + out->len, (size_t)(p->at - start));
+    buf_put(out, start, name.len);
+    if (name.len == 0)
+        fail(p, "expected a name");
+    return add(p, (struct json_part){.kind = PART_NAME, .name = name});
+}
+
+/* Returns JSON_PART_NO_BOUND if there is none. Redis takes any size, so larger ones are clamped. */
+static int64_t read_index(struct parser *p) {
+    int64_t index = 0;
+    bool is_negative = take(p, "-");
+    if (is_negative && !is_digit(peek(p)))
+        fail(p, "expected a digit");
+    if (!is_digit(peek(p)))
+        return JSON_PART_NO_BOUND;
+    if (p->end - p->at > 1 && p->at[0] == '0' && is_digit((unsigned char)p->at[1]))
+        fail(p, "leading zero");
+    for (; is_digit(peek(p)); p->at++)
+        index = index > EXACT_INT_MAX ? index : index * 10 + (*p->at - '0');
+    p->path->is_plain &= !is_negative;
+    return is_negative ? -index : index;
+}
+
+static bool add_literal(void *ctx, const struct json_token *token) {
+    union json_scratch scratch;
+    buf_put_bytes(ctx, json_value_view(json_value_from_token(token, &scratch)));
+    return true;
+}
+
+static uint32_t parse_literal(struct parser *p) {
+    struct buf *literals = &p->path->literals;
+    uint32_t literal = add(p, (struct json_part){.kind = PART_LITERAL, .offset = literals->len});
+    if (is_next(p, "\"'")) {
+        (void)add_literal(literals, &(struct json_token){.kind = JSON_TOKEN_STRING, .text = read_string(p)});
+        return literal;
+    }
+    struct buf word = {0};
+    while (is_digit(peek(p)) || (peek(p) | 0x20u) - 'a' < 26 || is_next(p, ".+-"))
+        buf_put_char(&word, *p->at++);
+    if (json_parse(buf_bytes(&word), add_literal, literals, NULL) != JSON_PARSED)
+        fail(p, "expected a value");
+    buf_deinit(&word);
+    return literal;
+}
+
+/* ---- filters ---- */
+
+static void parse_segments(struct parser *p, uint32_t query);
+static uint32_t parse_operand(struct parser *p);
+static uint32_t parse_list(struct parser *p, enum json_part_kind kind);
+
+static bool is_value(const struct json_part *part) {
+    return part->kind == PART_QUERY ? part->is_singular : part->kind < PART_OR;
+}
+
+static uint32_t with_pattern(struct parser *p, uint32_t number) {
+    struct buf *patterns = &p->path->patterns;
+    if (PART(p, number)->kind != PART_MATCH && PART(p, number)->kind != PART_SEARCH)
+        return number;
+    if (patterns->len == JSON_PATH_PATTERNS_MAX * sizeof(struct json_pattern))
+        fail(p, "too many regular expressions");
+    PART(p, number)->offset = patterns->len;
+    buf_put(patterns, &(struct json_pattern){0}, sizeof(struct json_pattern));
+    return number;
+}
+
+/* `parameters` has a letter for each: v for a value, q for a query. */
+static uint32_t parse_call(struct parser *p, enum json_part_kind kind, const char *parameters) {
+    uint32_t call = add_parent(p, kind, 0);
+    nest(p, 1);
+    skip_blanks(p);
+    for (uint32_t last = 0; *parameters != '\0'; parameters++) {
+        append(p, call, &last, parse_operand(p));
+        if (*parameters == 'v' ? !is_value(PART(p, last)) : PART(p, last)->kind != PART_QUERY)
+            fail(p, "wrong type of argument");
+        if (!take_spaced(p, parameters[1] != '\0' ? "," : ")"))
+            fail(p, "wrong number of arguments");
+    }
+    p->nesting--;
+    return with_pattern(p, call);
+}
+
+static uint32_t parse_operand(struct parser *p) {
+    static const struct {
+        const char *opening;
+        enum json_part_kind kind;
+        const char *parameters;
+    } functions[] = {
+        {"length(", PART_LENGTH, "v"}, {"count(", PART_COUNT, "q"},    {"value(", PART_VALUE, "q"},
+        {"match(", PART_MATCH, "vv"},  {"search(", PART_SEARCH, "vv"},
+    };
+    if (is_next(p, "@$")) {
+        uint32_t query = add(p, (struct json_part){.kind = PART_QUERY, .is_absolute = *p->at++ == '$'});
+        parse_segments(p, query);
+        return query;
+    }
+    for (size_t i = 0; i < COUNT_OF(functions); i++)
+        if (take(p, functions[i].opening))
+            return parse_call(p, functions[i].kind, functions[i].parameters);
+    return parse_literal(p);
+}
+
+static uint32_t parse_comparison(struct parser *p, bool is_negated) {
+    static const struct {
+        const char *word;
+        enum json_part_kind kind;
+    } operators[] = {
+        {"==", PART_EQUAL},         {"!=", PART_EQUAL}, {"=~", PART_SEARCH}, {"<=", PART_LESS_EQUAL},
+        {">=", PART_GREATER_EQUAL}, {"<", PART_LESS},   {">", PART_GREATER},
+    };
+    uint32_t left = parse_operand(p);
+    for (size_t i = 0; i < COUNT_OF(operators) && !is_negated; i++) {
+        if (!take_spaced(p, operators[i].word))
+            continue;
+        uint32_t right = parse_operand(p);
+        if (PART(p, left)->kind >= PART_OR || PART(p, right)->kind >= PART_OR)
+            fail(p, "a test cannot be compared");
+        PART(p, left)->next = right;
+        uint32_t comparison = with_pattern(p, add_parent(p, operators[i].kind, left));
+        return operators[i].word[0] == '!' ? add_parent(p, PART_NOT, comparison) : comparison;
+    }
+    if (PART(p, left)->kind > PART_LITERAL && PART(p, left)->kind < PART_OR)
+        fail(p, "expected a comparison");
+    return left;
+}
+
+static uint32_t parse_basic(struct parser *p) {
+    bool is_negated = take_spaced(p, "!");
+    uint32_t test;
+    if (take(p, "(")) {
+        nest(p, 1);
+        test = parse_list(p, PART_OR);
+        p->nesting--;
+        if (!take_spaced(p, ")"))
+            fail(p, "expected ')'");
+    } else {
+        test = parse_comparison(p, is_negated);
+    }
+    return is_negated ? add_parent(p, PART_NOT, test) : test;
+}
+
+/* `kind` is PART_OR or PART_AND. */
+static uint32_t parse_list(struct parser *p, enum json_part_kind kind) {
+    uint32_t first = 0;
+    uint32_t last = 0;
+    do {
+        uint32_t item = kind == PART_OR ? parse_list(p, PART_AND) : parse_basic(p);
+        *(last != 0 ? &PART(p, last)->next : &first) = item;
+        last = item;
+    } while (take_spaced(p, kind == PART_OR ? "||" : "&&"));
+    return first == last ? first : add_parent(p, kind, first);
+}
+
+/* ---- segments ---- */
+
+static uint32_t parse_selector(struct parser *p) {
+    if (is_next(p, "\"'"))
+        return add(p, (struct json_part){.kind = PART_NAME, .name = read_string(p)});
+    if (take(p, "*"))
+        return add_parent(p, PART_WILDCARD, 0);
+    if (take(p, "?")) {
+        nest(p, FILTER_NESTING);
+        uint32_t test = parse_list(p, PART_OR);
+        p->nesting -= FILTER_NESTING;
+        return add_parent(p, PART_FILTER, test);
+    }
+    struct json_part part = {.kind = PART_INDEX, .start = read_index(p)};
+    if (take_spaced(p, ":")) {
+        part.kind = PART_SLICE;
+        part.end = read_index(p);
+        bool has_step = take_spaced(p, ":");
+        if (has_step && take(p, "-0"))
+            fail(p, "negative zero");
+        part.step = has_step ? read_index(p) : 1;
+        part.step = part.step != JSON_PART_NO_BOUND ? part.step : 1;
+        if (part.step < -EXACT_INT_MAX)
+            fail(p, "step out of range");
+    } else if (part.start == JSON_PART_NO_BOUND) {
+        fail(p, "expected a selector");
+    }
+    return add(p, part);
+}
+
+/* `has_dot`: one precedes it. */
+static uint32_t parse_segment(struct parser *p, bool has_dot) {
+    uint32_t segment = add_parent(p, has_dot && take(p, ".") ? PART_DESCENDANTS : PART_CHILDREN, 0);
+    uint32_t last = 0;
+    while (take(p, " "))
+        p->path->is_plain = false;
+    if (!take(p, "[")) {
+        append(p, segment, &last, parse_shorthand(p));
+        return segment;
+    }
+    skip_blanks(p);
+    do
+        append(p, segment, &last, parse_selector(p));
+    while (take_spaced(p, ","));
+    if (!take(p, "]"))
+        fail(p, "expected ']'");
+    return segment;
+}
+
+static void parse_segments(struct parser *p, uint32_t query) {
+    uint32_t last = 0;
+    bool is_singular = true;
+    for (skip_blanks(p); peek(p) == '.' || peek(p) == '['; skip_blanks(p)) {
+        append(p, query, &last, parse_segment(p, take(p, ".")));
+        const struct json_part *selector = PART(p, PART(p, last)->first);
+        bool is_simple = PART(p, last)->kind == PART_CHILDREN && selector->next == 0;
+        is_singular &= is_simple && selector->kind <= PART_INDEX;
+        p->path->is_plain &= is_simple && (selector->kind <= PART_INDEX || selector->kind == PART_WILDCARD);
+    }
+    PART(p, query)->is_singular = is_singular;
+    p->path->last_segment = last;
+}
+
+/* The RFC allows blanks before the first segment. */
+bool json_path_is_legacy(struct bytes text) {
+    size_t at = 1;
+    if (text.len == 0 || text.ptr[0] != '$')
+        return true;
+    while (at < text.len && is_blank(text.ptr[at]))
+        at++;
+    return at < text.len ? text.ptr[at] != '.' && text.ptr[at] != '[' : at != 1;
+}
+
+bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) {
+    struct buf whole = {0};
+    bool is_root = text.len == 1 && (text.ptr[0] == '$' || text.ptr[0] == '.');
+    *path = (struct json_path){
+        .is_legacy = json_path_is_legacy(text), .is_root = is_root, .is_singular = true, .is_plain = true};
+    if (is_root)
+        return true;
+    if (path->is_legacy) {
+        buf_put(&whole, "$.", text.len != 0 && text.ptr[0] == '.' ? 1 : 2);
+        buf_put_bytes(&whole, text);
+        text = buf_bytes(&whole);
+    }
+    struct parser p = {.path = path, .at = text.ptr + 1, .end = text.ptr + text.len};
+    buf_reserve(&path->strings, text.len);
+    buf_reserve(&path->parts, PARTS_RESERVED * sizeof(struct json_part));
+    if (json_string_valid_len(text) != text.len)
+        fail(&p, "invalid UTF-8");
+    parse_segments(&p, add_parent(&p, PART_QUERY, 0));
+    if (p.at != p.end)
+        fail(&p, "expected a segment");
+    path->is_root = path->last_segment == 0;
+    path->is_singular = json_path__part(path, 0)->is_singular;
+    if (p.error != NULL)
+        buf_printf(why, "%s at position %td", p.error, p.error_at - text.ptr + 1);
+    buf_deinit(&whole);
+    return p.error == NULL;
+}
+
+void json_path_deinit(struct json_path *path) {
+    if (path->parts.ptr == NULL)
+        return;
+    for (size_t at = 0; at < path->patterns.len; at += sizeof(struct json_pattern)) {
+        struct json_pattern *pattern = (void *)(path->patterns.ptr + at);
+        regex_free(pattern->regex);
+        buf_deinit(&pattern->text);
+    }
+    buf_deinit(&path->parts);
+    buf_deinit(&path->strings);
+    buf_deinit(&path->literals);
+    buf_deinit(&path->patterns);
+}
+
+struct bytes json_path_last_name(const struct json_path *path) {
+    if (path->is_root)
+        return BYTES_NONE;
+    const struct json_part *segment = json_path__part(path, path->last_segment);
+    const struct json_part *selector = json_path__part(path, segment->first);
+    bool is_name = segment->kind == PART_CHILDREN && selector->kind == PART_NAME && selector->next == 0;
+    return is_name ? selector->name : BYTES_NONE;
+}
+
+/* RedisJSON knows no escapes but these two. */
+void json_path_put_place(struct buf *out, const struct json_place *place) {
+    buf_put_char(out, '$');
+    for (const struct json_step *step = place->steps; step < place->steps + place->depth; step++) {
+        if (step->name.ptr == NULL) {
+            buf_printf(out, "[%u]", step->index);
+            continue;
+        }
+        BUF_PUT_LIT(out, "[\"");
+        for (size_t i = 0; i < step->name.len; i++) {
+            if (step->name.ptr[i] == '"' || step->name.ptr[i] == '\\')
+                buf_put_char(out, '\\');
+            buf_put_char(out, step->name.ptr[i]);
+        }
+        BUF_PUT_LIT(out, "\"]");
+    }
+}

@@ -1,0 +1,187 @@
+/* cmd_json.c: keys, paths, arguments and replies of the JSON handlers. */
+#include "core/types/json/cmd_json.h"
+
+#include "core/json/json_string.h"
+
+enum {
+    STEPS_BASE = 1 << 25, /* about half a second */
+    STEPS_PER_TEXT_BYTE = 16,
+    STEPS_PER_MATCH = 32,
+};
+
+bool json_reply_error(struct exec *x, enum reply_err error) {
+    if (error == JSON_REPLY_NIL)
+        resp_null(x->out);
+    else
+        resp_err(x->out, error);
+    return false;
+}
+
+static uint64_t large_text_len(const struct json_call *call) {
+    return call->doc.is_large ? json_doc_text_len(call->doc) : 0;
+}
+
+/* A replayed command has passed its own server's limits. Basalt propagates only paths that Redis reads alike. */
+bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key, bool is_write) {
+    *call = (struct json_call){.x = x, .doc.seed = x->engine->hash_seed, .matches.wants_places = is_write};
+    if (!(is_write ? key_open_write(x, key, &call->kv) : key_open_read(x, key, &call->kv)))
+        return true;
+    if (entry_type(call->kv.entry) != VALUE_JSON)
+        return false;
+    call->doc = json_doc_of(call->kv.entry, call->doc.seed);
+    call->matches.is_like_redis = exec_is_replay(x);
+    call->matches.steps_left =
+        exec_is_replay(x) ? UINT64_MAX : STEPS_BASE + STEPS_PER_TEXT_BYTE * large_text_len(call);
+    call->matches.count_max = call->matches.steps_left / STEPS_PER_MATCH;
+    return true;
+}
+
+bool json_call_open(struct json_call *call, struct exec *x, struct bytes key, bool is_write) {
+    return json_call_try_open(call, x, key, is_write) || json_reply_error(x, REPLY_ERR_JSON_KEY_TYPE);
+}
+
+void json_call_close(struct json_call *call) {
+    json_path_deinit(&call->path);
+    json_matches_deinit(&call->matches);
+    mem_free(call->why.ptr);
+}
+
+bool json_call_parse(struct json_call *call, struct bytes path) {
+    json_path_deinit(&call->path);
+    call->why.len = 0;
+    return json_path_init(&call->path, path, &call->why);
+}
+
+void json_call_refuse_path(struct json_call *call) {
+    resp_errorf(call->x->out, "ERR invalid path: %.*s", (int)call->why.len, call->why.ptr);
+}
+
+bool json_call_match(struct json_call *call) {
+    return json_path_find(&call->path, json_doc_root(call->doc), &call->matches) ||
+           json_reply_error(call->x, REPLY_ERR_JSON_STEPS);
+}
+
+bool json_call_find(struct json_call *call, struct bytes path) {
+    if (json_call_parse(call, path))
+        return json_call_match(call);
+    json_call_refuse_path(call);
+    return false;
+}
+
+struct bytes json_arg_path(const struct exec *x, int i) {
+    return i != 0 && i < x->argc ? x->argv[i] : BYTES_LIT(".");
+}
+
+bool json_arg_int(struct exec *x, int i, int64_t *value_out) {
+    return cmd_arg_int_or(x, i, value_out, REPLY_ERR_JSON_WANTS_INTEGER);
+}
+
+bool json_arg_value(struct exec *x, int i, const struct json_float_type *floats, struct json_build *build) {
+    struct bytes text = x->argv[i];
+    struct buf why = {0};
+    json_build_init(build, x->engine->hash_seed, text.len);
+    if (text.len > JSON_DOC_TEXT_MAX / JSON_TEXT_GROWTH_MAX && !exec_is_replay(x))
+        return json_reply_error(x, REPLY_ERR_JSON_SIZE);
+    if (!json_has_memory(x, text.len))
+        return false;
+    enum json_parsed result =
+        floats == NULL
+            ? json_parse(text, json_build_add, build, &why)
+            : json_parse(text, json_float_add, &(struct json_float_filter){floats, build, false}, &why);
+    if (LIKELY(result == JSON_PARSED))
+        return build->depth_max <= JSON_WRITE_DEPTH_MAX || exec_is_replay(x) ||
+               json_reply_error(x, REPLY_ERR_JSON_DEPTH);
+    if (result == JSON_STOPPED)
+        resp_err(x->out, REPLY_ERR_JSON_FLOAT_RANGE);
+    else if (json_string_valid_len(text) != text.len)
+        resp_err(x->out, REPLY_ERR_JSON_WANTS_UTF8);
+    else
+        resp_errorf(x->out, "ERR invalid JSON: %.*s", (int)why.len, why.ptr);
+    buf_deinit(&why);
+    return false;
+}
+
+/* A document consists of small blocks, whose allocation cannot fail, so a large need is tried first. */
+bool json_has_memory(struct exec *x, uint64_t bytes) {
+    enum { SMALL_BYTES = 1 << 20 };
+    if (LIKELY(bytes < SMALL_BYTES))
+        return true;
+    void *trial = mem_try_alloc(bytes);
+    mem_free(trial);
+    if (trial == NULL)
+        cmd_reply_no_memory(x);
+    return trial != NULL;
+}
+
+/* ---- replies ---- */
+
+bool json_arg_format(struct exec *x, int i, const char *text_word, enum json_reply_format *format_out) {
+    const char *const words[] = {
+        [JSON_AS_TEXT] = text_word, [JSON_AS_EXPAND1] = "EXPAND1", [JSON_AS_EXPAND] = "EXPAND"};
+    for (*format_out = 0; *format_out < COUNT_OF(words); ++*format_out)
+        if (bytes_equal(x->argv[i], bytes_cstr(words[*format_out])))
+            return true;
+    return json_reply_error(x, REPLY_ERR_JSON_REPLY_FORMAT);
+}
+
+static bool reply_text(struct resp_out *out, const struct json_value *v, const struct json_format *format,
+                       size_t len_max) {
+    struct buf text = {0};
+    bool fits = json_write(&(struct json_writer){&text, len_max, format, 0}, v);
+    if (fits)
+        resp_bulk(out, buf_bytes(&text));
+    buf_deinit(&text);
+    return fits;
+}
+
+static void reply_items(struct resp_out *out, const struct json_value *v, enum json_reply_format as) {
+    size_t count = json_value_count(v);
+    struct json_iter it;
+    json_iter_init(&it, v, 0, NULL);
+    if (as == JSON_AS_RESP) {
+        resp_array(out, 1 + (count << it.is_object));
+        resp_simple(out, it.is_object ? BYTES_LIT("{") : BYTES_LIT("["));
+    } else if (it.is_object) {
+        resp_map(out, count);
+    } else {
+        resp_array(out, count);
+    }
+    while (json_iter_next(&it)) {
+        if (it.name != NULL)
+            resp_bulk(out, json_value_string(it.name));
+        (void)json_reply_value(out, it.value, as, NULL, 0);
+    }
+}
+
+bool json_reply_value(struct resp_out *out, const struct json_value *v, enum json_reply_format as,
+                      const struct json_format *format, size_t len_max) {
+    enum json_kind kind = json_value_kind(v);
+    if (as == JSON_AS_TEXT || (as == JSON_AS_EXPAND1 && kind >= JSON_STRING))
+        return reply_text(out, v, format, len_max);
+    if (kind >= JSON_ARRAY)
+        reply_items(out, v, as);
+    else if (kind == JSON_STRING)
+        resp_bulk(out, json_value_string(v));
+    else if (kind == JSON_DOUBLE || v->tag == JSON_TAG_UINT64)
+        resp_double(out, json_value_double(v));
+    else if (kind == JSON_INTEGER)
+        resp_int(out, json_value_int(v));
+    else if (kind == JSON_NULL)
+        resp_null(out);
+    else if (as == JSON_AS_RESP)
+        resp_simple(out, v->tag == JSON_TAG_TRUE ? BYTES_LIT("true") : BYTES_LIT("false"));
+    else
+        resp_bool(out, v->tag == JSON_TAG_TRUE);
+    return true;
+}
+
+size_t json_call_reply_max(const struct json_call *call) {
+    return large_text_len(call) + call->x->engine->config->proto_max_bulk_len;
+}
+
+bool json_call_reply_fits(struct json_call *call, size_t mark) {
+    if (resp_defer(call->x->out) - mark <= json_call_reply_max(call))
+        return true;
+    resp_undo(call->x->out, mark);
+    return json_reply_error(call->x, REPLY_ERR_JSON_REPLY_SIZE);
+}

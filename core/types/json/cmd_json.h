@@ -1,0 +1,144 @@
+/* cmd_json.h: what the JSON handlers share: a key with the matches of a path, replies, and changes to all matches.
+ *
+ * A function that returns false has replied with an error, unless noted. */
+#pragma once
+
+#include "core/handlers/cmd.h"
+#include "core/json/json_path.h"
+#include "core/json/json_write.h"
+#include "core/types/json/json.h"
+
+enum {
+    JSON_WRITE_DEPTH_MAX = 127, /* what Redis accepts */
+    JSON_TEXT_GROWTH_MAX = 6,   /* of written text over the input: "1e15", or a control character in a name */
+};
+
+/* In place of an enum reply_err: the reply is nil. */
+#define JSON_REPLY_NIL REPLY_ERR_COUNT
+
+#define JSON_KIND(name) (1u << JSON_##name)
+#define JSON_KINDS_ALL  (~0u)
+
+struct json_call {
+    struct exec *x;
+    struct key_view kv;
+    struct json_doc doc; /* its block is NULL if the key is missing */
+    struct json_path path;
+    struct json_matches matches;
+    struct buf why;
+};
+
+/* Opens a key, which may be missing. Call json_call_close in any case. */
+bool json_call_open(struct json_call *call, struct exec *x, struct bytes key, bool is_write) ATTR_MUST_USE;
+
+/* The same, but does not reply if the key has another type. */
+bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key,
+                        bool is_write) ATTR_MUST_USE;
+void json_call_close(struct json_call *call);
+
+/* Parses a path, in place of the previous one. Returns false without a reply if it is invalid. */
+bool json_call_parse(struct json_call *call, struct bytes path) ATTR_MUST_USE;
+
+/* Replies why json_call_parse has failed. */
+void json_call_refuse_path(struct json_call *call);
+
+/* Finds the matches of the parsed path in the existing key. All paths of a call share one budget of steps. */
+bool json_call_match(struct json_call *call) ATTR_MUST_USE;
+
+/* Parses a path and finds its matches. */
+bool json_call_find(struct json_call *call, struct bytes path) ATTR_MUST_USE;
+
+/* argv[i], or the legacy path of the root. */
+struct bytes json_arg_path(const struct exec *x, int i);
+bool json_arg_int(struct exec *x, int i, int64_t *value_out) ATTR_MUST_USE;
+
+/* Parses JSON text into `build`, which this initializes in any case. `floats` may be NULL. */
+bool json_arg_value(struct exec *x, int i, const struct json_float_type *floats,
+                    struct json_build *build) ATTR_MUST_USE;
+
+/* Checks that so many bytes can be allocated. */
+bool json_has_memory(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
+
+/* ---- replies ---- */
+
+/* The option FORMAT. */
+enum json_reply_format {
+    JSON_AS_TEXT,
+    JSON_AS_EXPAND1, /* strings and containers as text, others as RESP3 values */
+    JSON_AS_EXPAND,
+    JSON_AS_RESP, /* of JSON.RESP */
+};
+
+/* Reads the word after FORMAT. `text_word` is the command's word for JSON_AS_TEXT. */
+bool json_arg_format(struct exec *x, int i, const char *text_word,
+                     enum json_reply_format *format_out) ATTR_MUST_USE;
+
+/* Always returns false. */
+bool json_reply_error(struct exec *x, enum reply_err error);
+
+/* `format` may be NULL. Returns false, without a reply, if a text is longer than `len_max`. */
+bool json_reply_value(struct resp_out *out, const struct json_value *v, enum json_reply_format as,
+                      const struct json_format *format, size_t len_max);
+
+/* The most bytes that the reply about this key may have. */
+size_t json_call_reply_max(const struct json_call *call);
+
+/* Returns true if the reply since `mark` is within that. Otherwise replaces it by an error. */
+bool json_call_reply_fits(struct json_call *call, size_t mark) ATTR_MUST_USE;
+
+/* ---- changes (cmd_json_change.c) ---- */
+
+/* The matches that a command changes, in an order in which no change moves a later one. */
+struct json_change {
+    struct json_call call;
+    int path_at;       /* in argv; 0 if there is none */
+    int skipped;       /* arguments after the key that are not propagated; then at most two that follow are */
+    struct bytes name; /* if set, the places are this member of each match */
+    bool is_new;       /* it creates the key, and has no matches */
+    uint32_t *order;   /* numbers of matches */
+    size_t count;
+};
+
+enum json_change_flag {
+    JSON_CHANGE_OUTERMOST = 1, /* leaves out repeated matches, and those inside others */
+    JSON_CHANGE_SORTED = 2,    /* even those of a plain path, which matters if they are removed */
+};
+
+bool json_change_open(struct json_change *change, struct exec *x, struct bytes key,
+                      int path_at) ATTR_MUST_USE;
+void json_change_close(struct json_change *change);
+
+/* Finds the matches of its path. The key must exist. */
+bool json_change_find(struct json_change *change) ATTR_MUST_USE;
+
+/* Chooses the matches of these kinds (JSON_KIND). */
+void json_change_choose(struct json_change *change, unsigned kinds, unsigned flags);
+
+/* The place of the nth in that order. */
+void json_change_place(const struct json_change *change, size_t nth, struct json_place *place_out);
+
+/* True if the nth has the same place as the one before. */
+bool json_change_is_repeated(const struct json_change *change, size_t nth);
+
+/* Checks the limits for adding the arguments `first` to `last`, with this nesting, to each chosen place. */
+bool json_change_fits(struct json_change *change, int first, int last, unsigned depth) ATTR_MUST_USE;
+
+/* Like json_doc_put, but also for the root of a large document. */
+void json_change_put(struct json_change *change, const struct json_place *place,
+                     const struct json_value *value);
+
+/* Takes `doc` in place of the document, if there is one. */
+void json_change_replace(struct json_change *change, struct json_doc doc);
+
+/* Commits the document, creating the key if needed. */
+void json_change_store(struct json_change *change);
+
+/* Propagates the command once for the place, in place of argv[path_at]. */
+void json_change_effect(struct json_change *change, int argc, const struct bytes *argv, int path_at,
+                        const struct json_place *place);
+
+/* Propagates the command for all chosen places, and publishes the event. */
+void json_change_publish(struct json_change *change, const char *event);
+
+/* Commits, propagates and publishes, unless nothing was chosen. */
+void json_change_end(struct json_change *change, const char *event);

@@ -1,0 +1,188 @@
+/* cmd_json_change.c: orders the matches of a write, checks its limits, and propagates it.
+ *
+ * Matches are changed from the inside out, and from the end of each array. Members are taken in the order of their
+ * names, as in Redis; it shows in the order of those that remain after a deletion.
+ *
+ * A plain path (json_path.h) is propagated as it is. Any other becomes one command for each place, since a Redis
+ * replica would refuse it or find other matches. */
+#include "core/types/json/cmd_json.h"
+
+#include <stdlib.h>
+
+bool json_change_open(struct json_change *change, struct exec *x, struct bytes key, int path_at) {
+    change->path_at = path_at < x->argc ? path_at : 0;
+    change->name = BYTES_NONE;
+    change->skipped = 0;
+    change->is_new = false;
+    change->order = NULL;
+    change->count = 0;
+    return json_call_open(&change->call, x, key, true);
+}
+
+void json_change_close(struct json_change *change) {
+    json_call_close(&change->call);
+    mem_free(change->order);
+}
+
+bool json_change_find(struct json_change *change) {
+    struct json_call *call = &change->call;
+    if (call->doc.block == NULL)
+        return json_reply_error(call->x, REPLY_ERR_JSON_NO_KEY);
+    return json_call_find(call, json_arg_path(call->x, change->path_at));
+}
+
+void json_change_place(const struct json_change *change, size_t nth, struct json_place *place_out) {
+    json_matches_place(&change->call.matches, change->order[nth], place_out);
+    if (change->name.ptr != NULL)
+        place_out->steps[place_out->depth++] = (struct json_step){change->name, 0};
+}
+
+/* Compares the steps that both places have. */
+static int compare_steps(const struct json_place *a, const struct json_place *b) {
+    for (unsigned i = 0; i < a->depth && i < b->depth; i++) {
+        const struct json_step *x = &a->steps[i];
+        const struct json_step *y = &b->steps[i];
+        if (x->index != y->index)
+            return x->name.ptr != NULL ? bytes_compare(x->name, y->name) : x->index > y->index ? -1 : 1;
+    }
+    return 0;
+}
+
+static int compare_matches(const void *first, const void *second, void *matches) {
+    struct json_place a;
+    struct json_place b;
+    uint32_t i = *(const uint32_t *)first;
+    uint32_t j = *(const uint32_t *)second;
+    json_matches_place(matches, i, &a);
+    json_matches_place(matches, j, &b);
+    int order = compare_steps(&a, &b);
+    return order != 0 ? order : a.depth != b.depth ? (int)b.depth - (int)a.depth : (i > j) - (i < j);
+}
+
+bool json_change_is_repeated(const struct json_change *change, size_t nth) {
+    const struct json_match *at = change->call.matches.at;
+    return nth != 0 && at[change->order[nth]].value == at[change->order[nth - 1]].value;
+}
+
+/* What is inside a match comes just before it. */
+static void keep_outermost(struct json_change *change) {
+    struct json_place places[2];
+    size_t kept = 0;
+    for (size_t i = change->count; i-- > 0;) {
+        json_change_place(change, i, &places[kept % 2]);
+        if (kept == 0 || compare_steps(&places[0], &places[1]) != 0)
+            change->order[change->count - ++kept] = change->order[i];
+    }
+    memmove(change->order, change->order + change->count - kept, kept * sizeof *change->order);
+    change->count = kept;
+}
+
+void json_change_choose(struct json_change *change, unsigned kinds, unsigned flags) {
+    struct json_matches *matches = &change->call.matches;
+    change->order = mem_alloc((matches->count + 1) * sizeof *change->order);
+    for (size_t i = 0; i < matches->count; i++)
+        if ((kinds >> json_value_kind(matches->at[i].value) & 1) != 0)
+            change->order[change->count++] = (uint32_t)i;
+    if (change->count < 2 || (change->call.path.is_plain && (flags & JSON_CHANGE_SORTED) == 0))
+        return;
+    qsort_r(change->order, change->count, sizeof *change->order, compare_matches, matches);
+    if ((flags & JSON_CHANGE_OUTERMOST) != 0)
+        keep_outermost(change);
+}
+
+/* The places count too, because they may be propagated. */
+bool json_change_fits(struct json_change *change, int first, int last, unsigned depth) {
+    struct json_call *call = &change->call;
+    struct exec *x = call->x;
+    bool is_replay = exec_is_replay(x);
+    uint64_t each = change->name.len;
+    uint64_t places = 0;
+    struct json_place place;
+    for (int i = first; i <= last; i++)
+        each += x->argv[i].len + 1;
+    for (size_t i = 0; i < change->count; i++) {
+        json_change_place(change, i, &place);
+        if (place.depth + depth > (is_replay ? JSON_DEPTH_MAX : JSON_WRITE_DEPTH_MAX) && first <= last)
+            return json_reply_error(x, REPLY_ERR_JSON_DEPTH);
+        for (unsigned step = 0; !call->path.is_plain && step < place.depth; step++)
+            places += place.steps[step].name.len + 4;
+    }
+    uint64_t added = each < JSON_DOC_TEXT_MAX ? each * change->count : JSON_DOC_TEXT_MAX;
+    if (change->count > 1 && !is_replay && added + places > exec_string_bytes_max(x))
+        return json_reply_error(x, REPLY_ERR_JSON_GROWTH);
+    uint64_t len = call->doc.is_large ? json_doc_text_len(call->doc) : 0;
+    if (added > JSON_DOC_TEXT_MAX || len + added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
+        return json_reply_error(x, REPLY_ERR_JSON_SIZE);
+    return json_has_memory(x, added);
+}
+
+void json_change_replace(struct json_change *change, struct json_doc doc) {
+    struct json_call *call = &change->call;
+    if (call->doc.is_large)
+        lazyfree_put(&call->x->engine->lazyfree, json_new(BYTES_LIT(""), call->doc));
+    else
+        json_doc_free(call->doc);
+    call->doc = doc;
+}
+
+void json_change_put(struct json_change *change, const struct json_place *place,
+                     const struct json_value *value) {
+    if (place->depth == 0)
+        json_change_replace(change, json_doc_new(value, change->call.doc.seed));
+    else
+        json_doc_put(&change->call.doc, place, value);
+}
+
+void json_change_store(struct json_change *change) {
+    struct key_view *kv = &change->call.kv;
+    if (kv->entry == NULL) {
+        key_put(kv, json_new(kv->key, change->call.doc));
+        return;
+    }
+    json_set_doc(kv->entry, change->call.doc);
+    key_swap(kv, kv->entry);
+}
+
+void json_change_effect(struct json_change *change, int argc, const struct bytes *argv, int path_at,
+                        const struct json_place *place) {
+    struct buf path = {0};
+    if (effect_try_count(&change->call.kv))
+        return;
+    struct bytes *copy = memcpy(mem_alloc((size_t)argc * sizeof *argv), argv, (size_t)argc * sizeof *argv);
+    json_path_put_place(&path, place);
+    copy[path_at] = buf_bytes(&path);
+    effect_put(&change->call.kv, argc, copy);
+    mem_free(copy);
+    buf_deinit(&path);
+}
+
+void json_change_publish(struct json_change *change, const char *event) {
+    struct key_view *kv = &change->call.kv;
+    struct json_place place;
+    struct exec *x = kv->x;
+    struct bytes plain[4];
+    const struct bytes *argv = x->argv;
+    int argc = x->argc;
+    if (change->skipped != 0) {
+        for (argc = 0; argc < (int)COUNT_OF(plain) && argc + change->skipped < x->argc; argc++)
+            plain[argc] = x->argv[argc < 2 ? argc : argc + change->skipped];
+        argv = plain;
+    }
+    if (change->call.path.is_plain) {
+        effect_put(kv, argc, argv);
+    } else {
+        for (size_t i = 0; i < change->count; i++) {
+            json_change_place(change, i, &place);
+            json_change_effect(change, argc, argv, change->path_at - change->skipped, &place);
+        }
+        *effect_dirty_counter(kv) -= change->count - 1;
+    }
+    exec_event(kv, EVENT_MODULE, event);
+}
+
+void json_change_end(struct json_change *change, const char *event) {
+    if (change->count == 0)
+        return;
+    json_change_store(change);
+    json_change_publish(change, event);
+}

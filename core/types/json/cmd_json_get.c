@@ -1,0 +1,189 @@
+/* cmd_json_get.c: JSON.GET and JSON.MGET. */
+#include "core/json/json_string.h"
+#include "core/types/json/cmd_json.h"
+
+enum { PATHS_MAX = 1024 };
+
+struct get {
+    struct json_call call;
+    enum json_reply_format as;
+    struct json_format format;
+    bool has_format;
+    size_t path_count;
+    struct bytes paths[PATHS_MAX];
+};
+
+/* Returns false if the text grows too long. A legacy path needs a match. */
+static bool write_matches(struct json_writer *w, const struct json_matches *matches, bool is_legacy) {
+    if (is_legacy)
+        return json_write(w, matches->at[0].value);
+    json_write_open(w, '[');
+    for (size_t i = 0; i < matches->count; i++) {
+        json_write_item(w, i == 0, NULL);
+        if (!json_write(w, matches->at[i].value))
+            return false;
+    }
+    json_write_close(w, ']', matches->count == 0);
+    return true;
+}
+
+static bool write_path(struct json_call *call, struct json_writer *w, struct bytes path, bool is_legacy) {
+    call->matches.wants_one = is_legacy;
+    if (!json_call_find(call, path))
+        return false;
+    if (is_legacy && call->matches.count == 0)
+        return json_reply_error(call->x, REPLY_ERR_JSON_NO_PATH);
+    return write_matches(w, &call->matches, is_legacy) ||
+           json_reply_error(call->x, REPLY_ERR_JSON_REPLY_SIZE);
+}
+
+static bool is_repeated(const struct get *get, size_t nth) {
+    for (size_t i = 0; i < nth; i++)
+        if (bytes_equal(get->paths[i], get->paths[nth]))
+            return true;
+    return false;
+}
+
+/* Several paths give an object, in which one JSONPath makes all values arrays. */
+static bool write_paths(struct get *get, struct json_writer *w) {
+    bool is_legacy = true;
+    for (size_t i = 0; i < get->path_count; i++)
+        is_legacy = is_legacy && json_path_is_legacy(get->paths[i]);
+    if (get->path_count == 1)
+        return write_path(&get->call, w, get->paths[0], is_legacy);
+    json_write_open(w, '{');
+    for (size_t i = 0; i < get->path_count; i++) {
+        if (is_repeated(get, i))
+            continue;
+        json_write_item(w, i == 0, &get->paths[i]);
+        if (!write_path(&get->call, w, get->paths[i], is_legacy))
+            return false;
+    }
+    json_write_close(w, '}', false);
+    return true;
+}
+
+static void reply_expanded(struct get *get) {
+    struct json_call *call = &get->call;
+    struct resp_out *out = call->x->out;
+    size_t mark = resp_defer(out);
+    enum reply_err error = REPLY_ERR_JSON_STEPS;
+    bool is_ok = true;
+    resp_array(out, get->path_count);
+    for (size_t i = 0; is_ok && i < get->path_count; i++) {
+        if (!json_call_parse(call, get->paths[i])) {
+            resp_undo(out, mark);
+            json_call_refuse_path(call);
+            return;
+        }
+        is_ok = json_path_find(&call->path, json_doc_root(call->doc), &call->matches);
+        resp_array(out, call->matches.count);
+        for (size_t m = 0; is_ok && m < call->matches.count; m++) {
+            is_ok = resp_defer(out) - mark <= json_call_reply_max(call) &&
+                    json_reply_value(out, call->matches.at[m].value, get->as,
+                                     get->has_format ? &get->format : NULL, json_call_reply_max(call));
+            error = is_ok ? error : REPLY_ERR_JSON_REPLY_SIZE;
+        }
+    }
+    if (!is_ok) {
+        resp_undo(out, mark);
+        resp_err(out, error);
+    }
+}
+
+/* Reads the option at argv[i], whose value goes to *text unless it is FORMAT. */
+static bool read_option(struct exec *x, int i, struct bytes *text, struct get *get) {
+    if (text == NULL && x->out->proto < 3)
+        return json_reply_error(x, REPLY_ERR_JSON_FORMAT_RESP2);
+    if (i + 1 == x->argc) {
+        cmd_reply_arity(x);
+        return false;
+    }
+    if (text == NULL)
+        return json_arg_format(x, i + 1, "STRING", &get->as);
+    *text = x->argv[i + 1];
+    get->has_format = true;
+    return json_string_valid_len(*text) == text->len || json_reply_error(x, REPLY_ERR_JSON_WANTS_UTF8);
+}
+
+static bool read_arguments(struct exec *x, struct get *get) {
+    for (int i = 2; i < x->argc; i++) {
+        struct bytes word = x->argv[i];
+        struct bytes *text = bytes_is_word(word, "indent")    ? &get->format.indent
+                             : bytes_is_word(word, "newline") ? &get->format.newline
+                             : bytes_is_word(word, "space")   ? &get->format.space
+                                                              : NULL;
+        if (text != NULL || bytes_is_word(word, "format")) {
+            if (!read_option(x, i++, text, get))
+                return false;
+        } else if (get->path_count == PATHS_MAX) {
+            resp_errorf(x->out, "ERR more than %d paths", PATHS_MAX);
+            return false;
+        } else if (!bytes_is_word(word, "noescape")) {
+            get->paths[get->path_count++] = word;
+        }
+    }
+    if (get->path_count == 0)
+        get->paths[get->path_count++] = json_arg_path(x, 0);
+    return true;
+}
+
+static void reply_paths(struct get *get) {
+    struct json_call *call = &get->call;
+    struct buf text = {0};
+    struct json_writer w = {&text, json_call_reply_max(call), get->has_format ? &get->format : NULL, 0};
+    if (call->doc.block == NULL)
+        resp_null(call->x->out);
+    else if (get->as != JSON_AS_TEXT)
+        reply_expanded(get);
+    else if (write_paths(get, &w))
+        resp_bulk(call->x->out, buf_bytes(&text));
+    mem_free(text.ptr);
+}
+
+/* JSON.GET key [INDENT text] [NEWLINE text] [SPACE text] [FORMAT STRING | EXPAND1 | EXPAND] [path ...] */
+void cmd_json_get(struct exec *x) {
+    struct get get;
+    get.as = JSON_AS_TEXT;
+    get.format = (struct json_format){0};
+    get.has_format = false;
+    get.path_count = 0;
+    if (!read_arguments(x, &get))
+        return;
+    if (json_call_open(&get.call, x, x->argv[1], false))
+        reply_paths(&get);
+    json_call_close(&get.call);
+}
+
+/* A limit fails only this key's element. */
+static void reply_one_key(struct json_call *call, struct json_path *path, struct buf *text) {
+    struct json_writer w = {text, json_call_reply_max(call), NULL, 0};
+    call->matches.wants_one = path->is_legacy;
+    text->len = 0;
+    if (!json_path_find(path, json_doc_root(call->doc), &call->matches))
+        resp_err(call->x->out, REPLY_ERR_JSON_STEPS);
+    else if (path->is_legacy && call->matches.count == 0)
+        resp_null(call->x->out);
+    else if (!write_matches(&w, &call->matches, path->is_legacy))
+        resp_err(call->x->out, REPLY_ERR_JSON_REPLY_SIZE);
+    else
+        resp_bulk(call->x->out, buf_bytes(text));
+}
+
+/* JSON.MGET key [key ...] path. As in Redis, an invalid path gives nil for every key. */
+void cmd_json_mget(struct exec *x) {
+    struct json_path path;
+    struct buf text = {0};
+    bool is_valid = json_path_init(&path, x->argv[x->argc - 1], &text);
+    resp_array(x->out, (size_t)x->argc - 2);
+    for (int i = 1; i < x->argc - 1; i++) {
+        struct json_call call;
+        if (json_call_try_open(&call, x, x->argv[i], false) && call.doc.block != NULL && is_valid)
+            reply_one_key(&call, &path, &text);
+        else
+            resp_null(x->out);
+        json_call_close(&call);
+    }
+    json_path_deinit(&path);
+    buf_deinit(&text);
+}

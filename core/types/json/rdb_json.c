@@ -1,0 +1,66 @@
+/* rdb_json.c: a document is one string: its text in encoding 3, or CBOR in encoding 4, which Redis 8.8 writes. Basalt
+ * writes 3, which every Redis 8 and Valkey's JSON module read. */
+#include "core/json/json_write.h"
+#include "core/rdb/rdb_module.h"
+#include "core/rdb/rdb_types.h"
+#include "core/types/json/json.h"
+
+enum { VERSION_TEXT = 3, VERSION_CBOR = 4 };
+
+/* A text that takes several steps is not compressed. */
+static bool json_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
+    struct json_doc doc = json_doc_of(saver->entry, 0);
+    struct json_write_cursor *cursor = RDB_SAVER_CURSOR(saver, struct json_write_cursor);
+    if (!saver->is_begun && (!doc.is_large || json_doc_text_len(doc) <= bytes_max)) {
+        struct buf text = {0};
+        (void)json_write_step(&(struct json_writer){&text, SIZE_MAX, NULL, 0}, json_doc_root(doc), saver->cow,
+                              cursor);
+        rdb_module_put_string(w, buf_bytes(&text));
+        buf_deinit(&text);
+        return true;
+    }
+    if (!saver->is_begun) {
+        rdb_writer_length(w, RDB_MODULE_STRING);
+        rdb_writer_length(w, json_doc_text_len(doc));
+        saver->is_begun = true;
+    }
+    struct json_writer writer = {.out = w->out, .len_max = w->out->len + 1};
+    writer.len_max += bytes_max < JSON_DOC_TEXT_MAX ? bytes_max : JSON_DOC_TEXT_MAX;
+    return json_write_step(&writer, json_doc_root(doc), saver->cow, cursor);
+}
+
+struct loader {
+    struct json_build build;
+    struct pace *pace;
+};
+
+static bool load_token(void *ctx, const struct json_token *token) {
+    struct loader *loader = ctx;
+    return json_build_add(&loader->build, token) && pace_step(loader->pace, 0, 0);
+}
+
+static struct entry *json_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
+                               const struct rdb_load *how, ATTR_UNUSED enum rdb_loaded *result_out) {
+    struct rdb_string text;
+    struct loader loader;
+    struct entry *e = NULL;
+    rdb_module_get_string(r, &text);
+    json_build_init(&loader.build, how->rules->hash.seed, text.bytes.len);
+    loader.pace = r->pace;
+    if (!rdb_reader_has_failed(r) && text.bytes.len <= JSON_DOC_TEXT_MAX &&
+        (how->module_version == VERSION_CBOR
+             ? json_cbor_parse(text.bytes, load_token, &loader)
+             : json_parse(text.bytes, load_token, &loader, NULL) == JSON_PARSED))
+        e = entry_set_expire(json_new(how->key, json_build_take(&loader.build)), how->expire_ms);
+    if (e == NULL || (json_doc_of(e, 0).is_large && json_doc_text_len(json_doc_of(e, 0)) > JSON_DOC_TEXT_MAX))
+        rdb_reader_fail(r);
+    json_build_deinit(&loader.build);
+    rdb_string_deinit(&text);
+    return e;
+}
+
+const struct rdb_type_ops rdb_json_ops = {
+    .module_versions = {.oldest = VERSION_TEXT, .newest = VERSION_CBOR, .written = VERSION_TEXT},
+    .save_step = json_save_step,
+    .load = json_load,
+};

@@ -1,0 +1,157 @@
+"""What JSON has beyond, or does differently from, RedisJSON 8.8.0, which test/compat compares it with."""
+
+import json
+import random
+import struct
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from support.fake_primary import FakePrimary
+from support.replication import DEBUG, RawReplica, info
+from support.resp import Error
+
+SEEDS = Path(__file__).parents[2] / "fuzz/corpus/rdb"
+ITEMS = [{"n": 1, "s": "ab", "t": [1, 2]}, {"n": 2.0, "s": "é😀", "t": []}, {"n": 2**63, "s": "a\nb", "b": True}, {"n": None, "b": False}]
+FILTERS = {  # RFC 9535; the positions in ITEMS
+    "!@.t": [2, 3], "!(@.n == 1 || @.b)": [1], "@.n == 2": [1], "@.n > 9223372036854775807": [2], "@.n == 0.1e1": [0],
+    "@.n == null": [3], "@.x == @.y": [0, 1, 2, 3], "@.x <= @.y && @.x != 1": [0, 1, 2, 3], "@.b > false": [], "@.t <= @.t": [0, 1, 2, 3],
+    "@.t == $[0].t": [0], "@.s < 'b'": [0, 2], r"@.s == '\u00e9\ud83d\ude00'": [1], "length(@.s) == 2": [0, 1], "length(@) == 2": [3],
+    "length(@.n) == 1": [], "count(@..*) == 5": [0], "value(@.t[*]) == 1": [], "value(@..b) == true": [2], "@.t[?@ > 1]": [0],
+    "match(@.s, 'a.')": [0], "match(@.s, 'a')": [], "search(@.s, 'a.b')": [], r"search(@.s, '^\\p{Ll}.$')": [0, 1],
+    "match(@.s, @.s)": [0, 1, 2], "!search(@.s, '(')": [0, 1, 2, 3], "@.s =~ '(?=a)'": [], r"@.s =~ '(a)\\1?'": [], "@.s =~ '[(*b]'": [0, 2],
+}
+SELECTORS = {"::-1": [3, 2, 1, 0], "2:0:-1": [2, 1], "::0": [], "-9:9:3": [0, 3], "-5": [], "-4": [0], " 1 , 'n', :1, *": [1, 0, 0, 1, 2, 3]}
+INVALID_PATHS = ["$.", "$..", "$[", "$[]", "$[01]", "$[1 2]", "$['a]", r"$['\ud800']", "$[?]", "$[?@==]", "$[?@==1.]", "$[?!@==1]", "$[?(@]",
+                 "$[?length(@)]", "$[?length(@.*)==1]", "$[?count(1)==1]", "$[?match(@)]", "$[?match(@,'')==true]", "$[?f(@)]", b"$.\xff",
+                 "$" + ".a" * 5000, "$[?" + "(" * 60 + "@" + ")" * 60 + "]", "$" + "[?@" * 9 + "]" * 9, "$[?" + "||".join(["@=~'a'"] * 33) + "]"]
+
+
+def compact(value):
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
+
+
+def get(client, key, *paths):
+    return json.loads(client("JSON.GET", key, *paths))
+
+
+def test_paths_follow_the_rfc(client):
+    client("JSON.SET", "k", "$", compact(ITEMS))
+    for selector, positions in ({f"?{test}": found for test, found in FILTERS.items()} | SELECTORS).items():
+        assert get(client, "k", f"$[{selector}]") == [ITEMS[i] for i in positions], selector
+    for path in INVALID_PATHS:
+        assert client("JSON.GET", "k", path).startswith("ERR invalid path: "), path
+
+
+def test_doubles_survive_parsing_printing_and_saving(client):
+    rng = random.Random(1)
+    doubles = [x for x in struct.unpack("3000d", rng.randbytes(24000)) if abs(x) < float("inf")] + [5e-324, 1.7976931348623157e308]
+    doubles += [x for x in struct.unpack("500f", rng.randbytes(2000)) if abs(x) < float("inf")]
+    decimals = [rng.randrange(-10**digits, 10**digits) / 10**rng.randrange(1, 5) for digits in range(1, 14) for _ in range(100)]
+    client("JSON.SET", "k", "$", compact([doubles, decimals]))
+    client("RESTORE", "r", 0, client("DUMP", "k"))
+    assert get(client, "r", "[0]") == doubles and client("JSON.GET", "r", "[1]") == compact(decimals)
+
+
+def test_the_dump_of_redis_8_8_is_loaded_exactly_and_validated(new_server):
+    """The seed is the module's DUMP, with every typed array. It prints the floats of "f16" and "f32" with fewer digits."""
+    client, body = new_server(args=DEBUG).client(), (SEEDS / "module_json_cbor").read_bytes()
+    client.do("DEBUG SET-SKIP-CHECKSUM-VALIDATION 1")
+
+    def restore(cbor, version=4):
+        head = body[:9] + bytes([version, 5]) + struct.pack(">H", 0x4000 | len(cbor))
+        return "RESTORE", "k", 0, head + cbor + b"\0\x0a\0" + bytes(8), "REPLACE"
+
+    cbor = body[13:-1]
+    assert client(*restore(cbor)) == "OK"
+    assert compact(get(client, "k")) == compact({
+        "u8": [1, 255], "i8": [-128, 2], "u16": [1, 65535], "i16": [-300, 2], "u32": [1, 4000000000], "i32": [-70000, 1], "u64": [1, 2**64 - 1],
+        "i64": [-2**63, 1], "f16": [-0.5, 2**-24], "f32": [1 + 2**-20, 0.5], "f64": [0.1, 2.0],
+        "mixed": [0, -1, 300, -70000, 2**64 - 1, 1.5, 100000.5, 0.1, "é\n", None, True, False, [], {}], "bf16": [1.5, -1000.0]})
+    damaged = [cbor[:end] for end in range(len(cbor))] + [cbor + b"\0", b"\x81" * 129 + b"\0"]
+    damaged += map(bytes.fromhex, ["f97c00", "f7", "61ff", "a10000", "9fff", "3b" + "ff" * 8, "9b" + "ff" * 8, "d8454100", "d84100", "4100"])
+    commands = [*map(restore, damaged), restore(b"[1,]", 3), restore(b"[" * 129 + b"]" * 129, 3)]
+    assert set(client.pipeline(*commands)) == {Error("ERR Bad data format")}
+
+
+def test_an_error_changes_no_match(client):
+    document = compact({"n": [1, 2**62], "a": [[1], []], "deep": json.loads("[" * 126 + "]" * 126)})
+    client("JSON.SET", "k", "$", document)
+    deepest = "$.deep" + "[0]" * 125
+    for command, error in (("JSON.NUMMULTBY k $.n[*] 2", "overflow"), ("JSON.NUMMULTBY k $.n[0,0] 4294967296", "overflow"),
+                           ("JSON.ARRINSERT k $.a[*] 1 0", "out of bounds"), ("JSON.MSET k $.n 1 other $.n 1", "at the root"),
+                           (f"JSON.ARRAPPEND k {deepest} []", "recursion"), (f"JSON.SET k {deepest} [[]]", "recursion"),
+                           (f"JSON.MERGE k {deepest} [[]]", "recursion"), ("JSON.SET k $ [1e5] FPHA FP16", "out of range"),
+                           ("JSON.SET k $ 1 FORMAT BSON", "not supported")):
+        assert error in client(*command.split()), command
+    assert client("JSON.GET", "k") == document
+
+
+def test_nested_and_repeated_matches_are_removed_once(client):
+    for command, count, left in ("JSON.DEL k $.a[0,0,2]", 2, {"a": [[2]]}), ("JSON.CLEAR k $..*", 1, {"a": []}), ("JSON.CLEAR k $.a[0,0]", 1, {"a": [0, [2], 3]}):
+        client("JSON.SET", "k", "$", '{"a":[1,[2],3]}')
+        assert (client.do(command), get(client, "k")) == (count, left)
+
+
+def test_work_and_results_are_limited(new_server):
+    client = new_server(args={"proto-max-bulk-len": "1mb"}).client()
+    client("JSON.SET", "k", "$", compact({"a": [[[0] * 100]], "s": "a" * 100000, "x": "a" * 40}))
+    many = ",".join("0" * 1100)
+    repeated = "$[" + ",".join(["'s'"] * 20) + "]"
+    for command, error in ((("JSON.TYPE", "k", f"$.a[{many}][{many}]"), "too many matches"),
+                           (("JSON.GET", "k", "$[?@=~'" + "a" * 5000 + "']"), "too many steps"),
+                           (("JSON.GET", "k", repeated), "reply would exceed"), (("JSON.RESP", "k", repeated), "reply would exceed"),
+                           (("JSON.GET", "k", "INDENT", " " * 10000), "reply would exceed"), (("JSON.GET", "k", *"a" * 1025), "more than 1024"),
+                           (("JSON.SET", "k", "$.a[0][0][*]", compact("b" * 20000)), "change to all matches")):
+        assert error in client(*command), command[:2]
+    assert "reply would exceed" in client("JSON.MGET", "k", repeated)[0]
+    assert "too many steps" in client("JSON.DEL", "k", "$[?@=~'^(a+)+b$|^(a|aa)+[cd]']")
+    assert client.do("JSON.OBJLEN k") == 3
+
+
+def test_acl_checks_every_key_for_the_access_it_needs(new_server):
+    server = new_server(shards=4)
+    client, user = server.client(), server.client()
+    client.pipeline("JSON.MSET r $ 1 w $ 2 secret $ 3", "ACL SETUSER u reset on nopass +@json %R~r %W~w")
+    user.do("AUTH u x")
+    assert user.pipeline("JSON.MGET r r $", "JSON.SET w $ 2", "JSON.DEBUG MEMORY r $.a") == [[b"[1]", b"[1]"], "OK", []]
+    for command in ("JSON.MGET r secret $", "JSON.MSET w $ 0 secret $ 0", "JSON.DEBUG MEMORY secret", "JSON.SET r $ 0", "JSON.DEL r", "JSON.GET w",
+                    "JSON.NUMINCRBY w $ 0"):
+        assert user.do(command).code == "NOPERM", command
+    assert client.do("JSON.MGET r w secret .") == [b"1", b"2", b"3"]
+    assert client.do("JSON.DEBUG MEMORY r") > 0
+
+
+def test_paths_that_redis_may_misread_are_propagated_as_places(new_server):
+    server = new_server(shards=4, args={"repl-redis-modules": "ReJSON", "appendonly": "yes"})
+    client, replica = server.client(3), RawReplica(server, options=("capa", "rdb-channel-repl"))
+    writes = {
+        'JSON.SET k $ {"a":[1,2,3,4],"q\\"":[true]}': None,
+        "JSON.NUMINCRBY k .a[*] 1": None,
+        "JSON.DEL k $.a[?!(@>3)]": ['JSON.DEL k $["a"][1]', 'JSON.DEL k $["a"][0]'],
+        "JSON.TOGGLE k $..[-1]": ['JSON.TOGGLE k $["q\\""][0]'],
+        "JSON.SET k $.é 1 NX": ['JSON.SET k $["é"] 1 NX'],
+        "JSON.ARRPOP k FORMAT EXPAND $.a 0": ["JSON.ARRPOP k $.a 0"],
+        "JSON.MSET j . 1 k $.b 2 k $.no.c 3": ["JSON.MSET j $ 1", 'JSON.MSET k $["b"] 2'],
+        "JSON.SET k $.no.c 3": [],
+    }
+    for write, effects in writes.items():
+        assert not isinstance(client(*write.split()), Error)
+        got = [line.encode("latin-1").decode() for line in replica.writes(client) if line.startswith("JSON")]
+        assert got == ([write] if effects is None else effects)
+    before = client.do("JSON.MGET k j .")
+    server.terminate()
+    server.start()
+    assert server.client().do("JSON.MGET k j .") == before
+
+
+def test_commands_from_a_primary_select_what_they_did_in_redis(new_server):
+    replica = new_server().client()
+    with closing(FakePrimary()) as primary:
+        replica("REPLICAOF", "127.0.0.1", primary.port)
+        primary.accept()
+        primary.send_rdb()
+        primary.apply("JSON.SET k $ [1,true,[],2]", "JSON.SET k $[-9] 5", "JSON.DEL k $[?(@.x==@.y)]", "JSON.DEL k $[?(@>false)]",
+                      "JSON.ARRAPPEND k $[?(@<=@)] 1")
+        assert (get(replica, "k"), info(replica, "unexpected_error_replies")) == ([5, [], 2], "0")
