@@ -61,6 +61,7 @@ static void push_slot(struct hnsw *graph, struct hnsw_slot slot) {
         cow_preserve(&graph->cow, graph->pages);
     if (page != old)
         graph->pages[nth] = page;
+    must(page != NULL);
     page[used] = (struct hnsw_slot){gain(graph, slot.vector), gain(graph, slot.node)};
     graph->count++;
 }

@@ -61,6 +61,7 @@ void hnsw_init_copy(struct hnsw *graph, const struct hnsw *from);
 
 static inline const struct hnsw_slot *hnsw_get(const struct hnsw *graph, uint32_t id) {
     dcheck(id < graph->count);
+    dcheck(graph->pages != NULL);
     return &graph->pages[id / HNSW_PAGE_SLOTS][id % HNSW_PAGE_SLOTS];
 }
 

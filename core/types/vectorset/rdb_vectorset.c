@@ -243,6 +243,7 @@ static bool resolve_links(struct loader *loader) {
     struct hnsw *graph = &loader->set->graph;
     struct hashtable_node *ids = (struct hashtable_node *)(void *)loader->ids.ptr;
     struct hashtable table = {0};
+    must(ids != NULL || graph->count == 0);
     bool is_valid = true;
     for (uint32_t id = 0; id < graph->count && is_valid; id++) {
         is_valid = hashtable_find(&table, ids[id].hash) == NULL && pace_step(loader->r->pace, 0, 0);
