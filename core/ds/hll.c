@@ -10,6 +10,7 @@
  * Cost: a dense add is O(1), a sparse add O(sparse_max). Whole dense values go through the kernels of simd.h. */
 #include "core/ds/hll.h"
 
+#include "core/base/murmur.h"
 #include "core/base/simd.h"
 
 #include <math.h>
@@ -28,31 +29,11 @@ enum {
 
 /* ---- hash ---- */
 
-/* MurmurHash64A (Austin Appleby, public domain), with the seed that the format prescribes. */
-static uint64_t murmur(struct bytes data) {
-    const uint64_t m = UINT64_C(0xc6a4a7935bd1e995);
-    const unsigned char *at = (const unsigned char *)data.ptr;
-    size_t left = data.len;
-    uint64_t h = UINT64_C(0xadc83b19) ^ (data.len * m);
-    for (; left >= 8; left -= 8, at += 8) {
-        uint64_t k;
-        memcpy(&k, at, sizeof(k));
-        k *= m;
-        k ^= k >> 47;
-        h = (h ^ k * m) * m;
-    }
-    if (left > 0) {
-        uint64_t tail = 0;
-        memcpy(&tail, at, left); /* little endian: the first byte is the lowest */
-        h = (h ^ tail) * m;
-    }
-    h = (h ^ h >> 47) * m;
-    return h ^ h >> 47;
-}
+#define HASH_SEED UINT64_C(0xadc83b19) /* prescribed by the format */
 
 /* The element's register and the value for it: the number of zeros below the lowest one bit, plus 1. */
 static unsigned element_value(struct bytes element, unsigned *index_out) {
-    uint64_t hash = murmur(element);
+    uint64_t hash = murmur_64(element, HASH_SEED);
     *index_out = (unsigned)(hash & (HLL_REGISTERS - 1));
     return (unsigned)__builtin_ctzll(hash >> INDEX_BITS | UINT64_C(1) << VALUE_BITS) + 1;
 }
