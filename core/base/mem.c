@@ -49,6 +49,7 @@ enum {
     MEM_COARSE_MAX = 4096,
     MEM_COARSE_STEP_BITS = 3,
     MEM_DEFRAG_BYTES_PER_EFFORT = 256,
+    MEM_LAZY_ZERO_BYTES_MIN = 1 << 20,
 };
 
 static _Thread_local struct heap *mem_heap __attribute__((tls_model("initial-exec")));
@@ -344,12 +345,34 @@ void mem_allocator_name(char *text, size_t size) {
 #endif
 }
 
-void mem_discard(void *from, size_t bytes) {
+/* Returns the whole system pages in a range to the system, after which they read as zeros. Gives their offsets in the
+ * range, which are equal if it has failed. */
+static void mem_drop_pages(void *from, size_t bytes, size_t *begin_out, size_t *end_out) {
     uintptr_t mask = (uintptr_t)sysconf(_SC_PAGESIZE) - 1;
     uintptr_t begin = ((uintptr_t)from + mask) & ~mask;
     uintptr_t end = ((uintptr_t)from + bytes) & ~mask;
-    if (begin < end)
-        (void)madvise((void *)begin, end - begin, MADV_DONTNEED); /* on failure they just stay resident */
+    bool is_dropped = begin < end && madvise((void *)begin, end - begin, MADV_DONTNEED) == 0;
+    *begin_out = is_dropped ? begin - (uintptr_t)from : 0;
+    *end_out = is_dropped ? end - (uintptr_t)from : 0;
+}
+
+void mem_discard(void *from, size_t bytes) {
+    size_t begin, end;
+    mem_drop_pages(from, bytes, &begin, &end); /* on failure they just stay resident */
+}
+
+void *mem_try_zalloc_tight(size_t bytes) {
+    if (mem_should_fail())
+        return NULL;
+    char *block = mem_has_heap() ? heap_alloc(mem_heap, bytes) : mem_malloc(mem_tight_size(bytes));
+    if (!block)
+        return NULL;
+    size_t begin = 0, end = 0;
+    if (bytes >= MEM_LAZY_ZERO_BYTES_MIN)
+        mem_drop_pages(block, bytes, &begin, &end);
+    memset(block, 0, begin);
+    memset(block + end, 0, bytes - end);
+    return block;
 }
 
 void mem_report(void (*put)(const char *text, void *ctx), void *ctx) {

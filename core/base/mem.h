@@ -48,6 +48,10 @@ void *mem_zalloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 void *mem_try_alloc(size_t bytes) ATTR_MUST_USE;
 void *mem_try_realloc(void *block, size_t bytes) ATTR_MUST_USE;
 
+/* As mem_alloc_tight, but zero-filled, and NULL when there is no memory. The pages of a large block are not touched:
+ * the system fills each when it is first used. */
+void *mem_try_zalloc_tight(size_t bytes) ATTR_MUST_USE;
+
 /* Allocates from mimalloc, never from a heap, with any power-of-two alignment. NULL when there is no memory. */
 void *mem_try_alloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 

@@ -14,10 +14,11 @@ struct flat {
     unsigned char data[]; /* aligned to 8 bytes; change it only through flat_edit */
 };
 
-/* Gives an array of `len` zeros, or NULL if there is no memory. */
+/* Gives an array of `len` zeros, or NULL if there is no memory. It does not touch the pages of a large one. */
 struct flat *flat_try_new(size_t len);
 
-/* Gives a copy. */
+/* Each gives a copy. */
+struct flat *flat_new_copy(struct bytes data);
 struct flat *flat_dup(const struct flat *flat);
 
 static inline struct bytes flat_view(const struct flat *flat) {
@@ -30,4 +31,11 @@ static inline void *flat_edit(struct cow **slot, struct flat *flat, size_t offse
     if (UNLIKELY(*slot != NULL))
         cow_preserve_pages(slot, flat, flat_view(flat), offset, len);
     return flat->data + offset;
+}
+
+/* For the reader of a frozen owner, or with a NULL `cow`: the address of what was at `offset`, up to the end of its
+ * page. Valid as for cow_read. */
+static inline const void *flat_read(const struct cow *cow, const struct flat *flat, size_t offset) {
+    size_t within = offset % COW_PAGE_BYTES;
+    return cow_read_page(cow, flat_view(flat), offset - within).ptr + within;
 }
