@@ -9,11 +9,11 @@
 static const char *const names[] = {
     "clusterscan", "cluster|flushslot",
     "cluster|migrateslots", "cluster|getslotmigrations", "cluster|cancelslotmigrations",
-    "@bloom", "@cms", "@cuckoo", "@search", "@tdigest", "@timeseries", "@topk",
+    "@search", "@timeseries",
 };
 /* clang-format on */
 
-static const char *const module_prefixes[] = {"bf.", "cf.", "cms.", "ft.", "tdigest.", "topk.", "ts."};
+static const char *const module_prefixes[] = {"ft.", "ts."};
 
 static bool is_module_command(struct bytes name, struct bytes prefix) {
     if (name.len <= prefix.len || !bytes_equal_nocase(bytes_of(name.ptr, prefix.len), prefix))

@@ -135,6 +135,8 @@ struct engine_ops {
     struct blob *(*find_arg_blob)(void *ctx, struct bytes arg);
     /* True if replay may find other values in the command's keys than it did. May be NULL. */
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
+    /* True if maxmemory allows `bytes` more, if need be after evictions. May be NULL. */
+    bool (*has_room)(void *ctx, uint64_t bytes);
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);

@@ -26,6 +26,11 @@ void rdb_module_put_string(struct rdb_writer *w, struct bytes text) {
     rdb_writer_string(w, text);
 }
 
+void rdb_module_begin_string(struct rdb_writer *w, uint64_t len) {
+    rdb_writer_length(w, RDB_MODULE_STRING);
+    rdb_writer_length(w, len);
+}
+
 bool rdb_module_put_flat(const struct rdb_saver *saver, struct rdb_writer *w, const struct flat *flat,
                          size_t *done, size_t bytes_max) {
     if (*done == 0)

@@ -26,6 +26,9 @@ void rdb_module_put_uint(struct rdb_writer *w, uint64_t value);
 void rdb_module_put_double(struct rdb_writer *w, double value);
 void rdb_module_put_string(struct rdb_writer *w, struct bytes text);
 
+/* Begins a string whose `len` bytes the caller then writes, with rdb_writer_raw. */
+void rdb_module_begin_string(struct rdb_writer *w, uint64_t len);
+
 /* Writes an array of the saver's value as a string, in steps of about `bytes_max`, and returns true after the last.
  * *done is part of the type's cursor. It is 0 before the first step, and again after the last. */
 bool rdb_module_put_flat(const struct rdb_saver *saver, struct rdb_writer *w, const struct flat *flat,

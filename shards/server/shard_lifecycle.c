@@ -7,6 +7,7 @@
 #include "core/script/script_vm.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/tracking.h"
@@ -45,6 +46,13 @@ static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
     }
     command_keys_deinit(&keys);
     return may_differ;
+}
+
+static bool shard_has_room(void *ctx, uint64_t bytes) {
+    struct shard *shard = ctx;
+    return eviction_fits(shard, bytes) ||
+           (eviction_is_possible(shard) &&
+            shard->server->base_bytes + bytes < shard->engine.config->maxmemory);
 }
 
 static bool shard_is_shard_only(void *ctx) {
@@ -92,6 +100,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .is_shard_only = shard_is_shard_only,
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
+        .has_room = shard_has_room,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
     features_init(shard);

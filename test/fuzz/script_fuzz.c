@@ -94,6 +94,7 @@ static void fuzz_open(struct fuzz_server *server) {
     *server = (struct fuzz_server){0};
     config_init_defaults(&server->config);
     server->config.proto_max_bulk_len = FUZZ_VALUE_MAX;
+    server->config.probabilistic_max_bytes = FUZZ_VALUE_MAX;
     engine_init(&server->engine, &server->config, 1, 0, 1, dispatch_handlers());
     engine_set_clock(&server->engine, (int64_t)FUZZ_START_MS * 1000);
     server->vm = script_vm_new(&host, "7.4.0", FUZZ_MEMORY_MAX);

@@ -1,0 +1,160 @@
+/* cmd_sketch.c: a short command can ask for gigabytes, so unlike other writes these check the limits first. */
+#include "core/handlers/cmd_sketch.h"
+
+enum {
+    UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
+    CHUNK_BYTES_MAX = 16 << 20,     /* as in Redis */
+};
+
+/* ---- reading ---- */
+
+static void *object_or_reply(struct key_view *kv, enum value_type type, enum reply_err missing) {
+    if (kv->entry != NULL)
+        return key_check_type(kv, type) ? entry_object(kv->entry) : NULL;
+    resp_err(kv->x->out, missing);
+    return NULL;
+}
+
+const void *cmd_sketch_read(struct exec *x, struct bytes key, enum value_type type, enum reply_err missing) {
+    struct key_view kv;
+    (void)key_open_read(x, key, &kv);
+    return object_or_reply(&kv, type, missing);
+}
+
+const void *cmd_sketch_find(struct exec *x, enum value_type type) {
+    struct key_view kv;
+    return key_open_read(x, x->argv[1], &kv) && entry_type(kv.entry) == type ? entry_object(kv.entry) : NULL;
+}
+
+void cmd_sketch_reply_field(struct exec *x, const char *name, uint64_t value) {
+    resp_simple(x->out, bytes_cstr(name));
+    resp_int(x->out, (int64_t)value);
+}
+
+/* ---- writing ---- */
+
+bool cmd_sketch_try_open_new(struct exec *x, enum value_type type, struct cmd_sketch *c_out) {
+    bool exists = key_open_write(x, x->argv[1], &c_out->kv);
+    c_out->type = type;
+    c_out->object = exists && entry_type(c_out->kv.entry) == type ? entry_object(c_out->kv.entry) : NULL;
+    c_out->held_bytes = c_out->object != NULL ? sketch_bytes(c_out->object, 0) : 0;
+    c_out->added_bytes = 0;
+    c_out->refusal = REPLY_ERR_OOM;
+    return !exists;
+}
+
+bool cmd_sketch_open(struct exec *x, enum value_type type, struct cmd_sketch *c_out) {
+    return cmd_sketch_try_open_new(x, type, c_out) || key_check_type(&c_out->kv, type);
+}
+
+void *cmd_sketch_open_existing(struct exec *x, enum value_type type, enum reply_err missing,
+                               struct cmd_sketch *c_out) {
+    (void)cmd_sketch_try_open_new(x, type, c_out);
+    return object_or_reply(&c_out->kv, type, missing);
+}
+
+struct flat *cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width) {
+    const struct engine *engine = c->kv.x->engine;
+    bool is_limited = !exec_is_replay(c->kv.x);
+    uint64_t len, added, total;
+    c->refusal = REPLY_ERR_SKETCH_TOO_LARGE;
+    if (__builtin_mul_overflow(count, width, &len) || __builtin_add_overflow(c->added_bytes, len, &added) ||
+        __builtin_add_overflow(c->held_bytes, added, &total) ||
+        (is_limited && total > engine->config->probabilistic_max_bytes))
+        return NULL;
+    c->refusal = REPLY_ERR_OOM;
+    if (is_limited && added > UNCHECKED_BYTES_MAX && engine->ops.has_room != NULL &&
+        !engine->ops.has_room(engine->ops.ctx, added))
+        return NULL;
+    c->added_bytes = added;
+    return flat_try_new(len);
+}
+
+void cmd_sketch_refuse(struct cmd_sketch *c) {
+    if (c->object != NULL)
+        value_ops(c->type)->free(c->object, 0);
+    c->object = NULL;
+    resp_err(c->kv.x->out, c->refusal);
+}
+
+void cmd_sketch_reply_item_error(struct exec *x, enum reply_err err) {
+    if (exec_is_replay(x) && err != REPLY_ERR_OOM && err != REPLY_ERR_SKETCH_TOO_LARGE)
+        resp_null(x->out);
+    else
+        resp_err(x->out, err);
+}
+
+void cmd_sketch_commit(struct cmd_sketch *c) {
+    if (c->kv.entry != NULL)
+        key_swap(&c->kv, c->kv.entry);
+    else
+        key_put(&c->kv, entry_new_object(c->kv.key, c->type, 0, c->object));
+}
+
+void cmd_sketch_commit_ok(struct cmd_sketch *c) {
+    cmd_sketch_commit(c);
+    effect_put_verbatim(&c->kv);
+    resp_ok(c->kv.x->out);
+}
+
+void cmd_sketch_effect(struct cmd_sketch *c, int argc, bool is_changed) {
+    if (is_changed) {
+        effect_put(&c->kv, argc, c->kv.x->argv);
+        return;
+    }
+    ++*effect_dirty_counter(&c->kv);
+    effect_signal_modified(&c->kv);
+}
+
+/* ---- arguments ---- */
+
+bool cmd_sketch_arg_count(struct exec *x, int i, int64_t max, enum reply_err err, int64_t *value_out) {
+    return cmd_arg_int_or(x, i, value_out, err) && cmd_require(x, *value_out > 0 && *value_out <= max, err);
+}
+
+int cmd_sketch_find_word(const struct exec *x, int from, const char *word) {
+    for (int i = from; i < x->argc; i++)
+        if (bytes_is_word(x->argv[i], word))
+            return i;
+    return 0;
+}
+
+bool cmd_sketch_has_prefix(struct bytes arg, const char *prefix) {
+    return arg.len >= strlen(prefix) && bytes_is_word(bytes_of(arg.ptr, strlen(prefix)), prefix);
+}
+
+/* ---- SCANDUMP and LOADCHUNK ---- */
+
+static void reply_chunk(struct exec *x, int64_t next, struct bytes chunk) {
+    resp_array(x->out, 2);
+    resp_int(x->out, next);
+    resp_bulk(x->out, chunk);
+}
+
+bool cmd_sketch_try_reply_chunk(struct exec *x, const struct sketch *s, int64_t iterator) {
+    uint64_t offset = (uint64_t)iterator - 1;
+    const struct flat *array = sketch_locate(s, &offset);
+    if (array == NULL)
+        return false;
+    size_t len = array->len - offset < CHUNK_BYTES_MAX ? array->len - offset : CHUNK_BYTES_MAX;
+    reply_chunk(x, iterator + (int64_t)len, bytes_of(array->data + offset, len));
+    return true;
+}
+
+void cmd_sketch_reply_header(struct exec *x, struct bytes header) {
+    reply_chunk(x, 1, header);
+}
+
+void cmd_sketch_load_chunk(struct cmd_sketch *c, int64_t iterator, enum reply_err outside,
+                           enum reply_err too_long) {
+    struct sketch *s = c->object;
+    struct bytes chunk = c->kv.x->argv[3];
+    uint64_t offset = (uint64_t)iterator - 1 - chunk.len; /* one that is negative is past the end */
+    struct flat *array = sketch_locate(s, &offset);
+    if (array == NULL || chunk.len > array->len - offset) {
+        resp_err(c->kv.x->out, array == NULL ? outside : too_long);
+        return;
+    }
+    bytes_copy_short(flat_edit(&s->cow, array, offset, chunk.len), chunk);
+    cmd_sketch_commit_ok(c);
+}

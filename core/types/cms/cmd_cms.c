@@ -1,0 +1,147 @@
+/* cmd_cms.c: the commands of count-min sketches. All writes are deterministic. */
+#include "core/handlers/cmd_sketch.h"
+#include "core/types/cms/cms.h"
+
+#include <math.h>
+
+/* ---- creating ---- */
+
+static bool open_new(struct exec *x, struct cmd_sketch *c_out) {
+    return cmd_require(x, cmd_sketch_try_open_new(x, VALUE_CMS, c_out), REPLY_ERR_CMS_EXISTS);
+}
+
+/* Propagates the dimensions, so that no replica computes them with another math library. */
+static void create(struct cmd_sketch *c, int64_t width, int64_t depth) {
+    struct flat *counters = cmd_sketch_alloc(c, (uint64_t)width, (uint64_t)depth * sizeof(uint32_t));
+    if (counters == NULL) {
+        cmd_sketch_refuse(c);
+        return;
+    }
+    c->object = cms_new(counters, (uint64_t)width, 0);
+    cmd_sketch_commit(c);
+    char text[2][NUM_INT_TEXT_MAX];
+    struct bytes argv[] = {BYTES_LIT("CMS.INITBYDIM"), c->kv.key,
+                           bytes_of(text[0], num_from_int(text[0], width)),
+                           bytes_of(text[1], num_from_int(text[1], depth))};
+    effect_put(&c->kv, COUNT_OF(argv), argv);
+    resp_ok(c->kv.x->out);
+}
+
+/* CMS.INITBYDIM key width depth */
+void cmd_cms_initbydim(struct exec *x) {
+    struct cmd_sketch c;
+    int64_t width, depth;
+    if (open_new(x, &c) && cmd_sketch_arg_count(x, 2, INT64_MAX, REPLY_ERR_CMS_WIDTH, &width) &&
+        cmd_sketch_arg_count(x, 3, cmd_sketch_limit(x, CMD_SKETCH_DEPTH_MAX), REPLY_ERR_CMS_DEPTH, &depth))
+        create(&c, width, depth);
+}
+
+/* CMS.INITBYPROB key error probability */
+void cmd_cms_initbyprob(struct exec *x) {
+    struct cmd_sketch c;
+    double error, probability;
+    if (!open_new(x, &c) ||
+        !cmd_require(x, num_parse_double(x->argv[2], &error) && error > 0 && error < 1,
+                     REPLY_ERR_CMS_ERROR) ||
+        !cmd_require(x, num_parse_double(x->argv[3], &probability) && probability > 0 && probability < 1,
+                     REPLY_ERR_CMS_PROBABILITY))
+        return;
+    double width = ceil(2 / error);
+    float depth = ceilf(log10f((float)probability) / log10f(0.5f)); /* Redis has single precision here */
+    if (cmd_require(x, width < 0x1p63 && depth >= 1 && isfinite(depth), REPLY_ERR_CMS_INIT))
+        create(&c, (int64_t)width, (int64_t)depth);
+}
+
+/* ---- counting ---- */
+
+/* CMS.INCRBY key item increment [item increment ...] */
+void cmd_cms_incrby(struct exec *x) {
+    struct cmd_sketch c;
+    int64_t increment = 0;
+    if (x->argc % 2 != 0) {
+        cmd_reply_arity(x);
+        return;
+    }
+    if (cmd_sketch_open_existing(x, VALUE_CMS, REPLY_ERR_CMS_MISSING, &c) == NULL)
+        return;
+    for (int i = 3; i < x->argc; i += 2)
+        if (!cmd_arg_int_or(x, i, &increment, REPLY_ERR_CMS_NUMBER) ||
+            !cmd_require(x, increment >= 0, REPLY_ERR_CMS_NEGATIVE))
+            return;
+    resp_array(x->out, (size_t)x->argc / 2 - 1);
+    for (int i = 3; i < x->argc; i += 2) {
+        if (x->argc > 4)
+            (void)num_parse_int(x->argv[i], &increment);
+        uint32_t count = cms_add(c.object, x->argv[i - 1], (uint64_t)increment);
+        if (count == UINT32_MAX)
+            cmd_sketch_reply_item_error(x, REPLY_ERR_CMS_INCRBY_OVERFLOW);
+        else
+            resp_int(x->out, count);
+    }
+    cmd_sketch_commit(&c);
+    effect_put_verbatim(&c.kv);
+}
+
+/* CMS.QUERY key item [item ...] */
+void cmd_cms_query(struct exec *x) {
+    const struct cms *s = cmd_sketch_read(x, x->argv[1], VALUE_CMS, REPLY_ERR_CMS_MISSING);
+    if (s == NULL)
+        return;
+    resp_array(x->out, (size_t)x->argc - 2);
+    for (int i = 2; i < x->argc; i++)
+        resp_int(x->out, cms_query(s, x->argv[i]));
+}
+
+/* CMS.INFO key */
+void cmd_cms_info(struct exec *x) {
+    const struct cms *s = cmd_sketch_read(x, x->argv[1], VALUE_CMS, REPLY_ERR_CMS_MISSING);
+    if (s == NULL)
+        return;
+    resp_map(x->out, 3);
+    cmd_sketch_reply_field(x, "width", s->width);
+    cmd_sketch_reply_field(x, "depth", s->depth);
+    cmd_sketch_reply_field(x, "count", s->total);
+}
+
+/* ---- merging ---- */
+
+static bool read_sources(struct exec *x, const struct cms *dest, struct cms_source *sources, int count) {
+    for (int i = 0; i < count; i++) {
+        sources[i].weight = 1;
+        if (x->argc > 3 + count &&
+            !cmd_arg_int_or(x, 4 + count + i, &sources[i].weight, REPLY_ERR_CMS_WEIGHT))
+            return false;
+        const struct cms *s = sources[i].sketch =
+            cmd_sketch_read(x, x->argv[3 + i], VALUE_CMS, REPLY_ERR_CMS_MISSING);
+        if (s == NULL ||
+            !cmd_require(x, s->width == dest->width && s->depth == dest->depth, REPLY_ERR_CMS_DIMENSIONS))
+            return false;
+    }
+    return true;
+}
+
+/* CMS.MERGE destination numkeys source [source ...] [WEIGHTS weight [weight ...]]
+ * No key can be opened unless numkeys is valid, because the command is routed by it. */
+void cmd_cms_merge(struct exec *x) {
+    struct cmd_sketch c;
+    int64_t count;
+    if (!cmd_arg_int_or(x, 2, &count, REPLY_ERR_CMS_NUMKEYS) ||
+        !cmd_require(x, count > 0, REPLY_ERR_CMS_NO_KEYS))
+        return;
+    int weights = cmd_sketch_find_word(x, 3, "weights");
+    enum reply_err mismatch = weights != 0 ? REPLY_ERR_CMS_WEIGHT_COUNT : REPLY_ERR_CMS_KEY_COUNT;
+    if (!cmd_require(x, count <= x->argc - 3, mismatch) ||
+        cmd_sketch_open_existing(x, VALUE_CMS, REPLY_ERR_CMS_MISSING, &c) == NULL ||
+        !cmd_require(x,
+                     weights != 0 ? weights == 3 + count && x->argc == 4 + 2 * count : x->argc == 3 + count,
+                     mismatch))
+        return;
+    struct cms_source *sources = mem_alloc((size_t)count * sizeof *sources);
+    if (read_sources(x, c.object, sources, (int)count) &&
+        cmd_require(x, cms_merge(c.object, sources, (size_t)count), REPLY_ERR_CMS_MERGE_OVERFLOW)) {
+        cmd_sketch_commit(&c);
+        cmd_effect_store(&c.kv, true);
+        resp_ok(x->out);
+    }
+    mem_free(sources);
+}

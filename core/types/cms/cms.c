@@ -1,0 +1,83 @@
+/* cms.c: an item's column in a row is its hash, with the row's number as the seed, modulo the width. */
+#include "core/types/cms/cms.h"
+
+#include "core/base/murmur.h"
+#include "core/base/num.h"
+
+struct cms *cms_new(struct flat *counters, uint64_t width, uint64_t total) {
+    struct cms init = {.sketch.part_bytes = sizeof counters,
+                       .width = width,
+                       .total = total,
+                       .depth = (uint32_t)(counters->len / sizeof(uint32_t) / width)};
+    struct cms *s = sketch_new(&init, sizeof init);
+    sketch_push(&s->sketch, &counters);
+    return s;
+}
+
+static const uint32_t *counters_of(const struct cms *s) {
+    return (const void *)sketch_array(&s->sketch, 0)->data;
+}
+
+static inline size_t index_of(const struct cms *s, struct bytes item, uint32_t row) {
+    return row * s->width + murmur_32(item, row) % s->width;
+}
+
+uint32_t cms_query(const struct cms *s, struct bytes item) {
+    const uint32_t *counters = counters_of(s);
+    uint32_t least = UINT32_MAX;
+    for (uint32_t row = 0; row < s->depth; row++) {
+        uint32_t count = counters[index_of(s, item, row)];
+        least = count < least ? count : least;
+    }
+    return least;
+}
+
+uint32_t cms_add(struct cms *s, struct bytes item, uint64_t increment) {
+    struct flat *counters = sketch_array(&s->sketch, 0);
+    uint32_t least = UINT32_MAX;
+    for (uint32_t row = 0; row < s->depth; row++) {
+        uint32_t *count =
+            flat_edit(&s->sketch.cow, counters, index_of(s, item, row) * sizeof least, sizeof least);
+        *count = increment < UINT32_MAX - *count ? *count + (uint32_t)increment : UINT32_MAX;
+        least = *count < least ? *count : least;
+    }
+    s->total += increment;
+    return least;
+}
+
+/* The weighted sum of the counters at `index`, or of the totals if that is SIZE_MAX. Negative after an overflow. */
+static inline int64_t weighted_sum(const struct cms_source *sources, size_t count, size_t index) {
+    int64_t sum = 0, term;
+    for (size_t i = 0; i < count; i++) {
+        const struct cms *from = sources[i].sketch;
+        if (__builtin_mul_overflow(index == SIZE_MAX ? from->total : counters_of(from)[index],
+                                   sources[i].weight, &term) ||
+            !num_add(sum, term, &sum))
+            return -1;
+    }
+    return sum;
+}
+
+bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
+    size_t cells = s->width * s->depth;
+    int64_t total = weighted_sum(sources, count, SIZE_MAX);
+    if (total < 0)
+        return false;
+    for (size_t i = 0; i < cells; i++)
+        if ((uint64_t)weighted_sum(sources, count, i) > UINT32_MAX)
+            return false;
+    uint32_t *counters = flat_edit(&s->sketch.cow, sketch_array(&s->sketch, 0), 0, cells * sizeof *counters);
+    for (size_t i = 0; i < cells; i++)
+        counters[i] = (uint32_t)weighted_sum(sources, count, i);
+    s->total = (uint64_t)total;
+    return true;
+}
+
+static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
+    const struct cms *s = object;
+    sketch_check(&s->sketch, 0);
+    must(s->depth != 0);
+    must(sketch_len(&s->sketch) == s->width * s->depth * sizeof(uint32_t));
+}
+
+const struct value_ops cms_value_ops = SKETCH_VALUE_OPS(check);

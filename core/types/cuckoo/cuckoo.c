@@ -1,0 +1,207 @@
+/* cuckoo.c: an item may be in two buckets of each table: that of its hash, and one that differs from it by a function
+ * of the fingerprint, so that either can be computed from the other. Nothing is random.
+ *
+ *   I1  No table has fewer buckets than an earlier one. A bucket's index thus contains its index in earlier tables. */
+#include "core/types/cuckoo/cuckoo.h"
+
+#include "core/base/murmur.h"
+
+#define BUCKETS_MAX (UINT64_C(1) << 56) /* so that the slots can be counted */
+#define NO_SLOT     SIZE_MAX
+
+/* An item, or a fingerprint that was found in a bucket. */
+struct probe {
+    uint64_t hash;
+    uint8_t fingerprint;
+};
+
+static const struct cuckoo_table *table_get(const struct cuckoo *c, size_t index) {
+    return sketch_part(&c->sketch, index);
+}
+
+/* ---- sizes ---- */
+
+struct cuckoo *cuckoo_new(struct cuckoo_shape shape, uint64_t items, uint64_t deletes) {
+    struct cuckoo c = {
+        .sketch.part_bytes = sizeof(struct cuckoo_table), .items = items, .deletes = deletes, .shape = shape};
+    return sketch_new(&c, sizeof c);
+}
+
+bool cuckoo_shape_is_valid(struct cuckoo_shape shape, uint64_t buckets) {
+    return shape.bucket_size != 0 && shape.bucket_size <= CUCKOO_BUCKET_SIZE_MAX && shape.iterations != 0 &&
+           __builtin_popcount(shape.expansion) <= 1 && __builtin_popcountll(buckets) == 1 &&
+           buckets <= BUCKETS_MAX;
+}
+
+uint64_t cuckoo_next_buckets(const struct cuckoo *c) {
+    uint64_t last = cuckoo_buckets(c, c->sketch.count - 1), expansion = c->shape.expansion;
+    if (expansion == 0 || c->sketch.count == CUCKOO_TABLES_MAX || last > BUCKETS_MAX / expansion)
+        return 0;
+    return last * expansion; /* I1 */
+}
+
+void cuckoo_push(struct cuckoo *c, struct flat *slots) {
+    sketch_push(&c->sketch, &(struct cuckoo_table){slots, slots->len / c->shape.bucket_size - 1});
+}
+
+/* ---- searching ---- */
+
+uint64_t cuckoo_hash(struct bytes item) {
+    return murmur_64(item, 0);
+}
+
+static struct probe probe_of(uint64_t hash) {
+    return (struct probe){hash, (uint8_t)(hash % 255 + 1)};
+}
+
+static uint64_t other_hash(struct probe p) {
+    return p.hash ^ (uint64_t)p.fingerprint * MURMUR_MULTIPLIER_32;
+}
+
+static size_t first_slot(const struct cuckoo *c, const struct cuckoo_table *t, uint64_t hash) {
+    return (hash & t->mask) * c->shape.bucket_size;
+}
+
+static size_t find_in_bucket(const struct cuckoo *c, const struct cuckoo_table *t, uint64_t hash,
+                             uint8_t value) {
+    for (size_t slot = first_slot(c, t, hash), end = slot + c->shape.bucket_size; slot < end; slot++)
+        if (t->slots->data[slot] == value)
+            return slot;
+    return NO_SLOT;
+}
+
+/* The first slot with `value` in the probe's two buckets, or NO_SLOT. */
+static inline size_t find(const struct cuckoo *c, const struct cuckoo_table *t, struct probe p,
+                          uint8_t value) {
+    size_t slot = find_in_bucket(c, t, p.hash, value);
+    return slot != NO_SLOT ? slot : find_in_bucket(c, t, other_hash(p), value);
+}
+
+bool cuckoo_has(const struct cuckoo *c, uint64_t hash) {
+    struct probe p = probe_of(hash);
+    for (size_t i = 0; i < c->sketch.count; i++)
+        if (find(c, table_get(c, i), p, p.fingerprint) != NO_SLOT)
+            return true;
+    return false;
+}
+
+/* If the two buckets are the same, it counts twice, as in Redis. */
+uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash) {
+    struct probe p = probe_of(hash);
+    uint64_t count = 0;
+    for (size_t i = 0; i < c->sketch.count; i++) {
+        const struct cuckoo_table *t = table_get(c, i);
+        const uint8_t *one = t->slots->data + first_slot(c, t, hash);
+        const uint8_t *other = t->slots->data + first_slot(c, t, other_hash(p));
+        for (size_t slot = 0; slot < c->shape.bucket_size; slot++)
+            count += (unsigned)(one[slot] == p.fingerprint) + (other[slot] == p.fingerprint);
+    }
+    return count;
+}
+
+/* ---- changing ---- */
+
+/* Returns what the slot held. */
+static uint8_t exchange(struct cuckoo *c, const struct cuckoo_table *t, size_t slot, uint8_t value) {
+    uint8_t *at = flat_edit(&c->sketch.cow, t->slots, slot, 1), old = *at;
+    *at = value;
+    return old;
+}
+
+/* Overwrites the first slot that has `old`, if any. */
+static inline bool replace(struct cuckoo *c, size_t table, struct probe p, uint8_t old, uint8_t value) {
+    const struct cuckoo_table *t = table_get(c, table);
+    size_t slot = find(c, t, p, old);
+    if (slot != NO_SLOT)
+        exchange(c, t, slot, value);
+    return slot != NO_SLOT;
+}
+
+/* Makes room in the last table by moving fingerprints to their other buckets. On failure it retraces its steps. */
+static bool add_by_eviction(struct cuckoo *c, struct probe p) {
+    const struct cuckoo_table *t = table_get(c, c->sketch.count - 1);
+    unsigned size = c->shape.bucket_size, step = 0;
+    for (; step < c->shape.iterations; step++) {
+        p.fingerprint = exchange(c, t, first_slot(c, t, p.hash) + step % size, p.fingerprint);
+        p.hash = other_hash(p);
+        size_t slot = find_in_bucket(c, t, p.hash, 0);
+        if (slot != NO_SLOT) {
+            exchange(c, t, slot, p.fingerprint);
+            return true;
+        }
+    }
+    while (step-- > 0) {
+        p.hash = other_hash(p);
+        p.fingerprint = exchange(c, t, first_slot(c, t, p.hash) + step % size, p.fingerprint);
+    }
+    return false;
+}
+
+bool cuckoo_add(struct cuckoo *c, uint64_t hash) {
+    struct probe p = probe_of(hash);
+    bool is_added = false;
+    for (size_t i = c->sketch.count; !is_added && i-- > 0;)
+        is_added = replace(c, i, p, 0, p.fingerprint);
+    is_added = is_added || add_by_eviction(c, p);
+    c->items += is_added;
+    return is_added;
+}
+
+/* Moves what fits into earlier tables (I1). Returns true if the table is empty then. */
+static bool drain(struct cuckoo *c, size_t table) {
+    const struct cuckoo_table *t = table_get(c, table);
+    bool is_empty = true;
+    for (size_t slot = 0; slot < t->slots->len; slot++) {
+        if (t->slots->data[slot] == 0)
+            continue;
+        struct probe p = {slot / c->shape.bucket_size, t->slots->data[slot]};
+        size_t to = 0;
+        while (to < table && !replace(c, to, p, 0, p.fingerprint))
+            to++;
+        if (to < table)
+            exchange(c, t, slot, 0);
+        is_empty &= to < table;
+    }
+    return is_empty;
+}
+
+/* Unless `is_thorough`, it stops at the first table that it cannot empty. */
+static void compact(struct cuckoo *c, bool is_thorough) {
+    for (size_t table = c->sketch.count - 1; table > 0; table--) {
+        bool is_empty = drain(c, table);
+        if (is_empty && table == c->sketch.count - 1)
+            sketch_pop(&c->sketch);
+        else if (!is_thorough)
+            break;
+    }
+    c->deletes = 0;
+}
+
+void cuckoo_compact(struct cuckoo *c) {
+    compact(c, true);
+}
+
+bool cuckoo_remove(struct cuckoo *c, uint64_t hash) {
+    struct probe p = probe_of(hash);
+    for (size_t i = c->sketch.count; i-- > 0;) {
+        if (!replace(c, i, p, p.fingerprint, 0))
+            continue;
+        c->items -= c->items != 0; /* loaded slots need not agree with the count */
+        if (++c->deletes > c->items / 10 && c->sketch.count > 1)
+            compact(c, false);
+        return true;
+    }
+    return false;
+}
+
+static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
+    const struct cuckoo *c = object;
+    sketch_check(&c->sketch, 0);
+    for (size_t i = 0; i < c->sketch.count; i++) {
+        must(cuckoo_shape_is_valid(c->shape, cuckoo_buckets(c, i)));
+        must(table_get(c, i)->slots->len == cuckoo_buckets(c, i) * c->shape.bucket_size);
+        must(i == 0 || cuckoo_buckets(c, i) == cuckoo_buckets(c, i - 1) * c->shape.expansion); /* I1 */
+    }
+}
+
+const struct value_ops cuckoo_value_ops = SKETCH_VALUE_OPS(check);

@@ -1,0 +1,66 @@
+/* cuckoo.h: a scalable cuckoo filter: a chain of tables of one-byte fingerprints, in which 0 is a free slot.
+ * Every operation leaves the same bytes as in RedisBloom 8.8.0. Thread: the value's owner. */
+#pragma once
+
+#include "core/value/sketch.h"
+
+enum {
+    CUCKOO_TABLES_MAX = 65535,
+    CUCKOO_BUCKET_SIZE_MAX = 255,
+    CUCKOO_ITERATIONS_MAX = 65535,
+    CUCKOO_EXPANSION_MAX = 32768,
+};
+
+/* A part of the sketch. */
+struct cuckoo_table {
+    struct flat *slots;
+    uint64_t mask; /* its buckets, a power of two, minus 1 */
+};
+
+struct cuckoo_shape {
+    uint16_t bucket_size; /* in slots */
+    uint16_t iterations;  /* evictions before an insertion gives up */
+    uint16_t
+        expansion; /* each table has this many times the buckets of the one before; 0: there is only one */
+};
+
+struct cuckoo {
+    struct sketch sketch;
+    uint64_t items;
+    uint64_t deletes; /* since the last compaction */
+    struct cuckoo_shape shape;
+};
+
+/* Gives a chain without tables. */
+struct cuckoo *cuckoo_new(struct cuckoo_shape shape, uint64_t items, uint64_t deletes);
+
+/* The buckets of one table. */
+static inline uint64_t cuckoo_buckets(const struct cuckoo *c, size_t index) {
+    return ((const struct cuckoo_table *)sketch_part(&c->sketch, index))->mask + 1;
+}
+
+/* Validates an untrusted shape and number of buckets of the first table. */
+bool cuckoo_shape_is_valid(struct cuckoo_shape shape, uint64_t buckets);
+
+/* The buckets of the table with which a chain that has one would grow, or 0 if it cannot. */
+uint64_t cuckoo_next_buckets(const struct cuckoo *c);
+
+/* Appends a table, and takes its slots. */
+void cuckoo_push(struct cuckoo *c, struct flat *slots);
+
+/* The other functions take an item as this hash. */
+uint64_t cuckoo_hash(struct bytes item);
+
+bool cuckoo_has(const struct cuckoo *c, uint64_t hash);
+
+/* At least the number of times that the item is in the filter. */
+uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash);
+
+/* Returns false, changing nothing, if there is no room. The caller may then push a table and try again. */
+bool cuckoo_add(struct cuckoo *c, uint64_t hash);
+
+/* Removes one occurrence, if there is any. Compacts when the deletions exceed a tenth of the items. */
+bool cuckoo_remove(struct cuckoo *c, uint64_t hash);
+
+/* Moves fingerprints to earlier tables, and frees the last tables if that empties them. O(slots x tables). */
+void cuckoo_compact(struct cuckoo *c);

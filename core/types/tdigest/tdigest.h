@@ -1,0 +1,59 @@
+/* tdigest.h: a t-digest (Dunning and Ertl, 2019): a distribution as a sorted list of centroids, which are smallest near
+ * its ends. Reading never changes it (ADR 178). Thread: the value's owner. */
+#pragma once
+
+#include "core/value/sketch.h"
+
+#define TDIGEST_WEIGHT_MAX (UINT64_C(1) << 53) /* the RDB form has weights as doubles */
+
+enum { TDIGEST_COMPRESSION_MAX = (INT32_MAX - 10) / 6 }; /* as in Redis */
+
+struct tdigest_centroid {
+    double mean;     /* finite */
+    uint64_t weight; /* observations; at least 1 */
+};
+
+struct tdigest {
+    struct sketch sketch; /* one array of centroids, which grows up to the capacity */
+    double min, max;      /* DBL_MAX and -DBL_MAX while it is empty */
+    uint64_t weight;      /* at most TDIGEST_WEIGHT_MAX */
+    uint64_t compressions;
+    uint32_t compression;
+    uint32_t count; /* of centroids */
+};
+
+/* Gives an empty digest. `compression` is 1 to TDIGEST_COMPRESSION_MAX. */
+struct tdigest *tdigest_new(uint32_t compression);
+
+/* Empties it, and keeps its array. */
+void tdigest_reset(struct tdigest *t);
+
+/* The most centroids that it may have. */
+static inline uint64_t tdigest_capacity(const struct tdigest *t) {
+    return 6 * (uint64_t)t->compression + 10;
+}
+
+static inline const struct tdigest_centroid *tdigest_centroids(const struct tdigest *t) {
+    return (const void *)sketch_array(&t->sketch, 0)->data;
+}
+
+/* The centroids for which it needs a new array before `more` are added, or 0 if the present one will do. */
+uint64_t tdigest_room_needed(const struct tdigest *t, uint64_t more);
+
+/* Takes such an array. */
+void tdigest_grow(struct tdigest *t, struct flat *array);
+
+/* Adds centroids, whose order it changes, and compresses in O(centroids). The caller has made room, and checked the
+ * total weight. */
+void tdigest_add(struct tdigest *t, struct tdigest_centroid *added, size_t count);
+
+/* Orders centroids by mean, and equal means by weight. */
+void tdigest_sort(struct tdigest_centroid *centroids, size_t count);
+
+/* The number of sorted centroids whose mean is at most `value`. */
+static inline size_t tdigest_count_up_to(const struct tdigest_centroid *list, size_t count, double value) {
+    size_t base = 0;
+    for (; count > 1; count -= count / 2) /* without a branch that depends on the data */
+        base += list[base + count / 2 - 1].mean <= value ? count / 2 : 0;
+    return base + (count == 1 && list[base].mean <= value);
+}

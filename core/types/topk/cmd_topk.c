@@ -1,0 +1,163 @@
+/* cmd_topk.c: the commands of top-k values. Their random numbers are part of the value, so writes are propagated
+ * verbatim. */
+#include "core/handlers/cmd_sketch.h"
+#include "core/types/topk/topk.h"
+
+#include <stdlib.h>
+
+#define DEFAULT_DECAY 0.9
+
+enum {
+    DEFAULT_WIDTH = 8,
+    DEFAULT_DEPTH = 7,
+    K_MAX = 1 << 20, /* most operations take O(k) */
+    INCREMENT_MAX = 100000,
+};
+
+/* TOPK.RESERVE key k [width depth decay] */
+void cmd_topk_reserve(struct exec *x) {
+    struct cmd_sketch c;
+    int64_t k, width = DEFAULT_WIDTH, depth = DEFAULT_DEPTH;
+    double decay = DEFAULT_DECAY;
+    if (x->argc != 3 && x->argc != 6) {
+        cmd_reply_arity(x);
+        return;
+    }
+    if (!cmd_require(x, cmd_sketch_try_open_new(x, VALUE_TOPK, &c), REPLY_ERR_TOPK_EXISTS) ||
+        !cmd_sketch_arg_count(x, 2, cmd_sketch_limit(x, K_MAX), REPLY_ERR_TOPK_K, &k))
+        return;
+    if (x->argc == 6 && (!cmd_sketch_arg_count(x, 3, UINT32_MAX, REPLY_ERR_TOPK_WIDTH, &width) ||
+                         !cmd_sketch_arg_count(x, 4, cmd_sketch_limit(x, CMD_SKETCH_DEPTH_MAX),
+                                               REPLY_ERR_TOPK_DEPTH, &depth) ||
+                         !cmd_require(x, num_parse_double(x->argv[5], &decay) && decay > 0 && decay <= 1,
+                                      REPLY_ERR_TOPK_DECAY)))
+        return;
+    struct flat *cells = cmd_sketch_alloc(&c, (uint64_t)width, (uint64_t)depth * sizeof(struct topk_cell));
+    struct flat *leaders =
+        cells != NULL ? cmd_sketch_alloc(&c, (uint64_t)k, sizeof(struct topk_leader)) : NULL;
+    if (leaders == NULL) {
+        mem_free(cells);
+        cmd_sketch_refuse(&c);
+        return;
+    }
+    c.object = topk_new(cells, leaders, (uint32_t)width, decay);
+    cmd_sketch_commit_ok(&c);
+}
+
+/* ---- adding ---- */
+
+static void reply_expelled(void *out, struct bytes item) {
+    resp_bulk(out, item);
+}
+
+/* With a stride of 2, each item is followed by its increment. As in Redis, the items before an invalid one count. */
+static void add_items(struct exec *x, int stride) {
+    struct cmd_sketch c;
+    struct topk *t = cmd_sketch_open_existing(x, VALUE_TOPK, REPLY_ERR_TOPK_MISSING, &c);
+    if (t == NULL)
+        return;
+    resp_array(x->out, (size_t)((x->argc - 2) / stride));
+    int end = 2;
+    for (; end < x->argc; end += stride) {
+        int64_t increment = 1;
+        if (stride == 2 &&
+            (!num_parse_int(x->argv[end + 1], &increment) || increment < 0 || increment > INCREMENT_MAX))
+            break;
+        uint32_t count = topk_add(t, x->argv[end], (uint32_t)increment);
+        if (!topk_rank(t, x->argv[end], count, reply_expelled, x->out))
+            resp_null(x->out);
+    }
+    for (int i = end; i < x->argc; i += stride)
+        cmd_sketch_reply_item_error(x, REPLY_ERR_TOPK_INCREMENT);
+    cmd_sketch_commit(&c);
+    cmd_sketch_effect(&c, end, end > 2);
+}
+
+/* TOPK.ADD key item [item ...] */
+void cmd_topk_add(struct exec *x) {
+    add_items(x, 1);
+}
+
+/* TOPK.INCRBY key item increment [item increment ...] */
+void cmd_topk_incrby(struct exec *x) {
+    if (x->argc % 2 != 0)
+        cmd_reply_arity(x);
+    else
+        add_items(x, 2);
+}
+
+/* ---- reading ---- */
+
+static const struct topk *read_topk(struct exec *x) {
+    return cmd_sketch_read(x, x->argv[1], VALUE_TOPK, REPLY_ERR_TOPK_MISSING);
+}
+
+/* TOPK.QUERY key item [item ...] */
+void cmd_topk_query(struct exec *x) {
+    const struct topk *t = read_topk(x);
+    if (t == NULL)
+        return;
+    resp_array(x->out, (size_t)x->argc - 2);
+    for (int i = 2; i < x->argc; i++)
+        resp_bool(x->out, topk_has(t, x->argv[i]));
+}
+
+/* TOPK.COUNT key item [item ...] */
+void cmd_topk_count(struct exec *x) {
+    const struct topk *t = read_topk(x);
+    if (t == NULL)
+        return;
+    resp_array(x->out, (size_t)x->argc - 2);
+    for (int i = 2; i < x->argc; i++)
+        resp_int(x->out, topk_count(t, x->argv[i]));
+}
+
+/* Compares pointers into the heap: by falling count, and then by position. */
+static int compare_leaders(const void *left, const void *right) {
+    const struct topk_leader *a = *(const struct topk_leader *const *)left;
+    const struct topk_leader *b = *(const struct topk_leader *const *)right;
+    return a->count != b->count ? (a->count < b->count ? 1 : -1) : (a > b) - (a < b);
+}
+
+/* TOPK.LIST key [WITHCOUNT]. Redis accepts any beginning of the word. */
+void cmd_topk_list(struct exec *x) {
+    bool has_counts = x->argc == 3;
+    if (x->argc > 3) {
+        cmd_reply_arity(x);
+        return;
+    }
+    struct bytes word = BYTES_LIT("withcount");
+    if (has_counts && x->argv[2].len < word.len)
+        word.len = x->argv[2].len;
+    if (!cmd_require(x, !has_counts || bytes_equal_nocase(x->argv[2], word), REPLY_ERR_TOPK_WITHCOUNT))
+        return;
+    const struct topk *t = read_topk(x);
+    if (t == NULL)
+        return;
+    const struct topk_leader **sorted = mem_alloc(t->k * sizeof *sorted);
+    size_t count = 0;
+    for (uint32_t i = 0; i < t->k; i++)
+        if (topk_leaders(t)[i].count != 0)
+            sorted[count++] = topk_leaders(t) + i;
+    qsort(sorted, count, sizeof *sorted, compare_leaders);
+    resp_array(x->out, count * (1u + has_counts));
+    for (size_t i = 0; i < count; i++) {
+        resp_bulk(x->out, flat_view(sorted[i]->name));
+        if (has_counts)
+            resp_int(x->out, sorted[i]->count);
+    }
+    mem_free(sorted);
+}
+
+/* TOPK.INFO key */
+void cmd_topk_info(struct exec *x) {
+    const struct topk *t = read_topk(x);
+    if (t == NULL)
+        return;
+    resp_map(x->out, 4);
+    cmd_sketch_reply_field(x, "k", t->k);
+    cmd_sketch_reply_field(x, "width", t->width);
+    cmd_sketch_reply_field(x, "depth", t->depth);
+    RESP_SIMPLE_LIT(x->out, "decay");
+    resp_double(x->out, t->decay);
+}

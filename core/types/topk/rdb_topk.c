@@ -1,0 +1,116 @@
+/* rdb_topk.c: the fields of a top-k value. Source: the output of DUMP with RedisBloom 8.8.0.
+ *
+ *   unsigned  k, width, depth
+ *   double    decay
+ *   string    the cells, row by row
+ *   string    k times struct stored_leader
+ *   string    k times: a name and a NUL; only the NUL for a free place
+ *
+ * Numbers in strings are little-endian. */
+#include "core/rdb/rdb_module.h"
+#include "core/rdb/rdb_types.h"
+#include "core/types/topk/topk.h"
+
+struct stored_leader {
+    uint32_t fingerprint, len;
+    uint64_t ignored;
+    uint32_t count;
+    uint32_t draws; /* padding to Redis; the first leader has topk.draws here */
+};
+
+struct cursor {
+    size_t done;   /* bytes of the cells */
+    uint64_t next; /* below k: a stored_leader; then the names */
+    bool has_cells;
+};
+
+static void save_leader(struct rdb_writer *w, const struct topk *t, const struct topk_leader *leader,
+                        bool is_first) {
+    struct stored_leader stored = {.fingerprint = leader->fingerprint,
+                                   .len = leader->name != NULL ? (uint32_t)leader->name->len : 0,
+                                   .count = leader->count,
+                                   .draws = is_first ? t->draws : 0};
+    if (is_first)
+        rdb_module_begin_string(w, t->k * sizeof stored);
+    rdb_writer_raw(w, &stored, sizeof stored);
+}
+
+static size_t save_name(struct rdb_writer *w, const struct flat *name) {
+    struct bytes text = name != NULL ? flat_view(name) : BYTES_LIT("");
+    rdb_module_begin_string(w, text.len + 1);
+    rdb_writer_raw(w, text.ptr, text.len);
+    rdb_writer_byte(w, 0);
+    return text.len;
+}
+
+static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
+    const struct topk *t = entry_object(saver->entry);
+    struct cursor *at = RDB_SAVER_CURSOR(saver, struct cursor);
+    if (!saver->is_begun) {
+        rdb_module_put_uint(w, t->k);
+        rdb_module_put_uint(w, t->width);
+        rdb_module_put_uint(w, t->depth);
+        rdb_module_put_double(w, t->decay);
+        saver->is_begun = true;
+    }
+    if (!at->has_cells) {
+        at->has_cells =
+            rdb_module_put_flat(saver, w, sketch_array(&t->sketch, TOPK_CELLS), &at->done, bytes_max);
+        return false;
+    }
+    size_t bytes = 0;
+    do {
+        const struct topk_leader *leader =
+            flat_read(saver->cow, sketch_array(&t->sketch, TOPK_LEADERS), at->next % t->k * sizeof *leader);
+        if (at->next < t->k)
+            save_leader(w, t, leader, at->next == 0);
+        else
+            bytes += save_name(w, leader->name);
+        bytes += sizeof(struct stored_leader);
+    } while (++at->next < 2 * (uint64_t)t->k && bytes < bytes_max);
+    return at->next == 2 * (uint64_t)t->k;
+}
+
+/* Only its fingerprint tells the empty item from a free place. */
+static void load_leader(struct rdb_reader *r, struct topk *t, uint32_t index, struct bytes heap) {
+    struct stored_leader stored;
+    struct rdb_string name;
+    memcpy(&stored, heap.ptr + index * sizeof stored, sizeof stored);
+    rdb_module_get_string(r, &name);
+    if (index == 0)
+        t->draws = stored.draws;
+    if (name.bytes.len == 0 || name.bytes.ptr[name.bytes.len - 1] != '\0')
+        rdb_reader_fail(r);
+    else if (name.bytes.len > 1 || stored.count != 0 || stored.fingerprint == topk_fingerprint(BYTES_NONE))
+        topk_put_leader(t, index, bytes_of(name.bytes.ptr, name.bytes.len - 1),
+                        (struct topk_cell){stored.fingerprint, stored.count});
+    rdb_string_deinit(&name);
+}
+
+static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
+                          ATTR_UNUSED enum rdb_loaded *result_out) {
+    uint64_t k = rdb_module_get_uint(r, UINT32_MAX);
+    uint64_t width = rdb_module_get_uint(r, UINT32_MAX);
+    uint64_t depth = rdb_module_get_uint(r, UINT32_MAX), len;
+    double decay = rdb_module_get_double(r);
+    if (__builtin_mul_overflow(width * depth, sizeof(struct topk_cell), &len) || len == 0 || k == 0 ||
+        !(decay > 0 && decay <= 1))
+        rdb_reader_fail(r);
+    struct flat *cells = rdb_module_get_flat(r, len);
+    struct flat *heap = rdb_module_get_flat(r, k * sizeof(struct stored_leader));
+    struct flat *leaders = heap != NULL ? flat_try_new(k * sizeof(struct topk_leader)) : NULL;
+    struct topk *t = NULL;
+    if (leaders != NULL) {
+        t = topk_new(cells, leaders, (uint32_t)width, decay);
+        for (uint32_t i = 0; i < k && !rdb_reader_has_failed(r); i++)
+            load_leader(r, t, i, flat_view(heap));
+    } else {
+        r->is_out_of_memory |= heap != NULL;
+        rdb_reader_fail(r);
+        mem_free(cells);
+    }
+    mem_free(heap);
+    return sketch_entry_new(how->key, VALUE_TOPK, t, how->expire_ms);
+}
+
+const struct rdb_type_ops rdb_topk_ops = {.save_step = save_step, .load = load};

@@ -1,0 +1,53 @@
+/* topk.h: the most frequent items of a stream, by HeavyKeeper (Gong et al., 2018): rows of counters that collisions
+ * wear down, and a heap of the k leaders. Hashes and ties are those of RedisBloom 8.8.0. Thread: the value's owner. */
+#pragma once
+
+#include "core/value/sketch.h"
+
+struct topk_cell {
+    uint32_t fingerprint, count;
+};
+
+/* An element of the heap. */
+struct topk_leader {
+    struct flat *name; /* constant; NULL if the place is free */
+    uint32_t fingerprint, count;
+};
+
+/* The parts of the sketch. */
+enum { TOPK_CELLS, TOPK_LEADERS };
+
+struct topk {
+    struct sketch sketch;
+    double decay; /* a collision decrements a count c with probability decay^c; above 0 and at most 1 */
+    uint32_t k, width, depth;
+    uint32_t
+        draws; /* random numbers used so far; the next one follows from it, so that replicas draw the same */
+};
+
+/* Gives a value that takes both arrays: whole rows of cells, and zeros for k leaders. Neither is empty. */
+struct topk *topk_new(struct flat *cells, struct flat *leaders, uint32_t width, double decay);
+
+/* The k leaders, in the order of the heap. */
+static inline const struct topk_leader *topk_leaders(const struct topk *t) {
+    return (const void *)sketch_array(&t->sketch, TOPK_LEADERS)->data;
+}
+
+uint32_t topk_fingerprint(struct bytes item);
+
+/* Copies an item into a place of the heap, without reordering it, and frees the one that was there. */
+void topk_put_leader(struct topk *t, uint32_t index, struct bytes item, struct topk_cell cell);
+
+/* Counts an item in the cells. Returns the estimate to be passed to topk_rank. */
+uint32_t topk_add(struct topk *t, struct bytes item, uint32_t increment);
+
+/* Updates the heap with the item's estimate. If that expels an item, it first passes it to `on_expel`, and returns
+ * true. O(k). */
+bool topk_rank(struct topk *t, struct bytes item, uint32_t count,
+               void (*on_expel)(void *ctx, struct bytes item), void *ctx);
+
+/* True if the item is in the heap. O(k). */
+bool topk_has(const struct topk *t, struct bytes item);
+
+/* The estimate of an item's count. O(k). */
+uint32_t topk_count(const struct topk *t, struct bytes item);

@@ -1,0 +1,124 @@
+/* sketch.c: the parts are in one block, which grows by half.
+ *
+ *   I1  While a reader or a journal may need the block of parts, it is replaced instead of changed.
+ *   I2  `bytes` is the usable size of all blocks. */
+#include "core/value/sketch.h"
+
+static struct flat **array_slot(struct sketch *s, size_t index) {
+    return (struct flat **)(void *)(s->parts + index * s->part_bytes);
+}
+
+void *sketch_new(const void *object, size_t bytes) {
+    struct sketch *s = memcpy(mem_alloc_tight(bytes), object, bytes);
+    s->bytes = mem_usable(s);
+    return s;
+}
+
+void sketch_push(struct sketch *s, const void *part) {
+    size_t used = (size_t)s->count * s->part_bytes, held = s->parts != NULL ? mem_usable(s->parts) : 0;
+    if (s->cow != NULL || used + s->part_bytes > held) { /* I1 */
+        char *parts = mem_alloc_tight(used + (size_t)(s->count / 2 + 1) * s->part_bytes);
+        cow_note_new(&s->cow, parts);
+        if (s->parts != NULL) {
+            memcpy(parts, s->parts, used);
+            cow_free(&s->cow, s->parts);
+        }
+        s->parts = parts;
+        s->bytes += mem_usable(parts) - held;
+    }
+    memcpy(s->parts + used, part, s->part_bytes);
+    struct flat *array = sketch_array(s, s->count++);
+    cow_note_new(&s->cow, array);
+    s->bytes += mem_usable(array);
+}
+
+void sketch_pop(struct sketch *s) {
+    struct flat *array = sketch_array(s, s->count - 1);
+    s->count--;
+    s->bytes -= mem_usable(array);
+    cow_free(&s->cow, array);
+}
+
+uint64_t sketch_len(const struct sketch *s) {
+    uint64_t len = 0;
+    for (size_t i = 0; i < s->count; i++)
+        len += sketch_array(s, i)->len;
+    return len;
+}
+
+struct flat *sketch_locate(const struct sketch *s, uint64_t *offset) {
+    for (size_t i = 0; i < s->count; i++) {
+        struct flat *array = sketch_array(s, i);
+        if (*offset < array->len)
+            return array;
+        *offset -= array->len;
+    }
+    return NULL;
+}
+
+struct entry *sketch_entry_new(struct bytes key, enum value_type type, void *object, int64_t expire_ms) {
+    return object != NULL ? entry_set_expire(entry_new_object(key, type, 0, object), expire_ms) : NULL;
+}
+
+/* ---- value_ops ---- */
+
+void sketch_free(void *object, ATTR_UNUSED uint8_t encoding) {
+    struct sketch *s = object;
+    if (cow_abandon(&s->cow))
+        return;
+    for (size_t i = 0; i < s->count; i++)
+        mem_free(sketch_array(s, i));
+    mem_free(s->parts);
+    mem_free(s);
+}
+
+size_t sketch_bytes(const void *object, ATTR_UNUSED uint8_t encoding) {
+    return ((const struct sketch *)object)->bytes;
+}
+
+size_t sketch_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) {
+    return 2 + (size_t)((const struct sketch *)object)->count;
+}
+
+void *sketch_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
+    const struct sketch *from = object;
+    struct sketch *s = sketch_new(from, mem_usable(from));
+    size_t used = (size_t)s->count * s->part_bytes;
+    s->cow = NULL;
+    s->parts = memcpy(mem_alloc_tight(used), from->parts, used);
+    s->bytes += mem_usable(s->parts);
+    for (size_t i = 0; i < s->count; i++) {
+        *array_slot(s, i) = flat_dup(sketch_array(from, i));
+        s->bytes += mem_usable(sketch_array(s, i));
+    }
+    return s;
+}
+
+struct cow **sketch_cow(void *object, ATTR_UNUSED uint8_t encoding) {
+    return &((struct sketch *)object)->cow;
+}
+
+bool sketch_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value_cursor *cursor,
+                   struct mem_defrag *defrag) {
+    struct sketch *s = *object;
+    if (cursor->at[0] == 0) {
+        s = *object = mem_defrag(defrag, s);
+        s->parts = mem_defrag(defrag, s->parts);
+    }
+    while (cursor->at[0] < s->count) {
+        struct flat **slot = array_slot(s, cursor->at[0]++);
+        *slot = mem_defrag(defrag, *slot);
+        if (defrag->effort_left <= 0)
+            break;
+    }
+    return cursor->at[0] >= s->count;
+}
+
+void sketch_check(const struct sketch *s, size_t other_bytes) {
+    size_t bytes = mem_usable(s) + mem_usable(s->parts) + other_bytes;
+    must(s->count > 0);
+    must((size_t)s->count * s->part_bytes <= mem_usable(s->parts));
+    for (size_t i = 0; i < s->count; i++)
+        bytes += mem_usable(sketch_array(s, i));
+    must(bytes == s->bytes); /* I2 */
+}

@@ -1,0 +1,69 @@
+/* sketch.h: the storage of the probabilistic types: a few numbers and a list of flat arrays (ADR 178).
+ *
+ * A type's object begins with a struct sketch. Each array belongs to a *part*, a struct of the type that begins with
+ * its `struct flat *`. A part is constant once it has been filled in, so the reader of a frozen value uses it directly.
+ * Thread: the value's owner. */
+#pragma once
+
+#include "core/ds/flat.h"
+#include "core/value/entry.h"
+
+struct sketch {
+    struct cow *cow;
+    char *parts;
+    size_t bytes;   /* allocated, including the object */
+    uint32_t count; /* of parts; at least 1 in a stored value */
+    uint32_t part_bytes;
+};
+
+/* Gives a copy of the `bytes` bytes of `object`, whose sketch is zero except for part_bytes. */
+void *sketch_new(const void *object, size_t bytes);
+
+static inline const void *sketch_part(const struct sketch *s, size_t index) {
+    dcheck(index < s->count);
+    return s->parts + index * s->part_bytes;
+}
+
+/* Change it only through flat_edit. */
+static inline struct flat *sketch_array(const struct sketch *s, size_t index) {
+    return *(struct flat *const *)sketch_part(s, index);
+}
+
+/* Appends a copy of a part, and takes its array. */
+void sketch_push(struct sketch *s, const void *part);
+
+/* Frees the last part. */
+void sketch_pop(struct sketch *s);
+
+/* The total length of the arrays. O(parts). */
+uint64_t sketch_len(const struct sketch *s);
+
+/* Finds the array that has byte *offset of all arrays in a row, and makes *offset relative to it. NULL past the end. */
+struct flat *sketch_locate(const struct sketch *s, uint64_t *offset);
+
+/* Gives an entry that takes the object, or NULL if that is NULL. */
+struct entry *sketch_entry_new(struct bytes key, enum value_type type, void *object, int64_t expire_ms);
+
+/* ---- members of struct value_ops; as in Redis, these types have no digest ---- */
+
+void sketch_free(void *object, uint8_t encoding);
+size_t sketch_bytes(const void *object, uint8_t encoding);
+size_t sketch_free_effort(const void *object, uint8_t encoding);
+void *sketch_dup(const void *object, uint8_t encoding);
+struct cow **sketch_cow(void *object, uint8_t encoding);
+
+/* Uses only cursor->at[0]. */
+bool sketch_defrag(void **object, uint8_t encoding, struct value_cursor *cursor, struct mem_defrag *defrag);
+
+/* Asserts the common invariants. `other_bytes` are those of blocks that only the type knows. */
+void sketch_check(const struct sketch *s, size_t other_bytes);
+
+/* The operations of a type that has no other blocks. */
+#define SKETCH_VALUE_OPS(check_)                                                                             \
+    {.free = sketch_free,                                                                                    \
+     .bytes = sketch_bytes,                                                                                  \
+     .free_effort = sketch_free_effort,                                                                      \
+     .defrag = sketch_defrag,                                                                                \
+     .dup = sketch_dup,                                                                                      \
+     .cow = sketch_cow,                                                                                      \
+     .check = check_}

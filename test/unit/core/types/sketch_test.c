@@ -1,0 +1,260 @@
+/* The probabilistic types: effects, limits, allocation failures, hostile input and the accuracy of what is random. */
+#include "test/unit/core/handlers/cmd_harness.h"
+
+#include <math.h>
+#include <stdarg.h>
+
+#define TOO_LARGE "-ERR value exceeds maximum allowed size (probabilistic-max-bytes)"
+
+/* These types have no digest, so the harness cannot compare their contents. */
+static void expect_equal_twin(struct harness *h, const char *key) {
+    struct buf ours = {0}, twins = {0};
+    struct bytes argv[] = {BYTES_LIT("DUMP"), bytes_cstr(key)};
+    harness_exec(&h->engine, &h->db, 2, 2, argv, &ours);
+    harness_exec(&h->twin, &h->db, 2, 2, argv, &twins);
+    cr_expect(bytes_equal(buf_bytes(&ours), buf_bytes(&twins)), "replay differs in %s", key);
+    buf_deinit(&ours);
+    buf_deinit(&twins);
+}
+
+static void run_steps(struct harness *h, const struct step *steps, size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        harness_steps(h, steps + i, 1);
+        expect_equal_twin(h, "k");
+    }
+}
+
+#define RUN(h, ...)                                                                                          \
+    run_steps(h, (const struct step[]){__VA_ARGS__}, COUNT_OF(((const struct step[]){__VA_ARGS__})))
+
+static const char *run(struct harness *h, const char *format, ...) ATTR_PRINTF(2, 3);
+static const char *run(struct harness *h, const char *format, ...) {
+    char line[200];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    return harness_run(h, line, NULL);
+}
+
+Test(sketch, effects_do_not_depend_on_the_settings_of_the_replica) {
+    struct harness h;
+    struct config other;
+    harness_init(&h);
+    config_init_defaults(&other);
+    other.bf_error_rate = 0.2;
+    other.bf_initial_size = other.bf_expansion_factor = other.cf_bucket_size = other.cf_expansion_factor = 7;
+    other.cf_max_expansions = other.cf_max_iterations = 1;
+    other.probabilistic_max_bytes = 1;
+    h.twin.config = &other;
+    RUN(&h, {"BF.ADD k a", ":1", "BF.RESERVE k 0.01 100 EXPANSION 2 | BF.ADD k a", ""},
+        {"BF.ADD k a", ":0", ""}, {"DEL k"},
+        {"BF.INSERT k CAPACITY 1 NONSCALING ITEMS a b c", "*2 :1 -ERR non scaling filter is full",
+         "BF.RESERVE k 0.01 1 NONSCALING | BF.INSERT k CAPACITY 1 NONSCALING ITEMS a"},
+        {"DEL k"}, {"BF.RESERVE k 0.9 5 EXPANSION 0", "+OK", "BF.RESERVE k 0.9 5 EXPANSION 0"}, {"DEL k"},
+        {"CF.INSERT k CAPACITY 4 ITEMS a b c d e f g", NULL,
+         "CF.RESERVE k 4 MAXITERATIONS 20 BUCKETSIZE 2 EXPANSION 1 | CF.INSERT k CAPACITY 4 ITEMS a b c d e "
+         "f g"},
+        {"CF.ADDNX k a", ":0", ""}, {"CF.DEL k z", ":0", ""}, {"CF.COMPACT k", "+OK", "CF.COMPACT k"},
+        {"DEL k"}, {"CMS.INITBYPROB k 0.1 0.1", "+OK", "CMS.INITBYDIM k 20 4"}, {"DEL k"},
+        {"TOPK.RESERVE k 2"}, {"TOPK.INCRBY k a 1 b x", NULL, "TOPK.INCRBY k a 1"});
+    harness_deinit(&h);
+    config_deinit(&other);
+}
+
+Test(sketch, what_a_limit_refuses_is_not_propagated) {
+    struct harness h;
+    harness_init(&h);
+    h.config.probabilistic_max_bytes = 1024;
+    RUN(&h, {"BF.RESERVE k 0.01 1000", TOO_LARGE, ""}, {"CF.INSERT k CAPACITY 2000 ITEMS a", TOO_LARGE, ""},
+        {"CMS.INITBYDIM k 9223372036854775807 9", TOO_LARGE, ""}, {"TOPK.RESERVE k 100", TOO_LARGE, ""},
+        {"CMS.INITBYDIM k 1 65536", "-CMS: invalid depth"}, {"TOPK.RESERVE k 1048577", "-TopK: invalid k"},
+        {"TDIGEST.CREATE k COMPRESSION 100001", NULL, ""}, {"EXISTS k", ":0"},
+        {"BF.RESERVE k 0.01 1 EXPANSION 1000"}, {"BF.MADD k a b c", "*2 :1 " TOO_LARGE, "BF.MADD k a"},
+        {"DEL k"}, {"CF.RESERVE k 2 BUCKETSIZE 1 EXPANSION 1024"},
+        {"CF.INSERT k ITEMS a a a b", "*4 :1 " TOO_LARGE " " TOO_LARGE " " TOO_LARGE, "CF.INSERT k ITEMS a"},
+        {"DEL k"}, {"TDIGEST.CREATE k"}, {"TDIGEST.ADD k 1 2 3 4 5 6 7 8"}, {"TDIGEST.MERGE k 2 k k", "+OK"},
+        {"TDIGEST.MERGE k 2 k k", TOO_LARGE, ""}, {"TDIGEST.ADD k 1", TOO_LARGE, ""});
+    harness_deinit(&h);
+}
+
+Test(sketch, one_command_adds_a_bounded_number_of_cuckoo_tables) {
+    struct harness h;
+    struct buf line = {0};
+    harness_init(&h);
+    run(&h, "CF.RESERVE k 2 BUCKETSIZE 1 MAXITERATIONS 1");
+    buf_printf(&line, "CF.INSERT k ITEMS");
+    for (int i = 0; i < 1030; i++)
+        buf_printf(&line, " a");
+    buf_put_char(&line, '\0');
+    cr_expect_not_null(strstr(harness_run(&h, line.ptr, NULL), ":1 -Maximum expansions reached"));
+    cr_expect_not_null(strstr(run(&h, "CF.DEBUG k"), " filters:1024 "));
+    expect_equal_twin(&h, "k");
+    buf_deinit(&line);
+    harness_deinit(&h);
+}
+
+static const char *const creations[][2] = {
+    {"BF.RESERVE k 0.01 2", "BF.MADD k a b c d e f g"},
+    {"CF.RESERVE k 4", "CF.INSERT k ITEMS a b c d e f g h i j"},
+    {"CMS.INITBYDIM k 3 2", "CMS.INCRBY k a 1 b 2"},
+    {"TOPK.RESERVE k 3 2 2 0.9", "TOPK.ADD k a b a"},
+    {"TDIGEST.CREATE k COMPRESSION 1", "TDIGEST.ADD k 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18"},
+};
+
+Test(sketch, a_failed_allocation_leaves_the_replica_equal) {
+    for (size_t i = 0; i < COUNT_OF(creations); i++) {
+        bool has_failed = false;
+        for (uint64_t nth = 1; nth <= 4; nth++) {
+            struct harness h;
+            harness_init(&h);
+            for (int step = 0; step < 4; step++) {
+                h.fail_nth = step % 2 == 0 ? nth : 0;
+                has_failed |= strstr(run(&h, "%s", creations[i][step / 2]), "-OOM") != NULL;
+                expect_equal_twin(&h, "k");
+            }
+            harness_deinit(&h);
+        }
+        cr_expect(has_failed, "%s", creations[i][0]);
+    }
+}
+
+/* ---- hostile input ---- */
+
+static struct bytes call(struct harness *h, int argc, const struct bytes *argv) {
+    buf_truncate(&h->reply, 0);
+    harness_exec(&h->engine, &h->db, 2, argc, argv, &h->reply);
+    return buf_bytes(&h->reply);
+}
+
+/* Gives the bulk string that ends the reply to a line. */
+static struct buf last_string(struct harness *h, const char *line) {
+    struct buf reply = {0}, text = {0};
+    harness_feed(&h->engine, &h->db, 2, bytes_cstr(line), &reply, NULL);
+    const char *head = memchr(reply.ptr, '$', reply.len);
+    size_t len = strtoul(head + 1, NULL, 10);
+    buf_put(&text, reply.ptr + reply.len - 2 - len, len);
+    buf_deinit(&reply);
+    return text;
+}
+
+static const char uses[] =
+    "BF.MADD h 1 2 3 4 5 6 7 8 9\nBF.INFO h\nBF.DEBUG h\nBF.SCANDUMP h 0\nBF.SCANDUMP h 2\n"
+    "CF.INSERT h ITEMS 1 2 3 4 5 6 7 8 9\nCF.DEL h a\nCF.DEL h 1\nCF.COUNT h b\nCF.COMPACT h\n"
+    "CMS.INCRBY h a 1\nCMS.MERGE h 2 h h\nTOPK.INCRBY h a 1000 z 5000\nTOPK.LIST h\nTOPK.COUNT h b\n"
+    "TDIGEST.QUANTILE h 0 0.01 0.5 0.99 1\nTDIGEST.RANK h -1e308 1 2.5 1e308\nTDIGEST.BYREVRANK h 1 5\n"
+    "TDIGEST.TRIMMED_MEAN h 0.1 1\nTDIGEST.MERGE h 3 h h h\nTDIGEST.ADD h 1e308 -1e308 0\nCOPY h copy "
+    "REPLACE\n";
+
+/* Damages each byte of argv[3] in turn. Whatever the command accepts as the key h must be usable and reloadable. */
+static void damage(struct harness *h, struct bytes *argv, struct buf data) {
+    static const uint8_t masks[] = {0x01, 0x02, 0x10, 0x40, 0x80, 0xff};
+    size_t accepted = 0, tries = data.len * COUNT_OF(masks);
+    argv[3] = buf_bytes(&data);
+    for (size_t i = 0; i < tries; i++) {
+        data.ptr[i / COUNT_OF(masks)] ^= (char)masks[i % COUNT_OF(masks)];
+        bool is_accepted = call(h, 4, argv).ptr[0] == '+';
+        data.ptr[i / COUNT_OF(masks)] ^= (char)masks[i % COUNT_OF(masks)];
+        if (is_accepted) {
+            harness_feed(&h->engine, &h->db, 2, bytes_cstr(uses), &h->reply, NULL);
+            struct buf dump = last_string(h, "DUMP h\n");
+            struct bytes again[] = {BYTES_LIT("RESTORE"), argv[1], BYTES_LIT("0"), buf_bytes(&dump),
+                                    BYTES_LIT("REPLACE")};
+            keyspace_check(h->engine.dbs[0]);
+            cr_assert_eq(call(h, 5, again).ptr[0], '+', "byte %zu", i / COUNT_OF(masks));
+            buf_deinit(&dump);
+        }
+        accepted += is_accepted;
+        cr_assert_eq(call(h, 2, (struct bytes[]){BYTES_LIT("DEL"), argv[1]}).ptr[1], '0' + is_accepted);
+    }
+    cr_expect(accepted > 0 && accepted < tries);
+    buf_deinit(&data);
+}
+
+Test(sketch, damaged_payloads_and_headers_are_refused_or_valid) {
+    static const char *const chunk_commands[][2] = {{"BF.SCANDUMP k 0\n", "BF.LOADCHUNK"},
+                                                    {"CF.SCANDUMP k 0\n", "CF.LOADCHUNK"}};
+    for (size_t i = 0; i < COUNT_OF(creations); i++) {
+        struct harness h;
+        harness_init(&h);
+        run(&h, "%s", creations[i][0]);
+        run(&h, "%s", creations[i][1]);
+        h.engine.effects_on = false;
+        h.engine.is_checksum_skipped = true;
+        h.config.rdbcompression = false;
+        h.config.probabilistic_max_bytes = 20000;
+        damage(&h, (struct bytes[4]){BYTES_LIT("RESTORE"), BYTES_LIT("h"), BYTES_LIT("0")},
+               last_string(&h, "DUMP k\n"));
+        if (i < COUNT_OF(chunk_commands))
+            damage(&h, (struct bytes[4]){bytes_cstr(chunk_commands[i][1]), BYTES_LIT("h"), BYTES_LIT("1")},
+                   last_string(&h, chunk_commands[i][0]));
+        harness_deinit(&h);
+    }
+}
+
+/* ---- estimates ---- */
+
+static double number_in(const char *reply) {
+    const char *last = strrchr(reply, ' ') + 1;
+    return strtod(last + (*last == ':'), NULL);
+}
+
+/* Wearing a count of 10 down with a decay of 0.7 takes the sum of 0.7^-c for c = 1..10 units on average: 114.7. */
+Test(sketch, an_increment_decays_a_count_like_as_many_additions) {
+    enum { ROUNDS = 200, UNITS = 1000 };
+    struct harness h;
+    double at_once = 0, singly = 0;
+    harness_init(&h);
+    for (int i = 0; i < ROUNDS; i++) {
+        run(&h, "TOPK.RESERVE k 1 1 1 0.7");
+        run(&h, "TOPK.INCRBY k old 10 a%d %d", i, UNITS);
+        at_once += UNITS + 1 - number_in(run(&h, "TOPK.COUNT k a%d", i));
+        run(&h, "DEL k");
+        run(&h, "TOPK.RESERVE k 1 1 1 0.7");
+        run(&h, "TOPK.INCRBY k old 10");
+        char item[16];
+        struct bytes add[] = {BYTES_LIT("TOPK.ADD"), BYTES_LIT("k"), bytes_of(item, num_from_int(item, i))};
+        do
+            singly++;
+        while (!bytes_equal(call(&h, 3, add), BYTES_LIT("*1\r\n$3\r\nold\r\n")));
+        singly -= 9; /* the newcomer expels the leader when it also has 10 */
+        run(&h, "DEL k");
+    }
+    cr_expect(fabs(at_once / ROUNDS - 114.7) < 12, "%f", at_once / ROUNDS);
+    cr_expect(fabs(singly / ROUNDS - 114.7) < 12, "%f", singly / ROUNDS);
+    harness_deinit(&h);
+}
+
+Test(sketch, a_t_digest_is_accurate_and_reads_do_not_change_it) {
+    enum { COUNT = 5003 }; /* a prime */
+    static const double quantiles[] = {0.001, 0.01, 0.25, 0.5, 0.9, 0.999};
+    struct harness h;
+    harness_init(&h);
+    run(&h, "TDIGEST.CREATE k");
+    for (int i = 0; i < COUNT; i++) {
+        run(&h, "TDIGEST.ADD k %d", i * 1237 % COUNT);
+        if (i % 100 == 0)
+            run(&h, "TDIGEST.QUANTILE k 0.5");
+    }
+    expect_equal_twin(&h, "k");
+    for (size_t i = 0; i < COUNT_OF(quantiles); i++) {
+        double q = quantiles[i], tolerance = 2.0 / COUNT + 0.05 * q * (1 - q);
+        cr_expect(fabs(number_in(run(&h, "TDIGEST.QUANTILE k %g", q)) / COUNT - q) < tolerance, "%g", q);
+        cr_expect(fabs(number_in(run(&h, "TDIGEST.CDF k %g", q * COUNT)) - q) < tolerance, "%g", q);
+    }
+    harness_deinit(&h);
+}
+
+Test(sketch, a_t_digest_holds_one_observation_extreme_values_and_a_limited_weight) {
+    struct harness h;
+    harness_init(&h);
+    RUN(&h, {"TDIGEST.CREATE k COMPRESSION 1"}, {"TDIGEST.ADD k 7"}, {"TDIGEST.QUANTILE k 0.5", "*1 $1 7"},
+        {"TDIGEST.CDF k 7", "*1 $3 0.5"}, {"TDIGEST.ADD k 1.7e308 -1.7e308"});
+    for (int doublings = 0; doublings < 51; doublings++)
+        cr_assert_str_eq(run(&h, "TDIGEST.MERGE k 1 k"), "+OK");
+    RUN(&h, {"TDIGEST.MERGE k 1 k", "-ERR T-Digest: overflow detected", ""});
+    cr_expect(isfinite(number_in(run(&h, "TDIGEST.QUANTILE k 0.4"))));
+    cr_expect(isfinite(number_in(run(&h, "TDIGEST.TRIMMED_MEAN k 0 0.9"))));
+    cr_expect(isfinite(number_in(run(&h, "TDIGEST.CDF k 1e308"))));
+    harness_deinit(&h);
+}
