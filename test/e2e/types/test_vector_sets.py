@@ -60,6 +60,7 @@ def test_a_long_command_outlasts_its_client_and_precedes_what_removes_its_key(ne
     client = server.client()
     fill_wide(client, rng)
     with server.client() as gone:
+        gone("PING")  # so that it is counted
         gone.send(*add_wide(rng, "new"))
     wait_for_info(client, "clients", "connected_clients", 1)
     dump, search = client("DUMP", "wide"), ("VSIM", "wide", "ELE", "new", "COUNT", 1000)
