@@ -338,10 +338,26 @@ static bool is_common_syntax(struct bytes pattern) {
     return true;
 }
 
-struct regex *regex_new_unicode(struct bytes pattern, bool is_whole) {
+/* With the flag i, PCRE2 looks up the other case of each character in a range. */
+static uint64_t compile_steps(struct bytes pattern) {
+    enum { BASE_STEPS = 4096, BYTE_STEPS = 16, WIDE_RANGE_STEPS = 1 << 20 };
+    uint64_t steps = BASE_STEPS + BYTE_STEPS * pattern.len;
+    bool has_flags = false;
+    for (size_t i = 1; i < pattern.len; i++) {
+        has_flags = has_flags || (pattern.ptr[i - 1] == '(' && pattern.ptr[i] == '?');
+        if (has_flags && pattern.ptr[i - 1] == '-' &&
+            (pattern.ptr[i] == '\\' || (pattern.ptr[i] & 0x80) != 0))
+            steps += WIDE_RANGE_STEPS;
+    }
+    return steps;
+}
+
+struct regex *regex_new_unicode(struct bytes pattern, bool is_whole, uint64_t *steps_left) {
     char why[REGEX_ERROR_MAX];
     struct buf text = {0};
-    if (!is_common_syntax(pattern))
+    uint64_t steps = compile_steps(pattern);
+    *steps_left -= steps < *steps_left ? steps : *steps_left;
+    if (*steps_left == 0 || !is_common_syntax(pattern))
         return NULL;
     BUF_PUT_LIT(&text, "(*ANYCRLF)");
     buf_put_bytes(&text, pattern);

@@ -8,7 +8,6 @@
 
 enum {
     MATCH_STEPS = 4,
-    COMPILE_STEPS = 4096,
     STEP_BYTES = 16, /* scanning them counts as one step */
 };
 
@@ -200,11 +199,10 @@ static bool has_match(struct run *run, const struct json_part *part, struct byte
         return false;
     if (!cached->is_set || !bytes_equal(buf_bytes(&cached->text), pattern)) {
         regex_free(cached->regex);
-        cached->regex = regex_new_unicode(pattern, part->kind == PART_MATCH);
+        cached->regex = regex_new_unicode(pattern, part->kind == PART_MATCH, &run->matches->steps_left);
         cached->is_set = true;
         cached->text.len = 0;
         buf_put_bytes(&cached->text, pattern);
-        (void)spend(run, COMPILE_STEPS + pattern.len * STEP_BYTES);
     }
     return cached->regex != NULL && regex_search(cached->regex, text, &run->matches->steps_left);
 }

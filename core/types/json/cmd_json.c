@@ -4,7 +4,7 @@
 #include "core/json/json_string.h"
 
 enum {
-    STEPS_BASE = 1 << 25, /* about half a second */
+    STEPS_BASE = 1 << 25,
     STEPS_PER_TEXT_BYTE = 16,
     STEPS_PER_MATCH = 32,
 };

@@ -95,6 +95,8 @@ struct json_change {
     int skipped;       /* arguments after the key that are not propagated; then at most two that follow are */
     struct bytes name; /* if set, the places are this member of each match */
     bool is_new;       /* it creates the key, and has no matches */
+    uint64_t added;    /* bytes of input that the command adds, so far */
+    uint64_t repeated; /* those for several matches, with their places */
     uint32_t *order;   /* numbers of matches */
     size_t count;
 };

@@ -16,6 +16,7 @@ bool json_change_open(struct json_change *change, struct exec *x, struct bytes k
     change->is_new = false;
     change->order = NULL;
     change->count = 0;
+    change->added = change->repeated = 0;
     return json_call_open(&change->call, x, key, true);
 }
 
@@ -108,10 +109,13 @@ bool json_change_fits(struct json_change *change, int first, int last, unsigned 
             places += place.steps[step].name.len + 4;
     }
     uint64_t added = each < JSON_DOC_TEXT_MAX ? each * change->count : JSON_DOC_TEXT_MAX;
-    if (change->count > 1 && !is_replay && added + places > exec_string_bytes_max(x))
+    change->added += added;
+    change->repeated += change->count > 1 ? added + places : 0;
+    if (!is_replay && change->repeated > exec_string_bytes_max(x))
         return json_reply_error(x, REPLY_ERR_JSON_GROWTH);
     uint64_t len = call->doc.is_large ? json_doc_text_len(call->doc) : 0;
-    if (added > JSON_DOC_TEXT_MAX || len + added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
+    if (change->added > JSON_DOC_TEXT_MAX ||
+        len + change->added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
         return json_reply_error(x, REPLY_ERR_JSON_SIZE);
     return json_has_memory(x, added);
 }

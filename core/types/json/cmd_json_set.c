@@ -151,17 +151,25 @@ void cmd_json_merge(struct exec *x) {
 struct triple {
     struct json_change change;
     struct json_doc value;
+    uint64_t steps; /* that it and the earlier ones have used for paths with several matches */
 };
 
-static bool prepare_triple(struct exec *x, int key_at, struct triple *t) {
+/* All triples are kept until the end, so they share the limits. `before` is the previous one, or zeroed. */
+static bool prepare_triple(struct exec *x, int key_at, const struct triple *before, struct triple *t) {
+    struct json_change *change = &t->change;
+    uint64_t *steps_left = &change->call.matches.steps_left;
     struct json_build value;
     t->value = (struct json_doc){0};
-    if (!json_change_open(&t->change, x, x->argv[key_at], key_at + 1) ||
-        !choose_places(&t->change, &(struct set_options){0}, JSON_CHANGE_OUTERMOST))
+    if (!json_change_open(change, x, x->argv[key_at], key_at + 1))
         return false;
+    uint64_t steps = *steps_left -= before->steps < *steps_left ? before->steps : *steps_left;
+    if (!choose_places(change, &(struct set_options){0}, JSON_CHANGE_OUTERMOST))
+        return false;
+    t->steps = before->steps + (change->call.path.is_singular ? 0 : steps - *steps_left);
+    change->added = before->change.added + (change->call.path.is_root ? x->argv[key_at + 2].len : 0);
+    change->repeated = before->change.repeated;
     if (json_arg_value(x, key_at + 2, NULL, &value) &&
-        (t->change.call.path.is_root ||
-         json_change_fits(&t->change, key_at + 2, key_at + 2, value.depth_max)))
+        (change->call.path.is_root || json_change_fits(change, key_at + 2, key_at + 2, value.depth_max)))
         t->value = json_build_take(&value);
     json_build_deinit(&value);
     return t->value.block != NULL;
@@ -224,7 +232,9 @@ void cmd_json_mset(struct exec *x) {
         return;
     }
     for (; is_ok && prepared < count; prepared++)
-        is_ok = prepare_triple(x, 1 + 3 * (int)prepared, &triples[prepared]);
+        is_ok =
+            prepare_triple(x, 1 + 3 * (int)prepared,
+                           prepared != 0 ? &triples[prepared - 1] : &(struct triple){0}, &triples[prepared]);
     for (size_t i = 0; i < prepared; i++) {
         if (is_ok)
             apply_triple(x, &triples[i]);

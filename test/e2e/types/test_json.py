@@ -103,10 +103,14 @@ def test_work_and_results_are_limited(new_server):
                            (("JSON.GET", "k", "$[?@=~'" + "a" * 5000 + "']"), "too many steps"),
                            (("JSON.GET", "k", repeated), "reply would exceed"), (("JSON.RESP", "k", repeated), "reply would exceed"),
                            (("JSON.GET", "k", "INDENT", " " * 10000), "reply would exceed"), (("JSON.GET", "k", *"a" * 1025), "more than 1024"),
-                           (("JSON.SET", "k", "$.a[0][0][*]", compact("b" * 20000)), "change to all matches")):
+                           (("JSON.SET", "k", "$.a[0][0][*]", compact("b" * 20000)), "change to all matches"),
+                           (("JSON.MSET", *("k", "$.a[0][0][*]", compact("b" * 6000)) * 2), "change to all matches"),
+                           (("JSON.MSET", *("k", "$[?@=~'(?i)[a-é]']", 1) * 40), "too many steps")):
         assert error in client(*command), command[:2]
     assert "reply would exceed" in client("JSON.MGET", "k", repeated)[0]
-    assert "too many steps" in client("JSON.DEL", "k", "$[?@=~'^(a+)+b$|^(a|aa)+[cd]']")
+    costly = "(?i)" + "[b-é]" * 32  # compiling it leaves few steps, so that the test is quick
+    assert client("JSON.DEL", "k", f"$[?@=~'^{costly}']") == 0
+    assert "too many steps" in client("JSON.DEL", "k", f"$[?@=~'^(a|aa)+[cd]|{costly}']")
     assert client.do("JSON.OBJLEN k") == 3
 
 
@@ -155,3 +159,19 @@ def test_commands_from_a_primary_select_what_they_did_in_redis(new_server):
         primary.apply("JSON.SET k $ [1,true,[],2]", "JSON.SET k $[-9] 5", "JSON.DEL k $[?(@.x==@.y)]", "JSON.DEL k $[?(@>false)]",
                       "JSON.ARRAPPEND k $[?(@<=@)] 1")
         assert (get(replica, "k"), info(replica, "unexpected_error_replies")) == ([5, [], 2], "0")
+
+
+def test_a_change_to_a_large_document_takes_little_time_and_memory(new_server, long):
+    """Anything that is linear in the size of the document would take minutes here."""
+    client = new_server(shards=2).client(timeout=120)
+    member = compact({"text": "x" * 160, "n": 1})
+    client("JSON.SET", "k", "$", b'{"text":"%s","list":[%s],"map":{%s}}' % (
+        b"x" * 20_000_000, b",".join([member] * 220_000), b",".join(b'"m%d":%s' % (i, member) for i in range(220_000))))
+    script = "return redis.call('JSON.NUMINCRBY', KEYS[1], ARGV[1], 1)"
+    before, started = client("MEMORY", "USAGE", "k"), int(info(client, "used_cpu_user").split(".")[0])
+    for i in range(0, 20_000, 100):
+        replies = client.pipeline(*(command for n in range(i, i + 100) for command in (
+            ("JSON.ARRAPPEND", "k", "list", n), ("JSON.ARRPOP", "k", "list", 0), ("JSON.SET", "k", f"map.n{n}", n), ("JSON.DEL", "k", f"map.m{n}"),
+            ("JSON.STRAPPEND", "k", "text", '"y"'), ("EVAL", script, 1, "k", "map.m219999.n"))))
+    assert replies[-6:] == [220_001, member, "OK", 1, 20_020_000, b"20001"]
+    assert float(info(client, "used_cpu_user")) - started < 30 and client("MEMORY", "USAGE", "k") < 1.1 * before
