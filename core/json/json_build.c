@@ -34,7 +34,7 @@ struct json_doc json_build_take(struct json_build *b) {
     return doc;
 }
 
-static ATTR_NOINLINE void move_to_tree(struct json_build *b, struct json_build_level *level) {
+static ATTR_NOINLINE bool move_to_tree(struct json_build *b, struct json_build_level *level) {
     struct json_value tree[JSON_REFERENCE_BYTES_MAX];
     const struct json_value *container = value_at(b, level->start);
     const struct json_value *end = value_at(b, b->bytes.len);
@@ -49,16 +49,18 @@ static ATTR_NOINLINE void move_to_tree(struct json_build *b, struct json_build_l
     b->bytes.len = level->start;
     buf_put_bytes(&b->bytes, json_value_view(tree));
     level->needs_tree = true;
+    return true;
 }
 
-static void end_item(struct json_build *b) {
+static inline bool end_item(struct json_build *b) {
     struct json_build_level *level = &b->levels[b->depth];
     if (b->depth != 0 && (level->needs_tree || ++level->count > JSON_PACKED_COUNT_MAX ||
                           b->bytes.len - level->start > JSON_PACKED_BYTES_MAX))
-        move_to_tree(b, level);
+        return move_to_tree(b, level);
+    return true;
 }
 
-static void end_container(struct json_build *b) {
+static ATTR_NOINLINE bool end_container(struct json_build *b) {
     const struct json_build_level *level = &b->levels[b->depth--];
     if (level->needs_tree) {
         b->levels[b->depth].needs_tree = true;
@@ -68,47 +70,60 @@ static void end_container(struct json_build *b) {
                2);
         header[3] = (uint8_t)level->count;
     }
-    end_item(b);
+    return end_item(b);
 }
 
-static bool is_repeated(const struct json_build *b, struct json_build_level *level, struct bytes name) {
+static ATTR_NOINLINE bool look_for_repeat(struct json_build *b, struct bytes name) {
+    struct json_build_level *level = &b->levels[b->depth];
+    const struct json_value *at = value_at(b, level->start + JSON_PACKED_HEADER_BYTES);
+    for (uint32_t left = level->count; left != 0 && !level->needs_tree;
+         left--, at = json_tree_skip(at, 1, true))
+        level->needs_tree = bytes_equal(json_value_string(at), name);
+    return true;
+}
+
+static inline bool end_name(struct json_build *b, struct bytes name) {
+    uint64_t *names = &b->levels[b->depth].names;
     size_t hash =
         name.len != 0 ? name.len + 5u * (uint8_t)name.ptr[0] + 11u * (uint8_t)name.ptr[name.len - 1] : 0;
     uint64_t bit = UINT64_C(1) << hash % 64;
-    uint32_t suspects = (level->names & bit) != 0 ? level->count : 0;
-    level->names |= bit;
-    for (const struct json_value *at = value_at(b, level->start + JSON_PACKED_HEADER_BYTES); suspects != 0;
-         suspects--, at = json_tree_skip(at, 1, true))
-        if (bytes_equal(json_value_string(at), name))
-            return true;
-    return false;
+    if (UNLIKELY((*names & bit) != 0))
+        return look_for_repeat(b, name);
+    *names |= bit;
+    return true;
 }
 
-bool json_build_add(void *ctx, const struct json_token *token) {
-    struct json_build *b = ctx;
-    struct json_build_level *level = &b->levels[b->depth];
+static ATTR_NOINLINE bool add_any(struct json_build *b, const struct json_token *token) {
     union json_scratch scratch;
-    if (token->kind == JSON_TOKEN_END) {
-        end_container(b);
-        return true;
-    }
+    size_t start = b->bytes.len;
     const struct json_value *value = json_value_from_token(token, &scratch);
     if (UNLIKELY(json_value_is_reference(value))) {
         value = json_doc__copy(&b->pool, value, &scratch);
-        level->needs_tree = true;
+        b->levels[b->depth].needs_tree = true;
     }
     struct bytes view = json_value_view(value);
-    size_t start = b->bytes.len;
     (void)bytes_copy_short(buf_room(&b->bytes, view.len), view);
     buf_commit(&b->bytes, view.len);
-    if (token->kind == JSON_TOKEN_NAME) {
-        level->needs_tree = level->needs_tree || is_repeated(b, level, token->text);
-    } else if (token->kind == JSON_TOKEN_ARRAY || token->kind == JSON_TOKEN_OBJECT) {
-        must(b->depth < JSON_DEPTH_MAX);
-        b->levels[++b->depth] = (struct json_build_level){.start = start};
-        b->depth_max = b->depth > b->depth_max ? b->depth : b->depth_max;
-    } else {
-        end_item(b);
-    }
+    if (token->kind <= JSON_TOKEN_NAME)
+        return token->kind == JSON_TOKEN_NAME ? end_name(b, token->text) : end_item(b);
+    must(b->depth < JSON_DEPTH_MAX);
+    b->levels[++b->depth] = (struct json_build_level){.start = start};
+    b->depth_max = b->depth > b->depth_max ? b->depth : b->depth_max;
     return true;
+}
+
+/* Most tokens are short strings. Their path makes only tail calls, which is why the helpers return true. */
+bool json_build_add(void *ctx, const struct json_token *token) {
+    enum { SHORT_BYTES_MAX = 32 }; /* copied without a call */
+    struct json_build *b = ctx;
+    struct bytes text = token->text;
+    bool is_name = token->kind == JSON_TOKEN_NAME;
+    if ((!is_name && token->kind != JSON_TOKEN_STRING) || !token->is_plain || text.len > SHORT_BYTES_MAX ||
+        b->bytes.cap - b->bytes.len <= text.len)
+        return token->kind == JSON_TOKEN_END ? end_container(b) : add_any(b, token);
+    char *to = b->bytes.ptr + b->bytes.len;
+    b->bytes.len += 1 + text.len;
+    *to = (char)text.len;
+    (void)bytes_copy_short(to + 1, text);
+    return is_name ? end_name(b, text) : end_item(b);
 }

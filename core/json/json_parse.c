@@ -16,6 +16,7 @@ struct parser {
     json_on_token *on_token;
     void *ctx;
     yajl_handle handle;
+    struct bytes input;
     struct json_token token;
     const char *error; /* found by a callback */
     size_t root_end;   /* offset after the last token at depth 0 */
@@ -60,14 +61,20 @@ static int on_number(void *ctx, const char *ptr, size_t len) {
     return emit(p, JSON_TOKEN_DOUBLE);
 }
 
-static int on_string(void *ctx, const unsigned char *ptr, size_t len) {
-    ((struct parser *)ctx)->token.text = bytes_of(ptr, len);
-    return emit(ctx, JSON_TOKEN_STRING);
+/* YAJL passes a string without escapes in place. */
+static inline int emit_text(struct parser *p, const unsigned char *ptr, size_t len,
+                            enum json_token_kind kind) {
+    p->token.text = bytes_of(ptr, len);
+    p->token.is_plain = (uintptr_t)ptr - (uintptr_t)p->input.ptr < p->input.len;
+    return emit(p, kind);
 }
 
-static int on_name(void *ctx, const unsigned char *ptr, size_t len) {
-    ((struct parser *)ctx)->token.text = bytes_of(ptr, len);
-    return emit(ctx, JSON_TOKEN_NAME);
+static int on_string(void *p, const unsigned char *ptr, size_t len) {
+    return emit_text(p, ptr, len, JSON_TOKEN_STRING);
+}
+
+static int on_name(void *p, const unsigned char *ptr, size_t len) {
+    return emit_text(p, ptr, len, JSON_TOKEN_NAME);
 }
 
 static int begin(struct parser *p, enum json_token_kind kind) {
@@ -178,7 +185,7 @@ enum json_parsed json_parse(struct bytes text, json_on_token *on_token, void *ct
         .yajl_end_array = on_end,
     };
     yajl_alloc_funcs allocator = {.malloc = allocate, .realloc = reallocate, .free = release};
-    struct parser p = {.on_token = on_token, .ctx = ctx};
+    struct parser p = {.on_token = on_token, .ctx = ctx, .input = text};
     text.ptr = text.len != 0 ? text.ptr : "";
     size_t bad = find_bad_character(text);
     if (bad != text.len)

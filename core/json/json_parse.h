@@ -24,6 +24,7 @@ enum json_token_kind {
 
 struct json_token {
     enum json_token_kind kind;
+    bool is_plain;     /* a string or name that is known to need no escapes */
     unsigned depth;    /* containers around it: 0 for the root and its end */
     struct bytes text; /* a decoded string or name, or a number as written; valid during the callback */
     int64_t integer;   /* of JSON_TOKEN_INT; cast it for JSON_TOKEN_UINT */
