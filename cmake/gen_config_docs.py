@@ -157,6 +157,8 @@ def read_groups():
             field, how = split_arguments(body)
             differences[field] = unquote(how)
             continue
+        if kind == "CHECK":
+            continue
         if kind == "GROUP":
             groups.append((unquote(body), []))
             continue

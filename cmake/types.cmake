@@ -48,12 +48,14 @@ target_include_directories(basalt_flags INTERFACE ${types_include})
 
 # add_type_layers(USES dirs...): a layer for each directory, such as core_types_array.
 #
-# The table in core/value names each type's operations, so the libraries form a cycle, although the includes do not.
+# The table in core/value names each type's operations, and that in core/config its checks. So the libraries form a
+# cycle, although the includes do not.
 function(add_type_layers)
     foreach(directory ${type_directories})
         add_layer(${directory} ${ARGN})
         string(REPLACE "/" "_" target ${directory})
         target_link_libraries(core_value PUBLIC ${target})
+        target_link_libraries(core_config PUBLIC ${target})
     endforeach()
     set_property(TARGET core_value PROPERTY LINK_INTERFACE_MULTIPLICITY 4)
 endfunction()

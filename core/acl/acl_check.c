@@ -212,15 +212,26 @@ static bool reads_all(const struct acl_selector *selector) {
     return false;
 }
 
-bool acl_may_read_all(const struct acl_user *user, const struct acl_call *given) {
+/* `key` is NULL for any key. */
+static bool may_read(const struct acl_user *user, const struct acl_call *given, const struct bytes *key) {
     struct call call;
     bool is_allowed = user->is_unlimited;
     call_init(&call, given);
-    for (size_t i = 0; i < user->selector_count && !is_allowed; i++)
-        is_allowed =
-            reads_all(&user->selectors[i]) && check_selector(&user->selectors[i], &call) == ACL_ALLOWED;
+    for (size_t i = 0; i < user->selector_count && !is_allowed; i++) {
+        const struct acl_selector *selector = &user->selectors[i];
+        is_allowed = (reads_all(selector) || (key != NULL && allows_key(selector, *key, ACL_READ))) &&
+                     check_selector(selector, &call) == ACL_ALLOWED;
+    }
     command_keys_deinit(&call.keys);
     return is_allowed;
+}
+
+bool acl_may_read_all(const struct acl_user *user, const struct acl_call *call) {
+    return may_read(user, call, NULL);
+}
+
+bool acl_may_read(const struct acl_user *user, const struct acl_call *call, struct bytes key) {
+    return may_read(user, call, &key);
 }
 
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) {

@@ -34,6 +34,9 @@ enum acl_verdict acl_check(const struct acl_user *user, const struct acl_call *c
 /* True if one selector allows both this call and reading any key, as SORT with BY or GET patterns requires. */
 bool acl_may_read_all(const struct acl_user *user, const struct acl_call *call) ATTR_MUST_USE;
 
+/* The same for reading one key that the arguments do not name. */
+bool acl_may_read(const struct acl_user *user, const struct acl_call *call, struct bytes key) ATTR_MUST_USE;
+
 /* True if the user may subscribe to this channel or pattern. */
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) ATTR_MUST_USE;
 

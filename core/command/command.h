@@ -94,6 +94,12 @@ enum command_trait {
     TRAIT_CALLS_FUNCTION = 1 << 13,  /* runs the function named argv[1] */
     TRAIT_UNORDERED = 1 << 14, /* SCOPE_CONN, and independent of commands in flight; see command_is_ordered */
     TRAIT_QUERIES_SHARDS = 1 << 15, /* SCOPE_CONN and not CMD_ADMIN, but needs the state of all shards */
+    TRAIT_FOLLOWS_LINKS =
+        1 << 16,                 /* it may use the keys that its keys are linked to (core/exec/key_links.h) */
+    TRAIT_MAKES_LINKS = 1 << 17, /* with the previous one: it links its keys to each other */
+    TRAIT_MOVES_LINKS = 1 << 18, /* likewise: it gives the links of argv[1] to argv[2] */
+    TRAIT_FINDS_KEYS =
+        1 << 19, /* SCOPE_LEND without keys: it reads those that the indexes of all shards name */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

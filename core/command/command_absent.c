@@ -9,11 +9,11 @@
 static const char *const names[] = {
     "clusterscan", "cluster|flushslot",
     "cluster|migrateslots", "cluster|getslotmigrations", "cluster|cancelslotmigrations",
-    "@search", "@timeseries",
+    "@search",
 };
 /* clang-format on */
 
-static const char *const module_prefixes[] = {"ft.", "ts."};
+static const char *const module_prefixes[] = {"ft."};
 
 static bool is_module_command(struct bytes name, struct bytes prefix) {
     if (name.len <= prefix.len || !bytes_equal_nocase(bytes_of(name.ptr, prefix.len), prefix))

@@ -215,10 +215,20 @@ static bool set_string(enum config_id id, char **field, struct bytes text, enum 
     return true;
 }
 
+#define ROW_CHECK(id, function) bool function(struct bytes text, struct buf *error_out);
+#include "core/config/config.def"
+
+static bool (*const checks[CONFIG_COUNT])(struct bytes text, struct buf *error_out) = {
+#define ROW_CHECK(id, function) [CONFIG_##id] = function,
+#include "core/config/config.def"
+};
+
 static bool set_single(struct config *cfg, enum config_id id, struct bytes text, enum config__source source,
                        struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
     void *field = config__field(cfg, row);
+    if (checks[id] != NULL && !checks[id](text, error_out))
+        return false;
     switch (row->kind) {
     case CONFIG__BOOL: return set_bool(field, text, error_out);
     case CONFIG__INT: return set_int(id, field, text, error_out);

@@ -65,6 +65,7 @@ struct keyspace *engine_get_db(struct engine *e, int db) {
             keyspace_new(&(struct keyspace_options){
                 .hash_seed = e->hash_seed,
                 .lazyfree = &e->lazyfree,
+                .links = {e->ops.on_link, e->ops.ctx},
                 .has_slot_index = e->config->cluster_enabled,
                 .has_slot_bytes = e->config->cluster_enabled &&
                                   (e->config->cluster_slot_stats_enabled & CONFIG_SLOT_STATS_MEM)}));

@@ -109,6 +109,13 @@ struct key_event {
     struct bytes fields; /* "<length>:<name>" for each hash field, joined by commas; usually empty */
 };
 
+/* Whether the running command can open a key that its arguments do not name. */
+enum exec_reach {
+    EXEC_REACH_HERE,
+    EXEC_REACH_RETRY, /* not here, but in a retry */
+    EXEC_REACH_NEVER, /* the link is newer than the command's routing, or the key may be on another node */
+};
+
 /* Callbacks from the engine to the shard that hosts it. */
 struct engine_ops {
     void *ctx;
@@ -140,6 +147,12 @@ struct engine_ops {
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);
+    /* See key_links_reach. If NULL, every key is here. */
+    enum exec_reach (*reach_key)(void *ctx, struct exec *x, struct bytes key, bool is_write);
+    /* As keyspace_link_observer.on_link. Keyspaces keep it, so set it before the first key. */
+    void (*on_link)(void *ctx, struct bytes key, struct bytes other);
+    /* True if the client may read a key that a command with TRAIT_FINDS_KEYS has found. If NULL, it may. */
+    bool (*may_read_key)(void *ctx, const struct exec *x, struct bytes key);
 };
 
 struct engine {
@@ -251,8 +264,10 @@ struct exec {
     /* Reads hide expired keys instead of deleting them, because requests are queued on key locks or writes are
      * paused. */
     bool is_lazy_expiry_paused;
-    bool is_nested;   /* inside EXEC or a script: the command can neither block nor be deferred */
-    bool is_implicit; /* inside effect_put_implicit */
+    bool is_nested;        /* inside EXEC or a script: the command can neither block nor be deferred */
+    bool is_implicit;      /* inside effect_put_implicit */
+    bool may_retry;        /* key_links_reach asks for a retry, without a rollback, instead of refusing */
+    bool has_link_effects; /* from a stream that also has the effects on linked keys (key_links.h) */
     uint8_t
         omitted_sinks; /* enum effect_sink: these do not get the effects, except expiry (redis.set_repl) */
 

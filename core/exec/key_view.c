@@ -251,6 +251,11 @@ void key_swap(struct key_view *kv, struct entry *updated) {
     kv->entry = updated;
 }
 
+void key_reindex(const struct key_view *kv) {
+    if (kv->lent == NULL) /* I2 */
+        keyspace_reindex(kv->ks, kv->entry, kv->hash);
+}
+
 struct entry *key_take(struct key_view *kv) {
     struct entry *e = kv->entry;
     kv->entry = NULL;

@@ -87,6 +87,9 @@ void key_publish_overwrite(struct key_view *kv, enum key_overwrite overwrite);
  * reallocated it. */
 void key_swap(struct key_view *kv, struct entry *updated);
 
+/* Call after key_swap if the value's terms have changed, or it has a new link (value.h). */
+void key_reindex(const struct key_view *kv);
+
 /* Deletes the key; returns false if it does not exist. The caller emits the effect and the event. */
 bool key_delete(struct key_view *kv);
 

@@ -6,6 +6,7 @@
  * I1  count, expiring (key TTLs), subexpiring (field TTLs) and length_counts are exact. bytes is the sum of
  *     entry_bytes.
  * I2  A segment's visit_ms is at most any of its entries' due time plus EXPIRE_LATENESS_MS.
+ * I3  `terms` has exactly the entries with terms. Every object enters by add_object and leaves by remove_object.
  *
  * A segment grows at 92% load or when an insert exceeds the maximum probe length. Below 45% it shrinks to about 70%
  * load. If growing would not help (many equal hashes), the entry goes to the stash.
@@ -17,6 +18,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/keyspace/expire.h"
+#include "core/keyspace/term_index.h"
 #include "core/value/lazyfree.h"
 
 enum {
@@ -32,6 +34,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->env.hash = options->hash ? options->hash : keyhash_hash;
     ks->env.seed = options->hash_seed;
     ks->lazyfree = options->lazyfree;
+    ks->links = options->links;
     if (options->has_slot_index)
         ks->slot_index = slot_index_new();
     if (options->has_slot_bytes)
@@ -98,6 +101,42 @@ static bool has_field_expiry(const struct entry *e) {
     return entry_field_expire_ms(e) != ENTRY_NO_EXPIRE;
 }
 
+static void index_object(struct keyspace *ks, const struct entry *e, uint64_t hash) {
+    const struct value_ops *ops = value_ops(entry_type(e));
+    if (ops->term != NULL)
+        term_index_add(&ks->terms, e, hash, ks->env.seed);
+    if (ops->links == NULL || ks->links.on_link == NULL)
+        return;
+    struct bytes other;
+    for (size_t i = 0; ops->links->get(entry_object(e), i, &other); i++)
+        ks->links.on_link(ks->links.ctx, entry_key(e), other);
+}
+
+static void unindex_object(struct keyspace *ks, const struct entry *e) {
+    if (ks->terms != NULL && value_ops(entry_type(e))->term != NULL)
+        term_index_remove(&ks->terms, entry_key(e), keyspace_hash(ks, entry_key(e)));
+}
+
+/* I3 */
+ATTR_NOINLINE static void add_object(struct keyspace *ks, const struct entry *e, uint64_t hash) {
+    ks->subexpiring += has_field_expiry(e);
+    index_object(ks, e, hash);
+}
+
+ATTR_NOINLINE static void remove_object(struct keyspace *ks, const struct entry *e) {
+    ks->subexpiring -= has_field_expiry(e);
+    unindex_object(ks, e);
+}
+
+void keyspace_reindex(struct keyspace *ks, const struct entry *e, uint64_t hash) {
+    unindex_object(ks, e);
+    index_object(ks, e, hash);
+}
+
+const struct term_index *keyspace_terms(const struct keyspace *ks) {
+    return ks->terms;
+}
+
 /* Adds an entry whose key is not in the table, making room as needed. */
 static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle, uint64_t hash,
                             struct entry *e) {
@@ -119,7 +158,8 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     ks->count++;
     ks->length_counts[entry_length_update_bin(e)]++;
     ks->expiring += entry_has_expire(e);
-    ks->subexpiring += has_field_expiry(e);
+    if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
+        add_object(ks, e, hash);
     keyspace__add_bytes(ks, e, entry_bytes(e));
     if (UNLIKELY(ks->slot_index != NULL))
         slot_index_add(ks->slot_index, keyhash_slot(entry_key(e)), slot_index_prefix(hash));
@@ -157,7 +197,10 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
         keyspace__move_length(ks, entry_length_known_bin(old), entry_length_update_bin(e));
         ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
-        ks->subexpiring += (size_t)has_field_expiry(e) - (size_t)has_field_expiry(old);
+        if (UNLIKELY(entry_payload(old) == ENTRY_OBJECT))
+            remove_object(ks, old);
+        if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
+            add_object(ks, e, hash);
         segment_replace(&handle.segment, pos, e);
         prefetch_cache_invalidate(&ks->prefetched, old);
         lazyfree_put(ks->lazyfree, old);
@@ -175,7 +218,8 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     ks->count--;
     ks->length_counts[entry_length_known_bin(e)]--;
     ks->expiring -= entry_has_expire(e);
-    ks->subexpiring -= has_field_expiry(e);
+    if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
+        remove_object(ks, e);
     keyspace__add_bytes(ks, e, -entry_bytes(e));
     if (UNLIKELY(ks->slot_index != NULL))
         slot_index_remove(ks->slot_index, keyhash_slot(entry_key(e)),
@@ -300,7 +344,7 @@ size_t keyspace_bytes(const struct keyspace *ks) {
 
 size_t keyspace_table_bytes(const struct keyspace *ks) {
     return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool) +
-           (ks->slot_index ? ks->slot_index->bytes : 0);
+           (ks->slot_index ? ks->slot_index->bytes : 0) + term_index_bytes(ks->terms);
 }
 
 /* Frees a removed entry, leaving the rest of a large one for the next step. Returns the effort spent. */
@@ -362,17 +406,18 @@ struct keyspace_sums {
     size_t count;
     size_t expiring;
     size_t subexpiring;
+    size_t with_terms;
     uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
 };
 
 static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct keyspace_sums *sums = ctx;
-    (void)hash;
     must(entry_length_known_bin(e) == entry_length_bin(e));
     sums->count++;
     sums->length_counts[entry_length_bin(e)]++;
     sums->expiring += entry_has_expire(e);
     sums->subexpiring += has_field_expiry(e);
+    sums->with_terms += term_index_check_entry(sums->ks->terms, e, hash, sums->ks->env.seed);
     if (sums->ks->snapshot == NULL)
         must(entry_snapshot_bit(e) == sums->ks->snapshot_bit); /* I3 of keyspace_snapshot.c */
 }
@@ -384,6 +429,7 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.count == ks->count); /* I1 */
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring);
+    must(sums.with_terms == term_index_key_count(ks->terms)); /* I3 */
     must(memcmp(sums.length_counts, ks->length_counts, sizeof sums.length_counts) == 0);
     for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {
         const struct entry *e = keyspace_prefetched_entry(ks, i);

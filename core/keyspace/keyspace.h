@@ -20,10 +20,17 @@
 
 struct lazyfree;
 struct keyspace;
+struct term_index;
 
 enum {
     KEYSPACE_LONG_VALUE_BYTES = 256, /* average entry size from which values are prefetched too */
     KEYSPACE_PLAN_MAX = 32,
+};
+
+/* Is told of each link (value.h) of an entry that is put into the keyspace, on the thread that does it. */
+struct keyspace_link_observer {
+    void (*on_link)(void *ctx, struct bytes key, struct bytes other); /* may be NULL */
+    void *ctx;
 };
 
 struct keyspace_options {
@@ -32,6 +39,7 @@ struct keyspace_options {
     uint64_t (*hash)(struct bytes key, uint64_t seed);
     /* Receives deleted entries and must outlive the keyspace. If NULL, they are freed immediately. */
     struct lazyfree *lazyfree;
+    struct keyspace_link_observer links;
     bool has_slot_index; /* enables keyspace_slots.h */
     bool has_slot_bytes; /* enables keyspace_slot_bytes */
 };
@@ -119,6 +127,12 @@ void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, st
  * `edit` can then be reused for another change to the same entry. */
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now);
 
+/* Call after the terms or links (value.h) of an entry in the table have changed. */
+void keyspace_reindex(struct keyspace *ks, const struct entry *e, uint64_t hash);
+
+/* Borrows the index of terms until the keyspace changes. NULL if no entry has any. */
+const struct term_index *keyspace_terms(const struct keyspace *ks);
+
 /* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. `pace` may be NULL. */
 void keyspace_reserve(struct keyspace *ks, size_t count, struct pace *pace);
 
@@ -133,7 +147,7 @@ size_t keyspace_subexpiring_count(const struct keyspace *ks);
 /* The number of entries for each entry_length_bin. Valid until the keyspace changes. */
 const uint32_t *keyspace_length_counts(const struct keyspace *ks);
 
-/* Bytes of all entries, and of the table itself. */
+/* Bytes of all entries, and of the table itself with its indexes. */
 size_t keyspace_bytes(const struct keyspace *ks);
 size_t keyspace_table_bytes(const struct keyspace *ks);
 

@@ -26,6 +26,8 @@ struct keyspace {
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
     struct prefetch_cache prefetched;
     uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
+    struct term_index *terms; /* NULL while it would be empty */
+    struct keyspace_link_observer links;
 };
 
 /* Accounts for an entry whose entry_length_bin has changed. */

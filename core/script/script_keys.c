@@ -101,6 +101,7 @@ static bool command_is_plain(const struct command *command) {
         if (command->keys[i].find != KEYFIND_RANGE)
             return false;
     return command->keyspec_count != 0 && !(command->flags & CMD_NOSCRIPT) &&
+           !command_has(command, TRAIT_FOLLOWS_LINKS) &&
            (command->scope == SCOPE_KEY || command->scope == SCOPE_SPLIT || command->scope == SCOPE_LEND);
 }
 

@@ -9,6 +9,7 @@
 #include "core/base/bytes.h"
 #include "core/value/data_type.h"
 
+struct config;
 struct cow;
 struct digest;
 struct mem_defrag;
@@ -32,6 +33,25 @@ struct value_cursor {
 };
 
 #define VALUE_NEVER_DUE INT64_C(-1)
+
+/* For a type whose values name other keys of their database (core/exec/key_links.h). A value is either the origin of
+ * its links or their target, and names a key at most once. */
+struct value_link_ops {
+    /* Borrows the key of the nth link, until the value changes. False if there are no more. */
+    bool (*get)(const void *object, size_t nth, struct bytes *key_out);
+
+    bool (*is_target)(const void *object);
+
+    /* Lets the nth link name another key, or removes it if `key` is NULL. */
+    void (*replace)(void *object, size_t nth, const struct bytes *key);
+
+    /* True if the type's commands link a new key to others, whose names begin with its own. */
+    bool (*has_defaults)(const struct config *config);
+
+    /* A write command of the type that passes its key to key_links_apply, and does nothing in Redis with arguments
+     * that it does not know. */
+    const char *effect_name;
+};
 
 struct value_ops {
     /* Frees the object, unless cow_abandon takes it. So does free_step. */
@@ -81,6 +101,13 @@ struct value_ops {
 
     /* Asserts all invariants. */
     void (*check)(const void *object, uint8_t encoding);
+
+    /* Optional. Hashes the nth term under which the keyspace indexes the key (core/keyspace/term_index.h). False if
+     * there are no more. Call key_reindex after changing the terms. */
+    bool (*term)(const void *object, size_t nth, uint64_t seed, uint64_t *hash_out);
+
+    /* Optional. Call key_reindex after adding a link. */
+    const struct value_link_ops *links;
 };
 
 enum { VALUE_PREFETCH_BATCH = 16 };

@@ -157,6 +157,23 @@ bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const s
     return user && acl_check(user, &call, &at) == ACL_ALLOWED;
 }
 
+bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key) {
+    struct shard *shard = ctx;
+    const struct request *r = shard->current;
+    if (r->user == 0)
+        return true;
+    const struct acl_user *user = acl_users_find_id(shard->host.users, r->user);
+    struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
+    if (user != NULL && acl_may_read(user, &call, key))
+        return true;
+    acl_log_record(shard, r->to.conn,
+                   &(struct acl_denial){.reason = ACL_DENIED_KEY,
+                                        .context = ACL_CONTEXT_TOPLEVEL,
+                                        .object = key,
+                                        .user = user ? acl_user_name(user) : BYTES_LIT("")});
+    return false;
+}
+
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user) {
     struct acl_denial denial = {
         .reason = ACL_DENIED_LOGIN, .context = ACL_CONTEXT_TOPLEVEL, .object = word, .user = user};

@@ -12,6 +12,7 @@
 
 #include <stdatomic.h>
 
+struct exec;
 struct shard;
 
 /* The context of a command; selects the error text. */
@@ -62,6 +63,9 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
 
 /* Checks against this shard's table, without an error text or an ACL LOG entry. Always true for user 0. */
 bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const struct acl_request *request);
+
+/* engine_ops.may_read_key. Records a denial in ACL LOG. */
+bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key);
 
 /* conn_host.on_auth_failure: records a failed AUTH or HELLO in ACL LOG. */
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user);

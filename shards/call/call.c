@@ -111,11 +111,14 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
                      .db = r->db,
                      .host = shard};
     call_fill(shard, call, &x);
-    if (UNLIKELY(r->flags & (REQUEST_IS_PART | REQUEST_NO_TOUCH | REQUEST_FROM_PRIMARY))) {
+    if (UNLIKELY(r->flags &
+                 (REQUEST_IS_PART | REQUEST_NO_TOUCH | REQUEST_FROM_PRIMARY | REQUEST_MAY_RETRY))) {
         part = (struct exec_part){0};
         x.part = r->flags & REQUEST_IS_PART ? &part : NULL;
         x.is_no_touch = r->flags & REQUEST_NO_TOUCH;
         x.is_from_primary = r->flags & REQUEST_FROM_PRIMARY;
+        x.may_retry = r->flags & REQUEST_MAY_RETRY;
+        x.has_link_effects = r->flags & REQUEST_HAS_LINK_EFFECTS;
         out.client = x.is_from_primary ? NULL : out.client;
     }
     const struct request *previous = shard->current;

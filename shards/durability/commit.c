@@ -335,7 +335,8 @@ uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is
 
 static void collect_hashes(struct shard *shard, const struct request *r) {
     struct commit *commit = shard->commit;
-    if (r->multi == NULL && r->command->scope != SCOPE_ALL && r->command->keyspec_count == 0)
+    if (r->multi == NULL && r->command->scope != SCOPE_ALL && r->command->keyspec_count == 0 &&
+        !command_has(r->command, TRAIT_FINDS_KEYS))
         commit->hash_count = 0;
     else if (r->command->scope == SCOPE_ALL || request_has_undeclared_keys(shard, r))
         commit->hash_count = ANY_KEY;

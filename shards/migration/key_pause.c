@@ -6,6 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "shards/migration/migration.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/multi_batch.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -68,6 +69,7 @@ static bool is_command_paused(struct shard *shard, const struct command *command
     /* A new library could make a function write that has passed as no-writes. */
     bool changes_library = command->group == GROUP_SCRIPTING && command->scope == SCOPE_NODE;
     if (command->scope == SCOPE_ALL || changes_library ||
+        linked_keys_find(shard, command, argc, argv) != LINKED_NONE ||
         (command->group == GROUP_SCRIPTING && !shard->server->hooks->has_declared_keys(shard, command, argv)))
         return true;
     struct command_keys keys;

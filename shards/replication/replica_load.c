@@ -278,6 +278,7 @@ static void prepare_engine(struct shard *shard, struct replica_load_part *part) 
         heap_purge(shard->engine.heap); /* the new data may go to other shards */
     engine_init(&part->engine, part->load->config, server->hash_seed, shard->index, server->shard_count,
                 server->handlers);
+    part->engine.ops = (struct engine_ops){.ctx = shard, .on_link = shard->engine.ops.on_link};
     engine_set_clock(&part->engine, shard->engine.now_us);
 }
 

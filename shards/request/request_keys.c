@@ -4,6 +4,7 @@
 #include "core/base/keyhash.h"
 #include "core/command/command.h"
 #include "core/handlers/generic/sort_plan.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/server.h"
@@ -30,9 +31,15 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *r, 
     return count;
 }
 
+bool request_needs_all_shards(const struct command *command, int argc, const struct bytes *argv) {
+    return UNLIKELY(command_has(command, TRAIT_FINDS_KEYS | TRAIT_KEY_PATTERNS)) &&
+           (command_has(command, TRAIT_FINDS_KEYS) || sort_plan_has_patterns(command, argc, argv));
+}
+
 static bool has_undeclared_keys(struct shard *shard, const struct command *command, int argc,
                                 const struct bytes *argv) {
-    return command->scope == SCOPE_ALL || sort_plan_has_patterns(command, argc, argv) ||
+    return command->scope == SCOPE_ALL || request_needs_all_shards(command, argc, argv) ||
+           linked_keys_find(shard, command, argc, argv) != LINKED_NONE ||
            (command->group == GROUP_SCRIPTING &&
             !shard->server->hooks->has_declared_keys(shard, command, argv));
 }

@@ -1,6 +1,8 @@
 /* request_keys.h: the key hashes of a request, as key locks and the AOF use them. */
 #pragma once
 
+#include "core/command/command.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -15,3 +17,6 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *req
 /* True if the request may access keys that request_key_hashes does not list: a whole-keyspace command, SORT with key
  * patterns, a script that may build key names, or an EXEC with one of these. The caller holds the shard's baton. */
 bool request_has_undeclared_keys(struct shard *shard, const struct request *request);
+
+/* True for a command that may read keys on any shard: SORT with patterns, or one with TRAIT_FINDS_KEYS. */
+bool request_needs_all_shards(const struct command *command, int argc, const struct bytes *argv);

@@ -16,10 +16,12 @@ static enum plan_method choose_method(const struct plan_needs *n) {
     if (fits_owner && shard_set_count(&n->subscribers) == shard_set_has(&n->subscribers, n->owner))
         return PLAN_ONE_SHARD;
     if (n->keeps_keys)
-        return fits_owner ? PLAN_PUBLISHING : PLAN_GLOBAL;
+        return fits_owner && !n->uses_owners ? PLAN_PUBLISHING : PLAN_GLOBAL;
     if (n->split != PLAN_ONE_SHARD && !n->watches && !n->conn && !n->may_retry &&
         !mixes_messages_and_events(n))
         return n->split;
+    if (n->uses_owners)
+        return PLAN_GLOBAL;
     return fits_owner ? PLAN_PUBLISHING : PLAN_LEND;
 }
 
@@ -33,5 +35,5 @@ struct plan plan_choose(const struct plan_needs *n) {
     bool may_be_overtaken =
         (method == PLAN_PUBLISHING || method == PLAN_LEND) && mixes_messages_and_events(n);
     bool may_fail = n->may_retry && (method != PLAN_GLOBAL || !plan_stops_all(n));
-    return (struct plan){method, n->conn || may_be_overtaken || may_fail};
+    return (struct plan){method, n->conn || n->may_link || may_be_overtaken || may_fail};
 }

@@ -31,8 +31,10 @@ struct plan_needs {
     bool all_shards;   /* its keys are not known, or it has a server-wide command */
     bool conn;         /* it uses its connection, or changes how later commands are admitted */
     bool watches;      /* it depends on WATCH */
-    bool may_retry;    /* it has a script that may turn out to need more */
+    bool may_retry;    /* it has a script or linked keys, and may turn out to need more */
     bool keeps_keys;   /* keys may not leave their owner, which checks and counts their slot */
+    bool uses_owners;  /* it may use other keys of the shards that own its keys, so none may be lent */
+    bool may_link;     /* it may link keys, which changes how later commands are routed */
     bool emits_events; /* someone subscribes to keyspace events */
 };
 

@@ -69,7 +69,8 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
         .is_write = (c->flags & CMD_WRITE) != 0,
         .command = c,
         .is_simple = (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
-                     command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)),
+                     command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)) &&
+                     !command_has(c, TRAIT_FOLLOWS_LINKS),
         .has_elements = prefetch_element_at(c) != 0,
     };
     return kind;

@@ -24,6 +24,7 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/fanout.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/pending_replies.h"
 #include "shards/request/port_request.h"
 #include "shards/request/reply.h"
@@ -405,7 +406,13 @@ static bool route_must_wait(struct shard *shard, struct conn *conn, const struct
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
                        const struct conn_request *parsed) {
     switch ((enum command_scope)r->command->scope) {
-    case SCOPE_KEY: route_key(shard, conn, r, parsed); break;
+    case SCOPE_KEY:
+        if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)) &&
+            linked_keys_find(shard, r->command, r->argc, r->argv) >= LINKED_REMOTE)
+            route_planned(shard, conn, r);
+        else
+            route_key(shard, conn, r, parsed);
+        break;
     case SCOPE_SPLIT:
         if (r->slot_check != 0) /* all keys are in the slot of the first */
             route_key(shard, conn, r, parsed);
@@ -646,7 +653,7 @@ int route_commands(struct conn *conn, const struct conn_request *requests, int c
     return is_routed ? 1 : 0;
 }
 
-void route_streamed(struct conn *conn, const struct conn_request *parsed) {
+static void route_from_primary(struct conn *conn, const struct conn_request *parsed, uint16_t flags) {
     struct shard *shard = conn->host->ctx;
     const struct command *command = parsed->command;
     conn->last_command = command->fullname;
@@ -658,8 +665,12 @@ void route_streamed(struct conn *conn, const struct conn_request *parsed) {
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
     struct request r = route_request_of(conn, parsed);
-    r.flags |= REQUEST_FROM_PRIMARY;
+    r.flags |= REQUEST_FROM_PRIMARY | flags;
     route_send(shard, conn, &r, parsed);
+}
+
+void route_streamed(struct conn *conn, const struct conn_request *parsed) {
+    route_from_primary(conn, parsed, REQUEST_HAS_LINK_EFFECTS); /* only Basalt sends shard streams */
 }
 
 bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
@@ -670,6 +681,6 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
         conn->barrier = conn->order.next;
         return false;
     }
-    route_streamed(conn, parsed);
+    route_from_primary(conn, parsed, 0);
     return true;
 }

@@ -3,13 +3,14 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/num.h"
-#include "core/handlers/generic/sort_plan.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/fanout.h"
 #include "shards/request/key_list.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/multi_batch.h"
+#include "shards/request/request_keys.h"
 #include "shards/route/plan.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -45,8 +46,28 @@ static void add_escalations(const struct shard *shard, struct planned *p, uint64
     struct plan_needs *needs = &p->needs;
     p->subject = subject;
     needs->may_retry = true;
+    needs->may_link |= linked_keys_are_in_use(shard->server);
     needs->all_shards |= escalations_has(shard, subject, first_key);
     escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);
+}
+
+/* Only a command on its own can be retried without an undo log. */
+ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p,
+                                    const struct command *command, int argc, const struct bytes *argv) {
+    struct request *r = p->request;
+    struct plan_needs *needs = &p->needs;
+    if (needs->shard_count == 1 || (r->flags & REQUEST_HAS_LINK_EFFECTS))
+        return;
+    enum linked linked = linked_keys_find(shard, command, argc, argv);
+    needs->uses_owners |= linked == LINKED_LOCAL;
+    if (linked == LINKED_REMOTE && r->multi == NULL) {
+        needs->may_retry = true;
+        r->flags |= REQUEST_MAY_RETRY;
+    } else if (linked >= LINKED_REMOTE) {
+        needs->all_shards = needs->may_link = true;
+    }
+    if (linked == LINKED_NEW && !(r->flags & REQUEST_FROM_PRIMARY)) /* a primary is the only writer */
+        r->flags |= REQUEST_HOLDS_CLIENTS;
 }
 
 /* Without valid keys, the command runs on the coordinator, where its handler reports the error. */
@@ -61,7 +82,9 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         return;
     for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
         needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
-    needs->all_shards = sort_plan_has_patterns(r->command, r->argc, r->argv);
+    needs->all_shards = request_needs_all_shards(r->command, r->argc, r->argv);
+    if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
+        add_links(shard, p, r->command, r->argc, r->argv);
     if (r->command->merge != MERGE_NONE)
         needs->split = PLAN_FAN_OUT;
     else if (needs->has_other_owners && (p->pop_key = txn_pop_choose_key(shard, r, &p->keys)) >= 0)
@@ -81,7 +104,7 @@ static void add_scope(const struct shard *shard, struct plan_needs *needs,
     case SCOPE_KEY:
     case SCOPE_SPLIT:
     case SCOPE_LEND:
-        needs->all_shards |= sort_plan_has_patterns(item->command, item->argc, item->argv);
+        needs->all_shards |= request_needs_all_shards(item->command, item->argc, item->argv);
         needs->conn |= himport_is_set(item->command);
         break;
     case SCOPE_CONN:
@@ -148,6 +171,8 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     for (unsigned i = 0; i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
         add_scope(shard, needs, item);
+        if (UNLIKELY(command_has(item->command, TRAIT_FOLLOWS_LINKS)))
+            add_links(shard, p, item->command, item->argc, item->argv);
         struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
         r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
         subject = script.retry_subject > subject ? script.retry_subject : subject;
@@ -156,6 +181,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         has_missing_script |= script.is_missing;
         has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
+    r->flags |= batch->flags & CMD_ADMIN ? REQUEST_HOLDS_CLIENTS : 0;
     needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN); /* it holds the clients of all */
     needs->all_shards |=
         has_migrate && subject != 0; /* MIGRATE would take a rollback for a concurrent write */
@@ -203,7 +229,7 @@ static void start_global(struct shard *shard, const struct planned *p) {
         shard_set_add(&shards, r->multi->keys.items[k].owner);
     if (r->slot_check != 0) /* it may be that of a channel */
         shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
-    bool is_found = p->random != NULL && !plan_stops_all(&p->needs); /* by attempts */
+    bool is_found = p->random != NULL && p->subject != 0 && !plan_stops_all(&p->needs); /* by attempts */
     if (is_found && shard_set_count(&shards) == shard->server->shard_count)
         escalations_extend_streak(shard, p->subject);
     txn_global_begin(shard, r, &shards, p->random);

@@ -35,6 +35,10 @@ enum request_flag {
     REQUEST_FROM_PRIMARY = 1 << 5, /* from the replication stream: never refused */
     REQUEST_ONE_KEY = 1 << 6,      /* a blocking pop that tries only `tried_key`; see txn_pop.h */
     REQUEST_SHARES_CLOCK = 1 << 7, /* a part of EXEC that reports its time; see txn_one_phase.h */
+    REQUEST_MAY_RETRY =
+        1 << 8, /* later commands wait for it, because it may need linked keys (linked_keys.h) */
+    REQUEST_HOLDS_CLIENTS = 1 << 9,     /* it changes how commands are routed; see txn_global.h */
+    REQUEST_HAS_LINK_EFFECTS = 1 << 10, /* as exec.has_link_effects */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */

@@ -68,6 +68,7 @@ struct server {
     struct tls_context *tls;
     struct shard_loads *loads;
     struct port_history *port_history;
+    _Atomic(struct linked_keys *) linked_keys; /* NULL until the first link */
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;
     struct repl_primary *primary;

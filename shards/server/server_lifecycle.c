@@ -254,6 +254,7 @@ void server_free(struct server *server) {
     script_store_deinit(server->scripts);
     function_store_deinit(server->functions);
     mem_free(server->executable);
+    mem_free(server->linked_keys);
     tls_context_free(server->tls);
     mem_free(server->listeners->ports);
     mem_free(server->shutdown->draining);

@@ -5,6 +5,7 @@
 #include "core/handlers/generic/sort_plan.h"
 #include "core/log/logger.h"
 #include "core/script/script_vm.h"
+#include "shards/acl/acl_enforce.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/eviction.h"
@@ -13,12 +14,14 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
 #include "shards/request/incremental.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
 #include "shards/server/features.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/batch_run.h"
+#include "shards/txn/nested_call.h"
 #include "shards/txn/watch.h"
 
 static void shard_on_db_replaced(void *ctx, int db) {
@@ -101,6 +104,9 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .has_room = shard_has_room,
+        .reach_key = nested_reach_key,
+        .on_link = linked_keys_note,
+        .may_read_key = acl_enforce_may_read_key,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
     features_init(shard);

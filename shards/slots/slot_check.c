@@ -164,6 +164,11 @@ bool slot_check_may_stay_blocked(const struct shard *shard, const struct request
     return false;
 }
 
+bool slot_check_may_be_elsewhere(const struct shard *shard, struct bytes key) {
+    return shard->slots != NULL && redirect_is_open(slots_view(shard), keyhash_slot(key)) &&
+           !key_exists(&shard->engine, key);
+}
+
 /* ---- scripts ---- */
 
 static void put_script_error(enum redirect redirect, const struct command *command, struct buf *error) {

@@ -33,6 +33,9 @@ bool slot_check_is_served(const struct shard *shard, const struct request *r, ui
 /* The same for a blocked request. As in Redis, none stays blocked while the cluster is down. */
 bool slot_check_may_stay_blocked(const struct shard *shard, const struct request *r, struct buf *error);
 
+/* On a key's owner: true if the key is missing while its slot is moved key by key, so that another node may have it. */
+bool slot_check_may_be_elsewhere(const struct shard *shard, struct bytes key);
+
 /* The slots that a running script may use. */
 struct slot_check_script {
     int slot; /* of its keys so far; -1: none */

@@ -171,7 +171,9 @@ static void exec_run_at(struct exec *x, struct multi_batch *batch) {
 /* A retry, or a transaction that has drained first, may begin after writes have been forbidden. Scripts check that
  * themselves; other writes do not. Returns the error line, or NULL. */
 static const char *exec_find_refusal(const struct exec *x, const struct multi_batch *batch) {
-    bool is_late = batch->retry_subject != 0 || (batch->flags & CMD_ADMIN);
+    const struct shard *shard = x->host;
+    bool is_late = batch->retry_subject != 0 || (batch->flags & CMD_ADMIN) ||
+                   (shard->current->flags & REQUEST_HOLDS_CLIENTS);
     return is_late && (batch->flags & CMD_WRITE) && !x->is_from_primary
                ? write_check_find_late_refusal(x->host)
                : NULL;

@@ -12,16 +12,17 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
-#include "core/handlers/generic/sort_plan.h"
 #include "shards/call/call.h"
 #include "shards/request/fanout.h"
 #include "shards/request/fanout_merge.h"
 #include "shards/request/key_list.h"
 #include "shards/request/port_request.h"
+#include "shards/request/request_keys.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/himport.h"
 #include "shards/txn/txn_retry.h"
@@ -52,7 +53,7 @@ enum access {
 /* With ACCESS_HERE, the keys of a write have been saved in the undo log. */
 static enum access nested_access_keys(const struct shard *shard, const struct exec *outer,
                                       const struct nested_call *call) {
-    if (sort_plan_has_patterns(call->command, call->argc, call->argv))
+    if (request_needs_all_shards(call->command, call->argc, call->argv))
         return ACCESS_NEEDS_ALL;
     struct undo *undo = outer->undo;
     struct key_list keys;
@@ -77,9 +78,45 @@ static enum access nested_access_keys(const struct shard *shard, const struct ex
     return access;
 }
 
+static bool nested_can_access_all(const struct shard *shard, const struct exec *outer) {
+    return shard_stops_all(shard) || (shard->server->shard_count == 1 && outer->lent == NULL);
+}
+
+static enum exec_reach nested_reach(struct shard *shard, struct exec *x, struct key_ref ref, bool is_write) {
+    if (nested_can_access_all(shard, x))
+        return EXEC_REACH_HERE;
+    bool is_here = nested_can_access_key(shard, x, &ref);
+    if (x->undo != NULL) {
+        if (x->undo->has_diverged)
+            return EXEC_REACH_NEVER; /* the reply is a guess */
+        is_here = is_here && (!is_write || undo_save_keys(x->undo, &(struct key_list){&ref, 1, 1}));
+        return is_here ? EXEC_REACH_HERE : EXEC_REACH_RETRY;
+    }
+    /* A request that has waited for single keys has an earlier AOF position than the changes to this one. */
+    if (is_here &&
+        (x->lent != NULL || x->engines != NULL || shard->holder == NULL || shard->holder->is_barrier))
+        return EXEC_REACH_HERE;
+    if (!x->may_retry)
+        return EXEC_REACH_NEVER;
+    txn_retry_add_shard(shard, ref.owner);
+    return EXEC_REACH_RETRY;
+}
+
+enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bool is_write) {
+    struct shard *shard = ctx;
+    if (x->host == NULL) /* loading, with all keys in one engine */
+        return EXEC_REACH_HERE;
+    struct key_ref ref = {key, x->db, shard_of_key(shard->server, key)};
+    enum exec_reach reach = nested_reach(shard, x, ref, is_write);
+    /* A write would take the link to a key that has been migrated for stale. */
+    bool is_split = reach == EXEC_REACH_HERE && is_write && !x->is_from_primary &&
+                    slot_check_may_be_elsewhere(shard->server->shards[ref.owner], key);
+    return is_split ? EXEC_REACH_NEVER : reach;
+}
+
 static enum access nested_access(const struct shard *shard, const struct exec *outer,
                                  const struct nested_call *call) {
-    if (shard_stops_all(shard) || (shard->server->shard_count == 1 && outer->lent == NULL))
+    if (nested_can_access_all(shard, outer))
         return ACCESS_HERE;
     switch ((enum command_scope)call->command->scope) {
     case SCOPE_KEY:

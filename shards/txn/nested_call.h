@@ -32,3 +32,6 @@ struct nested_call {
 
 /* Runs the call on the shard that runs `outer`, and appends its reply to `reply`. */
 enum nested_result nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply);
+
+/* engine_ops.reach_key, also for a command that is not nested. Saves a key that may be written in the undo log. */
+enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bool is_write);

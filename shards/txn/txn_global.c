@@ -146,7 +146,7 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
     txn->begun_ticks = cycles_now();
     txn->ticket = (uint64_t)shard->engine.now_us << TXN_ID_SHARD_BITS | shard->index;
     static const struct scatter_gather_ops hold = {.collect = txn_global_hold, .finish = txn_global_on_held};
-    txn->holds_clients = request->multi != NULL && (request->multi->flags & CMD_ADMIN) && !INJECTED(NO_HOLD);
+    txn->holds_clients = (request->flags & REQUEST_HOLDS_CLIENTS) && !INJECTED(NO_HOLD);
     must(!txn->holds_clients || !txn->stop.is_partial);
     if (txn->holds_clients)
         scatter_gather_start_silent(shard, &hold, txn);
@@ -433,6 +433,8 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
         cause = GLOBAL_STOP_SCRIPT;
     else if (command_has(command, TRAIT_KEY_PATTERNS))
         cause = GLOBAL_STOP_SORT;
+    else if (command_has(command, TRAIT_FINDS_KEYS | TRAIT_FOLLOWS_LINKS))
+        cause = GLOBAL_STOP_INDIRECT;
     struct shard_counters *counters = &shard->counters;
     struct global_stop_stats *stops =
         txn->stop.is_partial ? &counters->partial_stops : &counters->global_stops[cause];

@@ -98,6 +98,14 @@ static void on_retry(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
+void txn_retry_add_shard(struct shard *shard, unsigned index) {
+    if (shard->current->stop_count >= TXN_RETRY_STOPS_MAX)
+        shard->retry_shards = server_all_shards(shard->server);
+    else if (shard->stop != NULL)
+        shard_set_add_all(&shard->retry_shards, &shard->stop->shards);
+    shard_set_add(&shard->retry_shards, index);
+}
+
 void txn_retry(struct shard *shard, const struct request *request) {
     struct txn_retry *retry = mem_alloc(sizeof *retry);
     *retry = (struct txn_retry){.message.run = on_retry,
@@ -152,9 +160,15 @@ static bool admit(struct shard *shard, struct request *r) {
     return true;
 }
 
-bool txn_retry_may_start(struct shard *shard, struct request *exec) {
-    must(exec->multi != NULL);
-    return !shard->server->hooks->postpones_retry(shard, exec) && admit_user(shard, exec);
+bool txn_retry_may_start(struct shard *shard, struct request *r) {
+    if (shard->server->hooks->postpones_retry(shard, r))
+        return false;
+    if (r->multi != NULL)
+        return admit_user(shard, r);
+    const struct conn *conn = r->to.conn;
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
+    return conn->close_reason != CONN_CLOSED_BY_KILL && !acl_enforce_would_deny(shard, conn, &request) &&
+           write_check_find_late_refusal(shard) == NULL;
 }
 
 struct txn_retry *txn_retry_take_due(struct shard *shard) {

@@ -3,6 +3,7 @@
  *   first attempt                                 fails if                     retry
  *   a script, or an EXEC with one, on its keys    it uses another shard's key  global transaction on its shards
  *                                                 it misses subscribers        the same, with those (publish_txn.h)
+ *   a command with linked keys (linked_keys.h)    it needs one elsewhere       global transaction on their shards
  *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
  *
  * A global transaction on some shards is an attempt too. The next one stops the same shards and those that it has
@@ -44,6 +45,9 @@ struct shard_set txn_retry_find_shards(const struct undo *undo);
  * delivers its messages and ends the streak of its subject (escalations.h). */
 void txn_retry_end_attempt(struct undo *undo, struct bytes key);
 
+/* Records a shard that the running command, which has no undo log, needs in its retry. */
+void txn_retry_add_shard(struct shard *shard, unsigned index);
+
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */
 void txn_retry(struct shard *shard, const struct request *request);
 
@@ -52,9 +56,9 @@ void txn_retry(struct shard *shard, const struct request *request);
 struct txn_retry *txn_retry_take_due(struct shard *shard);
 void txn_retry_free(struct txn_retry *retry);
 
-/* Checks an EXEC that no drain has waited for like a retry, on its coordinator, and updates its user. If this returns
- * false, writes are paused: pass it to txn_retry. */
-bool txn_retry_may_start(struct shard *shard, struct request *exec);
+/* Checks a request that no drain has waited for like a retry, on its coordinator, and updates its user. If this
+ * returns false, it must wait or be refused: pass it to txn_retry. */
+bool txn_retry_may_start(struct shard *shard, struct request *request);
 
 /* Checks again the requests that wait because writes are paused. Once per tick. */
 void txn_retry_tick(struct shard *shard);

@@ -111,11 +111,13 @@ def reduce_replies(commands, data, module):
     return texts
 
 
-def reduce_events(data):
+def reduce_events(data, without):
     """Returns the events in order for each key. XREAD of Redis repeats `keymiss`."""
     by_key = {}
     for event in EVENT.findall(data):
         kind, _, rest, message = event
+        if (rest if kind == b"keyevent" else message) in without:
+            continue
         events = by_key.setdefault(EVENT_KEYS[kind](rest, message), [])
         if b"keymiss" not in event or events[-1:] != [event]:
             events.append(event)
@@ -133,5 +135,5 @@ def run_steps(server, steps, resp, module):
             client.send_raw(b"".join(encode(*args) for _, args in commands) + encode("ECHO", END))
             replies = reduce_replies(commands, read_until(client, END + b"\r\n"), module)
             digest, _ = client.pipeline(digest_command, ("PUBLISH", END, "."))
-            events = reduce_events(read_until(subscriber, END + b"\r\n$1\r\n.\r\n"))
+            events = reduce_events(read_until(subscriber, END + b"\r\n$1\r\n.\r\n"), {word.encode() for word in templates_of(module).without})
             yield commands, replies + [(text, []) for text in (*events, f"digest {digest}")]

@@ -5,11 +5,12 @@
  *
  * Payloads are always fully validated (core/rdb), regardless of `sanitize-dump-payload`. */
 #include "core/handlers/generic/cmd_dump.h"
+#include "core/exec/key_links.h"
 #include "core/handlers/opts.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_module.h"
 
-/* DUMP key */
+/* DUMP key. As in Redis, the payload has no links to other keys. */
 void cmd_dump(struct exec *x) {
     struct key_view kv;
     struct buf dump;
@@ -18,7 +19,12 @@ void cmd_dump(struct exec *x) {
         return;
     }
     buf_init(&dump);
-    rdb_dump(kv.entry, RDB_TARGET_PORTABLE, x->engine->config->rdbcompression, &dump);
+    struct entry *unlinked = key_links_has_any(kv.entry) ? entry_dup(kv.entry, kv.key) : NULL;
+    if (unlinked != NULL)
+        key_links_clear(unlinked);
+    rdb_dump(unlinked != NULL ? unlinked : kv.entry, RDB_TARGET_PORTABLE, x->engine->config->rdbcompression,
+             &dump);
+    entry_free(unlinked);
     resp_bulk(x->out, buf_bytes(&dump));
     buf_deinit(&dump);
 }

@@ -2,6 +2,7 @@
  *
  * RENAME, COPY and MOVE are propagated verbatim within one shard. Across shards they emit the destination's full
  * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently. */
+#include "core/exec/key_links.h"
 #include "core/handlers/opts.h"
 
 /* Deletes the keys argv[1..] and replies with the number deleted. */
@@ -82,11 +83,14 @@ static void rename_key(struct exec *x, bool is_nx) {
     }
     bool is_same = bytes_equal(x->argv[1], x->argv[2]);
     bool dest_exists = is_same || key_open_write(x, x->argv[2], &to);
+    bool is_renamed = !is_same && !(is_nx && dest_exists);
+    if (is_renamed && !key_links_rename(&from, x->argv[2]))
+        return;
     if (is_nx)
         resp_int(x->out, dest_exists ? 0 : 1);
     else
         resp_ok(x->out);
-    if (is_same || (is_nx && dest_exists))
+    if (!is_renamed)
         return;
     struct entry *e = key_take(&from);
     enum key_overwrite overwrite = key_put_as_new(&to, entry_rekey(e, to.key));
@@ -142,6 +146,7 @@ void cmd_copy(struct exec *x) {
         cmd_reply_no_memory(x);
         return;
     }
+    key_links_clear(e);
     enum key_overwrite overwrite = key_put_as_new(&to, e);
     cmd_effect_store(&to,
                      data_type_get(entry_type(e))->module == NULL); /* Redis cannot copy most module types */

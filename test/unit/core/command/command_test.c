@@ -47,7 +47,7 @@ Test(command, rows_are_consistent) {
         bool has_keys = c->keyspec_count > 0;
         bool is_keyed = c->scope == SCOPE_KEY || c->scope == SCOPE_SPLIT || c->scope == SCOPE_LEND;
         cr_assert_neq(c->arity, 0, "%s", c->fullname);
-        cr_assert(!is_keyed || has_keys, "%s", c->fullname);
+        cr_assert(!is_keyed || has_keys || command_has(c, TRAIT_FINDS_KEYS), "%s", c->fullname);
         bool has_parts = c->scope == SCOPE_SPLIT || c->scope == SCOPE_ALL || c->scope == SCOPE_SUBSCRIBERS ||
                          c->id == COMMAND_WATCH;
         cr_assert(has_parts == (c->merge != MERGE_NONE), "%s", c->fullname);

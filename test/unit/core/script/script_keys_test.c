@@ -16,7 +16,7 @@ Test(script_keys, declared_keys_are_recognized) {
         "return server.call('set', KEYS[1], ARGV[1] .. 'x')",
         "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end",
         "local key = KEYS[1] return redis.call('incrby', key, tonumber(ARGV[1]))",
-        "local a, b = KEYS[1], KEYS[2] redis.call('rename', a, b)",
+        "local a, b = KEYS[1], KEYS[2] redis.call('rpoplpush', a, b)",
         "local key, n = KEYS[1], tonumber(ARGV[1]) return redis.call('incrby', key, n)",
         "local n local key = KEYS[1] n = 5 redis.call('set', key, n)",
         "for i = 1, #KEYS do redis.call('del', KEYS[i]) end",
@@ -29,8 +29,8 @@ Test(script_keys, declared_keys_are_recognized) {
         "return redis.call('hset', KEYS[1], 'f', redis.call('get', KEYS[2]))",
         "return redis.call('object', 'encoding', KEYS[1])",
         "local key = KEYS[1] do local key = 'x' key = 'y' end return redis.call('get', key)",
-        "local a, b = unpack(KEYS) redis.call('rename', a, b)",
-        "for i = 1, #KEYS, 2 do redis.call('rename', KEYS[i], KEYS[i + 1]) end",
+        "local a, b = unpack(KEYS) redis.call('rpoplpush', a, b)",
+        "for i = 1, #KEYS, 2 do redis.call('rpoplpush', KEYS[i], KEYS[i + 1]) end",
         "local t = {} t.key = 'x' local key = KEYS[1] redis.call('get', key)",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
@@ -62,6 +62,7 @@ Test(script_keys, possible_undeclared_keys_are_detected) {
         "return redis.call('mset', KEYS[1], 1, 'x', 2)",
         "return redis.call('keys', '*')",
         "return redis.call('sort', KEYS[1], 'by', 'x*')",
+        "return redis.call('rename', KEYS[1], KEYS[2])",
         "redis.call('select', 1) return redis.call('get', KEYS[1])",
         "return redis.call('flushall')",
         "return redis.call('sort_ro', KEYS[1], 'by', 'x*')",

@@ -1,0 +1,175 @@
+/* cmd_ts_range.c: TS.RANGE and TS.REVRANGE, and the options that they share with the queries by labels. */
+#include "core/types/timeseries/cmd_ts.h"
+
+#include "core/types/timeseries/ts_policy.h"
+
+#include <stdlib.h>
+
+bool cmd_ts_parse_aggregation(struct cmd_ts_args args, int at, struct ts_query *query) {
+    if (!num_parse_int(cmd_ts_arg(args, at + 2), &query->buckets.duration))
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_AGGREGATION);
+    struct bytes rest = args.x->argv[at + 1];
+    do {
+        struct bytes name = ts_policy_split(&rest, ',');
+        enum ts_aggregator aggregator = ts_aggregate_find(name);
+        if (name.len == 0 && args.x->argv[at + 1].len != 0)
+            return cmd_ts_fail(args.x, REPLY_ERR_TS_AGGREGATOR_EMPTY);
+        if (query->aggregator_count == TS_AGGREGATORS_MAX)
+            return cmd_ts_fail(args.x, REPLY_ERR_TS_AGGREGATORS);
+        if (aggregator == TS_AGGREGATOR_NONE)
+            return cmd_ts_fail(args.x, REPLY_ERR_TS_AGGREGATOR);
+        query->aggregators[query->aggregator_count++] = (uint8_t)aggregator;
+    } while (rest.ptr != NULL);
+    return query->buckets.duration > 0 || cmd_ts_fail(args.x, REPLY_ERR_TS_DURATION);
+}
+
+static bool is_either(struct bytes arg, const char *word, const char *sign) {
+    return bytes_is_word(arg, word) || bytes_is_word(arg, sign);
+}
+
+/* The word is also the name of an aggregator. */
+static bool parse_count(struct cmd_ts_args args, struct ts_query *query) {
+    int at = cmd_ts_find(args, "count");
+    if (at != 0 && bytes_is_word(args.x->argv[at - 1], "aggregation"))
+        at = cmd_ts_find((struct cmd_ts_args){args.x, at + 1, args.end}, "count");
+    if (at == 0)
+        return true;
+    int64_t count;
+    if (at + 1 == args.end)
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_COUNT_MISSING);
+    if (!num_parse_int(args.x->argv[at + 1], &count))
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_COUNT);
+    query->count_max = (uint64_t)count;
+    return count > 0 || cmd_ts_fail(args.x, REPLY_ERR_TS_COUNT_RANGE);
+}
+
+static bool parse_buckets(struct cmd_ts_args args, struct ts_query *query) {
+    int at = cmd_ts_find(args, "aggregation");
+    if (at == 0)
+        return true;
+    if (!cmd_ts_parse_aggregation(args, at, query))
+        return false;
+    int empty_at = cmd_ts_find(args, "empty"), stamp_at = cmd_ts_find(args, "buckettimestamp");
+    query->has_empty = empty_at != 0;
+    if (empty_at != 0 && empty_at != at + 3 && empty_at != at + 5)
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_EMPTY_PLACE);
+    if (stamp_at == 0)
+        return true;
+    if (stamp_at != at + 3 && stamp_at != at + 4)
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_STAMP_PLACE);
+    if (stamp_at + 1 == args.end)
+        return cmd_ts_fail_arity(args.x);
+    struct bytes stamp = args.x->argv[stamp_at + 1];
+    if (is_either(stamp, "end", "+"))
+        query->stamp_offset = query->buckets.duration;
+    else if (is_either(stamp, "mid", "~"))
+        query->stamp_offset = query->buckets.duration / 2;
+    else if (!is_either(stamp, "start", "-"))
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_STAMP);
+    return true;
+}
+
+/* The range is just before the arguments. */
+static bool parse_align(struct cmd_ts_args args, struct ts_query *query) {
+    int at = cmd_ts_find(args, "align");
+    if (at == 0)
+        return true;
+    if (at + 1 == args.end)
+        return cmd_ts_fail_arity(args.x);
+    const struct bytes *argv = args.x->argv;
+    bool is_start = is_either(argv[at + 1], "start", "-"), is_end = is_either(argv[at + 1], "end", "+");
+    if (is_start || is_end)
+        query->buckets.align = is_start ? query->from : query->to;
+    else if (!num_parse_int(argv[at + 1], &query->buckets.align) || query->buckets.align < 0)
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_ALIGN);
+    if (query->aggregator_count == 0)
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_ALIGN_ALONE);
+    if (is_start && bytes_is_word(argv[args.begin - 2], "-"))
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_ALIGN_START);
+    return !is_end || !bytes_is_word(argv[args.begin - 1], "+") ||
+           cmd_ts_fail(args.x, REPLY_ERR_TS_ALIGN_END);
+}
+
+static bool parse_value_filter(struct cmd_ts_args args, struct ts_query *query) {
+    int at = cmd_ts_find(args, "filter_by_value");
+    query->has_value_filter = at != 0;
+    if (at == 0)
+        return true;
+    if (at + 2 >= args.end)
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_BY_VALUE);
+    if (!num_parse_double(args.x->argv[at + 1], &query->min))
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_BY_VALUE_MIN);
+    return num_parse_double(args.x->argv[at + 2], &query->max) ||
+           cmd_ts_fail(args.x, REPLY_ERR_TS_BY_VALUE_MAX);
+}
+
+static bool parse_time_filter(struct cmd_ts_args args, struct ts_query *query) {
+    int at = cmd_ts_find(args, "filter_by_ts");
+    if (at == 0)
+        return true;
+    struct buf times = {0};
+    for (int64_t time; num_parse_int(cmd_ts_arg(args, ++at), &time) && time >= 0;)
+        buf_put(&times, &time, sizeof time);
+    if (times.len == 0)
+        return cmd_ts_fail(args.x, REPLY_ERR_TS_BY_TIME);
+    query->times = (void *)times.ptr;
+    query->time_count = times.len / sizeof *query->times;
+    qsort(query->times, query->time_count, sizeof *query->times, ts_range_compare_times);
+    return true;
+}
+
+bool cmd_ts_parse_query(struct cmd_ts_args args, bool is_reverse, struct ts_query *query) {
+    *query = (struct ts_query){.is_reverse = is_reverse, .count_max = UINT64_MAX};
+    if (!cmd_ts_parse_span(args.x, args.begin, &query->from, &query->to))
+        return false;
+    args.begin += 2;
+    query->is_latest = cmd_ts_find(args, "latest") != 0;
+    return parse_count(args, query) && parse_buckets(args, query) && parse_align(args, query) &&
+           parse_value_filter(args, query) && parse_time_filter(args, query);
+}
+
+bool cmd_ts_begin_range(const struct key_view *kv, const struct ts_query *query, uint64_t *empty_values_left,
+                        struct ts_range *range_out) {
+    struct ts_sample latest = {.time = -1};
+    if (query->is_latest && !cmd_ts_find_latest(kv, &latest))
+        return false;
+    ts_range_init(range_out, query, entry_object(kv->entry), latest, empty_values_left);
+    return true;
+}
+
+bool cmd_ts_reply_range(struct resp_out *out, struct ts_range *range) {
+    unsigned width = range->query->aggregator_count != 0 ? range->query->aggregator_count : 1;
+    size_t mark = resp_defer(out), count = 0;
+    for (struct ts_row row; ts_range_next(range, &row); count++)
+        cmd_ts_reply_row(out, row.time, row.values, width);
+    resp_defer_array(out, mark, count);
+    ts_range_deinit(range);
+    return !range->is_over_budget;
+}
+
+static void reply_range(struct exec *x, bool is_reverse) {
+    struct key_view kv;
+    struct ts_query query;
+    (void)key_open_read(x, x->argv[1], &kv);
+    if (cmd_ts_series(&kv) == NULL ||
+        !cmd_ts_parse_query((struct cmd_ts_args){x, 2, x->argc}, is_reverse, &query))
+        return;
+    uint64_t empty_values_left = TS_EMPTY_VALUES_MAX;
+    size_t mark = resp_defer(x->out);
+    struct ts_range range;
+    if (cmd_ts_begin_range(&kv, &query, &empty_values_left, &range) && !cmd_ts_reply_range(x->out, &range)) {
+        resp_undo(x->out, mark);
+        resp_err(x->out, REPLY_ERR_TS_EMPTY_LIMIT);
+    }
+    mem_free(query.times);
+}
+
+/* TS.RANGE key from to [options] */
+void cmd_ts_range(struct exec *x) {
+    reply_range(x, false);
+}
+
+/* TS.REVRANGE key from to [options] */
+void cmd_ts_revrange(struct exec *x) {
+    reply_range(x, true);
+}

@@ -1,0 +1,63 @@
+/* ts_policy.c: the policy is kept as text, and parsed for each series that it applies to. */
+#include "core/types/timeseries/ts_policy.h"
+
+#include "core/base/num.h"
+#include "core/types/timeseries/ts_series.h"
+
+struct bytes ts_policy_split(struct bytes *rest, char separator) {
+    const char *end = rest->len != 0 ? memchr(rest->ptr, separator, rest->len) : NULL;
+    struct bytes piece = bytes_of(rest->ptr, end != NULL ? (size_t)(end - rest->ptr) : rest->len);
+    *rest = end != NULL ? bytes_of(end + 1, rest->len - piece.len - 1) : BYTES_NONE;
+    return piece;
+}
+
+static bool parse_time(struct bytes text, int64_t *ms_out) {
+    static const struct {
+        char letter;
+        int64_t ms;
+    } units[] = {{'m', 1}, {'s', 1000}, {'M', 60000}, {'h', 3600000}, {'d', 86400000}};
+    *ms_out = 0;
+    for (size_t i = 0; i < COUNT_OF(units) && text.len != 0; i++)
+        if (text.ptr[text.len - 1] == units[i].letter)
+            return num_parse_int(bytes_of(text.ptr, text.len - 1), ms_out) && *ms_out >= 0 &&
+                   num_mul(*ms_out, units[i].ms, ms_out);
+    return bytes_equal(text, BYTES_LIT("0"));
+}
+
+static bool parse_rule(struct bytes text, struct ts_policy_rule *rule) {
+    *rule = (struct ts_policy_rule){.aggregator = ts_aggregate_find(ts_policy_split(&text, ':'))};
+    return rule->aggregator != TS_AGGREGATOR_NONE &&
+           parse_time(ts_policy_split(&text, ':'), &rule->buckets.duration) && rule->buckets.duration != 0 &&
+           parse_time(ts_policy_split(&text, ':'), &rule->retention_ms) &&
+           (text.ptr == NULL || parse_time(text, &rule->buckets.align));
+}
+
+bool ts_policy_parse(struct bytes text, struct ts_policy *policy) {
+    policy->count = 0;
+    while (text.ptr != NULL) {
+        struct bytes rule = ts_policy_split(&text, ';');
+        if (rule.len != 0 &&
+            (policy->count == TS_POLICY_RULES_MAX || !parse_rule(rule, &policy->rules[policy->count++])))
+            return false;
+    }
+    return true;
+}
+
+bool ts_policy_check(struct bytes text, struct buf *error_out) {
+    struct ts_policy policy;
+    if (ts_policy_parse(text, &policy))
+        return true;
+    BUF_PUT_LIT(error_out, "Invalid compaction policy: ");
+    buf_put_bytes(error_out, text);
+    return false;
+}
+
+/* Other faults are left to the check of the row's range. */
+bool ts_policy_check_chunk_size(struct bytes text, struct buf *error_out) {
+    int64_t size;
+    if (!num_parse_int(text, &size) || size < TS_CHUNK_SIZE_MIN || size > TS_CHUNK_SIZE_MAX ||
+        ts_series_is_chunk_size(size))
+        return true;
+    BUF_PUT_LIT(error_out, "TSDB: CHUNK_SIZE value must be a multiple of 8 in the range [48 .. 1048576]");
+    return false;
+}

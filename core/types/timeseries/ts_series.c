@@ -1,0 +1,235 @@
+/* ts_series.c: a sorted array of chunks. A change inside a chunk writes a new one, and splits it if it has grown by a
+ * fifth beyond the chunk size. Series that are declared uncompressed are compressed too.
+ *
+ *   I1  No chunk is empty, and each is newer than the one before.
+ *   I2  `bytes` is the sum of all blocks. They enter through gain and leave through lose.
+ *   I3  The layout of the chunks follows from the changes alone, because it decides when hidden samples are dropped.
+ *       So has_before_last, which is not saved, only spares work. */
+#include "core/types/timeseries/ts_series.h"
+
+#define SAMPLE_BYTES ((uint32_t)sizeof(struct ts_sample))
+
+static void *gain(struct ts_series *series, void *block) {
+    if (block != NULL) {
+        cow_note_new(&series->cow, block);
+        series->bytes += mem_usable(block);
+    }
+    return block;
+}
+
+static void lose(struct ts_series *series, void *block) {
+    if (block != NULL) {
+        series->bytes -= mem_usable(block);
+        cow_free(&series->cow, block);
+    }
+}
+
+/* Frees `count` blocks from position `at` on, and puts `block` in their place unless it is NULL. */
+static void splice(struct ts_series *series, struct ts_blocks *list, size_t at, size_t count, void *block) {
+    size_t added = block != NULL, total = list->count - count + added;
+    void **old = list->at;
+    if (count == 0 && added == 0)
+        return;
+    for (size_t i = at; i < at + count; i++)
+        lose(series, old[i]);
+    size_t cap = old != NULL ? mem_usable(old) / sizeof *old : 0;
+    if (total == 0)
+        list->at = NULL;
+    else if (total > cap || 4 * total + 4 < cap)
+        list->at = gain(series, mem_alloc((total + total / 4) * sizeof *old));
+    else
+        cow_preserve(&series->cow, old);
+    if (total != 0 && old != NULL && list->at != old)
+        memcpy(list->at, old, at * sizeof *old);
+    if (total != 0 && old != NULL)
+        memmove(list->at + at + added, old + at + count, (list->count - at - count) * sizeof *old);
+    if (block != NULL)
+        list->at[at] = gain(series, block);
+    if (list->at != old)
+        lose(series, old);
+    list->count = total;
+}
+
+struct entry *ts_series_new(struct bytes key, const struct ts_options *options, struct ts_labels *labels) {
+    struct ts_series *series = mem_alloc(sizeof *series);
+    *series = (struct ts_series){.options = *options, .bytes = mem_usable(series)};
+    series->labels = gain(series, labels);
+    return entry_new_object(key, VALUE_TIMESERIES, 0, series);
+}
+
+void ts_series_set_labels(struct ts_series *series, struct ts_labels *labels) {
+    lose(series, series->labels);
+    series->labels = gain(series, labels);
+}
+
+void ts_series_put_link(struct ts_series *series, size_t nth, struct bytes key, const struct ts_rule *rule) {
+    struct ts_link *link = mem_alloc(sizeof *link + key.len);
+    link->rule = *rule;
+    link->key_len = key.len;
+    (void)bytes_copy_short(link->key, key);
+    splice(series, &series->links, nth, nth < series->links.count, link);
+}
+
+void ts_series_remove_link(struct ts_series *series, size_t nth) {
+    splice(series, &series->links, nth, 1, NULL);
+}
+
+/* ---- reading ---- */
+
+int64_t ts_series_kept_from(const struct ts_series *series) {
+    int64_t retention_ms = series->options.retention_ms, last = ts_series_last(series).time;
+    return retention_ms != 0 && last > retention_ms ? last - retention_ms : 0;
+}
+
+size_t ts_series_find_chunk(const struct ts_series *series, int64_t time) {
+    size_t low = 0, high = series->chunks.count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (ts_series_chunk(series, middle)->last.time < time)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+bool ts_series_find(const struct ts_series *series, int64_t time, double *value_out) {
+    struct ts_sample sample = ts_series_last(series);
+    if (time < sample.time) {
+        struct ts_chunk_reader reader = {.chunk =
+                                             ts_series_chunk(series, ts_series_find_chunk(series, time))};
+        while (ts_chunk_read(&reader, &sample) && sample.time < time)
+            continue;
+    }
+    *value_out = sample.value;
+    return sample.time == time;
+}
+
+/* ---- writing whole chunks ---- */
+
+/* The size that the chunk's samples need. */
+static uint32_t filled_size(const struct ts_series *series, const struct ts_chunk *chunk) {
+    return series->options.is_uncompressed ? chunk->count * SAMPLE_BYTES
+                                           : (uint32_t)ts_chunk_word_bytes(chunk->last.bits);
+}
+
+/* Takes a new chunk, which may be NULL, in place of `count` old ones, and cuts its block to its contents. */
+static void replace_chunks(struct ts_series *series, size_t at, size_t count, struct ts_chunk *chunk,
+                           uint32_t size) {
+    if (chunk != NULL) {
+        uint32_t filled = filled_size(series, chunk);
+        size_t bytes = sizeof *chunk + ts_chunk_word_bytes(chunk->last.bits);
+        struct ts_chunk *loose = chunk;
+        chunk = memcpy(mem_alloc(bytes), loose, bytes);
+        chunk->size = filled > size ? filled : size;
+        mem_free(loose);
+    }
+    splice(series, &series->chunks, at, count, chunk);
+    series->has_before_last = false;
+}
+
+void ts_series_push_chunk(struct ts_series *series, struct ts_chunk *chunk) {
+    replace_chunks(series, series->chunks.count, 0, chunk, chunk->size);
+}
+
+static void split(struct ts_series *series, size_t at) {
+    struct ts_chunk_reader reader = {.chunk = ts_series_chunk(series, at)};
+    struct ts_chunk *halves[2] = {NULL, NULL};
+    for (struct ts_sample sample; ts_chunk_read(&reader, &sample);) {
+        bool is_second = reader.done > reader.chunk->count / 2;
+        halves[is_second] = ts_chunk_append(halves[is_second], sample);
+    }
+    replace_chunks(series, at, 1, halves[0], series->options.chunk_size);
+    replace_chunks(series, at + 1, 0, halves[1], series->options.chunk_size);
+}
+
+/* Writes a chunk again without the samples from `from` to `to`, and with `added` in their place unless that is NULL.
+ * Returns the number of samples that it has left out. */
+static uint32_t rewrite(struct ts_series *series, size_t at, int64_t from, int64_t to,
+                        const struct ts_sample *added) {
+    struct ts_chunk_reader reader = {.chunk = ts_series_chunk(series, at)};
+    struct ts_chunk *chunk = NULL;
+    uint32_t size = reader.chunk->size, removed = 0;
+    bool is_addition = added != NULL;
+    for (struct ts_sample sample; ts_chunk_read(&reader, &sample);) {
+        if (added != NULL && sample.time >= from) {
+            chunk = ts_chunk_append(chunk, *added);
+            added = NULL;
+        }
+        if (sample.time >= from && sample.time <= to)
+            removed++;
+        else
+            chunk = ts_chunk_append(chunk, sample);
+    }
+    if (removed == 0 && !is_addition) { /* I3: such a deletion is not propagated */
+        mem_free(chunk);
+        return 0;
+    }
+    uint32_t limit = series->options.chunk_size + series->options.chunk_size / 5;
+    uint32_t filled = chunk != NULL ? filled_size(series, chunk) : 0;
+    replace_chunks(series, at, 1, chunk, size);
+    if (filled > size && filled > limit)
+        split(series, at);
+    return removed;
+}
+
+uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to) {
+    if (from > to)
+        return 0;
+    uint64_t removed = 0;
+    size_t at = ts_series_find_chunk(series, from);
+    if (at < series->chunks.count && ts_series_chunk(series, at)->first.time < from) {
+        removed += rewrite(series, at, from, to, NULL);
+        at = ts_series_find_chunk(series, from);
+    }
+    size_t end = at;
+    for (; end < series->chunks.count && ts_series_chunk(series, end)->last.time <= to; end++)
+        removed += ts_series_chunk(series, end)->count;
+    replace_chunks(series, at, end - at, NULL, 0);
+    if (at < series->chunks.count && ts_series_chunk(series, at)->first.time >= from &&
+        ts_series_chunk(series, at)->first.time <= to)
+        removed += rewrite(series, at, from, to, NULL);
+    return removed;
+}
+
+/* ---- writing the newest sample ---- */
+
+static void begin_chunk(struct ts_series *series, struct ts_sample sample) {
+    splice(series, &series->chunks, 0, ts_series_find_chunk(series, ts_series_kept_from(series)), NULL);
+    splice(series, &series->chunks, series->chunks.count, 0,
+           ts_chunk_new(sample, series->options.chunk_size));
+    series->has_before_last = false;
+}
+
+/* Encodes the sample after the last chunk's last one, or in its place. False if the chunk cannot hold it. */
+static bool put_last(struct ts_series *series, struct ts_sample sample, bool is_replacement) {
+    size_t at = series->chunks.count - 1;
+    struct ts_chunk *chunk = ts_series_chunk(series, at);
+    struct ts_coder before = is_replacement ? series->before_last : chunk->last;
+    struct ts_code code;
+    ts_chunk_encode(&before, sample, &code);
+    if (series->options.is_uncompressed ? !is_replacement && chunk->count >= chunk->size / SAMPLE_BYTES
+                                        : code.after.bits > ts_chunk_capacity_bits(chunk->size))
+        return false;
+    struct ts_chunk *grown = ts_chunk_grow(chunk, &code);
+    if (UNLIKELY(grown != NULL))
+        splice(series, &series->chunks, at, 1, chunk = grown);
+    else
+        cow_preserve(&series->cow, chunk);
+    if (is_replacement)
+        ts_chunk_pop(chunk, &before);
+    ts_chunk_put(chunk, &code);
+    series->before_last = before;
+    series->has_before_last = true;
+    return true;
+}
+
+void ts_series_put(struct ts_series *series, struct ts_sample sample) {
+    int64_t last = ts_series_last(series).time;
+    if (LIKELY(sample.time > last)) {
+        if (last < 0 || !put_last(series, sample, false))
+            begin_chunk(series, sample);
+    } else if (sample.time < last || !series->has_before_last || !put_last(series, sample, true)) { /* I3 */
+        (void)rewrite(series, ts_series_find_chunk(series, sample.time), sample.time, sample.time, &sample);
+    }
+}

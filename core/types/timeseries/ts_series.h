@@ -1,0 +1,129 @@
+/* ts_series.h: a time series: samples in order of time, options, labels and the ends of compaction rules.
+ *
+ * Samples older than the retention stay stored, but hidden, until a new chunk begins. Every function that changes a
+ * series reports its blocks for copy-on-write (core/ds/cow.h). Thread: the owner's. */
+#pragma once
+
+#include "core/config/config.h"
+#include "core/ds/cow.h"
+#include "core/types/timeseries/ts_aggregate.h"
+#include "core/types/timeseries/ts_labels.h"
+#include "core/value/entry.h"
+
+enum {
+    TS_CHUNK_SIZE_MIN = 48,
+    TS_CHUNK_SIZE_MAX = 1 << 20,
+    TS_RULES_MAX = 1024,
+    TS_DUPLICATES_DEFAULT = -1, /* follows ts-duplicate-policy; only Redis's files have it */
+};
+
+#define TS_NO_BUCKET INT64_C(-1)
+
+struct ts_options {
+    int64_t retention_ms; /* 0: forever */
+    int64_t ignore_ms;
+    double ignore_value;
+    uint32_t chunk_size;
+    int8_t duplicates;    /* enum ts_duplicates, or TS_DUPLICATES_DEFAULT */
+    bool is_uncompressed; /* only in replies and RDB files, and for the samples per chunk */
+};
+
+static inline bool ts_series_is_chunk_size(int64_t size) {
+    return size >= TS_CHUNK_SIZE_MIN && size <= TS_CHUNK_SIZE_MAX && size % 8 == 0;
+}
+
+struct ts_rule {
+    struct ts_buckets buckets;
+    int64_t open; /* the start of the open bucket, at least 0; or TS_NO_BUCKET */
+    struct ts_state state;
+};
+
+/* One end of a rule (core/exec/key_links.h). */
+struct ts_link {
+    struct ts_rule rule; /* all zero at the destination */
+    size_t key_len;
+    char key[];
+};
+
+/* An array of pointers to blocks. */
+struct ts_blocks {
+    void **at; /* NULL while there are none */
+    size_t count;
+};
+
+struct ts_series {
+    struct cow *cow;
+    struct ts_blocks chunks; /* struct ts_chunk, oldest first */
+    struct ts_blocks links;  /* struct ts_link: up to TS_RULES_MAX destinations, or one source */
+    struct ts_labels *labels;
+    struct ts_options options;
+    struct ts_coder before_last; /* from which the newest sample was encoded, if has_before_last */
+    bool has_before_last;
+    size_t bytes; /* of all its blocks */
+};
+
+/* Gives an entry with an empty series, which takes `labels`. */
+struct entry *ts_series_new(struct bytes key, const struct ts_options *options, struct ts_labels *labels);
+
+/* Takes `labels`. */
+void ts_series_set_labels(struct ts_series *series, struct ts_labels *labels);
+
+/* ---- links ---- */
+
+static inline struct ts_link *ts_series_link(const struct ts_series *series, size_t nth) {
+    return series->links.at[nth];
+}
+
+static inline struct bytes ts_series_link_key(const struct ts_link *link) {
+    return bytes_of(link->key, link->key_len);
+}
+
+static inline bool ts_series_has_source(const struct ts_series *series) {
+    return series->links.count != 0 && ts_series_link(series, 0)->rule.buckets.duration == 0;
+}
+
+static inline size_t ts_series_rule_count(const struct ts_series *series) {
+    return ts_series_has_source(series) ? 0 : series->links.count;
+}
+
+/* Replaces the nth link, or appends one if `nth` is their number. Copies the arguments, which may be the old link's. */
+void ts_series_put_link(struct ts_series *series, size_t nth, struct bytes key, const struct ts_rule *rule);
+
+void ts_series_remove_link(struct ts_series *series, size_t nth);
+
+/* The nth rule, to be changed. */
+static inline struct ts_rule *ts_series_edit_rule(struct ts_series *series, size_t nth) {
+    cow_preserve(&series->cow, series->links.at[nth]);
+    return &ts_series_link(series, nth)->rule;
+}
+
+/* ---- samples ---- */
+
+static inline struct ts_chunk *ts_series_chunk(const struct ts_series *series, size_t nth) {
+    return series->chunks.at[nth];
+}
+
+/* The newest sample. Its time is -1 if there is none. */
+static inline struct ts_sample ts_series_last(const struct ts_series *series) {
+    if (series->chunks.count == 0)
+        return (struct ts_sample){.time = -1};
+    return ts_chunk_sample(&ts_series_chunk(series, series->chunks.count - 1)->last);
+}
+
+/* The oldest time that the retention keeps. */
+int64_t ts_series_kept_from(const struct ts_series *series);
+
+/* The first chunk that ends at or after `time`, or their number. */
+size_t ts_series_find_chunk(const struct ts_series *series, int64_t time);
+
+/* Finds the value at a time, even a hidden one. */
+bool ts_series_find(const struct ts_series *series, int64_t time, double *value_out);
+
+/* Adds a sample, or replaces the one with its time. O(1) for the newest; otherwise its chunk is encoded again. */
+void ts_series_put(struct ts_series *series, struct ts_sample sample);
+
+/* Deletes the samples from `from` to `to`, inclusive, and returns their number. */
+uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to);
+
+/* Takes a chunk whose samples are newer than all others, and raises its size to what it holds. */
+void ts_series_push_chunk(struct ts_series *series, struct ts_chunk *chunk);

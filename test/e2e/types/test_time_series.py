@@ -1,0 +1,278 @@
+"""Time series across shards. test/compat has their replies; these tests check what Redis has no need to (ADR 180)."""
+
+import random
+import struct
+import threading
+
+import pytest
+
+from support.cluster import create_cluster
+from support.counts import counting
+from support.data_types import run
+from support.placement import keys_of
+from support.replication import DEBUG, RawReplica, info, start_replica, wait_for_replicas
+from support.resp import Error
+from support.server import ROOT
+from support.shard_ports import start_with_shard_ports
+from support.wait import wait_for_info, wait_until
+
+SHARDS = 4
+(SOURCE, NEAR), (FAR,), (OTHER,) = keys_of(0, SHARDS, 2), keys_of(1, SHARDS), keys_of(2, SHARDS)
+AOF = DEBUG | {"appendonly": "yes"}
+AGGREGATORS = "min max sum avg count first last range std.p var.s twa countall".split()
+NEEDS_ALL_SHARDS = "for i = 1, 30 do redis.call('get', 'other:' .. i) end"
+
+
+def create_rule(client, source=SOURCE, dest=FAR):
+    run(client, [("TS.CREATE", source), ("TS.CREATE", dest), ("TS.CREATERULE", source, dest, "AGGREGATION", "sum", 10)])
+
+
+def describe(client):
+    """Every series of the first two databases, with its rules and open buckets, and what the index finds."""
+    found = {}
+    for db in 1, 0:
+        client("SELECT", db)
+        for key in client("KEYS", "*"):
+            if client("TYPE", key) == "TSDB-TYPE":
+                fields, samples = run(client, [("TS.INFO", key), ("TS.RANGE", key, "-", "+", "LATEST")])
+                samples = [(time, f"{float(value):.9g}") for time, value in samples]
+                fields[fields.index("rules") + 1].sort()  # Redis reverses them when it loads a file
+                found[db, key] = fields[:2], fields[4:10], fields[12:], samples
+        found[db] = [row[0] for row in client.do("TS.MGET FILTER kind=(a,b)")]
+    return found
+
+
+def random_writes(rng, count, ttl_ms):
+    """Pipelines that create, use and break rules between keys of all shards. Many of the commands fail."""
+    keys, now = [f"k{i}" for i in range(9)], 0
+
+    def write():
+        nonlocal now
+        now += rng.randrange(6)
+        a, b = rng.choice(keys[:3] * 4 + keys), rng.choice(keys[3:] * 4 + keys)
+        return rng.choice([
+            *[("TS.ADD", a, now, rng.randrange(99), "LABELS", "kind", "a")] * 6,
+            *[("TS.CREATE", b, "CHUNK_SIZE", 48, "LABELS", "kind", "b"),
+              ("TS.CREATERULE", a, b, "AGGREGATION", rng.choice(AGGREGATORS), rng.choice((7, 20)))] * 3,
+            ("TS.ADD", a, max(0, now - rng.randrange(50)), 1.5, "ON_DUPLICATE", "sum"),
+            ("TS.MADD", a, now, 1, keys[0], now + 1, 2, keys[1], now + 30, 3),
+            ("TS.INCRBY", a, 0.25, "TIMESTAMP", now),
+            ("TS.DEL", a, max(0, now - rng.randrange(60)), now + rng.choice((-20, 40))),
+            rng.choice([("TS.DELETERULE", a, b), ("RENAME", a, b), ("RENAME", b, rng.choice(keys)), ("RENAMENX", a, b), ("DEL", b),
+                        ("SET", b, "text"), ("PEXPIRE", b, ttl_ms), ("PEXPIREAT", a, 1), ("COPY", a, b, "REPLACE"), ("TS.ALTER", b, "LABELS", "kind", "c"),
+                        ("MOVE", b, 1), ("SWAPDB", 0, 1)])])
+
+    for _ in range(count):
+        commands = [write() for _ in range(rng.randrange(1, 5))]
+        how = rng.randrange(6)
+        if how == 0:
+            commands = ["MULTI", *commands, "EXEC"]
+        elif how == 1:
+            commands = [("WATCH", "unchanged"), "MULTI", *commands, "EXEC"]
+        elif how == 2:
+            calls = "".join(f"redis.pcall({', '.join(repr(str(word)) for word in command)}) " for command in commands)
+            commands = [("EVAL", calls + rng.choice(("", NEEDS_ALL_SHARDS)), 1, commands[0][1])]
+        yield from commands
+
+
+def test_only_a_write_that_closes_a_remote_bucket_stops_shards(new_server):
+    client = new_server(shards=SHARDS).client()
+    create_rule(client)
+    create_rule(client, "{t}source", "{t}dest")
+    with counting(client) as inside:
+        run(client, [f"TS.ADD {SOURCE} 1 1", f"TS.ADD {SOURCE} 9 2", f"TS.ADD {SOURCE} 5 4", f"TS.GET {FAR}",
+                     "TS.ADD {t}source 1 1", "TS.ADD {t}source 11 1", "TS.GET {t}dest LATEST"])
+    assert inside.stopped == set()
+    with counting(client) as closing:
+        assert client.pipeline(f"TS.ADD {SOURCE} 10 8", f"TS.GET {FAR}", f"TS.GET {FAR} LATEST") == [10, [0, "7"], [10, "8"]]
+    assert (closing.stopped, closing.global_stops) == ({0, 1}, 0)
+
+
+@pytest.mark.parametrize("shard_streams", ["yes", "no"])
+def test_any_number_of_shards_a_replica_and_the_aof_agree(new_server, seed, shard_streams):
+    server = new_server(shards=SHARDS, args=AOF | {"repl-shard-streams": shard_streams})
+    client, single = server.client(), new_server(shards=1).client()
+    replica_server = new_server(shards=3, args=AOF | {"replicaof": f"127.0.0.1 {server.port}"})
+    replica, rng = replica_server.client(), random.Random(seed)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    for policy in "", "max:10m:0;avg:15m:1s":
+        commands = [("CONFIG", "SET", "ts-compaction-policy", policy), *random_writes(rng, 150, 10**8)]
+        assert client.pipeline(*commands) == single.pipeline(*commands)
+        assert describe(client) == describe(single)
+    client.pipeline(*random_writes(rng, 60, 1))
+    for db in 1, 0:
+        client("SELECT", db)
+        wait_until(lambda: not [key for key in client("KEYS", "*") if client("PTTL", key) in (0, 1)])
+    wait_for_replicas(client)
+    wanted = describe(client)
+    assert describe(replica) == wanted and info(replica, "unexpected_error_replies") == "0"
+    server.kill()
+    assert replica_server.terminate() == 0
+    client, replica = server.start(shards=2).client(), replica_server.start().client()
+    assert describe(client) == describe(replica) == wanted
+    closing = [("TS.ADD", f"k{i}", 10**6, 1, "DUPLICATE_POLICY", "last") for i in range(9)]
+    assert not [reply for reply in client.pipeline(*closing) if isinstance(reply, Error) and reply.code == "TRYAGAIN"]
+
+
+@pytest.mark.parametrize("peer_module", ["timeseries"])
+@pytest.mark.parametrize("is_from_redis", [False, True], ids=["to_redis", "from_redis"])
+def test_rules_replicate_with_redis(new_server, live_reference, peer_module, is_from_redis, seed):
+    basalt = new_server(shards=SHARDS, args={"repl-redis8-version": "8.8", "repl-redis-modules": peer_module})
+    redis = new_server(program=live_reference.program, args=live_reference.args | {"repl-diskless-sync-delay": 0})
+    primary, replica = (redis, basalt) if is_from_redis else (basalt, redis)
+    source, dest, rng = primary.client(), replica.client(), random.Random(seed)
+    run(source, ["TS.CREATE s LABELS kind a", *(command for name in AGGREGATORS for command in
+                                                (f"TS.CREATE d:{name}", f"TS.CREATERULE s d:{name} AGGREGATION {name} 20 3"))])
+    run(source, [("TS.ADD", "s", time, rng.randrange(99)) for time in range(0, 50, 3)])
+    run(dest, [("REPLICAOF", "127.0.0.1", primary.port)])
+    wait_for_replicas(source)
+    assert describe(dest) == describe(source)
+    run(source, [*(("TS.ADD", "s", time, rng.randrange(99)) for time in range(50, 150, 7)), "RENAME d:min least", "DEL d:max", "RENAME s t",
+                 "TS.ADD t 70 5", "TS.DEL t 100 110", "MULTI", "TS.MADD t 200 1 t 230 2", "TS.DELETERULE t d:sum", "EXEC", "TS.ADD t 260 1"])
+    wait_for_replicas(source)
+    assert describe(dest) == describe(source)
+    assert info(dest, "unexpected_error_replies") == "0"
+
+
+def test_readers_never_see_a_source_without_its_bucket(new_server):
+    """Rules are also created, renamed and deleted beside pipelines, whose commands must neither fail nor change their order."""
+    server = new_server(shards=SHARDS)
+    client, failures, is_done = server.client(), [], threading.Event()
+    create_rule(client)
+    run(client, [f"TS.ADD {SOURCE} 0 1", *(f"TS.CREATE busy{i}" for i in range(20))])
+
+    def write(writer=server.client()):
+        for time in range(10, 10**9, 10):
+            commands = [command for key in (SOURCE, *(f"busy{i}" for i in range(20))) for command in (("TS.ADD", key, time, 1), ("TS.GET", key))]
+            replies = writer.pipeline(*commands)
+            failures.extend([replies] * (replies != [time, [time, "1"]] * 21))
+            if is_done.is_set():
+                return
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        for i in range(20):
+            run(client, [f"TS.CREATE dest{i}", f"TS.CREATERULE busy{i} dest{i} AGGREGATION sum 10", f"RENAME dest{i} renamed{i}"])
+            for _ in range(3):
+                newest, closed = client.pipeline("MULTI", f"TS.GET {SOURCE}", f"TS.GET {FAR}", "EXEC")[-1]
+                assert closed == ([newest[0] - 10, "1"] if newest[0] else [])
+    finally:
+        is_done.set()
+        thread.join()
+    assert not failures, failures[0]
+
+
+def test_a_destination_is_watched_and_survives_a_rollback(new_server):
+    server = new_server(shards=SHARDS)
+    client, watcher = server.client(), server.client()
+    create_rule(client, SOURCE, NEAR)
+    watcher("WATCH", NEAR)
+    script = f"for t = 5, 35, 10 do redis.call('ts.incrby', KEYS[1], 1, 'timestamp', t) end {NEEDS_ALL_SHARDS}"
+    with counting(client) as rerun:
+        client("EVAL", script, 1, SOURCE)
+    assert rerun.rollbacks > 0
+    assert client.do(f"TS.RANGE {NEAR} - + LATEST") == [[0, "1"], [10, "2"], [20, "3"], [30, "4"]]
+    assert watcher.pipeline("MULTI", "PING", "EXEC")[-1] is None
+
+
+def test_effects_do_not_depend_on_the_clock_or_the_directives(new_server):
+    server = new_server(shards=SHARDS, args={"repl-redis-modules": "timeseries", "ts-retention-policy": 9000000})
+    client, stream = server.client(), RawReplica(server, options=("capa", "rdb-channel-repl"))
+    first, second, _ = run(client, ["TS.ADD a * 1", "TS.INCRBY a 2", "TS.ALTER a RELINK =x =y"])
+    options = "RETENTION 9000000 CHUNK_SIZE 4096 ENCODING COMPRESSED IGNORE 0 0 DUPLICATE_POLICY block"
+    assert [line for line in stream.writes(client) if line.startswith("TS.")] == [
+        f"TS.CREATE a {options}", f"TS.ADD a {first} 1", f"TS.INCRBY a 2 TIMESTAMP {second}", f"TS.ALTER a {options}"]
+
+
+def test_the_index_follows_keys_and_counts_as_memory(new_server):
+    client = new_server(shards=SHARDS, args=DEBUG).client()
+
+    def found():
+        return b"".join(client.do("TS.QUERYINDEX kind=a")).decode()
+
+    run(client, [("TS.CREATE", key, "LABELS", "kind", "a") for key in "abcdef"])
+    for command, wanted in [("DEL a", "bcdef"), ("SET b text", "cdef"), ("RENAME c g", "defg"), ("COPY d h", "defgh"), ("MOVE e 1", "dfgh"),
+                            ("PEXPIREAT f 1", "dgh"), ("TS.ALTER g LABELS kind b", "dh"), (("RESTORE", "i", 0, client.do("DUMP d")), "dhi"),
+                            ("DEBUG RELOAD", "dhi"), ("SWAPDB 0 1", "e"), ("FLUSHDB ASYNC", ""), ("SELECT 1", "dhi"), ("PEXPIRE d 1", "hi")]:
+        run(client, [command])
+        wait_until(lambda: found() == wanted)
+    run(client, ["CONFIG SET maxmemory-policy allkeys-random maxmemory 1"])
+    wait_until(lambda: found() == "")
+    run(client, ["CONFIG SET maxmemory 0"])
+    before = int(info(client, "used_memory"))
+    run(client, [("TS.CREATE", f"k{n}", "LABELS", *(word for i in range(200) for word in (i, n))) for n in range(50)])
+    values = sum(client("MEMORY", "USAGE", f"k{n}") for n in range(50))
+    wait_until(lambda: int(info(client, "used_memory")) - before > values + 50 * 200 * 64)
+
+
+def test_label_queries_respect_key_permissions(new_server):
+    client = new_server(shards=SHARDS).client()
+    run(client, ["TS.CREATE mine LABELS kind a owner me", "TS.CREATE theirs LABELS kind a",
+                 "ACL SETUSER u on nopass +@all ~mine %W~theirs (+get ~theirs)", "AUTH u x"])
+    for query in "TS.QUERYINDEX", "TS.MGET FILTER", "TS.MRANGE - + FILTER", "TS.MREVRANGE - + FILTER":
+        assert len(client.do(f"{query} owner=me")) == 1
+        replies = client.pipeline(f"{query} kind=a", ("EVAL", "return redis.pcall(unpack(ARGV))", 0, *query.split(), "kind=a"),
+                                  "MULTI", f"{query} kind=a", "EXEC")
+        assert [reply.code for reply in (replies[0], replies[1], replies[-1][0])] == ["NOPERM"] * 3
+    assert b"theirs" in client.do("ACL LOG 1")[0]
+
+
+def test_empty_buckets_and_rules_have_limits(new_server):
+    client = new_server(shards=2).client()
+    run(client, ["TS.ADD a 0 1 LABELS kind a", "TS.ADD a 4200000 2", "TS.ADD b 0 1", "TS.ADD b 9223372036854775807 2"])
+    for query in "TS.RANGE a - + AGGREGATION sum 1 EMPTY", "TS.REVRANGE a 5 4199990 AGGREGATION twa 1 EMPTY", \
+                 "TS.MRANGE - + AGGREGATION sum 1 EMPTY FILTER kind=a GROUPBY kind REDUCE max":
+        assert "too many empty buckets" in client.do(query)
+    assert client.do("TS.RANGE a - + COUNT 2 AGGREGATION sum 1 EMPTY") == [[0, "1"], [1, "0"]]
+    assert client.do("TS.RANGE b - + AGGREGATION sum 1") == [[0, "1"], [2**63 - 1, "2"]]
+    assert len(client.do(f"TS.REVRANGE b - + ALIGN 5 AGGREGATION twa {2**63 - 1} BUCKETTIMESTAMP + EMPTY")) == 2
+    rules = [command for i in range(1025) for command in (f"TS.CREATE d{i}", f"TS.CREATERULE a d{i} AGGREGATION sum 10")]
+    assert client.pipeline("MULTI", *rules, "EXEC")[-1][-3:] == ["OK", "OK", Error("ERR TSDB: the source key has too many rules")]
+
+
+def test_a_file_of_redis(new_server, tmp_path):
+    """RedisTimeSeries 8.8.0 saved it after: a rule of each aggregator from s, with buckets of 100; TS.MADD s 50 1 s 110 3 s 120 7."""
+    (tmp_path / "dump.rdb").write_bytes((ROOT / "test/e2e/fixtures/redis-8.8-timeseries.rdb").read_bytes())
+    client = new_server(shards=SHARDS, data_dir=tmp_path).client()
+    run(client, ["TS.ADD s 150 5", "TS.ADD s 250 5"])
+    assert {key.decode(): float(sample[1]) for key, _, sample in client.do("TS.MGET FILTER kind=dest")} == pytest.approx(
+        {"min": 3, "max": 7, "sum": 15, "avg": 5, "count": 3, "first": 3, "last": 5, "range": 4, "std.p": (8 / 3) ** 0.5, "var.s": 4,
+         "twa": (85 / 3 + 50 + 180 + 250) / 100, "countall": 3})
+    assert client.do("TS.RANGE plain - +") == [[time, str(time)] for time in range(1, 6)]
+
+
+def test_damaged_payloads_are_refused_or_valid(new_server, seed):
+    client, rng = new_server(args=DEBUG | {"rdbcompression": "no"}).client(), random.Random(seed)
+    for encoding in "COMPRESSED", "UNCOMPRESSED":
+        run(client, ["DEL a", *(("TS.ADD", "a", t * t, t / 7, "CHUNK_SIZE", 48, "ENCODING", encoding, "LABELS", "k", "v") for t in range(9))])
+        dump = client.do("DUMP a")[:-8]
+        damaged = [dump[:at] + struct.pack("B", rng.randrange(256)) + dump[at + 1:] + bytes(8) for at in range(10, len(dump) - 2)]
+        replies = client.pipeline(*(command for payload in damaged for command in (("RESTORE", "b", 0, payload, "REPLACE"), "TS.RANGE b - +")))
+        assert set(replies[::2]) == {"OK", Error("ERR Bad data format")}
+        for times in ([time for time, _ in samples] for samples in replies[1::2] if isinstance(samples, list)):
+            assert times == sorted(set(times))
+
+
+def test_cluster_mode_keeps_rules_in_a_slot_and_refuses_label_queries(new_server):
+    nodes = create_cluster(new_server, primaries=2)
+    slot = nodes[0]("CLUSTER", "KEYSLOT", "{t}")
+    owner, other = nodes if not isinstance(nodes[0]("TS.CREATE", "{t}x", "LABELS", "kind", "a"), Error) else nodes[::-1]
+    assert "not supported in cluster mode" in owner("TS.QUERYINDEX", "kind=a")
+    assert owner("CONFIG", "SET", "ts-compaction-policy", "sum:10m:0") == "OK"
+    assert [owner("TS.ADD", "{t}s", time, 1) for time in (1, 11)] == [1, 11]
+    assert not isinstance(other("CLUSTER", "MIGRATION", "IMPORT", slot, slot), Error)
+    wait_until(lambda: other("TS.ADD", "{t}s", 21, 1) == 21)
+    assert other("TS.RANGE", "{t}s_SUM_10", "-", "+") == [[0, "1"], [10, "1"]]
+    wait_until(lambda: owner("CLUSTER", "COUNTKEYSINSLOT", slot) == 0 and owner("CLUSTER", "SETSLOT", slot, "IMPORTING", other.id) == "OK")
+    assert other("CLUSTER", "SETSLOT", slot, "MIGRATING", owner.id) == "OK"
+    for key, wanted in ("{t}s_SUM_10", "TRYAGAIN"), ("{t}s", "ASK"):
+        assert other("MIGRATE", "127.0.0.1", owner.server.port, key, 0, 10000) == "OK"
+        assert other("TS.ADD", "{t}s", 31, 1).code == wanted
+    assert [owner(*command) for command in (["ASKING"], ["TS.ADD", "{t}s", 31, 1], ["ASKING"], ["TS.GET", "{t}s_SUM_10"])][-1] == [20, "1"]
+
+
+def test_a_shard_port_answers_label_queries_in_full(new_server):
+    server, ports = start_with_shard_ports(new_server)
+    run(server.client(), [("TS.CREATE", f"k{i}", "LABELS", "kind", "a") for i in range(20)])
+    assert [len(port.do("TS.QUERYINDEX kind=a")) for port in ports] == [20] * 3
