@@ -14,8 +14,12 @@ static bool is_json_number(struct bytes text) {
                *at = skip_digits(digits, end);
     if (at == digits || (*digits == '0' && at - digits > 1))
         return false;
-    if (at != end && *at == '.' && (digits = at + 1, at = skip_digits(digits, end)) == digits)
-        return false;
+    if (at != end && *at == '.') {
+        digits = at + 1;
+        at = skip_digits(digits, end);
+        if (at == digits)
+            return false;
+    }
     if (at == end || (*at != 'e' && *at != 'E'))
         return at == end;
     digits = at + 1 + (at + 1 != end && (at[1] == '-' || at[1] == '+'));
