@@ -253,7 +253,7 @@ static void load_labels(const struct loader *l) {
         buf_put(&strings, &string.bytes, sizeof string.bytes);
         rdb_string_deinit(&string);
     }
-    if (!rdb_reader_has_failed(l->r)) {
+    if (!rdb_reader_has_failed(l->r) && strings.ptr != NULL) {
         struct bytes *string = (void *)strings.ptr;
         const char *at = buf_room(&text, 1) - text.len;
         for (size_t i = 0; i < 2 * count; at += string[i++].len)

@@ -105,6 +105,7 @@ static inline void encode_value(struct ts_code *code, uint32_t *at, uint64_t cha
 
 void ts_chunk_encode(const struct ts_coder *before, struct ts_sample sample, struct ts_code *code) {
     uint32_t length = 0;
+    memset(code->words, 0, sizeof code->words);
     code->after = *before;
     code->after.time = sample.time;
     code->after.delta = (uint64_t)sample.time - (uint64_t)before->time;
