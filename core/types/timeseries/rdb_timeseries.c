@@ -29,9 +29,12 @@ enum { LOADED_SIZE_MAX = 4 * TS_CHUNK_SIZE_MAX, SPLIT_BITS = 2 * 8 * TS_CHUNK_SI
  * t the point's time, s since, f not has_before; and, ignored on loading, [ and ] the bucket's edges, l the last time,
  * 0 zero. */
 static const char *const state_layouts[] = {
-    [TS_MIN] = "vo",    [TS_MAX] = "vo",    [TS_RANGE] = "vo",  [TS_SUM] = "v",          [TS_AVG] = "vnm",
-    [TS_COUNT] = "v",   [TS_FIRST] = "ve",  [TS_LAST] = "v",    [TS_COUNTNAN] = "v",     [TS_COUNTALL] = "v",
-    [TS_STD_P] = "voc", [TS_STD_S] = "voc", [TS_VAR_P] = "voc", [TS_TWA] = "vtp[]slfc0", [TS_VAR_S] = "voc",
+    [TS_AGGREGATOR_NONE] = "", [TS_MIN] = "vo",     [TS_MAX] = "vo",
+    [TS_RANGE] = "vo",         [TS_SUM] = "v",      [TS_AVG] = "vnm",
+    [TS_COUNT] = "v",          [TS_FIRST] = "ve",   [TS_LAST] = "v",
+    [TS_COUNTNAN] = "v",       [TS_COUNTALL] = "v", [TS_STD_P] = "voc",
+    [TS_STD_S] = "voc",        [TS_VAR_P] = "voc",  [TS_TWA] = "vtp[]slfc0",
+    [TS_VAR_S] = "voc",
 };
 
 /* ---- saving ---- */
@@ -253,7 +256,7 @@ static void load_labels(const struct loader *l) {
         buf_put(&strings, &string.bytes, sizeof string.bytes);
         rdb_string_deinit(&string);
     }
-    if (!rdb_reader_has_failed(l->r) && strings.ptr != NULL) {
+    if (!rdb_reader_has_failed(l->r)) {
         struct bytes *string = (void *)strings.ptr;
         const char *at = buf_room(&text, 1) - text.len;
         for (size_t i = 0; i < 2 * count; at += string[i++].len)
