@@ -1,8 +1,7 @@
 /* Fuzz target: an untrusted RDB type byte and value. A loaded value must be valid and survive a save and reload. */
 #include "core/base/mem.h"
 #include "core/rdb/rdb_value.h"
-#include "core/value/digest.h"
-#include "core/value/entry_digest.h"
+#include "test/unit/content_digest.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -19,12 +18,6 @@ static struct entry *load(struct bytes body) {
     enum rdb_loaded result;
     rdb_reader_init(&r, body);
     return rdb_load_value(&r, rdb_reader_byte(&r), &how, &result);
-}
-
-static struct digest digest_of(const struct entry *e) {
-    struct digest digest = {{0}};
-    entry_digest(&digest, e);
-    return digest;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
@@ -44,8 +37,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct entry *again = load(buf_bytes(&body));
     must(again != NULL);
     entry_check(again);
-    struct digest before = digest_of(e);
-    struct digest after = digest_of(again);
+    struct digest before = content_digest(e);
+    struct digest after = content_digest(again);
     must(memcmp(&before, &after, sizeof before) == 0);
     entry_free(e);
     entry_free(again);

@@ -14,9 +14,8 @@
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/resp/resp_parse.h"
-#include "core/value/digest.h"
-#include "core/value/entry_digest.h"
 #include "core/value/hash.h"
+#include "test/unit/content_digest.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -191,13 +190,10 @@ static void harness_compare_visit(void *ctx, struct entry *e, uint64_t hash) {
     const struct keyspace *ks = engine_find_db(c->other, c->db);
     struct bytes key = entry_key(e);
     struct entry *twin = ks == NULL ? NULL : keyspace_find(ks, key, hash);
-    struct digest digest = {{0}};
-    struct digest twin_digest = {{0}};
     cr_assert_not_null(twin, "replay lost key %.*s", (int)key.len, key.ptr);
     entry_check(e);
     cr_assert_eq(entry_type(e), entry_type(twin));
-    entry_digest(&digest, e);
-    entry_digest(&twin_digest, twin);
+    struct digest digest = content_digest(e), twin_digest = content_digest(twin);
     cr_assert(memcmp(&digest, &twin_digest, sizeof digest) == 0, "replay differs in key %.*s", (int)key.len,
               key.ptr);
     if (entry_type(e) == VALUE_HASH)
