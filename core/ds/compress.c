@@ -25,8 +25,62 @@ bool compress_unpack(struct bytes packed, void *to, size_t len) {
  *   0       n + 1 literal bytes follow
  *   1 to 6  repeat kind + 2 bytes of the output; with the next byte b, they start 256 n + b + 1 bytes back
  *   7       the same, but a byte before b is added to the count */
+enum {
+    NUMBER_BITS = 5,
+    KIND_LITERAL = 0,
+    KIND_LONG = 7,
+    LITERAL_MAX = 1 << NUMBER_BITS,
+    REPEAT_MIN = 3,
+    REPEAT_MAX = KIND_LONG + 2 + UINT8_MAX,
+};
+
+static char *put_literal(char *to, const char *from, size_t count) {
+    for (size_t piece; count > 0; from += piece, to += piece, count -= piece) {
+        piece = count < LITERAL_MAX ? count : LITERAL_MAX;
+        *to++ = (char)(piece - 1);
+        memcpy(to, from, piece);
+    }
+    return to;
+}
+
+/* Repeats the last byte at least REPEAT_MIN times. */
+static char *put_repeat(char *to, size_t count) {
+    for (size_t piece; count > 0; count -= piece) {
+        piece = count <= REPEAT_MAX               ? count
+                : count - REPEAT_MIN < REPEAT_MAX ? count - REPEAT_MIN
+                                                  : REPEAT_MAX;
+        size_t kind = piece - 2 < KIND_LONG ? piece - 2 : KIND_LONG;
+        *to++ = (char)(kind << NUMBER_BITS);
+        if (kind == KIND_LONG)
+            *to++ = (char)(piece - 2 - KIND_LONG);
+        *to++ = 0;
+    }
+    return to;
+}
+
+static bool is_zero_word(struct bytes data, size_t at) {
+    uint64_t word = 1;
+    if (at + sizeof word <= data.len)
+        memcpy(&word, data.ptr + at, sizeof word);
+    return word == 0;
+}
+
+size_t compress_pack_zeros(struct bytes data, char *to) {
+    char *end = to;
+    size_t done = 0;
+    for (size_t at = 0; at < data.len; at += sizeof(uint64_t)) {
+        size_t first = at;
+        while (is_zero_word(data, at))
+            at += sizeof(uint64_t);
+        if (at == first)
+            continue;
+        end = put_repeat(put_literal(end, data.ptr + done, first + 1 - done), at - first - 1);
+        done = at;
+    }
+    return (size_t)(put_literal(end, data.ptr + done, data.len - done) - to);
+}
+
 size_t compress_unpack_piece(struct bytes packed, char *to, size_t len, size_t *done) {
-    enum { NUMBER_BITS = 5, KIND_LITERAL = 0, KIND_LONG = 7 };
     size_t used = 0, at = *done;
     while (used < packed.len) {
         const unsigned char *token = (const unsigned char *)packed.ptr + used;

@@ -11,6 +11,12 @@ enum {
 /* Compresses `data` into `to`. Returns the compressed size, or 0 if it would exceed `capacity` bytes. */
 size_t compress_pack(struct bytes data, void *to, size_t capacity);
 
+#define COMPRESS_ZEROS_BYTES_MAX(len) ((len) + (len) / 32 + 1)
+
+/* The same, but it shortens only runs of zeros, and many times as fast. `to` has COMPRESS_ZEROS_BYTES_MAX(data.len)
+ * bytes. The results for several pieces may be concatenated. */
+size_t compress_pack_zeros(struct bytes data, char *to);
+
 /* Decompresses into `to`. Returns false, leaving `to` undefined, unless `packed` is valid and expands to exactly `len`
  * bytes. */
 bool compress_unpack(struct bytes packed, void *to, size_t len) ATTR_MUST_USE;

@@ -106,10 +106,15 @@ static void record_and_unlock(struct cow *cow, const void *block, void *contents
     cow_unlock(cow);
 }
 
-static void copy_for_reader(struct cow **slot, const void *start, size_t bytes) {
-    struct cow *cow = lock_if_unrecorded(slot, start);
+static void copy_for_reader(struct cow **slot, const void *key, const void *start, size_t bytes) {
+    struct cow *cow = lock_if_unrecorded(slot, key);
     if (cow != NULL)
-        record_and_unlock(cow, start, memcpy(mem_alloc(bytes), start, bytes));
+        record_and_unlock(cow, key, memcpy(mem_alloc(bytes), start, bytes));
+}
+
+/* What a page is recorded by. Its address will not do, since that of the first may also be its block's. */
+static const void *page_key(const char *page) {
+    return (const void *)~(uintptr_t)page;
 }
 
 static size_t page_bytes(struct bytes area, size_t offset) {
@@ -121,7 +126,7 @@ void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area,
          at += COW_PAGE_BYTES) {
         if (cow_journal(slot) != NULL)
             journal_preserve_bytes(cow_journal(slot), block, area.ptr + at, page_bytes(area, at));
-        copy_for_reader(slot, area.ptr + at, page_bytes(area, at));
+        copy_for_reader(slot, page_key(area.ptr + at), area.ptr + at, page_bytes(area, at));
     }
 }
 
@@ -130,7 +135,7 @@ ATTR_NOINLINE void cow__preserve(struct cow **slot, const void *block) {
         return;
     if ((*slot)->journal != NULL)
         journal_preserve((*slot)->journal, block);
-    copy_for_reader(slot, block, mem_usable(block));
+    copy_for_reader(slot, block, block, mem_usable(block));
 }
 
 ATTR_NOINLINE void cow__note_new(struct cow **slot, const void *block) {
@@ -156,7 +161,7 @@ ATTR_NOINLINE void *cow__take(struct cow **slot, void *block) {
     if (block == NULL)
         return NULL;
     if ((*slot)->journal == NULL)
-        copy_for_reader(slot, block, mem_usable(block));
+        copy_for_reader(slot, block, block, mem_usable(block));
     else if (journal_keep((*slot)->journal, block))
         return memcpy(mem_alloc(mem_usable(block)), block, mem_usable(block));
     return block;
@@ -226,7 +231,8 @@ const void *cow_read(const struct cow *cow, const void *block) {
 
 struct bytes cow_read_page(const struct cow *cow, struct bytes area, size_t offset) {
     dcheck(offset % COW_PAGE_BYTES == 0);
-    return bytes_of(cow_read(cow, area.ptr + offset), page_bytes(area, offset));
+    const void *key = page_key(area.ptr + offset), *copy = cow_read(cow, key);
+    return bytes_of(copy != key ? copy : area.ptr + offset, page_bytes(area, offset));
 }
 
 bool cow_finish(struct cow *cow) {

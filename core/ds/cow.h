@@ -49,8 +49,8 @@ static inline void cow_preserve(struct cow **slot, const void *block) {
 
 enum { COW_PAGE_BYTES = 4096 };
 
-/* The same for `len` bytes at `offset` of `area`, a part of the block that does not begin at its address. It is copied
- * in pages, which are counted from the start of the area. */
+/* The same for `len` bytes at `offset` of `area`, which is the block or a part of it. It is copied in pages, which
+ * are counted from the start of the area. */
 void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area, size_t offset, size_t len);
 
 /* Declares a block new, so that it is neither copied nor kept. */

@@ -1,4 +1,4 @@
-/* flat.c: the length precedes the bytes, so that no page has the address of the block, by which cow_free records it. */
+/* flat.c: the length and the bytes are one block. */
 #include "core/ds/flat.h"
 
 struct flat *flat_try_new(size_t len) {

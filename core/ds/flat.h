@@ -1,4 +1,4 @@
-/* flat.h: a byte array of fixed length, such as the bits of a filter, that is copied on write a page at a time.
+/* flat.h: a byte array of fixed length, such as a table of counters, that is copied on write a page at a time.
  *
  * Its owner is a structure with a copy-on-write slot (cow.h). While that is frozen or has a journal, the first change
  * to each page copies COW_PAGE_BYTES. Otherwise a change costs one test. The owner reports an array that it gains with
@@ -31,11 +31,4 @@ static inline void *flat_edit(struct cow **slot, struct flat *flat, size_t offse
     if (UNLIKELY(*slot != NULL))
         cow_preserve_pages(slot, flat, flat_view(flat), offset, len);
     return flat->data + offset;
-}
-
-/* For the reader of a frozen owner, or with a NULL `cow`: the address of what was at `offset`, up to the end of its
- * page. Valid as for cow_read. */
-static inline const void *flat_read(const struct cow *cow, const struct flat *flat, size_t offset) {
-    size_t within = offset % COW_PAGE_BYTES;
-    return cow_read_page(cow, flat_view(flat), offset - within).ptr + within;
 }

@@ -53,7 +53,7 @@ void *cmd_sketch_open_existing(struct exec *x, enum value_type type, enum reply_
     return object_or_reply(&c_out->kv, type, missing);
 }
 
-struct flat *cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width) {
+struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width) {
     const struct engine *engine = c->kv.x->engine;
     bool is_limited = !exec_is_replay(c->kv.x);
     uint64_t len, added, total;
@@ -61,13 +61,13 @@ struct flat *cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t wid
     if (__builtin_mul_overflow(count, width, &len) || __builtin_add_overflow(c->added_bytes, len, &added) ||
         __builtin_add_overflow(c->held_bytes, added, &total) ||
         (is_limited && total > engine->config->probabilistic_max_bytes))
-        return NULL;
+        return (struct sketch_array){0};
     c->refusal = REPLY_ERR_OOM;
     if (is_limited && added > UNCHECKED_BYTES_MAX && engine->ops.has_room != NULL &&
         !engine->ops.has_room(engine->ops.ctx, added))
-        return NULL;
+        return (struct sketch_array){0};
     c->added_bytes = added;
-    return flat_try_new(len);
+    return sketch_try_new_array(len);
 }
 
 void cmd_sketch_refuse(struct cmd_sketch *c) {
@@ -133,7 +133,7 @@ static void reply_chunk(struct exec *x, int64_t next, struct bytes chunk) {
 
 bool cmd_sketch_try_reply_chunk(struct exec *x, const struct sketch *s, int64_t iterator) {
     uint64_t offset = (uint64_t)iterator - 1;
-    const struct flat *array = sketch_locate(s, &offset);
+    const struct sketch_array *array = sketch_locate(s, &offset);
     if (array == NULL)
         return false;
     size_t len = array->len - offset < CHUNK_BYTES_MAX ? array->len - offset : CHUNK_BYTES_MAX;
@@ -150,11 +150,11 @@ void cmd_sketch_load_chunk(struct cmd_sketch *c, int64_t iterator, enum reply_er
     struct sketch *s = c->object;
     struct bytes chunk = c->kv.x->argv[3];
     uint64_t offset = (uint64_t)iterator - 1 - chunk.len; /* one that is negative is past the end */
-    struct flat *array = sketch_locate(s, &offset);
+    const struct sketch_array *array = sketch_locate(s, &offset);
     if (array == NULL || chunk.len > array->len - offset) {
         resp_err(c->kv.x->out, array == NULL ? outside : too_long);
         return;
     }
-    bytes_copy_short(flat_edit(&s->cow, array, offset, chunk.len), chunk);
+    bytes_copy_short(sketch_edit(s, *array, offset, chunk.len), chunk);
     cmd_sketch_commit_ok(c);
 }

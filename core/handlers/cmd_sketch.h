@@ -38,9 +38,9 @@ void *cmd_sketch_open_existing(struct exec *x, enum value_type type, enum reply_
 bool cmd_sketch_try_open_new(struct exec *x, enum value_type type, struct cmd_sketch *c_out);
 
 /* Gives an array of count x width zeros for the value, if probabilistic-max-bytes and maxmemory allow it. Neither
- * applies to a replay. On failure it sets c->refusal and does not reply. A replay might then succeed, so the operation
- * must not be propagated. */
-struct flat *cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width);
+ * applies to a replay. On failure `data` is NULL; it sets c->refusal and does not reply. A replay might then succeed,
+ * so the operation must not be propagated. */
+struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width);
 
 /* Frees c->object, which is new or NULL, and replies with c->refusal. */
 void cmd_sketch_refuse(struct cmd_sketch *c);
@@ -61,7 +61,7 @@ void cmd_sketch_effect(struct cmd_sketch *c, int argc, bool is_changed);
 
 /* ---- arguments ---- */
 
-enum { CMD_SKETCH_DEPTH_MAX = 65535 }; /* rows of a new sketch; an item is hashed for each */
+enum { CMD_SKETCH_DEPTH_MAX = 1024 }; /* rows of a new sketch; an item is hashed for each */
 
 /* A limit that Redis lacks, and that therefore does not apply to a replay. */
 static inline int64_t cmd_sketch_limit(const struct exec *x, int64_t max) {

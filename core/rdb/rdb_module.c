@@ -1,6 +1,7 @@
 /* rdb_module.c: the fields and IDs of module values. There are few types, so an ID is found by comparing names. */
 #include "core/rdb/rdb_module.h"
 
+#include "core/ds/compress.h"
 #include "core/rdb/rdb_types.h"
 
 #include <stdio.h>
@@ -31,11 +32,60 @@ void rdb_module_begin_string(struct rdb_writer *w, uint64_t len) {
     rdb_writer_length(w, len);
 }
 
-bool rdb_module_put_flat(const struct rdb_saver *saver, struct rdb_writer *w, const struct flat *flat,
-                         size_t *done, size_t bytes_max) {
-    if (*done == 0)
+/* Compresses the next pages, and returns their size. With a NULL `out` it only measures them. */
+static size_t pack_pages(const struct cow *cow, struct buf *out, struct bytes array, size_t *done,
+                         size_t bytes_max) {
+    size_t packed = 0, begin = *done;
+    do {
+        char piece[COMPRESS_ZEROS_BYTES_MAX(COW_PAGE_BYTES)];
+        struct bytes page = cow_read_page(cow, array, *done);
+        size_t len = compress_pack_zeros(page, piece);
+        if (out != NULL)
+            buf_put(out, piece, len);
+        packed += len;
+        *done += page.len;
+    } while (*done < array.len && *done - begin < bytes_max);
+    return packed;
+}
+
+/* The compressed length comes first, so it takes a pass of its own. Hashes fill an array evenly: if the beginning does
+ * not shrink by an eighth, the rest is not tried. */
+static void measure_array(const struct cow *cow, struct rdb_writer *w, struct bytes array,
+                          struct rdb_array_cursor *at, size_t bytes_max) {
+    at->packed += pack_pages(cow, NULL, array, &at->done, bytes_max);
+    if (at->packed > at->done - at->done / 8) {
+        *at = (struct rdb_array_cursor){.is_begun = true, .stage = RDB_ARRAY_PLAIN};
+    } else if (at->done == array.len) {
+        rdb_writer_byte(w, RDB_ENCODED_LZF);
+        rdb_writer_length(w, at->packed);
+        rdb_writer_length(w, array.len);
+        *at = (struct rdb_array_cursor){.is_begun = true, .stage = RDB_ARRAY_PACKED};
+        w->packed++;
+    }
+}
+
+bool rdb_module_put_array(const struct rdb_saver *saver, struct rdb_writer *w, struct bytes array,
+                          struct rdb_array_cursor *at, size_t bytes_max) {
+    if (!at->is_begun) {
+        bool may_pack = w->is_compressing && array.len > bytes_max && array.len <= UINT32_MAX;
+        *at = (struct rdb_array_cursor){.is_begun = true,
+                                        .stage = may_pack ? RDB_ARRAY_MEASURING : RDB_ARRAY_PLAIN};
         rdb_writer_length(w, RDB_MODULE_STRING);
-    return rdb_writer_string_step(w, flat_view(flat), saver->cow, done, bytes_max);
+    }
+    bool is_complete = false;
+    switch (at->stage) {
+    case RDB_ARRAY_MEASURING: measure_array(saver->cow, w, array, at, bytes_max); break;
+    case RDB_ARRAY_PACKED:
+        (void)pack_pages(saver->cow, w->out, array, &at->done, bytes_max);
+        is_complete = at->done == array.len;
+        break;
+    case RDB_ARRAY_PLAIN:
+        is_complete = rdb_writer_string_step(w, array, saver->cow, &at->done, bytes_max);
+        break;
+    }
+    if (is_complete)
+        *at = (struct rdb_array_cursor){0};
+    return is_complete;
 }
 
 static void expect(struct rdb_reader *r, enum rdb_module_field field) {
@@ -63,19 +113,16 @@ void rdb_module_get_string(struct rdb_reader *r, struct rdb_string *text_out) {
 }
 
 struct flat *rdb_module_get_flat(struct rdb_reader *r, uint64_t len) {
-    struct rdb_string text;
-    struct flat *flat = NULL;
-    rdb_module_get_string(r, &text);
-    if (!rdb_reader_has_failed(r) && text.bytes.len == len) {
-        flat = flat_try_new(text.bytes.len);
-        r->is_out_of_memory = flat == NULL;
-    }
+    expect(r, RDB_MODULE_STRING);
+    struct flat *flat = rdb_reader_block(r, offsetof(struct flat, data), len);
     if (flat != NULL)
-        pace_copy(r->pace, flat->data, text.bytes.ptr, flat->len, false);
-    else
-        rdb_reader_fail(r);
-    rdb_string_deinit(&text);
+        flat->len = len;
     return flat;
+}
+
+struct sketch_array rdb_module_get_array(struct rdb_reader *r, uint64_t len) {
+    expect(r, RDB_MODULE_STRING);
+    return (struct sketch_array){rdb_reader_block(r, 0, len), len};
 }
 
 /* ---- IDs ---- */

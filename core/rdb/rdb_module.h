@@ -10,6 +10,7 @@
 
 #include "core/ds/flat.h"
 #include "core/rdb/rdb_value.h"
+#include "core/value/sketch.h"
 
 enum rdb_module_field {
     RDB_MODULE_END,
@@ -29,10 +30,18 @@ void rdb_module_put_string(struct rdb_writer *w, struct bytes text);
 /* Begins a string whose `len` bytes the caller then writes, with rdb_writer_raw. */
 void rdb_module_begin_string(struct rdb_writer *w, uint64_t len);
 
-/* Writes an array of the saver's value as a string, in steps of about `bytes_max`, and returns true after the last.
- * *done is part of the type's cursor. It is 0 before the first step, and again after the last. */
-bool rdb_module_put_flat(const struct rdb_saver *saver, struct rdb_writer *w, const struct flat *flat,
-                         size_t *done, size_t bytes_max);
+/* Part of a type's cursor. It is zero before the first step of an array, and again after the last. */
+struct rdb_array_cursor {
+    bool is_begun;
+    enum { RDB_ARRAY_MEASURING, RDB_ARRAY_PACKED, RDB_ARRAY_PLAIN } stage;
+    size_t done;   /* bytes of the array, in this stage */
+    size_t packed; /* what they have been measured to shrink to */
+};
+
+/* Writes an array of the saver's value, which is copied on write in pages, as a string. Each step covers about
+ * `bytes_max` of it, and may write nothing; true after the last. A large array is compressed if it has many zeros. */
+bool rdb_module_put_array(const struct rdb_saver *saver, struct rdb_writer *w, struct bytes array,
+                          struct rdb_array_cursor *at, size_t bytes_max);
 
 /* Fails the reader, and returns 0, if the number is above `max`. */
 uint64_t rdb_module_get_uint(struct rdb_reader *r, uint64_t max);
@@ -43,9 +52,10 @@ double rdb_module_get_double(struct rdb_reader *r);
 /* As rdb_reader_string. */
 void rdb_module_get_string(struct rdb_reader *r, struct rdb_string *text_out);
 
-/* Gives a string of exactly `len` bytes as an array, or fails the reader and returns NULL. It allocates only what the
+/* Each gives a string of exactly `len` bytes, or fails the reader and gives a NULL pointer. They allocate only what the
  * input holds, so `len` may be untrusted. */
 struct flat *rdb_module_get_flat(struct rdb_reader *r, uint64_t len);
+struct sketch_array rdb_module_get_array(struct rdb_reader *r, uint64_t len);
 
 /* ---- IDs ---- */
 

@@ -113,10 +113,25 @@ static void read_int(struct rdb_reader *r, unsigned width, struct rdb_string *te
         text->bytes = bytes_of(text->scratch, num_from_int(text->scratch, value));
 }
 
-static bool alloc_block(struct rdb_reader *r, uint64_t len, struct rdb_string *text) {
-    text->block = blob_try_new((size_t)len);
-    r->is_out_of_memory = text->block == NULL;
-    return text->block != NULL;
+/* The request and result of rdb_reader_block. */
+struct target {
+    size_t offset;
+    uint64_t len;
+    char *block;
+};
+
+/* Returns room for the text: in the target, or without one in a blob. NULL on failure. */
+static char *alloc_block(struct rdb_reader *r, uint64_t len, struct rdb_string *text, struct target *target) {
+    if (target == NULL) {
+        text->block = blob_try_new((size_t)len);
+        r->is_out_of_memory = text->block == NULL;
+        return text->block != NULL ? text->block->data : NULL;
+    }
+    if (len != target->len || len == 0)
+        return NULL;
+    target->block = mem_try_zalloc_tight(target->offset + (size_t)len);
+    r->is_out_of_memory = target->block == NULL;
+    return target->block != NULL ? target->block + target->offset : NULL;
 }
 
 /* Reads into a block of its own, which a string value then keeps. */
@@ -134,7 +149,8 @@ static bool copy_pieces(struct rdb_reader *r, char *to, size_t len) {
     return true;
 }
 
-static void read_plain(struct rdb_reader *r, uint64_t len, struct rdb_string *text) {
+static void read_plain(struct rdb_reader *r, uint64_t len, struct rdb_string *text, struct target *target) {
+    char *to;
     if (LIKELY(len <= RDB_READER_REFILL_BYTES_MAX || len <= rdb_reader_left(r))) {
         const unsigned char *at = take(r, (size_t)len);
         if (at == NULL)
@@ -143,9 +159,9 @@ static void read_plain(struct rdb_reader *r, uint64_t len, struct rdb_string *te
         text->chunk = r->chunk;
         if (r->chunk != NULL)
             r->chunk->refs++;
-    } else if (len <= remaining_bytes_max(r) /* I3 */ && alloc_block(r, len, text) &&
-               copy_pieces(r, text->block->data, (size_t)len)) {
-        text->bytes = bytes_of(text->block->data, (size_t)len);
+    } else if (len <= remaining_bytes_max(r) /* I3 */ && (to = alloc_block(r, len, text, target)) != NULL &&
+               copy_pieces(r, to, (size_t)len)) {
+        text->bytes = bytes_of(to, (size_t)len);
     } else {
         rdb_reader_fail(r);
     }
@@ -169,32 +185,54 @@ static bool unpack(struct rdb_reader *r, size_t packed_len, char *to, size_t len
     return done == len;
 }
 
-static void read_compressed(struct rdb_reader *r, struct rdb_string *text) {
+static void read_compressed(struct rdb_reader *r, struct rdb_string *text, struct target *target) {
     uint64_t packed_len = rdb_reader_length(r);
     uint64_t len = rdb_reader_length(r);
     bool is_plausible = packed_len <= remaining_bytes_max(r) && packed_len <= UINT32_MAX && len != 0 &&
                         len <= UINT32_MAX && len <= packed_len * PACKED_GROWTH_MAX; /* I3 */
-    if (is_plausible && alloc_block(r, len, text) &&
-        unpack(r, (size_t)packed_len, text->block->data, (size_t)len))
-        text->bytes = bytes_of(text->block->data, (size_t)len);
+    char *to = is_plausible ? alloc_block(r, len, text, target) : NULL;
+    if (to != NULL && unpack(r, (size_t)packed_len, to, (size_t)len))
+        text->bytes = bytes_of(to, (size_t)len);
     else
         rdb_reader_fail(r);
 }
 
-void rdb_reader_string(struct rdb_reader *r, struct rdb_string *text) {
+static inline void read_string(struct rdb_reader *r, struct rdb_string *text, struct target *target) {
     text->bytes = BYTES_NONE;
     text->block = NULL;
     text->chunk = NULL;
     uint8_t encoding;
     uint64_t len = take_length(r, &encoding);
     switch (encoding) {
-    case 0: read_plain(r, len, text); return;
+    case 0: read_plain(r, len, text, target); return;
     case RDB_ENCODED_INT8: read_int(r, 1, text); return;
     case RDB_ENCODED_INT16: read_int(r, 2, text); return;
     case RDB_ENCODED_INT32: read_int(r, 4, text); return;
-    case RDB_ENCODED_LZF: read_compressed(r, text); return;
+    case RDB_ENCODED_LZF: read_compressed(r, text, target); return;
     default: rdb_reader_fail(r); return;
     }
+}
+
+void rdb_reader_string(struct rdb_reader *r, struct rdb_string *text) {
+    read_string(r, text, NULL);
+}
+
+void *rdb_reader_block(struct rdb_reader *r, size_t offset, uint64_t len) {
+    struct target target = {offset, len, NULL};
+    struct rdb_string text;
+    read_string(r, &text, &target);
+    if (!r->has_failed && target.block == NULL) { /* the text is borrowed */
+        char *to = alloc_block(r, text.bytes.len, &text, &target);
+        if (to != NULL)
+            pace_copy(r->pace, to, text.bytes.ptr, text.bytes.len, false);
+        else
+            rdb_reader_fail(r);
+    }
+    rdb_string_deinit(&text);
+    if (!r->has_failed)
+        return target.block;
+    mem_free(target.block);
+    return NULL;
 }
 
 uint64_t rdb_reader_string_head(struct rdb_reader *r) {

@@ -82,6 +82,10 @@ uint64_t rdb_reader_count(struct rdb_reader *r, size_t part_bytes);
 void rdb_reader_string(struct rdb_reader *r, struct rdb_string *text_out);
 void rdb_string_deinit(struct rdb_string *text);
 
+/* Reads a string of exactly `len` bytes, which is not 0, without a second copy of a large one. Gives a block from mem.h
+ * that has it at `offset`, or NULL on failure. */
+void *rdb_reader_block(struct rdb_reader *r, size_t offset, uint64_t len);
+
 /* Reads a string header and returns the number of payload bytes that follow. */
 uint64_t rdb_reader_string_head(struct rdb_reader *r);
 

@@ -4,8 +4,8 @@
  *   I2  `bytes` is the usable size of all blocks. */
 #include "core/value/sketch.h"
 
-static struct flat **array_slot(struct sketch *s, size_t index) {
-    return (struct flat **)(void *)(s->parts + index * s->part_bytes);
+static unsigned char **block_slot(struct sketch *s, size_t index) {
+    return &((struct sketch_array *)(void *)(s->parts + index * s->part_bytes))->data;
 }
 
 void *sketch_new(const void *object, size_t bytes) {
@@ -16,7 +16,7 @@ void *sketch_new(const void *object, size_t bytes) {
 
 void sketch_push(struct sketch *s, const void *part) {
     size_t used = (size_t)s->count * s->part_bytes, held = s->parts != NULL ? mem_usable(s->parts) : 0;
-    if (s->cow != NULL || used + s->part_bytes > held) { /* I1 */
+    if (s->parts == NULL || s->cow != NULL || used + s->part_bytes > held) { /* I1 */
         char *parts = mem_alloc_tight(used + (size_t)(s->count / 2 + 1) * s->part_bytes);
         cow_note_new(&s->cow, parts);
         if (s->parts != NULL) {
@@ -27,28 +27,27 @@ void sketch_push(struct sketch *s, const void *part) {
         s->bytes += mem_usable(parts) - held;
     }
     memcpy(s->parts + used, part, s->part_bytes);
-    struct flat *array = sketch_array(s, s->count++);
-    cow_note_new(&s->cow, array);
-    s->bytes += mem_usable(array);
+    void *block = *block_slot(s, s->count++);
+    cow_note_new(&s->cow, block);
+    s->bytes += mem_usable(block);
 }
 
 void sketch_pop(struct sketch *s) {
-    struct flat *array = sketch_array(s, s->count - 1);
-    s->count--;
-    s->bytes -= mem_usable(array);
-    cow_free(&s->cow, array);
+    void *block = *block_slot(s, --s->count);
+    s->bytes -= mem_usable(block);
+    cow_free(&s->cow, block);
 }
 
 uint64_t sketch_len(const struct sketch *s) {
     uint64_t len = 0;
     for (size_t i = 0; i < s->count; i++)
-        len += sketch_array(s, i)->len;
+        len += sketch_array(s, i).len;
     return len;
 }
 
-struct flat *sketch_locate(const struct sketch *s, uint64_t *offset) {
+const struct sketch_array *sketch_locate(const struct sketch *s, uint64_t *offset) {
     for (size_t i = 0; i < s->count; i++) {
-        struct flat *array = sketch_array(s, i);
+        const struct sketch_array *array = sketch_part(s, i);
         if (*offset < array->len)
             return array;
         *offset -= array->len;
@@ -67,7 +66,7 @@ void sketch_free(void *object, ATTR_UNUSED uint8_t encoding) {
     if (cow_abandon(&s->cow))
         return;
     for (size_t i = 0; i < s->count; i++)
-        mem_free(sketch_array(s, i));
+        mem_free(sketch_array(s, i).data);
     mem_free(s->parts);
     mem_free(s);
 }
@@ -88,8 +87,9 @@ void *sketch_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
     s->parts = memcpy(mem_alloc_tight(used), from->parts, used);
     s->bytes += mem_usable(s->parts);
     for (size_t i = 0; i < s->count; i++) {
-        *array_slot(s, i) = flat_dup(sketch_array(from, i));
-        s->bytes += mem_usable(sketch_array(s, i));
+        struct sketch_array array = sketch_array(from, i);
+        *block_slot(s, i) = memcpy(mem_alloc_tight(array.len + (array.len == 0)), array.data, array.len);
+        s->bytes += mem_usable(sketch_array(s, i).data);
     }
     return s;
 }
@@ -106,7 +106,7 @@ bool sketch_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value_cur
         s->parts = mem_defrag(defrag, s->parts);
     }
     while (cursor->at[0] < s->count) {
-        struct flat **slot = array_slot(s, cursor->at[0]++);
+        unsigned char **slot = block_slot(s, cursor->at[0]++);
         *slot = mem_defrag(defrag, *slot);
         if (defrag->effort_left <= 0)
             break;
@@ -119,6 +119,6 @@ void sketch_check(const struct sketch *s, size_t other_bytes) {
     must(s->count > 0);
     must((size_t)s->count * s->part_bytes <= mem_usable(s->parts));
     for (size_t i = 0; i < s->count; i++)
-        bytes += mem_usable(sketch_array(s, i));
+        bytes += mem_usable(sketch_array(s, i).data);
     must(bytes == s->bytes); /* I2 */
 }

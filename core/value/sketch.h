@@ -1,12 +1,19 @@
-/* sketch.h: the storage of the probabilistic types: a few numbers and a list of flat arrays (ADR 178).
+/* sketch.h: the storage of the probabilistic types: a few numbers and a list of arrays (ADR 178).
  *
  * A type's object begins with a struct sketch. Each array belongs to a *part*, a struct of the type that begins with
- * its `struct flat *`. A part is constant once it has been filled in, so the reader of a frozen value uses it directly.
+ * its struct sketch_array. A part is constant once it is filled in, so the reader of a frozen value uses it directly.
  * Thread: the value's owner. */
 #pragma once
 
-#include "core/ds/flat.h"
+#include "core/ds/cow.h"
 #include "core/value/entry.h"
+
+/* Copied on write a page at a time. Unlike a struct flat, the block has no header: the length is often a power of two,
+ * and one more word would need the next size class. */
+struct sketch_array {
+    unsigned char *data; /* a block from mem.h, even if `len` is 0; change it only through sketch_edit */
+    size_t len;
+};
 
 struct sketch {
     struct cow *cow;
@@ -24,9 +31,32 @@ static inline const void *sketch_part(const struct sketch *s, size_t index) {
     return s->parts + index * s->part_bytes;
 }
 
-/* Change it only through flat_edit. */
-static inline struct flat *sketch_array(const struct sketch *s, size_t index) {
-    return *(struct flat *const *)sketch_part(s, index);
+static inline struct sketch_array sketch_array(const struct sketch *s, size_t index) {
+    return *(const struct sketch_array *)sketch_part(s, index);
+}
+
+static inline struct bytes sketch_view(struct sketch_array array) {
+    return bytes_of(array.data, array.len);
+}
+
+/* Gives `len` zeros, where `len` is not 0, without touching the pages of many. `data` is NULL if there is no memory. */
+static inline struct sketch_array sketch_try_new_array(size_t len) {
+    return (struct sketch_array){len <= PTRDIFF_MAX ? mem_try_zalloc_tight(len) : NULL, len};
+}
+
+/* Returns the address of `len` bytes at `offset` of one of the sketch's arrays, which may then be changed. */
+static inline void *sketch_edit(struct sketch *s, struct sketch_array array, size_t offset, size_t len) {
+    dcheck(offset <= array.len && len <= array.len - offset);
+    if (UNLIKELY(s->cow != NULL))
+        cow_preserve_pages(&s->cow, array.data, sketch_view(array), offset, len);
+    return array.data + offset;
+}
+
+/* For the reader of a frozen value, or with a NULL `cow`: the address of what was at `offset`, up to the end of its
+ * page. Valid as for cow_read. */
+static inline const void *sketch_read(const struct cow *cow, struct sketch_array array, size_t offset) {
+    size_t within = offset % COW_PAGE_BYTES;
+    return cow_read_page(cow, sketch_view(array), offset - within).ptr + within;
 }
 
 /* Appends a copy of a part, and takes its array. */
@@ -39,7 +69,7 @@ void sketch_pop(struct sketch *s);
 uint64_t sketch_len(const struct sketch *s);
 
 /* Finds the array that has byte *offset of all arrays in a row, and makes *offset relative to it. NULL past the end. */
-struct flat *sketch_locate(const struct sketch *s, uint64_t *offset);
+const struct sketch_array *sketch_locate(const struct sketch *s, uint64_t *offset);
 
 /* Gives an entry that takes the object, or NULL if that is NULL. */
 struct entry *sketch_entry_new(struct bytes key, enum value_type type, void *object, int64_t expire_ms);

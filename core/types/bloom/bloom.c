@@ -42,7 +42,7 @@ bool bloom_plan(uint32_t options, uint64_t capacity, double error, struct bloom_
         f->capacity += (uint64_t)((ldexp(1, f->power) - bits) / f->bits_per_item);
         bits = ldexp(1, f->power);
     }
-    f->bit_count = ((uint64_t)bits + 63) / 64 * 64;
+    f->bits.len = ((uint64_t)bits + 63) / 64 * 8;
     return true;
 }
 
@@ -59,7 +59,7 @@ bool bloom_options_are_valid(uint64_t options) {
 }
 
 static bool filter_is_valid(const struct bloom_filter *f) {
-    return f->bit_count != 0 && f->bit_count % 8 == 0 && f->power < 64 && f->bit_count >> f->power != 0 &&
+    return f->bits.len <= UINT64_MAX / 8 && f->power < 64 && bloom_filter_bits(f) >> f->power != 0 &&
            f->capacity - 1 < INT64_MAX && f->error > 0 && f->error < 1 && f->hashes - 1 < BLOOM_HASHES_MAX &&
            ceil(LN2 * f->bits_per_item) == f->hashes;
 }
@@ -90,14 +90,14 @@ static struct item_hash hash_item(const struct bloom *b, struct bytes item) {
 }
 
 static uint64_t used_bits(const struct bloom_filter *f) {
-    return f->power != 0 ? UINT64_C(1) << f->power : f->bit_count;
+    return f->power != 0 ? UINT64_C(1) << f->power : bloom_filter_bits(f);
 }
 
 static bool filter_has(const struct bloom_filter *f, struct item_hash hash) {
     uint64_t bits = used_bits(f), at = hash.first;
     for (uint32_t left = f->hashes; left > 0; left--, at += hash.step) {
         uint64_t bit = at % bits;
-        if (!(f->bits->data[bit / 8] >> bit % 8 & 1))
+        if (!(f->bits.data[bit / 8] >> bit % 8 & 1))
             return false;
     }
     return true;
@@ -121,11 +121,11 @@ enum bloom_added bloom_add(struct bloom *b, struct bytes item) {
     const struct bloom_filter *f = bloom_filter_get(b, b->sketch.count - 1); /* I1 */
     if (b->items - f->items_before >= f->capacity || b->items == UINT64_MAX)
         return BLOOM_FULL;
-    struct flat *array = f->bits;
+    struct sketch_array array = f->bits;
     uint64_t bits = used_bits(f), at = hash.first;
     for (uint32_t left = f->hashes; left > 0; left--, at += hash.step) {
         uint64_t bit = at % bits;
-        *(unsigned char *)flat_edit(&b->sketch.cow, array, bit / 8, 1) |= (unsigned char)(1u << bit % 8);
+        *(unsigned char *)sketch_edit(&b->sketch, array, bit / 8, 1) |= (unsigned char)(1u << bit % 8);
     }
     b->items++;
     return BLOOM_ADDED;
@@ -138,7 +138,6 @@ static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
     for (size_t i = 0; i < b->sketch.count; i++) {
         const struct bloom_filter *f = bloom_filter_get(b, i);
         must(filter_is_valid(f));
-        must(f->bits->len == f->bit_count / 8);
         must(f->items_before <= b->items);
     }
 }

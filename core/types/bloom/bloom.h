@@ -18,8 +18,7 @@ enum bloom_option {
 
 /* A part of the sketch. */
 struct bloom_filter {
-    struct flat *bits;
-    uint64_t bit_count;
+    struct sketch_array bits; /* before the filter is pushed, it may have only its length */
     uint64_t capacity;
     uint64_t items_before; /* in the earlier filters */
     double error;
@@ -42,16 +41,20 @@ static inline const struct bloom_filter *bloom_filter_get(const struct bloom *b,
     return sketch_part(&b->sketch, index);
 }
 
+static inline uint64_t bloom_filter_bits(const struct bloom_filter *f) {
+    return (uint64_t)f->bits.len * 8;
+}
+
 /* The number of items in one filter. */
 uint64_t bloom_filter_items(const struct bloom *b, size_t index);
 
-/* Describes a filter, without its array, for a chain with these options. False if there can be no such filter. */
+/* Describes a filter, without its data, for a chain with these options. False if there can be no such filter. */
 bool bloom_plan(uint32_t options, uint64_t capacity, double error, struct bloom_filter *filter_out);
 
 /* The same for the filter with which the chain would grow. */
 bool bloom_plan_next(const struct bloom *b, struct bloom_filter *filter_out);
 
-/* Validate untrusted input. The second is true if a filter of `items` items, whose array is ignored, may be pushed. */
+/* Validate untrusted input. The second is true if a filter of `items` items, whose data is ignored, may be pushed. */
 bool bloom_options_are_valid(uint64_t options);
 bool bloom_can_push(const struct bloom *b, const struct bloom_filter *filter, uint64_t items);
 

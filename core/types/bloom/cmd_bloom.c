@@ -53,8 +53,8 @@ static bool create(struct cmd_sketch *c, const struct settings *s) {
     struct bloom_filter f;
     c->refusal = REPLY_ERR_BLOOM_CREATE;
     if (bloom_plan(options, (uint64_t)s->capacity, fmin(s->error, ERROR_CAP) / (is_scaling ? 2 : 1), &f))
-        f.bits = cmd_sketch_alloc(c, f.bit_count / 8, 1);
-    if (f.bits == NULL) {
+        f.bits = cmd_sketch_alloc(c, f.bits.len, 1);
+    if (f.bits.data == NULL) {
         cmd_sketch_refuse(c);
         return false;
     }
@@ -104,10 +104,10 @@ static bool grow(struct cmd_sketch *c) {
     struct bloom_filter f = {0};
     c->refusal = b->options & BLOOM_NONSCALING ? REPLY_ERR_BLOOM_FULL : REPLY_ERR_BLOOM_INSERT;
     if (!(b->options & BLOOM_NONSCALING) && bloom_plan_next(b, &f))
-        f.bits = cmd_sketch_alloc(c, f.bit_count / 8, 1);
-    if (f.bits != NULL)
+        f.bits = cmd_sketch_alloc(c, f.bits.len, 1);
+    if (f.bits.data != NULL)
         bloom_push(b, f, 0);
-    return f.bits != NULL;
+    return f.bits.data != NULL;
 }
 
 /* Replies for each item from argv[at] on, until one cannot be added. Returns the index of that one, or argc. */
@@ -281,8 +281,8 @@ void cmd_bf_debug(struct exec *x) {
         buf_printf(&line,
                    "bytes:%zu bits:%" PRIu64 " hashes:%u hashwidth:%d capacity:%" PRIu64 " size:%" PRIu64
                    " ratio:%g",
-                   f->bits->len, f->bit_count, f->hashes, b->options & BLOOM_HASH_64 ? 64 : 32, f->capacity,
-                   bloom_filter_items(b, i), f->error);
+                   f->bits.len, bloom_filter_bits(f), f->hashes, b->options & BLOOM_HASH_64 ? 64 : 32,
+                   f->capacity, bloom_filter_items(b, i), f->error);
         resp_bulk(x->out, buf_bytes(&line));
     }
     buf_deinit(&line);

@@ -22,9 +22,14 @@ static void reply_header(struct exec *x, const struct bloom *b) {
     buf_put(&text, &chain, sizeof chain);
     for (size_t i = 0; i < b->sketch.count; i++) {
         const struct bloom_filter *f = bloom_filter_get(b, i);
-        struct filter_header header = {f->bits->len, f->bit_count,     bloom_filter_items(b, i),
-                                       f->error,     f->bits_per_item, f->hashes,
-                                       f->capacity,  f->power};
+        struct filter_header header = {f->bits.len,
+                                       bloom_filter_bits(f),
+                                       bloom_filter_items(b, i),
+                                       f->error,
+                                       f->bits_per_item,
+                                       f->hashes,
+                                       f->capacity,
+                                       f->power};
         buf_put(&text, &header, sizeof header);
     }
     cmd_sketch_reply_header(x, buf_bytes(&text));
@@ -49,16 +54,16 @@ void cmd_bf_scandump(struct exec *x) {
 static bool load_filter(struct cmd_sketch *c, const char *text) {
     struct filter_header header;
     memcpy(&header, text, sizeof header);
-    struct bloom_filter f = {.bit_count = header.bits,
+    struct bloom_filter f = {.bits.len = header.bytes,
                              .capacity = header.capacity,
                              .error = header.error,
                              .bits_per_item = header.bits_per_item,
                              .hashes = header.hashes,
                              .power = header.power};
-    if (header.bytes != header.bits / 8 || !bloom_can_push(c->object, &f, header.items))
+    if (header.bits != bloom_filter_bits(&f) || !bloom_can_push(c->object, &f, header.items))
         return false;
     f.bits = cmd_sketch_alloc(c, header.bytes, 1);
-    if (f.bits == NULL)
+    if (f.bits.data == NULL)
         return false;
     bloom_push(c->object, f, header.items);
     return true;

@@ -14,7 +14,8 @@
 #include "core/types/bloom/bloom.h"
 
 struct cursor {
-    size_t filter, done;
+    size_t filter;
+    struct rdb_array_cursor bits;
 };
 
 static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
@@ -28,15 +29,15 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
         rdb_module_put_uint(w, b->expansion);
         saver->is_begun = true;
     }
-    if (at->done == 0) {
+    if (!at->bits.is_begun) {
         rdb_module_put_uint(w, f->capacity);
         rdb_module_put_double(w, f->error);
         rdb_module_put_uint(w, f->hashes);
         rdb_module_put_double(w, f->bits_per_item);
-        rdb_module_put_uint(w, f->bit_count);
+        rdb_module_put_uint(w, bloom_filter_bits(f));
         rdb_module_put_uint(w, f->power);
     }
-    if (!rdb_module_put_flat(saver, w, f->bits, &at->done, bytes_max))
+    if (!rdb_module_put_array(saver, w, sketch_view(f->bits), &at->bits, bytes_max))
         return false;
     rdb_module_put_uint(w, bloom_filter_items(b, at->filter));
     return ++at->filter == b->sketch.count;
@@ -47,15 +48,15 @@ static void load_filter(struct rdb_reader *r, struct bloom *b) {
     f.error = rdb_module_get_double(r);
     f.hashes = (uint32_t)rdb_module_get_uint(r, UINT32_MAX);
     f.bits_per_item = rdb_module_get_double(r);
-    f.bit_count = rdb_module_get_uint(r, UINT64_MAX);
+    uint64_t bits = rdb_module_get_uint(r, UINT64_MAX);
     f.power = (uint8_t)rdb_module_get_uint(r, UINT8_MAX);
-    f.bits = rdb_module_get_flat(r, f.bit_count / 8);
+    f.bits = rdb_module_get_array(r, bits / 8);
     uint64_t items = rdb_module_get_uint(r, UINT64_MAX);
-    if (f.bits != NULL && bloom_can_push(b, &f, items)) {
+    if (f.bits.data != NULL && bits % 8 == 0 && bloom_can_push(b, &f, items)) {
         bloom_push(b, f, items);
         return;
     }
-    mem_free(f.bits);
+    mem_free(f.bits.data);
     rdb_reader_fail(r);
 }
 

@@ -12,8 +12,8 @@ static bool open_new(struct exec *x, struct cmd_sketch *c_out) {
 
 /* Propagates the dimensions, so that no replica computes them with another math library. */
 static void create(struct cmd_sketch *c, int64_t width, int64_t depth) {
-    struct flat *counters = cmd_sketch_alloc(c, (uint64_t)width, (uint64_t)depth * sizeof(uint32_t));
-    if (counters == NULL) {
+    struct sketch_array counters = cmd_sketch_alloc(c, (uint64_t)width, (uint64_t)depth * sizeof(uint32_t));
+    if (counters.data == NULL) {
         cmd_sketch_refuse(c);
         return;
     }
@@ -99,7 +99,7 @@ void cmd_cms_info(struct exec *x) {
         return;
     resp_map(x->out, 3);
     cmd_sketch_reply_field(x, "width", s->width);
-    cmd_sketch_reply_field(x, "depth", s->depth);
+    cmd_sketch_reply_field(x, "depth", cms_depth(s));
     cmd_sketch_reply_field(x, "count", s->total);
 }
 
@@ -113,8 +113,8 @@ static bool read_sources(struct exec *x, const struct cms *dest, struct cms_sour
             return false;
         const struct cms *s = sources[i].sketch =
             cmd_sketch_read(x, x->argv[3 + i], VALUE_CMS, REPLY_ERR_CMS_MISSING);
-        if (s == NULL ||
-            !cmd_require(x, s->width == dest->width && s->depth == dest->depth, REPLY_ERR_CMS_DIMENSIONS))
+        if (s == NULL || !cmd_require(x, s->width == dest->width && cms_depth(s) == cms_depth(dest),
+                                      REPLY_ERR_CMS_DIMENSIONS))
             return false;
     }
     return true;

@@ -4,18 +4,19 @@
 #include "core/base/murmur.h"
 #include "core/base/num.h"
 
-struct cms *cms_new(struct flat *counters, uint64_t width, uint64_t total) {
-    struct cms init = {.sketch.part_bytes = sizeof counters,
-                       .width = width,
-                       .total = total,
-                       .depth = (uint32_t)(counters->len / sizeof(uint32_t) / width)};
+struct cms *cms_new(struct sketch_array counters, uint64_t width, uint64_t total) {
+    struct cms init = {.sketch.part_bytes = sizeof counters, .width = width, .total = total};
     struct cms *s = sketch_new(&init, sizeof init);
     sketch_push(&s->sketch, &counters);
     return s;
 }
 
 static const uint32_t *counters_of(const struct cms *s) {
-    return (const void *)sketch_array(&s->sketch, 0)->data;
+    return (const void *)sketch_array(&s->sketch, 0).data;
+}
+
+static size_t cells_of(const struct cms *s) {
+    return sketch_array(&s->sketch, 0).len / sizeof(uint32_t);
 }
 
 static inline size_t index_of(const struct cms *s, struct bytes item, uint32_t row) {
@@ -25,7 +26,7 @@ static inline size_t index_of(const struct cms *s, struct bytes item, uint32_t r
 uint32_t cms_query(const struct cms *s, struct bytes item) {
     const uint32_t *counters = counters_of(s);
     uint32_t least = UINT32_MAX;
-    for (uint32_t row = 0; row < s->depth; row++) {
+    for (uint32_t row = 0; row * s->width < cells_of(s); row++) {
         uint32_t count = counters[index_of(s, item, row)];
         least = count < least ? count : least;
     }
@@ -33,11 +34,11 @@ uint32_t cms_query(const struct cms *s, struct bytes item) {
 }
 
 uint32_t cms_add(struct cms *s, struct bytes item, uint64_t increment) {
-    struct flat *counters = sketch_array(&s->sketch, 0);
+    struct sketch_array counters = sketch_array(&s->sketch, 0);
     uint32_t least = UINT32_MAX;
-    for (uint32_t row = 0; row < s->depth; row++) {
+    for (uint32_t row = 0; row * s->width < cells_of(s); row++) {
         uint32_t *count =
-            flat_edit(&s->sketch.cow, counters, index_of(s, item, row) * sizeof least, sizeof least);
+            sketch_edit(&s->sketch, counters, index_of(s, item, row) * sizeof least, sizeof least);
         *count = increment < UINT32_MAX - *count ? *count + (uint32_t)increment : UINT32_MAX;
         least = *count < least ? *count : least;
     }
@@ -59,14 +60,14 @@ static inline int64_t weighted_sum(const struct cms_source *sources, size_t coun
 }
 
 bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
-    size_t cells = s->width * s->depth;
+    size_t cells = cells_of(s);
     int64_t total = weighted_sum(sources, count, SIZE_MAX);
     if (total < 0)
         return false;
     for (size_t i = 0; i < cells; i++)
         if ((uint64_t)weighted_sum(sources, count, i) > UINT32_MAX)
             return false;
-    uint32_t *counters = flat_edit(&s->sketch.cow, sketch_array(&s->sketch, 0), 0, cells * sizeof *counters);
+    uint32_t *counters = sketch_edit(&s->sketch, sketch_array(&s->sketch, 0), 0, cells * sizeof *counters);
     for (size_t i = 0; i < cells; i++)
         counters[i] = (uint32_t)weighted_sum(sources, count, i);
     s->total = (uint64_t)total;
@@ -76,8 +77,8 @@ bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
 static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
     const struct cms *s = object;
     sketch_check(&s->sketch, 0);
-    must(s->depth != 0);
-    must(sketch_len(&s->sketch) == s->width * s->depth * sizeof(uint32_t));
+    must(cms_depth(s) != 0);
+    must(sketch_len(&s->sketch) == s->width * cms_depth(s) * sizeof(uint32_t));
 }
 
 const struct value_ops cms_value_ops = SKETCH_VALUE_OPS(check);

@@ -8,13 +8,13 @@
 
 static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     const struct cms *s = entry_object(saver->entry);
-    size_t *done = RDB_SAVER_CURSOR(saver, size_t);
-    if (*done == 0) {
+    struct rdb_array_cursor *at = RDB_SAVER_CURSOR(saver, struct rdb_array_cursor);
+    if (!at->is_begun) {
         rdb_module_put_uint(w, s->width);
-        rdb_module_put_uint(w, s->depth);
+        rdb_module_put_uint(w, cms_depth(s));
         rdb_module_put_uint(w, s->total);
     }
-    return rdb_module_put_flat(saver, w, sketch_array(&s->sketch, 0), done, bytes_max);
+    return rdb_module_put_array(saver, w, sketch_view(sketch_array(&s->sketch, 0)), at, bytes_max);
 }
 
 static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
@@ -24,8 +24,8 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     uint64_t total = rdb_module_get_uint(r, UINT64_MAX), len;
     if (__builtin_mul_overflow(width, depth * sizeof(uint32_t), &len) || len == 0)
         rdb_reader_fail(r);
-    struct flat *counters = rdb_module_get_flat(r, len);
-    if (counters == NULL)
+    struct sketch_array counters = rdb_module_get_array(r, len);
+    if (counters.data == NULL)
         return NULL;
     return sketch_entry_new(how->key, VALUE_CMS, cms_new(counters, width, total), how->expire_ms);
 }

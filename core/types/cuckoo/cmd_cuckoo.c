@@ -11,6 +11,9 @@ enum {
     CAPACITY_MAX = 1 << 30,
     /* As in Redis, cf-max-expansions is checked before a command. This bounds the work for each item within it. */
     COMMAND_TABLES_MAX = 1024,
+    /* An item can cost 65,535 evictions in however small a filter. A command may make this many, and more per item. */
+    COMMAND_EVICTIONS_MAX = 1 << 22,
+    ITEM_EVICTIONS_MAX = 512,
     REDIS_CHAIN_BYTES = 40, /* CF.INFO reports the size that the filter has in Redis */
     REDIS_TABLE_BYTES = 16,
 };
@@ -46,10 +49,10 @@ static struct settings default_settings(const struct exec *x) {
 
 static bool push_table(struct cmd_sketch *c, uint64_t buckets) {
     struct cuckoo *filter = c->object;
-    struct flat *slots = cmd_sketch_alloc(c, buckets, filter->shape.bucket_size);
-    if (slots != NULL)
+    struct sketch_array slots = cmd_sketch_alloc(c, buckets, filter->shape.bucket_size);
+    if (slots.data != NULL)
         cuckoo_push(filter, slots);
-    return slots != NULL;
+    return slots.data != NULL;
 }
 
 static uint64_t round_up_to_power(int64_t n) {
@@ -61,8 +64,7 @@ static bool create(struct cmd_sketch *c, const struct settings *s) {
     struct cuckoo_shape shape = {(uint16_t)s->of[BUCKET_SIZE], (uint16_t)s->of[ITERATIONS],
                                  (uint16_t)round_up_to_power(s->of[EXPANSION])};
     c->object = cuckoo_new(shape, 0, 0);
-    if (push_table(c,
-                   round_up_to_power(s->capacity > shape.bucket_size ? s->capacity / shape.bucket_size : 1)))
+    if (push_table(c, round_up_to_power(s->capacity / shape.bucket_size)))
         return true;
     cmd_sketch_refuse(c);
     return false;
@@ -122,13 +124,13 @@ enum add_mode { ADD_UNIQUE = 1, ADD_ARRAY = 2 };
 /* The first three are replies of CF.INSERTNX. */
 enum added { FULL = -1, PRESENT, ADDED, REFUSED };
 
-static enum added add_item(struct cmd_sketch *c, struct bytes item, unsigned mode) {
+static enum added add_item(struct cmd_sketch *c, struct bytes item, unsigned mode, uint64_t *evictions) {
     struct cuckoo *filter = c->object;
     const struct exec *x = c->kv.x;
     uint64_t hash = cuckoo_hash(item);
     if ((mode & ADD_UNIQUE) && cuckoo_has(filter, hash))
         return PRESENT;
-    if (LIKELY(cuckoo_add(filter, hash)))
+    if (LIKELY(cuckoo_add(filter, hash, evictions)))
         return ADDED;
     uint64_t buckets = cuckoo_next_buckets(filter);
     c->refusal = REPLY_ERR_CUCKOO_FULL;
@@ -138,14 +140,19 @@ static enum added add_item(struct cmd_sketch *c, struct bytes item, unsigned mod
     if (filter->sketch.count >= COMMAND_TABLES_MAX &&
         filter->sketch.count >= (unsigned)x->engine->config->cf_max_expansions && !exec_is_replay(x))
         return REFUSED;
-    return push_table(c, buckets) && cuckoo_add(filter, hash) ? ADDED : REFUSED;
+    return push_table(c, buckets) && cuckoo_add(filter, hash, evictions) ? ADDED : REFUSED;
 }
 
 /* Replies for each item from argv[at] on. Returns the index of the first that was refused, or argc. */
 static int add_each(struct cmd_sketch *c, int at, unsigned mode) {
     struct exec *x = c->kv.x;
-    for (; at < x->argc; at++) {
-        enum added added = add_item(c, x->argv[at], mode);
+    for (uint64_t evictions = 0; at < x->argc; at++) {
+        if (UNLIKELY(evictions > COMMAND_EVICTIONS_MAX + (uint64_t)at * ITEM_EVICTIONS_MAX) &&
+            !exec_is_replay(x)) {
+            c->refusal = REPLY_ERR_CUCKOO_FULL;
+            break;
+        }
+        enum added added = add_item(c, x->argv[at], mode, &evictions);
         if (added == REFUSED)
             break;
         if (mode == (ADD_ARRAY | ADD_UNIQUE) || (added == FULL && x->out->proto < 3))
@@ -198,9 +205,12 @@ void cmd_cf_addnx(struct exec *x) {
 }
 
 static bool parse_insert_capacity(struct exec *x, int at, struct settings *s) {
-    int64_t least = exec_is_replay(x) ? 1 : 2 * s->of[BUCKET_SIZE]; /* the primary may have smaller buckets */
-    return cmd_arg_int_or(x, at, &s->capacity, REPLY_ERR_FILTER_CAPACITY) &&
-           cmd_require(x, s->capacity >= least && s->capacity <= CAPACITY_MAX,
+    int64_t least = 2 * s->of[BUCKET_SIZE];
+    if (!cmd_arg_int_or(x, at, &s->capacity, REPLY_ERR_FILTER_CAPACITY))
+        return false;
+    if (s->capacity < least && exec_is_replay(x)) /* the primary may have smaller buckets */
+        s->capacity = least;
+    return cmd_require(x, s->capacity >= least && s->capacity <= CAPACITY_MAX,
                        REPLY_ERR_CUCKOO_INSERT_CAPACITY);
 }
 

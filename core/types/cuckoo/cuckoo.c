@@ -9,21 +9,31 @@
 #define BUCKETS_MAX (UINT64_C(1) << 56) /* so that the slots can be counted */
 #define NO_SLOT     SIZE_MAX
 
+enum {
+    SHORT_BUCKET_MAX = 8, /* slots; a longer bucket is worth a call of memchr */
+    FEW_TABLES_MAX = 4,
+};
+
 /* An item, or a fingerprint that was found in a bucket. */
 struct probe {
     uint64_t hash;
     uint8_t fingerprint;
 };
 
-static const struct cuckoo_table *table_get(const struct cuckoo *c, size_t index) {
-    return sketch_part(&c->sketch, index);
+struct table {
+    struct sketch_array slots;
+    uint64_t mask; /* its buckets minus 1 */
+};
+
+static inline struct table table_get(const struct cuckoo *c, size_t index) {
+    return (struct table){sketch_array(&c->sketch, index), cuckoo_buckets(c, index) - 1};
 }
 
 /* ---- sizes ---- */
 
 struct cuckoo *cuckoo_new(struct cuckoo_shape shape, uint64_t items, uint64_t deletes) {
     struct cuckoo c = {
-        .sketch.part_bytes = sizeof(struct cuckoo_table), .items = items, .deletes = deletes, .shape = shape};
+        .sketch.part_bytes = sizeof(struct sketch_array), .items = items, .deletes = deletes, .shape = shape};
     return sketch_new(&c, sizeof c);
 }
 
@@ -40,8 +50,8 @@ uint64_t cuckoo_next_buckets(const struct cuckoo *c) {
     return last * expansion; /* I1 */
 }
 
-void cuckoo_push(struct cuckoo *c, struct flat *slots) {
-    sketch_push(&c->sketch, &(struct cuckoo_table){slots, slots->len / c->shape.bucket_size - 1});
+void cuckoo_push(struct cuckoo *c, struct sketch_array slots) {
+    sketch_push(&c->sketch, &slots);
 }
 
 /* ---- searching ---- */
@@ -58,21 +68,24 @@ static uint64_t other_hash(struct probe p) {
     return p.hash ^ (uint64_t)p.fingerprint * MURMUR_MULTIPLIER_32;
 }
 
-static size_t first_slot(const struct cuckoo *c, const struct cuckoo_table *t, uint64_t hash) {
-    return (hash & t->mask) * c->shape.bucket_size;
+static size_t first_slot(const struct cuckoo *c, struct table t, uint64_t hash) {
+    return (hash & t.mask) * c->shape.bucket_size;
 }
 
-static size_t find_in_bucket(const struct cuckoo *c, const struct cuckoo_table *t, uint64_t hash,
-                             uint8_t value) {
-    for (size_t slot = first_slot(c, t, hash), end = slot + c->shape.bucket_size; slot < end; slot++)
-        if (t->slots->data[slot] == value)
+static inline size_t find_in_bucket(const struct cuckoo *c, struct table t, uint64_t hash, uint8_t value) {
+    size_t slot = first_slot(c, t, hash), size = c->shape.bucket_size;
+    if (UNLIKELY(size > SHORT_BUCKET_MAX)) {
+        const unsigned char *found = memchr(t.slots.data + slot, value, size);
+        return found != NULL ? (size_t)(found - t.slots.data) : NO_SLOT;
+    }
+    for (size_t end = slot + size; slot < end; slot++)
+        if (t.slots.data[slot] == value)
             return slot;
     return NO_SLOT;
 }
 
 /* The first slot with `value` in the probe's two buckets, or NO_SLOT. */
-static inline size_t find(const struct cuckoo *c, const struct cuckoo_table *t, struct probe p,
-                          uint8_t value) {
+static inline size_t find(const struct cuckoo *c, struct table t, struct probe p, uint8_t value) {
     size_t slot = find_in_bucket(c, t, p.hash, value);
     return slot != NO_SLOT ? slot : find_in_bucket(c, t, other_hash(p), value);
 }
@@ -90,9 +103,9 @@ uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash) {
     struct probe p = probe_of(hash);
     uint64_t count = 0;
     for (size_t i = 0; i < c->sketch.count; i++) {
-        const struct cuckoo_table *t = table_get(c, i);
-        const uint8_t *one = t->slots->data + first_slot(c, t, hash);
-        const uint8_t *other = t->slots->data + first_slot(c, t, other_hash(p));
+        struct table t = table_get(c, i);
+        const uint8_t *one = t.slots.data + first_slot(c, t, hash);
+        const uint8_t *other = t.slots.data + first_slot(c, t, other_hash(p));
         for (size_t slot = 0; slot < c->shape.bucket_size; slot++)
             count += (unsigned)(one[slot] == p.fingerprint) + (other[slot] == p.fingerprint);
     }
@@ -102,15 +115,15 @@ uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash) {
 /* ---- changing ---- */
 
 /* Returns what the slot held. */
-static uint8_t exchange(struct cuckoo *c, const struct cuckoo_table *t, size_t slot, uint8_t value) {
-    uint8_t *at = flat_edit(&c->sketch.cow, t->slots, slot, 1), old = *at;
+static uint8_t exchange(struct cuckoo *c, struct table t, size_t slot, uint8_t value) {
+    uint8_t *at = sketch_edit(&c->sketch, t.slots, slot, 1), old = *at;
     *at = value;
     return old;
 }
 
 /* Overwrites the first slot that has `old`, if any. */
 static inline bool replace(struct cuckoo *c, size_t table, struct probe p, uint8_t old, uint8_t value) {
-    const struct cuckoo_table *t = table_get(c, table);
+    struct table t = table_get(c, table);
     size_t slot = find(c, t, p, old);
     if (slot != NO_SLOT)
         exchange(c, t, slot, value);
@@ -118,10 +131,11 @@ static inline bool replace(struct cuckoo *c, size_t table, struct probe p, uint8
 }
 
 /* Makes room in the last table by moving fingerprints to their other buckets. On failure it retraces its steps. */
-static bool add_by_eviction(struct cuckoo *c, struct probe p) {
-    const struct cuckoo_table *t = table_get(c, c->sketch.count - 1);
+static bool add_by_eviction(struct cuckoo *c, struct probe p, uint64_t *evictions) {
+    struct table t = table_get(c, c->sketch.count - 1);
     unsigned size = c->shape.bucket_size, step = 0;
     for (; step < c->shape.iterations; step++) {
+        ++*evictions;
         p.fingerprint = exchange(c, t, first_slot(c, t, p.hash) + step % size, p.fingerprint);
         p.hash = other_hash(p);
         size_t slot = find_in_bucket(c, t, p.hash, 0);
@@ -137,25 +151,39 @@ static bool add_by_eviction(struct cuckoo *c, struct probe p) {
     return false;
 }
 
-bool cuckoo_add(struct cuckoo *c, uint64_t hash) {
+bool cuckoo_add(struct cuckoo *c, uint64_t hash, uint64_t *evictions) {
     struct probe p = probe_of(hash);
     bool is_added = false;
     for (size_t i = c->sketch.count; !is_added && i-- > 0;)
         is_added = replace(c, i, p, 0, p.fingerprint);
-    is_added = is_added || add_by_eviction(c, p);
+    is_added = is_added || add_by_eviction(c, p, evictions);
     c->items += is_added;
     return is_added;
 }
 
-/* Moves what fits into earlier tables (I1). Returns true if the table is empty then. */
-static bool drain(struct cuckoo *c, size_t table) {
-    const struct cuckoo_table *t = table_get(c, table);
+/* The number of tables before `end` in which a bucket is full, counted from the first. `known` has the earlier result
+ * for each bucket, which still holds: those tables have only gained fingerprints since. */
+static size_t count_full(const struct cuckoo *c, uint16_t *known, uint64_t hash, size_t end) {
+    uint16_t *count = known + (hash & table_get(c, 0).mask);
+    while (*count < end && find_in_bucket(c, table_get(c, *count), hash, 0) == NO_SLOT)
+        ++*count;
+    return *count;
+}
+
+/* Moves what fits into earlier tables (I1). Returns true if the table is empty then. `known` may be NULL. */
+static bool drain(struct cuckoo *c, size_t table, uint16_t *known) {
+    struct table t = table_get(c, table);
     bool is_empty = true;
-    for (size_t slot = 0; slot < t->slots->len; slot++) {
-        if (t->slots->data[slot] == 0)
+    for (size_t slot = 0; slot < t.slots.len; slot++) {
+        if (t.slots.data[slot] == 0)
             continue;
-        struct probe p = {slot / c->shape.bucket_size, t->slots->data[slot]};
+        struct probe p = {slot / c->shape.bucket_size, t.slots.data[slot]};
         size_t to = 0;
+        if (known != NULL) {
+            size_t one = count_full(c, known, p.hash, table),
+                   other = count_full(c, known, other_hash(p), table);
+            to = one < other ? one : other;
+        }
         while (to < table && !replace(c, to, p, 0, p.fingerprint))
             to++;
         if (to < table)
@@ -165,15 +193,20 @@ static bool drain(struct cuckoo *c, size_t table) {
     return is_empty;
 }
 
-/* Unless `is_thorough`, it stops at the first table that it cannot empty. */
+/* Unless `is_thorough`, it stops at the first table that it cannot empty. Only tables of equal size can be many; trying
+ * them all for each fingerprint would take quadratic time. */
 static void compact(struct cuckoo *c, bool is_thorough) {
+    uint16_t *known = c->shape.expansion == 1 && c->sketch.count > FEW_TABLES_MAX
+                          ? mem_try_zalloc_tight(cuckoo_buckets(c, 0) * sizeof *known)
+                          : NULL;
     for (size_t table = c->sketch.count - 1; table > 0; table--) {
-        bool is_empty = drain(c, table);
+        bool is_empty = drain(c, table, known);
         if (is_empty && table == c->sketch.count - 1)
             sketch_pop(&c->sketch);
         else if (!is_thorough)
             break;
     }
+    mem_free(known);
     c->deletes = 0;
 }
 
@@ -199,7 +232,7 @@ static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
     sketch_check(&c->sketch, 0);
     for (size_t i = 0; i < c->sketch.count; i++) {
         must(cuckoo_shape_is_valid(c->shape, cuckoo_buckets(c, i)));
-        must(table_get(c, i)->slots->len == cuckoo_buckets(c, i) * c->shape.bucket_size);
+        must(table_get(c, i).slots.len == cuckoo_buckets(c, i) * c->shape.bucket_size);
         must(i == 0 || cuckoo_buckets(c, i) == cuckoo_buckets(c, i - 1) * c->shape.expansion); /* I1 */
     }
 }

@@ -11,21 +11,14 @@ enum {
     CUCKOO_EXPANSION_MAX = 32768,
 };
 
-/* A part of the sketch. */
-struct cuckoo_table {
-    struct flat *slots;
-    uint64_t mask; /* its buckets, a power of two, minus 1 */
-};
-
 struct cuckoo_shape {
     uint16_t bucket_size; /* in slots */
     uint16_t iterations;  /* evictions before an insertion gives up */
-    uint16_t
-        expansion; /* each table has this many times the buckets of the one before; 0: there is only one */
+    uint16_t expansion;   /* the buckets of a table over those of the one before; 0: there is only one */
 };
 
 struct cuckoo {
-    struct sketch sketch;
+    struct sketch sketch; /* an array of slots for each table */
     uint64_t items;
     uint64_t deletes; /* since the last compaction */
     struct cuckoo_shape shape;
@@ -34,9 +27,10 @@ struct cuckoo {
 /* Gives a chain without tables. */
 struct cuckoo *cuckoo_new(struct cuckoo_shape shape, uint64_t items, uint64_t deletes);
 
-/* The buckets of one table. */
+/* The buckets of one table. They are a power of two, which saves a division. */
 static inline uint64_t cuckoo_buckets(const struct cuckoo *c, size_t index) {
-    return ((const struct cuckoo_table *)sketch_part(&c->sketch, index))->mask + 1;
+    size_t slots = sketch_array(&c->sketch, index).len;
+    return (slots & -slots) >> __builtin_ctz(c->shape.bucket_size);
 }
 
 /* Validates an untrusted shape and number of buckets of the first table. */
@@ -46,7 +40,7 @@ bool cuckoo_shape_is_valid(struct cuckoo_shape shape, uint64_t buckets);
 uint64_t cuckoo_next_buckets(const struct cuckoo *c);
 
 /* Appends a table, and takes its slots. */
-void cuckoo_push(struct cuckoo *c, struct flat *slots);
+void cuckoo_push(struct cuckoo *c, struct sketch_array slots);
 
 /* The other functions take an item as this hash. */
 uint64_t cuckoo_hash(struct bytes item);
@@ -56,11 +50,12 @@ bool cuckoo_has(const struct cuckoo *c, uint64_t hash);
 /* At least the number of times that the item is in the filter. */
 uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash);
 
-/* Returns false, changing nothing, if there is no room. The caller may then push a table and try again. */
-bool cuckoo_add(struct cuckoo *c, uint64_t hash);
+/* Returns false, changing nothing, if there is no room. The caller may then push a table and try again.
+ * Adds the number of fingerprints that it has evicted, successfully or not, to *evictions. */
+bool cuckoo_add(struct cuckoo *c, uint64_t hash, uint64_t *evictions);
 
 /* Removes one occurrence, if there is any. Compacts when the deletions exceed a tenth of the items. */
 bool cuckoo_remove(struct cuckoo *c, uint64_t hash);
 
-/* Moves fingerprints to earlier tables, and frees the last tables if that empties them. O(slots x tables). */
+/* Moves fingerprints to earlier tables, and frees the last tables if that empties them. O(slots x bucket size). */
 void cuckoo_compact(struct cuckoo *c);

@@ -9,7 +9,8 @@
 #include "core/types/cuckoo/cuckoo.h"
 
 struct cursor {
-    size_t table, done;
+    size_t table;
+    struct rdb_array_cursor slots;
 };
 
 static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
@@ -20,9 +21,10 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
     for (size_t i = 0; !saver->is_begun && i < COUNT_OF(header); i++)
         rdb_module_put_uint(w, header[i]);
     saver->is_begun = true;
-    if (at->done == 0)
+    if (!at->slots.is_begun)
         rdb_module_put_uint(w, cuckoo_buckets(c, at->table));
-    return rdb_module_put_flat(saver, w, sketch_array(&c->sketch, at->table), &at->done, bytes_max) &&
+    return rdb_module_put_array(saver, w, sketch_view(sketch_array(&c->sketch, at->table)), &at->slots,
+                                bytes_max) &&
            ++at->table == c->sketch.count;
 }
 
@@ -41,8 +43,8 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     while (c->sketch.count < count && !rdb_reader_has_failed(r)) {
         if (buckets == 0 || rdb_module_get_uint(r, UINT64_MAX) != buckets)
             rdb_reader_fail(r);
-        struct flat *slots = rdb_module_get_flat(r, buckets * shape.bucket_size);
-        if (slots == NULL)
+        struct sketch_array slots = rdb_module_get_array(r, buckets * shape.bucket_size);
+        if (slots.data == NULL)
             break;
         cuckoo_push(c, slots);
         buckets = cuckoo_next_buckets(c);

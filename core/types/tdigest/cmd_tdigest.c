@@ -57,10 +57,12 @@ static bool make_room(struct cmd_sketch *c, uint64_t count, uint64_t weight) {
     if (weight > TDIGEST_WEIGHT_MAX - t->weight)
         return false;
     uint64_t room = tdigest_room_needed(t, count);
-    struct flat *array = room != 0 ? cmd_sketch_alloc(c, room, sizeof(struct tdigest_centroid)) : NULL;
-    if (array != NULL)
+    if (room == 0)
+        return true;
+    struct sketch_array array = cmd_sketch_alloc(c, room, sizeof(struct tdigest_centroid));
+    if (array.data != NULL)
         tdigest_grow(t, array);
-    return room == 0 || array != NULL;
+    return array.data != NULL;
 }
 
 static bool parse_observations(struct exec *x, struct tdigest_centroid *list) {

@@ -32,7 +32,7 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
     }
     for (size_t bytes = 0; *next < end && bytes <= bytes_max; ++*next, bytes += DOUBLE_FIELD_BYTES) {
         const struct tdigest_centroid *centroid =
-            flat_read(saver->cow, sketch_array(&t->sketch, 0), *next % t->count * sizeof *centroid);
+            sketch_read(saver->cow, sketch_array(&t->sketch, 0), *next % t->count * sizeof *centroid);
         rdb_module_put_double(w, *next < t->count ? centroid->mean : (double)centroid->weight);
     }
     return *next == end;
@@ -50,21 +50,22 @@ static uint64_t get_whole(struct rdb_reader *r, uint64_t min, uint64_t max) {
 /* The array grows with the input, because a count is untrusted. Redis can store means that have overflowed. */
 static void push_mean(struct rdb_reader *r, struct tdigest *t, double mean) {
     uint64_t room = tdigest_room_needed(t, 1);
-    struct flat *array = room != 0 ? flat_try_new(room * sizeof(struct tdigest_centroid)) : NULL;
-    if (array != NULL) {
+    if (room != 0) {
+        struct sketch_array array = sketch_try_new_array(room * sizeof(struct tdigest_centroid));
+        if (array.data == NULL) {
+            r->is_out_of_memory = true;
+            rdb_reader_fail(r);
+            return;
+        }
         tdigest_grow(t, array);
-    } else if (room != 0) {
-        r->is_out_of_memory = true;
-        rdb_reader_fail(r);
-        return;
     }
-    struct tdigest_centroid *list = (void *)sketch_array(&t->sketch, 0)->data;
+    struct tdigest_centroid *list = (void *)sketch_array(&t->sketch, 0).data;
     list[t->count++] = (struct tdigest_centroid){isfinite(mean) ? mean : mean > 0 ? t->max : t->min, 1};
 }
 
 /* Rounding in Redis can leave means out of order. Otherwise the order stays, even among equal means. */
 static void load_weights(struct rdb_reader *r, struct tdigest *t) {
-    struct tdigest_centroid *list = (void *)sketch_array(&t->sketch, 0)->data;
+    struct tdigest_centroid *list = (void *)sketch_array(&t->sketch, 0).data;
     uint32_t kept = 0;
     bool is_sorted = true;
     for (size_t i = 0; i < t->count && !rdb_reader_has_failed(r); i++) {

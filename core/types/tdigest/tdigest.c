@@ -12,7 +12,7 @@
 enum { ROOM_MIN = 8 };
 
 struct tdigest *tdigest_new(uint32_t compression) {
-    struct flat *array = flat_new_copy(BYTES_NONE);
+    struct sketch_array array = {mem_alloc_tight(1), 0};
     struct tdigest init = {.sketch.part_bytes = sizeof array, .compression = compression};
     struct tdigest *t = sketch_new(&init, sizeof init);
     sketch_push(&t->sketch, &array);
@@ -26,7 +26,7 @@ void tdigest_reset(struct tdigest *t) {
 }
 
 static size_t room_of(const struct tdigest *t) {
-    return sketch_array(&t->sketch, 0)->len / sizeof(struct tdigest_centroid);
+    return sketch_array(&t->sketch, 0).len / sizeof(struct tdigest_centroid);
 }
 
 uint64_t tdigest_room_needed(const struct tdigest *t, uint64_t more) {
@@ -37,14 +37,14 @@ uint64_t tdigest_room_needed(const struct tdigest *t, uint64_t more) {
     return room < capacity ? room : capacity;
 }
 
-void tdigest_grow(struct tdigest *t, struct flat *array) {
-    memcpy(array->data, tdigest_centroids(t), t->count * sizeof(struct tdigest_centroid));
+void tdigest_grow(struct tdigest *t, struct sketch_array array) {
+    memcpy(array.data, tdigest_centroids(t), t->count * sizeof(struct tdigest_centroid));
     sketch_pop(&t->sketch);
     sketch_push(&t->sketch, &array);
 }
 
 static struct tdigest_centroid *edit(struct tdigest *t, size_t count) {
-    return flat_edit(&t->sketch.cow, sketch_array(&t->sketch, 0), 0, count * sizeof(struct tdigest_centroid));
+    return sketch_edit(&t->sketch, sketch_array(&t->sketch, 0), 0, count * sizeof(struct tdigest_centroid));
 }
 
 static struct tdigest_centroid combine(struct tdigest_centroid low, struct tdigest_centroid high) {

@@ -34,14 +34,14 @@ static inline uint64_t tdigest_capacity(const struct tdigest *t) {
 }
 
 static inline const struct tdigest_centroid *tdigest_centroids(const struct tdigest *t) {
-    return (const void *)sketch_array(&t->sketch, 0)->data;
+    return (const void *)sketch_array(&t->sketch, 0).data;
 }
 
 /* The centroids for which it needs a new array before `more` are added, or 0 if the present one will do. */
 uint64_t tdigest_room_needed(const struct tdigest *t, uint64_t more);
 
 /* Takes such an array. */
-void tdigest_grow(struct tdigest *t, struct flat *array);
+void tdigest_grow(struct tdigest *t, struct sketch_array array);
 
 /* Adds centroids, whose order it changes, and compresses in O(centroids). The caller has made room, and checked the
  * total weight. */

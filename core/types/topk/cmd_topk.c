@@ -32,11 +32,13 @@ void cmd_topk_reserve(struct exec *x) {
                          !cmd_require(x, num_parse_double(x->argv[5], &decay) && decay > 0 && decay <= 1,
                                       REPLY_ERR_TOPK_DECAY)))
         return;
-    struct flat *cells = cmd_sketch_alloc(&c, (uint64_t)width, (uint64_t)depth * sizeof(struct topk_cell));
-    struct flat *leaders =
-        cells != NULL ? cmd_sketch_alloc(&c, (uint64_t)k, sizeof(struct topk_leader)) : NULL;
-    if (leaders == NULL) {
-        mem_free(cells);
+    struct sketch_array cells =
+        cmd_sketch_alloc(&c, (uint64_t)width, (uint64_t)depth * sizeof(struct topk_cell));
+    struct sketch_array leaders = {0};
+    if (cells.data != NULL)
+        leaders = cmd_sketch_alloc(&c, (uint64_t)k, sizeof(struct topk_leader));
+    if (leaders.data == NULL) {
+        mem_free(cells.data);
         cmd_sketch_refuse(&c);
         return;
     }

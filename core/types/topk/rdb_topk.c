@@ -19,7 +19,7 @@ struct stored_leader {
 };
 
 struct cursor {
-    size_t done;   /* bytes of the cells */
+    struct rdb_array_cursor cells;
     uint64_t next; /* below k: a stored_leader; then the names */
     bool has_cells;
 };
@@ -54,14 +54,14 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
         saver->is_begun = true;
     }
     if (!at->has_cells) {
-        at->has_cells =
-            rdb_module_put_flat(saver, w, sketch_array(&t->sketch, TOPK_CELLS), &at->done, bytes_max);
+        at->has_cells = rdb_module_put_array(saver, w, sketch_view(sketch_array(&t->sketch, TOPK_CELLS)),
+                                             &at->cells, bytes_max);
         return false;
     }
     size_t bytes = 0;
     do {
         const struct topk_leader *leader =
-            flat_read(saver->cow, sketch_array(&t->sketch, TOPK_LEADERS), at->next % t->k * sizeof *leader);
+            sketch_read(saver->cow, sketch_array(&t->sketch, TOPK_LEADERS), at->next % t->k * sizeof *leader);
         if (at->next < t->k)
             save_leader(w, t, leader, at->next == 0);
         else
@@ -96,20 +96,22 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     if (__builtin_mul_overflow(width * depth, sizeof(struct topk_cell), &len) || len == 0 || k == 0 ||
         !(decay > 0 && decay <= 1))
         rdb_reader_fail(r);
-    struct flat *cells = rdb_module_get_flat(r, len);
-    struct flat *heap = rdb_module_get_flat(r, k * sizeof(struct stored_leader));
-    struct flat *leaders = heap != NULL ? flat_try_new(k * sizeof(struct topk_leader)) : NULL;
+    struct sketch_array cells = rdb_module_get_array(r, len);
+    struct sketch_array heap = rdb_module_get_array(r, k * sizeof(struct stored_leader));
+    struct sketch_array leaders = {0};
+    if (heap.data != NULL)
+        leaders = sketch_try_new_array(k * sizeof(struct topk_leader));
     struct topk *t = NULL;
-    if (leaders != NULL) {
+    if (leaders.data != NULL) {
         t = topk_new(cells, leaders, (uint32_t)width, decay);
         for (uint32_t i = 0; i < k && !rdb_reader_has_failed(r); i++)
-            load_leader(r, t, i, flat_view(heap));
+            load_leader(r, t, i, sketch_view(heap));
     } else {
-        r->is_out_of_memory |= heap != NULL;
+        r->is_out_of_memory |= heap.data != NULL;
         rdb_reader_fail(r);
-        mem_free(cells);
+        mem_free(cells.data);
     }
-    mem_free(heap);
+    mem_free(heap.data);
     return sketch_entry_new(how->key, VALUE_TOPK, t, how->expire_ms);
 }
 

@@ -10,14 +10,17 @@
 
 #include <math.h>
 
-enum { FINGERPRINT_SEED = 1919 };
+enum {
+    FINGERPRINT_SEED = 1919,
+    RUN_MIN = 128, /* decrements; with a decay of 0.9 or less, no increment is expected to cause so many */
+};
 
-struct topk *topk_new(struct flat *cells, struct flat *leaders, uint32_t width, double decay) {
+struct topk *topk_new(struct sketch_array cells, struct sketch_array leaders, uint32_t width, double decay) {
     struct topk init = {.sketch.part_bytes = sizeof cells,
                         .decay = decay,
-                        .k = (uint32_t)(leaders->len / sizeof(struct topk_leader)),
+                        .k = (uint32_t)(leaders.len / sizeof(struct topk_leader)),
                         .width = width,
-                        .depth = (uint32_t)(cells->len / sizeof(struct topk_cell) / width)};
+                        .depth = (uint32_t)(cells.len / sizeof(struct topk_cell) / width)};
     struct topk *t = sketch_new(&init, sizeof init);
     sketch_push(&t->sketch, &cells);
     sketch_push(&t->sketch, &leaders);
@@ -47,11 +50,28 @@ static double draw(struct topk *t, uint32_t fingerprint) {
     return (double)(murmur_64(bytes_of(&input, sizeof input), 0) >> 11) * 0x1p-53;
 }
 
+/* Makes the longest run of 2^n decrements that *units are expected to suffice for, short of emptying the cell, and
+ * charges their expected cost. False if that is not a long run, in which chance averages out. */
+static bool skip_run(double decay, double chance, struct topk_cell *cell, uint32_t *units) {
+    double cost = 1, budget = *units * chance; /* in multiples of the cost of the first decrement */
+    uint32_t run = 1;
+    for (; run <= (cell->count - 1) / 2 && cost * (1 + decay) <= budget; run *= 2, decay *= decay)
+        cost *= 1 + decay;
+    if (run < RUN_MIN)
+        return false;
+    cell->count -= run;
+    *units -= (uint32_t)fmin(round(cost / chance), *units);
+    return true;
+}
+
 /* Each unit of the increment may decrement another item's cell. The one that empties it, and the rest, then count for
  * the new item. The number of units without effect is geometric, so it is drawn at once. */
 static void collide(struct topk *t, struct topk_cell *cell, uint32_t fingerprint, uint32_t units) {
     while (units > 0) {
-        double chance = power(t->decay, cell->count), drawn = draw(t, fingerprint);
+        double chance = power(t->decay, cell->count);
+        if (units >= RUN_MIN && cell->count > RUN_MIN && skip_run(t->decay, chance, cell, &units))
+            continue;
+        double drawn = draw(t, fingerprint);
         if (drawn >= chance) {
             double misses = units > 1 && chance > 0 ? log1p(-drawn) / log1p(-chance) : units;
             if (misses >= units)
@@ -67,10 +87,10 @@ static void collide(struct topk *t, struct topk_cell *cell, uint32_t fingerprint
 }
 
 uint32_t topk_add(struct topk *t, struct bytes item, uint32_t increment) {
-    struct flat *cells = sketch_array(&t->sketch, TOPK_CELLS);
+    struct sketch_array cells = sketch_array(&t->sketch, TOPK_CELLS);
     uint32_t fingerprint = topk_fingerprint(item), most = 0;
     for (uint32_t row = 0; row < t->depth; row++) {
-        struct topk_cell *cell = flat_edit(&t->sketch.cow, cells, cell_offset(t, item, row), sizeof *cell);
+        struct topk_cell *cell = sketch_edit(&t->sketch, cells, cell_offset(t, item, row), sizeof *cell);
         if (cell->count == 0)
             *cell = (struct topk_cell){fingerprint, increment};
         else if (cell->fingerprint == fingerprint)
@@ -86,8 +106,8 @@ uint32_t topk_add(struct topk *t, struct bytes item, uint32_t increment) {
 /* ---- the heap ---- */
 
 static struct topk_leader *edit_leader(struct topk *t, size_t index) {
-    return flat_edit(&t->sketch.cow, sketch_array(&t->sketch, TOPK_LEADERS),
-                     index * sizeof(struct topk_leader), sizeof(struct topk_leader));
+    return sketch_edit(&t->sketch, sketch_array(&t->sketch, TOPK_LEADERS), index * sizeof(struct topk_leader),
+                       sizeof(struct topk_leader));
 }
 
 /* Returns the item's index, or k. */
@@ -150,10 +170,10 @@ bool topk_has(const struct topk *t, struct bytes item) {
 
 /* For a leader, cells below the least count in the heap are ignored. */
 uint32_t topk_count(const struct topk *t, struct bytes item) {
-    const struct flat *cells = sketch_array(&t->sketch, TOPK_CELLS);
+    struct sketch_array cells = sketch_array(&t->sketch, TOPK_CELLS);
     uint32_t fingerprint = topk_fingerprint(item), most = 0;
     for (uint32_t row = 0; row < t->depth; row++) {
-        const struct topk_cell *cell = (const void *)(cells->data + cell_offset(t, item, row));
+        const struct topk_cell *cell = (const void *)(cells.data + cell_offset(t, item, row));
         if (cell->fingerprint == fingerprint && cell->count > most)
             most = cell->count;
     }
@@ -217,7 +237,7 @@ static void ops_check(const void *object, ATTR_UNUSED uint8_t encoding) {
     sketch_check(&t->sketch, name_bytes); /* I1 */
     must(t->k != 0 && t->depth != 0);
     must(t->decay > 0 && t->decay <= 1);
-    must(sketch_array(&t->sketch, TOPK_CELLS)->len == (size_t)t->width * t->depth * sizeof(struct topk_cell));
+    must(sketch_array(&t->sketch, TOPK_CELLS).len == (size_t)t->width * t->depth * sizeof(struct topk_cell));
 }
 
 const struct value_ops topk_value_ops = {

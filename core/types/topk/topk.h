@@ -2,6 +2,7 @@
  * wear down, and a heap of the k leaders. Hashes and ties are those of RedisBloom 8.8.0. Thread: the value's owner. */
 #pragma once
 
+#include "core/ds/flat.h"
 #include "core/value/sketch.h"
 
 struct topk_cell {
@@ -21,16 +22,15 @@ struct topk {
     struct sketch sketch;
     double decay; /* a collision decrements a count c with probability decay^c; above 0 and at most 1 */
     uint32_t k, width, depth;
-    uint32_t
-        draws; /* random numbers used so far; the next one follows from it, so that replicas draw the same */
+    uint32_t draws; /* random numbers used so far; it determines the next, so replicas draw the same */
 };
 
 /* Gives a value that takes both arrays: whole rows of cells, and zeros for k leaders. Neither is empty. */
-struct topk *topk_new(struct flat *cells, struct flat *leaders, uint32_t width, double decay);
+struct topk *topk_new(struct sketch_array cells, struct sketch_array leaders, uint32_t width, double decay);
 
 /* The k leaders, in the order of the heap. */
 static inline const struct topk_leader *topk_leaders(const struct topk *t) {
-    return (const void *)sketch_array(&t->sketch, TOPK_LEADERS)->data;
+    return (const void *)sketch_array(&t->sketch, TOPK_LEADERS).data;
 }
 
 uint32_t topk_fingerprint(struct bytes item);

@@ -47,7 +47,7 @@ static float distance_in_range(float distance) {
 
 struct cursor {
     bool has_projection; /* written */
-    size_t projection_bytes;
+    struct rdb_array_cursor projection;
     uint32_t id;
 };
 
@@ -99,7 +99,7 @@ static bool vectorset_save_step(struct rdb_saver *saver, struct rdb_writer *w, s
     saver->is_begun = true;
     if (set->projection != NULL && !cursor->has_projection) {
         cursor->has_projection =
-            rdb_module_put_flat(saver, w, set->projection, &cursor->projection_bytes, bytes_max);
+            rdb_module_put_array(saver, w, flat_view(set->projection), &cursor->projection, bytes_max);
         return false;
     }
     size_t begin = w->out->len;

@@ -83,6 +83,17 @@ def test_a_large_array_is_zero_without_being_touched(new_server):
     assert int(info(client, "used_memory_rss")) - resident < 1 << 29
 
 
+def test_a_sparse_array_is_saved_compressed_and_loaded_whatever_the_limit(new_server):
+    server = new_server(shards=1)
+    run(server.client(), ["CF.RESERVE k 16000000", "CF.ADD k a", "SAVE"])
+    assert (server.data_dir / "dump.rdb").stat().st_size < 300_000
+    replica = start_replica(new_server, server, None)
+    run(replica, ["CONFIG SET probabilistic-max-bytes 1024"])
+    run(server.client(), ["CF.RESERVE later 100000", "CF.ADD later a"])
+    wait_for_replicas(server.client())
+    assert run(replica, ["CF.COUNT k a", "CF.COUNT later a"]) == [1, 1]
+
+
 def test_digests_that_redis_saved_with_one_observation(client):
     """RedisBloom 8.8.0 saves the first after TDIGEST.ADD k 5. Having loaded that, it saves weightless centroids as in the second."""
     def restore(*fields):

@@ -22,7 +22,8 @@ static bool toy_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t 
         rdb_module_put_string(w, UNIT);
         saver->is_begun = true;
     }
-    return rdb_module_put_flat(saver, w, toy->counters, RDB_SAVER_CURSOR(saver, size_t), bytes_max);
+    return rdb_module_put_array(saver, w, flat_view(toy->counters),
+                                RDB_SAVER_CURSOR(saver, struct rdb_array_cursor), bytes_max);
 }
 
 static void read_unit(struct rdb_reader *r) {

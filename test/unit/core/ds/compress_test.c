@@ -93,3 +93,19 @@ Test(compress, corrupt_input_is_handled_safely) {
     cr_assert_not(compress_unpack(BYTES_NONE, out, 8));
     cr_assert_not(compress_unpack(bytes_of(packed, n), out, 0));
 }
+
+Test(compress, runs_of_zeros_of_every_length) {
+    enum { LEN = 1200 };
+    for (size_t zeros = 0; zeros < LEN; zeros++) {
+        char data[LEN], packed[2 * COMPRESS_ZEROS_BYTES_MAX(LEN)], back[2 * LEN];
+        size_t len = LEN - zeros % 8;
+        memset(data, 7, LEN);
+        memset(data + zeros * 5 % (LEN - zeros), 0, zeros);
+        size_t bytes = compress_pack_zeros(bytes_of(data, len), packed);
+        cr_assert_leq(bytes, COMPRESS_ZEROS_BYTES_MAX(len));
+        cr_assert_leq(bytes, COMPRESS_ZEROS_BYTES_MAX(LEN - zeros) + 40);
+        memcpy(packed + bytes, packed, bytes);
+        cr_assert(compress_unpack(bytes_of(packed, 2 * bytes), back, 2 * len));
+        cr_assert(memcmp(back, data, len) == 0 && memcmp(back + len, data, len) == 0, "%zu", zeros);
+    }
+}

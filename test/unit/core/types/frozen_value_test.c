@@ -41,6 +41,13 @@ static const struct kind {
      {"ARSET k # ?", "ARSET k # ~", "ARMSET k #00? # #000 ~", "ARINSERT k # # #", "ARDEL k # #000",
       "ARDELRANGE k 1? 2?? 1?000 2?000", "ARSEEK k #", "ARRING k 1?? #"},
      "ARDELRANGE k ? #000"},
+    {{"BF.INSERT k CAPACITY 4100 ITEMS @"}, {"BF.MADD k @ @ @ @ @ @ @ @ @ @ @ @ @ @ @ @"}, "BF.ADD k a"},
+    {{"CF.RESERVE k 8192", "CF.ADD k #"}, {"CF.ADD k ?", "CF.DEL k #", "CF.DEL k ?"}, "CF.COMPACT k"},
+    {{"CMS.INITBYDIM k 700 3", "CMS.INCRBY k # 1"}, {"CMS.INCRBY k # 1"}, "CMS.MERGE k 1 k WEIGHTS 0"},
+    {{"TOPK.RESERVE k 300 400 2 0.9", "TOPK.ADD k ~"}, {"TOPK.INCRBY k ~ 1? # 1"}, "TOPK.ADD k a"},
+    {{"TDIGEST.CREATE k COMPRESSION 600", "TDIGEST.ADD k #"},
+     {"TDIGEST.ADD k # # # # # # # @"},
+     "TDIGEST.RESET k"},
 };
 
 struct run {

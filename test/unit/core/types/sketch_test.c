@@ -1,31 +1,17 @@
 /* The probabilistic types: effects, limits, allocation failures, hostile input and the accuracy of what is random. */
 #include "test/unit/core/handlers/cmd_harness.h"
 
+#include "core/base/keyhash.h"
+#include "core/types/cuckoo/cuckoo.h"
+#include "core/types/topk/topk.h"
+
 #include <math.h>
 #include <stdarg.h>
 
 #define TOO_LARGE "-ERR value exceeds maximum allowed size (probabilistic-max-bytes)"
 
-/* These types have no digest, so the harness cannot compare their contents. */
-static void expect_equal_twin(struct harness *h, const char *key) {
-    struct buf ours = {0}, twins = {0};
-    struct bytes argv[] = {BYTES_LIT("DUMP"), bytes_cstr(key)};
-    harness_exec(&h->engine, &h->db, 2, 2, argv, &ours);
-    harness_exec(&h->twin, &h->db, 2, 2, argv, &twins);
-    cr_expect(bytes_equal(buf_bytes(&ours), buf_bytes(&twins)), "replay differs in %s", key);
-    buf_deinit(&ours);
-    buf_deinit(&twins);
-}
-
-static void run_steps(struct harness *h, const struct step *steps, size_t count) {
-    for (size_t i = 0; i < count; i++) {
-        harness_steps(h, steps + i, 1);
-        expect_equal_twin(h, "k");
-    }
-}
-
 #define RUN(h, ...)                                                                                          \
-    run_steps(h, (const struct step[]){__VA_ARGS__}, COUNT_OF(((const struct step[]){__VA_ARGS__})))
+    harness_steps(h, (const struct step[]){__VA_ARGS__}, COUNT_OF(((const struct step[]){__VA_ARGS__})))
 
 static const char *run(struct harness *h, const char *format, ...) ATTR_PRINTF(2, 3);
 static const char *run(struct harness *h, const char *format, ...) {
@@ -68,7 +54,7 @@ Test(sketch, what_a_limit_refuses_is_not_propagated) {
     h.config.probabilistic_max_bytes = 1024;
     RUN(&h, {"BF.RESERVE k 0.01 1000", TOO_LARGE, ""}, {"CF.INSERT k CAPACITY 2000 ITEMS a", TOO_LARGE, ""},
         {"CMS.INITBYDIM k 9223372036854775807 9", TOO_LARGE, ""}, {"TOPK.RESERVE k 100", TOO_LARGE, ""},
-        {"CMS.INITBYDIM k 1 65536", "-CMS: invalid depth"}, {"TOPK.RESERVE k 1048577", "-TopK: invalid k"},
+        {"CMS.INITBYDIM k 1 1025", "-CMS: invalid depth"}, {"TOPK.RESERVE k 1048577", "-TopK: invalid k"},
         {"TDIGEST.CREATE k COMPRESSION 100001", NULL, ""}, {"EXISTS k", ":0"},
         {"BF.RESERVE k 0.01 1 EXPANSION 1000"}, {"BF.MADD k a b c", "*2 :1 " TOO_LARGE, "BF.MADD k a"},
         {"DEL k"}, {"CF.RESERVE k 2 BUCKETSIZE 1 EXPANSION 1024"},
@@ -78,20 +64,113 @@ Test(sketch, what_a_limit_refuses_is_not_propagated) {
     harness_deinit(&h);
 }
 
-Test(sketch, one_command_adds_a_bounded_number_of_cuckoo_tables) {
-    struct harness h;
+/* Runs CF.INSERT k with so many copies of an item. */
+static const char *insert_copies(struct harness *h, int count) {
     struct buf line = {0};
-    harness_init(&h);
-    run(&h, "CF.RESERVE k 2 BUCKETSIZE 1 MAXITERATIONS 1");
     buf_printf(&line, "CF.INSERT k ITEMS");
-    for (int i = 0; i < 1030; i++)
+    for (int i = 0; i < count; i++)
         buf_printf(&line, " a");
     buf_put_char(&line, '\0');
-    cr_expect_not_null(strstr(harness_run(&h, line.ptr, NULL), ":1 -Maximum expansions reached"));
-    cr_expect_not_null(strstr(run(&h, "CF.DEBUG k"), " filters:1024 "));
-    expect_equal_twin(&h, "k");
+    const char *reply = harness_run(h, line.ptr, NULL);
     buf_deinit(&line);
+    return reply;
+}
+
+Test(sketch, one_command_adds_a_bounded_number_of_cuckoo_tables) {
+    struct harness h;
+    harness_init(&h);
+    run(&h, "CF.RESERVE k 2 BUCKETSIZE 1 MAXITERATIONS 1");
+    cr_expect_not_null(strstr(insert_copies(&h, 1030), ":1 -Maximum expansions reached"));
+    cr_expect_not_null(strstr(run(&h, "CF.DEBUG k"), " filters:1024 "));
     harness_deinit(&h);
+}
+
+Test(sketch, one_command_makes_a_bounded_number_of_evictions) {
+    struct harness h;
+    harness_init(&h);
+    run(&h, "CF.RESERVE k 2 BUCKETSIZE 1 MAXITERATIONS 65535 EXPANSION 0");
+    cr_expect_not_null(strstr(insert_copies(&h, 100), ":-1 -Filter is full -Filter is full"));
+    harness_deinit(&h);
+}
+
+/* Trying every earlier table for each fingerprint would take 10^11 steps. */
+Test(sketch, compaction_of_many_cuckoo_tables_takes_linear_time, .timeout = 60) {
+    enum { TABLES = 20000, SLOTS = 255 };
+    struct cuckoo *c = cuckoo_new((struct cuckoo_shape){SLOTS, 1, 1}, 0, 0);
+    for (int i = 0; i < TABLES; i++) {
+        struct sketch_array slots = sketch_try_new_array(SLOTS);
+        memset(slots.data, i % 4 != 1, SLOTS);
+        cuckoo_push(c, slots);
+    }
+    cuckoo_compact(c);
+    cr_expect_eq(c->sketch.count, TABLES / 4 * 3);
+    sketch_free(c, 0);
+}
+
+/* Its own effect would otherwise be a CF.RESERVE that fails. */
+Test(sketch, a_replayed_capacity_is_raised_to_two_buckets) {
+    struct harness h;
+    harness_init(&h);
+    h.engine.is_replaying = true;
+    RUN(&h, {"CF.INSERT k CAPACITY 2 ITEMS a", "*1 :1"});
+    cr_expect_not_null(strstr(run(&h, "CF.DEBUG k"), " buckets:2 "));
+    harness_deinit(&h);
+}
+
+/* ---- storage ---- */
+
+static struct entry *find(struct harness *h) {
+    return keyspace_find(h->engine.dbs[0], BYTES_LIT("k"), keyhash_hash(BYTES_LIT("k"), h->engine.hash_seed));
+}
+
+Test(sketch, a_table_takes_no_more_than_its_slots) {
+    struct harness h;
+    harness_init(&h);
+    run(&h, "CF.RESERVE k 1024");
+    cr_expect_lt(mem_usable(sketch_array(entry_object(find(&h)), 0).data), 1024 + 32);
+    harness_deinit(&h);
+}
+
+/* The third array turns out to be too dense only near its end. */
+Test(sketch, a_frozen_array_is_compressed_in_steps_if_it_is_sparse) {
+    enum { LEN = 100004 };
+    static const size_t dense_from[] = {LEN, 0, 9000, 50000};
+    for (size_t i = 0; i < COUNT_OF(dense_from); i++) {
+        struct harness h;
+        struct rdb_frozen frozen;
+        struct rdb_saver saver;
+        struct rdb_writer w;
+        struct buf body = {0};
+        struct cow_account *account = cow_account_new();
+        harness_init(&h);
+        run(&h, "CMS.INITBYDIM k %d 1", LEN / 4);
+        run(&h, "CMS.INCRBY k a 1 b 2 c 3");
+        memset(sketch_array(entry_object(find(&h)), 0).data + dense_from[i], 1, LEN - dense_from[i]);
+        struct digest wanted = content_digest(find(&h));
+        cr_assert(rdb_freeze(&frozen, find(&h), RDB_TARGET_BASALT, account));
+        rdb_writer_init(&w, &body, true);
+        rdb_saver_begin_frozen(&saver, &frozen);
+        while (!rdb_saver_step(&saver, &w, 3000))
+            harness_feed(&h.engine, &h.db, 2, BYTES_LIT("CMS.INCRBY k a 1 d 1 e 1 f 1\n"), &h.reply, NULL);
+        cr_expect(body.len < LEN - dense_from[i] + LEN / 25 ||
+                  (dense_from[i] < LEN / 8 && body.len < LEN + 50));
+
+        struct rdb_reader r;
+        enum rdb_loaded result;
+        rdb_reader_init(&r, buf_bytes(&body));
+        struct entry *loaded =
+            rdb_load_value(&r, RDB_MODULE, &(struct rdb_load){BYTES_LIT("k"), ENTRY_NO_EXPIRE}, &result);
+        cr_assert_not_null(loaded);
+        struct digest found = content_digest(loaded);
+        cr_expect_arr_eq(&found, &wanted, sizeof wanted);
+        entry_free(loaded);
+        frozen_entry_finish(&frozen.value);
+        cr_assert(frozen_entry_free_step(&frozen.value, SIZE_MAX));
+        buf_deinit(&frozen.tail);
+        buf_deinit(&body);
+        mem_free(account);
+        harness_deinit(&h);
+    }
 }
 
 static const char *const creations[][2] = {
@@ -111,7 +190,6 @@ Test(sketch, a_failed_allocation_leaves_the_replica_equal) {
             for (int step = 0; step < 4; step++) {
                 h.fail_nth = step % 2 == 0 ? nth : 0;
                 has_failed |= strstr(run(&h, "%s", creations[i][step / 2]), "-OOM") != NULL;
-                expect_equal_twin(&h, "k");
             }
             harness_deinit(&h);
         }
@@ -225,6 +303,20 @@ Test(sketch, an_increment_decays_a_count_like_as_many_additions) {
     harness_deinit(&h);
 }
 
+/* Taking m off a count c takes the sum of decay^-i for i = c - m + 1 .. c units on average. */
+Test(sketch, a_large_increment_with_a_decay_near_1_takes_few_steps) {
+    struct harness h;
+    harness_init(&h);
+    RUN(&h, {"TOPK.RESERVE k 1 1 1 1"}, {"TOPK.INCRBY k old 70000 new 100000"},
+        {"TOPK.COUNT k new", "*1 :30001"});
+    cr_expect_lt(((const struct topk *)entry_object(find(&h)))->draws, 300);
+    RUN(&h, {"DEL k"}, {"TOPK.RESERVE k 2 1 1 0.99999"}, {"TOPK.INCRBY k old 100000 new 100000"});
+    cr_expect_lt(((const struct topk *)entry_object(find(&h)))->draws, 300);
+    double left = number_in(run(&h, "TOPK.COUNT k old"));
+    cr_expect(fabs(left - 1e5 * log(M_E - 1)) < 100, "%f", left);
+    harness_deinit(&h);
+}
+
 Test(sketch, a_t_digest_is_accurate_and_reads_do_not_change_it) {
     enum { COUNT = 5003 }; /* a prime */
     static const double quantiles[] = {0.001, 0.01, 0.25, 0.5, 0.9, 0.999};
@@ -236,7 +328,6 @@ Test(sketch, a_t_digest_is_accurate_and_reads_do_not_change_it) {
         if (i % 100 == 0)
             run(&h, "TDIGEST.QUANTILE k 0.5");
     }
-    expect_equal_twin(&h, "k");
     for (size_t i = 0; i < COUNT_OF(quantiles); i++) {
         double q = quantiles[i], tolerance = 2.0 / COUNT + 0.05 * q * (1 - q);
         cr_expect(fabs(number_in(run(&h, "TDIGEST.QUANTILE k %g", q)) / COUNT - q) < tolerance, "%g", q);
