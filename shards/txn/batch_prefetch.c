@@ -22,7 +22,8 @@ static void prefetch_text(const char *text, size_t len) {
 
 static void prefetch_items(const struct batch *batch, uint32_t from, const char *args) {
     prefetch_lines(&batch->items[from], window_count(batch, from) * sizeof *batch->items);
-    prefetch_text(args, (size_t)(batch->args.ptr + batch->args.len - args));
+    if (args != NULL) /* callbacks have none */
+        prefetch_text(args, (size_t)(batch->args.ptr + batch->args.len - args));
 }
 
 /* Adds the keys of a window that are in database `db`; nearly always, all are. A write is assumed to touch as much of

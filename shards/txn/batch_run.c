@@ -81,7 +81,7 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
         batch_deliver_large(shard, batch, from, end);
         return;
     }
-    const char *reply = batch->replies.ptr;
+    const char *reply = batch->replies.ptr != NULL ? batch->replies.ptr : "";
     struct reply_group group = {0};
     for (uint32_t i = from; i < end; i++) {
         const struct batch_item *item = &batch->items[i];
