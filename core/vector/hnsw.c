@@ -126,16 +126,15 @@ uint32_t hnsw_choose_level(const struct hnsw *graph, uint64_t hash) {
 }
 
 bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t level,
-              const uint16_t *link_counts) {
-    uint16_t capacities[HNSW_LEVEL_MAX + 1];
+              const uint16_t *capacities) {
+    uint16_t usual[HNSW_LEVEL_MAX + 1];
     size_t bytes = offsetof(struct hnsw_node, level) + sizeof level;
     must(level <= HNSW_LEVEL_MAX);
-    for (uint32_t i = 0; i <= level; i++) {
-        capacities[i] = (uint16_t)hnsw_capacity(graph, i);
-        if (link_counts != NULL && link_counts[i] > capacities[i])
-            capacities[i] = link_counts[i];
+    for (uint32_t i = 0; i <= level; i++)
+        usual[i] = (uint16_t)hnsw_capacity(graph, i);
+    capacities = capacities != NULL ? capacities : usual;
+    for (uint32_t i = 0; i <= level; i++)
         bytes += sizeof(struct hnsw_links) + capacities[i] * sizeof(uint32_t);
-    }
     struct hnsw_node *node = graph->count < HNSW_COUNT_MAX ? mem_try_alloc(bytes) : NULL;
     if (node == NULL)
         return false;
@@ -250,7 +249,7 @@ static uint32_t count_links_to(const struct hnsw_links *links, uint32_t id) {
 static void check_links(const struct hnsw *graph, uint32_t id, uint32_t level) {
     const struct hnsw_links *links = hnsw_get_links(graph, id, level);
     must(links->count <= links->capacity);
-    must(links->capacity >= hnsw_capacity(graph, level));
+    must(links->capacity >= HNSW_DEGREE_MIN);
     for (uint32_t i = 0; i < links->count; i++) { /* I1 */
         uint32_t other = links->ids[i];
         must(other < graph->count);

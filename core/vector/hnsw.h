@@ -94,10 +94,10 @@ static inline uint32_t hnsw_capacity(const struct hnsw *graph, uint32_t level) {
 /* The level for a new node, given a hash of it. Each level has 1 / degree of the nodes of the one below. */
 uint32_t hnsw_choose_level(const struct hnsw *graph, uint64_t hash);
 
-/* Adds node count - 1, without links, and takes the vector. `link_counts` is NULL, or for each level a capacity that is
- * needed in place of a smaller usual one. Returns false, changing and taking nothing, if there is no room. */
+/* Adds node count - 1, without links, and takes the vector. `capacities` is NULL, or has one for each level, of at least
+ * HNSW_DEGREE_MIN, in place of the usual one. Returns false, changing and taking nothing, if there is no room. */
 bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t level,
-              const uint16_t *link_counts) ATTR_MUST_USE;
+              const uint16_t *capacities) ATTR_MUST_USE;
 
 /* Frees a node that has no links, but not its item. The last node, if it is another, gets its number. */
 void hnsw_remove(struct hnsw *graph, uint32_t id);

@@ -112,14 +112,11 @@ static bool is_too_far(const struct hnsw_search *search, uint64_t key) {
 }
 
 /* Adds a node that is not too far. */
-static void offer(struct hnsw_search *search, uint64_t key) {
-    const struct hnsw_query *query = &search->query;
-    const struct hnsw_node *node = hnsw_get(search->graph, (uint32_t)key)->node;
+static void offer(struct hnsw_search *search, uint64_t key, bool is_accepted) {
     search->work_left -= HEAP_WORK;
     if (search->phase == HNSW_EXPANDING)
         push(&search->candidates, ~key);
-    if (node == query->excluded ||
-        (query->accepts != NULL && !query->accepts(query->ctx, node->item, &search->work_left)))
+    if (!is_accepted)
         return;
     if (is_full(search))
         replace_top(&search->results, key);
@@ -133,17 +130,24 @@ static void offer_batch(struct hnsw_search *search, const uint32_t *ids, size_t 
     for (size_t i = 0; i < count; i++) {
         if (is_too_far(search, keys[i]))
             continue;
-        if (search->query.accepts != NULL) /* which may take long, so a step can end before each call */
+        if (search->query.accepts != NULL) /* which may take long, so a step can end at each call */
             push(&search->unfiltered, ~keys[i]);
         else
-            offer(search, keys[i]);
+            offer(search, keys[i],
+                  hnsw_get(search->graph, (uint32_t)keys[i])->node != search->query.excluded);
     }
 }
 
 static void offer_unfiltered(struct hnsw_search *search) {
-    uint64_t key = ~pop(&search->unfiltered);
-    if (!is_too_far(search, key))
-        offer(search, key);
+    uint64_t key = ~keys_of(&search->unfiltered)[0];
+    if (!is_too_far(search, key)) {
+        const void *item = hnsw_get(search->graph, (uint32_t)key)->node->item;
+        enum hnsw_verdict verdict = search->query.accepts(search->query.ctx, item, &search->work_left);
+        if (verdict == HNSW_UNDECIDED)
+            return;
+        offer(search, key, verdict == HNSW_ACCEPTED);
+    }
+    (void)pop(&search->unfiltered);
 }
 
 /* ---- phases ---- */

@@ -10,6 +10,8 @@
 #include "core/base/buf.h"
 #include "core/vector/hnsw.h"
 
+enum hnsw_verdict { HNSW_REJECTED, HNSW_ACCEPTED, HNSW_UNDECIDED };
+
 /* Everything is borrowed until the search ends. */
 struct hnsw_query {
     const struct vector *vector;
@@ -17,11 +19,12 @@ struct hnsw_query {
     size_t breadth; /* the nearest nodes so far whose links are followed ("ef"); at least `count` is used */
     size_t expansions_max; /* it ends instead of following the links of so many nodes; 0: no limit */
     bool is_exact;         /* compare with every node */
-    /* If not NULL, only the nodes for whose items it returns true are results. It subtracts its own work. */
-    bool (*accepts)(void *ctx, const void *item, int64_t *work_left);
+    /* If not NULL, only the nodes whose items it accepts are results. It subtracts its own work. After HNSW_UNDECIDED,
+     * the next call is for the same item. */
+    enum hnsw_verdict (*accepts)(void *ctx, const void *item, int64_t *work_left);
     void *ctx;
 
-    /* For hnsw_update.c. */
+    /* For hnsw_update.c, without `accepts`. */
     uint32_t level;
     const struct hnsw_node *excluded; /* may be NULL */
 };

@@ -1,5 +1,5 @@
 /* Fuzz target: an untrusted FILTER expression, then a line feed and an attribute. An evaluation leaves nothing behind
- * that changes the next. */
+ * that changes the next, and has the same result in steps. */
 #include "core/types/vectorset/vectorset_filter.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -16,11 +16,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         must(error.near.ptr + error.near.len == text.ptr + text.len);
         return 0;
     }
-    int64_t work_left = 0;
-    bool is_match = vectorset_filter_matches(filter, attribute, &work_left);
+    int64_t work_left = INT64_MAX;
+    enum hnsw_verdict stepped, verdict = vectorset_filter_matches(filter, attribute, &work_left);
     (void)vectorset_filter_matches(filter, bytes_of(attribute.ptr, attribute.len / 2), &work_left);
-    must(vectorset_filter_matches(filter, attribute, &work_left) == is_match);
-    must(work_left < 0);
+    do {
+        work_left = 0;
+        stepped = vectorset_filter_matches(filter, attribute, &work_left);
+        must(work_left < 0);
+    } while (stepped == HNSW_UNDECIDED);
+    must(stepped == verdict);
     vectorset_filter_free(filter);
     return 0;
 }

@@ -70,9 +70,10 @@ static void search_free(struct exec_task *task) {
     mem_free(t);
 }
 
-static bool passes_filter(void *filter, const void *item, int64_t *work_left) {
+static enum hnsw_verdict passes_filter(void *filter, const void *item, int64_t *work_left) {
     const struct flat *attribute = ((const struct vectorset_element *)item)->attribute;
-    return attribute != NULL && vectorset_filter_matches(filter, flat_view(attribute), work_left);
+    return attribute != NULL ? vectorset_filter_matches(filter, flat_view(attribute), work_left)
+                             : HNSW_REJECTED;
 }
 
 /* ---- arguments ---- */

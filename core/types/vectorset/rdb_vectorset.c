@@ -16,7 +16,10 @@
  *               << 32, plus its position. Nodes of version 0 lack this last number.
  *     unsigned  the bits of the vector's range << 32, plus those of its norm
  *
- * The graph is loaded as it is, without computing a distance. Links may point ahead, so they are resolved last. */
+ * The graph is loaded as it is, without computing a distance. Links may point ahead, so they are resolved last.
+ *
+ * A large M asks for room for links that the input does not hold. The lists of a real graph are well filled unless it is
+ * small, so the unused room is limited to a constant plus a multiple of the links. Later lists get that of the usual M. */
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/vectorset/vectorset.h"
@@ -25,6 +28,7 @@
 
 enum { HAS_PROJECTION = 1, HAS_ATTRIBUTES = 2 };
 enum { NODE_VERSION = 1, VERSION_SHIFT = 24, DEGREE_SHIFT = 8, DEGREE_UNSTATED = 16 };
+enum { SPARE_LINKS_FIRST = 4 << 20, SPARE_LINKS_PER_LINK = 16, CAPACITY_GRANTED = 2 * DEGREE_UNSTATED };
 
 static uint64_t bits_of(float value) {
     uint32_t bits;
@@ -61,7 +65,7 @@ static void put_header(struct rdb_writer *w, const struct vectorset *set) {
         rdb_module_put_uint(w, set->input_dimension);
 }
 
-static void put_node(struct rdb_writer *w, struct hnsw_slot slot, uint32_t id) {
+static void put_node(struct rdb_writer *w, const struct hnsw *graph, struct hnsw_slot slot, uint32_t id) {
     uint64_t numbers = 3;
     for (uint32_t level = 0; level <= slot.node->level; level++)
         numbers += 3u + hnsw_links_of(slot.node, level)->count;
@@ -71,7 +75,8 @@ static void put_node(struct rdb_writer *w, struct hnsw_slot slot, uint32_t id) {
     for (uint32_t level = 0; level <= slot.node->level; level++) {
         const struct hnsw_links *links = hnsw_links_of(slot.node, level);
         rdb_module_put_uint(w, links->count);
-        rdb_module_put_uint(w, links->capacity);
+        uint32_t usual = hnsw_capacity(graph, level);
+        rdb_module_put_uint(w, links->capacity > usual ? links->capacity : usual);
         for (uint32_t i = 0; i < links->count; i++)
             rdb_module_put_uint(w, links->ids[i] + 1);
         rdb_module_put_uint(w, bits_of(distance_in_range(links->farthest)) << 32);
@@ -88,7 +93,7 @@ static void put_element(struct rdb_writer *w, const struct vectorset *set, const
         rdb_module_put_string(w, element->attribute ? flat_view(cow_read(cow, element->attribute))
                                                     : BYTES_LIT(""));
     rdb_module_put_string(w, bytes_of(slot.vector->data, set->graph.space.data_bytes));
-    put_node(w, slot, id);
+    put_node(w, &set->graph, slot, id);
 }
 
 static bool vectorset_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
@@ -116,14 +121,16 @@ struct loader {
     struct vectorset *set;
     uint64_t seed;
     bool has_attributes;
-    struct buf ids;   /* struct hashtable_node, for each node: hash_of its ID in the file */
-    struct buf links; /* uint64_t: the IDs in the file of all links, in order */
+    uint64_t spare_links; /* for which lists may still get room */
+    struct buf ids;       /* struct hashtable_node, for each node: hash_of its ID in the file */
+    struct buf links;     /* uint64_t: the IDs in the file of all links, in order */
 };
 
 /* What follows a vector's data. */
 struct node_fields {
     uint32_t level;
     uint16_t counts[HNSW_LEVEL_MAX + 1];
+    uint16_t capacities[HNSW_LEVEL_MAX + 1];
     float farthest[HNSW_LEVEL_MAX + 1];
     uint64_t scales;
 };
@@ -141,6 +148,18 @@ static uint64_t *links_of(const struct loader *loader) {
     return (uint64_t *)(void *)loader->links.ptr;
 }
 
+static uint16_t choose_capacity(struct loader *loader, uint32_t level, uint16_t count) {
+    uint32_t usual = hnsw_capacity(&loader->set->graph, level);
+    uint32_t granted = count > CAPACITY_GRANTED ? count : CAPACITY_GRANTED;
+    loader->spare_links += (uint64_t)count * SPARE_LINKS_PER_LINK;
+    if (usual <= granted)
+        return count > usual ? count : (uint16_t)usual;
+    if (usual - granted > loader->spare_links)
+        return (uint16_t)granted;
+    loader->spare_links -= usual - granted;
+    return (uint16_t)usual;
+}
+
 static void read_links(struct loader *loader, struct node_fields *fields, uint32_t level, bool has_farthest) {
     struct rdb_reader *r = loader->r;
     uint64_t count = rdb_module_get_uint(r, HNSW_LINKS_MAX);
@@ -153,6 +172,7 @@ static void read_links(struct loader *loader, struct node_fields *fields, uint32
     if (count != 0 && (uint32_t)farthest >= count)
         rdb_reader_fail(r);
     fields->counts[level] = (uint16_t)count;
+    fields->capacities[level] = choose_capacity(loader, level, (uint16_t)count);
     if (count == 0 || rdb_reader_has_failed(r))
         return;
     fields->farthest[level] = distance_in_range(float_of(farthest >> 32));
@@ -197,7 +217,7 @@ static bool add_element(struct vectorset *set, const struct element_fields *fiel
     struct vector *vector = vector_from_data(&set->graph.space, fields->data.bytes.ptr,
                                              float_of(node->scales), float_of(node->scales >> 32));
     struct vectorset_element *element =
-        vectorset_add(set, fields->name.bytes, vector, node->level, node->counts);
+        vectorset_add(set, fields->name.bytes, vector, node->level, node->capacities);
     if (element == NULL) {
         mem_free(vector);
         mem_free(attribute);
@@ -292,7 +312,7 @@ static uint64_t read_header(struct loader *loader) {
 
 static struct entry *vectorset_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
                                     const struct rdb_load *how, enum rdb_loaded *result_out) {
-    struct loader loader = {.r = r, .seed = how->rules->zset.seed};
+    struct loader loader = {.r = r, .seed = how->rules->zset.seed, .spare_links = SPARE_LINKS_FIRST};
     uint64_t count = read_header(&loader);
     if (loader.set == NULL)
         return NULL;

@@ -123,10 +123,10 @@ static void add_name(struct vectorset *set, struct vectorset_element *element) {
 }
 
 struct vectorset_element *vectorset_add(struct vectorset *set, struct bytes name, struct vector *vector,
-                                        uint32_t level, const uint16_t *link_counts) {
+                                        uint32_t level, const uint16_t *capacities) {
     struct vectorset_element *element =
         name.len <= UINT32_MAX ? mem_try_alloc(sizeof *element + name.len) : NULL;
-    if (element == NULL || !hnsw_add(&set->graph, vector, element, level, link_counts)) {
+    if (element == NULL || !hnsw_add(&set->graph, vector, element, level, capacities)) {
         mem_free(element);
         return NULL;
     }

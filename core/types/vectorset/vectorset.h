@@ -57,7 +57,7 @@ void vectorset_put_attribute(struct vectorset *set, struct vectorset_element *el
 
 /* Adds an element with a new name and without links, as hnsw_add does. Returns NULL if there is no room. */
 struct vectorset_element *vectorset_add(struct vectorset *set, struct bytes name, struct vector *vector,
-                                        uint32_t level, const uint16_t *link_counts) ATTR_MUST_USE;
+                                        uint32_t level, const uint16_t *capacities) ATTR_MUST_USE;
 
 /* Frees the element. */
 void vectorset_remove(struct vectorset *set, struct vectorset_element *element, struct hnsw_update *update);

@@ -75,13 +75,16 @@ struct member {
 struct vectorset_filter {
     struct buf terms;   /* struct term, in postfix order */
     struct buf members; /* struct member */
+    struct buf by_name; /* uint16_t: their indexes, in the order of their names */
     struct buf texts;
-    struct buf items; /* struct value */
-    struct buf stack; /* room for a struct value for each term */
+    struct buf items;                    /* struct value */
+    struct buf stack;                    /* room for a struct value for each term */
+    size_t literal_texts, literal_items; /* the bytes of `texts` and `items` that belong to the expression */
 
     /* While an attribute is evaluated. */
     struct member *current; /* whose value is being read, or NULL */
     size_t missing_count;
+    size_t next_term, depth; /* 0 between attributes */
     int64_t work;
 };
 
@@ -111,11 +114,20 @@ static void append(struct vectorset_filter *filter, struct value *list, struct v
     list->len++;
 }
 
-static struct member *find_member(struct vectorset_filter *filter, struct bytes name) {
-    filter->work += (int64_t)LENGTH(struct member, filter->members);
-    for (size_t i = 0; i < LENGTH(struct member, filter->members); i++)
-        if (bytes_equal(text_of(filter, ARRAY(struct member, filter->members)[i].name), name))
-            return &ARRAY(struct member, filter->members)[i];
+/* Returns NULL if there is none, and then outputs where it belongs in `by_name`. */
+static struct member *find_member(struct vectorset_filter *filter, struct bytes name, size_t *rank_out) {
+    size_t low = 0, high = LENGTH(uint16_t, filter->by_name);
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        struct member *member =
+            &ARRAY(struct member, filter->members)[ARRAY(uint16_t, filter->by_name)[middle]];
+        int order = bytes_compare(name, text_of(filter, member->name));
+        if (order == 0)
+            return member;
+        low = order > 0 ? middle + 1 : low;
+        high = order < 0 ? middle : high;
+    }
+    *rank_out = low;
     return NULL;
 }
 
@@ -192,11 +204,16 @@ static size_t read_member(struct compiler *c) {
     struct vectorset_filter *filter = c->filter;
     (void)take(c, 1);
     struct bytes name = take_run(c, 0, isalnum, "_-");
-    const struct member *member = find_member(filter, name);
+    size_t rank, index = LENGTH(struct member, filter->members);
+    const struct member *member = find_member(filter, name, &rank);
     if (member != NULL)
         return (size_t)(member - ARRAY(struct member, filter->members));
     buf_put(&filter->members, &(struct member){.name = new_text(filter, name)}, sizeof(struct member));
-    return LENGTH(struct member, filter->members) - 1;
+    buf_put(&filter->by_name, &(uint16_t){0}, sizeof(uint16_t));
+    uint16_t *at = ARRAY(uint16_t, filter->by_name) + rank;
+    memmove(at + 1, at, (index - rank) * sizeof *at);
+    *at = (uint16_t)index;
+    return index;
 }
 
 static void put_operand(struct compiler *c, struct term term) {
@@ -282,6 +299,8 @@ struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorse
     struct compiler c = {.filter = mem_zalloc(sizeof *c.filter), .rest = text};
     if (compile(&c)) {
         buf_reserve(&c.filter->stack, LENGTH(struct term, c.filter->terms) * sizeof(struct value));
+        c.filter->literal_texts = c.filter->texts.len;
+        c.filter->literal_items = c.filter->items.len;
     } else {
         *error_out = (struct vectorset_filter_error){is_too_long(&c), c.rest.len != 0 ? c.rest : text};
         vectorset_filter_free(c.filter);
@@ -296,6 +315,7 @@ void vectorset_filter_free(struct vectorset_filter *filter) {
         return;
     buf_deinit(&filter->terms);
     buf_deinit(&filter->members);
+    buf_deinit(&filter->by_name);
     buf_deinit(&filter->texts);
     buf_deinit(&filter->items);
     buf_deinit(&filter->stack);
@@ -322,7 +342,7 @@ static bool on_token(void *ctx, const struct json_token *token) {
     if (token->depth == 0)
         return token->kind == JSON_TOKEN_OBJECT;
     if (token->depth == 1 && token->kind == JSON_TOKEN_NAME) {
-        member = find_member(filter, token->text);
+        member = find_member(filter, token->text, &(size_t){0});
         filter->current = member != NULL && member->value.kind == KIND_ABSENT ? member : NULL;
         return true;
     }
@@ -336,8 +356,11 @@ static bool on_token(void *ctx, const struct json_token *token) {
 }
 
 static bool read_members(struct vectorset_filter *filter, struct bytes attribute) {
+    filter->texts.len = filter->literal_texts;
+    filter->items.len = filter->literal_items;
     filter->current = NULL;
     filter->missing_count = LENGTH(struct member, filter->members);
+    filter->work += (int64_t)filter->missing_count;
     for (size_t i = 0; i < filter->missing_count; i++)
         ARRAY(struct member, filter->members)[i].value.kind = KIND_ABSENT;
     if (filter->missing_count != 0) {
@@ -353,7 +376,7 @@ static double number_of(struct vectorset_filter *filter, struct value value) {
     double number;
     if (value.kind != KIND_TEXT)
         return value.number;
-    filter->work += CONVERSION_WORK;
+    filter->work += CONVERSION_WORK + BYTE_WORK * (int64_t)value.len;
     return num_parse_double_lenient(text_of(filter, value), &number) ? number : 0;
 }
 
@@ -375,9 +398,14 @@ static bool is_in(struct vectorset_filter *filter, struct value part, struct val
         filter->work += (int64_t)whole.len;
         return memmem(text_of(filter, whole).ptr, whole.len, text_of(filter, part).ptr, part.len) != NULL;
     }
-    for (size_t i = 0; whole.kind == KIND_LIST && i < whole.len; i++)
-        if (is_equal(filter, part, ARRAY(struct value, filter->items)[whole.at + i]))
+    struct value converted = part; /* once, not for each number of the list */
+    for (size_t i = 0; whole.kind == KIND_LIST && i < whole.len; i++) {
+        struct value item = ARRAY(struct value, filter->items)[whole.at + i];
+        if (item.kind != KIND_TEXT && converted.kind == KIND_TEXT)
+            converted = new_number(number_of(filter, part));
+        if (is_equal(filter, item.kind == KIND_TEXT ? part : converted, item))
             return true;
+    }
     return false;
 }
 
@@ -408,11 +436,17 @@ static double apply(struct vectorset_filter *filter, enum op op, struct value a,
     return !is_true(b);
 }
 
-static bool evaluate(struct vectorset_filter *filter) {
+static enum hnsw_verdict evaluate(struct vectorset_filter *filter, int64_t work_max) {
     struct value *stack = ARRAY(struct value, filter->stack);
-    size_t depth = 0;
-    for (size_t i = 0; i < LENGTH(struct term, filter->terms); i++) {
+    size_t depth = filter->depth;
+    for (size_t i = filter->next_term; i < LENGTH(struct term, filter->terms); i++) {
         const struct term *term = &ARRAY(struct term, filter->terms)[i];
+        if (filter->work >= work_max && i > filter->next_term) {
+            filter->next_term = i;
+            filter->depth = depth;
+            return HNSW_UNDECIDED;
+        }
+        filter->work += TERM_WORK;
         if (term->op == OP_LITERAL) {
             stack[depth++] = term->value;
         } else if (term->op == OP_MEMBER) {
@@ -423,15 +457,15 @@ static bool evaluate(struct vectorset_filter *filter) {
             stack[depth - 1] = new_number(apply(filter, term->op, stack[depth - 1], last));
         }
     }
-    return is_true(stack[0]);
+    filter->next_term = filter->depth = 0;
+    return is_true(stack[0]) ? HNSW_ACCEPTED : HNSW_REJECTED;
 }
 
-bool vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute, int64_t *work_left) {
-    size_t literal_texts = filter->texts.len, literal_items = filter->items.len;
-    filter->work = TERM_WORK * (int64_t)LENGTH(struct term, filter->terms);
-    bool is_match = read_members(filter, attribute) && evaluate(filter);
-    filter->texts.len = literal_texts;
-    filter->items.len = literal_items;
+enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute,
+                                           int64_t *work_left) {
+    filter->work = 0;
+    bool has_members = filter->next_term != 0 || read_members(filter, attribute);
+    enum hnsw_verdict verdict = has_members ? evaluate(filter, *work_left) : HNSW_REJECTED;
     *work_left -= filter->work;
-    return is_match;
+    return verdict;
 }

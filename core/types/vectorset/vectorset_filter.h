@@ -3,7 +3,7 @@
  * The syntax and its meaning are in docs/guides/VECTOR_SETS.md. Source: the replies of Redis 8.8.0. Not thread-safe. */
 #pragma once
 
-#include "core/base/bytes.h"
+#include "core/vector/hnsw_search.h"
 
 enum {
     VECTORSET_FILTER_BYTES_MAX = 1 << 20,
@@ -23,6 +23,8 @@ struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorse
 /* NULL is allowed. */
 void vectorset_filter_free(struct vectorset_filter *filter);
 
-/* True if the attribute, which may be any text, has all members that the expression names, and the expression is true.
- * Subtracts an estimate of the nanoseconds taken from *work_left. */
-bool vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute, int64_t *work_left);
+/* Accepts the attribute, which may be any text, if it has all members that the expression names, and the expression is
+ * true. Subtracts its work from *work_left. When that is spent it may return HNSW_UNDECIDED: call it again with the same
+ * attribute. Parsing the attribute, and each operator, is one piece of work, linear in the size of its input. */
+enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute,
+                                           int64_t *work_left);

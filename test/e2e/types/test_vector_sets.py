@@ -183,6 +183,24 @@ def test_unusual_graphs_are_searched_and_changed(client):
         run(client, [("RESTORE", "again", 0, client("DUMP", "v"), "REPLACE")])
 
 
+def test_a_payload_cannot_ask_for_much_unused_room(client):
+    """With M 4096, each of these elements would take 32 KiB."""
+    nodes = [node(b"%d" % i, i, []) for i in range(1200)]
+    assert restore(client, *nodes, header=(2, len(nodes), 4096 << 8 | 1, 0)) == "OK"
+    assert client("MEMORY", "USAGE", "v") < 20 << 20
+    run(client, [("VADD", "v", "VALUES", 2, 1, i, i, "M", 4096) for i in range(1198, 1202)] + ["VREM v 1199"])
+    run(client, [("RESTORE", "again", 0, client("DUMP", "v"), "REPLACE")])
+
+
+def test_a_filter_is_linear_in_the_size_of_an_attribute(client):
+    """Converting the text for each item took seconds, in one step."""
+    attribute = '{"t":"0.%s","l":[%s0.5],' % ("1" * 5000, "1," * 3000000)
+    run(client, [("VADD", "v", "VALUES", 1, 1, "a", "SETATTR", attribute + ",".join(f'"m{i}":{i}' for i in range(500)) + "}")])
+    members = " and ".join(f".m{i} == {i}" for i in range(500))
+    client.send("VSIM", "v", "ELE", "a", "FILTER", members + " and not (.t in .l) and '0.50' in .l")
+    assert client.reply() == [b"a"]
+
+
 def test_limits_and_deliberate_differences(client):
     invalid = Error("ERR invalid vector specification")
     assert client.pipeline("VADD v VALUES 2 inf 1 a", "VADD v VALUES 2 1e30 1 a", ("VADD", "v", "FP32", b"\xff" * 8, "a")) == [invalid] * 3

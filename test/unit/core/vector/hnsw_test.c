@@ -146,9 +146,9 @@ Test(hnsw, insertions_keep_tight_clusters_and_duplicates_connected) {
     }
 }
 
-static bool is_rare(ATTR_UNUSED void *ctx, const void *item, int64_t *work_left) {
+static enum hnsw_verdict is_rare(ATTR_UNUSED void *ctx, const void *item, int64_t *work_left) {
     *work_left -= STEP_WORK;
-    return (uintptr_t)item % 20 == 0;
+    return (uintptr_t)item % 20 == 0 ? HNSW_ACCEPTED : HNSW_REJECTED;
 }
 
 Test(hnsw, a_filter_is_called_in_steps_and_its_effort_is_limited) {
