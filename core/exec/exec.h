@@ -65,7 +65,7 @@ void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t
  * The task owns copies of the arguments it needs.
  *
  * With `keeps_key`, the command's only key, argv[1], stays locked until the task ends, so the command is still atomic:
- * the value is neither used by other commands, nor expired, evicted or moved, and the task may point into it. A write
+ * the value is not changed by other commands, nor expired, evicted or moved, and the task may point into it. A write
  * must have made its visible change and its effect before. Its task may only rearrange the value, without changing its
  * size, and with the usual calls of core/ds/cow.h. */
 struct exec_task {
@@ -194,6 +194,8 @@ struct engine {
     const struct command_names *names; /* rename-command mapping; NULL if nothing is renamed */
     /* The server-wide function libraries, for the FUNCTION handlers. Borrowed. */
     struct function_store *functions;
+    /* For tasks that count their work: the estimated nanoseconds of one step. The simulator lowers it. */
+    int64_t step_work;
 };
 
 /* The placement of a server with this configuration. */

@@ -94,8 +94,8 @@ static inline uint32_t hnsw_capacity(const struct hnsw *graph, uint32_t level) {
 /* The level for a new node, given a hash of it. Each level has 1 / degree of the nodes of the one below. */
 uint32_t hnsw_choose_level(const struct hnsw *graph, uint64_t hash);
 
-/* Adds node count - 1, without links, and takes the vector. `capacities` is NULL, or has one for each level, of at least
- * HNSW_DEGREE_MIN, in place of the usual one. Returns false, changing and taking nothing, if there is no room. */
+/* Adds node count - 1, without links, and takes the vector. `capacities` is NULL, or has one for each level, of at
+ * least HNSW_DEGREE_MIN. Returns false, changing and taking nothing, if there is no room. */
 bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t level,
               const uint16_t *capacities) ATTR_MUST_USE;
 

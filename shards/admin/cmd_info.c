@@ -32,6 +32,7 @@ static const struct scatter_gather_ops info_ops = {
     .collect = info_query_shard,
     .finish = info_finish,
     .is_barrier = true,
+    .only_counts = true,
     .free_input = mem_free,
 };
 

@@ -148,6 +148,7 @@ static const struct scatter_gather_ops memory_ops = {
     .collect = info_query_shard,
     .finish = memory_finish,
     .is_barrier = true,
+    .only_counts = true,
     .free_input = mem_free,
 };
 

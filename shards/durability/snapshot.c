@@ -1,5 +1,5 @@
 /* snapshot.c: establishes the snapshot point and runs each shard's scan.
- *   I1  The snapshot point is a barrier (barrier.h): it waits until all earlier requests have run and no key is
+ *   I1  The snapshot point is a barrier (barrier.h): it waits until all earlier writes have run and no key is
  *       lent, and later requests wait for it. The keyspace then reflects exactly the arrival order, with every entry
  *       in its table.
  *   I2  A part's task is runnable or delayed. If it `is_asleep`, a write is in flight whose completion ends the delay.
@@ -337,7 +337,8 @@ static void part_on_snapshot_point(struct shard *shard, void *ctx) {
 }
 
 void snapshot_begin(struct shard *shard, struct snapshot *s) {
-    static const struct barrier_ops ops = {.on_arrival = part_on_snapshot_point, .on_exclusive = part_begin};
+    static const struct barrier_ops ops = {
+        .on_arrival = part_on_snapshot_point, .on_exclusive = part_begin, .passing = LOCK_PASS_TO_SAVE};
     struct server *server = s->server;
     struct rdb_file_info info = {
         .redis_version = server->config->redis_version,

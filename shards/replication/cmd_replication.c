@@ -160,7 +160,8 @@ static void role_finish(struct shard *shard, ATTR_UNUSED struct scatter_gather *
 
 /* The offset is current once the round that replication_collect starts has passed all shards. */
 void cmd_role(struct exec *x) {
-    static const struct scatter_gather_ops ops = {.finish = role_finish, .is_barrier = true};
+    static const struct scatter_gather_ops ops = {
+        .finish = role_finish, .is_barrier = true, .only_counts = true};
     struct shard *shard = x->host;
     if (x->is_nested || !shard->server->primary->is_active || atomic_load(&shard->server->is_replica)) {
         role_finish(shard, NULL, x->out);

@@ -46,6 +46,8 @@ struct scatter_gather_ops {
     /* `collect` runs at one point of the serial order, when no key is lent (barrier.h). For those that use keys.
      * Excludes needs_thread and is_first_only. */
     bool is_barrier;
+    /* With is_barrier: `collect` neither changes keys nor reads values, so it does not wait for long commands. */
+    bool only_counts;
     /* Only shard 0 is asked. */
     bool is_first_only;
     /* Frees the input; may be NULL. */

@@ -70,7 +70,7 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
         .command = c,
         .is_simple = (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
                      command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)) &&
-                     !command_has(c, TRAIT_FOLLOWS_LINKS),
+                     !command_has(c, TRAIT_FOLLOWS_LINKS | TRAIT_WAITS_UNORDERED),
         .has_elements = prefetch_element_at(c) != 0,
     };
     return kind;

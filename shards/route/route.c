@@ -41,6 +41,7 @@
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/himport.h"
+#include "shards/txn/lock_wait.h"
 #include "shards/txn/multi.h"
 
 /* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a position now dropped? */
@@ -337,7 +338,7 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
 /* True if later commands must wait for this one's reply. A command on all shards may finish incrementally. Stream reads
  * block only with BLOCK, wherever it is: a group or consumer may be named STREAMS. */
 static bool route_is_barrier(const struct request *r) {
-    if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL)
+    if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL || lock_wait_is_unordered(r))
         return true;
     if (LIKELY(!(r->command->flags & CMD_BLOCKING)))
         return false;

@@ -23,6 +23,9 @@ int route_commands(struct conn *conn, const struct conn_request *requests, int c
 /* True if a request of this shard's connection, admitted earlier, must not start again now: writes are paused. */
 bool route_postpones_retry(struct shard *shard, const struct request *request);
 
+/* What any shard can tell of that, for a write outside EXEC. False if no pause that concerns it has reached `shard`. */
+bool route_may_be_paused(struct shard *shard, const struct request *request);
+
 /* Plans and starts the requests whose first attempt has failed (txn_retry.h). Once per event loop iteration. */
 void route_retry_due(struct shard *shard);
 

@@ -52,6 +52,11 @@ bool route_may_write(struct shard *shard, const struct conn *conn, const struct 
     return batch ? exec_may_write(shard, batch) : scripting_may_write(shard, request->command, request->argv);
 }
 
+bool route_may_be_paused(struct shard *shard, const struct request *r) {
+    return client_pause_is_on(shard->pause) || atomic_load(&shard->server->aof->repl_pause_count) != 0 ||
+           migration_is_paused(shard, NULL, r->command, r->argc, r->argv);
+}
+
 bool route_postpones_retry(struct shard *shard, const struct request *r) {
     const struct conn *conn = r->to.conn;
     const struct multi_batch *batch = r->multi;

@@ -17,6 +17,7 @@
 #include "shards/scripting/scripting.h"
 #include "shards/txn/escalations.h"
 #include "shards/txn/himport.h"
+#include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_lend.h"
 #include "shards/txn/txn_one_phase.h"
@@ -238,11 +239,10 @@ static void start_global(struct shard *shard, const struct planned *p) {
 /* Sends the request in this iteration's multicast. Its reply position is open. This may free its multi_batch. */
 static void start(struct shard *shard, struct planned *p, enum plan_method method) {
     struct request *r = p->request;
-    must(method != PLAN_ONE_SHARD);
     if ((method == PLAN_PUBLISHING || method == PLAN_LEND) && !shard_set_is_empty(&p->needs.subscribers))
         r->publish = publish_txn_new(&p->needs.subscribers);
     switch (method) {
-    case PLAN_ONE_SHARD: break;
+    case PLAN_ONE_SHARD: lock_wait_send(shard, p->needs.owner, deferred_new(shard, r), 0); break;
     case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
     case PLAN_FAN_OUT: fanout_split(shard, r, &p->keys); break;
     case PLAN_ONE_PHASE:

@@ -55,8 +55,10 @@ void barrier_broadcast(struct shard *shard, const struct barrier_ops *ops, void 
     *barrier = (struct barrier){.ops = ops, .ctx = ctx, .origin = shard->index, .pending = count};
     struct message *messages[SHARDS_MAX];
     for (unsigned i = 0; i < count; i++) {
-        barrier->parts[i] = (struct barrier_part){
-            .message.run = part_on_arrival, .waiter.on_ready = part_on_ready, .barrier = barrier};
+        barrier->parts[i] =
+            (struct barrier_part){.message.run = part_on_arrival,
+                                  .waiter = {.on_ready = part_on_ready, .passing = ops->passing},
+                                  .barrier = barrier};
         messages[i] = &barrier->parts[i].message;
     }
     delivery_broadcast(shard, messages);

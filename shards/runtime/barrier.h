@@ -7,6 +7,8 @@
  * All callbacks run under the baton of the shard that they are given, possibly during a visit. */
 #pragma once
 
+#include "shards/runtime/key_locks.h"
+
 struct shard;
 
 /* Any callback may be NULL. The first two run concurrently on different shards, with the same `ctx`. */
@@ -17,6 +19,7 @@ struct barrier_ops {
     void (*on_exclusive)(struct shard *shard, void *ctx);
     /* On the initiating shard, after on_exclusive has returned on all shards. May free `ctx` or start a new barrier. */
     void (*on_done)(struct shard *shard, void *ctx);
+    enum lock_passing passing; /* the earlier requests that on_exclusive need not wait for */
 };
 
 /* Starts a barrier and returns before any callback has run. The caller holds the baton of `shard`, as its own thread

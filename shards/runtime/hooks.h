@@ -53,6 +53,8 @@ struct hooks {
     bool (*recheck_acl)(struct shard *shard, const struct request *request, struct buf *error);
     /* See route_postpones_retry. */
     bool (*postpones_retry)(struct shard *shard, const struct request *request);
+    /* See route_may_be_paused. */
+    bool (*may_be_paused)(struct shard *shard, const struct request *request);
     /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */
     void (*yield_global)(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);
 

@@ -64,6 +64,8 @@ enum injected {
     INJECTED_NO_BACK_OFF,          /* 51: two coordinators wait for each other's baton */
     INJECTED_KEEP_STOP_EFFECTS, /* 52: the rollback of a global transaction leaves its effects in the AOF */
     INJECTED_IGNORE_SKIPPED,    /* 53: an attempt that has skipped a command succeeds */
+    INJECTED_NO_KEPT_LOCK,      /* 54: a long command locks another key than its own */
+    INJECTED_UNORDERED_FIRST, /* 55: a write that has waited unordered runs before those that are logged earlier */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

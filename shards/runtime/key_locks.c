@@ -4,7 +4,8 @@
  *   I2  waiter->waiting counts its entries that are not first in their queue.
  *   I3  A pending barrier is first in `barrier_queue`. No new waiter joins a key's queue while that list is not
  *       empty, except to continue an older one (key_locks_keep).
- *   I4  The barrier becomes ready when no key is locked. When it leaves, the waiters after it enter in order. */
+ *   I4  The barrier becomes ready when it passes all waiters in the queues of keys. When it leaves, the waiters after
+ *       it enter in order. */
 #include "shards/runtime/key_locks.h"
 
 #include "core/base/mem.h"
@@ -40,7 +41,26 @@ static struct key_lock *key_locks_find(const struct key_locks *locks, uint64_t h
 }
 
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash) {
-    return !link_is_empty(&locks->barrier_queue) || key_locks_find(locks, hash) != NULL;
+    return key_locks_has_barrier(locks) || key_locks_find(locks, hash) != NULL;
+}
+
+static bool key_locks_passes_queues(const struct key_locks *locks, enum lock_passing passing) {
+    for (unsigned use = 0; use < LOCK_USE_COUNT; use++)
+        if (locks->uses[use] != 0 && !(passing >> use & 1))
+            return false;
+    return true;
+}
+
+bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing) {
+    return !key_locks_has_barrier(locks) && key_locks_passes_queues(locks, passing);
+}
+
+bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter) {
+    for (const struct lock_entry *own = waiter->entries; own < waiter->entries + waiter->entry_count; own++)
+        for (const struct link *node = own->link.next; node != &own->lock->queue; node = node->next)
+            if (CONTAINER_OF(node, const struct lock_entry, link)->waiter->use != LOCK_USE_UNORDERED)
+                return true;
+    return key_locks_has_barrier(locks);
 }
 
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
@@ -75,6 +95,7 @@ static bool key_locks_enqueue(struct key_locks *locks, struct lock_waiter *waite
 static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *waiter,
                                    const uint64_t *hashes, unsigned count) {
     waiter->entries = mem_zalloc(count * sizeof *waiter->entries);
+    locks->uses[waiter->use]++;
     for (unsigned i = 0; i < count; i++)
         waiter->entry_count +=
             key_locks_enqueue(locks, waiter, &waiter->entries[waiter->entry_count], hashes[i]);
@@ -85,7 +106,7 @@ static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *
 static void key_locks_enter_barrier(struct key_locks *locks, struct lock_waiter *waiter) {
     waiter->is_barrier = true;
     link_push_back(&locks->barrier_queue, &waiter->link); /* I3 */
-    if (locks->keys.count == 0 && locks->barrier_queue.next == &waiter->link) {
+    if (key_locks_passes_queues(locks, waiter->passing) && locks->barrier_queue.next == &waiter->link) {
         /* I4: it stays first in barrier_queue, where key_locks_due_barrier finds it. */
         waiter->waiting = 0;
     } else {
@@ -121,7 +142,7 @@ void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const 
 
 void key_locks_keep(struct key_locks *locks, struct lock_waiter *waiter, uint64_t hash, int64_t now_ms) {
     assert_baton(locks);
-    *waiter = (struct lock_waiter){.on_ready = waiter->on_ready, .entered_ms = now_ms};
+    *waiter = (struct lock_waiter){.on_ready = waiter->on_ready, .use = waiter->use, .entered_ms = now_ms};
     locks->waiters++;
     key_locks_enter_queues(locks, waiter, &hash, 1);
     if (waiter->waiting == 0) {
@@ -176,6 +197,7 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
         key_locks_admit_after_barrier(locks);
         return;
     }
+    locks->uses[waiter->use]--;
     for (unsigned i = 0; i < waiter->entry_count; i++)
         key_locks_dequeue(locks, &waiter->entries[i]);
     mem_free(waiter->entries);
@@ -184,10 +206,12 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
 
 /* Returns the barrier that is ready to run, or NULL (I4). */
 static struct lock_waiter *key_locks_due_barrier(struct key_locks *locks) {
-    if (locks->keys.count != 0 || link_is_empty(&locks->barrier_queue) || !link_is_empty(&locks->ready))
+    if (!key_locks_has_barrier(locks) || !link_is_empty(&locks->ready))
         return NULL;
     struct lock_waiter *waiter = CONTAINER_OF(locks->barrier_queue.next, struct lock_waiter, link);
-    return waiter->is_barrier && !waiter->is_running ? waiter : NULL;
+    bool is_due =
+        waiter->is_barrier && !waiter->is_running && key_locks_passes_queues(locks, waiter->passing);
+    return is_due ? waiter : NULL;
 }
 
 void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
@@ -226,6 +250,7 @@ void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct bu
 
 void key_locks_check(const struct key_locks *locks) {
     hashtable_check(&locks->keys);
+    must((locks->keys.count == 0) == key_locks_passes_queues(locks, LOCK_PASS_NONE));
     for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
         const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
         must(!link_is_empty(&lock->queue));

@@ -3,7 +3,8 @@
  * Cross-shard transactions lock keys while they are lent. Normally the table is empty and a command pays one
  * comparison (key_locks_is_empty). A waiter requests all its keys at once, joins the queue of each, and is ready
  * when it heads all of them. A waiter without keys is a *barrier* (FLUSHALL, SWAPDB): it is ready when all older
- * waiters have left, and all newer ones wait for it.
+ * waiters have left, and all newer ones wait for it. A barrier that only looks at keys (SCAN, INFO, a snapshot) passes
+ * the older waiters that cannot change what it sees, so that a long command does not stop the shard through it.
  *
  * A lock is identified by the key's 64-bit hash, regardless of the database. A collision only causes extra waiting.
  *
@@ -26,6 +27,22 @@ struct lock_waiter;
 /* The hash of a pseudo-key that orders the messages to this shard's subscribers. */
 #define KEY_LOCKS_SUBSCRIBERS UINT64_C(0x7375627363726962)
 
+/* What a waiter does with its keys. Except with LOCK_USE_ANY, they stay in their table. */
+enum lock_use {
+    LOCK_USE_ANY,
+    LOCK_USE_READ,
+    LOCK_USE_REARRANGE, /* the rest of a write that has taken effect (struct exec_task) */
+    LOCK_USE_UNORDERED, /* a write that has no place in the serial order yet (lock_wait.h) */
+    LOCK_USE_COUNT,
+};
+
+/* Which older waiters a barrier passes: one bit for each enum lock_use. With any, it must leave within on_ready. */
+enum lock_passing {
+    LOCK_PASS_NONE = 0,
+    LOCK_PASS_TO_SAVE = 1 << LOCK_USE_READ | 1 << LOCK_USE_UNORDERED, /* it reads values */
+    LOCK_PASS_TO_LIST = LOCK_PASS_TO_SAVE | 1 << LOCK_USE_REARRANGE,  /* it reads only names and sizes */
+};
+
 /* A waiter's entry in the queue of one key. */
 struct lock_entry {
     struct link link;
@@ -36,6 +53,8 @@ struct lock_entry {
 struct lock_waiter {
     /* Called on the shard when the waiter heads all its queues. It holds the locks until key_locks_leave. */
     void (*on_ready)(struct shard *shard, struct lock_waiter *waiter);
+    enum lock_use use;          /* of one with keys; constant until it leaves */
+    enum lock_passing passing;  /* of a barrier */
     struct lock_entry *entries; /* entry_count items, allocated by key_locks_enter */
     unsigned entry_count;
     unsigned waiting; /* entries that are not at the head of their queue */
@@ -47,11 +66,12 @@ struct lock_waiter {
 };
 
 struct key_locks {
-    unsigned waiters;          /* waiters that have entered and not left */
-    struct link ready;         /* waiters whose on_ready is due */
-    struct link barrier_queue; /* waiters behind the pending barrier, the barrier first */
-    struct hashtable keys;     /* struct key_lock: the locked keys */
-    const struct baton *baton; /* of the shard, for assertions; may be NULL */
+    unsigned waiters;              /* waiters that have entered and not left */
+    struct link ready;             /* waiters whose on_ready is due */
+    struct link barrier_queue;     /* waiters behind the pending barrier, the barrier first */
+    struct hashtable keys;         /* struct key_lock: the locked keys */
+    const struct baton *baton;     /* of the shard, for assertions; may be NULL */
+    unsigned uses[LOCK_USE_COUNT]; /* the waiters in the queues of keys */
 };
 
 void key_locks_init(struct key_locks *locks);
@@ -63,6 +83,16 @@ static inline bool key_locks_is_empty(const struct key_locks *locks) {
 
 /* True when a command on this key must wait. */
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash);
+
+static inline bool key_locks_has_barrier(const struct key_locks *locks) {
+    return !link_is_empty(&locks->barrier_queue);
+}
+
+/* True if such a barrier would be ready at once. */
+bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing);
+
+/* True if a barrier, or a waiter that is not LOCK_USE_UNORDERED, waits for this ready one. */
+bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter);
 
 /* True if the waiter heads the queue of this key. */
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter);

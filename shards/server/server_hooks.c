@@ -79,6 +79,7 @@ const struct hooks *server_hooks(void) {
         .has_declared_keys = scripting_is_declared,
         .recheck_acl = acl_enforce_recheck,
         .postpones_retry = route_postpones_retry,
+        .may_be_paused = route_may_be_paused,
         .yield_global = txn_global_yield,
         .busy_loop = {busy_loop_begin, busy_loop_poll, busy_loop_end, busy_loop_inbox},
     };

@@ -27,7 +27,7 @@ enum { EXECUTE_HASHES = 64 };
 /* Must the request wait for a lent key? */
 static bool execute_must_wait(struct shard *shard, const struct request *r) {
     if (request_has_undeclared_keys(shard, r))
-        return true;
+        return !key_locks_may_pass(&shard->locks, lock_wait_passing(r));
     /* FUNCTION DELETE must not overtake a snapshot or a global transaction, nor ACL SETUSER interrupt one. */
     if (r->command->scope == SCOPE_NODE)
         return (r->command->flags & CMD_WRITE) || r->command->parent == COMMAND_ACL;

@@ -8,6 +8,7 @@
 #include "core/command/command.h"
 #include "core/exec/exec.h"
 #include "shards/durability/effect_reservation.h"
+#include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/output_limit.h"
@@ -17,11 +18,14 @@
 #include "shards/request/request_keys.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/task.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 #include "shards/txn/execute.h"
+#include "shards/txn/txn_retry.h"
 
 enum { LOCK_WAIT_HASHES = 64 };
 
@@ -109,6 +113,8 @@ static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
 /* Runs the request, unlocks and replies. */
 static void lock_wait_run(struct shard *shard, struct deferred *p) {
     link_remove(&p->link);
+    if (p->waiter.use != LOCK_USE_ANY && !p->is_refused)
+        effect_reservation_reserve(shard, &p->reservation, &p->request);
     bool is_answered = !p->is_refused && lock_wait_execute(shard, p);
     publish_txn_end(shard, p->request.publish);
     (void)effect_reservation_finish(shard, &p->reservation);
@@ -122,8 +128,44 @@ static void lock_wait_run(struct shard *shard, struct deferred *p) {
     deferred_reply(shard, p);
 }
 
+/* An unordered write that has its lock. It is a task, because the end of the logs is a valid place for a new write
+ * between messages, but not within that of another request. */
+struct turn {
+    struct task task;
+    struct deferred *deferred;
+};
+
+/* A request that has its place must run first. And a pause or a change of role has not seen this write in the logs. */
+static bool lock_wait_may_take_place(struct shard *shard, const struct deferred *p) {
+    return (!key_locks_has_ordered_follower(&shard->locks, &p->waiter) || INJECTED(UNORDERED_FIRST)) &&
+           !shard->server->hooks->may_be_paused(shard, &p->request) &&
+           write_check_find_late_refusal(shard) == NULL;
+}
+
+static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNUSED int64_t deadline_ns) {
+    struct turn *turn = CONTAINER_OF(task, struct turn, task);
+    struct deferred *p = turn->deferred;
+    mem_free(turn);
+    if (!p->is_refused && !lock_wait_may_take_place(shard, p)) {
+        txn_retry(shard, &p->request);
+        link_remove(&p->link);
+        key_locks_leave(&shard->locks, &p->waiter);
+        deferred_free(p);
+    } else {
+        lock_wait_run(shard, p);
+    }
+    key_locks_run_ready(shard, &shard->locks);
+    return false;
+}
+
 static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
+    if (waiter->use == LOCK_USE_UNORDERED) {
+        struct turn *turn = mem_alloc(sizeof *turn);
+        *turn = (struct turn){{.step = lock_wait_take_turn}, p};
+        task_add(shard, &turn->task);
+        return;
+    }
     if (p->on_locked != NULL)
         p->on_locked(shard, p);
     if (p->conditions == 0)
@@ -138,9 +180,10 @@ void lock_wait_meet_condition(struct shard *shard, struct deferred *p) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
-static void lock_wait_queue(struct shard *shard, struct deferred *p) {
+static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_use use) {
     p->owner = shard->index;
-    effect_reservation_reserve(shard, &p->reservation, &p->request);
+    if (use == LOCK_USE_ANY)
+        effect_reservation_reserve(shard, &p->reservation, &p->request);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
     bool is_barrier = request_has_undeclared_keys(shard, &p->request);
@@ -150,6 +193,8 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p) {
         request_key_hashes(shard, &p->request, hashes, count);
     }
     p->waiter.on_ready = lock_wait_ready;
+    p->waiter.use = use;
+    p->waiter.passing = lock_wait_passing(&p->request);
     key_locks_enter(&shard->locks, &p->waiter, hashes, count, shard->engine.now_ms);
     if (hashes != few)
         mem_free(hashes);
@@ -157,7 +202,7 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p) {
 }
 
 void lock_wait_enter(struct shard *shard, struct deferred *p) {
-    lock_wait_queue(shard, p);
+    lock_wait_queue(shard, p, LOCK_USE_ANY);
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -180,6 +225,14 @@ void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferr
                         deferred->request.flags & REQUEST_MAY_BE_LONG);
 }
 
+static enum lock_use lock_wait_use_of(const struct request *r) {
+    if (lock_wait_is_unordered(r))
+        return LOCK_USE_UNORDERED;
+    bool is_plain = r->command->scope == SCOPE_KEY || r->command->scope == SCOPE_SPLIT;
+    return is_plain && (r->command->flags & CMD_READONLY) && !request_may_write(r) ? LOCK_USE_READ
+                                                                                   : LOCK_USE_ANY;
+}
+
 void lock_wait_begin(struct shard *shard, const struct request *request) {
     if (UNLIKELY(atomic_load_explicit(&shard->server->busy_shards, memory_order_relaxed)) &&
         lock_wait_may_refuse(shard, request)) {
@@ -190,5 +243,5 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
         buf_deinit(&error);
         return;
     }
-    lock_wait_queue(shard, deferred_new(shard, request));
+    lock_wait_queue(shard, deferred_new(shard, request), lock_wait_use_of(request));
 }

@@ -1,14 +1,28 @@
-/* lock_wait.h: requests that wait for keys locked by a transaction. The caller holds the shard's baton. */
+/* lock_wait.h: requests that wait for keys locked by a transaction or a long command.
+ *
+ * A waiting write keeps its place in the AOF and the replication log, which delays the replies to all later writes of
+ * the shard (ADR 10). One that waits *unordered* takes its place only when its turn comes, as if it arrived then. That
+ * is possible because its connection routes nothing more until it has the reply. If it cannot run then, it is
+ * retried (txn_retry.h). The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/bytes.h"
+#include "shards/runtime/key_locks.h"
+#include "shards/runtime/request.h"
 
 struct deferred;
-struct request;
 struct effect_reservation;
-struct lock_waiter;
 
-struct shard;
+/* True if the request would wait unordered. */
+static inline bool lock_wait_is_unordered(const struct request *r) {
+    return command_has(r->command, TRAIT_WAITS_UNORDERED) && !(r->flags & REQUEST_FROM_PRIMARY);
+}
+
+/* What a request with undeclared keys passes. */
+static inline enum lock_passing lock_wait_passing(const struct request *r) {
+    return r->command->scope == SCOPE_ALL && (r->command->flags & CMD_READONLY) ? LOCK_PASS_TO_LIST
+                                                                                : LOCK_PASS_NONE;
+}
 
 /* Copies the request, and runs it and replies once its keys are unlocked. While a script is busy, rejects it instead
  * if lock_wait_may_refuse. */

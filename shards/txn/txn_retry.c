@@ -114,7 +114,7 @@ void txn_retry(struct shard *shard, const struct request *request) {
                                 .shards = shard->retry_shards,
                                 .random = shard->retry_random};
     if (shard_set_is_empty(&retry->subscribers) && shard_set_is_empty(&retry->shards) &&
-        !(request->flags & REQUEST_ONE_KEY))
+        !(request->flags & REQUEST_ONE_KEY) && !lock_wait_is_unordered(request))
         retry->shards = server_all_shards(shard->server); /* it had no undo log */
     shard->retry_subscribers = shard->retry_shards = (struct shard_set){{0}};
     shard->retry_random = (struct shard_random){0};

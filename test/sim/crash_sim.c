@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { CYCLES_MAX = 5, CYCLE_STEPS_MAX = 40000, FAILED_FSYNC_EVERY = 8 };
+enum { CYCLES_MAX = 5, CYCLE_STEPS_MAX = 40000, FAILED_FSYNC_EVERY = 8, VECTORS_EVERY = 11 };
 
 static void add_workloads(struct harness *h) {
     unsigned count = 0;
@@ -21,6 +21,8 @@ static void add_workloads(struct harness *h) {
     for (unsigned k = 0; only && k < count; k++)
         if (strcmp(harness_workloads[k]->name, only) == 0)
             harness_add_workload(h, harness_workloads[k], 500);
+    if (only ? strcmp(workload_vectors.name, only) == 0 : h->seed % VECTORS_EVERY == 0)
+        harness_add_workload(h, &workload_vectors, 500);
     unsigned wanted = only ? 0 : 1 + (unsigned)rng_below(&h->rng, 4);
     for (unsigned i = 0; i < wanted; i++) {
         const struct workload *workload = harness_workloads[rng_below(&h->rng, count)];

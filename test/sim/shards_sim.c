@@ -21,6 +21,7 @@ enum {
     SHARDS_NOISE_ONE_IN = 4,
     SHARDS_REPLICA_ONE_IN = 5,
     SHARDS_ACKED_ONE_IN = 20,
+    SHARDS_VECTORS_ONE_IN = 20,
     SHARDS_ACKED_STEP_NS = 20000
 };
 
@@ -43,6 +44,11 @@ static bool is_walking(uint64_t seed) {
     return seed % SHARDS_WALKS_ONE_IN == 4;
 }
 
+/* Of these seeds, the first kind has a replica and the second defragments. */
+static bool has_vectors(uint64_t seed) {
+    return seed % SHARDS_VECTORS_ONE_IN == 10 || seed % SHARDS_VECTORS_ONE_IN == 13;
+}
+
 /* Returns false if the workloads must run alone. */
 static bool add_workloads(struct harness *h) {
     if (h->options.is_cluster) {
@@ -54,6 +60,8 @@ static bool add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_acked, 30);
         return false;
     }
+    if (has_vectors(h->seed))
+        harness_add_workload(h, &workload_vectors, 20);
     if (h->options.is_ticking_fast)
         harness_add_workload(h, &workload_moves, 100);
     if (h->options.is_ticking_fast && h->seed / SHARDS_MOVES_ONE_IN % 2 == 0) {
@@ -168,7 +176,8 @@ static uint64_t shards_focus(uint64_t seed) {
         {INJECTED_NO_READ_ACK_WAIT, 20, 5},   {INJECTED_ACK_ON_DEMOTION, 20, 5},
         {INJECTED_ACK_LATER_ROUND, 20, 5},    {INJECTED_ACK_TOO_FEW, 20, 5},
         {INJECTED_ACK_INHERITED, 20, 5},      {INJECTED_NO_BACK_OFF, 12, 4},
-        {INJECTED_IGNORE_SKIPPED, 12, 4},
+        {INJECTED_IGNORE_SKIPPED, 12, 4},     {INJECTED_NO_KEPT_LOCK, 20, 10},
+        {INJECTED_UNORDERED_FIRST, 20, 10},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (rows[i].bug == injected_bugs_current())

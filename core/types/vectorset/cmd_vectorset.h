@@ -8,7 +8,6 @@ enum {
     CMD_VECTORSET_BREADTH_MAX = 1000000, /* EF */
 
     /* A command does about a millisecond of work (hnsw_search.h) before it lets other commands run. */
-    CMD_VECTORSET_STEP_WORK = 25000,
     CMD_VECTORSET_FIRST_STEPS = 32,
 };
 

@@ -35,9 +35,9 @@ static void put_result(const struct search_task *t, struct hnsw_result result, s
         cmd_vectorset_reply_attribute(out, element);
 }
 
-static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out) {
+static bool search_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
     struct search_task *t = CONTAINER_OF(task, struct search_task, task);
-    t->work_left += CMD_VECTORSET_STEP_WORK;
+    t->work_left += engine->step_work;
     if (!hnsw_search_step(&t->search, &t->work_left))
         return false;
     struct resp_out results;

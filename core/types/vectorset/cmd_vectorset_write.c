@@ -17,9 +17,9 @@ struct update_task {
     bool result;
 };
 
-static bool update_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out) {
+static bool update_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
     struct update_task *t = CONTAINER_OF(task, struct update_task, task);
-    t->work_left += CMD_VECTORSET_STEP_WORK;
+    t->work_left += engine->step_work;
     bool is_done = hnsw_update_step(&t->update, &t->work_left);
     if (is_done)
         resp_bool(out, t->result);

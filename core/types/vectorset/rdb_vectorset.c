@@ -18,8 +18,9 @@
  *
  * The graph is loaded as it is, without computing a distance. Links may point ahead, so they are resolved last.
  *
- * A large M asks for room for links that the input does not hold. The lists of a real graph are well filled unless it is
- * small, so the unused room is limited to a constant plus a multiple of the links. Later lists get that of the usual M. */
+ * A large M asks for room for links that the input does not hold. The lists of a real graph are well filled unless
+ * it is small, so the unused room is limited to a constant plus a multiple of the links. Lists beyond that limit get
+ * the capacity of the default M. */
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/vectorset/vectorset.h"

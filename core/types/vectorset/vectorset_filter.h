@@ -24,7 +24,7 @@ struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorse
 void vectorset_filter_free(struct vectorset_filter *filter);
 
 /* Accepts the attribute, which may be any text, if it has all members that the expression names, and the expression is
- * true. Subtracts its work from *work_left. When that is spent it may return HNSW_UNDECIDED: call it again with the same
- * attribute. Parsing the attribute, and each operator, is one piece of work, linear in the size of its input. */
+ * true. Subtracts its work from *work_left. When that is spent it may return HNSW_UNDECIDED: call it again with the
+ * same attribute. Parsing the attribute, and each operator, is one piece of work, linear in the size of its input. */
 enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute,
                                            int64_t *work_left);

@@ -7,8 +7,8 @@ import pytest
 
 from support.data_types import run
 from support.replication import DEBUG, start_replica, wait_for_replicas
-from support.resp import Error
-from support.wait import wait_for_info
+from support.resp import Error, encode
+from support.wait import wait_for_info, wait_until
 
 MODULE_ID = bytes.fromhex("81bde72da2bb1eb400")
 WIDE_COUNT = 70  # comparing so many wide vectors is more work than a command does in one piece
@@ -43,8 +43,9 @@ def test_long_commands_let_other_keys_run_and_stay_atomic(new_server, seed):
     client = server.client()
     fill_wide(client, rng)
     search = ("VSIM", "wide", "ELE", 0, "COUNT", 1000)
-    for command in search, add_wide(rng, "new"), add_wide(rng, 1), ("VREM", "wide", 2):
-        assert order_of_completion(client, command, "VCARD wide", "GET other")[1] == ["GET", command[0], "VCARD"]
+    assert order_of_completion(client, search, "VCARD wide", "GET other")[1] == ["GET", "VSIM", "VCARD"]
+    for write in add_wide(rng, "new"), add_wide(rng, 1), ("VREM", "wide", 2):  # its connection waits for it
+        assert order_of_completion(client, search, write, "GET other")[1] == ["VSIM", write[0], "GET"]
     found = client(*search)
     assert len(found) == WIDE_COUNT and found[0] == b"0"
     assert order_of_completion(client, "MULTI", search, "GET other", "EXEC")[0][3] == [found, None]
@@ -52,6 +53,55 @@ def test_long_commands_let_other_keys_run_and_stay_atomic(new_server, seed):
     # The second search begins under the lock for which it has waited, ahead of the commands and the barrier behind it.
     replies = run(client, [search, search, "RENAME wide moved", "RENAME moved wide", search, "DBSIZE", search, "PEXPIREAT wide 1", search])
     assert replies == [found, found, "OK", "OK", found, 1, found, 1, []]
+
+
+def begin(server, client, *commands):
+    """Sends the commands from a new client, and returns that once they have reached the shard of "{v}"."""
+    sender = server.client()
+    marker = ("SET", "{v}marker", sender("CLIENT", "ID"))
+    sender.send_raw(b"".join(encode(*(marker if command == "marker" else command)) for command in commands))
+    wait_until(lambda: client("GET", "{v}marker") == b"%d" % marker[2])
+    return sender
+
+
+def begin_slow_search(server, client, elements):
+    """Basalt converts 3,300 long numbers for each element, which takes some milliseconds in any build."""
+    run(client, [("VADD", "{v}", "VALUES", 1, 1, name, "EF", 1, "SETATTR", "{}") for name in range(elements)])
+    term = "1 in [" + ",".join([f"'1.{'1' * 290}e-300'"] * 33) + "]"
+    return begin(server, client, ("VSIM", "{v}", "ELE", 0, "TRUTH", "FILTER", " or ".join([term] * 100)), "marker")
+
+
+def test_a_long_search_and_those_who_wait_for_it_hold_up_nobody_else(new_server):
+    server = new_server(shards=2, args=DEBUG | {"appendonly": "yes"})
+    client = server.client()
+    replica = start_replica(new_server, server, None)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    run(client, [("MSET", *(f"{{v}}{i}" for i in range(4000)))])  # KEYS is long too
+    waiting = [begin_slow_search(server, client, 3000), begin(server, client, ("VCARD", "{v}"), "marker")]
+    for write in ("VADD", "{v}", "VALUES", 1, 1, "new"), ("VREM", "{v}", 1), ("VSETATTR", "{v}", 2, ""):
+        waiting.append(begin(server, client, "marker", write))
+        assert waiting[-1].reply() == "OK"
+    assert client.pipeline("SET {v}other 1", "WAIT 1 0", "DBSIZE") == ["OK", 1, 2003]
+    assert replica("GET", "{v}other") == b"1"
+    assert b"{v}" in client("KEYS", "*") and b"{v}" in client("SCAN", 0, "COUNT", 10000)[1]
+    run(client, ["RANDOMKEY", "ROLE", "MEMORY STATS", "BGSAVE"])
+    wait_for_info(client, "persistence", "rdb_changes_since_last_save", 0)
+    assert all(other.is_silent(0.001) for other in waiting)
+    server.kill()
+
+
+def test_a_write_that_waits_for_a_search_is_not_lost_in_a_failover(new_server):
+    server = new_server(shards=2, args=DEBUG)
+    client = server.client()
+    replica = start_replica(new_server, server, None)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    begin_slow_search(server, client, 30)
+    writer = begin(server, client, "marker", ("VADD", "{v}", "VALUES", 1, 1, "new"))
+    assert (writer.reply(), client("FAILOVER")) == ("OK", "OK")
+    reply = writer.reply()
+    wait_for_info(replica, "replication", "role", "master")
+    assert reply == 1 or reply.code == "READONLY"
+    assert replica("VISMEMBER", "{v}", "new") == client("VISMEMBER", "{v}", "new") == (reply == 1)
 
 
 def test_a_long_command_outlasts_its_client_and_precedes_what_removes_its_key(new_server, seed):

@@ -2,6 +2,8 @@
 #include "test/sim/harness/harness.h"
 
 #include "core/base/mem.h"
+#include "core/value/digest.h"
+#include "core/value/entry_digest.h"
 #include "core/value/str.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/replication/replica_internal.h"
@@ -212,9 +214,15 @@ static uint64_t harness_hash(uint64_t h, struct bytes text) {
 static void harness_add_entry(void *ctx, struct entry *e, uint64_t hash) {
     struct harness_sum *s = ctx;
     char scratch[NUM_INT_TEXT_MAX];
+    struct digest digest = {{0}};
     (void)hash;
-    if (!entry_has_expire(e))
-        s->sum += harness_hash(harness_hash(s->db + 1, entry_key(e)), str_view(e, scratch));
+    if (entry_has_expire(e))
+        return;
+    bool is_string = entry_type(e) == VALUE_STRING;
+    if (!is_string)
+        entry_digest(&digest, e);
+    s->sum += harness_hash(harness_hash(s->db + 1, entry_key(e)),
+                           is_string ? str_view(e, scratch) : bytes_of(digest.of, sizeof digest.of));
 }
 
 static uint64_t harness_digest_of(const struct server *server) {
