@@ -136,10 +136,11 @@ static void add_items(struct exec *x, const struct settings *s, int first, bool 
     uint64_t items = b->items;
     size_t mark = resp_defer(x->out);
     int end = add_each(&c, first);
-    if (end < x->argc) /* an error is the last element */
+    int replied = end < x->argc && c.refusal == REPLY_ERR_BLOOM_FULL ? end + 1 : x->argc; /* as in Redis */
+    for (int i = end; i < replied; i++)
         cmd_sketch_reply_item_error(x, c.refusal);
     if (is_array)
-        resp_defer_array(x->out, mark, (size_t)(end - first + (end < x->argc)));
+        resp_defer_array(x->out, mark, (size_t)(replied - first));
     cmd_sketch_commit(&c);
     if (is_new) {
         put_reserve_effect(&c, s);

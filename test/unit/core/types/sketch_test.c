@@ -56,8 +56,9 @@ Test(sketch, what_a_limit_refuses_is_not_propagated) {
         {"CMS.INITBYDIM k 9223372036854775807 9", TOO_LARGE, ""}, {"TOPK.RESERVE k 100", TOO_LARGE, ""},
         {"CMS.INITBYDIM k 1 1025", "-CMS: invalid depth"}, {"TOPK.RESERVE k 1048577", "-TopK: invalid k"},
         {"TDIGEST.CREATE k COMPRESSION 100001", NULL, ""}, {"EXISTS k", ":0"},
-        {"BF.RESERVE k 0.01 1 EXPANSION 1000"}, {"BF.MADD k a b c", "*2 :1 " TOO_LARGE, "BF.MADD k a"},
-        {"DEL k"}, {"CF.RESERVE k 2 BUCKETSIZE 1 EXPANSION 1024"},
+        {"BF.RESERVE k 0.01 1 EXPANSION 1000"},
+        {"BF.MADD k a b c", "*3 :1 " TOO_LARGE " " TOO_LARGE, "BF.MADD k a"}, {"DEL k"},
+        {"CF.RESERVE k 2 BUCKETSIZE 1 EXPANSION 1024"},
         {"CF.INSERT k ITEMS a a a b", "*4 :1 " TOO_LARGE " " TOO_LARGE " " TOO_LARGE, "CF.INSERT k ITEMS a"},
         {"DEL k"}, {"TDIGEST.CREATE k"}, {"TDIGEST.ADD k 1 2 3 4 5 6 7 8"}, {"TDIGEST.MERGE k 2 k k", "+OK"},
         {"TDIGEST.MERGE k 2 k k", TOO_LARGE, ""}, {"TDIGEST.ADD k 1", TOO_LARGE, ""});
