@@ -24,6 +24,7 @@ struct regex {
     pcre2_match_data *match; /* may be NULL */
     uint64_t steps_left;
     size_t position; /* in the text, at the previous step */
+    uint64_t weight; /* of a step */
 };
 
 /* ---- rewriting ---- */
@@ -274,7 +275,7 @@ static void rewrite(struct rewriter *r) {
 static int on_step(pcre2_callout_block *block, void *ctx) {
     struct regex *regex = ctx;
     size_t position = block->current_position;
-    uint64_t steps = 1 + (position > regex->position ? position - regex->position : 0);
+    uint64_t steps = regex->weight * (1 + (position > regex->position ? position - regex->position : 0));
     regex->position = position;
     if (steps >= regex->steps_left)
         return PCRE2_ERROR_CALLOUT;
@@ -295,7 +296,7 @@ static struct regex *compile(struct bytes pattern, uint32_t options, char *why_o
         return NULL;
     }
     struct regex *regex = mem_alloc(sizeof *regex);
-    *regex = (struct regex){.code = code, .context = pcre2_match_context_create(NULL)};
+    *regex = (struct regex){.code = code, .context = pcre2_match_context_create(NULL), .weight = 1};
     must(regex->context != NULL);
     pcre2_set_callout(regex->context, on_step, regex);
     pcre2_set_heap_limit(regex->context, BACKTRACK_KIB_MAX);
@@ -352,6 +353,32 @@ static uint64_t compile_steps(struct bytes pattern) {
     return steps;
 }
 
+/* PCRE2 makes no callout within an item. One that fails may have passed as many characters as it must repeat, and for
+ * each it scans the characters and properties in brackets that are not ASCII. Both are overestimated here. */
+static uint64_t step_weight(struct bytes pattern) {
+    enum { TESTS_PER_STEP = 16, COUNT_MAX = 65535 };
+    const char *end = pattern.ptr + pattern.len;
+    const char *open = pattern.len != 0 ? memchr(pattern.ptr, '[', pattern.len) : NULL;
+    const char *close = open != NULL ? memrchr(open, ']', (size_t)(end - open)) : NULL;
+    uint64_t members = 1;
+    uint64_t repeats = 1;
+    for (const char *at = open; close != NULL && at < close; at++)
+        members += *at == '\\' || (uint8_t)*at >= 0xc0;
+    for (const char *at = pattern.ptr; at < end;) {
+        uint64_t count = 0;
+        char c = *at++;
+        if (c == '\\' && at < end)
+            at += end - at > 1 && at[0] == 'x' && at[1] == '{' ? 2 : 1;
+        if (c != '{')
+            continue;
+        for (; at < end && ((*at >= '0' && *at <= '9') || *at == ' ' || *at == '\t') && count <= COUNT_MAX;
+             at++)
+            count = *at >= '0' ? count * 10 + (uint64_t)(*at - '0') : count;
+        repeats = count > repeats ? count : repeats;
+    }
+    return 1 + members * repeats / TESTS_PER_STEP;
+}
+
 struct regex *regex_new_unicode(struct bytes pattern, bool is_whole, uint64_t *steps_left) {
     char why[REGEX_ERROR_MAX];
     struct buf text = {0};
@@ -364,6 +391,8 @@ struct regex *regex_new_unicode(struct bytes pattern, bool is_whole, uint64_t *s
     struct regex *regex = compile(
         buf_bytes(&text), PCRE2_UTF | PCRE2_UCP | (is_whole ? PCRE2_ANCHORED | PCRE2_ENDANCHORED : 0), why);
     buf_deinit(&text);
+    if (regex != NULL)
+        regex->weight = step_weight(pattern);
     return regex;
 }
 

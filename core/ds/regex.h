@@ -15,7 +15,8 @@ struct regex *regex_new(struct bytes pattern, bool is_caseless, char why_out[REG
 
 /* Gives a pattern for UTF-8 text, or NULL if it is invalid. This dialect is what Perl and Rust have in common, which
  * includes I-Regexp (RFC 9485): no back references, lookaround or recursion. A dot matches neither CR nor LF. With
- * `is_whole` it must match all of the text. Compiling costs steps, as in regex_search; NULL if they run out. */
+ * `is_whole` it must match all of the text. Compiling costs steps, as in regex_search; NULL if they run out. Large
+ * counts of repetitions and long lists in brackets make each step of a search count as several. */
 struct regex *regex_new_unicode(struct bytes pattern, bool is_whole, uint64_t *steps_left);
 
 /* NULL is allowed. */
