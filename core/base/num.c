@@ -14,6 +14,7 @@
 #include "core/base/num_fixed.h"
 
 #include <ctype.h>
+#include <endian.h>
 #include <errno.h>
 #include <math.h>
 #include <stdio.h>
@@ -177,31 +178,47 @@ static double quotient(uint64_t digits, size_t decimals) {
     return (double)(whole | has_remainder) * scale;
 }
 
+/* Appends the eight bytes at `at` to *digits, unless one is not a digit. Pairs are combined, then fours. */
+static bool add_eight_digits(const char *at, uint64_t *digits) {
+    uint64_t word;
+    memcpy(&word, at, sizeof word);
+    word = le64toh(word) ^ UINT64_C(0x3030303030303030);
+    if (((word | (word + UINT64_C(0x7676767676767676))) & UINT64_C(0x8080808080808080)) != 0)
+        return false;
+    word = (word * 10 + (word >> 8)) & UINT64_C(0x00ff00ff00ff00ff);
+    word = (word * 100 + (word >> 16)) & UINT64_C(0x0000ffff0000ffff);
+    *digits = *digits * 100000000 + (uint32_t)(word * 10000 + (word >> 32));
+    return true;
+}
+
+/* Appends digits to *digits while it has fewer than 19, and returns where they end. */
+static inline const char *add_digits(const char *at, const char *end, uint64_t *digits) {
+    for (unsigned digit; at < end && (digit = (unsigned)(unsigned char)*at - '0') <= 9 &&
+                         *digits < UINT64_C(1000000000000000000);
+         at++)
+        *digits = *digits * 10 + digit;
+    return at;
+}
+
 /* Fast path for decimals such as "-12.5": an optional minus sign, at most 19 significant digits and an optional
  * point. */
 static bool parse_decimal(struct bytes text, double *value_out) {
     bool is_negative = text.ptr[0] == '-';
     uint64_t digits = 0;
-    bool has_digits = false;
-    size_t point = SIZE_MAX;
+    size_t decimals = 0;
+    const char *end = text.ptr + text.len;
     if (text.len > DECIMAL_TEXT_MAX)
         return false;
-    for (size_t i = is_negative; i < text.len; i++) {
-        unsigned digit = (unsigned)(unsigned char)text.ptr[i] - '0';
-        if (digit <= 9) {
-            if (digits >= UINT64_C(1000000000000000000))
-                return false;
-            digits = digits * 10 + digit;
-            has_digits = true;
-        } else if (text.ptr[i] == '.' && point == SIZE_MAX) {
-            point = i;
-        } else {
-            return false;
-        }
+    const char *at = add_digits(text.ptr + is_negative, end, &digits);
+    bool has_whole_part = at != text.ptr + is_negative;
+    if (at < end && *at == '.') {
+        decimals = (size_t)(end - ++at);
+        while (end - at >= 8 && digits < UINT64_C(100000000000) && add_eight_digits(at, &digits))
+            at += 8;
+        at = add_digits(at, end, &digits);
     }
-    size_t decimals = point == SIZE_MAX ? 0 : text.len - point - 1;
     double value = (double)digits;
-    if (!has_digits || decimals >= COUNT_OF(powers_of_ten))
+    if (at != end || (!has_whole_part && decimals == 0) || decimals >= COUNT_OF(powers_of_ten))
         return false;
     if (digits <= UINT64_C(1) << 53)
         value /= powers_of_ten[decimals];
