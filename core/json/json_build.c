@@ -1,5 +1,5 @@
-/* json_build.c: a container is packed in the buffer until it is too large, gets a reference or repeats a name. Then its
- * items move to a tree, and so does each later one as soon as it is complete. */
+/* json_build.c: items are packed in the buffer. They move to a tree whenever there are too many, and at the end of a
+ * container that has a tree, a reference or a repeated name. */
 #include "core/json/json_build.h"
 
 #include "core/json/json_doc_internal.h"
@@ -9,7 +9,7 @@ void json_build_init(struct json_build *b, uint64_t seed, size_t bytes_hint) {
     b->pool = (struct json_pool){.seed = seed};
     b->levels[0].needs_tree = false;
     buf_init(&b->bytes);
-    buf_reserve(&b->bytes, JSON_REFERENCE_BYTES_MAX +
+    buf_reserve(&b->bytes, sizeof(union json_scratch) +
                                (bytes_hint < JSON_PACKED_BYTES_MAX ? bytes_hint : JSON_PACKED_BYTES_MAX));
 }
 
@@ -34,35 +34,43 @@ struct json_doc json_build_take(struct json_build *b) {
     return doc;
 }
 
-static ATTR_NOINLINE bool move_to_tree(struct json_build *b, struct json_build_level *level) {
+static ATTR_NOINLINE bool move_to_tree(struct json_build *b, struct json_build_level *level, bool is_last) {
     struct json_value tree[JSON_REFERENCE_BYTES_MAX];
     const struct json_value *container = value_at(b, level->start);
+    const struct json_value *at = json_value_after(container);
     const struct json_value *end = value_at(b, b->bytes.len);
     bool is_object = json_value_kind(container) == JSON_OBJECT;
+    struct bytes rest = bytes_of(at, is_object ? 0 : (size_t)(end - at));
     if (json_value_is_reference(container))
         memcpy(tree, container, json_value_bytes(container));
     else
         (void)json_tree_new(&b->pool, is_object, tree);
-    for (const struct json_value *at = json_value_after(container); at < end;
-         at = json_tree_skip(at, 1, is_object))
-        json_doc__add(&b->pool, tree, is_object ? at : NULL, is_object ? json_value_after(at) : at);
-    b->bytes.len = level->start;
-    buf_put_bytes(&b->bytes, json_value_view(tree));
+    uint32_t count = json_value_count(tree);
+    for (; is_object && at < end; at = json_tree_skip(at, 1, true))
+        json_doc__add(&b->pool, tree, at, json_value_after(at));
+    rest = json_tree_append(&b->pool, json_value_tree(tree), rest, is_last);
+    level->count = is_object ? 0 : level->count - (json_value_count(tree) - count);
     level->needs_tree = true;
+    size_t rest_at = (size_t)(rest.ptr - b->bytes.ptr);
+    (void)buf_room(&b->bytes, sizeof tree); /* the reference is longer than a header */
+    memmove(b->bytes.ptr + level->start + json_value_bytes(tree), b->bytes.ptr + rest_at, rest.len);
+    memcpy(b->bytes.ptr + level->start, tree, json_value_bytes(tree));
+    b->bytes.len = level->start + json_value_bytes(tree) + rest.len;
     return true;
 }
 
 static inline bool end_item(struct json_build *b) {
     struct json_build_level *level = &b->levels[b->depth];
-    if (b->depth != 0 && (level->needs_tree || ++level->count > JSON_PACKED_COUNT_MAX ||
-                          b->bytes.len - level->start > JSON_PACKED_BYTES_MAX))
-        return move_to_tree(b, level);
+    if (b->depth != 0 &&
+        (++level->count > JSON_PACKED_COUNT_MAX || b->bytes.len - level->start > JSON_PACKED_BYTES_MAX))
+        return move_to_tree(b, level, false);
     return true;
 }
 
 static ATTR_NOINLINE bool end_container(struct json_build *b) {
-    const struct json_build_level *level = &b->levels[b->depth--];
+    struct json_build_level *level = &b->levels[b->depth--];
     if (level->needs_tree) {
+        (void)move_to_tree(b, level, true);
         b->levels[b->depth].needs_tree = true;
     } else {
         uint8_t *header = (uint8_t *)value_at(b, level->start);
@@ -94,16 +102,13 @@ static inline bool end_name(struct json_build *b, struct bytes name) {
 }
 
 static ATTR_NOINLINE bool add_any(struct json_build *b, const struct json_token *token) {
-    union json_scratch scratch;
     size_t start = b->bytes.len;
-    const struct json_value *value = json_value_from_token(token, &scratch);
-    if (UNLIKELY(json_value_is_reference(value))) {
-        value = json_doc__copy(&b->pool, value, &scratch);
+    union json_scratch *room = (void *)buf_room(&b->bytes, sizeof *room);
+    if (UNLIKELY(json_value_is_reference(json_value_from_token(token, room)))) {
+        (void)json_doc__copy(&b->pool, &room->value, room);
         b->levels[b->depth].needs_tree = true;
     }
-    struct bytes view = json_value_view(value);
-    (void)bytes_copy_short(buf_room(&b->bytes, view.len), view);
-    buf_commit(&b->bytes, view.len);
+    buf_commit(&b->bytes, json_value_bytes(&room->value));
     if (token->kind <= JSON_TOKEN_NAME)
         return token->kind == JSON_TOKEN_NAME ? end_name(b, token->text) : end_item(b);
     must(b->depth < JSON_DEPTH_MAX);

@@ -8,14 +8,14 @@
 struct json_build_level {
     size_t start;    /* offset in `bytes` of the container */
     uint64_t names;  /* a Bloom filter of the names */
-    uint32_t count;  /* while it is packed */
-    bool needs_tree; /* it is one, or must become one after this item */
+    uint32_t count;  /* of the items in `bytes` */
+    bool needs_tree; /* it is one, or must become one by its end */
 };
 
 struct json_build {
     unsigned depth_max; /* the deepest nesting so far; the other fields are private */
     unsigned depth;
-    struct buf bytes; /* the open containers, each followed by its unfinished item */
+    struct buf bytes; /* the open containers, each followed by its items that are not in a tree */
     struct json_pool pool;
     struct json_build_level levels[JSON_DEPTH_MAX + 1];
 };

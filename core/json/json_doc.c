@@ -8,7 +8,7 @@ struct json_doc json_doc__adopt(const struct json_pool *pool, const struct json_
     if (!json_value_is_reference(root)) /* I1 */
         return (struct json_doc){memcpy(mem_alloc_tight(bytes), root, bytes), false, pool->seed};
     struct json_large *large = mem_alloc(sizeof *large);
-    *large = (struct json_large){.pool = *pool, .text_len = json_write_len(root)};
+    *large = (struct json_large){.pool = *pool, .text_bound = json_write_bound(root)};
     memcpy(large->root, root, bytes);
     return (struct json_doc){large, true, pool->seed};
 }
@@ -88,8 +88,8 @@ size_t json_doc_blocks(struct json_doc doc) {
     return 1 + (doc.is_large ? large_of(doc)->pool.blocks : 0);
 }
 
-uint64_t json_doc_text_len(struct json_doc doc) {
-    return doc.is_large ? large_of(doc)->text_len : json_write_len(doc.block);
+uint64_t json_doc_text_bound(struct json_doc doc) {
+    return doc.is_large ? large_of(doc)->text_bound : json_write_bound(doc.block);
 }
 
 struct cow **json_doc_cow(struct json_doc doc) {
@@ -108,7 +108,7 @@ static bool free_step(struct json_pool *pool, const struct json_value *value, si
     for (uint32_t run; tree != NULL && tree->count != 0; json_tree_cut(pool, tree, 0, run)) {
         const struct json_value *at = json_tree_seek(tree, 0, NULL, &run);
         for (size_t left = (size_t)run << tree->is_object; left != 0; left--, at = json_value_after(at))
-            if (!free_step(pool, at, blocks_min))
+            if (json_value_is_reference(at) && !free_step(pool, at, blocks_min))
                 return false;
         if (pool->blocks <= blocks_min)
             return false;
@@ -146,8 +146,10 @@ static bool defrag_value(const struct json_value *value, uint64_t *positions, si
     struct json_tree *tree = json_value_tree(value);
     if (tree == NULL)
         return true;
-    if (*at == 0)
+    if (*at == 0) {
         tree->names = mem_defrag(defrag, tree->names);
+        tree->old_names = mem_defrag(defrag, tree->old_names);
+    }
     if (tree->count == 0)
         json_tree_defrag_leaf(tree, 0, defrag);
     for (uint32_t run; *at < tree->count;) {
@@ -204,7 +206,7 @@ void json_doc_check(struct json_doc doc) {
     must(json_value_is_reference(json_doc_root(doc)) == doc.is_large); /* I1 */
     check_value(json_doc_root(doc), 0, &sum);
     must(sum.bytes == json_doc_bytes(doc) && sum.blocks == json_doc_blocks(doc));
-    must(json_doc_text_len(doc) == json_write_len(json_doc_root(doc))); /* I2 */
+    must(json_doc_text_bound(doc) == json_write_bound(json_doc_root(doc))); /* I2 */
 }
 
 size_t json_doc_value_bytes(const struct json_value *value) {

@@ -36,8 +36,8 @@ const struct json_value *json_doc_root(struct json_doc doc);
 size_t json_doc_bytes(struct json_doc doc);
 size_t json_doc_blocks(struct json_doc doc);
 
-/* The json_write_len of the root. O(1) for a large document, also a frozen one. */
-uint64_t json_doc_text_len(struct json_doc doc);
+/* The json_write_bound of the root. O(1) for a large document, also a frozen one. */
+uint64_t json_doc_text_bound(struct json_doc doc);
 
 /* NULL for a small document. */
 struct cow **json_doc_cow(struct json_doc doc);

@@ -126,18 +126,18 @@ static bool rewrite_outer(const struct spot *spot, const struct change *c, const
     return true;
 }
 
-/* The change in the length of the text, modulo 2^64. Each item counts with the comma or bracket after it. */
+/* The change in the bound of the text, modulo 2^64. Each item counts with the comma or bracket after it. */
 static uint64_t text_change(const struct json_value *container, const struct change *c,
                             const struct json_value *name) {
     uint32_t count = json_value_count(container);
     uint64_t change = (uint64_t)(count + (c->value != NULL) - c->removed == 0) - (count == 0);
     struct json_iter it;
-    change +=
-        (name != NULL ? json_write_len(name) + 1 : 0) + (c->value != NULL ? json_write_len(c->value) + 1 : 0);
+    change += (name != NULL ? json_write_bound(name) + 1 : 0) +
+              (c->value != NULL ? json_write_bound(c->value) + 1 : 0);
     json_iter_init(&it, container, c->index, NULL);
     for (uint32_t left = c->removed; left != 0 && json_iter_next(&it); left--)
-        change -= (it.name != NULL && c->value == NULL ? json_write_len(it.name) + 1 : 0) +
-                  json_write_len(it.value) + 1;
+        change -= (it.name != NULL && c->value == NULL ? json_write_bound(it.name) + 1 : 0) +
+                  json_write_bound(it.value) + 1;
     return change;
 }
 
@@ -182,7 +182,7 @@ static void apply(struct json_doc *doc, const struct json_step *steps, unsigned 
         return;
     }
     struct json_large *large = doc->block;
-    large->text_len += text_change(spot->value, c, name); /* I2 */
+    large->text_bound += text_change(spot->value, c, name); /* I2 */
     if (json_value_is_reference(spot->value))
         change_tree(&large->pool, spot->value, c, name);
     else
@@ -244,7 +244,7 @@ static void grow_long_string(struct json_large *large, const struct spot *spot, 
         block = larger;
     }
     (void)bytes_copy_short(block + len, text); /* I3 */
-    large->text_len += json_string_escaped_len(text);
+    large->text_bound += json_string_escaped_len(text);
     json_value_put_long_string(reference, bytes_of(block, len + text.len));
     if (spot->tree != NULL)
         json_tree_replace(&large->pool, spot->tree, spot->index, reference);

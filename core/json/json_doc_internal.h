@@ -1,7 +1,7 @@
 /* json_doc_internal.h: the block of a large document, and the ownership of references. Private to core/json.
  *
  *   I1  The root of a large document is a reference. A small document has none.
- *   I2  text_len is the json_write_len of the root, so that a snapshot can write it before the text.
+ *   I2  text_bound is the json_write_bound of the root, so that a snapshot can write a length before the text.
  *   I3  The bytes of a long string never change. It only grows into the spare room of its block, which no reader or
  *       journal looks at, because the length is in the reference. */
 #pragma once
@@ -11,7 +11,7 @@
 
 struct json_large {
     struct json_pool pool;
-    uint64_t text_len;
+    uint64_t text_bound;
     struct json_value root[JSON_REFERENCE_BYTES_MAX];
 };
 

@@ -47,11 +47,12 @@ static int on_number(void *ctx, const char *ptr, size_t len) {
     struct json_token *token = &p->token;
     uint64_t large;
     token->text = bytes_of(ptr, len);
-    if (num_parse_int(token->text, &token->integer)) {
+    bool has_early_point = len > 2 && (ptr[1] == '.' || ptr[2] == '.'); /* as most fractions have */
+    if (!has_early_point && num_parse_int(token->text, &token->integer)) {
         token->number = (double)token->integer;
         return emit(p, JSON_TOKEN_INT);
     }
-    if (len >= 19 && num_parse_uint(token->text, &large)) {
+    if (!has_early_point && num_parse_uint(token->text, &large)) {
         token->integer = (int64_t)large;
         token->number = (double)large;
         return emit(p, JSON_TOKEN_UINT);

@@ -47,6 +47,7 @@ struct bytes json_path_last_name(const struct json_path *path);
 struct json_match {
     const struct json_value *value; /* valid until the document changes */
     uint32_t last_step;             /* private */
+    uint32_t place_steps; /* with wants_places: the work of going to its place, which has been spent once */
 };
 
 /* Zero it, and set the inputs. */

@@ -19,6 +19,7 @@ struct stored_step {
     uint32_t name_len;
     uint32_t index;
     uint32_t parent;
+    uint32_t place_steps; /* see json_match */
 };
 
 struct trail {
@@ -79,9 +80,10 @@ static bool select_slice(struct sink *sink, const struct json_part *slice, uint3
     int64_t end = slice_bound(slice->end, count, is_up ? 0 : -1, is_up ? count : -1);
     struct json_iter it;
     for (bool is_first = true; slice->step != 0 && (is_up ? at < end : at > end); at += slice->step) {
-        bool is_found = slice->step == 1 && !is_first
-                            ? json_iter_next(&it)
-                            : json_value_find_index(trail->value, (uint32_t)at, &it);
+        bool is_next = slice->step == 1 && !is_first;
+        bool is_found =
+            is_next ? json_iter_next(&it) : json_value_find_index(trail->value, (uint32_t)at, &it);
+        (void)spend(sink->run, is_next ? 0 : json_value_find_steps(trail->value, 0));
         is_first = false;
         if (is_found && !visit_item(sink, next, trail, &it))
             return false;
@@ -94,7 +96,10 @@ static bool select_items(struct sink *sink, const struct json_part *selector, ui
     const struct json_value *v = trail->value;
     bool is_array = json_value_kind(v) == JSON_ARRAY;
     struct json_iter it;
-    if (!spend(sink->run, selector->kind == PART_NAME ? 2 + selector->name.len / STEP_BYTES : 2))
+    if (!spend(sink->run,
+               selector->kind > PART_INDEX
+                   ? 2
+                   : json_value_find_steps(v, selector->kind == PART_NAME ? selector->name.len : 0)))
         return false;
     if (selector->kind == PART_NAME)
         return is_array || !json_value_find_name(v, selector->name, &it) ||
@@ -296,6 +301,10 @@ static bool test(struct run *run, const struct json_part *part, const struct jso
 
 /* ---- matches ---- */
 
+static uint32_t place_steps(const struct json_matches *m, uint32_t stored) {
+    return stored != 0 ? ((const struct stored_step *)(const void *)m->steps.ptr)[stored - 1].place_steps : 0;
+}
+
 static uint32_t store_trail(struct run *run, struct trail *trail) {
     struct json_matches *m = run->matches;
     if (trail->parent == NULL || trail->stored != 0)
@@ -310,6 +319,10 @@ static uint32_t store_trail(struct run *run, struct trail *trail) {
         buf_put_bytes(&m->names, name);
         (void)spend(run, name.len);
     }
+    /* The names on one way have less than 4 GiB, so this fits. */
+    step.place_steps =
+        place_steps(m, step.parent) +
+        (uint32_t)json_value_find_steps(trail->parent->value, trail->name != NULL ? step.name_len : 0);
     buf_put(&m->steps, &step, sizeof step);
     size_t number = m->steps.len / sizeof step;
     (void)spend(run, number / 2 <= m->count_max && number <= INT32_MAX ? MATCH_STEPS : UINT64_MAX);
@@ -318,7 +331,9 @@ static uint32_t store_trail(struct run *run, struct trail *trail) {
 
 static bool put_match(struct sink *sink, struct trail *trail) {
     struct json_matches *m = sink->run->matches;
-    struct json_match match = {trail->value, m->wants_places ? store_trail(sink->run, trail) : 0};
+    uint32_t last_step = m->wants_places ? store_trail(sink->run, trail) : 0;
+    struct json_match match = {trail->value, last_step, place_steps(m, last_step)};
+    (void)spend(sink->run, match.place_steps);
     buf_put(&m->list, &match, sizeof match);
     return spend(sink->run, (uint64_t)sink->count <= m->count_max && sink->count <= INT32_MAX ? MATCH_STEPS
                                                                                               : UINT64_MAX) &&

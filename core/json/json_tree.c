@@ -3,11 +3,13 @@
  * A leaf that grows too large is split, and a small one is merged with its neighbour. Nodes go only when they are
  * empty. The height still stays logarithmic in the number of insertions, because a node splits in half.
  *
- * The table of names uses linear probing. Its slots keep the hash, so resizing reads no names. Removing a member moves
- * only one other, so the positions in the table stay valid.
+ * The table of names uses linear probing. Removing a member moves only one other, so the positions in the table stay
+ * valid. After a resize, each change enters a few members in the new table, from the last to the first. Their slots in
+ * the old one are ignored from then on. Frozen readers use neither table.
  *
  *   I1  Each count equals the number of items below it. Only the root may be empty, and then it is a leaf.
- *   I2  If there is a table of names, it finds every member and has a free slot. */
+ *   I2  If there is a table of names, it finds every member from `old_count` on, and the old one finds the others.
+ *       Both have a free slot. */
 #include "core/json/json_tree.h"
 
 #include "core/base/keyhash.h"
@@ -18,6 +20,7 @@ enum {
     NODE_CHILDREN_MAX = 32,
     HEIGHT_MAX = 16,
     NAMES_COUNT_MIN = 32, /* fewer members are scanned */
+    NAMES_MOVED_MAX = 64, /* to a new table in one change, so that it is complete long before it is full */
 };
 
 struct leaf {
@@ -97,6 +100,7 @@ static void free_below(struct json_pool *pool, void *block, unsigned height) {
 void json_tree_free(struct json_pool *pool, struct json_tree *tree) {
     free_below(pool, tree->root, tree->height);
     json_tree_pool_free(pool, tree->names);
+    json_tree_pool_free(pool, tree->old_names);
     json_tree_pool_free(pool, tree);
 }
 
@@ -283,8 +287,10 @@ static struct name_slot slot_get(const struct flat *names, size_t at) {
 }
 
 static void slot_set(struct cow **cow, struct flat *names, size_t at, struct name_slot slot) {
-    memcpy(flat_edit(cow, names, (at & (slot_count(names) - 1)) * sizeof slot, sizeof slot), &slot,
-           sizeof slot);
+    void *to = names->data + (at & (slot_count(names) - 1)) * sizeof slot;
+    if (cow_journal(cow) != NULL)
+        journal_preserve_bytes(cow_journal(cow), names, to, sizeof slot);
+    memcpy(to, &slot, sizeof slot);
 }
 
 static struct name_slot slot_for(const struct json_tree *tree, uint32_t index,
@@ -316,35 +322,76 @@ static void slot_remove(struct cow **cow, struct flat *names, size_t hole) {
     slot_set(cow, names, hole, slot);
 }
 
+static struct flat *table_for(const struct json_tree *tree, uint32_t index) {
+    return index < tree->old_count ? tree->old_names : tree->names;
+}
+
+static void add_name(struct json_pool *pool, const struct json_tree *tree, uint32_t index,
+                     const struct json_value *name) {
+    if (tree->names != NULL)
+        slot_add(&pool->cow, table_for(tree, index), slot_for(tree, index, name));
+}
+
+static void remove_name(struct json_pool *pool, const struct json_tree *tree, uint32_t index) {
+    struct flat *names = table_for(tree, index);
+    if (names == NULL)
+        return;
+    struct name_slot slot = slot_for(tree, index, item_at(tree, index));
+    slot_remove(&pool->cow, names, slot_find(names, slot.hash, slot.position));
+}
+
+/* Enters the last `count` of the old members in the new table. */
+static void move_names(struct json_pool *pool, struct json_tree *tree, uint32_t count) {
+    uint32_t end = tree->old_count < tree->count ? tree->old_count : tree->count;
+    tree->old_count = end > count ? end - count : 0;
+    for (uint32_t index = tree->old_count, run; index < end;) {
+        const struct json_value *at = json_tree_seek(tree, index, NULL, &run);
+        for (; run != 0 && index < end; run--, index++, at = json_tree_skip(at, 1, true))
+            add_name(pool, tree, index, at);
+    }
+    if (tree->old_count == 0) {
+        json_tree_pool_free(pool, tree->old_names);
+        tree->old_names = NULL;
+    }
+}
+
 /* Keeps the table between 1/8 and 3/4 full. Without memory for it there is none, and members are scanned. */
 static void fit_names(struct json_pool *pool, struct json_tree *tree) {
-    struct flat *old = tree->names;
-    size_t old_count = old != NULL ? slot_count(old) : 0;
+    size_t slots = tree->names != NULL ? slot_count(tree->names) : 0;
     size_t count = 2 * NAMES_COUNT_MIN;
-    struct cow *unshared = NULL;
-    if (old == NULL ? tree->count < NAMES_COUNT_MIN
-                    : tree->count <= old_count / 4 * 3 && tree->count >= old_count / 8)
+    if (tree->old_names != NULL) {
+        move_names(pool, tree, NAMES_MOVED_MAX);
+        return;
+    }
+    if (slots == 0 ? tree->count < NAMES_COUNT_MIN : tree->count <= slots / 4 * 3 && tree->count >= slots / 8)
         return;
     while (count < (size_t)tree->count * 2)
         count *= 2;
     struct flat *names =
         tree->count < NAMES_COUNT_MIN ? NULL : flat_try_new(count * sizeof(struct name_slot));
-    for (size_t at = 0; names != NULL && at < old_count; at++)
-        if (slot_get(old, at).position != 0)
-            slot_add(&unshared, names, slot_get(old, at));
-    for (uint32_t i = 0; names != NULL && old == NULL && i < tree->count; i++)
-        slot_add(&unshared, names, slot_for(tree, i, item_at(tree, i)));
+    tree->old_names = tree->names;
     tree->names = names != NULL ? pool_adopt(pool, names) : NULL;
-    json_tree_pool_free(pool, old);
+    tree->old_count = names != NULL ? tree->count : 0;
+    move_names(pool, tree, tree->old_names != NULL ? NAMES_MOVED_MAX : tree->count);
+}
+
+/* Slots for the members from `end` on are ignored. */
+static uint32_t find_in(const struct json_tree *tree, const struct flat *names, uint32_t end, uint32_t hash,
+                        struct bytes name) {
+    struct name_slot slot;
+    for (size_t at = hash; (slot = slot_get(names, at)).position != 0; at++) /* I2 */
+        if (slot.hash == hash && slot.position <= end &&
+            bytes_equal(json_value_string(item_at(tree, slot.position - 1)), name))
+            break;
+    return slot.position - 1;
 }
 
 uint32_t json_tree_find_name(const struct json_tree *tree, struct bytes name) {
     uint32_t hash = (uint32_t)keyhash_hash(name, tree->seed);
-    struct name_slot slot;
-    for (size_t at = hash; (slot = slot_get(tree->names, at)).position != 0; at++) /* I2 */
-        if (slot.hash == hash && bytes_equal(json_value_string(item_at(tree, slot.position - 1)), name))
-            break;
-    return slot.position - 1;
+    uint32_t index = find_in(tree, tree->names, tree->count, hash, name);
+    return index != UINT32_MAX || tree->old_names == NULL
+               ? index
+               : find_in(tree, tree->old_names, tree->old_count, hash, name);
 }
 
 /* ---- changes ---- */
@@ -356,9 +403,43 @@ void json_tree_insert(struct json_pool *pool, struct json_tree *tree, uint32_t i
                  json_value_view(value));
     if (name == NULL)
         return;
-    if (tree->names != NULL)
-        slot_add(&pool->cow, tree->names, slot_for(tree, index, name));
+    add_name(pool, tree, index, name);
     fit_names(pool, tree);
+}
+
+static void append_leaf(struct json_pool *pool, struct json_tree *tree, struct bytes items, uint32_t count) {
+    struct way way;
+    struct leaf *leaf = leaf_new(pool, count, &items, 1);
+    descend(pool, tree, tree->count, &way);
+    tree->count += count; /* I1 */
+    for (unsigned level = 0; level < tree->height; level++)
+        way.nodes[level]->counts[way.slots[level]] += count;
+    if (tree->count != count) {
+        add_child(pool, tree, &way, 0, leaf, count);
+        return;
+    }
+    json_tree_pool_free(pool, tree->root);
+    tree->root = leaf;
+}
+
+struct bytes json_tree_append(struct json_pool *pool, struct json_tree *tree, struct bytes elements,
+                              bool is_last) {
+    while (elements.len != 0) {
+        size_t used = 0;
+        uint32_t count = 0;
+        for (; used < elements.len && count < LEAF_COUNT_MAX; count++) {
+            size_t bytes = json_value_bytes((const struct json_value *)elements.ptr + used);
+            if (count != 0 && used + bytes > LEAF_SPLIT_BYTES)
+                break;
+            used += bytes;
+        }
+        if (used == elements.len && count < LEAF_COUNT_MAX && !is_last)
+            break;
+        must(tree->count < UINT32_MAX - count);
+        append_leaf(pool, tree, bytes_of(elements.ptr, used), count);
+        elements = bytes_of(elements.ptr + used, elements.len - used);
+    }
+    return elements;
 }
 
 static struct bytes copy_to(void *to, const struct json_value *v) {
@@ -379,18 +460,13 @@ void json_tree_cut(struct json_pool *pool, struct json_tree *tree, uint32_t inde
 
 void json_tree_remove_member(struct json_pool *pool, struct json_tree *tree, uint32_t index) {
     uint32_t last = tree->count - 1;
-    if (tree->names != NULL) {
-        struct name_slot slot = slot_for(tree, index, item_at(tree, index));
-        slot_remove(&pool->cow, tree->names, slot_find(tree->names, slot.hash, slot.position));
-    }
+    remove_name(pool, tree, index);
     if (index != last) {
         union json_scratch name;
         uint8_t value[JSON_PACKED_BYTES_MAX];
         const struct json_value *moved = item_at(tree, last);
-        if (tree->names != NULL) {
-            struct name_slot slot = slot_for(tree, index, moved);
-            slot_set(&pool->cow, tree->names, slot_find(tree->names, slot.hash, last + 1), slot);
-        }
+        remove_name(pool, tree, last);
+        add_name(pool, tree, index, moved);
         (void)splice(pool, tree, index, 1, copy_to(&name, moved), copy_to(value, json_value_after(moved)));
     }
     json_tree_cut(pool, tree, last, 1);
@@ -430,13 +506,15 @@ static void check_below(const struct json_tree *tree, const void *block, unsigne
 void json_tree_check(const struct json_tree *tree, struct json_pool *sum) {
     size_t used = 0;
     check_below(tree, tree->root, tree->height, tree->count, sum);
-    sum->bytes += mem_usable(tree) + (tree->names != NULL ? mem_usable(tree->names) : 0);
-    sum->blocks += tree->names != NULL ? 2 : 1;
+    const void *blocks[] = {tree, tree->names, tree->old_names};
+    for (size_t i = 0; i < COUNT_OF(blocks) && blocks[i] != NULL; i++, sum->blocks++)
+        sum->bytes += mem_usable(blocks[i]);
+    must((tree->old_names != NULL) == (tree->old_count != 0));
     if (tree->names == NULL)
         return;
     for (size_t at = 0; at < slot_count(tree->names); at++)
         used += slot_get(tree->names, at).position != 0;
-    must(used == tree->count && used < slot_count(tree->names)); /* I2 */
+    must(used == tree->count - tree->old_count && used < slot_count(tree->names)); /* I2 */
     for (uint32_t i = 0; i < tree->count; i++)
         must(json_tree_find_name(tree, json_value_string(item_at(tree, i))) == i);
 }

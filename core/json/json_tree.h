@@ -20,9 +20,11 @@ void *json_tree_pool_alloc(struct json_pool *pool, size_t bytes);
 void json_tree_pool_free(struct json_pool *pool, void *block);
 
 struct json_tree {
-    void *root;         /* a leaf if the height is 0 */
-    struct flat *names; /* from the hash of a name to its position; NULL in arrays and smaller objects */
+    void *root;             /* a leaf if the height is 0 */
+    struct flat *names;     /* from the hash of a name to its position; NULL in arrays and smaller objects */
+    struct flat *old_names; /* the previous table, while there are members that only it finds */
     uint64_t seed;
+    uint32_t old_count; /* those are the first so many */
     uint32_t count;
     uint8_t height;
     bool is_object;
@@ -50,6 +52,11 @@ uint32_t json_tree_find_name(const struct json_tree *tree, struct bytes name);
 /* In an array `name` is NULL. In an object it must be new, and `index` the count. */
 void json_tree_insert(struct json_pool *pool, struct json_tree *tree, uint32_t index,
                       const struct json_value *name, const struct json_value *value);
+
+/* Appends elements that are stored side by side, as whole leaves. Unless `is_last`, it leaves those that do not fill
+ * one. Returns the rest. */
+struct bytes json_tree_append(struct json_pool *pool, struct json_tree *tree, struct bytes elements,
+                              bool is_last);
 
 /* A member keeps its name. */
 void json_tree_replace(struct json_pool *pool, struct json_tree *tree, uint32_t index,

@@ -226,7 +226,7 @@ static bool have_equal_items(const struct json_value *a, const struct json_value
     for (json_iter_init(&ours, a, 0, NULL); json_iter_next(&ours);) {
         struct bytes name = ours.name != NULL ? json_value_string(ours.name) : BYTES_NONE;
         bool is_found = ours.name != NULL ? json_value_find_name(b, name, &theirs) : json_iter_next(&theirs);
-        *steps += name.len / STEP_BYTES;
+        *steps += ours.name != NULL ? json_value_find_steps(b, name.len) : 0;
         if (!is_found || !json_value_equal(ours.value, theirs.value, is_strict, steps))
             return false;
     }

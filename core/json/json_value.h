@@ -199,6 +199,12 @@ static inline bool json_iter_next(struct json_iter *it) {
 bool json_value_find_index(const struct json_value *container, uint32_t index, struct json_iter *it_out);
 bool json_value_find_name(const struct json_value *object, struct bytes name, struct json_iter *it_out);
 
+/* The work of either, which scans part of a block and reads the name. A step is about one value visited. */
+static inline uint64_t json_value_find_steps(const struct json_value *container, size_t name_len) {
+    return 2 + name_len / 16 +
+           (json_value_is_reference(container) ? 4 : json_value_payload(container)[2] / 8u);
+}
+
 /* Members may be in any order. With `is_strict`, no integer equals a double. Adds the work done to *steps. */
 bool json_value_equal(const struct json_value *a, const struct json_value *b, bool is_strict,
                       uint64_t *steps);

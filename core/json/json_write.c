@@ -8,7 +8,6 @@
 #include <math.h>
 
 enum {
-    EXPANSION_MAX = 6, /* text for one stored byte: "false," or "\u0000" */
     STRING_PIECE_BYTES = 4096,
     PLAIN_DIGITS_MAX = 16, /* before the point */
     PLAIN_ZEROS_MAX = 4,   /* between the point and the first digit */
@@ -94,7 +93,7 @@ static char *put_container(char *to, const struct json_value *v) {
     return to;
 }
 
-/* `to` has room for EXPANSION_MAX times the stored size. */
+/* `to` has room for JSON_WRITE_EXPANSION_MAX times the stored size. */
 static char *put_packed(char *to, const struct json_value *v) {
     switch (json_value_kind(v)) {
     case JSON_NULL: return bytes_copy_short(to, BYTES_LIT("null"));
@@ -114,7 +113,7 @@ static char *put_packed(char *to, const struct json_value *v) {
 }
 
 static void write_packed(struct buf *out, const struct json_value *v) {
-    char *to = buf_room(out, EXPANSION_MAX * json_value_bytes(v));
+    char *to = buf_room(out, JSON_WRITE_EXPANSION_MAX * json_value_bytes(v));
     buf_commit(out, (size_t)(put_packed(to, v) - to));
 }
 
@@ -183,7 +182,7 @@ static void write_line_break(struct json_writer *w) {
     if (w->format == NULL || w->out->len >= w->len_max)
         return;
     buf_put_bytes(w->out, w->format->newline);
-    for (unsigned i = 0; i < w->level && w->out->len < w->len_max; i++)
+    for (unsigned i = 0; i < w->level && w->format->indent.len != 0 && w->out->len < w->len_max; i++)
         buf_put_bytes(w->out, w->format->indent);
 }
 
@@ -233,19 +232,43 @@ bool json_write(struct json_writer *w, const struct json_value *v) {
     return true;
 }
 
-static ATTR_NOINLINE size_t packed_len(const struct json_value *v) {
-    char text[EXPANSION_MAX * JSON_PACKED_BYTES_MAX];
+static size_t double_bound(double number) {
+    enum { DIGITS_MAX = 17 };
+    char text[NUM_INT_TEXT_MAX];
+    double size = fabs(number);
+    size_t sign = signbit(number) != 0;
+    if (size < 1e15 && !islessgreater((double)(int64_t)size, size))
+        return sign + num_from_int(text, (int64_t)size) + strlen(".0");
+    if (size < 1e-3 || size >= 1e15)
+        return sign + DIGITS_MAX + strlen(".e-308");
+    return sign + DIGITS_MAX + strlen(".") + (size < 1) + (size < 0.1) + (size < 0.01);
+}
+
+static ATTR_NOINLINE size_t scalar_bound(const struct json_value *v) {
+    char text[JSON_WRITE_EXPANSION_MAX * (1 + sizeof(double))];
+    if (json_value_kind(v) == JSON_STRING)
+        return 2 + json_string_escaped_len(json_value_string(v));
     return (size_t)(put_packed(text, v) - text);
 }
 
-uint64_t json_write_len(const struct json_value *v) {
+static uint64_t container_bound(const struct json_value *v);
+
+static inline uint64_t bound(const struct json_value *v) {
+    if (v->tag < JSON_TAG_SMALL_INT)
+        return 2u + v->tag;
+    if (v->tag == JSON_TAG_DOUBLE || v->tag == JSON_TAG_FLOAT)
+        return double_bound(json_value_double(v));
+    return json_value_is_container(v) ? container_bound(v) : scalar_bound(v);
+}
+
+static uint64_t container_bound(const struct json_value *v) {
     struct json_iter it;
-    if (!json_value_is_reference(v))
-        return packed_len(v);
-    if (v->tag == JSON_TAG_LONG_STRING)
-        return 2 + json_string_escaped_len(json_value_string(v));
     uint64_t len = json_value_count(v) == 0 ? 2 : 1;
     for (json_iter_init(&it, v, 0, NULL); json_iter_next(&it);)
-        len += (it.name != NULL ? json_write_len(it.name) + 1 : 0) + json_write_len(it.value) + 1;
+        len += (it.name != NULL ? bound(it.name) + 1 : 0) + bound(it.value) + 1;
     return len;
+}
+
+uint64_t json_write_bound(const struct json_value *v) {
+    return bound(v);
 }

@@ -6,6 +6,8 @@
 
 #include "core/json/json_value.h"
 
+enum { JSON_WRITE_EXPANSION_MAX = 6 }; /* text for one byte of a packed value: "false," or "\u0000" */
+
 /* The white space of formatted text. */
 struct json_format {
     struct bytes indent; /* once for each level */
@@ -38,5 +40,6 @@ struct json_write_cursor {
 bool json_write_step(const struct json_writer *w, const struct json_value *v, const struct cow *cow,
                      struct json_write_cursor *cursor);
 
-/* The length of the text without white space. O(size). */
-uint64_t json_write_len(const struct json_value *v);
+/* At least the length of the text without white space. O(size). Finding the digits of a double is slow, so it counts
+ * with 17 unless it is whole or stored as a decimal. All else is exact. */
+uint64_t json_write_bound(const struct json_value *v);

@@ -44,7 +44,8 @@ static void check_add_key(struct check *check, struct bytes key, bool is_channel
 static void check_add_command(struct check *check, const struct command *command, int argc,
                               const struct bytes *argv) {
     /* DEBUG has no keys in Redis. SUNSUBSCRIBE concerns only the connection, and often follows a slot's move. */
-    if ((command->flags & CMD_INTERNAL) || command->id == COMMAND_SUNSUBSCRIBE)
+    if (((command->flags & CMD_INTERNAL) && (command->flags & CMD_ADMIN)) ||
+        command->id == COMMAND_SUNSUBSCRIBE)
         return;
     struct command_keys keys;
     command_keys_init(&keys);

@@ -3,11 +3,7 @@
 
 #include "core/json/json_string.h"
 
-enum {
-    STEPS_BASE = 1 << 25,
-    STEPS_PER_TEXT_BYTE = 16,
-    STEPS_PER_MATCH = 32,
-};
+enum { STEPS_PER_MATCH = 32 };
 
 bool json_reply_error(struct exec *x, enum reply_err error) {
     if (error == JSON_REPLY_NIL)
@@ -17,8 +13,22 @@ bool json_reply_error(struct exec *x, enum reply_err error) {
     return false;
 }
 
-static uint64_t large_text_len(const struct json_call *call) {
-    return call->doc.is_large ? json_doc_text_len(call->doc) : 0;
+/* The text of a small document is not measured; its stored size stands for it. */
+uint64_t json_call_size(const struct json_call *call) {
+    if (call->doc.block == NULL)
+        return 0;
+    return call->doc.is_large ? json_doc_text_bound(call->doc) : json_value_bytes(call->doc.block);
+}
+
+void json_call_grant_steps(struct json_call *call, uint64_t base) {
+    call->matches.steps_left =
+        exec_is_replay(call->x) ? UINT64_MAX : base + JSON_STEPS_PER_BYTE * json_call_size(call);
+    call->matches.count_max = call->matches.steps_left / STEPS_PER_MATCH;
+}
+
+bool json_call_spend(struct json_call *call, uint64_t steps) {
+    call->matches.steps_left -= steps < call->matches.steps_left ? steps : call->matches.steps_left;
+    return call->matches.steps_left != 0;
 }
 
 /* A replayed command has passed its own server's limits. Basalt propagates only paths that Redis reads alike. */
@@ -30,9 +40,7 @@ bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key
         return false;
     call->doc = json_doc_of(call->kv.entry, call->doc.seed);
     call->matches.is_like_redis = exec_is_replay(x);
-    call->matches.steps_left =
-        exec_is_replay(x) ? UINT64_MAX : STEPS_BASE + STEPS_PER_TEXT_BYTE * large_text_len(call);
-    call->matches.count_max = call->matches.steps_left / STEPS_PER_MATCH;
+    json_call_grant_steps(call, JSON_STEPS_BASE);
     return true;
 }
 
@@ -176,7 +184,7 @@ bool json_reply_value(struct resp_out *out, const struct json_value *v, enum jso
 }
 
 size_t json_call_reply_max(const struct json_call *call) {
-    return large_text_len(call) + call->x->engine->config->proto_max_bulk_len;
+    return json_call_size(call) + call->x->engine->config->proto_max_bulk_len;
 }
 
 bool json_call_reply_fits(struct json_call *call, size_t mark) {

@@ -9,6 +9,8 @@
 #include "core/types/json/json.h"
 
 enum {
+    JSON_STEPS_BASE = 1 << 25,
+    JSON_STEPS_PER_BYTE = 16,   /* of the document, and of what is added to it */
     JSON_WRITE_DEPTH_MAX = 127, /* what Redis accepts */
     JSON_TEXT_GROWTH_MAX = 6,   /* of written text over the input: "1e15", or a control character in a name */
 };
@@ -44,6 +46,15 @@ void json_call_refuse_path(struct json_call *call);
 
 /* Finds the matches of the parsed path in the existing key. All paths of a call share one budget of steps. */
 bool json_call_match(struct json_call *call) ATTR_MUST_USE;
+
+/* For work that follows. Returns false, without a reply, if no steps are left. */
+bool json_call_spend(struct json_call *call, uint64_t steps);
+
+/* About the length of the document's text; 0 if the key is missing. */
+uint64_t json_call_size(const struct json_call *call);
+
+/* Grants the steps that this size allows, and `base` more. Opening an existing key does so with JSON_STEPS_BASE. */
+void json_call_grant_steps(struct json_call *call, uint64_t base);
 
 /* Parses a path and finds its matches. */
 bool json_call_find(struct json_call *call, struct bytes path) ATTR_MUST_USE;
@@ -95,9 +106,12 @@ struct json_change {
     int skipped;       /* arguments after the key that are not propagated; then at most two that follow are */
     struct bytes name; /* if set, the places are this member of each match */
     bool is_new;       /* it creates the key, and has no matches */
+    bool is_by_value;  /* it is propagated as JSON.SET of the results */
     uint64_t added;    /* bytes of input that the command adds, so far */
     uint64_t repeated; /* those for several matches, with their places */
-    uint32_t *order;   /* numbers of matches */
+    uint64_t visits;   /* how often it goes to each place after the first time */
+    uint64_t inner_steps; /* its work below each place */
+    uint32_t *order;      /* numbers of matches */
     size_t count;
 };
 
@@ -116,13 +130,17 @@ bool json_change_find(struct json_change *change) ATTR_MUST_USE;
 /* Chooses the matches of these kinds (JSON_KIND). */
 void json_change_choose(struct json_change *change, unsigned kinds, unsigned flags);
 
+/* Redis refuses MERGE and CLEAR of an element in an array of numbers. If one may have been chosen, this sets
+ * `is_by_value`. Call it before json_change_fits. */
+void json_change_note_numbers(struct json_change *change);
+
 /* The place of the nth in that order. */
 void json_change_place(const struct json_change *change, size_t nth, struct json_place *place_out);
 
 /* True if the nth has the same place as the one before. */
 bool json_change_is_repeated(const struct json_change *change, size_t nth);
 
-/* Checks the limits for adding the arguments `first` to `last`, with this nesting, to each chosen place. */
+/* Checks all limits for adding the arguments `first` to `last`, with this nesting, to each chosen place. */
 bool json_change_fits(struct json_change *change, int first, int last, unsigned depth) ATTR_MUST_USE;
 
 /* Like json_doc_put, but also for the root of a large document. */

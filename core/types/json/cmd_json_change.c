@@ -13,10 +13,10 @@ bool json_change_open(struct json_change *change, struct exec *x, struct bytes k
     change->path_at = path_at < x->argc ? path_at : 0;
     change->name = BYTES_NONE;
     change->skipped = 0;
-    change->is_new = false;
+    change->is_new = change->is_by_value = false;
     change->order = NULL;
     change->count = 0;
-    change->added = change->repeated = 0;
+    change->added = change->repeated = change->visits = change->inner_steps = 0;
     return json_call_open(&change->call, x, key, true);
 }
 
@@ -91,6 +91,17 @@ void json_change_choose(struct json_change *change, unsigned kinds, unsigned fla
         keep_outermost(change);
 }
 
+void json_change_note_numbers(struct json_change *change) {
+    struct json_place place;
+    for (size_t i = 0; i < change->count && !change->is_by_value; i++) {
+        if (!json_value_is_number(change->call.matches.at[change->order[i]].value))
+            continue;
+        json_change_place(change, i, &place);
+        change->is_by_value = place.depth != 0 && place.steps[place.depth - 1].name.ptr == NULL;
+    }
+    change->call.path.is_plain &= !change->is_by_value;
+}
+
 /* The places count too, because they may be propagated. */
 bool json_change_fits(struct json_change *change, int first, int last, unsigned depth) {
     struct json_call *call = &change->call;
@@ -98,6 +109,7 @@ bool json_change_fits(struct json_change *change, int first, int last, unsigned 
     bool is_replay = exec_is_replay(x);
     uint64_t each = change->name.len;
     uint64_t places = 0;
+    uint64_t steps = 0;
     struct json_place place;
     for (int i = first; i <= last; i++)
         each += x->argv[i].len + 1;
@@ -107,13 +119,17 @@ bool json_change_fits(struct json_change *change, int first, int last, unsigned 
             return json_reply_error(x, REPLY_ERR_JSON_DEPTH);
         for (unsigned step = 0; !call->path.is_plain && step < place.depth; step++)
             places += place.steps[step].name.len + 4;
+        if (steps < call->matches.steps_left + JSON_STEPS_PER_BYTE * each && !is_replay)
+            steps += change->visits * call->matches.at[change->order[i]].place_steps + change->inner_steps;
     }
     uint64_t added = each < JSON_DOC_TEXT_MAX ? each * change->count : JSON_DOC_TEXT_MAX;
     change->added += added;
     change->repeated += change->count > 1 ? added + places : 0;
     if (!is_replay && change->repeated > exec_string_bytes_max(x))
         return json_reply_error(x, REPLY_ERR_JSON_GROWTH);
-    uint64_t len = call->doc.is_large ? json_doc_text_len(call->doc) : 0;
+    if (steps > JSON_STEPS_PER_BYTE * each && !json_call_spend(call, steps - JSON_STEPS_PER_BYTE * each))
+        return json_reply_error(x, REPLY_ERR_JSON_STEPS);
+    uint64_t len = json_call_size(call);
     if (change->added > JSON_DOC_TEXT_MAX ||
         len + change->added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
         return json_reply_error(x, REPLY_ERR_JSON_SIZE);
@@ -160,6 +176,15 @@ void json_change_effect(struct json_change *change, int argc, const struct bytes
     buf_deinit(&path);
 }
 
+static void put_value_effect(struct json_change *change, const struct json_place *place) {
+    struct buf text = {0};
+    (void)json_write(&(struct json_writer){.out = &text, .len_max = SIZE_MAX},
+                     json_doc_find(change->call.doc, place));
+    struct bytes argv[] = {BYTES_LIT("JSON.SET"), change->call.kv.key, BYTES_NONE, buf_bytes(&text)};
+    json_change_effect(change, COUNT_OF(argv), argv, 2, place);
+    buf_deinit(&text);
+}
+
 void json_change_publish(struct json_change *change, const char *event) {
     struct key_view *kv = &change->call.kv;
     struct json_place place;
@@ -172,12 +197,17 @@ void json_change_publish(struct json_change *change, const char *event) {
             plain[argc] = x->argv[argc < 2 ? argc : argc + change->skipped];
         argv = plain;
     }
+    if (change->is_by_value)
+        keep_outermost(change);
     if (change->call.path.is_plain) {
         effect_put(kv, argc, argv);
     } else {
         for (size_t i = 0; i < change->count; i++) {
             json_change_place(change, i, &place);
-            json_change_effect(change, argc, argv, change->path_at - change->skipped, &place);
+            if (change->is_by_value)
+                put_value_effect(change, &place);
+            else
+                json_change_effect(change, argc, argv, change->path_at - change->skipped, &place);
         }
         *effect_dirty_counter(kv) -= change->count - 1;
     }

@@ -123,6 +123,7 @@ static void edit_matches(struct edit *e) {
         resp_err(x->out, e->no_match);
         return;
     }
+    change->visits = e->value_count > 1 ? e->value_count - 1 : 0;
     if (change->count != 0 && ((e->check != NULL && !e->check(e)) ||
                                !json_change_fits(change, e->values_at, e->values_at + (int)e->value_count - 1,
                                                  e->depth + (e->kinds == JSON_KIND(ARRAY)))))

@@ -2,7 +2,10 @@
 #include "core/json/json_string.h"
 #include "core/types/json/cmd_json.h"
 
-enum { PATHS_MAX = 1024 };
+enum {
+    PATHS_MAX = 1024,
+    BRACKET_BYTES = 2,
+};
 
 struct get {
     struct json_call call;
@@ -155,11 +158,21 @@ void cmd_json_get(struct exec *x) {
     json_call_close(&get.call);
 }
 
+/* What the keys of a command may still use together, beyond what their own sizes allow. */
+struct spare {
+    uint64_t steps;
+    size_t reply_bytes;
+};
+
 /* A limit fails only this key's element. */
-static void reply_one_key(struct json_call *call, struct json_path *path, struct buf *text) {
-    struct json_writer w = {text, json_call_reply_max(call), NULL, 0};
+static void reply_one_key(struct json_call *call, struct json_path *path, struct buf *text,
+                          struct spare *spare) {
+    size_t own_bytes =
+        call->doc.is_large ? json_call_size(call) : JSON_WRITE_EXPANSION_MAX * json_call_size(call);
+    struct json_writer w = {text, own_bytes + BRACKET_BYTES + spare->reply_bytes, NULL, 0};
     call->matches.wants_one = path->is_legacy;
     text->len = 0;
+    json_call_grant_steps(call, spare->steps);
     if (!json_path_find(path, json_doc_root(call->doc), &call->matches))
         resp_err(call->x->out, REPLY_ERR_JSON_STEPS);
     else if (path->is_legacy && call->matches.count == 0)
@@ -168,18 +181,22 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
         resp_err(call->x->out, REPLY_ERR_JSON_REPLY_SIZE);
     else
         resp_bulk(call->x->out, buf_bytes(text));
+    size_t unused_bytes = w.len_max > text->len ? w.len_max - text->len : 0;
+    spare->reply_bytes = unused_bytes < spare->reply_bytes ? unused_bytes : spare->reply_bytes;
+    spare->steps = call->matches.steps_left < spare->steps ? call->matches.steps_left : spare->steps;
 }
 
 /* JSON.MGET key [key ...] path. As in Redis, an invalid path gives nil for every key. */
 void cmd_json_mget(struct exec *x) {
     struct json_path path;
     struct buf text = {0};
+    struct spare spare = {JSON_STEPS_BASE, x->engine->config->proto_max_bulk_len};
     bool is_valid = json_path_init(&path, x->argv[x->argc - 1], &text);
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 1; i < x->argc - 1; i++) {
         struct json_call call;
         if (json_call_try_open(&call, x, x->argv[i], false) && call.doc.block != NULL && is_valid)
-            reply_one_key(&call, &path, &text);
+            reply_one_key(&call, &path, &text, &spare);
         else
             resp_null(x->out);
         json_call_close(&call);

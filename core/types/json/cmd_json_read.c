@@ -58,10 +58,6 @@ static void run(struct exec *x, const struct reading *how) {
     json_call_close(&call);
 }
 
-static void spend(struct json_call *call, uint64_t steps) {
-    call->matches.steps_left -= steps < call->matches.steps_left ? steps : call->matches.steps_left;
-}
-
 static void reply_length(ATTR_UNUSED const struct reading *how, struct json_call *call,
                          const struct json_value *v) {
     resp_int(call->x->out,
@@ -160,7 +156,7 @@ static void reply_index(const struct reading *how, struct json_call *call, const
     json_iter_init(&it, v, start > 0 ? (uint32_t)start : 0, NULL);
     while (found < 0 && json_iter_next(&it) && it.index < stop)
         found = json_value_equal(it.value, how->wanted, true, &steps) ? (int64_t)it.index : -1;
-    spend(call, steps);
+    (void)json_call_spend(call, steps);
     resp_int(call->x->out, found);
 }
 
@@ -190,7 +186,7 @@ static void reply_bytes(ATTR_UNUSED const struct reading *how, struct json_call 
                         const struct json_value *v) {
     bool is_root = v == json_doc_root(call->doc);
     size_t bytes = is_root ? json_doc_bytes(call->doc) : json_doc_value_bytes(v);
-    spend(call, is_root ? 0 : bytes / 16);
+    (void)json_call_spend(call, is_root ? 0 : bytes / 2);
     resp_int(call->x->out, (int64_t)bytes);
 }
 

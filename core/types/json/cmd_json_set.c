@@ -92,6 +92,26 @@ static void merge(struct json_change *change, struct json_place *place, const st
     place->depth--;
 }
 
+/* A merge goes from the root to each member of the patch. `steps` lead from the match to `patch`. */
+static void measure_merge(struct json_change *change, const struct json_value *patch, uint64_t steps) {
+    struct json_iter it;
+    if (json_value_kind(patch) != JSON_OBJECT)
+        return;
+    for (json_iter_init(&it, patch, 0, NULL); json_iter_next(&it); change->visits++) {
+        uint64_t deeper = steps + json_value_find_steps(patch, json_value_string(it.name).len);
+        change->inner_steps += deeper;
+        measure_merge(change, it.value, deeper);
+    }
+}
+
+static bool value_fits(struct json_change *change, const struct json_build *value, bool is_merge) {
+    if (is_merge && change->name.ptr == NULL) {
+        measure_merge(change, json_build_value(value), 0);
+        json_change_note_numbers(change);
+    }
+    return (change->call.path.is_root && !is_merge) || json_change_fits(change, 3, 3, value->depth_max);
+}
+
 /* As in Redis, a new key or member is stored as it is even by a merge, with its nulls. */
 static void set_places(struct json_change *change, struct json_build *value, bool is_merge) {
     struct json_place place;
@@ -113,7 +133,7 @@ static void set_key(struct json_change *change, const struct set_options *option
     struct json_build value;
     if (json_arg_value(x, 3, options->floats, &value) &&
         choose_places(change, options, is_merge ? 0 : JSON_CHANGE_OUTERMOST) &&
-        ((change->call.path.is_root && !is_merge) || json_change_fits(change, 3, 3, value.depth_max))) {
+        value_fits(change, &value, is_merge)) {
         if (change->count == 0 && !change->is_new) {
             resp_null(x->out);
         } else {
@@ -291,6 +311,7 @@ static void clear_matches(struct json_change *change) {
             change->order[kept++] = change->order[i];
     }
     change->count = kept;
+    json_change_note_numbers(change);
     if (!json_change_fits(change, 0, -1, 0))
         return;
     for (size_t i = 0; i < change->count; i++) {

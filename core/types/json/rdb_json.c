@@ -7,26 +7,43 @@
 
 enum { VERSION_TEXT = 3, VERSION_CBOR = 4 };
 
-/* A text that takes several steps is not compressed. */
+struct cursor {
+    struct json_write_cursor text;
+    uint64_t left; /* of the announced length */
+    bool is_written;
+};
+
+/* A text that takes several steps is not compressed. Its length comes first, so spaces fill it up to its bound. */
 static bool json_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     struct json_doc doc = json_doc_of(saver->entry, 0);
-    struct json_write_cursor *cursor = RDB_SAVER_CURSOR(saver, struct json_write_cursor);
-    if (!saver->is_begun && (!doc.is_large || json_doc_text_len(doc) <= bytes_max)) {
+    struct cursor *cursor = RDB_SAVER_CURSOR(saver, struct cursor);
+    if (!saver->is_begun && (!doc.is_large || json_doc_text_bound(doc) <= bytes_max)) {
         struct buf text = {0};
         (void)json_write_step(&(struct json_writer){&text, SIZE_MAX, NULL, 0}, json_doc_root(doc), saver->cow,
-                              cursor);
+                              &cursor->text);
         rdb_module_put_string(w, buf_bytes(&text));
         buf_deinit(&text);
         return true;
     }
     if (!saver->is_begun) {
+        cursor->left = json_doc_text_bound(doc);
         rdb_writer_length(w, RDB_MODULE_STRING);
-        rdb_writer_length(w, json_doc_text_len(doc));
+        rdb_writer_length(w, cursor->left);
         saver->is_begun = true;
     }
-    struct json_writer writer = {.out = w->out, .len_max = w->out->len + 1};
-    writer.len_max += bytes_max < JSON_DOC_TEXT_MAX ? bytes_max : JSON_DOC_TEXT_MAX;
-    return json_write_step(&writer, json_doc_root(doc), saver->cow, cursor);
+    size_t start = w->out->len;
+    size_t room = 1 + (bytes_max < cursor->left ? bytes_max : cursor->left);
+    if (!cursor->is_written) {
+        cursor->is_written = json_write_step(&(struct json_writer){.out = w->out, .len_max = start + room},
+                                             json_doc_root(doc), saver->cow, &cursor->text);
+    } else {
+        room = room < cursor->left ? room : cursor->left;
+        memset(buf_room(w->out, room), ' ', room);
+        buf_commit(w->out, room);
+    }
+    must(w->out->len - start <= cursor->left);
+    cursor->left -= w->out->len - start;
+    return cursor->is_written && cursor->left == 0;
 }
 
 struct loader {
@@ -52,7 +69,8 @@ static struct entry *json_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type t
              ? json_cbor_parse(text.bytes, load_token, &loader)
              : json_parse(text.bytes, load_token, &loader, NULL) == JSON_PARSED))
         e = entry_set_expire(json_new(how->key, json_build_take(&loader.build)), how->expire_ms);
-    if (e == NULL || (json_doc_of(e, 0).is_large && json_doc_text_len(json_doc_of(e, 0)) > JSON_DOC_TEXT_MAX))
+    if (e == NULL ||
+        (json_doc_of(e, 0).is_large && json_doc_text_bound(json_doc_of(e, 0)) > JSON_DOC_TEXT_MAX))
         rdb_reader_fail(r);
     json_build_deinit(&loader.build);
     rdb_string_deinit(&text);

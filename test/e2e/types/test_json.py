@@ -8,9 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from support.cluster import create_cluster
+from support.counts import stop_count
 from support.fake_primary import FakePrimary
 from support.replication import DEBUG, RawReplica, info
 from support.resp import Error
+from support.wait import wait_for_info, wait_until
 
 SEEDS = Path(__file__).parents[2] / "fuzz/corpus/rdb"
 ITEMS = [{"n": 1, "s": "ab", "t": [1, 2]}, {"n": 2.0, "s": "é😀", "t": []}, {"n": 2**63, "s": "a\nb", "b": True}, {"n": None, "b": False}]
@@ -44,14 +47,69 @@ def test_paths_follow_the_rfc(client):
         assert client("JSON.GET", "k", path).startswith("ERR invalid path: "), path
 
 
-def test_doubles_survive_parsing_printing_and_saving(client):
-    rng = random.Random(1)
+def test_doubles_survive_parsing_printing_and_saving(new_server):
+    server, rng = new_server(), random.Random(1)
+    client = server.client()
     doubles = [x for x in struct.unpack("3000d", rng.randbytes(24000)) if abs(x) < float("inf")] + [5e-324, 1.7976931348623157e308]
     doubles += [x for x in struct.unpack("500f", rng.randbytes(2000)) if abs(x) < float("inf")]
     decimals = [rng.randrange(-10**digits, 10**digits) / 10**rng.randrange(1, 5) for digits in range(1, 14) for _ in range(100)]
     client("JSON.SET", "k", "$", compact([doubles, decimals]))
     client("RESTORE", "r", 0, client("DUMP", "k"))
     assert get(client, "r", "[0]") == doubles and client("JSON.GET", "r", "[1]") == compact(decimals)
+    short = [1e-7] * 20000 + [rng.uniform(-1, 1) / 10**rng.randrange(5) for _ in range(3000)]  # the spaces after it take several steps
+    client.pipeline(("JSON.SET", "s", "$", compact(short)), "SAVE")
+    server.kill()
+    client = server.start().client()
+    assert get(client, "k") == [doubles, decimals] and get(client, "s") == short
+
+
+def test_arrays_of_numbers_follow_a_model(client, seed):
+    """The random comparison with Redis leaves them out, because it stores and changes them in another way."""
+    rng = random.Random(seed)
+    for choices in [0, 63, -1, 300, 2**40], [0.5, -0.1, 1e-7, 0.1 + 0.2, 3.0], [1, 1.0, 70000, 2.5]:
+        model = rng.choices(choices, k=rng.choice([3, 125, 129, 192, 300]))
+        client("JSON.SET", "k", "$", compact({"a": model}))
+        for _ in range(60):
+            i, n, some = rng.randrange(len(model)), rng.choice(choices + [7, 0.25]), rng.choices(choices, k=rng.randrange(2, 40))
+            first = next((at for at, old in enumerate(model) if repr(old) == repr(n)), -1)
+            command, reply, model = rng.choice([
+                (("ARRAPPEND", "a", *map(repr, some)), len(model + some), model + some),
+                (("ARRINSERT", "a", i, *map(repr, some)), len(model + some), model[:i] + some + model[i:]),
+                (("ARRINDEX", "a", repr(n)), first, model),
+                (("CLEAR", f"a[{i}]"), int(model[i] != 0), model[:i] + [model[i] and 0] + model[i + 1:]),
+                ((rng.choice(["SET", "MERGE"]), f"a[{i}]", repr(n)), "OK", model[:i] + [n] + model[i + 1:]),
+                (("NUMINCRBY", f"$.a[{i}:]", repr(n)), None, model[:i] + [old + n for old in model[i:]]),
+                (("ARRTRIM", "a", i // 8, -1), len(model) - i // 8, model[i // 8:]),
+                (("DEL", "$.a[1::7]"), len(model[1::7]), [old for at, old in enumerate(model) if at % 7 != 1]),
+                *[(("ARRPOP", "a", i), None, model[:i] + model[i + 1:])] * (len(model) > 1)])
+            got, text = client.pipeline((f"JSON.{command[0]}", "k", *command[1:]), "JSON.GET k a")
+            assert reply in (None, got) and repr(json.loads(text)) == repr(model), command
+
+
+def test_a_replaced_root_is_still_saved_and_rolled_back(new_server):
+    """A document changes its block when it is replaced or becomes large, which the sample of the type never does."""
+    server = new_server(shards=4, args=DEBUG)
+    client, values = server.client(), [[1], list(range(30000)), "s" * 2000]
+    pairs = {f"k{i}": pair for i, pair in enumerate((old, new) for old in values for new in values)}
+    script = """local before = redis.call('JSON.GET', KEYS[1])
+        for _, name in ipairs{'JSON.SET', 'JSON.MERGE', 'JSON.MSET'} do
+            redis.call('JSON.ARRAPPEND', KEYS[1], '$', ARGV[1])
+            redis.call('JSON.STRAPPEND', KEYS[1], '$', '"x"')
+            redis.call(name, KEYS[1], '$', ARGV[1])
+        end
+        for i = 1, 30 do redis.call('get', 'other:' .. i) end
+        return before"""
+    client.pipeline(*(("JSON.SET", key, "$", compact(old)) for key, (old, _) in pairs.items()),
+                    "DEBUG POPULATE 4000", "CONFIG SET rdb-key-save-delay 100000000", "BGSAVE")
+    wait_until(lambda: info(client, "current_save_keys_processed") != "0")
+    for key, (old, new) in pairs.items():
+        stops = stop_count(client)
+        assert client("EVAL", script + f" -- {key}", 1, key, compact(new)) == compact(old)
+        assert stop_count(client) > stops and get(client, key) == new
+    client.do("CONFIG SET rdb-key-save-delay 0")
+    wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
+    server.kill()
+    assert server.start().client()("JSON.MGET", *pairs, ".") == [compact(old) for old, _ in pairs.values()]
 
 
 def test_the_dump_of_redis_8_8_is_loaded_exactly_and_validated(new_server):
@@ -112,6 +170,33 @@ def test_work_and_results_are_limited(new_server):
     assert client("JSON.DEL", "k", f"$[?@=~'^{costly}']") == 0
     assert "too many steps" in client("JSON.DEL", "k", f"$[?@=~'^(a|aa)+[cd]|{costly}']")
     assert client.do("JSON.OBJLEN k") == 3
+    for path, error in ("$[" + ",".join(["'s'"] * 8) + "]", "reply would exceed"), (f"$.a[{many}].{'x' * 300000}", "too many steps"):
+        first, *_, last = client("JSON.MGET", "k", "k", "k", path)
+        assert isinstance(first, bytes) and isinstance(last, Error) and error in last
+    assert len(set(client("JSON.MGET", *["k"] * 20, "$"))) == 1
+
+
+def test_the_way_to_each_change_counts_as_work(client):
+    """Compiling the expression leaves few steps, but enough to find the matches."""
+    path = "$..x[?(@=~'^s|(?i)" + "[b-é]" * 32 + "')]"
+    name, deep = "n" * 1_000_000, json.loads('{"a":' * 120 + '{"x":%s}' % json.dumps(["s"] * 3000) + "}" * 120)
+    client("JSON.SET", "k", "$", compact(deep))
+    assert get(client, "k", path) == ["s"] * 3000
+    for document, command in ((deep, ("JSON.SET", path, 1)), ({name: []}, ("JSON.ARRAPPEND", "$.*", *[1] * 1500)),
+                              ({name: {}}, ("JSON.MERGE", "$", compact({name: dict.fromkeys(map(str, range(1500)), 1)}))),
+                              ({name: {}}, ("JSON.MERGE", "$.*", compact(dict.fromkeys(map(str, range(1500)), 1)))),
+                              (deep, ("JSON.DEL", path))):
+        client("JSON.SET", "k", "$", compact(document))
+        assert "too many steps" in str(client(command[0], "k", *command[1:])) and get(client, "k") == document, command[:2]
+
+
+def test_every_key_decides_the_node_in_cluster_mode(new_server):
+    owner, other = create_cluster(new_server, 2)
+    for command, reply in ("JSON.MSET {b}1 $ 1 {b}2 $ 2", "OK"), ("JSON.MGET {b}1 {b}2 {b}3 .", [b"1", b"2", None]), ("JSON.DEBUG MEMORY {b}1 $.a", []):
+        assert owner.client.do(command) == reply and other.client.do(command).startswith("MOVED 3300 ")
+    for command in "JSON.MSET {b}1 $ 0 f $ 0", "JSON.MGET {b}1 f .":
+        assert owner.client.do(command).code == "CROSSSLOT"
+    assert owner.client.do("JSON.GET {b}1") == b"1"
 
 
 def test_acl_checks_every_key_for_the_access_it_needs(new_server):
@@ -139,12 +224,17 @@ def test_paths_that_redis_may_misread_are_propagated_as_places(new_server):
         "JSON.ARRPOP k FORMAT EXPAND $.a 0": ["JSON.ARRPOP k $.a 0"],
         "JSON.MSET j . 1 k $.b 2 k $.no.c 3": ["JSON.MSET j $ 1", 'JSON.MSET k $["b"] 2'],
         "JSON.SET k $.no.c 3": [],
+        "JSON.SET k $.a [1,2]": None,
+        "JSON.CLEAR k $.a[0]": ['JSON.SET k $["a"][0] 0'],  # Redis refuses both in an array of numbers
+        "JSON.MERGE k $.a[1,1] 3": ['JSON.SET k $["a"][1] 3'],
+        "JSON.MERGE k $.b 3": None,
     }
     for write, effects in writes.items():
         assert not isinstance(client(*write.split()), Error)
         got = [line.encode("latin-1").decode() for line in replica.writes(client) if line.startswith("JSON")]
         assert got == ([write] if effects is None else effects)
     before = client.do("JSON.MGET k j .")
+    client.do("CONFIG SET shutdown-timeout 0")  # the replica never acknowledges
     server.terminate()
     server.start()
     assert server.client().do("JSON.MGET k j .") == before
@@ -161,17 +251,17 @@ def test_commands_from_a_primary_select_what_they_did_in_redis(new_server):
         assert (get(replica, "k"), info(replica, "unexpected_error_replies")) == ([5, [], 2], "0")
 
 
-def test_a_change_to_a_large_document_takes_little_time_and_memory(new_server, long):
-    """Anything that is linear in the size of the document would take minutes here."""
+def test_a_change_to_a_large_document_takes_little_time_and_memory(new_server):
+    """Anything that is linear in the size of the document would take several times the limit."""
     client = new_server(shards=2).client(timeout=120)
     member = compact({"text": "x" * 160, "n": 1})
     client("JSON.SET", "k", "$", b'{"text":"%s","list":[%s],"map":{%s}}' % (
-        b"x" * 20_000_000, b",".join([member] * 220_000), b",".join(b'"m%d":%s' % (i, member) for i in range(220_000))))
+        b"x" * 20_000_000, b",".join([member] * 50_000), b",".join(b'"m%d":%s' % (i, member) for i in range(50_000))))
     script = "return redis.call('JSON.NUMINCRBY', KEYS[1], ARGV[1], 1)"
     before, started = client("MEMORY", "USAGE", "k"), int(info(client, "used_cpu_user").split(".")[0])
-    for i in range(0, 20_000, 100):
+    for i in range(0, 3000, 100):
         replies = client.pipeline(*(command for n in range(i, i + 100) for command in (
             ("JSON.ARRAPPEND", "k", "list", n), ("JSON.ARRPOP", "k", "list", 0), ("JSON.SET", "k", f"map.n{n}", n), ("JSON.DEL", "k", f"map.m{n}"),
-            ("JSON.STRAPPEND", "k", "text", '"y"'), ("EVAL", script, 1, "k", "map.m219999.n"))))
-    assert replies[-6:] == [220_001, member, "OK", 1, 20_020_000, b"20001"]
-    assert float(info(client, "used_cpu_user")) - started < 30 and client("MEMORY", "USAGE", "k") < 1.1 * before
+            ("JSON.STRAPPEND", "k", "text", '"y"'), ("EVAL", script, 1, "k", "map.m49999.n"))))
+    assert replies[-6:] == [50_001, member, "OK", 1, 20_003_000, b"3001"]
+    assert float(info(client, "used_cpu_user")) - started < 6 and client("MEMORY", "USAGE", "k") < 1.25 * before

@@ -6,6 +6,7 @@
 #include "core/json/json_write.h"
 
 #include <criterion/criterion.h>
+#include <math.h>
 
 enum { ITEMS_MAX = 3000 };
 
@@ -199,4 +200,49 @@ Test(json_doc, an_object_works_without_memory_for_its_table_of_names) {
     }
     json_doc_check(doc);
     json_doc_free(doc);
+}
+
+Test(json_doc, a_table_of_names_is_resized_over_several_changes) {
+    struct json_doc doc = parse(BYTES_LIT("{\"a\":1,\"a\":2}"));
+    const struct json_tree *tree = json_value_tree(json_doc_root(doc));
+    struct rng rng;
+    unsigned resizing[2] = {0};
+    rng_init(&rng, 1);
+    for (unsigned i = 0; i < 20000; i++) {
+        uint64_t id = rng_below(&rng, 2500);
+        char name[] = {(char)('A' + id % 50), (char)('A' + id / 50)};
+        struct json_place place = {1, {{bytes_of(name, sizeof name), 0}}};
+        bool is_growing = i < 10000;
+        if (is_growing && rng_below(&rng, 4) != 0)
+            json_doc_put(&doc, &place, json_value_empty(JSON_NULL));
+        else if (json_doc_find(doc, &place) != NULL)
+            json_doc_remove(&doc, &place);
+        if (tree->old_names != NULL) {
+            resizing[is_growing]++;
+            json_doc_check(doc);
+        }
+    }
+    cr_expect(resizing[false] >= 8 && resizing[true] >= 40, "%u %u", resizing[false], resizing[true]);
+    json_doc_free(doc);
+}
+
+Test(json_doc, the_text_of_a_double_is_within_its_bound) {
+    struct buf text = {0};
+    struct rng rng;
+    rng_init(&rng, 1);
+    for (int i = 0; i < 30000; i++) {
+        union json_scratch scratch;
+        double scale = pow(10, i % 8 == 0 ? i % 630 - 322 : i % 27 - 8) * (i % 5 == 0 ? -1 : 1);
+        double numbers[] = {(double)rng_next(&rng) / 0x1p64 * scale, floor(scale * 0.7), scale,
+                            nextafter(scale, 0), nextafter(scale, 2 * scale)};
+        for (size_t n = 0; n < COUNT_OF(numbers); n++) {
+            const struct json_value *v = json_value_from_token(
+                &(struct json_token){.kind = JSON_TOKEN_DOUBLE, .number = numbers[n]}, &scratch);
+            text.len = 0;
+            (void)json_write(&(struct json_writer){.out = &text, .len_max = SIZE_MAX}, v);
+            if (text.len > json_write_bound(v))
+                cr_assert_fail("%.17g", numbers[n]);
+        }
+    }
+    buf_deinit(&text);
 }
