@@ -93,7 +93,7 @@ static ATTR_NOINLINE bool look_for_repeat(struct json_build *b, struct bytes nam
 static inline bool end_name(struct json_build *b, struct bytes name) {
     uint64_t *names = &b->levels[b->depth].names;
     size_t hash =
-        name.len != 0 ? name.len + 5u * (uint8_t)name.ptr[0] + 11u * (uint8_t)name.ptr[name.len - 1] : 0;
+        name.len != 0 ? name.len + 5ul * (uint8_t)name.ptr[0] + 11ul * (uint8_t)name.ptr[name.len - 1] : 0;
     uint64_t bit = UINT64_C(1) << hash % 64;
     if (UNLIKELY((*names & bit) != 0))
         return look_for_repeat(b, name);

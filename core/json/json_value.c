@@ -213,7 +213,7 @@ bool json_value_find_name(const struct json_value *object, struct bytes name, st
     if (tree != NULL && tree->names != NULL)
         return json_value_find_index(object, json_tree_find_name(tree, name), it_out);
     for (json_iter_init(it_out, object, 0, NULL); json_iter_next(it_out);)
-        if (bytes_equal(json_value_string(it_out->name), name))
+        if (it_out->name != NULL && bytes_equal(json_value_string(it_out->name), name))
             return true;
     return false;
 }

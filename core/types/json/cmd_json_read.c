@@ -98,8 +98,10 @@ static void reply_names(ATTR_UNUSED const struct reading *how, struct json_call 
                         const struct json_value *v) {
     struct json_iter it;
     resp_array(call->x->out, json_value_count(v));
-    for (json_iter_init(&it, v, 0, NULL); json_iter_next(&it);)
+    for (json_iter_init(&it, v, 0, NULL); json_iter_next(&it);) {
+        must(it.name != NULL);
         resp_bulk(call->x->out, json_value_string(it.name));
+    }
 }
 
 /* JSON.OBJKEYS key [path] */
