@@ -132,6 +132,23 @@ Test(sketch, a_table_takes_no_more_than_its_slots) {
     harness_deinit(&h);
 }
 
+/* The page has the address of the block. */
+Test(sketch, a_reader_keeps_an_array_that_is_dropped_after_a_change_to_its_first_page) {
+    enum { LEN = 4 * COW_PAGE_BYTES };
+    struct cow_account *account = cow_account_new();
+    struct cuckoo *c = cuckoo_new((struct cuckoo_shape){1, 1, 1}, 0, 0);
+    struct sketch_array array = sketch_try_new_array(LEN);
+    cuckoo_push(c, array);
+    struct cow *cow = cow_begin(&c->sketch.cow, (struct cow_charge){account});
+    *(char *)sketch_edit(&c->sketch, array, 0, 1) = 1;
+    sketch_pop(&c->sketch);
+    cr_expect_gt(cow_account_bytes(account), LEN);
+    cr_expect_eq(*(const char *)sketch_read(cow, array, 0), 0);
+    cr_assert(!cow_finish(cow) && cow_free_step(cow, SIZE_MAX));
+    sketch_free(c, 0);
+    mem_free(account);
+}
+
 /* The third array turns out to be too dense only near its end. */
 Test(sketch, a_frozen_array_is_compressed_in_steps_if_it_is_sparse) {
     enum { LEN = 100004 };
