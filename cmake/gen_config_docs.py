@@ -37,7 +37,7 @@ How to read the tables:
 * Memory sizes take the units `k`, `m`, `g` (powers of 1000) and `kb`, `mb`, `gb` (powers of 1024).
 
 Besides the directives below, a file may hold `include PATH` (a pattern may match several files, or none),
-`rename-command FROM TO` (an empty TO removes the command) and `user NAME RULE...`. `loadmodule` is refused.
+`rename-command FROM TO` (an empty TO removes the command) and `user NAME RULE...`. `loadmodule` does nothing for a module whose types are built in, and is refused for any other.
 """
 
 

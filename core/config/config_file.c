@@ -67,8 +67,20 @@ static bool add_user(struct parser *parser, const struct config__tokens *tokens,
     return true;
 }
 
-static bool load_module(ATTR_UNUSED struct parser *parser, ATTR_UNUSED const struct config__tokens *tokens,
+/* Redis 8's packages load the modules that are built in here. Their arguments are settings, which must not be lost. */
+static bool load_module(ATTR_UNUSED struct parser *parser, const struct config__tokens *tokens,
                         struct buf *why) {
+    static const char *const built_in[] = {
+#define MODULE(id, name, version, file) file,
+#include "core/types/types.def"
+    };
+    struct bytes path = tokens->items[1];
+    for (size_t i = 0; i < COUNT_OF(built_in); i++) {
+        size_t len = strlen(built_in[i]);
+        if (path.len >= len && memcmp(path.ptr + path.len - len, built_in[i], len) == 0)
+            return tokens->count == 2 ||
+                   reject(why, "this module is built in; replace its arguments with its directives");
+    }
     return reject(why, "this server cannot load modules");
 }
 

@@ -21,7 +21,7 @@ enum {
 };
 
 static const struct data_type_module modules[MODULE_COUNT + 1] = {
-#define MODULE(id, name, version) {name, version},
+#define MODULE(id, name, version, file) {name, version},
 #include "core/types/types.def"
     {NULL, 0},
 };

@@ -115,6 +115,16 @@ Test(config_file, an_error_is_reported_with_its_line) {
     expect_error("user", 1, "user", wrong);
 }
 
+/* Redis 8.8's redis-full.conf has such lines. */
+Test(config_file, loading_a_built_in_module_does_nothing) {
+    const char *path = write_file("a.conf", "loadmodule ./modules/redisbloom/redisbloom.so\n"
+                                            "loadmodule /usr/lib/redis/modules/librejson.so\nport 2\n");
+    cr_assert(config_load_file(&cfg, path, &error));
+    cr_expect_eq(cfg.port, 2);
+    const char *line = "loadmodule redistimeseries.so RETENTION_POLICY 20";
+    expect_error(line, 1, line, "this module is built in; replace its arguments with its directives");
+}
+
 Test(config_file, includes_are_read_in_place_and_patterns_may_match_nothing) {
     write_file("b1.inc", "hz 20\nport 2");
     write_file("b2.inc", "hz 30\n");
