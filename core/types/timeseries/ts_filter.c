@@ -79,7 +79,7 @@ struct search {
     const struct matcher *begin, *end;
     const struct keyspace *ks;
     uint64_t seed;
-    struct buf *entries;
+    struct buf candidates; /* entries, once for each of their labels that has led to them */
 };
 
 static bool matches(const struct ts_filter *filter, const struct matcher *matcher,
@@ -95,16 +95,36 @@ static bool matches(const struct ts_filter *filter, const struct matcher *matche
     return !matcher->is_wanted;
 }
 
-static void visit(void *ctx, struct bytes key, uint64_t hash) {
-    const struct search *search = ctx;
-    const struct entry *e = keyspace_find(search->ks, key, hash);
+static bool matches_all(const struct search *search, const struct entry *e) {
     if (entry_type(e) != VALUE_TIMESERIES)
-        return;
+        return false;
     const struct ts_series *series = entry_object(e);
     for (const struct matcher *matcher = search->begin; matcher < search->end; matcher++)
         if (!matches(search->filter, matcher, series->labels))
-            return;
-    buf_put(search->entries, &e, sizeof(struct entry *));
+            return false;
+    return true;
+}
+
+static void visit(void *ctx, struct bytes key, uint64_t hash) {
+    struct search *search = ctx;
+    const struct entry *e = keyspace_find(search->ks, key, hash);
+    buf_put(&search->candidates, &e, sizeof(struct entry *));
+}
+
+static int compare_addresses(const void *a, const void *b) {
+    uintptr_t x = (uintptr_t)*(const struct entry *const *)a, y = (uintptr_t)*(const struct entry *const *)b;
+    return (x > y) - (x < y);
+}
+
+/* Checks each candidate once. A series may repeat a label 65,535 times, and a check reads all its labels. */
+static void keep_matching(const struct search *search, struct buf *entries) {
+    const struct entry **candidates = (void *)search->candidates.ptr;
+    size_t count = search->candidates.len / sizeof(struct entry *);
+    if (count > 1)
+        qsort(candidates, count, sizeof(struct entry *), compare_addresses);
+    for (size_t i = 0; i < count; i++)
+        if ((i == 0 || candidates[i] != candidates[i - 1]) && matches_all(search, candidates[i]))
+            buf_put(entries, &candidates[i], sizeof(struct entry *));
 }
 
 /* Returns the number of the matcher's candidates, and visits them if asked to. */
@@ -128,7 +148,7 @@ void ts_filter_find(const struct ts_filter *filter, const struct keyspace *ks, u
     if (ks == NULL || keyspace_terms(ks) == NULL)
         return;
     const struct matcher *begin = (const void *)filter->matchers.ptr, *best = NULL;
-    struct search search = {filter, begin, begin + filter->matchers.len / sizeof *begin, ks, seed, entries};
+    struct search search = {filter, begin, begin + filter->matchers.len / sizeof *begin, ks, seed, {0}};
     size_t fewest = SIZE_MAX;
     for (const struct matcher *matcher = begin; matcher < search.end; matcher++) {
         size_t count = matcher->has_values && matcher->is_wanted ? walk(&search, matcher, false) : SIZE_MAX;
@@ -137,4 +157,6 @@ void ts_filter_find(const struct ts_filter *filter, const struct keyspace *ks, u
     }
     must(best != NULL);
     (void)walk(&search, best, true);
+    keep_matching(&search, entries);
+    buf_deinit(&search.candidates);
 }

@@ -25,7 +25,7 @@ enum reply_err ts_filter_parse(struct ts_filter *filter, const struct bytes *arg
                                size_t count) ATTR_MUST_USE;
 void ts_filter_deinit(struct ts_filter *filter);
 
-/* Appends the matching entries of a keyspace, which may be NULL, to an array of pointers. They may have expired, and
- * may repeat. `seed` is the keyspace's. */
+/* Appends the matching entries of a keyspace, which may be NULL, to an array of pointers. They may have expired.
+ * `seed` is the keyspace's. */
 void ts_filter_find(const struct ts_filter *filter, const struct keyspace *ks, uint64_t seed,
                     struct buf *entries);
