@@ -147,7 +147,7 @@ struct engine_ops {
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);
-    /* See key_links_reach. If NULL, every key is here. */
+    /* See key_links_try. If NULL, every key is here. */
     enum exec_reach (*reach_key)(void *ctx, struct exec *x, struct bytes key, bool is_write);
     /* As keyspace_link_observer.on_link. Keyspaces keep it, so set it before the first key. */
     void (*on_link)(void *ctx, struct bytes key, struct bytes other);

@@ -24,6 +24,10 @@ void key_links_clear(struct entry *e);
 /* False if the two keys can never have a valid link. */
 bool key_links_can_join(const struct exec *x, struct bytes a, struct bytes b);
 
+/* Asks whether the command may open this key, and sets x->needs_retry with EXEC_REACH_RETRY. For TRAIT_FINDS_KEYS,
+ * BYTES_NONE stands for all keys, which are never here while another node of a cluster has some. */
+enum exec_reach key_links_try(struct exec *x, struct bytes key, bool is_write);
+
 /* Returns true if the command may open this key. Otherwise the handler must return without a change: x->needs_retry is
  * set and it must leave no reply, or an error has been written. */
 bool key_links_reach(struct exec *x, struct bytes key, bool is_write) ATTR_MUST_USE;

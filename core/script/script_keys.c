@@ -101,7 +101,7 @@ static bool command_is_plain(const struct command *command) {
         if (command->keys[i].find != KEYFIND_RANGE)
             return false;
     return command->keyspec_count != 0 && !(command->flags & CMD_NOSCRIPT) &&
-           !command_has(command, TRAIT_FOLLOWS_LINKS) &&
+           !(command_has(command, TRAIT_FOLLOWS_LINKS) && command_has_type(command)) &&
            (command->scope == SCOPE_KEY || command->scope == SCOPE_SPLIT || command->scope == SCOPE_LEND);
 }
 
@@ -114,7 +114,7 @@ static bool is_plain_literal(struct script_value value) {
 }
 
 /* A container command has no key specifications, so it passes only with a literal subcommand. */
-static bool call_is_declared(const struct script_keys *proof, const struct script_values *arguments) {
+static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments) {
     if (!is_plain_literal(arguments->first[0]))
         return false;
     struct bytes words[2] = {arguments->first[0].text, arguments->first[1].text};
@@ -122,6 +122,7 @@ static bool call_is_declared(const struct script_keys *proof, const struct scrip
         command_names_find(proof->names, is_plain_literal(arguments->first[1]) ? 2 : 1, words);
     if (!command || !command_is_plain(command))
         return false;
+    proof->follows_links |= command_has(command, TRAIT_FOLLOWS_LINKS);
     for (int i = 0; i < command->keyspec_count; i++) {
         const struct command_keyspec *spec = &command->keys[i];
         for (size_t at = (size_t)spec->first; spec->last < 0 || at <= (size_t)spec->last;
@@ -188,7 +189,9 @@ void script_keys_assign(struct script_keys *proof, struct script_value target) {
     proof->doubts += target.kind != SCRIPT_VALUE_OTHER; /* I2 */
 }
 
-bool script_keys_are_declared(struct bytes text, const struct command_names *names) {
+enum script_proof script_keys_prove(struct bytes text, const struct command_names *names) {
     struct script_keys proof = {.names = names};
-    return lua_translate_parse(text, &proof) && proof.doubts == 0;
+    if (!lua_translate_parse(text, &proof) || proof.doubts != 0)
+        return SCRIPT_PROOF_NONE;
+    return proof.follows_links ? SCRIPT_PROOF_WITHOUT_LINKS : SCRIPT_PROOF_FULL;
 }

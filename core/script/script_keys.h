@@ -11,9 +11,15 @@
 
 struct command_names;
 
-/* True if every command that `text` can run takes its keys from KEYS, in the current database; false if not, if
- * unknown, or if `text` is not valid Lua. `names` is the rename-command mapping, or NULL. */
-bool script_keys_are_declared(struct bytes text, const struct command_names *names);
+/* Whether every command that a script can run takes its keys from KEYS, in the current database. */
+enum script_proof {
+    SCRIPT_PROOF_NONE,          /* no, unknown, or it is not valid Lua */
+    SCRIPT_PROOF_WITHOUT_LINKS, /* while no keys are linked (core/exec/key_links.h) */
+    SCRIPT_PROOF_FULL,
+};
+
+/* `names` is the rename-command mapping, or NULL. */
+enum script_proof script_keys_prove(struct bytes text, const struct command_names *names);
 
 /* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */
 
@@ -47,6 +53,7 @@ struct script_values {
 struct script_keys {
     const struct command_names *names;
     size_t doubts; /* it holds if none is left at the end */
+    bool follows_links;
 };
 
 void script_keys_append(struct script_values *values, struct script_value value);

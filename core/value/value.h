@@ -9,6 +9,7 @@
 #include "core/base/bytes.h"
 #include "core/value/data_type.h"
 
+struct command;
 struct config;
 struct cow;
 struct digest;
@@ -47,6 +48,9 @@ struct value_link_ops {
 
     /* True if the type's commands link a new key to others, whose names begin with its own. */
     bool (*has_defaults)(const struct config *config);
+
+    /* True if this call of a read command of the type, with TRAIT_FOLLOWS_LINKS, may open a linked key. */
+    bool (*is_read_followed)(const struct command *command, int argc, const struct bytes *argv);
 
     /* A write command of the type that passes its key to key_links_apply, and does nothing in Redis with arguments
      * that it does not know. */

@@ -5,8 +5,9 @@
  * key. Marks are never removed. A wrong one costs only time.
  *
  * A command that makes a link holds all clients and drains first (txn_global.h), so that no command in flight has been
- * routed without the mark. Scripts, RESTORE and a primary's commands do not. A command that they overtake, and that
- * then needs a key that it cannot reach, is refused with TRYAGAIN. Thread: any. */
+ * routed without the mark. A script that tries to make one is rolled back and stops all shards, and every script that
+ * does so holds the clients. A primary's commands do not drain, so a replica's readers assume a mark.
+ * Thread: any. */
 #pragma once
 
 #include "shards/runtime/server.h"
@@ -23,7 +24,16 @@ enum linked {
 /* engine_ops.on_link. */
 void linked_keys_note(void *ctx, struct bytes key, struct bytes other);
 
-/* False until the first link. */
+/* Frees server->linked_keys, which may be NULL. */
+void linked_keys_free(struct linked_keys *table);
+
+/* Call when a transaction that has held the clients and drained is about to run. */
+void linked_keys_note_drain(const struct server *server);
+
+/* False if no link exists or can be made before a command that is routed now has run. */
+bool linked_keys_may_exist(const struct server *server);
+
+/* False until the first link, or until the first command of a type with links is routed. */
 static inline bool linked_keys_are_in_use(const struct server *server) {
     return atomic_load_explicit(&server->linked_keys, memory_order_relaxed) != NULL;
 }

@@ -274,6 +274,18 @@ static void route_key(struct shard *shard, struct conn *conn, struct request *r,
     route_to(shard, conn, has_key ? shard_of_key(shard->server, r->argv[first]) : shard->index, r);
 }
 
+/* A request with linked keys has no hash: commit_end would take that for the only key that it reads or writes. */
+ATTR_NOINLINE static void route_linked(struct shard *shard, struct conn *conn, struct request *r,
+                                       const struct conn_request *parsed) {
+    enum linked linked = linked_keys_find(shard, r->command, r->argc, r->argv);
+    if (linked == LINKED_NONE)
+        route_key(shard, conn, r, parsed);
+    else if (linked == LINKED_LOCAL)
+        route_to(shard, conn, shard_of_key(shard->server, r->argv[r->command->keys[0].first]), r);
+    else
+        route_planned(shard, conn, r);
+}
+
 static void route_reply_error(struct shard *shard, struct conn *conn, const char *text) {
     struct resp_out out;
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
@@ -408,9 +420,8 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
                        const struct conn_request *parsed) {
     switch ((enum command_scope)r->command->scope) {
     case SCOPE_KEY:
-        if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)) &&
-            linked_keys_find(shard, r->command, r->argc, r->argv) >= LINKED_REMOTE)
-            route_planned(shard, conn, r);
+        if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
+            route_linked(shard, conn, r, parsed);
         else
             route_key(shard, conn, r, parsed);
         break;

@@ -76,7 +76,8 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
     struct request *r = p->request;
     struct plan_needs *needs = &p->needs;
     if (command_keys_find(r->command, r->argc, r->argv, &p->keys) && p->keys.count != 0) {
-        r->hash = keyhash_hash(r->argv[p->keys.index[0]], shard->engine.hash_seed);
+        if (LIKELY(!command_has(r->command, TRAIT_FOLLOWS_LINKS))) /* see route_linked */
+            r->hash = keyhash_hash(r->argv[p->keys.index[0]], shard->engine.hash_seed);
         needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
     }
     if (needs->shard_count == 1)
@@ -220,8 +221,14 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
 
 /* ---- starting ---- */
 
+/* Without an undo log, nothing keeps a script from linking keys. */
+static bool script_may_link(const struct shard *shard, const struct planned *p) {
+    return p->subject != 0 && linked_keys_are_in_use(shard->server) && shard->slots == NULL &&
+           !shard->engine.is_replica && request_may_write(p->request);
+}
+
 static void start_global(struct shard *shard, const struct planned *p) {
-    const struct request *r = p->request;
+    struct request *r = p->request;
     struct shard_set shards = plan_stops_all(&p->needs) ? server_all_shards(shard->server) : p->shards;
     shard_set_add_all(&shards, &p->needs.subscribers);
     for (int k = 0; k < p->keys.count; k++)
@@ -231,8 +238,11 @@ static void start_global(struct shard *shard, const struct planned *p) {
     if (r->slot_check != 0) /* it may be that of a channel */
         shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
     bool is_found = p->random != NULL && p->subject != 0 && !plan_stops_all(&p->needs); /* by attempts */
-    if (is_found && shard_set_count(&shards) == shard->server->shard_count)
+    bool stops_all = shard_set_count(&shards) == shard->server->shard_count;
+    if (is_found && stops_all)
         escalations_extend_streak(shard, p->subject);
+    if (stops_all && script_may_link(shard, p))
+        r->flags |= REQUEST_HOLDS_CLIENTS;
     txn_global_begin(shard, r, &shards, p->random);
 }
 

@@ -95,7 +95,7 @@ static struct script_text *store_insert(struct script_store *store, const struct
     memcpy(script->sha, from->sha, SHA1_HEX_BYTES);
     script->flags = from->flags;
     script->skip = from->skip;
-    script->is_declared = from->is_declared;
+    script->proof = from->proof;
     atomic_init(&script->refs, 2); /* the store's and the caller's */
     script->node.hash = script_store_sha_hash(from->sha);
     hashtable_add(&store->by_sha, &script->node);

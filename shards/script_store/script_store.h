@@ -11,6 +11,7 @@
 #include "core/base/link.h"
 #include "core/base/sha1.h"
 #include "core/ds/hashtable.h"
+#include "core/script/script_keys.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -24,9 +25,9 @@ enum {
 struct script_text {
     struct bytes text;
     char sha[SHA1_HEX_BYTES];
-    uint32_t flags;               /* enum script_flag */
-    size_t skip;                  /* length of the shebang line */
-    bool is_declared;             /* uses only declared keys; see script_keys.h */
+    uint32_t flags; /* enum script_flag */
+    size_t skip;    /* length of the shebang line */
+    enum script_proof proof;
     atomic_bool is_visible;       /* EVAL or SCRIPT LOAD has run; until then only routing knows it */
     atomic_bool is_reported;      /* the log says that it needs a global transaction */
     atomic_uint quick_runs;       /* in a row, up to SCRIPT_STORE_QUICK_RUNS */

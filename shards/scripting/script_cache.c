@@ -147,7 +147,7 @@ static struct script_entry *cache_get(struct script_cache *cache, struct bytes t
         return NULL;
     error->len = before;
     sha1_hex(text, script.sha);
-    script.is_declared = script_keys_are_declared(body_of(&script), cache->names);
+    script.proof = script_keys_prove(body_of(&script), cache->names);
     return cache_use(cache,
                      cache_add(cache, script_store_add(cache->store, &script, is_loaded), hash, function));
 }

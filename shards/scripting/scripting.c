@@ -8,6 +8,7 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
+#include "shards/request/linked_keys.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/functions.h"
@@ -274,13 +275,19 @@ static void scripting_report(struct shard *shard, const struct script_run *run,
                          : ", give them one hash tag, or set key-placement-prefixes (for BullMQ: bull:*:).");
 }
 
+/* `text` may be NULL. */
+static bool has_proof(const struct shard *shard, const struct script_text *text) {
+    return text != NULL && (text->proof == SCRIPT_PROOF_FULL || (text->proof == SCRIPT_PROOF_WITHOUT_LINKS &&
+                                                                 !linked_keys_may_exist(shard->server)));
+}
+
 void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
     if ((shard->slots && !scripting_admit_in_cluster(shard, run)) || !scripting_admit(shard, run))
         return;
     struct exec *x = run->x;
     struct undo undo;
     bool is_attempt = x->engines != NULL ? !shard_stops_all(shard) && x->undo == NULL : !x->is_nested;
-    bool has_undo = is_attempt && shard->server->shard_count > 1 && !(call->text && call->text->is_declared);
+    bool has_undo = is_attempt && shard->server->shard_count > 1 && !has_proof(shard, call->text);
     if (has_undo)
         undo_begin(&undo, x, scripting_subject(shard, run->is_function ? x->argv[1] : run->name));
     script_wait_begin(shard, x);
@@ -330,7 +337,7 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
     plan.may_be_long = text != NULL && !script_text_is_quick(text);
     if (text == NULL) /* an unknown script fails, unless it is loaded before it runs */
         plan.retry_subject = scripting_subject(shard, argv[1]);
-    else if (!text->is_declared)
+    else if (!has_proof(shard, text))
         plan.retry_subject = scripting_subject(shard, bytes_of(text->sha, SHA1_HEX_BYTES));
     return plan;
 }
@@ -340,8 +347,7 @@ bool scripting_is_declared(struct shard *shard, const struct command *command, c
         return true;
     if (command_has(command, TRAIT_CALLS_FUNCTION))
         return false;
-    const struct script_text *text = scripting_find(shard, command, argv);
-    return text != NULL && text->is_declared;
+    return has_proof(shard, scripting_find(shard, command, argv));
 }
 
 /* enum script_flag of what the command runs; 0 if it is unknown or the command runs no script. */

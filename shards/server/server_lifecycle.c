@@ -43,6 +43,7 @@
 #include "shards/recovery/recovery.h"
 #include "shards/recovery/reload.h"
 #include "shards/replication/replication.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/cycles.h"
@@ -254,7 +255,7 @@ void server_free(struct server *server) {
     script_store_deinit(server->scripts);
     function_store_deinit(server->functions);
     mem_free(server->executable);
-    mem_free(server->linked_keys);
+    linked_keys_free(server->linked_keys);
     tls_context_free(server->tls);
     mem_free(server->listeners->ports);
     mem_free(server->shutdown->draining);

@@ -16,6 +16,7 @@
 #include "shards/request/fanout.h"
 #include "shards/request/fanout_merge.h"
 #include "shards/request/key_list.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
 #include "shards/request/request_keys.h"
 #include "shards/request/undo_log.h"
@@ -56,6 +57,8 @@ static enum access nested_access_keys(const struct shard *shard, const struct ex
     if (request_needs_all_shards(call->command, call->argc, call->argv))
         return ACCESS_NEEDS_ALL;
     struct undo *undo = outer->undo;
+    if (undo != NULL && linked_keys_find(shard, call->command, call->argc, call->argv) == LINKED_NEW)
+        return ACCESS_NEEDS_ALL; /* and holds the clients */
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
@@ -106,6 +109,8 @@ enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bo
     struct shard *shard = ctx;
     if (x->host == NULL) /* loading, with all keys in one engine */
         return EXEC_REACH_HERE;
+    if (key.ptr == NULL)
+        return slot_check_has_all_keys(shard) ? EXEC_REACH_HERE : EXEC_REACH_NEVER;
     struct key_ref ref = {key, x->db, shard_of_key(shard->server, key)};
     enum exec_reach reach = nested_reach(shard, x, ref, is_write);
     /* A write would take the link to a key that has been migrated for stale. */

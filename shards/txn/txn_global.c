@@ -32,6 +32,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/drain.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/multi_batch.h"
 #include "shards/request/reply.h"
 #include "shards/request/request_keys.h"
@@ -370,6 +371,8 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_
     *ticks_out = 0;
     if (txn->holds_clients && !txn_retry_may_start(shard, &txn->request)) /* I7 */
         return false;
+    if (txn->holds_clients)
+        linked_keys_note_drain(shard->server);
     if (!execute_check_slot(shard, r, &txn->reply))
         return true;
     struct engine *engines[SHARDS_MAX];

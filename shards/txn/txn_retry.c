@@ -139,12 +139,17 @@ static bool admit_user(struct shard *shard, struct request *r) {
     return is_allowed || r->multi != NULL;
 }
 
+/* Scripts and EXEC check their writes themselves. */
+static const char *find_refusal(struct shard *shard, const struct request *r) {
+    bool is_write = (r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY);
+    return is_write ? write_check_find_late_refusal(shard) : NULL;
+}
+
 /* Returns false after replying with an error. */
 static bool admit(struct shard *shard, struct request *r) {
     if (!admit_user(shard, r))
         return false;
-    bool is_write = (r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY);
-    const char *refusal = is_write ? write_check_find_late_refusal(shard) : NULL;
+    const char *refusal = find_refusal(shard, r);
     if (refusal) {
         lock_wait_refuse(shard, r, bytes_cstr(refusal));
         return false;
@@ -168,7 +173,7 @@ bool txn_retry_may_start(struct shard *shard, struct request *r) {
     const struct conn *conn = r->to.conn;
     struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
     return conn->close_reason != CONN_CLOSED_BY_KILL && !acl_enforce_would_deny(shard, conn, &request) &&
-           write_check_find_late_refusal(shard) == NULL;
+           find_refusal(shard, r) == NULL;
 }
 
 struct txn_retry *txn_retry_take_due(struct shard *shard) {

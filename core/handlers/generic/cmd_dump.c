@@ -183,6 +183,16 @@ static void put_effect(struct key_view *kv, const struct restore *args) {
     effect_put(kv, argc, argv);
 }
 
+/* A payload of MIGRATE has links. They are kept in cluster mode, where they stay in one slot. Elsewhere the commands in
+ * flight would not be routed for them. Returns true if there were any to drop. */
+static bool drop_links(const struct exec *x, struct entry *e) {
+    if (!key_links_has_any(e) || !key_links_are_followed(x) || x->engine->is_replaying ||
+        x->engine->config->cluster_enabled)
+        return false;
+    key_links_clear(e);
+    return true;
+}
+
 /* RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
 void cmd_restore(struct exec *x) {
     struct restore args;
@@ -207,9 +217,13 @@ void cmd_restore(struct exec *x) {
             cmd_delete(&kv);
         return;
     }
+    bool is_unlinked = drop_links(x, e);
     enum key_overwrite overwrite = key_put_as_new(&kv, e);
     cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);
-    put_effect(&kv, &args);
+    if (is_unlinked)
+        cmd_effect_full_value(&kv);
+    else
+        put_effect(&kv, &args);
     exec_event(&kv, EVENT_GENERIC, "restore");
     key_publish_overwrite(&kv, overwrite);
 }

@@ -181,14 +181,18 @@ static struct bytes dest_name(struct bytes key, const struct ts_policy_rule *rul
     return buf_bytes(text);
 }
 
-static bool reach_dests(const struct key_view *kv, const struct ts_policy *policy, struct buf *text) {
+/* A command that was routed before the policy was set may not reach them. It then counts as the earlier of the two. */
+static bool reach_dests(const struct key_view *kv, struct ts_policy *policy, struct buf *text) {
+    struct exec *x = kv->x;
     for (unsigned i = 0; i < policy->count; i++) {
         struct bytes name = dest_name(kv->key, &policy->rules[i], text);
-        if (key_links_can_join(kv->x, kv->key, name) && !key_links_reach(kv->x, name, true) &&
-            !kv->x->needs_retry)
-            return false;
+        if (!key_links_can_join(x, kv->key, name) || key_links_try(x, name, true) != EXEC_REACH_NEVER)
+            continue;
+        if (x->engine->config->cluster_enabled)
+            return cmd_ts_fail(x, REPLY_ERR_LINK_UNREACHED);
+        policy->count = 0;
     }
-    return !kv->x->needs_retry;
+    return !x->needs_retry;
 }
 
 /* It gets the source's labels and two more. An existing key is left alone, and gets no rule. */

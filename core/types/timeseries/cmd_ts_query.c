@@ -54,7 +54,6 @@ static bool find_group(const struct lookup *r, struct match *match) {
 static bool keep_matches(struct lookup *r, const struct entry *const *entries, size_t count) {
     struct exec *x = r->x;
     const struct engine_ops *ops = &x->engine->ops;
-    size_t kept = 0;
     r->matches = mem_alloc((count + 1) * sizeof *r->matches);
     for (size_t i = 0; i < count; i++) {
         struct match match = {.entry = entries[i]};
@@ -63,18 +62,15 @@ static bool keep_matches(struct lookup *r, const struct entry *const *entries, s
         if (ops->may_read_key != NULL && !ops->may_read_key(ops->ctx, x, entry_key(match.entry)))
             return cmd_ts_fail(x, REPLY_ERR_TS_NOPERM);
         if (r->reducer == TS_AGGREGATOR_NONE || find_group(r, &match))
-            r->matches[kept++] = match;
+            r->matches[r->match_count++] = match;
     }
-    qsort(r->matches, kept, sizeof *r->matches, compare_matches);
-    for (size_t i = 0; i < kept; i++)
-        if (i == 0 || r->matches[i].entry != r->matches[r->match_count - 1].entry)
-            r->matches[r->match_count++] = r->matches[i];
+    qsort(r->matches, r->match_count, sizeof *r->matches, compare_matches);
     return true;
 }
 
 static bool search(struct lookup *r, const struct ts_filter *filter) {
     struct exec *x = r->x;
-    if (x->engine->config->cluster_enabled)
+    if (key_links_try(x, BYTES_NONE, false) != EXEC_REACH_HERE)
         return cmd_ts_fail(x, REPLY_ERR_TS_CLUSTER);
     struct buf entries = {0};
     for (unsigned i = 0; i < (x->engines != NULL ? x->engine->shard_count : 1); i++) {

@@ -1,4 +1,5 @@
 /* timeseries.c: the value_ops of a series. It has no digest, like Redis's. */
+#include "core/command/command.h"
 #include "core/types/timeseries/ts_series.h"
 
 static bool free_blocks(struct ts_blocks *list, size_t *effort_left) {
@@ -132,11 +133,19 @@ static bool link_has_defaults(const struct config *config) {
     return config->ts_compaction_policy != NULL;
 }
 
+static bool link_is_read_followed(const struct command *command, int argc, const struct bytes *argv) {
+    for (int at = 2; at < argc; at++)
+        if (bytes_is_word(argv[at], "latest"))
+            return true;
+    return command->id == COMMAND_TS_INFO;
+}
+
 static const struct value_link_ops link_ops = {
     .get = link_get,
     .is_target = link_is_target,
     .replace = link_replace,
     .has_defaults = link_has_defaults,
+    .is_read_followed = link_is_read_followed,
     .effect_name = "TS.ALTER",
 };
 

@@ -206,6 +206,93 @@ def test_the_index_follows_keys_and_counts_as_memory(new_server):
     wait_until(lambda: int(info(client, "used_memory")) - before > values + 50 * 200 * 64)
 
 
+def test_a_repeated_label_is_checked_once(new_server):
+    """Checking the series once for each of its labels would read 10^11 of them."""
+    client = new_server(shards=2).client()
+    run(client, [("TS.CREATE", "a", "LABELS", *("kind", "a") * 30000)])
+    assert client("TS.QUERYINDEX", "kind=a", *(f"other{i}=" for i in range(100))) == [b"a"]
+
+
+@pytest.mark.parametrize("loss", ["expiry", "eviction"])
+def test_a_rule_ends_when_one_of_its_keys_expires_or_is_evicted(new_server, loss):
+    server = new_server(shards=SHARDS, args=AOF)
+    client = server.client()
+    replica = new_server(shards=3, args=DEBUG | {"replicaof": f"127.0.0.1 {server.port}"}).client()
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    create_rule(client, SOURCE, FAR)
+    create_rule(client, NEAR, OTHER)
+    run(client, [("TS.ADD", key, time, 1) for key in (SOURCE, NEAR) for time in (1, 11)])
+    run(client, [("PEXPIRE", key, 1 if loss == "expiry" else 10**8) for key in (FAR, NEAR)])
+    if loss == "eviction":
+        run(client, ["CONFIG SET maxmemory-policy volatile-random maxmemory 1"])
+    wait_until(lambda: client("EXISTS", FAR, NEAR) == 0)
+    run(client, ["CONFIG SET maxmemory 0", f"TS.CREATE {FAR}", *(("TS.ADD", key, time, 1) for key in (SOURCE, NEAR) for time in (21, 31))])
+    assert client.pipeline(f"TS.RANGE {FAR} - + LATEST", f"TS.RANGE {OTHER} - + LATEST") == [[], [[0, "1"]]]
+    run(client, [f"TS.CREATERULE {SOURCE} {OTHER} AGGREGATION sum 10", f"TS.ADD {SOURCE} 41 2", f"TS.ADD {SOURCE} 51 1"])
+    assert client.do(f"TS.RANGE {OTHER} - +") == [[0, "1"], [40, "2"]]
+    wait_for_replicas(client)
+    wanted = describe(client)
+    server.kill()
+    assert describe(replica) == describe(server.start().client()) == wanted
+
+
+def test_restore_makes_no_rule(new_server):
+    """Commands in flight would not have been routed for it."""
+    source, server = new_server(shards=SHARDS).client(), new_server(shards=SHARDS, args=AOF)
+    create_rule(source)
+    run(source, [("MIGRATE", "127.0.0.1", server.port, "", 0, 10000, "KEYS", SOURCE, FAR)])
+    for _ in "running", "recovered":
+        fields = server.client()("TS.INFO", SOURCE)
+        assert fields[fields.index("rules") + 1] == []
+        server.kill()
+        server.start()
+
+
+def test_a_script_that_renames_keeps_its_proof_until_series_are_written(new_server):
+    client = new_server(shards=SHARDS).client()
+    rename = ("WATCH", "unchanged"), "MULTI", ("EVAL", "return redis.call('rename', KEYS[1], KEYS[2])", 2, SOURCE, OTHER), "EXEC"
+    run(client, [("SET", SOURCE, 1)])
+    with counting(client) as plain:
+        assert client.pipeline(*rename)[-1] == ["OK"]
+    assert plain.stopped == set()
+    create_rule(client)
+    assert client.pipeline(*rename, f"TS.ADD {OTHER} 1 5", f"TS.ADD {OTHER} 11 1", f"TS.GET {FAR}")[-4:] == [["OK"], 1, 11, [0, "5"]]
+
+
+@pytest.mark.parametrize("peer_module", ["timeseries"])
+@pytest.mark.parametrize("preamble", ["yes", "no"])
+def test_an_aof_of_redis(new_server, live_reference, peer_module, preamble, tmp_path):
+    args = {"appendonly": "yes", "aof-use-rdb-preamble": preamble}
+    redis = new_server(program=live_reference.program, args=live_reference.args | args, data_dir=tmp_path)
+    client = redis.client()
+    create_rule(client)
+    run(client, [f"TS.ALTER {SOURCE} LABELS kind a", f"TS.MADD {SOURCE} 1 1 {SOURCE} 12 2", "BGREWRITEAOF"])
+    wait_until(lambda: info(client, "aof_rewrite_in_progress") == info(client, "aof_rewrite_scheduled") == "0")
+    create_rule(client, NEAR, OTHER)
+    run(client, [*(("TS.ADD", key, time, time) for key in (SOURCE, NEAR) for time in (15, 25, 35, 3)), f"RENAME {OTHER} renamed",
+                 f"TS.INCRBY {NEAR} 2 TIMESTAMP 45", f"TS.DEL {NEAR} 20 29"])
+    wanted = describe(client)
+    assert redis.terminate() == 0
+    assert describe(new_server(shards=SHARDS, args=args, data_dir=tmp_path).client()) == wanted
+
+
+def test_mutated_arguments_get_one_reply_each(new_server, seed):
+    """The commands are those of the fuzz target's seed. Times stay small, so that replies do."""
+    client, rng = new_server(shards=2, args=DEBUG).client(), random.Random(seed)
+    lines = [line.split() for line in (ROOT / "test/fuzz/corpus/script/timeseries.lua").read_text().splitlines() if line.startswith("TS.")]
+    words = [word for line in lines for word in line[1:]] + ["", "-1"]
+
+    def mutate(line):
+        args = line[1:]
+        for _ in range(rng.randrange(3)):
+            at, word = rng.randrange(len(args) + 1), rng.choice(words)
+            args[at:at + rng.choice((0, 1, 1, 9))] = rng.choice(([], [word], [word], [word[:rng.randrange(4)] + rng.choice("=(),!")]))
+        return line[0], *args
+
+    for _ in range(10):
+        assert client.pipeline("FLUSHALL", *(mutate(line) for line in lines * 10), "PING")[-1] == "PONG"
+
+
 def test_label_queries_respect_key_permissions(new_server):
     client = new_server(shards=SHARDS).client()
     run(client, ["TS.CREATE mine LABELS kind a owner me", "TS.CREATE theirs LABELS kind a",
@@ -258,7 +345,7 @@ def test_cluster_mode_keeps_rules_in_a_slot_and_refuses_label_queries(new_server
     nodes = create_cluster(new_server, primaries=2)
     slot = nodes[0]("CLUSTER", "KEYSLOT", "{t}")
     owner, other = nodes if not isinstance(nodes[0]("TS.CREATE", "{t}x", "LABELS", "kind", "a"), Error) else nodes[::-1]
-    assert "not supported in cluster mode" in owner("TS.QUERYINDEX", "kind=a")
+    assert "not supported in cluster mode with several primaries" in owner("TS.QUERYINDEX", "kind=a")
     assert owner("CONFIG", "SET", "ts-compaction-policy", "sum:10m:0") == "OK"
     assert [owner("TS.ADD", "{t}s", time, 1) for time in (1, 11)] == [1, 11]
     assert not isinstance(other("CLUSTER", "MIGRATION", "IMPORT", slot, slot), Error)
@@ -270,6 +357,14 @@ def test_cluster_mode_keeps_rules_in_a_slot_and_refuses_label_queries(new_server
         assert other("MIGRATE", "127.0.0.1", owner.server.port, key, 0, 10000) == "OK"
         assert other("TS.ADD", "{t}s", 31, 1).code == wanted
     assert [owner(*command) for command in (["ASKING"], ["TS.ADD", "{t}s", 31, 1], ["ASKING"], ["TS.GET", "{t}s_SUM_10"])][-1] == [20, "1"]
+
+
+def test_the_only_primary_of_a_cluster_and_its_replica_answer_label_queries(new_server):
+    primary, replica = create_cluster(new_server, primaries=1, replicas=1)
+    assert [primary("TS.CREATE", key, "LABELS", "kind", "a") for key in "abcd"] == ["OK"] * 4
+    wanted = [b"a", b"b", b"c", b"d"]
+    assert primary("TS.QUERYINDEX", "kind=a") == primary("EVAL", "return redis.call('ts.queryindex', 'kind=a')", 0) == wanted
+    wait_until(lambda: replica("TS.QUERYINDEX", "kind=a") == wanted)
 
 
 def test_a_shard_port_answers_label_queries_in_full(new_server):

@@ -34,7 +34,9 @@ Test(script_keys, declared_keys_are_recognized) {
         "local t = {} t.key = 'x' local key = KEYS[1] redis.call('get', key)",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect(script_keys_are_declared(bytes_cstr(texts[i]), NULL), "%s", texts[i]);
+        cr_expect_eq(script_keys_prove(bytes_cstr(texts[i]), NULL), SCRIPT_PROOF_FULL, "%s", texts[i]);
+    cr_expect_eq(script_keys_prove(BYTES_LIT("redis.call('rename', KEYS[1], KEYS[2])"), NULL),
+                 SCRIPT_PROOF_WITHOUT_LINKS);
 }
 
 Test(script_keys, possible_undeclared_keys_are_detected) {
@@ -62,7 +64,7 @@ Test(script_keys, possible_undeclared_keys_are_detected) {
         "return redis.call('mset', KEYS[1], 1, 'x', 2)",
         "return redis.call('keys', '*')",
         "return redis.call('sort', KEYS[1], 'by', 'x*')",
-        "return redis.call('rename', KEYS[1], KEYS[2])",
+        "return redis.call('ts.get', KEYS[1])",
         "redis.call('select', 1) return redis.call('get', KEYS[1])",
         "return redis.call('flushall')",
         "return redis.call('sort_ro', KEYS[1], 'by', 'x*')",
@@ -78,7 +80,7 @@ Test(script_keys, possible_undeclared_keys_are_detected) {
         "return [[redis]] .. redis.call('get', [==[x]==])",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect_not(script_keys_are_declared(bytes_cstr(texts[i]), NULL), "%s", texts[i]);
+        cr_expect_not(script_keys_prove(bytes_cstr(texts[i]), NULL), "%s", texts[i]);
 }
 
 Test(script_keys, renamed_commands_are_judged_by_what_they_run) {
@@ -86,8 +88,8 @@ Test(script_keys, renamed_commands_are_judged_by_what_they_run) {
     const char *why;
     cr_assert(command_names_rename(names, BYTES_LIT("get"), BYTES_LIT("fetch"), &why));
     cr_assert(command_names_rename(names, BYTES_LIT("keys"), BYTES_LIT("get"), &why));
-    cr_expect(script_keys_are_declared(BYTES_LIT("redis.call('fetch', KEYS[1])"), names));
-    cr_expect_not(script_keys_are_declared(BYTES_LIT("redis.call('get', KEYS[1])"), names));
+    cr_expect(script_keys_prove(BYTES_LIT("redis.call('fetch', KEYS[1])"), names));
+    cr_expect_not(script_keys_prove(BYTES_LIT("redis.call('get', KEYS[1])"), names));
     command_names_free(names);
 }
 
@@ -226,7 +228,7 @@ Test(script_keys, a_script_with_a_proof_uses_no_other_key) {
         size_t kept = text.len;
         expand(&rng, i % 2 ? "@S " : "redis.pcall(@C) ", 0, &text);
         buf_put_char(&text, '\0');
-        bool has_proof = script_keys_are_declared(bytes_of(text.ptr, --text.len), NULL);
+        bool has_proof = script_keys_prove(bytes_of(text.ptr, --text.len), NULL);
         if (has_proof) {
             script_fixture_run(&fixture, text.ptr, keys, args);
             cr_assert_neq(fixture.run.stop, SCRIPT_NEEDS_RETRY, "%s", text.ptr);
