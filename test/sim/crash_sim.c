@@ -11,7 +11,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { CYCLES_MAX = 5, CYCLE_STEPS_MAX = 40000, FAILED_FSYNC_EVERY = 8, VECTORS_EVERY = 11 };
+enum {
+    CYCLES_MAX = 5,
+    CYCLE_STEPS_MAX = 40000,
+    FAILED_FSYNC_EVERY = 8,
+    VECTORS_EVERY = 11,
+    SERIES_EVERY = 7
+};
 
 static void add_workloads(struct harness *h) {
     unsigned count = 0;
@@ -23,6 +29,8 @@ static void add_workloads(struct harness *h) {
             harness_add_workload(h, harness_workloads[k], 500);
     if (only ? strcmp(workload_vectors.name, only) == 0 : h->seed % VECTORS_EVERY == 0)
         harness_add_workload(h, &workload_vectors, 500);
+    if (only ? strcmp(workload_series.name, only) == 0 : h->seed % SERIES_EVERY == 1)
+        harness_add_workload(h, &workload_series, 500);
     unsigned wanted = only ? 0 : 1 + (unsigned)rng_below(&h->rng, 4);
     for (unsigned i = 0; i < wanted; i++) {
         const struct workload *workload = harness_workloads[rng_below(&h->rng, count)];

@@ -17,6 +17,7 @@ enum {
     SHARDS_MOVES_STEP_NS = 100000,
     SHARDS_RARE_ONE_IN = 10,
     SHARDS_WALKS_ONE_IN = 12,
+    SHARDS_SERIES_ONE_IN = 15,
     SHARDS_ADMIN_ONE_IN = 7,
     SHARDS_NOISE_ONE_IN = 4,
     SHARDS_REPLICA_ONE_IN = 5,
@@ -78,6 +79,12 @@ static bool add_workloads(struct harness *h) {
     if (is_walking(h->seed)) {
         harness_add_workload(h, &workload_walks, 20);
         harness_add_workload(h, h->seed % 8 == 0 ? &workload_counters : &workload_registers, 10);
+        return true;
+    }
+    if (h->seed % SHARDS_SERIES_ONE_IN == 0 || h->seed % SHARDS_SERIES_ONE_IN == 4) {
+        bool has_replica = h->seed % SHARDS_REPLICA_ONE_IN == 0;
+        harness_add_workload(h, has_replica ? &workload_series_with_replica : &workload_series, 20);
+        harness_add_workload(h, &workload_registers, 10);
         return true;
     }
     unsigned count = 0;

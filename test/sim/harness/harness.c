@@ -2,11 +2,10 @@
 #include "test/sim/harness/harness.h"
 
 #include "core/base/mem.h"
-#include "core/value/digest.h"
-#include "core/value/entry_digest.h"
 #include "core/value/str.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/replication/replica_internal.h"
+#include "test/unit/content_digest.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -220,7 +219,7 @@ static void harness_add_entry(void *ctx, struct entry *e, uint64_t hash) {
         return;
     bool is_string = entry_type(e) == VALUE_STRING;
     if (!is_string)
-        entry_digest(&digest, e);
+        digest = content_digest(e);
     s->sum += harness_hash(harness_hash(s->db + 1, entry_key(e)),
                            is_string ? str_view(e, scratch) : bytes_of(digest.of, sizeof digest.of));
 }
