@@ -121,6 +121,33 @@ static const char *other_value(enum config_id id) {
     const struct config__row *row = &config__rows[id];
     if (row->flags & CONFIG_ONLY_DEFAULT)
         return NULL;
+    static const struct {
+        enum config_id id;
+        const char *text;
+    } table[] = {
+        {CONFIG_bind, "127.0.0.1 -::1"},
+        {CONFIG_rdma_bind, "127.0.0.1"},
+        {CONFIG_repl_redis_modules, "bf ReJSON"},
+        {CONFIG_requirepass, "some \\'text\""},
+        {CONFIG_masterauth, "secret"},
+        {CONFIG_replicaof, "host 6379"},
+        {CONFIG_unixsocketperm, "640"},
+        {CONFIG_oom_score_adj_values, "1 2 3"},
+        {CONFIG_shutdown_on_sigint, "nosave now force"},
+        {CONFIG_shutdown_on_sigterm, "save"},
+        {CONFIG_client_output_buffer_limit, "normal 1 2 3 slave 4 5 6 pubsub 7 1024 9"},
+        {CONFIG_maxmemory_clients, "7%"},
+        {CONFIG_save, "1 2 3 4"},
+        {CONFIG_latency_tracking_info_percentiles, "1.5 100"},
+        {CONFIG_notify_keyspace_events, "g$KE"},
+        {CONFIG_cluster_slot_stats_enabled, "cpu net"},
+        {CONFIG_ts_chunk_size_bytes, "48"},
+        {CONFIG_ts_ignore_max_val_diff, "0.5"},
+        {CONFIG_ts_compaction_policy, "avg:1M:30d;max:1h:0d"},
+    };
+    for (size_t i = 0; i < COUNT_OF(table); i++)
+        if (table[i].id == id)
+            return table[i].text;
     switch (row->kind) {
     case CONFIG__BOOL: return row->number ? "no" : "yes";
     case CONFIG__INT:
@@ -148,30 +175,6 @@ static const char *other_value(enum config_id id) {
                                                               : "some \\'text\"";
     case CONFIG__SPECIAL: break;
     }
-    static const struct {
-        enum config_id id;
-        const char *text;
-    } table[] = {
-        {CONFIG_bind, "127.0.0.1 -::1"},
-        {CONFIG_rdma_bind, "127.0.0.1"},
-        {CONFIG_repl_redis_modules, "bf ReJSON"},
-        {CONFIG_requirepass, "some \\'text\""},
-        {CONFIG_masterauth, "secret"},
-        {CONFIG_replicaof, "host 6379"},
-        {CONFIG_unixsocketperm, "640"},
-        {CONFIG_oom_score_adj_values, "1 2 3"},
-        {CONFIG_shutdown_on_sigint, "nosave now force"},
-        {CONFIG_shutdown_on_sigterm, "save"},
-        {CONFIG_client_output_buffer_limit, "normal 1 2 3 slave 4 5 6 pubsub 7 1024 9"},
-        {CONFIG_maxmemory_clients, "7%"},
-        {CONFIG_save, "1 2 3 4"},
-        {CONFIG_latency_tracking_info_percentiles, "1.5 100"},
-        {CONFIG_notify_keyspace_events, "g$KE"},
-        {CONFIG_cluster_slot_stats_enabled, "cpu net"},
-    };
-    for (size_t i = 0; i < COUNT_OF(table); i++)
-        if (table[i].id == id)
-            return table[i].text;
     cr_assert_fail("%s needs a value in this test", config_name(id));
     return NULL;
 }
