@@ -50,12 +50,13 @@ def test_resp3_returns_a_verbatim_string(server):
 
 
 def test_every_line_has_the_form_that_parsers_expect(client):
+    """As in Redis 8.8, the first word of an error is its code, even in the modules' errors that have none."""
     client("SET", "k", "v", "EX", "100")
     client("NOSUCHCOMMAND")
     text = client("INFO", "everything").decode()
     assert text.endswith("\r\n")
     for line in text.split("\r\n"):
-        assert re.fullmatch(r"|# [A-Za-z]+|[A-Za-z0-9_|.-]+:[^\r\n]*", line), line
+        assert re.fullmatch(r"|# [A-Za-z]+|([A-Za-z0-9_|.-]+|errorstat_[^\s:#]+):[^\r\n]*", line), line
 
 
 def test_server_section(server, client):
