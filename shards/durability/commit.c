@@ -301,8 +301,20 @@ uint64_t commit_await(struct shard *shard, const struct request *r, uint64_t lsn
     return lsn;
 }
 
+static inline bool has_reserved_lsn(const struct shard *shard) {
+    return shard->reservation != NULL && shard->reservation->lsn != 0;
+}
+
+/* The effects of a running write will get this LSN in end_effects. */
 uint64_t commit_await_all(struct shard *shard, const struct request *r) {
-    return commit_await(shard, r, commit_read_all_lsn(shard));
+    struct commit *commit = shard->commit;
+    uint64_t lsn = commit_read_all_lsn(shard);
+    bool is_logged = commit->is_running && shard->aof != NULL && aof_has_new_effects(shard);
+    if ((is_logged || commit->effects != 0) && !commit->is_part && (r->command->flags & CMD_WRITE)) {
+        uint64_t own = has_reserved_lsn(shard) ? shard->reservation->lsn : use_lsn(commit);
+        lsn = lsn_later(lsn, wait_for_own(shard, own | LSN_IS_REPLICATED, is_logged));
+    }
+    return commit_await(shard, r, lsn);
 }
 
 /* ---- effects ---- */
@@ -342,10 +354,6 @@ static void collect_hashes(struct shard *shard, const struct request *r) {
         commit->hash_count = ANY_KEY;
     else
         commit->hash_count = request_key_hashes(shard, r, commit->hashes, COMMIT_HASHES_MAX);
-}
-
-static inline bool has_reserved_lsn(const struct shard *shard) {
-    return shard->reservation != NULL && shard->reservation->lsn != 0;
 }
 
 void commit_begin(struct shard *shard, const struct request *r) {

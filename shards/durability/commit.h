@@ -156,7 +156,7 @@ uint64_t commit_read_all_lsn(const struct shard *shard);
  * with the reply. Call before any limit changes. */
 uint64_t commit_await(struct shard *shard, const struct request *request, uint64_t lsn) ATTR_MUST_USE;
 
-/* The same for a reply that may depend on any write so far. */
+/* The same for a reply that may depend on any write so far, and on the effects of its running command. */
 uint64_t commit_await_all(struct shard *shard, const struct request *request) ATTR_MUST_USE;
 
 /* On a coordinator: learns what shard `from` has committed, ahead of its notice, and releases those replies. */

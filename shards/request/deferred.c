@@ -47,7 +47,7 @@ static void deferred_deliver(struct shard *shard, struct message *message) {
 static void deferred_end_call(struct shard *shard, struct deferred *p) {
     deferred_pause(p);
     stats_record_deferred(shard, &p->request, &p->reply, p->ticks);
-    if (shard->has_lsns && (p->request.command->flags & (CMD_READONLY | CMD_WRITE)))
+    if (shard->has_lsns && p->lsn == 0 && (p->request.command->flags & (CMD_READONLY | CMD_WRITE)))
         p->lsn = shard->server->hooks->await_all(shard, &p->request);
     if (p->request.flags & REQUEST_IS_PART)
         fanout_clock_append(&p->part, shard->engine.now_ms, p->ticks, &p->reply);

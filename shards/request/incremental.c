@@ -16,6 +16,7 @@
 #include "shards/request/deferred.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/key_locks.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/runtime/task.h"
 #include "shards/runtime/yield.h"
@@ -81,6 +82,9 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     p->deferred = deferred_begin(x);
     deferred_pause(p->deferred);
     if (rest->keeps_key) {
+        if (shard
+                ->has_lsns) /* it takes effect now; later, a failed AOF or a demotion would not hold its reply */
+            p->deferred->lsn = shard->server->hooks->await_all(shard, &p->deferred->request);
         p->waiter.on_ready = incremental_on_key;
         p->waiter.use = command_may_write(x->command) ? LOCK_USE_REARRANGE : LOCK_USE_READ;
         uint64_t hash = keyhash_hash(x->argv[1], shard->engine.hash_seed) + INJECTED(NO_KEPT_LOCK);

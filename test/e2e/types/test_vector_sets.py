@@ -6,12 +6,16 @@ import struct
 import pytest
 
 from support.data_types import run
-from support.replication import DEBUG, start_replica, wait_for_replicas
-from support.resp import Error, encode
+from support.failpoints import failpoint_program
+from support.replication import DEBUG, RawReplica, start_replica, wait_for_replicas
+from support.resp import Error, encode, info_dict
 from support.wait import wait_for_info, wait_until
 
 MODULE_ID = bytes.fromhex("81bde72da2bb1eb400")
 WIDE_COUNT = 70  # comparing so many wide vectors is more work than a command does in one piece
+# Basalt converts 3,300 long numbers for each element, which takes some milliseconds in any build.
+SLOW_TERM = "1 in [" + ",".join([f"'1.{'1' * 290}e-300'"] * 33) + "]"
+SLOW_SEARCH = ("VSIM", "{v}", "ELE", 0, "TRUTH", "FILTER", " or ".join([SLOW_TERM] * 100))
 
 
 def floats(rng, count):
@@ -65,10 +69,8 @@ def begin(server, client, *commands):
 
 
 def begin_slow_search(server, client, elements):
-    """Basalt converts 3,300 long numbers for each element, which takes some milliseconds in any build."""
     run(client, [("VADD", "{v}", "VALUES", 1, 1, name, "EF", 1, "SETATTR", "{}") for name in range(elements)])
-    term = "1 in [" + ",".join([f"'1.{'1' * 290}e-300'"] * 33) + "]"
-    return begin(server, client, ("VSIM", "{v}", "ELE", 0, "TRUTH", "FILTER", " or ".join([term] * 100)), "marker")
+    return begin(server, client, SLOW_SEARCH, "marker")
 
 
 def test_a_long_search_and_those_who_wait_for_it_hold_up_nobody_else(new_server):
@@ -102,6 +104,36 @@ def test_a_write_that_waits_for_a_search_is_not_lost_in_a_failover(new_server):
     wait_for_info(replica, "replication", "role", "master")
     assert reply == 1 or reply.code == "READONLY"
     assert replica("VISMEMBER", "{v}", "new") == client("VISMEMBER", "{v}", "new") == (reply == 1)
+
+
+@pytest.mark.parametrize("has_waited", [False, True])
+def test_a_long_write_is_not_acknowledged_if_the_aof_fails(new_server, seed, has_waited):
+    rng = random.Random(seed)
+    client = new_server(program=failpoint_program(), shards=1, args=DEBUG | {"appendonly": "yes"}).client()
+    fill_wide(client, rng)
+    run(client, ["DEBUG FAILPOINT aof_write enospc"])
+    search = [("VSIM", "wide", "ELE", 0, "COUNT", 1000)] * has_waited
+    reply = client.pipeline(*search, add_wide(rng, "new"))[-1]
+    assert isinstance(reply, Error) and reply.code == "MISCONF"
+    run(client, ["DEBUG FAILPOINT aof_write off"])
+
+
+def test_a_long_search_does_not_show_a_write_that_a_demotion_leaves_unconfirmed(new_server):
+    server = new_server(shards=2, args={"repl-diskless-sync-delay": 0, "repl-redis8-version": "8.8", "repl-redis-modules": "vectorset"})
+    client = server.client()
+    run(client, [("VADD", "{v}", "VALUES", 1, 1, name, "EF", 1, "SETATTR", "{}") for name in range(60)])
+    silent_replica = RawReplica(server, options=("capa", "rdb-channel-repl"))
+    run(client, ["CONFIG SET min-replicas-to-ack 1"])
+    wait_for_info(client, "replication", "repl_acking_replicas", 1)
+    server.client().send("VREM", "{v}", 1)
+    wait_for_info(client, "everything", "held_replies", 1)
+    reader = server.client()
+    reader.send_raw(encode(*SLOW_SEARCH) + encode("SET", "{v}marker", 1))
+    wait_until(lambda: "cmdstat_set" in info_dict(client("INFO", "commandstats")))
+    run(client, ["REPLICAOF 127.0.0.1 1"])
+    reply = reader.reply()
+    assert isinstance(reply, Error) and reply.code == "UNCONFIRMED"
+    silent_replica.close()
 
 
 def test_a_long_command_outlasts_its_client_and_precedes_what_removes_its_key(new_server, seed):
