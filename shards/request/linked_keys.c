@@ -133,8 +133,9 @@ enum linked linked_keys__find(const struct shard *shard, const struct command *c
             : !is_write && !links_of((enum value_type)command->group)->is_read_followed(command, argc, argv))
         return LINKED_NONE;
     struct linked_keys *table = get_table(shard->server); /* I1 */
-    /* In cluster mode nothing drains, so a link may be made while the command waits for its key. */
-    if (shard->engine.config->cluster_enabled)
+    /* In cluster mode and with one shard nothing drains, so a link may be made while the command waits. */
+    if (shard->engine.config->cluster_enabled ||
+        (shard->server->shard_count == 1 && key_locks_has_barrier(&shard->locks)))
         return LINKED_LOCAL;
     if (command_has(command, TRAIT_MAKES_LINKS))
         return LINKED_NEW;

@@ -136,6 +136,16 @@ def test_a_long_search_does_not_show_a_write_that_a_demotion_leaves_unconfirmed(
     silent_replica.close()
 
 
+def test_a_rule_that_waits_for_a_search_keeps_later_commands_in_order(new_server, seed):
+    """The transaction is queued before the rule exists, and then waits for the second search."""
+    client = new_server(shards=1).client()
+    fill_wide(client, random.Random(seed))
+    run(client, ["TS.CREATE source", "TS.CREATE dest"])
+    search = ("VSIM", "wide", "ELE", 0, "COUNT", 1000)
+    assert run(client, [search, "TS.CREATERULE source dest AGGREGATION sum 10", search,
+                        "MULTI", "VCARD wide", "TS.MADD source 1 5 source 11 1", "EXEC", "TS.GET dest"])[-1] == [0, "5"]
+
+
 def test_a_long_command_outlasts_its_client_and_precedes_what_removes_its_key(new_server, seed):
     rng = random.Random(seed)
     server = new_server(shards=3, args=DEBUG)
