@@ -171,6 +171,7 @@ bool txn_retry_may_start(struct shard *shard, struct request *r) {
     if (r->multi != NULL)
         return admit_user(shard, r);
     const struct conn *conn = r->to.conn;
+    r->user = conn->acl_user_id; /* for the commands of a script */
     struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
     return conn->close_reason != CONN_CLOSED_BY_KILL && !acl_enforce_would_deny(shard, conn, &request) &&
            find_refusal(shard, r) == NULL;

@@ -146,6 +146,19 @@ def test_a_rule_that_waits_for_a_search_keeps_later_commands_in_order(new_server
                         "MULTI", "VCARD wide", "TS.MADD source 1 5 source 11 1", "EXEC", "TS.GET dest"])[-1] == [0, "5"]
 
 
+def test_a_script_that_waits_for_a_drain_gets_the_permissions_set_meanwhile(new_server):
+    """Once series are used, a script that stops all shards holds the clients first (ADR 180)."""
+    server = new_server(shards=2)  # ACL SETUSER waits for the search, which is on shard 0
+    admin, user = server.client(), server.client()
+    script = ("EVAL", "redis.call('dbsize') return redis.pcall('get', 'secret')", 0)
+    run(admin, ["TS.ADD series 1 1", "ACL SETUSER u on nopass +@all ~* &*"])
+    run(user, ["AUTH u x", script])
+    begin_slow_search(server, admin, 60)
+    server.client().send("ACL", "SETUSER", "u", "resetkeys")
+    wait_until(lambda: b"cmd=acl|setuser" in admin("CLIENT", "LIST"))
+    assert isinstance(user(*script), Error)
+
+
 def test_a_long_command_outlasts_its_client_and_precedes_what_removes_its_key(new_server, seed):
     rng = random.Random(seed)
     server = new_server(shards=3, args=DEBUG)
