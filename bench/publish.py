@@ -20,6 +20,7 @@ from lib import host, launch, report
 ALL = "--server {redis} --server {valkey} --server basalt --write"
 REDIS_ONLY = "--server {redis} --server basalt --write"
 MODULE_FAMILIES = [path.stem for path in sorted(host.ROOT.glob("bench/compare/families/*.py")) if "\nMODULE = " in host.read(path)]
+ROWS = {"vectorset": "--rows Q8"}  # each set takes minutes to build
 MODELLED = "'^(8 connections(, 250 ns|, no pipeline)?|Zipf|MGET of 10|64 connections(, (shard ports|full cache|AOF everysec|a .* replica))?)$'"
 
 # name of the data file: the command that writes it, relative to bench/
@@ -33,7 +34,7 @@ RUNS = {
     "tls": f"compare/tls.py {ALL}",
     "memory_sizes": f"memory/memory.py --sizes {ALL}",
     "memory_hashes": f"memory/memory.py --hashes {ALL}",
-    **{f"{family}_cpu": f"compare/data_types.py {family} {REDIS_ONLY}" for family in MODULE_FAMILIES},
+    **{f"{family}_cpu": f"compare/data_types.py {family} {REDIS_ONLY} {ROWS.get(family, '')}" for family in MODULE_FAMILIES},
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
     "replication": f"replication/replication.py {ALL} --shards 0",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",

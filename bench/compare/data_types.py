@@ -53,13 +53,20 @@ def run(server, commands, seed, options):
     return options.requests
 
 
+def used_bytes(server):
+    return int(server.info("memory")["used_memory"])
+
+
 def fill(server, steps, options):
+    """Returns the bytes for each of --count units."""
     server.call("FLUSHALL", "SYNC")
+    before = used_bytes(server)
     for step in steps if isinstance(steps, list) else [steps]:
         if callable(step):
             send(server, step(random.Random(0), options.count))
         else:
             run_template(server, step, options, requests=options.count, key_dist="sequential", connections=1, pipeline=64)
+    return (used_bytes(server) - before) / options.count
 
 
 def cpu_us(server, commands, seed, options):
@@ -88,10 +95,6 @@ def row(title, figures, show=lambda figure: f"{figure:,.2f}"):
     return [title, *map(show, figures), f"{figures[-1] / figures[0]:.2f} x" if figures[0] else ""]
 
 
-def used_bytes(server):
-    return int(server.info("memory")["used_memory"])
-
-
 def memory_rows(family, programs, options):
     for title, make in family.SHAPES.items():
         if not re.search(options.rows, title):
@@ -108,14 +111,15 @@ def memory_rows(family, programs, options):
 
 
 def workload_rows(family, servers, measure, options):
-    """Returns the rows of the costs and those of the other figures."""
-    costs, figures, seeds = [], [], itertools.count(1)
+    """Returns the rows of the sizes, the other figures and the costs. Without `measure`, only the sizes."""
+    sizes, figures, costs, seeds = [], [], [], itertools.count(1)
     for data, (steps, measured) in family.WORKLOADS.items():
         selected = {title: commands for name, commands in measured.items() if re.search(options.rows, title := f"{name}; {data}")}
         if not selected:
             continue
-        for server in servers:
-            fill(server, steps, options)
+        sizes.append(row(data, [fill(server, steps, options) for server in servers]))
+        if not measure:
+            continue
         for name, figure in getattr(family, "FIGURES", {}).get(data, {}).items():
             with contextlib.ExitStack() as stack:
                 clients = [stack.enter_context(Client(server.port, TIMEOUT_SECONDS)) for server in servers]
@@ -123,7 +127,7 @@ def workload_rows(family, servers, measure, options):
         for title, commands in selected.items():
             rounds = [[measure(server, commands, seed, options) for server in servers] for seed in itertools.islice(seeds, options.rounds)]
             costs.append(row(title, [statistics.median(column) for column in zip(*rounds)]))
-    return costs, figures
+    return sizes, figures, costs
 
 
 def parse_options():
@@ -152,20 +156,25 @@ def main():
     def publish(name, title, rows):
         report.publish_table(f"{options.family}_{name}", [title, *columns], rows, programs, options)
 
-    if options.only in (None, "memory"):
+    wants_sizes = options.only in (None, "memory")
+    if wants_sizes and hasattr(family, "SHAPES"):
         publish("memory", "bytes", list(memory_rows(family, programs, options)))
-    if options.only == "memory":
-        return
+        if options.only:
+            return
     with contextlib.ExitStack() as stack:
         if is_counting:
             options.profiles = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-instructions-")))
             for program in programs.values():
                 instructions.use_callgrind(program, options.profiles)
         servers = [stack.enter_context(started(name, program, family)) for name, program in programs.items()]
-        costs, figures = workload_rows(family, servers, instruction_count if is_counting else cpu_us, options)
+        measure = {"memory": None, "instructions": instruction_count}.get(options.only, cpu_us)
+        sizes, figures, costs = workload_rows(family, servers, measure, options)
+    if wants_sizes and not hasattr(family, "SHAPES"):
+        publish("memory", "bytes", sizes)
     if figures:
         publish("figures", "figure", figures)
-    publish(*(("instructions", "instructions per command") if is_counting else ("cpu", "server CPU, µs per command")), costs)
+    if measure:
+        publish(*(("instructions", "instructions per command") if is_counting else ("cpu", "server CPU, µs per command")), costs)
 
 
 if __name__ == "__main__":

@@ -52,7 +52,6 @@ def recall(dimension, *options):
 
 
 SETS = {f"{dimension} dimensions, {kind}": (dimension, kind) for dimension, kind in ((128, "Q8"), (768, "Q8"), (768, "NOQUANT"), (768, "BIN"))}
-SHAPES = {title: lambda rng, count, how=how: (count, fill(*how)(rng, count)) for title, how in SETS.items()}
 WORKLOADS = {
     title: (fill(dimension, kind), {"VSIM": searches(dimension), "VSIM NOTHREAD": searches(dimension, "NOTHREAD"), "VADD": additions(dimension, kind)})
     for title, (dimension, kind) in SETS.items()
