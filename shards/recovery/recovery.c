@@ -89,14 +89,14 @@ bool recovery_is_needed(const struct server *server) {
     return e != ERR_NOTFOUND;
 }
 
-struct manifest_search {
+struct aof_search {
     const char *own_name;
     bool has_own;
-    char other[NAME_MAX + 1]; /* the appendfilename of another manifest, or empty */
+    char other[NAME_MAX + 1]; /* the appendfilename of another AOF, or empty */
 };
 
-static void recovery_on_file(void *ctx, const char *file) {
-    struct manifest_search *search = ctx;
+static void recovery_on_manifest(void *ctx, const char *file) {
+    struct aof_search *search = ctx;
     const char *suffix = strrchr(file, '.');
     if (suffix == NULL || strcmp(suffix, ".manifest") != 0)
         return;
@@ -107,19 +107,34 @@ static void recovery_on_file(void *ctx, const char *file) {
         snprintf(search->other, sizeof search->other, "%.*s", (int)name.len, file);
 }
 
+/* Before version 7, Redis wrote one file in the working directory. */
+static void recovery_on_single_file(void *ctx, const char *file) {
+    struct aof_search *search = ctx;
+    const char *suffix = strrchr(file, '.');
+    if (strcmp(file, search->own_name) == 0)
+        search->has_own = true;
+    else if (suffix != NULL && strcmp(suffix, ".aof") == 0)
+        snprintf(search->other, sizeof search->other, "%s", file);
+}
+
 void recovery_report_unused_aof(struct server *server) {
     const struct config *config = server->config;
-    struct manifest_search search = {.own_name = config->appendfilename};
-    if (io_fs_list(recovery_fs(server), config->appenddirname, recovery_on_file, &search) != ERR_OK)
+    struct aof_search parts = {.own_name = config->appendfilename}, single = parts;
+    enum err e = io_fs_list(recovery_fs(server), config->appenddirname, recovery_on_manifest, &parts);
+    if (e != ERR_OK && e != ERR_NOTFOUND)
         return;
-    if (!config->appendonly && search.has_own)
+    if (!parts.has_own && io_fs_list(recovery_fs(server), ".", recovery_on_single_file, &single) != ERR_OK)
+        return;
+    bool has_own = parts.has_own || single.has_own;
+    const char *other = parts.other[0] != '\0' ? parts.other : single.other;
+    if (!config->appendonly && has_own)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "The AOF in %s is not loaded. To use it, restart with appendonly yes",
-                   config->appenddirname);
-    else if (config->appendonly && !search.has_own && search.other[0] != '\0')
+                   parts.has_own ? config->appenddirname : config->appendfilename);
+    else if (config->appendonly && !has_own && other[0] != '\0')
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "The AOF in %s is not loaded. To use it, restart with appendfilename %s",
-                   config->appenddirname, search.other);
+                   other == parts.other ? config->appenddirname : other, other);
 }
 
 void recovery_set_serving(struct recovery *r) {

@@ -154,12 +154,17 @@ def test_run_ha_leaves_running_nodes_alone(tmp_path):
 
 @pytest.mark.parametrize("changed, remedy", [({"appendonly": "no"}, "appendonly yes"),
                                              ({"appendfilename": "other.aof"}, "appendfilename appendonly.aof")])
-def test_a_start_that_leaves_the_aof_unloaded_says_so(new_server, changed, remedy):
-    """Redis 8.8 also starts empty, without a warning."""
+@pytest.mark.parametrize("is_single_file", [False, True])
+def test_a_start_that_leaves_the_aof_unloaded_says_so(new_server, changed, remedy, is_single_file):
+    """Redis 8.8 also starts empty, without a warning. The single file is the AOF of Redis 6."""
     settings = {"appendonly": "yes", "appendfilename": "appendonly.aof", "save": ""}
-    server = new_server(shards=2, args=settings)
-    assert server.client()("SET", "k", "v") == "OK"
-    server.terminate()
+    server = new_server(shards=2, args=settings, start=not is_single_file)
+    if is_single_file:
+        server.data_dir.mkdir(parents=True, exist_ok=True)
+        (server.data_dir / "appendonly.aof").write_bytes(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n")
+    else:
+        assert server.client()("SET", "k", "v") == "OK"
+        server.terminate()
     server.start(args=changed)
     assert server.client()("GET", "k") is None and f"is not loaded. To use it, restart with {remedy}" in server.log_since_start()
     server.terminate()
