@@ -15,6 +15,7 @@ void *sketch_new(const void *object, size_t bytes) {
 }
 
 void sketch_push(struct sketch *s, const void *part) {
+    must(s->count < UINT16_MAX);
     size_t used = (size_t)s->count * s->part_bytes, held = s->parts != NULL ? mem_usable(s->parts) : 0;
     if (s->parts == NULL || s->cow != NULL || used + s->part_bytes > held) { /* I1 */
         char *parts = mem_alloc_tight(used + (size_t)(s->count / 2 + 1) * s->part_bytes);

@@ -19,11 +19,12 @@ struct sketch {
     struct cow *cow;
     char *parts;
     size_t bytes;   /* allocated, including the object */
-    uint32_t count; /* of parts; at least 1 in a stored value */
-    uint32_t part_bytes;
+    uint16_t count; /* of parts; at least 1 in a stored value */
+    uint16_t part_bytes;
+    uint32_t depth; /* rows of the first array; 0 if the type has none */
 };
 
-/* Gives a copy of the `bytes` bytes of `object`, whose sketch is zero except for part_bytes. */
+/* Gives a copy of the `bytes` bytes of `object`, whose sketch is zero except for part_bytes and depth. */
 void *sketch_new(const void *object, size_t bytes);
 
 static inline const void *sketch_part(const struct sketch *s, size_t index) {
@@ -59,7 +60,7 @@ static inline const void *sketch_read(const struct cow *cow, struct sketch_array
     return cow_read_page(cow, sketch_view(array), offset - within).ptr + within;
 }
 
-/* Appends a copy of a part, and takes its array. */
+/* Appends a copy of a part, and takes its array. There can be UINT16_MAX parts. */
 void sketch_push(struct sketch *s, const void *part);
 
 /* Frees the last part. */

@@ -17,7 +17,7 @@ static void create(struct cmd_sketch *c, int64_t width, int64_t depth) {
         cmd_sketch_refuse(c);
         return;
     }
-    c->object = cms_new(counters, (uint64_t)width, 0);
+    c->object = cms_new(counters, (uint32_t)depth, 0);
     cmd_sketch_commit(c);
     char text[2][NUM_INT_TEXT_MAX];
     struct bytes argv[] = {BYTES_LIT("CMS.INITBYDIM"), c->kv.key,
@@ -98,8 +98,8 @@ void cmd_cms_info(struct exec *x) {
     if (s == NULL)
         return;
     resp_map(x->out, 3);
-    cmd_sketch_reply_field(x, "width", s->width);
-    cmd_sketch_reply_field(x, "depth", cms_depth(s));
+    cmd_sketch_reply_field(x, "width", cms_width(s));
+    cmd_sketch_reply_field(x, "depth", s->sketch.depth);
     cmd_sketch_reply_field(x, "count", s->total);
 }
 
@@ -113,8 +113,9 @@ static bool read_sources(struct exec *x, const struct cms *dest, struct cms_sour
             return false;
         const struct cms *s = sources[i].sketch =
             cmd_sketch_read(x, x->argv[3 + i], VALUE_CMS, REPLY_ERR_CMS_MISSING);
-        if (s == NULL || !cmd_require(x, s->width == dest->width && cms_depth(s) == cms_depth(dest),
-                                      REPLY_ERR_CMS_DIMENSIONS))
+        if (s == NULL ||
+            !cmd_require(x, cms_width(s) == cms_width(dest) && s->sketch.depth == dest->sketch.depth,
+                         REPLY_ERR_CMS_DIMENSIONS))
             return false;
     }
     return true;

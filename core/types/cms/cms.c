@@ -4,8 +4,8 @@
 #include "core/base/murmur.h"
 #include "core/base/num.h"
 
-struct cms *cms_new(struct sketch_array counters, uint64_t width, uint64_t total) {
-    struct cms init = {.sketch.part_bytes = sizeof counters, .width = width, .total = total};
+struct cms *cms_new(struct sketch_array counters, uint32_t depth, uint64_t total) {
+    struct cms init = {.sketch = {.part_bytes = sizeof counters, .depth = depth}, .total = total};
     struct cms *s = sketch_new(&init, sizeof init);
     sketch_push(&s->sketch, &counters);
     return s;
@@ -19,15 +19,16 @@ static size_t cells_of(const struct cms *s) {
     return sketch_array(&s->sketch, 0).len / sizeof(uint32_t);
 }
 
-static inline size_t index_of(const struct cms *s, struct bytes item, uint32_t row) {
-    return row * s->width + murmur_32(item, row) % s->width;
+static inline size_t index_of(uint64_t width, struct bytes item, uint32_t row) {
+    return row * width + murmur_32(item, row) % width;
 }
 
 uint32_t cms_query(const struct cms *s, struct bytes item) {
     const uint32_t *counters = counters_of(s);
     uint32_t least = UINT32_MAX;
-    for (uint32_t row = 0; row * s->width < cells_of(s); row++) {
-        uint32_t count = counters[index_of(s, item, row)];
+    uint64_t width = cms_width(s);
+    for (uint32_t row = 0; row < s->sketch.depth; row++) {
+        uint32_t count = counters[index_of(width, item, row)];
         least = count < least ? count : least;
     }
     return least;
@@ -36,9 +37,10 @@ uint32_t cms_query(const struct cms *s, struct bytes item) {
 uint32_t cms_add(struct cms *s, struct bytes item, uint64_t increment) {
     struct sketch_array counters = sketch_array(&s->sketch, 0);
     uint32_t least = UINT32_MAX;
-    for (uint32_t row = 0; row * s->width < cells_of(s); row++) {
+    uint64_t width = cms_width(s);
+    for (uint32_t row = 0; row < s->sketch.depth; row++) {
         uint32_t *count =
-            sketch_edit(&s->sketch, counters, index_of(s, item, row) * sizeof least, sizeof least);
+            sketch_edit(&s->sketch, counters, index_of(width, item, row) * sizeof least, sizeof least);
         *count = increment < UINT32_MAX - *count ? *count + (uint32_t)increment : UINT32_MAX;
         least = *count < least ? *count : least;
     }
@@ -77,8 +79,9 @@ bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
 static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
     const struct cms *s = object;
     sketch_check(&s->sketch, 0);
-    must(cms_depth(s) != 0);
-    must(sketch_len(&s->sketch) == s->width * cms_depth(s) * sizeof(uint32_t));
+    must(s->sketch.depth != 0);
+    must(cms_width(s) != 0);
+    must(sketch_len(&s->sketch) == cms_width(s) * s->sketch.depth * sizeof(uint32_t));
 }
 
 const struct value_ops cms_value_ops = SKETCH_VALUE_OPS(check);

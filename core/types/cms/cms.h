@@ -6,15 +6,14 @@
 
 struct cms {
     struct sketch sketch; /* one array: the counters, row by row */
-    uint64_t width;
-    uint64_t total; /* of all increments; it wraps around */
+    uint64_t total;       /* of all increments; it wraps around */
 };
 
-/* Gives a sketch that takes `counters`, which are whole rows, at least one and at most UINT32_MAX. */
-struct cms *cms_new(struct sketch_array counters, uint64_t width, uint64_t total);
+/* Gives a sketch that takes `counters`, which are `depth` rows, at least one. */
+struct cms *cms_new(struct sketch_array counters, uint32_t depth, uint64_t total);
 
-static inline uint64_t cms_depth(const struct cms *s) {
-    return sketch_array(&s->sketch, 0).len / sizeof(uint32_t) / s->width;
+static inline uint64_t cms_width(const struct cms *s) {
+    return sketch_array(&s->sketch, 0).len / sizeof(uint32_t) / s->sketch.depth;
 }
 
 /* The least of the item's counters. */

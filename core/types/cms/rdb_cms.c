@@ -10,8 +10,8 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
     const struct cms *s = entry_object(saver->entry);
     struct rdb_array_cursor *at = RDB_SAVER_CURSOR(saver, struct rdb_array_cursor);
     if (!at->is_begun) {
-        rdb_module_put_uint(w, s->width);
-        rdb_module_put_uint(w, cms_depth(s));
+        rdb_module_put_uint(w, cms_width(s));
+        rdb_module_put_uint(w, s->sketch.depth);
         rdb_module_put_uint(w, s->total);
     }
     return rdb_module_put_array(saver, w, sketch_view(sketch_array(&s->sketch, 0)), at, bytes_max);
@@ -27,7 +27,7 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     struct sketch_array counters = rdb_module_get_array(r, len);
     if (counters.data == NULL)
         return NULL;
-    return sketch_entry_new(how->key, VALUE_CMS, cms_new(counters, width, total), how->expire_ms);
+    return sketch_entry_new(how->key, VALUE_CMS, cms_new(counters, (uint32_t)depth, total), how->expire_ms);
 }
 
 const struct rdb_type_ops rdb_cms_ops = {.save_step = save_step, .load = load};

@@ -294,7 +294,8 @@ void cmd_cf_info(struct exec *x) {
         return;
     resp_map(x->out, 8);
     cmd_sketch_reply_field(x, "Size",
-                           REDIS_CHAIN_BYTES + f->sketch.count * REDIS_TABLE_BYTES + sketch_len(&f->sketch));
+                           REDIS_CHAIN_BYTES + (uint64_t)f->sketch.count * REDIS_TABLE_BYTES +
+                               sketch_len(&f->sketch));
     cmd_sketch_reply_field(x, "Number of buckets", cuckoo_buckets(f, 0));
     cmd_sketch_reply_field(x, "Number of filters", f->sketch.count);
     cmd_sketch_reply_field(x, "Number of items inserted", f->items);

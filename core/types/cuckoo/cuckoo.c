@@ -201,7 +201,7 @@ static void compact(struct cuckoo *c, bool is_thorough) {
                           : NULL;
     for (size_t table = c->sketch.count - 1; table > 0; table--) {
         bool is_empty = drain(c, table, known);
-        if (is_empty && table == c->sketch.count - 1)
+        if (is_empty && table + 1 == c->sketch.count)
             sketch_pop(&c->sketch);
         else if (!is_thorough)
             break;

@@ -159,7 +159,7 @@ void cmd_topk_info(struct exec *x) {
     resp_map(x->out, 4);
     cmd_sketch_reply_field(x, "k", t->k);
     cmd_sketch_reply_field(x, "width", t->width);
-    cmd_sketch_reply_field(x, "depth", t->depth);
+    cmd_sketch_reply_field(x, "depth", t->sketch.depth);
     RESP_SIMPLE_LIT(x->out, "decay");
     resp_double(x->out, t->decay);
 }

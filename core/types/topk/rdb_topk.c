@@ -49,7 +49,7 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
     if (!saver->is_begun) {
         rdb_module_put_uint(w, t->k);
         rdb_module_put_uint(w, t->width);
-        rdb_module_put_uint(w, t->depth);
+        rdb_module_put_uint(w, t->sketch.depth);
         rdb_module_put_double(w, t->decay);
         saver->is_begun = true;
     }

@@ -20,7 +20,7 @@ struct topk *topk_new(struct sketch_array cells, struct sketch_array leaders, ui
                         .decay = decay,
                         .k = (uint32_t)(leaders.len / sizeof(struct topk_leader)),
                         .width = width,
-                        .depth = (uint32_t)(cells.len / sizeof(struct topk_cell) / width)};
+                        .sketch.depth = (uint32_t)(cells.len / sizeof(struct topk_cell) / width)};
     struct topk *t = sketch_new(&init, sizeof init);
     sketch_push(&t->sketch, &cells);
     sketch_push(&t->sketch, &leaders);
@@ -89,7 +89,7 @@ static void collide(struct topk *t, struct topk_cell *cell, uint32_t fingerprint
 uint32_t topk_add(struct topk *t, struct bytes item, uint32_t increment) {
     struct sketch_array cells = sketch_array(&t->sketch, TOPK_CELLS);
     uint32_t fingerprint = topk_fingerprint(item), most = 0;
-    for (uint32_t row = 0; row < t->depth; row++) {
+    for (uint32_t row = 0; row < t->sketch.depth; row++) {
         struct topk_cell *cell = sketch_edit(&t->sketch, cells, cell_offset(t, item, row), sizeof *cell);
         if (cell->count == 0)
             *cell = (struct topk_cell){fingerprint, increment};
@@ -172,7 +172,7 @@ bool topk_has(const struct topk *t, struct bytes item) {
 uint32_t topk_count(const struct topk *t, struct bytes item) {
     struct sketch_array cells = sketch_array(&t->sketch, TOPK_CELLS);
     uint32_t fingerprint = topk_fingerprint(item), most = 0;
-    for (uint32_t row = 0; row < t->depth; row++) {
+    for (uint32_t row = 0; row < t->sketch.depth; row++) {
         const struct topk_cell *cell = (const void *)(cells.data + cell_offset(t, item, row));
         if (cell->fingerprint == fingerprint && cell->count > most)
             most = cell->count;
@@ -235,9 +235,10 @@ static void ops_check(const void *object, ATTR_UNUSED uint8_t encoding) {
     for (uint32_t i = 0; i < t->k; i++)
         name_bytes += topk_leaders(t)[i].name != NULL ? mem_usable(topk_leaders(t)[i].name) : 0;
     sketch_check(&t->sketch, name_bytes); /* I1 */
-    must(t->k != 0 && t->depth != 0);
+    must(t->k != 0 && t->sketch.depth != 0);
     must(t->decay > 0 && t->decay <= 1);
-    must(sketch_array(&t->sketch, TOPK_CELLS).len == (size_t)t->width * t->depth * sizeof(struct topk_cell));
+    must(sketch_array(&t->sketch, TOPK_CELLS).len ==
+         (size_t)t->width * t->sketch.depth * sizeof(struct topk_cell));
 }
 
 const struct value_ops topk_value_ops = {

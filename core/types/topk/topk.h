@@ -21,7 +21,7 @@ enum { TOPK_CELLS, TOPK_LEADERS };
 struct topk {
     struct sketch sketch;
     double decay; /* a collision decrements a count c with probability decay^c; above 0 and at most 1 */
-    uint32_t k, width, depth;
+    uint32_t k, width;
     uint32_t draws; /* random numbers used so far; it determines the next, so replicas draw the same */
 };
 
