@@ -108,6 +108,13 @@ void cmd_sketch_effect(struct cmd_sketch *c, int argc, bool is_changed) {
 
 /* ---- arguments ---- */
 
+const char *cmd_sketch_find_excess(const void *object, const struct config *config) {
+    const struct sketch *s = object;
+    if (sketch_len(s) > config->probabilistic_max_bytes)
+        return "probabilistic-max-bytes";
+    return s->depth > CMD_SKETCH_DEPTH_MAX ? "depth" : NULL;
+}
+
 bool cmd_sketch_arg_count(struct exec *x, int i, int64_t max, enum reply_err err, int64_t *value_out) {
     return cmd_arg_int_or(x, i, value_out, err) && cmd_require(x, *value_out > 0 && *value_out <= max, err);
 }

@@ -68,6 +68,9 @@ static inline int64_t cmd_sketch_limit(const struct exec *x, int64_t max) {
     return exec_is_replay(x) ? UINT32_MAX : max;
 }
 
+/* An rdb_type_ops.find_excess for the limits that all these types have. */
+const char *cmd_sketch_find_excess(const void *object, const struct config *config);
+
 /* Parses argv[i] as an integer from 1 to `max`. */
 bool cmd_sketch_arg_count(struct exec *x, int i, int64_t max, enum reply_err err,
                           int64_t *value_out) ATTR_MUST_USE;

@@ -4,6 +4,7 @@
 
 #include "core/rdb/rdb_value.h"
 
+struct config;
 struct rdb_window;
 
 /* One RDB type in which a data type can be stored. */
@@ -20,7 +21,7 @@ struct rdb_module_versions {
     uint16_t written;
 };
 
-/* A module type (rdb_module.h) sets only `module_versions`, `save_step` and `load`. */
+/* A module type (rdb_module.h) sets only `module_versions`, `save_step`, `load` and `find_excess`. */
 struct rdb_type_ops {
     const struct rdb_form *forms;
     struct rdb_module_versions module_versions;
@@ -39,6 +40,10 @@ struct rdb_type_ops {
      * or a changed *result_out; the caller then frees the result, which may be NULL. */
     struct entry *(*load)(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
                           enum rdb_loaded *result_out);
+
+    /* `load` accepts whatever Redis may have saved. This names a limit of the type's commands that a loaded object
+     * exceeds, or returns NULL. A client may not RESTORE such a value (ADR 178). May be NULL. */
+    const char *(*find_excess)(const void *object, const struct config *config);
 
     /* As rdb_skip, for a form without a layout. */
     void (*skip)(struct rdb_window *w);

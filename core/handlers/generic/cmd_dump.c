@@ -9,6 +9,7 @@
 #include "core/handlers/opts.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_module.h"
+#include "core/rdb/rdb_types.h"
 
 /* DUMP key. As in Redis, the payload has no links to other keys. */
 void cmd_dump(struct exec *x) {
@@ -131,6 +132,17 @@ static bool reply_module(struct exec *x) {
     return true;
 }
 
+/* Replies that the value exceeds a limit of its type's commands. False if it does not, and in a replay. */
+static bool reply_excess(struct exec *x, const struct entry *e) {
+    const struct rdb_type_ops *ops = data_type_get(entry_type(e))->rdb;
+    if (ops->find_excess == NULL || exec_is_replay(x))
+        return false;
+    const char *limit = ops->find_excess(entry_object(e), x->engine->config);
+    if (limit != NULL)
+        resp_errorf(x->out, "ERR the value exceeds a limit: %s", limit);
+    return limit != NULL;
+}
+
 /* Gives the entry deserialized from argv[3]. Returns NULL after replying with an error. */
 static struct entry *read_payload(struct exec *x, const struct restore *args) {
     if (!(x->engine->is_checksum_skipped ? rdb_dump_has_min_length(x->argv[3])
@@ -148,7 +160,10 @@ static struct entry *read_payload(struct exec *x, const struct restore *args) {
         cmd_reply_no_memory(x);
     else if (result != RDB_LOADED && !reply_module(x))
         reply_corrupt(x);
-    return e;
+    if (e == NULL || !reply_excess(x, e))
+        return e;
+    entry_free(e);
+    return NULL;
 }
 
 void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t idle_seconds,

@@ -9,6 +9,7 @@
  *   unsigned  bits, power
  *   string    the bits, lowest of each byte first
  *   unsigned  items */
+#include "core/handlers/cmd_sketch.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/bloom/bloom.h"
@@ -77,4 +78,5 @@ const struct rdb_type_ops rdb_bloom_ops = {
     .module_versions = {.oldest = 4, .newest = 4, .written = 4},
     .save_step = save_step,
     .load = load,
+    .find_excess = cmd_sketch_find_excess,
 };

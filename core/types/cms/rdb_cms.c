@@ -2,6 +2,7 @@
  *
  *   unsigned  width, depth, total
  *   string    the counters, row by row, little-endian */
+#include "core/handlers/cmd_sketch.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/cms/cms.h"
@@ -30,4 +31,5 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     return sketch_entry_new(how->key, VALUE_CMS, cms_new(counters, (uint32_t)depth, total), how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_cms_ops = {.save_step = save_step, .load = load};
+const struct rdb_type_ops rdb_cms_ops = {
+    .save_step = save_step, .load = load, .find_excess = cmd_sketch_find_excess};

@@ -9,8 +9,6 @@
 
 enum {
     CAPACITY_MAX = 1 << 30,
-    /* As in Redis, cf-max-expansions is checked before a command. This bounds the work for each item within it. */
-    COMMAND_TABLES_MAX = 1024,
     /* An item can cost 65,535 evictions in however small a filter. A command may make this many, and more per item. */
     COMMAND_EVICTIONS_MAX = 1 << 22,
     ITEM_EVICTIONS_MAX = 512,
@@ -48,6 +46,11 @@ static struct settings default_settings(const struct exec *x) {
 /* ---- creating ---- */
 
 static bool push_table(struct cmd_sketch *c, uint64_t buckets) {
+    const struct exec *x = c->kv.x;
+    const struct sketch *tables = c->object;
+    c->refusal = REPLY_ERR_CUCKOO_EXPANSIONS;
+    if (tables->count >= cuckoo_client_tables_max(x->engine->config->cf_max_expansions) && !exec_is_replay(x))
+        return false;
     struct cuckoo *filter = c->object;
     struct sketch_array slots = cmd_sketch_alloc(c, buckets, filter->shape.bucket_size);
     if (slots.data != NULL)
@@ -126,7 +129,6 @@ enum added { FULL = -1, PRESENT, ADDED, REFUSED };
 
 static enum added add_item(struct cmd_sketch *c, struct bytes item, unsigned mode, uint64_t *evictions) {
     struct cuckoo *filter = c->object;
-    const struct exec *x = c->kv.x;
     uint64_t hash = cuckoo_hash(item);
     if ((mode & ADD_UNIQUE) && cuckoo_has(filter, hash))
         return PRESENT;
@@ -136,10 +138,6 @@ static enum added add_item(struct cmd_sketch *c, struct bytes item, unsigned mod
     c->refusal = REPLY_ERR_CUCKOO_FULL;
     if (buckets == 0)
         return mode & ADD_ARRAY ? FULL : REFUSED;
-    c->refusal = REPLY_ERR_CUCKOO_EXPANSIONS;
-    if (filter->sketch.count >= COMMAND_TABLES_MAX &&
-        filter->sketch.count >= (unsigned)x->engine->config->cf_max_expansions && !exec_is_replay(x))
-        return REFUSED;
     return push_table(c, buckets) && cuckoo_add(filter, hash, evictions) ? ADDED : REFUSED;
 }
 

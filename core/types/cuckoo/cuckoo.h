@@ -33,6 +33,12 @@ static inline uint64_t cuckoo_buckets(const struct cuckoo *c, size_t index) {
     return (slots & -slots) >> __builtin_ctz(c->shape.bucket_size);
 }
 
+/* The tables that a client may give a chain, which bounds the work for each item. As in Redis, cf-max-expansions itself
+ * is checked only before a command. */
+static inline uint64_t cuckoo_client_tables_max(int64_t max_expansions) {
+    return max_expansions > 1024 ? (uint64_t)max_expansions : 1024;
+}
+
 /* Validates an untrusted shape and number of buckets of the first table. */
 bool cuckoo_shape_is_valid(struct cuckoo_shape shape, uint64_t buckets);
 

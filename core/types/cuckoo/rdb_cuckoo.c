@@ -4,6 +4,7 @@
  * and for each table
  *   unsigned  buckets
  *   string    the slots */
+#include "core/handlers/cmd_sketch.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/cuckoo/cuckoo.h"
@@ -52,8 +53,16 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     return sketch_entry_new(how->key, VALUE_CUCKOO, c, how->expire_ms);
 }
 
+static const char *find_excess(const void *object, const struct config *config) {
+    const struct cuckoo *c = object;
+    return c->sketch.count > cuckoo_client_tables_max(config->cf_max_expansions)
+               ? "cf-max-expansions"
+               : cmd_sketch_find_excess(object, config);
+}
+
 const struct rdb_type_ops rdb_cuckoo_ops = {
     .module_versions = {.oldest = 4, .newest = 4, .written = 4},
     .save_step = save_step,
     .load = load,
+    .find_excess = find_excess,
 };

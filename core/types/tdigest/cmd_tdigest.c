@@ -6,8 +6,7 @@
 
 enum {
     DEFAULT_COMPRESSION = 100,
-    COMPRESSION_MAX = 100000, /* an addition takes O(compression) */
-    REDIS_HEADER_BYTES = 80,  /* TDIGEST.INFO reports the size that the digest has in Redis */
+    REDIS_HEADER_BYTES = 80, /* TDIGEST.INFO reports the size that the digest has in Redis */
 };
 
 static const struct tdigest *read_digest(struct exec *x, int i) {
@@ -19,7 +18,9 @@ static const struct tdigest *read_digest(struct exec *x, int i) {
 static bool parse_compression(struct exec *x, int i, int64_t *value_out) {
     return cmd_arg_int_or(x, i, value_out, REPLY_ERR_TDIGEST_COMPRESSION) &&
            cmd_require(x, *value_out > 0, REPLY_ERR_TDIGEST_COMPRESSION_SIGN) &&
-           cmd_require(x, *value_out <= (exec_is_replay(x) ? TDIGEST_COMPRESSION_MAX : COMPRESSION_MAX),
+           cmd_require(x,
+                       *value_out <=
+                           (exec_is_replay(x) ? TDIGEST_COMPRESSION_MAX : TDIGEST_CLIENT_COMPRESSION_MAX),
                        REPLY_ERR_TDIGEST_COMPRESSION_RANGE);
 }
 

@@ -8,6 +8,7 @@
  *
  * Redis leaves a single observation unmerged and does not store it, but it is the minimum. A digest that Redis has
  * loaded in that state later has a centroid without weight, and a total that is too high by 1. */
+#include "core/handlers/cmd_sketch.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/tdigest/tdigest.h"
@@ -105,4 +106,11 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     return sketch_entry_new(how->key, VALUE_TDIGEST, t, how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_tdigest_ops = {.save_step = save_step, .load = load};
+static const char *find_excess(const void *object, const struct config *config) {
+    const struct tdigest *t = object;
+    return t->compression > TDIGEST_CLIENT_COMPRESSION_MAX ? "compression"
+                                                           : cmd_sketch_find_excess(object, config);
+}
+
+const struct rdb_type_ops rdb_tdigest_ops = {
+    .save_step = save_step, .load = load, .find_excess = find_excess};

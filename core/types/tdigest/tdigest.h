@@ -6,7 +6,10 @@
 
 #define TDIGEST_WEIGHT_MAX (UINT64_C(1) << 53) /* the RDB form has weights as doubles */
 
-enum { TDIGEST_COMPRESSION_MAX = (INT32_MAX - 10) / 6 }; /* as in Redis */
+enum {
+    TDIGEST_COMPRESSION_MAX = (INT32_MAX - 10) / 6, /* as in Redis */
+    TDIGEST_CLIENT_COMPRESSION_MAX = 100000, /* that a client may create; an addition takes O(compression) */
+};
 
 struct tdigest_centroid {
     double mean;     /* finite */

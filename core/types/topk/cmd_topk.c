@@ -10,7 +10,6 @@
 enum {
     DEFAULT_WIDTH = 8,
     DEFAULT_DEPTH = 7,
-    K_MAX = 1 << 20, /* most operations take O(k) */
     INCREMENT_MAX = 100000,
 };
 
@@ -24,7 +23,7 @@ void cmd_topk_reserve(struct exec *x) {
         return;
     }
     if (!cmd_require(x, cmd_sketch_try_open_new(x, VALUE_TOPK, &c), REPLY_ERR_TOPK_EXISTS) ||
-        !cmd_sketch_arg_count(x, 2, cmd_sketch_limit(x, K_MAX), REPLY_ERR_TOPK_K, &k))
+        !cmd_sketch_arg_count(x, 2, cmd_sketch_limit(x, TOPK_CLIENT_K_MAX), REPLY_ERR_TOPK_K, &k))
         return;
     if (x->argc == 6 && (!cmd_sketch_arg_count(x, 3, UINT32_MAX, REPLY_ERR_TOPK_WIDTH, &width) ||
                          !cmd_sketch_arg_count(x, 4, cmd_sketch_limit(x, CMD_SKETCH_DEPTH_MAX),

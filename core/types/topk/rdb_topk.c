@@ -7,6 +7,7 @@
  *   string    k times: a name and a NUL; only the NUL for a free place
  *
  * Numbers in strings are little-endian. */
+#include "core/handlers/cmd_sketch.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/topk/topk.h"
@@ -115,4 +116,9 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
     return sketch_entry_new(how->key, VALUE_TOPK, t, how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_topk_ops = {.save_step = save_step, .load = load};
+static const char *find_excess(const void *object, const struct config *config) {
+    const struct topk *t = object;
+    return t->k > TOPK_CLIENT_K_MAX ? "k" : cmd_sketch_find_excess(object, config);
+}
+
+const struct rdb_type_ops rdb_topk_ops = {.save_step = save_step, .load = load, .find_excess = find_excess};

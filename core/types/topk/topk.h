@@ -5,6 +5,8 @@
 #include "core/ds/flat.h"
 #include "core/value/sketch.h"
 
+enum { TOPK_CLIENT_K_MAX = 1 << 20 }; /* that a client may create; most operations take O(k) */
+
 struct topk_cell {
     uint32_t fingerprint, count;
 };

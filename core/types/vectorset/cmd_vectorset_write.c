@@ -8,7 +8,7 @@
 #include "core/base/crc64.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 
-enum { DEGREE_DEFAULT = 16, BREADTH_DEFAULT = 200, PROJECTION_FLOATS_MAX = 1 << 24 };
+enum { DEGREE_DEFAULT = 16, BREADTH_DEFAULT = 200 };
 
 struct update_task {
     struct exec_task task;
@@ -114,7 +114,7 @@ static bool check_settings(struct exec *x, const struct vectorset *set, const st
 /* Gives an empty set, or replies with an error. */
 static struct vectorset *new_set(struct exec *x, const struct add_args *args) {
     const struct cmd_vectorset_input *input = &args->input;
-    if ((uint64_t)input->count * input->reduced > PROJECTION_FLOATS_MAX && !exec_is_replay(x)) {
+    if ((uint64_t)input->count * input->reduced > VECTORSET_CLIENT_PROJECTION_MAX && !exec_is_replay(x)) {
         resp_err(x->out, REPLY_ERR_VECTORSET_PROJECTION_SIZE);
         return NULL;
     }

@@ -328,8 +328,15 @@ static struct entry *vectorset_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_t
     return entry_set_expire(entry_new_object(how->key, VALUE_VECTORSET, 0, loader.set), how->expire_ms);
 }
 
+static const char *find_excess(const void *object, ATTR_UNUSED const struct config *config) {
+    const struct vectorset *set = object;
+    uint64_t floats = (uint64_t)set->input_dimension * set->graph.space.dimension;
+    return floats > VECTORSET_CLIENT_PROJECTION_MAX ? "the dimensions of REDUCE" : NULL;
+}
+
 const struct rdb_type_ops rdb_vectorset_ops = {
     .module_versions = {.oldest = 0, .newest = 0, .written = 0},
     .save_step = vectorset_save_step,
     .load = vectorset_load,
+    .find_excess = find_excess,
 };

@@ -9,6 +9,8 @@
 #include "core/value/entry.h"
 #include "core/vector/hnsw_update.h"
 
+enum { VECTORSET_CLIENT_PROJECTION_MAX = 1 << 24 }; /* floats of a projection that a client may create */
+
 struct vectorset_element {
     struct flat *attribute; /* immutable and not empty, or NULL */
     uint32_t id;            /* of its node */

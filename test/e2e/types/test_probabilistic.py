@@ -3,10 +3,12 @@
 import random
 import shutil
 import struct
+from contextlib import closing
 
 import pytest
 
 from support.data_types import run
+from support.fake_primary import FakePrimary
 from support.replication import DEBUG, info, start_replica, wait_for_replicas
 from support.resp import Error
 from support.wait import wait_for_info
@@ -20,6 +22,13 @@ LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
 def dumps(client):
     return {key: client("DUMP", key) for key in client("KEYS", "*")}
+
+
+def payload(type_name, *fields):
+    """For RESTORE, without a checksum. A field is a double, an unsigned number, or its encoded bytes."""
+    name = sum(LETTERS.index(letter) << 6 * i for i, letter in enumerate(reversed(type_name)))
+    body = b"".join(n if isinstance(n, bytes) else b"\x04" + struct.pack("<d", n) if isinstance(n, float) else b"\x02\x80" + struct.pack(">I", n) for n in fields)
+    return b"\x07\x81" + struct.pack(">Q", name << 10) + body + b"\x00\x0a\x00" + bytes(8)
 
 
 def write_and_read(client, rng):
@@ -94,12 +103,49 @@ def test_a_sparse_array_is_saved_compressed_and_loaded_whatever_the_limit(new_se
     assert run(replica, ["CF.COUNT k a", "CF.COUNT later a"]) == [1, 1]
 
 
+def cuckoo_header(tables):
+    return struct.pack("<QQQQHHH", 1, 2, 0, tables, 2, 20, 1)
+
+
+def test_limits_bind_the_restore_of_a_client_but_no_primary_or_file(new_server):
+    """RedisBloom 8.8.0 accepts all of these values."""
+    server = new_server(shards=2, args={"probabilistic-max-bytes": 20_000_000})
+    rows = [("CMS.INITBYDIM {} 1 {}", 1024, "depth"), ("TOPK.RESERVE {} 1 1 {} 0.9", 1024, "depth"), ("TDIGEST.CREATE {} COMPRESSION {}", 100000, "compression"),
+            ("CF.LOADCHUNK {} 1 {}", 1024, "cf-max-expansions"), ("CMS.INITBYDIM {} {} 1", 5_000_000, "probabilistic-max-bytes")]
+    client = server.client()
+    with closing(FakePrimary()) as primary:
+        client("REPLICAOF", "127.0.0.1", primary.port)
+        primary.accept()
+        primary.send_rdb()
+        primary.apply(*(line.encode().replace(b"{}", b"%s") % (b"%d:%d" % (i, more), cuckoo_header(most + more) if "CF" in line else b"%d" % (most + more))
+                        for i, (line, most, _) in enumerate(rows) for more in (0, 1)))
+        run(client, ["REPLICAOF NO ONE", "SAVE"])
+    server.kill()
+    client = server.start().client()
+    for i, (_, _, limit) in enumerate(rows):
+        within, beyond = (("RESTORE", "k", 0, client("DUMP", f"{i}:{more}"), "REPLACE") for more in (0, 1))
+        assert client.pipeline(within, beyond, "DUMP k") == ["OK", Error(f"ERR the value exceeds a limit: {limit}"), within[3]]
+    assert client("CF.LOADCHUNK", "f", 1, cuckoo_header(1025)) == Error("Maximum expansions reached")
+    run(client, ["CONFIG SET cf-max-expansions 1025", ("CF.LOADCHUNK", "f", 1, cuckoo_header(1025))])
+
+
+def test_restore_limits_k_and_the_projection_of_a_vector_set(client):
+    """Both values are mostly zeros, which the payloads have in LZF."""
+    def zeros(count):
+        packed = b"\0\0" * ((count - 1) % 264 + 1) + b"\xe0\xff\0" * ((count - 1) // 264)
+        return b"\x05\xc3" + struct.pack(">BIBI", 0x80, len(packed), 0x80, count) + packed
+
+    k, name = 2**20 + 1, b"\x05\x01\0"
+    top = payload("TopK-TYPE", k, 1, 1, 0.9, zeros(8), zeros(24 * k), name * k)
+    vectors = payload("vectorset", 257, 1, 16 << 8, 1, 65536, zeros(257 * 65536 * 4), name, zeros(257 * 4), 6, 1, 1 << 24, 0, 32, 0, 0)
+    for value, limit in (top, "k"), (vectors, "the dimensions of REDUCE"):
+        assert client("RESTORE", "k", 0, value) == Error(f"ERR the value exceeds a limit: {limit}")
+
+
 def test_digests_that_redis_saved_with_one_observation(client):
     """RedisBloom 8.8.0 saves the first after TDIGEST.ADD k 5. Having loaded that, it saves weightless centroids as in the second."""
     def restore(*fields):
-        name = sum(LETTERS.index(letter) << 6 * i for i, letter in enumerate(reversed("TDIS-TYPE")))
-        body = b"".join(b"\x04" + struct.pack("<d", n) if isinstance(n, float) else b"\x02\x80" + struct.pack(">I", n) for n in fields)
-        run(client, [("RESTORE", "k", 0, b"\x07\x81" + struct.pack(">Q", name << 10) + body + b"\x00\x0a\x00" + bytes(8), "REPLACE")])
+        run(client, [("RESTORE", "k", 0, payload("TDIS-TYPE", *fields), "REPLACE")])
         return [float(value) for value in client.do("TDIGEST.BYRANK k 0 1")]
 
     assert restore(100.0, 5.0, 5.0, 610, 0, 1, 0, 0.0, 1.0) == [5, float("inf")]
