@@ -1,10 +1,9 @@
 /* cmd_sketch.c: a short command can ask for gigabytes, so unlike other writes these check the limits first. */
 #include "core/handlers/cmd_sketch.h"
 
-enum {
-    UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
-    CHUNK_BYTES_MAX = 16 << 20,     /* as in Redis */
-};
+#include "core/handlers/cmd_memory.h"
+
+enum { CHUNK_BYTES_MAX = 16 << 20 }; /* as in Redis */
 
 /* ---- reading ---- */
 
@@ -63,8 +62,7 @@ struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint6
         (is_limited && total > engine->config->probabilistic_max_bytes))
         return (struct sketch_array){0};
     c->refusal = REPLY_ERR_OOM;
-    if (is_limited && added > UNCHECKED_BYTES_MAX && engine->ops.has_room != NULL &&
-        !engine->ops.has_room(engine->ops.ctx, added))
+    if (!cmd_memory_fits_limit(c->kv.x, added))
         return (struct sketch_array){0};
     c->added_bytes = added;
     return sketch_try_new_array(len);

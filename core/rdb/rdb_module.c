@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 enum { VERSION_BITS = 10, LETTER_BITS = 6 };
+enum { ARRAY_STEP_BYTES_MAX = 1 << 20 }; /* compressing an array in one step takes a buffer of its size */
 
 static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -66,6 +67,7 @@ static void measure_array(const struct cow *cow, struct rdb_writer *w, struct by
 
 bool rdb_module_put_array(const struct rdb_saver *saver, struct rdb_writer *w, struct bytes array,
                           struct rdb_array_cursor *at, size_t bytes_max) {
+    bytes_max = bytes_max < ARRAY_STEP_BYTES_MAX ? bytes_max : ARRAY_STEP_BYTES_MAX;
     if (!at->is_begun) {
         bool may_pack = w->is_compressing && array.len > bytes_max && array.len <= UINT32_MAX;
         *at = (struct rdb_array_cursor){.is_begun = true,

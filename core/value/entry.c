@@ -213,6 +213,13 @@ struct entry *entry_dup(const struct entry *e, struct bytes key) {
         memcpy(big.blob->data, entry__big(e).blob->data, big.len);
     }
 
+    void *object = NULL;
+    if (payload == ENTRY_OBJECT) {
+        object = value_ops(entry_type(e))->dup(entry_object(e), entry_object_encoding(e));
+        if (!object)
+            return NULL;
+    }
+
     struct entry *copy = entry__make(key, payload, inline_len, entry_expire_ms(e));
     copy->meta = e->meta;
     copy->flags |= e->flags & ENTRY_FLAG_RAW;
@@ -224,11 +231,7 @@ struct entry *entry_dup(const struct entry *e, struct bytes key) {
         break;
     }
     case ENTRY_BIG: entry__adopt_blob(copy, big.blob, big.len); break;
-    case ENTRY_OBJECT: {
-        uint8_t encoding = entry_object_encoding(e);
-        entry_put_object(copy, encoding, value_ops(entry_type(e))->dup(entry_object(e), encoding));
-        break;
-    }
+    case ENTRY_OBJECT: entry_put_object(copy, entry_object_encoding(e), object); break;
     }
     return copy;
 }

@@ -103,7 +103,7 @@ bool entry_free_step(struct entry *e, size_t effort_max);
 /* Approximate number of allocations to free; 1 for a short string. */
 size_t entry_free_effort(const struct entry *e);
 
-/* Returns a deep copy under `key`, with the same expiry, or NULL if a long string cannot be allocated. */
+/* Returns a deep copy under `key`, with the same expiry, or NULL if a long string or array cannot be allocated. */
 struct entry *entry_dup(const struct entry *e, struct bytes key);
 
 /* Changes the key, keeping the value, expiry and LRU bits. Moves the entry. */

@@ -80,7 +80,19 @@ size_t sketch_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) {
     return 2 + (size_t)((const struct sketch *)object)->count;
 }
 
-void *sketch_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
+/* Skips the pages of zeros, which the system may not have provided for either array. NULL if there is no memory. */
+static unsigned char *try_dup_array(struct sketch_array from) {
+    static const char zeros[COW_PAGE_BYTES];
+    unsigned char *to = mem_try_zalloc_tight(from.len + (from.len == 0));
+    for (size_t at = 0; to != NULL && at < from.len; at += COW_PAGE_BYTES) {
+        struct bytes page = cow_read_page(NULL, sketch_view(from), at);
+        if (memcmp(page.ptr, zeros, page.len) != 0)
+            memcpy(to + at, page.ptr, page.len);
+    }
+    return to;
+}
+
+void *sketch_dup(const void *object, uint8_t encoding) {
     const struct sketch *from = object;
     struct sketch *s = sketch_new(from, mem_usable(from));
     size_t used = (size_t)s->count * s->part_bytes;
@@ -88,8 +100,12 @@ void *sketch_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
     s->parts = memcpy(mem_alloc_tight(used), from->parts, used);
     s->bytes += mem_usable(s->parts);
     for (size_t i = 0; i < s->count; i++) {
-        struct sketch_array array = sketch_array(from, i);
-        *block_slot(s, i) = memcpy(mem_alloc_tight(array.len + (array.len == 0)), array.data, array.len);
+        *block_slot(s, i) = try_dup_array(sketch_array(from, i));
+        if (*block_slot(s, i) == NULL) {
+            s->count = (uint16_t)i;
+            sketch_free(s, encoding);
+            return NULL;
+        }
         s->bytes += mem_usable(sketch_array(s, i).data);
     }
     return s;

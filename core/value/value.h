@@ -83,7 +83,7 @@ struct value_ops {
      * The object may change between calls; some blocks may then be missed. */
     bool (*defrag)(void **object, uint8_t encoding, struct value_cursor *cursor, struct mem_defrag *defrag);
 
-    /* Returns a deep copy with the same encoding. */
+    /* Returns a deep copy with the same encoding. A type whose blocks have any size returns NULL if one fails. */
     void *(*dup)(const void *object, uint8_t encoding);
 
     /* Optional. The object's copy-on-write slot (core/ds/cow.h, and flat.h for large arrays), which must be in the

@@ -6,10 +6,13 @@
  * Payloads are always fully validated (core/rdb), regardless of `sanitize-dump-payload`. */
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/exec/key_links.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
+
+enum { DUMP_COPIES = 3 }; /* the payload, the reply, and room for their buffers to grow */
 
 /* DUMP key. As in Redis, the payload has no links to other keys. */
 void cmd_dump(struct exec *x) {
@@ -19,6 +22,8 @@ void cmd_dump(struct exec *x) {
         resp_null(x->out);
         return;
     }
+    if (!cmd_memory_probe(x, DUMP_COPIES * entry_bytes(kv.entry)))
+        return;
     buf_init(&dump);
     struct entry *unlinked = key_links_has_any(kv.entry) ? entry_dup(kv.entry, kv.key) : NULL;
     if (unlinked != NULL)

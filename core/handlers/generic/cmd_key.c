@@ -3,6 +3,7 @@
  * RENAME, COPY and MOVE are propagated verbatim within one shard. Across shards they emit the destination's full
  * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently. */
 #include "core/exec/key_links.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
 /* Deletes the keys argv[1..] and replies with the number deleted. */
@@ -141,6 +142,12 @@ void cmd_copy(struct exec *x) {
         resp_int(x->out, 0);
         return;
     }
+    size_t bytes = entry_bytes(from.entry);
+    bool is_module =
+        data_type_get(entry_type(from.entry))->module != NULL; /* Redis cannot copy most of them */
+    if (!cmd_require(x, !is_module || cmd_memory_fits_limit(x, bytes), REPLY_ERR_OOM) ||
+        !cmd_memory_probe_store(&to, bytes, is_module ? bytes : 0))
+        return;
     struct entry *e = entry_dup(from.entry, x->argv[2]);
     if (e == NULL) {
         cmd_reply_no_memory(x);
@@ -148,8 +155,7 @@ void cmd_copy(struct exec *x) {
     }
     key_links_clear(e);
     enum key_overwrite overwrite = key_put_as_new(&to, e);
-    cmd_effect_store(&to,
-                     data_type_get(entry_type(e))->module == NULL); /* Redis cannot copy most module types */
+    cmd_effect_store(&to, !is_module);
     exec_event(&to, EVENT_GENERIC, "copy_to");
     key_publish_overwrite(&to, overwrite);
     resp_int(x->out, 1);

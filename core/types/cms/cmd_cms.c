@@ -1,4 +1,5 @@
 /* cmd_cms.c: the commands of count-min sketches. All writes are deterministic. */
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/cms/cms.h"
 
@@ -105,6 +106,16 @@ void cmd_cms_info(struct exec *x) {
 
 /* ---- merging ---- */
 
+enum { FROZEN_COPIES = 2 }; /* of each changed page: for a snapshot and for the rollback of a script */
+
+/* A merge may change every page. One across shards is propagated as its result. */
+static bool probe_memory(const struct cmd_sketch *c) {
+    const struct sketch *dest = c->object;
+    bool may_cross_shards = c->kv.x->lent != NULL || c->kv.x->engines != NULL;
+    return cmd_memory_probe_store(&c->kv, dest->cow != NULL ? FROZEN_COPIES * c->held_bytes : 0,
+                                  may_cross_shards ? c->held_bytes : 0);
+}
+
 static bool read_sources(struct exec *x, const struct cms *dest, struct cms_source *sources, int count) {
     for (int i = 0; i < count; i++) {
         sources[i].weight = 1;
@@ -138,7 +149,7 @@ void cmd_cms_merge(struct exec *x) {
                      mismatch))
         return;
     struct cms_source *sources = mem_alloc((size_t)count * sizeof *sources);
-    if (read_sources(x, c.object, sources, (int)count) &&
+    if (read_sources(x, c.object, sources, (int)count) && probe_memory(&c) &&
         cmd_require(x, cms_merge(c.object, sources, (size_t)count), REPLY_ERR_CMS_MERGE_OVERFLOW)) {
         cmd_sketch_commit(&c);
         cmd_effect_store(&c.kv, true);

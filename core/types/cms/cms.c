@@ -4,6 +4,8 @@
 #include "core/base/murmur.h"
 #include "core/base/num.h"
 
+enum { PAGE_CELLS = COW_PAGE_BYTES / sizeof(uint32_t) };
+
 struct cms *cms_new(struct sketch_array counters, uint32_t depth, uint64_t total) {
     struct cms init = {.sketch = {.part_bytes = sizeof counters, .depth = depth}, .total = total};
     struct cms *s = sketch_new(&init, sizeof init);
@@ -61,6 +63,17 @@ static inline int64_t weighted_sum(const struct cms_source *sources, size_t coun
     return sum;
 }
 
+/* A page that stays the same is not written, so it is neither copied nor provided by the system. */
+static void merge_page(struct cms *s, const struct cms_source *sources, size_t count, size_t at) {
+    uint32_t sums[PAGE_CELLS];
+    size_t cells = cells_of(s) - at < PAGE_CELLS ? cells_of(s) - at : PAGE_CELLS,
+           bytes = cells * sizeof *sums;
+    for (size_t i = 0; i < cells; i++)
+        sums[i] = (uint32_t)weighted_sum(sources, count, at + i);
+    if (memcmp(sums, counters_of(s) + at, bytes) != 0)
+        memcpy(sketch_edit(&s->sketch, sketch_array(&s->sketch, 0), at * sizeof *sums, bytes), sums, bytes);
+}
+
 bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
     size_t cells = cells_of(s);
     int64_t total = weighted_sum(sources, count, SIZE_MAX);
@@ -69,9 +82,8 @@ bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
     for (size_t i = 0; i < cells; i++)
         if ((uint64_t)weighted_sum(sources, count, i) > UINT32_MAX)
             return false;
-    uint32_t *counters = sketch_edit(&s->sketch, sketch_array(&s->sketch, 0), 0, cells * sizeof *counters);
-    for (size_t i = 0; i < cells; i++)
-        counters[i] = (uint32_t)weighted_sum(sources, count, i);
+    for (size_t at = 0; at < cells; at += PAGE_CELLS)
+        merge_page(s, sources, count, at);
     s->total = (uint64_t)total;
     return true;
 }

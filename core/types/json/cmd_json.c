@@ -1,6 +1,7 @@
 /* cmd_json.c: keys, paths, arguments and replies of the JSON handlers. */
 #include "core/types/json/cmd_json.h"
 
+#include "core/handlers/cmd_memory.h"
 #include "core/json/json_string.h"
 
 enum { STEPS_PER_MATCH = 32 };
@@ -90,7 +91,7 @@ bool json_arg_value(struct exec *x, int i, const struct json_float_type *floats,
     json_build_init(build, x->engine->hash_seed, text.len);
     if (text.len > JSON_DOC_TEXT_MAX / JSON_TEXT_GROWTH_MAX && !exec_is_replay(x))
         return json_reply_error(x, REPLY_ERR_JSON_SIZE);
-    if (!json_has_memory(x, text.len))
+    if (!cmd_memory_probe(x, text.len))
         return false;
     enum json_parsed result =
         floats == NULL
@@ -107,18 +108,6 @@ bool json_arg_value(struct exec *x, int i, const struct json_float_type *floats,
         resp_errorf(x->out, "ERR invalid JSON: %.*s", (int)why.len, why.ptr);
     buf_deinit(&why);
     return false;
-}
-
-/* A document consists of small blocks, whose allocation cannot fail, so a large need is tried first. */
-bool json_has_memory(struct exec *x, uint64_t bytes) {
-    enum { SMALL_BYTES = 1 << 20 };
-    if (LIKELY(bytes < SMALL_BYTES))
-        return true;
-    void *trial = mem_try_alloc(bytes);
-    mem_free(trial);
-    if (trial == NULL)
-        cmd_reply_no_memory(x);
-    return trial != NULL;
 }
 
 /* ---- replies ---- */

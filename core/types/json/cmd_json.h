@@ -67,9 +67,6 @@ bool json_arg_int(struct exec *x, int i, int64_t *value_out) ATTR_MUST_USE;
 bool json_arg_value(struct exec *x, int i, const struct json_float_type *floats,
                     struct json_build *build) ATTR_MUST_USE;
 
-/* Checks that so many bytes can be allocated. */
-bool json_has_memory(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
-
 /* ---- replies ---- */
 
 /* The option FORMAT. */

@@ -5,6 +5,7 @@
  *
  * A plain path (json_path.h) is propagated as it is. Any other becomes one command for each place, since a Redis
  * replica would refuse it or find other matches. */
+#include "core/handlers/cmd_memory.h"
 #include "core/types/json/cmd_json.h"
 
 #include <stdlib.h>
@@ -133,7 +134,7 @@ bool json_change_fits(struct json_change *change, int first, int last, unsigned 
     if (change->added > JSON_DOC_TEXT_MAX ||
         len + change->added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
         return json_reply_error(x, REPLY_ERR_JSON_SIZE);
-    return json_has_memory(x, added);
+    return cmd_memory_probe(x, added);
 }
 
 void json_change_replace(struct json_change *change, struct json_doc doc) {

@@ -219,7 +219,7 @@ static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cur
 
 static void *ops_dup(const void *object, uint8_t encoding) {
     struct topk *t = sketch_dup(object, encoding);
-    for (uint32_t i = 0; i < t->k; i++) {
+    for (uint32_t i = 0; t != NULL && i < t->k; i++) {
         struct topk_leader *leader = edit_leader(t, i);
         if (leader->name == NULL)
             continue;

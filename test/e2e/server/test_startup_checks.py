@@ -140,6 +140,16 @@ def test_a_limited_address_space_holds_data(limited, shards, backend, limit):
     assert server.start().client()("DBSIZE") == 2000
 
 
+@pytest.mark.parametrize("limit, size", [("-v 400000", 240 << 20), ("-v 1400000", 750 << 20)])
+def test_a_value_that_cannot_be_duplicated_gets_an_error(limited, limit, size):
+    """Each limit has room for the value once. The script may be rolled back, so it would keep the pages that it changes."""
+    client = limited(limit, shards=2).start().client()
+    assert client("CMS.INITBYDIM", "k", size // 4, 1) == "OK"
+    for command in "COPY k copy", "DUMP k", ("EVAL", "return redis.call('cms.merge', ARGV[1], 1, ARGV[1], 'weights', 2)", 1, "k", "k"):
+        assert client.pipeline(command)[0].code == "OOM", command
+    assert client.pipeline("CMS.INCRBY k a 1", "KEYS *") == [[1], [b"k"]]
+
+
 def test_a_limit_that_is_too_low_is_named(limited, tmp_path):
     run = subprocess.run(limited("-v 262144", shards=64, args={"port": 0, "unixsocket": tmp_path / "s"}).command(),
                          capture_output=True, text=True, timeout=30)

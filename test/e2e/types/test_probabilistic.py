@@ -74,7 +74,7 @@ def test_maxmemory_is_checked_before_allocating(new_server):
     limit = int(info(client, "used_memory")) + (20 << 20)
     run(client, [("CONFIG", "SET", "maxmemory", limit), "CMS.INITBYDIM old 3000000 1"])
     header = struct.pack("<QQQQHHH", 1, 1 << 20, 0, 10, 2, 20, 1)  # ten tables, of which each would fit
-    for command in "BF.RESERVE k 0.01 10000000", "CMS.INITBYDIM k 3000000 1", "TOPK.RESERVE k 1 1000000 2 0.9", ("CF.LOADCHUNK", "k", 1, header):
+    for command in "BF.RESERVE k 0.01 10000000", "CMS.INITBYDIM k 3000000 1", "TOPK.RESERVE k 1 1000000 2 0.9", ("CF.LOADCHUNK", "k", 1, header), "COPY old k":
         assert client.pipeline(command)[0].code == "OOM", command
     run(client, ["CONFIG SET maxmemory-policy allkeys-lru"])
     assert client("CF.RESERVE", "k", 1 << 30).code == "OOM"
@@ -90,6 +90,18 @@ def test_a_large_array_is_zero_without_being_touched(new_server):
     run(client, ["CF.RESERVE k 1000000000", "CF.ADD k a"])
     assert client("MEMORY", "USAGE", "k") > 1 << 30
     assert int(info(client, "used_memory_rss")) - resident < 1 << 29
+
+
+def test_copying_and_merging_leave_unused_pages_unused(new_server):
+    client = new_server(shards=1).client()
+    if info(client, "mem_allocator") == "libc":
+        pytest.skip("sanitizers touch what they allocate")
+    run(client, ["CMS.INITBYDIM k 12000000 1", "CMS.INCRBY k a 3"])
+    for command in "COPY k copy", "CMS.MERGE copy 1 k WEIGHTS 2":
+        run(client, [command])
+        assert int(info(client, "used_memory_rss")) < int(info(client, "used_memory")) - (40 << 20), command
+    run(client, [("RESTORE", "restored", 0, client.do("DUMP copy"))])
+    assert client.do("CMS.QUERY restored a b") == [6, 0]
 
 
 def test_a_sparse_array_is_saved_compressed_and_loaded_whatever_the_limit(new_server):

@@ -1,0 +1,31 @@
+/* cmd_memory.c: a probe does not touch its pages, so it takes little time compared with the work that follows. */
+#include "core/handlers/cmd_memory.h"
+
+#include "core/base/mem.h"
+
+enum {
+    UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
+    PROBE_BYTES_MIN = 1 << 20,
+    PAYLOAD_COPIES = 3, /* the payload, its effect, and the buffer of the AOF or the replicas */
+};
+
+bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes) {
+    const struct engine_ops *ops = &x->engine->ops;
+    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) || ops->has_room == NULL ||
+           ops->has_room(ops->ctx, bytes);
+}
+
+bool cmd_memory_probe(struct exec *x, uint64_t bytes) {
+    if (LIKELY(bytes < PROBE_BYTES_MIN))
+        return true;
+    void *trial = mem_try_alloc(bytes);
+    mem_free(trial);
+    if (trial == NULL)
+        cmd_reply_no_memory(x);
+    return trial != NULL;
+}
+
+bool cmd_memory_probe_store(const struct key_view *kv, uint64_t new_bytes, uint64_t payload_bytes) {
+    return cmd_memory_probe(kv->x,
+                            new_bytes + (cmd_effect_is_recorded(kv) ? PAYLOAD_COPIES * payload_bytes : 0));
+}

@@ -1,0 +1,16 @@
+/* cmd_memory.h: checks for a command that is about to need much more memory than its arguments take. */
+#pragma once
+
+#include "core/handlers/cmd.h"
+
+/* True if maxmemory allows `bytes` more. A small amount and a replay always pass. Does not reply. */
+bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes);
+
+/* For work whose allocations abort if they fail: tries to allocate their total first. Reserves nothing, so another
+ * shard may still take it. Returns false after replying with an error. */
+bool cmd_memory_probe(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
+
+/* The same for a new value of `new_bytes`, which may be 0, and the copies that it takes to propagate the key as a
+ * payload of `payload_bytes`. */
+bool cmd_memory_probe_store(const struct key_view *kv, uint64_t new_bytes,
+                            uint64_t payload_bytes) ATTR_MUST_USE;
