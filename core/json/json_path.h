@@ -8,6 +8,8 @@
  *   - `a =~ b` searches for a regular expression.
  *   - An operand of a comparison may select several values. It holds if it does for any of them.
  *
+ * Except for the first, they cannot be combined with syntax that RedisJSON lacks.
+ *
  * Not thread-safe, not even the evaluation, which caches regular expressions in the path. */
 #pragma once
 

@@ -1,6 +1,8 @@
 /* json_path_parse.c: a recursive descent parser for the grammar of RFC 9535, appendix A, with the extensions.
  *
- * The first error skips the rest of the text, so the callers need not test for it. A new part may move all others. */
+ * The first error skips the rest of the text, so the callers need not test for it. A new part may move all others.
+ *
+ * It reads both grammars at once, and notes each construct that only one of them has. */
 #include "core/base/num.h"
 #include "core/ds/regex.h"
 #include "core/json/json_path_internal.h"
@@ -10,6 +12,8 @@ enum { FILTER_NESTING = 8, PARTS_RESERVED = 8 };
 
 #define EXACT_INT_MAX ((INT64_C(1) << 53) - 1)
 
+enum dialect { ONLY_RFC = 1, ONLY_REDIS = 2 };
+
 struct parser {
     struct json_path *path;
     const char *at;
@@ -17,6 +21,7 @@ struct parser {
     const char *error;
     const char *error_at;
     unsigned nesting;
+    unsigned dialects; /* enum dialect: of the constructs so far */
 };
 
 #define PART(p, number) json_path__part((p)->path, (number))
@@ -27,6 +32,14 @@ static void fail(struct parser *p, const char *error) {
         p->error_at = p->at;
     }
     p->at = p->end;
+}
+
+static inline void note(struct parser *p, enum dialect dialect, bool is_used) {
+    if (LIKELY(!is_used))
+        return;
+    p->dialects |= dialect;
+    if (p->dialects == (ONLY_RFC | ONLY_REDIS))
+        fail(p, "an extension of Redis is mixed with syntax that only RFC 9535 has");
 }
 
 static unsigned char peek(const struct parser *p) {
@@ -49,8 +62,10 @@ static bool is_blank(char c) {
 }
 
 static inline void skip_blanks(struct parser *p) {
-    for (; p->at < p->end && is_blank(*p->at); p->at++)
+    while (p->at < p->end && is_blank(*p->at)) {
         p->path->is_plain = false;
+        note(p, ONLY_RFC, *p->at++ != ' ');
+    }
 }
 
 /* Also passes the blanks before the word, and those after it if it is there. */
@@ -101,12 +116,14 @@ static void read_escape(struct parser *p, char quote, struct buf *out) {
     size_t len = json_string_read_unicode(bytes_of(p->at, (size_t)(p->end - p->at)), &code);
     p->path->is_plain = false;
     p->at += len != 0 ? len : 1;
+    bool is_simple = len == 0 && (peek(p) == '\\' || peek(p) == (unsigned char)quote);
     if (len != 0)
         put_utf8(out, code);
     else if (is_next(p, letters))
         buf_put_char(out, bytes[strchr(letters, *p->at++) - letters]);
     else
         fail(p, "invalid escape");
+    note(p, ONLY_RFC, !is_simple);
 }
 
 static struct bytes read_string(struct parser *p) {
@@ -114,10 +131,12 @@ static struct bytes read_string(struct parser *p) {
     size_t start = out->len;
     char quote = *p->at++;
     while (p->at < p->end && *p->at != quote) {
-        if (*p->at == '\\')
+        if (*p->at == '\\') {
             read_escape(p, quote, out);
-        else
-            buf_put_char(out, *p->at++);
+            continue;
+        }
+        buf_put_char(out, *p->at);
+        note(p, ONLY_REDIS, (unsigned char)*p->at++ < ' ');
     }
     if (p->at < p->end)
         p->at++;
@@ -135,13 +154,23 @@ static uint32_t parse_shorthand(struct parser *p) {
     const char *start = p->at;
     if (take(p, "*"))
         return add_parent(p, PART_WILDCARD, 0);
-    for (unsigned c;
-         (c = peek(p)) >= 0x80 || (c | 0x20) - 'a' < 26 || is_digit(c) || is_next(p, "_-$/:#%+~^`"); p->at++)
-        p->path->is_plain &= c < 0x80;
+    bool is_ascii = true, is_extended = is_digit(peek(p));
+    for (;; p->at++) {
+        unsigned c = peek(p);
+        if (c >= 0x80 || (c | 0x20) - 'a' < 26 || is_digit(c) || c == '_')
+            is_ascii &= c < 0x80;
+        else if (is_next(p, "-$/:#%+~^`"))
+            is_extended = true;
+        else
+            break;
+    }
+    p->path->is_plain &= is_ascii;
     struct bytes name = bytes_of(out->ptr + out->len, (size_t)(p->at - start));
     buf_put(out, start, name.len);
     if (name.len == 0)
         fail(p, "expected a name");
+    note(p, ONLY_RFC, !is_ascii);
+    note(p, ONLY_REDIS, is_extended);
     return add(p, (struct json_part){.kind = PART_NAME, .name = name});
 }
 
@@ -158,6 +187,7 @@ static int64_t read_index(struct parser *p) {
     for (; is_digit(peek(p)); p->at++)
         index = index > EXACT_INT_MAX ? index : index * 10 + (*p->at - '0');
     p->path->is_plain &= !is_negative;
+    note(p, ONLY_REDIS, index > EXACT_INT_MAX || (is_negative && index == 0));
     return is_negative ? -index : index;
 }
 
@@ -179,6 +209,8 @@ static uint32_t parse_literal(struct parser *p) {
         buf_put_char(&word, *p->at++);
     if (json_parse(buf_bytes(&word), add_literal, literals, NULL) != JSON_PARSED)
         fail(p, "expected a value");
+    else if (is_digit((unsigned char)word.ptr[word.len - 1])) /* a number; Redis knows no exponent */
+        note(p, ONLY_RFC, memchr(word.ptr, 'e', word.len) != NULL || memchr(word.ptr, 'E', word.len) != NULL);
     buf_deinit(&word);
     return literal;
 }
@@ -207,6 +239,7 @@ static uint32_t with_pattern(struct parser *p, uint32_t number) {
 /* `parameters` has a letter for each: v for a value, q for a query. */
 static uint32_t parse_call(struct parser *p, enum json_part_kind kind, const char *parameters) {
     uint32_t call = add_parent(p, kind, 0);
+    note(p, ONLY_RFC, true);
     nest(p, 1);
     skip_blanks(p);
     for (uint32_t last = 0; *parameters != '\0'; parameters++) {
@@ -255,18 +288,22 @@ static uint32_t parse_comparison(struct parser *p, bool is_negated) {
         uint32_t right = parse_operand(p);
         if (PART(p, left)->kind >= PART_OR || PART(p, right)->kind >= PART_OR)
             fail(p, "a test cannot be compared");
+        note(p, ONLY_REDIS,
+             operators[i].kind == PART_SEARCH || !is_value(PART(p, left)) || !is_value(PART(p, right)));
         PART(p, left)->next = right;
         uint32_t comparison = with_pattern(p, add_parent(p, operators[i].kind, left));
         return operators[i].word[0] == '!' ? add_parent(p, PART_NOT, comparison) : comparison;
     }
     if (PART(p, left)->kind > PART_LITERAL && PART(p, left)->kind < PART_OR)
         fail(p, "expected a comparison");
+    note(p, ONLY_REDIS, PART(p, left)->kind == PART_LITERAL);
     return left;
 }
 
 static uint32_t parse_basic(struct parser *p) {
     bool is_negated = take_spaced(p, "!");
     uint32_t test;
+    note(p, ONLY_RFC, is_negated);
     if (take(p, "(")) {
         nest(p, 1);
         test = parse_list(p, PART_OR);
@@ -315,6 +352,7 @@ static uint32_t parse_selector(struct parser *p) {
         part.step = part.step != JSON_PART_NO_BOUND ? part.step : 1;
         if (part.step < -EXACT_INT_MAX)
             fail(p, "step out of range");
+        note(p, ONLY_RFC, part.step <= 0);
     } else if (part.start == JSON_PART_NO_BOUND) {
         fail(p, "expected a selector");
     }
@@ -325,16 +363,24 @@ static uint32_t parse_selector(struct parser *p) {
 static uint32_t parse_segment(struct parser *p, bool has_dot) {
     uint32_t segment = add_parent(p, has_dot && take(p, ".") ? PART_DESCENDANTS : PART_CHILDREN, 0);
     uint32_t last = 0;
-    while (take(p, " "))
+    while (take(p, " ")) {
         p->path->is_plain = false;
+        note(p, ONLY_REDIS, true);
+    }
     if (!take(p, "[")) {
         append(p, segment, &last, parse_shorthand(p));
         return segment;
     }
+    /* The dot that begins a legacy path is not the client's. */
+    note(p, ONLY_REDIS,
+         has_dot && PART(p, segment)->kind == PART_CHILDREN && !(p->path->is_legacy && segment == 1));
     skip_blanks(p);
-    do
+    append(p, segment, &last, parse_selector(p));
+    for (enum json_part_kind kind = PART(p, last)->kind; take_spaced(p, ",");) {
         append(p, segment, &last, parse_selector(p));
-    while (take_spaced(p, ","));
+        note(p, ONLY_RFC,
+             kind > PART_INDEX || PART(p, last)->kind != kind); /* Redis lists only names or indexes */
+    }
     if (!take(p, "]"))
         fail(p, "expected ']'");
     return segment;
@@ -384,6 +430,7 @@ bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) 
     parse_segments(&p, add_parent(&p, PART_QUERY, 0));
     if (p.at != p.end)
         fail(&p, "expected a segment");
+    note(&p, ONLY_REDIS, is_blank(p.end[-1]));
     path->is_root = path->last_segment == 0;
     path->is_singular = json_path__part(path, 0)->is_singular;
     if (p.error != NULL)

@@ -29,6 +29,10 @@ SELECTORS = {"::-1": [3, 2, 1, 0], "2:0:-1": [2, 1], "::0": [], "-9:9:3": [0, 3]
 INVALID_PATHS = ["$.", "$..", "$[", "$[]", "$[01]", "$[1 2]", "$['a]", r"$['\ud800']", "$[?]", "$[?@==]", "$[?@==1.]", "$[?!@==1]", "$[?(@]",
                  "$[?length(@)]", "$[?length(@.*)==1]", "$[?count(1)==1]", "$[?match(@)]", "$[?match(@,'')==true]", "$[?f(@)]", b"$.\xff",
                  "$" + ".a" * 5000, "$[?" + "(" * 60 + "@" + ")" * 60 + "]", "$" + "[?@" * 9 + "]" * 9, "$[?" + "||".join(["@=~'a'"] * 33) + "]"]
+# Tests in filters that only RedisJSON 8.8.0 accepts, and that only the RFC does.
+ONLY_REDIS = ["@.a-b", "@.1", "@.[0]", "@. a", "@['\n']", "@[-0]", f"@[{2**53}]", "1", "@=~'a'", "@.*==1", "1==@[0,1]"]
+ONLY_RFC = ["!@", "length(@)==1", "@[::-1]", "@[::0]", "@[0,'a']", "@[*,*]", "@==1e1", r"@['\n']", "\t@", "@.é"]
+IN_BOTH = ["@.a_1", "@..[0]", "@[0 , 1]", "@['a','b']", f"@[-1:{2**53 - 1}:2]", "@[0].a!=true", "@==-0.5", r"@['\'\\é']"]
 
 
 def compact(value):
@@ -45,6 +49,16 @@ def test_paths_follow_the_rfc(client):
         assert get(client, "k", f"$[{selector}]") == [ITEMS[i] for i in positions], selector
     for path in INVALID_PATHS:
         assert client("JSON.GET", "k", path).startswith("ERR invalid path: "), path
+
+
+def test_a_path_is_in_one_dialect(client):
+    client("JSON.SET", "k", "$", "[]")
+    for first in ONLY_REDIS + ONLY_RFC + IN_BOTH:
+        others = ONLY_REDIS + ONLY_RFC
+        for other, reply in zip(others, client.pipeline(*(("JSON.GET", "k", f"$[?{first}||{other}]") for other in others))):
+            is_mixed = first not in IN_BOTH and (first in ONLY_RFC) != (other in ONLY_RFC)
+            assert "is mixed with" in str(reply) if is_mixed else reply == b"[]", (first, other)
+    assert "is mixed with" in client("JSON.GET", "k", "$[::-1] ") and client("JSON.GET", "k", "[::-1]") == Error("ERR Path does not exist")
 
 
 def test_doubles_survive_parsing_printing_and_saving(new_server):
