@@ -373,6 +373,24 @@ static uint64_t closest_digits(uint64_t digits, uint64_t rest, uint64_t unit, co
     return digits;
 }
 
+/* Takes at once the digits that a double of full precision has before its last two or three, unless this one ends among
+ * them. A rest that has fallen below the width stays below it, so one test covers all of them. */
+static void take_many_digits(struct interval *in, uint64_t *digits, uint64_t *rest) {
+    int count = ((__builtin_clzll(in->width) - (64 - in->shift)) * 1233 >> 12) - 1;
+    if (count < 2)
+        return;
+    uint64_t power = whole_powers_of_ten[count];
+    uint128 product = (uint128)*rest * power;
+    uint64_t new_rest = (uint64_t)product & ((UINT64_C(1) << in->shift) - 1);
+    if (new_rest < in->width * power)
+        return;
+    *digits = *digits * power + (uint64_t)(product >> in->shift);
+    *rest = new_rest;
+    in->width *= power;
+    in->distance *= power;
+    in->exponent -= count;
+}
+
 /* Takes as few leading digits of the upper bound as stay within the interval. */
 struct num_decimal num_decimal_of(double value) {
     if (fpclassify(value) == FP_ZERO)
@@ -392,6 +410,7 @@ struct num_decimal num_decimal_of(double value) {
         return (struct num_decimal){closest_digits(whole, rest, unit, &in), in.exponent};
     }
     uint64_t digits = whole;
+    take_many_digits(&in, &digits, &rest);
     do {
         rest *= 10;
         in.width *= 10;
