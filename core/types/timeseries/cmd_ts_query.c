@@ -244,53 +244,74 @@ static void put_group_head(const struct lookup *r, const struct match *begin, co
         resp_bulk(out, entry_key(match->entry));
 }
 
-/* Appends the rows of a series to an array of samples. False if it is over budget. */
-static bool collect(struct lookup *r, const struct match *match, struct buf *samples) {
-    struct ts_range range;
-    begin_range(r, match, &range);
-    for (struct ts_row row; ts_range_next(&range, &row);)
-        buf_put(samples, &(struct ts_sample){row.time, row.values[0]}, sizeof(struct ts_sample));
-    ts_range_deinit(&range);
-    return !range.is_over_budget;
+/* A series of a group, and its next row. */
+struct member {
+    struct ts_sample next;
+    struct ts_range *range; /* in one array, in the order of the keys */
+};
+
+/* Equal times are ordered by key, so that rounding does not depend on the heap. */
+static bool precedes(const struct member *a, const struct member *b) {
+    if (a->next.time == b->next.time)
+        return a->range < b->range;
+    return (a->next.time < b->next.time) != a->range->query->is_reverse;
 }
 
-/* Equal times are ordered by value, so that rounding does not depend on the sort. */
-static int compare_samples(const void *a, const void *b) {
-    const struct ts_sample *x = a, *y = b;
-    if (x->time != y->time)
-        return x->time < y->time ? -1 : 1;
-    if (isnan(x->value) || isnan(y->value))
-        return (bool)isnan(x->value) - (bool)isnan(y->value);
-    return (x->value > y->value) - (x->value < y->value);
+static void sift_down(struct member *heap, size_t count, size_t at) {
+    struct member moved = heap[at];
+    for (size_t child; (child = 2 * at + 1) < count; at = child) {
+        child += child + 1 < count && precedes(&heap[child + 1], &heap[child]);
+        if (!precedes(&heap[child], &moved))
+            break;
+        heap[at] = heap[child];
+    }
+    heap[at] = moved;
 }
 
-static void put_reduced(const struct lookup *r, struct ts_sample *samples, size_t count) {
+/* False at the end of the series. Clears *is_complete if that is for lack of budget. */
+static bool advance(struct member *member, bool *is_complete) {
+    struct ts_row row;
+    if (!ts_range_next(member->range, &row)) {
+        *is_complete &= !member->range->is_over_budget;
+        return false;
+    }
+    member->next = (struct ts_sample){row.time, row.values[0]};
+    return true;
+}
+
+/* Merges the series as it reads them, so it holds one row of each. False if it is over budget. */
+static bool put_group(struct lookup *r, const struct match *begin, const struct match *end) {
     struct resp_out *out = r->x->out;
-    size_t mark = resp_defer(out), rows = 0;
-    if (count != 0)
-        qsort(samples, count, sizeof *samples, compare_samples);
-    size_t at = r->query.is_reverse ? count - 1 : 0, step = r->query.is_reverse ? SIZE_MAX : 1;
-    for (; at < count && rows < r->query.count_max; rows++) {
+    size_t total = (size_t)(end - begin), stride = ts_range_bytes(&r->query), count = 0, rows = 0;
+    char *ranges = mem_alloc(total * stride);
+    struct member *heap = mem_alloc(total * sizeof *heap);
+    bool is_complete = true;
+    for (size_t i = 0; i < total; i++) {
+        heap[count].range = (void *)(ranges + i * stride);
+        begin_range(r, begin + i, heap[count].range);
+        count += advance(&heap[count], &is_complete);
+    }
+    for (size_t at = count / 2; at-- != 0;)
+        sift_down(heap, count, at);
+    put_group_head(r, begin, end);
+    size_t mark = resp_defer(out);
+    for (; is_complete && count != 0 && rows < r->query.count_max; rows++) {
         struct ts_state state = ts_aggregate_new(r->reducer);
-        int64_t time = samples[at].time;
-        for (; at < count && samples[at].time == time; at += step)
-            ts_aggregate_add(&state, samples[at]);
+        int64_t time = heap->next.time;
+        while (count != 0 && heap->next.time == time) {
+            ts_aggregate_add(&state, heap->next);
+            if (!advance(heap, &is_complete))
+                *heap = heap[--count];
+            sift_down(heap, count, 0);
+        }
         double value = r->reducer == TS_SUM && !state.has_samples ? NAN : ts_aggregate_result(&state);
         cmd_ts_reply_row(out, time, &value, 1);
     }
     resp_defer_array(out, mark, rows);
-}
-
-static bool put_group(struct lookup *r, const struct match *begin, const struct match *end) {
-    struct buf samples = {0};
-    bool is_complete = true;
-    for (const struct match *match = begin; match < end && is_complete; match++)
-        is_complete = collect(r, match, &samples);
-    if (is_complete) {
-        put_group_head(r, begin, end);
-        put_reduced(r, (void *)samples.ptr, samples.len / sizeof(struct ts_sample));
-    }
-    buf_deinit(&samples);
+    for (size_t i = 0; i < total; i++)
+        ts_range_deinit((void *)(ranges + i * stride));
+    mem_free(heap);
+    mem_free(ranges);
     return is_complete;
 }
 

@@ -52,6 +52,11 @@ struct ts_range {
     struct ts_state states[TS_AGGREGATORS_MAX];
 };
 
+/* The part of a struct ts_range that this query uses; it need not have more memory. */
+static inline size_t ts_range_bytes(const struct ts_query *query) {
+    return offsetof(struct ts_range, states) + query->aggregator_count * sizeof(struct ts_state);
+}
+
 /* `latest` is added as the newest sample unless its time is -1. Empty buckets are taken from *empty_values_left. */
 void ts_range_init(struct ts_range *range, const struct ts_query *query, const struct ts_series *series,
                    struct ts_sample latest, uint64_t *empty_values_left);

@@ -1,5 +1,8 @@
-/* ts_scan.c: a chunk can only be decoded from its start. */
+/* ts_scan.c: a chunk can only be decoded from its start. Backwards it is therefore decoded twice: once to find
+ * where its runs of samples begin, then run by run. All its samples at once could take 64 times its memory. */
 #include "core/types/timeseries/ts_scan.h"
+
+enum { RUN_SAMPLES = 128 };
 
 void ts_scan_init(struct ts_scan *scan, const struct ts_series *series, int64_t from, int64_t to,
                   bool is_reverse) {
@@ -15,6 +18,7 @@ void ts_scan_init(struct ts_scan *scan, const struct ts_series *series, int64_t 
 
 void ts_scan_deinit(struct ts_scan *scan) {
     buf_deinit(&scan->samples);
+    buf_deinit(&scan->runs);
 }
 
 void ts_scan_add(struct ts_scan *scan, struct ts_sample sample) {
@@ -40,14 +44,34 @@ static bool next_forwards(struct ts_scan *scan, struct ts_sample *sample_out) {
     return sample_out->time >= 0;
 }
 
+/* Replaces scan->samples with those of the next run that are in the range. False if no later run can have any. */
+static bool read_run(struct ts_scan *scan, struct ts_chunk_reader *reader) {
+    struct ts_sample sample;
+    scan->samples.len = 0;
+    for (unsigned i = 0; i < RUN_SAMPLES; i++) {
+        if (!ts_chunk_read(reader, &sample) || sample.time > scan->to)
+            return false;
+        if (sample.time >= scan->from)
+            buf_put(&scan->samples, &sample, sizeof sample);
+    }
+    return reader->done != reader->chunk->count;
+}
+
 static bool next_backwards(struct ts_scan *scan, struct ts_sample *sample_out) {
     while (scan->samples.len == 0) {
+        struct ts_chunk_reader reader;
+        if (scan->runs.len != 0) {
+            scan->runs.len -= sizeof reader;
+            memcpy(&reader, scan->runs.ptr + scan->runs.len, sizeof reader);
+            (void)read_run(scan, &reader);
+            continue;
+        }
         if (scan->chunk == 0 || ts_series_chunk(scan->series, scan->chunk - 1)->last.time < scan->from)
             return false;
-        struct ts_chunk_reader reader = {.chunk = ts_series_chunk(scan->series, --scan->chunk)};
-        for (struct ts_sample sample; ts_chunk_read(&reader, &sample) && sample.time <= scan->to;)
-            if (sample.time >= scan->from)
-                buf_put(&scan->samples, &sample, sizeof sample);
+        reader = (struct ts_chunk_reader){.chunk = ts_series_chunk(scan->series, --scan->chunk)};
+        for (struct ts_chunk_reader start = reader; read_run(scan, &reader); start = reader)
+            if (scan->samples.len != 0)
+                buf_put(&scan->runs, &start, sizeof start);
     }
     scan->samples.len -= sizeof *sample_out;
     memcpy(sample_out, scan->samples.ptr + scan->samples.len, sizeof *sample_out);

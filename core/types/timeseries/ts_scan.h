@@ -1,6 +1,7 @@
 /* ts_scan.h: reads the samples of a series in a range of time, in either direction.
  *
- * It borrows the series, which must not change. Backwards, it holds one chunk's samples. Thread: the series'. */
+ * It borrows the series, which must not change. Backwards, it holds up to 128 samples, and a reader for each
+ * 128 before them in their chunk. Thread: the series'. */
 #pragma once
 
 #include "core/types/timeseries/ts_series.h"
@@ -11,7 +12,8 @@ struct ts_scan {
     bool is_reverse;
     size_t chunk;                  /* the next one; backwards, the one after it */
     struct ts_chunk_reader reader; /* forwards */
-    struct buf samples;            /* backwards: array of those still to come from a chunk */
+    struct buf samples;            /* backwards: array of those still to come from a run */
+    struct buf runs;               /* backwards: array of readers, at the start of the chunk's earlier runs */
     struct ts_sample extra;        /* time -1: none */
 };
 
