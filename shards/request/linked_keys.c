@@ -1,33 +1,45 @@
-/* linked_keys.c: a table of two bits per hash value, 256 KiB in all, which the first link allocates.
+/* linked_keys.c: two bits per hash value, in a table for each shard, which the first link of its keys allocates.
  *
- *   I1  Once server->linked_keys exists, a script that cannot be rolled back is routed to hold the clients.
- *   I2  Once is_drained is set, no script is in flight that was routed before that. Until then, every write of a type
- *       with links holds the clients itself.
+ *   I1  Every key that has a link is marked, also while it is lent or saved in an undo log.
+ *   I2  `fresh` marks each such key that the shard's scan has passed, or that has been stored or linked since the scan
+ *       began. So the marks can be replaced with it at the end, if all keys are in their tables.
+ *   I3  While a command that relies on the marks is in flight, is_relied_on is set.
  *
- * Relaxed accesses suffice: a coordinator that must see a mark has received a message from the shard that set it. A
- * mark that is already set is not written again, so the table is read-only for commands that make no new link. */
+ * A coordinator sets is_relied_on and then reads script_count; one that routes a script raises script_count and then
+ * reads is_relied_on. So at least one sees the other: the command assumes a mark, or the script drains first.
+ *
+ * Relaxed accesses suffice for the marks: a coordinator that must see one has received a message from the shard that
+ * set it. A word is written only if it changes. */
 #include "shards/request/linked_keys.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 
-enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 15 };
+enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 14, SCAN_KEYS_PER_TICK = 2048 };
 
 enum { MARK_LINKED = 1, MARK_REMOTE = 2 };
 
+struct marks {
+    atomic_uint_fast64_t words[WORDS];
+    atomic_uint_fast64_t fresh[WORDS]; /* I2; atomic because any thread may load a shard's keys */
+    int db;                            /* this and the next: of the scan, under the shard's baton */
+    uint64_t position;
+};
+
 struct linked_keys {
-    _Alignas(CACHE_LINE_BYTES) _Atomic(atomic_uint_fast64_t *) words; /* NULL until the first link */
-    atomic_bool is_drained;                                           /* I2 */
+    _Alignas(CACHE_LINE_BYTES) _Atomic(struct marks *) marks[SHARDS_MAX];
+    atomic_bool has_had_links;
+    atomic_bool is_relied_on; /* I3 */
+    atomic_uint script_count; /* in flight since linked_keys_begin_script */
 };
 
 struct place {
-    atomic_uint_fast64_t *word;
-    unsigned shift;
+    unsigned word, shift;
 };
 
-static struct place place_of(const struct server *server, atomic_uint_fast64_t *words, struct bytes key) {
+static struct place place_of(const struct server *server, struct bytes key) {
     uint64_t hash = keyhash_hash(key, server->hash_seed);
-    return (struct place){&words[hash / MARKS_PER_WORD % WORDS],
+    return (struct place){(unsigned)(hash / MARKS_PER_WORD % WORDS),
                           (unsigned)(hash % MARKS_PER_WORD) * MARK_BITS};
 }
 
@@ -42,42 +54,140 @@ static struct linked_keys *get_table(struct server *server) {
     return table;
 }
 
-static atomic_uint_fast64_t *get_words(struct linked_keys *table) {
-    atomic_uint_fast64_t *words = atomic_load(&table->words);
-    if (words != NULL)
-        return words;
-    atomic_uint_fast64_t *fresh = mem_zalloc_aligned(WORDS * sizeof *fresh, CACHE_LINE_BYTES);
-    if (atomic_compare_exchange_strong(&table->words, &words, fresh))
-        return fresh;
-    mem_free(fresh);
-    return words;
+void linked_keys_free(struct linked_keys *table) {
+    for (unsigned i = 0; table != NULL && i < SHARDS_MAX; i++)
+        mem_free(table->marks[i]);
+    mem_free(table);
 }
 
-void linked_keys_free(struct linked_keys *table) {
-    if (table != NULL)
-        mem_free(table->words);
-    mem_free(table);
+/* ---- marking ---- */
+
+static struct marks *find_marks(const struct server *server, unsigned owner) {
+    struct linked_keys *table = atomic_load(&server->linked_keys);
+    return table != NULL ? atomic_load(&table->marks[owner]) : NULL;
+}
+
+static struct marks *get_marks(struct server *server, unsigned owner) {
+    struct marks *marks = find_marks(server, owner);
+    if (marks != NULL)
+        return marks;
+    struct linked_keys *table = get_table(server);
+    struct marks *fresh = mem_zalloc_aligned(sizeof *fresh, CACHE_LINE_BYTES);
+    atomic_store(&table->has_had_links, true);
+    if (atomic_compare_exchange_strong(&table->marks[owner], &marks, fresh))
+        return fresh;
+    mem_free(fresh);
+    return marks;
+}
+
+/* Returns true if the bits were set before. */
+static bool set_bits(atomic_uint_fast64_t *word, uint64_t bits) {
+    bool were_set = (atomic_load_explicit(word, memory_order_relaxed) & bits) == bits;
+    if (!were_set)
+        atomic_fetch_or_explicit(word, bits, memory_order_relaxed);
+    return were_set;
+}
+
+/* Returns true if the link was marked before. */
+static bool mark_link(struct server *server, struct bytes key, struct bytes other) {
+    unsigned owner = shard_of_key(server, key);
+    struct marks *marks = get_marks(server, owner);
+    struct place place = place_of(server, key);
+    uint64_t bits = (uint64_t)(MARK_LINKED | (owner != shard_of_key(server, other) ? MARK_REMOTE : 0))
+                    << place.shift;
+    (void)set_bits(&marks->fresh[place.word], bits); /* I2 */
+    return set_bits(&marks->words[place.word], bits);
+}
+
+void linked_keys_note(void *ctx, struct bytes key, struct bytes other) {
+    (void)mark_link(((struct shard *)ctx)->server, key, other);
+}
+
+/* ---- removing marks ---- */
+
+static void mark_entry(void *server, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    const struct value_link_ops *ops =
+        entry_payload(e) == ENTRY_OBJECT ? value_ops(entry_type(e))->links : NULL;
+    struct bytes other;
+    for (size_t i = 0; ops != NULL && ops->get(entry_object(e), i, &other); i++) {
+        ATTR_UNUSED bool was_marked = mark_link(server, entry_key(e), other);
+        dcheck(was_marked); /* I1 */
+    }
+}
+
+static void replace_marks(struct marks *marks) {
+    for (unsigned i = 0; i < WORDS; i++) {
+        uint64_t fresh = atomic_load_explicit(&marks->fresh[i], memory_order_relaxed);
+        if (fresh != atomic_load_explicit(&marks->words[i], memory_order_relaxed))
+            atomic_store_explicit(&marks->words[i], fresh, memory_order_relaxed);
+        if (fresh != 0)
+            atomic_store_explicit(&marks->fresh[i], 0, memory_order_relaxed);
+    }
+}
+
+void linked_keys_tick(struct shard *shard) {
+    struct marks *marks = find_marks(shard->server, shard->index);
+    /* I2. A replica may be loading keys into other tables. */
+    if (marks == NULL || !key_locks_is_empty(&shard->locks) || shard->undo != NULL ||
+        shard->engine.is_replica)
+        return;
+    for (; marks->db < shard->engine.db_end; marks->db++, marks->position = 0) {
+        const struct keyspace *ks = engine_find_db(&shard->engine, marks->db);
+        if (ks == NULL)
+            continue;
+        marks->position = keyspace_scan(ks, marks->position, SCAN_KEYS_PER_TICK,
+                                        (struct keyspace_visitor){mark_entry, shard->server});
+        if (marks->position == KEYSPACE_POSITION_END) {
+            marks->db++;
+            marks->position = 0;
+        }
+        return;
+    }
+    replace_marks(marks);
+    marks->db = 0;
+}
+
+void linked_keys_note_replaced(struct shard *shard, int db) {
+    struct marks *marks = find_marks(shard->server, shard->index);
+    if (marks != NULL && db <= marks->db && engine_find_db(&shard->engine, db) != NULL) { /* I2 */
+        marks->db = db;
+        marks->position = 0;
+    }
+}
+
+/* ---- scripts that may make links ---- */
+
+bool linked_keys_begin_script(struct server *server) {
+    struct linked_keys *table = get_table(server);
+    if (atomic_load(&table->is_relied_on))
+        return false;
+    atomic_fetch_add(&table->script_count, 1);
+    if (!atomic_load(&table->is_relied_on))
+        return true;
+    linked_keys_end_script(server);
+    return false;
+}
+
+void linked_keys_end_script(struct server *server) {
+    atomic_fetch_sub(&get_table(server)->script_count, 1);
+}
+
+bool linked_keys_rely(const struct shard *shard) {
+    if (shard->engine.config->cluster_enabled || shard->server->shard_count == 1)
+        return true;
+    struct linked_keys *table = get_table(shard->server);
+    if (!atomic_load(&table->is_relied_on))
+        atomic_store(&table->is_relied_on, true); /* I3 */
+    return atomic_load(&table->script_count) == 0;
 }
 
 void linked_keys_note_drain(const struct server *server) {
     struct linked_keys *table = atomic_load(&server->linked_keys);
-    if (table != NULL && !atomic_load(&table->is_drained))
-        atomic_store(&table->is_drained, true);
+    if (table != NULL)
+        atomic_store(&table->is_relied_on, false); /* I3 */
 }
 
-bool linked_keys_may_exist(const struct server *server) {
-    struct linked_keys *table = atomic_load(&server->linked_keys);
-    return table != NULL && (atomic_load(&table->is_drained) || atomic_load(&table->words) != NULL);
-}
-
-void linked_keys_note(void *ctx, struct bytes key, struct bytes other) {
-    struct server *server = ((struct shard *)ctx)->server;
-    struct place place = place_of(server, get_words(get_table(server)), key);
-    bool is_remote = shard_of_key(server, key) != shard_of_key(server, other);
-    uint64_t mark = (uint64_t)(MARK_LINKED | (is_remote ? MARK_REMOTE : 0)) << place.shift;
-    if ((atomic_load_explicit(place.word, memory_order_relaxed) & mark) != mark)
-        atomic_fetch_or_explicit(place.word, mark, memory_order_relaxed);
-}
+/* ---- finding ---- */
 
 static const struct value_link_ops *links_of(enum value_type type) {
     return data_type_get(type)->value->links;
@@ -88,6 +198,19 @@ static bool has_default_links(const struct config *config, enum value_type type)
     return ops != NULL && ops->has_defaults(config);
 }
 
+static bool has_any_default_links(const struct config *config) {
+    for (enum value_type type = 0; type < VALUE_TYPE_COUNT; type++)
+        if (has_default_links(config, type))
+            return true;
+    return false;
+}
+
+bool linked_keys_may_exist(const struct shard *shard) {
+    struct linked_keys *table = atomic_load(&shard->server->linked_keys);
+    return (table != NULL && atomic_load(&table->has_had_links)) ||
+           has_any_default_links(shard->engine.config);
+}
+
 /* Default links stay on their shard if the key has a hash tag. They are made without a drain, so they are assumed. */
 static enum linked find_defaults(const struct config *config, const struct command *command,
                                  struct bytes key) {
@@ -96,20 +219,21 @@ static enum linked find_defaults(const struct config *config, const struct comma
             return LINKED_NONE;
         return keyhash_has_tag(key) ? LINKED_LOCAL : LINKED_REMOTE;
     }
-    for (enum value_type type = 0; type < VALUE_TYPE_COUNT; type++)
-        if (has_default_links(config, type))
-            return LINKED_REMOTE;
-    return LINKED_NONE;
+    return has_any_default_links(config) ? LINKED_REMOTE : LINKED_NONE;
 }
 
-static enum linked find_key(const struct shard *shard, struct linked_keys *table,
-                            const struct command *command, struct bytes key) {
-    atomic_uint_fast64_t *words = atomic_load_explicit(&table->words, memory_order_acquire);
-    enum linked defaults = find_defaults(shard->engine.config, command, key);
-    if (words == NULL)
-        return defaults;
-    struct place place = place_of(shard->server, words, key);
-    uint64_t mark = atomic_load_explicit(place.word, memory_order_relaxed) >> place.shift;
+static uint64_t find_mark(const struct server *server, struct linked_keys *table, struct bytes key) {
+    struct marks *marks =
+        atomic_load(&table->has_had_links) ? find_marks(server, shard_of_key(server, key)) : NULL;
+    if (marks == NULL)
+        return 0;
+    struct place place = place_of(server, key);
+    return atomic_load_explicit(&marks->words[place.word], memory_order_relaxed) >> place.shift;
+}
+
+static enum linked find_key(const struct config *config, const struct command *command, struct bytes key,
+                            uint64_t mark) {
+    enum linked defaults = find_defaults(config, command, key);
     if (!(mark & MARK_LINKED))
         return defaults;
     if (command_has(command, TRAIT_MOVES_LINKS))
@@ -117,35 +241,31 @@ static enum linked find_key(const struct shard *shard, struct linked_keys *table
     return (mark & MARK_REMOTE) || defaults == LINKED_REMOTE ? LINKED_REMOTE : LINKED_LOCAL;
 }
 
-/* True if a link may be made without a drain while the command is in flight: by the primary, or by I2. */
-static bool may_lack_marks(const struct shard *shard, struct linked_keys *table, bool is_write) {
-    if (shard->server->shard_count == 1)
-        return false;
-    return shard->engine.is_replica ? !is_write
-                                    : !atomic_load_explicit(&table->is_drained, memory_order_relaxed);
-}
-
 enum linked linked_keys__find(const struct shard *shard, const struct command *command, int argc,
-                              const struct bytes *argv) {
+                              const struct bytes *argv, bool is_routing) {
+    struct server *server = shard->server;
+    const struct config *config = shard->engine.config;
     bool is_write = command->flags & CMD_WRITE;
+    bool has_drains = !config->cluster_enabled && server->shard_count > 1;
     if (!command_has_type(command)
-            ? !linked_keys_are_in_use(shard->server)
+            ? !has_drains && atomic_load(&server->linked_keys) == NULL
             : !is_write && !links_of((enum value_type)command->group)->is_read_followed(command, argc, argv))
         return LINKED_NONE;
-    struct linked_keys *table = get_table(shard->server); /* I1 */
+    struct linked_keys *table = get_table(server);
     /* In cluster mode and with one shard nothing drains, so a link may be made while the command waits. */
-    if (shard->engine.config->cluster_enabled ||
-        (shard->server->shard_count == 1 && key_locks_has_barrier(&shard->locks)))
+    if (config->cluster_enabled || (!has_drains && key_locks_has_barrier(&shard->locks)))
         return LINKED_LOCAL;
     if (command_has(command, TRAIT_MAKES_LINKS))
         return LINKED_NEW;
-    if (command_has_type(command) && may_lack_marks(shard, table, is_write))
-        return is_write ? LINKED_NEW : LINKED_REMOTE;
+    /* A link may be made without a drain while the command is in flight: by the primary, or by a script. */
+    bool may_lack_marks =
+        has_drains && ((shard->engine.is_replica && !is_write) || (is_routing && !linked_keys_rely(shard)));
     const struct command_keyspec *spec = &command->keys[0];
     enum linked most = LINKED_NONE;
     dcheck(spec->find == KEYFIND_RANGE);
     for (int at = spec->first; at <= (spec->last < 0 ? argc + spec->last : spec->last); at += spec->step) {
-        enum linked linked = find_key(shard, table, command, argv[at]);
+        uint64_t mark = may_lack_marks ? MARK_LINKED | MARK_REMOTE : find_mark(server, table, argv[at]);
+        enum linked linked = find_key(config, command, argv[at], mark);
         most = linked > most ? linked : most;
     }
     return most;

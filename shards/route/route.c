@@ -277,7 +277,7 @@ static void route_key(struct shard *shard, struct conn *conn, struct request *r,
 /* A request with linked keys has no hash: commit_end would take that for the only key that it reads or writes. */
 ATTR_NOINLINE static void route_linked(struct shard *shard, struct conn *conn, struct request *r,
                                        const struct conn_request *parsed) {
-    enum linked linked = linked_keys_find(shard, r->command, r->argc, r->argv);
+    enum linked linked = linked_keys_route(shard, r->command, r->argc, r->argv);
     if (linked == LINKED_NONE)
         route_key(shard, conn, r, parsed);
     else if (linked == LINKED_LOCAL)

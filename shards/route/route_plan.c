@@ -47,7 +47,7 @@ static void add_escalations(const struct shard *shard, struct planned *p, uint64
     struct plan_needs *needs = &p->needs;
     p->subject = subject;
     needs->may_retry = true;
-    needs->may_link |= linked_keys_are_in_use(shard->server);
+    needs->may_link |= (p->request->flags & REQUEST_FROM_PRIMARY) != 0; /* it holds no clients */
     needs->all_shards |= escalations_has(shard, subject, first_key);
     escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);
 }
@@ -59,7 +59,7 @@ ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p
     struct plan_needs *needs = &p->needs;
     if (needs->shard_count == 1 || (r->flags & REQUEST_HAS_LINK_EFFECTS))
         return;
-    enum linked linked = linked_keys_find(shard, command, argc, argv);
+    enum linked linked = linked_keys_route(shard, command, argc, argv);
     needs->uses_owners |= linked == LINKED_LOCAL;
     if (linked == LINKED_REMOTE && r->multi == NULL) {
         needs->may_retry = true;
@@ -223,8 +223,8 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
 
 /* Without an undo log, nothing keeps a script from linking keys. */
 static bool script_may_link(const struct shard *shard, const struct planned *p) {
-    return p->subject != 0 && linked_keys_are_in_use(shard->server) && shard->slots == NULL &&
-           !shard->engine.is_replica && request_may_write(p->request);
+    return p->subject != 0 && shard->slots == NULL && !shard->engine.is_replica &&
+           request_may_write(p->request);
 }
 
 static void start_global(struct shard *shard, const struct planned *p) {
@@ -241,9 +241,11 @@ static void start_global(struct shard *shard, const struct planned *p) {
     bool stops_all = shard_set_count(&shards) == shard->server->shard_count;
     if (is_found && stops_all)
         escalations_extend_streak(shard, p->subject);
-    if (stops_all && script_may_link(shard, p))
+    bool may_link = stops_all && script_may_link(shard, p) && !(r->flags & REQUEST_HOLDS_CLIENTS);
+    bool is_linking = may_link && linked_keys_begin_script(shard->server);
+    if (may_link && !is_linking)
         r->flags |= REQUEST_HOLDS_CLIENTS;
-    txn_global_begin(shard, r, &shards, p->random);
+    txn_global_begin(shard, r, &shards, p->random, is_linking);
 }
 
 /* Sends the request in this iteration's multicast. Its reply position is open. This may free its multi_batch. */
@@ -278,6 +280,7 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     } else {
         route_open_ordered(shard, conn, r);
         start(shard, &p, plan.method);
+        plan.is_barrier |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
     }
     if (plan.is_barrier && !(INJECTED(NO_RETRY_BARRIER) && r->command->group == GROUP_SCRIPTING))
         conn->barrier = conn->order.next;

@@ -277,8 +277,8 @@ static void scripting_report(struct shard *shard, const struct script_run *run,
 
 /* `text` may be NULL. */
 static bool has_proof(const struct shard *shard, const struct script_text *text) {
-    return text != NULL && (text->proof == SCRIPT_PROOF_FULL || (text->proof == SCRIPT_PROOF_WITHOUT_LINKS &&
-                                                                 !linked_keys_may_exist(shard->server)));
+    return text != NULL && (text->proof == SCRIPT_PROOF_FULL ||
+                            (text->proof == SCRIPT_PROOF_WITHOUT_LINKS && !linked_keys_may_exist(shard)));
 }
 
 void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
@@ -337,7 +337,8 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
     plan.may_be_long = text != NULL && !script_text_is_quick(text);
     if (text == NULL) /* an unknown script fails, unless it is loaded before it runs */
         plan.retry_subject = scripting_subject(shard, argv[1]);
-    else if (!has_proof(shard, text))
+    else if ((text->proof == SCRIPT_PROOF_WITHOUT_LINKS && !linked_keys_rely(shard)) ||
+             !has_proof(shard, text))
         plan.retry_subject = scripting_subject(shard, bytes_of(text->sha, SHA1_HEX_BYTES));
     return plan;
 }

@@ -28,6 +28,7 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/repl_commit.h"
 #include "shards/replication/replication.h"
+#include "shards/request/linked_keys.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
@@ -150,6 +151,8 @@ void cron_run(struct shard *shard) {
     aof_fail_held_replies(shard);
     repl_commit_tick(shard);
     txn_retry_tick(shard);
+    if (!is_loading)
+        linked_keys_tick(shard);
     features_tick(shard);
     cron_sample_memory(shard);
     stats_tick(shard);

@@ -27,6 +27,7 @@
 static void shard_on_db_replaced(void *ctx, int db) {
     wait_queue_note_replaced(ctx, db);
     watch_note_replaced(ctx, db);
+    linked_keys_note_replaced(ctx, db);
     migration_note_flush(ctx);
     const struct request *r = ((const struct shard *)ctx)->current;
     if (r != NULL && r->command->id == COMMAND_SWAPDB)

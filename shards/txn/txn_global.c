@@ -81,6 +81,7 @@ struct txn_global {
     atomic_uint pending; /* parts without a grant */
     bool is_flushed;     /* I5 */
     bool holds_clients;
+    bool is_linking;
     bool accesses_keys; /* false for the transaction with which a sentinel changes the role */
     bool has_barriers;  /* they have been sent */
     struct txn_global_part *parts;
@@ -121,7 +122,7 @@ static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, 
 }
 
 void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
-                      const struct shard_random *random) {
+                      const struct shard_random *random, bool is_linking) {
     struct txn_global *txn = mem_zalloc(sizeof *txn);
     txn->id = shard_next_txn_id(shard);
     txn->part_count = shard_set_count(shards);
@@ -136,6 +137,7 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
                                            .effects_db = -1};
     if (random != NULL)
         txn->random = *random;
+    txn->is_linking = is_linking;
     txn->request = *request;
     txn->request.stop_count++;
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
@@ -474,6 +476,8 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     uint64_t ticks;
     bool is_done = txn_global_call(shard, txn, &ticks);
     shard->global_txns->running = NULL;
+    if (txn->is_linking)
+        linked_keys_end_script(server);
     if (!is_done)
         txn_retry(shard, &txn->request);
     if (shard->reservation == &txn->no_frame)

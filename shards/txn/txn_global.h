@@ -39,9 +39,10 @@ struct txn_global_queue {
 
 /* Starts a global transaction on the coordinator. Copies the request and `shards`, which must include the owners of its
  * declared keys. Unless they are all shards, the handler must use an undo log (undo_log.h). It draws from copies of
- * the generators in `random`, which may be NULL, and otherwise from the coordinator's. */
+ * the generators in `random`, which may be NULL, and otherwise from the coordinator's. With is_linking, it calls
+ * linked_keys_end_script after the handler. */
 void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
-                      const struct shard_random *random);
+                      const struct shard_random *random, bool is_linking);
 
 /* Runs the ready transactions. Called once per event loop iteration, before any command is added to the outbox:
  * a transaction may process the inbox, and so pass a drain that those commands must precede. Only on the shard's own

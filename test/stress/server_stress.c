@@ -124,9 +124,26 @@ static void client_snapshot_command(struct client *c) {
     }
 }
 
+/* Rules come and go, so their shards replace the marks that coordinators read. No command may get TRYAGAIN. */
+static void client_series_command(struct client *c) {
+    unsigned a = client_pick(c, 6), b = client_pick(c, 6);
+    switch (client_pick(c, 12)) {
+    case 0: client_command(c, "DEL ts%u", a); return;
+    case 1: client_command(c, "RENAME ts%u ts%u", a, b); return;
+    case 2:
+        client_command(c,
+                       "EVAL \"redis.call('DBSIZE') return redis.pcall('TS.CREATERULE', KEYS[1], KEYS[2], "
+                       "'AGGREGATION', 'sum', 2)\" 2 ts%u ts%u",
+                       a, b);
+        return;
+    default: client_command(c, "TS.ADD ts%u * 1 ON_DUPLICATE sum", a);
+    }
+}
+
 static void client_random_command(struct client *c) {
     unsigned a = client_pick(c, 30), b = client_pick(c, 30), n = client_pick(c, 100000);
-    switch (client_pick(c, 14)) {
+    switch (client_pick(c, 15)) {
+    case 13: client_series_command(c); return;
     case 0: client_command(c, "GET k%u", a); return;
     case 1: client_command(c, "SET k%u %u", a, n); return;
     case 2: client_command(c, "SET k%u %u PX %u", a, n, 1 + n % 20); return;
@@ -192,7 +209,8 @@ static bool client_exchange(struct client *c) {
         for (size_t len; c->due && (len = resp_reply_skip(bytes_of(c->in.ptr + at, c->in.len - at))) != 0;
              c->due--) {
             must(len != RESP_REPLY_BROKEN);
-            if (c->is_checking && !are_values_equal(bytes_of(c->in.ptr + at, len)))
+            if (c->is_checking ? !are_values_equal(bytes_of(c->in.ptr + at, len))
+                               : memmem(c->in.ptr + at, len, "-TRYAGAIN", 9) != NULL)
                 atomic_store(&c->run->has_failed, true);
             at += len;
             atomic_fetch_add_explicit(&c->run->commands, 1, memory_order_relaxed);

@@ -3,6 +3,7 @@
 import random
 import struct
 import threading
+from pathlib import Path
 
 import pytest
 
@@ -40,6 +41,10 @@ def describe(client):
                 found[db, key] = fields[:2], fields[4:10], fields[12:], samples
         found[db] = [row[0] for row in client.do("TS.MGET FILTER kind=(a,b)")]
     return found
+
+
+def peak_kib(status):
+    return int(status.read_text().split("VmHWM:")[1].split()[0])
 
 
 def random_writes(rng, count, ttl_ms):
@@ -259,6 +264,37 @@ def test_a_script_that_renames_keeps_its_proof_until_series_are_written(new_serv
     assert client.pipeline(*rename, f"TS.ADD {OTHER} 1 5", f"TS.ADD {OTHER} 11 1", f"TS.GET {FAR}")[-4:] == [["OK"], 1, 11, [0, "5"]]
 
 
+def test_marks_outlast_swaps_and_end_with_their_rules(new_server):
+    """RENAME stops all shards if one of its keys is marked. The filler makes a scan last several ticks."""
+    client = new_server(shards=SHARDS, args=DEBUG | {"hz": 500}).client()
+
+    def is_marked(key):
+        with counting(client) as rename:
+            client("RENAME", key, key)
+        return rename.global_stops != 0
+
+    create_rule(client, "{t}source", "{t}dest")
+    create_rule(client)
+    run(client, ["SELECT 1", "DEBUG POPULATE 20000"])
+    for _ in range(20):
+        run(client, ["SWAPDB 0 1"])
+        assert is_marked(SOURCE)
+    run(client, ["SELECT 0", "DEL {t}source {t}dest"])
+    wait_until(lambda: not is_marked("{t}source"))
+    assert is_marked(SOURCE) and is_marked(FAR)
+    run(client, ["FLUSHALL"])
+    wait_until(lambda: not is_marked(SOURCE))
+
+
+def test_a_rename_follows_the_first_rule_that_a_script_makes_on_all_shards(new_server):
+    """It is routed before the rule exists. A standalone Redis never replies TRYAGAIN."""
+    client = new_server(shards=SHARDS).client()
+    run(client, [f"TS.CREATE {SOURCE}", f"TS.CREATE {FAR}"])
+    link = "EVAL", "return redis.call('ts.createrule', KEYS[1], KEYS[2], 'aggregation', 'sum', 10)", 2, SOURCE, FAR
+    replies = client.pipeline("MULTI", "DBSIZE", link, "EXEC", f"RENAME {SOURCE} {OTHER}", f"TS.ADD {OTHER} 1 5", f"TS.ADD {OTHER} 11 1", f"TS.GET {FAR}")
+    assert replies[3:] == [[2, "OK"], "OK", 1, 11, [0, "5"]]
+
+
 @pytest.mark.parametrize("peer_module", ["timeseries"])
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_an_aof_of_redis(new_server, live_reference, peer_module, preamble, tmp_path):
@@ -316,6 +352,19 @@ def test_empty_buckets_and_rules_have_limits(new_server):
     assert len(client.do(f"TS.REVRANGE b - + ALIGN 5 AGGREGATION twa {2**63 - 1} BUCKETTIMESTAMP + EMPTY")) == 2
     rules = [command for i in range(1025) for command in (f"TS.CREATE d{i}", f"TS.CREATERULE a d{i} AGGREGATION sum 10")]
     assert client.pipeline("MULTI", *rules, "EXEC")[-1][-3:] == ["OK", "OK", Error("ERR TSDB: the source key has too many rules")]
+
+
+@pytest.mark.parametrize("command", ["TS.MRANGE", "TS.MREVRANGE"])
+def test_groupby_does_not_hold_the_samples(new_server, command):
+    """The million samples take about 300 KB in their chunks, and would take 16 MB in an array."""
+    server = new_server(shards=2)
+    client, status = server.client(), Path(f"/proc/{server.process.pid}/status")
+    run(client, ["TS.CREATE s LABELS kind a", ("TS.MADD", *(word for time in range(4000) for word in ("s", time, 1))),
+                 *(("COPY", "s", f"s{i}") for i in range(249))])
+    before = peak_kib(status)
+    rows = client.do(f"{command} 130 3900 FILTER kind=a GROUPBY kind REDUCE sum")[0][-1]
+    assert rows == sorted(([time, "250"] for time in range(130, 3901)), reverse="REV" in command)
+    assert peak_kib(status) - before < 10000
 
 
 def test_a_file_of_redis(new_server, tmp_path):
