@@ -9,6 +9,7 @@ import time
 import pytest
 
 from support.mounts import mounted
+from support.placement import keys_of
 from support.resp import info_dict
 from support.wait import wait_until
 
@@ -63,6 +64,25 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy)
     wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
     assert persistence_info(client)["aof_last_bgrewrite_status"] == "ok"
     assert fill(client, 0) > acked // 2, "the failed rewrite must release its disk space"
+
+
+def test_a_full_disk_keeps_a_source_and_its_remote_destination_together(new_server, data_dir):
+    (source,), (dest,) = keys_of(0, 2), keys_of(1, 2)
+    server = new_server(shards=2, data_dir=data_dir, args={"appendonly": "yes", "appendfsync": "always"})
+    client, other = server.client(), server.client()
+    client.pipeline(f"TS.CREATE {source}", f"TS.CREATE {dest}", f"TS.CREATERULE {source} {dest} AGGREGATION sum 1")
+    with pytest.raises(OSError):
+        (data_dir / "spare").write_bytes(bytes(2 * SPARE_BYTES))
+    for acked in range(10000):  # the reply to the write that fails waits for space
+        client.send("TS.ADD", source, acked, 1)
+        wait_until(lambda: not client.is_silent(0.05) or persistence_info(other)["aof_last_write_status"] == "err")
+        if client.is_silent(0.05) or client.reply() != acked:
+            break
+    assert other("TS.ADD", source, 10**5, 1).code == "MISCONF"
+    server.kill()
+    (data_dir / "spare").unlink()
+    samples, buckets = server.start(shards=2).client().pipeline(f"TS.RANGE {source} - +", f"TS.RANGE {dest} - + LATEST")
+    assert samples == buckets and len(samples) - acked in (0, 1)
 
 
 def test_a_snapshot_on_a_full_disk_keeps_the_previous_one(new_server, data_dir):
