@@ -78,6 +78,7 @@ bool conn_is_finished(const struct conn *conn) {
 void conn_check_end(struct conn *conn) {
     if (LIKELY(!conn_has_peer_left(conn)) || conn->is_reading || conn->close_asap)
         return;
+    conn->is_abandoned = true;
     if (conn->blocked_client)
         conn->host->on_abandoned(conn);
     if (conn_is_finished(conn) && conn_is_drained(conn) && !io_stream_has_sent(&conn->stream))
@@ -252,6 +253,7 @@ void conn_close(struct conn *conn, enum conn_close_reason why) {
     if (conn->close_reason != CONN_OPEN && conn->close_asap)
         return;
     conn->close_asap = true; /* I2 */
+    conn->is_abandoned = true;
     if (conn->close_reason == CONN_OPEN)
         conn->close_reason = (uint8_t)why;
     link_remove(&conn->output_link);

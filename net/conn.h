@@ -231,7 +231,8 @@ struct conn {
     bool is_detached; /* between conn_detach and conn_attach, or handed over */
     bool close_after_reply;
     bool close_asap;
-    uint8_t close_reason; /* enum conn_close_reason */
+    atomic_bool is_abandoned; /* it is closed, or its peer has left; any shard reads it */
+    uint8_t close_reason;     /* enum conn_close_reason */
     _Atomic uint8_t
         client_class; /* enum config_client_class: selects the output limits; any shard reads it */
     atomic_size_t undelivered_bytes; /* of large replies on their way here; any shard adds to it */
@@ -249,6 +250,8 @@ struct conn {
     struct conn_votes votes;
     bool is_pinned;   /* another shard knows which shard it is on, so it must not move */
     uint64_t barrier; /* accept no command until order.head reaches this position */
+    /* If equal to `barrier`, it is enough that the command before that has run: its reply may still be held. */
+    uint64_t run_barrier;
     /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
     uint64_t events_until;
     uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */

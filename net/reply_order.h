@@ -64,6 +64,11 @@ static inline uint64_t reply_order_outstanding(const struct reply_order *ro) {
     return ro->next - ro->head;
 }
 
+/* True if the reply in this outstanding position has arrived. */
+static inline bool reply_order_is_filled(const struct reply_order *ro, uint64_t position) {
+    return ro->ring[position & (ro->cap - 1)].is_filled;
+}
+
 /* Slow path of reply_order_open. */
 void reply_order_grow(struct reply_order *ro);
 

@@ -100,7 +100,7 @@ enum command_trait {
     TRAIT_MOVES_LINKS = 1 << 18, /* likewise: it gives the links of argv[1] to argv[2] */
     TRAIT_FINDS_KEYS =
         1 << 19, /* SCOPE_LEND without keys: it reads those that the indexes of all shards name */
-    TRAIT_WAITS_UNORDERED = 1 << 20, /* a write to one key, which long commands often keep locked (ADR 181) */
+    TRAIT_WAITS_UNORDERED = 1 << 20, /* it may wait for a long command, or be one, and restart (ADR 181) */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

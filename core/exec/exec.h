@@ -67,11 +67,16 @@ void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t
  * With `keeps_key`, the command's only key, argv[1], stays locked until the task ends, so the command is still atomic:
  * the value is not changed by other commands, nor expired, evicted or moved, and the task may point into it. A write
  * must have made its visible change and its effect before. Its task may only rearrange the value, without changing its
- * size, and with the usual calls of core/ds/cow.h. */
+ * size, and with the usual calls of core/ds/cow.h.
+ *
+ * A read that also has `resume`, and TRAIT_WAITS_UNORDERED in its row, lets others use its key between steps. It is
+ * freed without a reply if its client leaves, or if it cannot resume: then the command starts again. */
 struct exec_task {
     /* Runs for a few tens of microseconds. Returns true when done, with the reply written to `out`. */
     bool (*step)(struct engine *engine, struct exec_task *task, struct resp_out *out);
     void (*free)(struct exec_task *task);
+    /* Given what the key now holds, which may be NULL. Returns false if that is no longer what the task has read. */
+    bool (*resume)(struct exec_task *task, const struct entry *e);
     struct exec_part part; /* for a multi-shard command; taken by the code that sends the reply */
     bool keeps_key;
 };

@@ -225,7 +225,7 @@ static bool expand(struct hnsw_search *search) {
 
 static bool scan(struct hnsw_search *search) {
     uint32_t ids[BATCH];
-    size_t count = batch_size(search->next_id, search->graph->count);
+    size_t count = batch_size(search->next_id, search->node_count);
     for (size_t i = 0; i < count; i++)
         ids[i] = search->next_id++;
     offer_batch(search, ids, count);
@@ -246,6 +246,7 @@ static void sort(struct hnsw_search *search) {
 
 void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, const struct hnsw_query *query) {
     search->graph = graph;
+    search->node_count = search->known_count = graph->count;
     search->query = *query;
     search->query.breadth = query->breadth > query->count ? query->breadth : query->count;
     search->expansions = search->result_count = search->next_id = 0;
@@ -260,6 +261,19 @@ void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, con
     search->level = hnsw_get(graph, graph->entry)->node->level;
     search->nearest = key_of(hnsw_distance(graph, query->vector, graph->entry), graph->entry);
     search->phase = search->level >= query->level ? HNSW_DESCENDING : HNSW_FOUND;
+}
+
+bool hnsw_search_resume(struct hnsw_search *search, const struct hnsw *graph) {
+    search->graph = graph;
+    if (search->phase != HNSW_EXPANDING)
+        return search->phase != HNSW_DESCENDING || graph->count == search->node_count;
+    search->visited.len = ((size_t)search->known_count / 64 + 1) * sizeof(uint64_t);
+    while (search->known_count < graph->count) {
+        hnsw__toggle_mark(&search->visited, search->known_count++);
+        if (search->known_count % 64 == 0)
+            buf_put(&search->visited, &(uint64_t){0}, sizeof(uint64_t));
+    }
+    return graph->count - search->node_count <= search->node_count / 8;
 }
 
 void hnsw_search_deinit(struct hnsw_search *search) {

@@ -3,8 +3,8 @@
  * Time is counted as *work*, an estimate in nanoseconds that does not depend on the machine. A step subtracts what it
  * does from *work_left, and returns soon after that is 0: it completes the distances to the links of one node.
  *
- * The graph must not change between hnsw_search_begin and the last step. The result depends only on the graph and the
- * query. Not thread-safe. */
+ * The graph must not change between hnsw_search_begin and the last step, except as hnsw_search_resume allows. The
+ * result depends only on the graph and the query. Not thread-safe. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -41,9 +41,11 @@ struct hnsw_search {
     const struct hnsw *graph;
     struct hnsw_query query;
     enum hnsw_search_phase phase;
-    uint32_t level;   /* while descending */
-    uint64_t nearest; /* the same */
-    uint32_t next_id; /* of a scan, or of the search for an unvisited node */
+    uint32_t level;       /* while descending */
+    uint64_t nearest;     /* the same */
+    uint32_t next_id;     /* of a scan, or of the search for an unvisited node */
+    uint32_t node_count;  /* when it began */
+    uint32_t known_count; /* when it last resumed */
     size_t expansions;
     size_t result_count;
     int64_t work_left;
@@ -52,6 +54,10 @@ struct hnsw_search {
 
 void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, const struct hnsw_query *query);
 void hnsw_search_deinit(struct hnsw_search *search);
+
+/* Goes on in a graph that may have moved, and gained nodes with their links. Those nodes are ignored. Returns false if
+ * that would cost too many of the links. */
+bool hnsw_search_resume(struct hnsw_search *search, const struct hnsw *graph);
 
 /* Returns true when the results are complete. */
 bool hnsw_search_step(struct hnsw_search *search, int64_t *work_left);

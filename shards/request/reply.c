@@ -18,9 +18,14 @@ static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
     conn->reply_bytes_estimate = bytes <= guess ? guess : bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
 }
 
+static inline bool reply_has_passed_barrier(const struct conn *conn) {
+    return LIKELY(!conn_is_behind_barrier(conn)) ||
+           (conn->barrier == conn->run_barrier && reply_order_is_filled(&conn->order, conn->barrier - 1));
+}
+
 bool reply_has_capacity(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
-    return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && !conn_is_behind_barrier(conn) &&
+    return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_passed_barrier(conn) &&
                                 outstanding * conn->reply_bytes_estimate < REPLY_IN_FLIGHT_BYTES);
 }
 

@@ -350,7 +350,7 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
 /* True if later commands must wait for this one's reply. A command on all shards may finish incrementally. Stream reads
  * block only with BLOCK, wherever it is: a group or consumer may be named STREAMS. */
 static bool route_is_barrier(const struct request *r) {
-    if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL || lock_wait_is_unordered(r))
+    if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL)
         return true;
     if (LIKELY(!(r->command->flags & CMD_BLOCKING)))
         return false;
@@ -443,6 +443,8 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     }
     if (route_is_barrier(r))
         conn->barrier = conn->order.next;
+    else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_BARRIER) && !request_may_write(r)))
+        conn->barrier = conn->run_barrier = conn->order.next;
     if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
         conn->events_until = conn->order.next;
     if (UNLIKELY(conn->acl_user_id != 0) &&

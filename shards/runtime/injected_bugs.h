@@ -66,6 +66,7 @@ enum injected {
     INJECTED_IGNORE_SKIPPED,    /* 53: an attempt that has skipped a command succeeds */
     INJECTED_NO_KEPT_LOCK,      /* 54: a long command locks another key than its own */
     INJECTED_UNORDERED_FIRST, /* 55: a write that has waited unordered runs before those that are logged earlier */
+    INJECTED_NO_RESTART_BARRIER, /* 56: the next command of a pipeline overtakes a long read */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

@@ -59,7 +59,7 @@ struct request {
     uint8_t tried_key;   /* with REQUEST_ONE_KEY: its position among the keys; in a batch always 0 */
     uint16_t flags;      /* enum request_flag */
     uint16_t slot_check; /* in cluster mode: its slot and enum request_slot_mode; 0: never redirected */
-    uint16_t stop_count; /* global transactions that have been started for it; in a batch always 0 */
+    uint16_t stop_count; /* its global transactions, or restarts of a long read; in a batch always 0 */
     uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */
     struct reply_to to;
     struct multi_batch *multi;   /* of EXEC, which frees it when it runs; NULL for any other command */

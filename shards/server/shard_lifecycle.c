@@ -13,7 +13,6 @@
 #include "shards/migration/migration.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
-#include "shards/request/incremental.h"
 #include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/inbox.h"
@@ -21,6 +20,7 @@
 #include "shards/server/features.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/batch_run.h"
+#include "shards/txn/incremental.h"
 #include "shards/txn/nested_call.h"
 #include "shards/txn/watch.h"
 

@@ -202,7 +202,8 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
 }
 
 void lock_wait_enter(struct shard *shard, struct deferred *p) {
-    lock_wait_queue(shard, p, LOCK_USE_ANY);
+    bool is_long_read = lock_wait_is_unordered(&p->request) && !request_may_write(&p->request);
+    lock_wait_queue(shard, p, is_long_read ? LOCK_USE_READ : LOCK_USE_ANY);
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -226,7 +227,7 @@ void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferr
 }
 
 static enum lock_use lock_wait_use_of(const struct request *r) {
-    if (lock_wait_is_unordered(r))
+    if (lock_wait_is_unordered(r) && request_may_write(r))
         return LOCK_USE_UNORDERED;
     bool is_plain = r->command->scope == SCOPE_KEY || r->command->scope == SCOPE_SPLIT;
     return is_plain && (r->command->flags & CMD_READONLY) && !request_may_write(r) ? LOCK_USE_READ

@@ -2,7 +2,7 @@
  *
  * A waiting write keeps its place in the AOF and the replication log, which delays the replies to all later writes of
  * the shard (ADR 10). One that waits *unordered* takes its place only when its turn comes, as if it arrived then. That
- * is possible because its connection routes nothing more until it has the reply. If it cannot run then, it is
+ * is possible because its connection routes nothing more until it has run. If it cannot run then, it is
  * retried (txn_retry.h). The caller holds the shard's baton. */
 #pragma once
 
@@ -13,7 +13,7 @@
 struct deferred;
 struct effect_reservation;
 
-/* True if the request would wait unordered. */
+/* True if the request may take a later place: a write that would wait unordered, or a read that may restart. */
 static inline bool lock_wait_is_unordered(const struct request *r) {
     return command_has(r->command, TRAIT_WAITS_UNORDERED) && !(r->flags & REQUEST_FROM_PRIMARY);
 }

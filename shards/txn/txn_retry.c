@@ -141,6 +141,8 @@ static bool admit_user(struct shard *shard, struct request *r) {
 
 /* Scripts and EXEC check their writes themselves. */
 static const char *find_refusal(struct shard *shard, const struct request *r) {
+    if (lock_wait_is_unordered(r) && atomic_load(&shard->server->is_loading))
+        return reply_err_text(REPLY_ERR_LOADING).ptr;
     bool is_write = (r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY);
     return is_write ? write_check_find_late_refusal(shard) : NULL;
 }

@@ -6,6 +6,7 @@
  *   a command with linked keys (linked_keys.h)    it needs one elsewhere       global transaction on their shards
  *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
  *   a write that waits unordered (lock_wait.h)    it cannot take a place       on its owner, waiting in order
+ *   a long read (incremental.c)                   its value has changed        on its owner
  *
  * A global transaction on some shards is an attempt too. The next one stops the same shards and those that it has
  * missed, or all after TXN_RETRY_STOPS_MAX (ADR 168).
@@ -32,7 +33,7 @@ struct txn_retry {
     struct message message;
     struct link link; /* in shard->retries */
     struct deferred *deferred;
-    /* What the attempt lacked. With neither, it was a pop or an unordered write. */
+    /* What the attempt lacked. With neither, it was a pop, an unordered write or a long read. */
     struct shard_set subscribers;
     struct shard_set shards;    /* to be stopped, besides the owners of its declared keys */
     struct shard_random random; /* the generators that the attempt has used, as it found them */

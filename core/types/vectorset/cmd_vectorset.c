@@ -275,7 +275,7 @@ void cmd_vrandmember(struct exec *x) {
         return;
     }
     if ((x->argc == 3 && !cmd_arg_int_or(x, 2, &count, REPLY_ERR_VECTORSET_SAMPLE_COUNT)) ||
-        (count != 0 && !cmd_vectorset_open(x, &set)))
+        !cmd_check_sample_count(x, count) || (count != 0 && !cmd_vectorset_open(x, &set)))
         return;
     if (x->argc == 2 && set == NULL) {
         resp_null(x->out);
@@ -285,7 +285,7 @@ void cmd_vrandmember(struct exec *x) {
         resp_array(x->out, 0);
     } else if (count > 0) {
         reply_distinct(x, set, count < set->graph.count ? (uint32_t)count : set->graph.count);
-    } else if (cmd_check_sample_count(x, count)) {
+    } else {
         resp_array(x->out, (size_t)-count);
         for (; count < 0; count++)
             reply_random(x, set);

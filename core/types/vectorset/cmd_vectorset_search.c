@@ -1,4 +1,4 @@
-/* cmd_vectorset_search.c: VSIM. The search and its reply are one task, which keeps the key locked if it takes long. */
+/* cmd_vectorset_search.c: VSIM. The search and its reply are one task, which may let other commands use the key. */
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"
 
@@ -15,6 +15,7 @@ struct search_args {
 struct search_task {
     struct exec_task task;
     const struct vectorset *set;
+    uint64_t version; /* of the set */
     struct vector *vector;
     struct vectorset_filter *filter; /* may be NULL */
     struct search_args args;
@@ -38,7 +39,12 @@ static void put_result(const struct search_task *t, struct hnsw_result result, s
 static bool search_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
     struct search_task *t = CONTAINER_OF(task, struct search_task, task);
     t->work_left += engine->step_work;
-    if (!hnsw_search_step(&t->search, &t->work_left))
+    bool is_found = hnsw_search_step(&t->search, &t->work_left);
+    if (t->filter != NULL && vectorset_filter_has_failed(t->filter)) {
+        resp_err(out, REPLY_ERR_OOM);
+        return true;
+    }
+    if (!is_found)
         return false;
     struct resp_out results;
     resp_out_init(&results, &t->results, out->proto);
@@ -59,6 +65,12 @@ static bool search_step(struct engine *engine, struct exec_task *task, struct re
         resp_array(out, t->written * (1 + extras));
     resp_raw(out, buf_bytes(&t->results));
     return true;
+}
+
+static bool search_resume(struct exec_task *task, const struct entry *e) {
+    struct search_task *t = CONTAINER_OF(task, struct search_task, task);
+    t->set = e != NULL && entry_type(e) == VALUE_VECTORSET ? entry_object(e) : NULL;
+    return t->set != NULL && t->set->version == t->version && hnsw_search_resume(&t->search, &t->set->graph);
 }
 
 static void search_free(struct exec_task *task) {
@@ -185,8 +197,12 @@ void cmd_vsim(struct exec *x) {
         return;
     }
     struct search_task *t = mem_zalloc(sizeof *t);
-    t->task = (struct exec_task){.step = search_step, .free = search_free, .keeps_key = true};
+    t->task = (struct exec_task){
+        .step = search_step, .free = search_free, .resume = search_resume, .keeps_key = true};
+    if (set->version == 0)
+        set->version = rng_next(&x->engine->rng) | 1;
     t->set = set;
+    t->version = set->version;
     t->args = (struct search_args){.count = COUNT_DEFAULT, .breadth = BREADTH_DEFAULT, .epsilon = 1};
     int at;
     bool is_valid = parse_query(x, t, &at);

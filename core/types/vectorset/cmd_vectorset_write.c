@@ -151,6 +151,7 @@ static struct update_task *put_element(struct exec *x, struct vectorset *set, co
     if (args->attribute != NULL)
         vectorset_put_attribute(set, element, attribute);
     set->insertions++;
+    set->version = old == NULL ? set->version : 0;
     struct update_task *t = update_new(old == NULL);
     if (old == NULL)
         hnsw_update_link(&t->update, &set->graph, element->id, (size_t)args->breadth);
@@ -219,6 +220,7 @@ void cmd_vrem(struct exec *x) {
     }
     struct update_task *t = update_new(true);
     vectorset_remove(set, element, &t->update);
+    set->version = 0;
     key_swap(&kv, kv.entry);
     effect_put_verbatim(&kv);
     exec_run_task(x, &t->task, CMD_VECTORSET_FIRST_STEPS);
@@ -237,6 +239,7 @@ void cmd_vsetattr(struct exec *x) {
         return;
     }
     vectorset_put_attribute(set, element, attribute);
+    set->version = 0;
     key_swap(&kv, kv.entry);
     effect_put_verbatim(&kv);
     resp_bool(x->out, true);

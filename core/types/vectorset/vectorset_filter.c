@@ -13,7 +13,7 @@
 #include <ctype.h>
 #include <math.h>
 
-enum { PARSE_WORK = 200, BYTE_WORK = 4, TERM_WORK = 8, CONVERSION_WORK = 50 };
+enum { PARSE_WORK = 200, BYTE_WORK = 4, TERM_WORK = 8, CONVERSION_WORK = 50, GROWTH_MIN_BYTES = 256 };
 
 enum value_kind { KIND_ABSENT, KIND_NULL, KIND_NUMBER, KIND_TEXT, KIND_LIST };
 
@@ -81,6 +81,8 @@ struct vectorset_filter {
     struct buf stack;                    /* room for a struct value for each term */
     size_t literal_texts, literal_items; /* the bytes of `texts` and `items` that belong to the expression */
 
+    bool has_failed;
+
     /* While an attribute is evaluated. */
     struct member *current; /* whose value is being read, or NULL */
     size_t missing_count;
@@ -91,8 +93,26 @@ struct vectorset_filter {
 #define ARRAY(type, buf)  ((type *)(void *)(buf).ptr)
 #define LENGTH(type, buf) ((buf).len / sizeof(type))
 
+/* Appends to a buffer whose size the client controls. */
+static bool try_put(struct vectorset_filter *filter, struct buf *to, struct bytes data) {
+    if (!filter->has_failed && to->cap - to->len < data.len) {
+        size_t cap = 2 * to->len + data.len + GROWTH_MIN_BYTES;
+        char *grown = mem_try_realloc(to->ptr, cap);
+        filter->has_failed = grown == NULL;
+        if (grown != NULL)
+            *to = (struct buf){.ptr = grown, .len = to->len, .cap = cap};
+    }
+    if (!filter->has_failed)
+        buf_put_bytes(to, data);
+    return !filter->has_failed;
+}
+
+bool vectorset_filter_has_failed(const struct vectorset_filter *filter) {
+    return filter->has_failed;
+}
+
 static struct value new_text(struct vectorset_filter *filter, struct bytes text) {
-    buf_put_bytes(&filter->texts, text);
+    text.len = try_put(filter, &filter->texts, text) ? text.len : 0;
     return (struct value){.kind = KIND_TEXT, .at = filter->texts.len - text.len, .len = text.len};
 }
 
@@ -110,8 +130,7 @@ static struct value new_list(const struct vectorset_filter *filter) {
 
 /* Only for the newest list. */
 static void append(struct vectorset_filter *filter, struct value *list, struct value item) {
-    buf_put(&filter->items, &item, sizeof item);
-    list->len++;
+    list->len += try_put(filter, &filter->items, bytes_of((const char *)&item, sizeof item));
 }
 
 /* Returns NULL if there is none, and then outputs where it belongs in `by_name`. */

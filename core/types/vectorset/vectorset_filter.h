@@ -20,6 +20,9 @@ struct vectorset_filter_error {
 /* Gives the compiled expression, or NULL. */
 struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorset_filter_error *error_out);
 
+/* True once there was no memory for a list or a text. Verdicts are meaningless from then on. */
+bool vectorset_filter_has_failed(const struct vectorset_filter *filter);
+
 /* NULL is allowed. */
 void vectorset_filter_free(struct vectorset_filter *filter);
 

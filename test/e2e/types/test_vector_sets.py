@@ -47,14 +47,13 @@ def test_long_commands_let_other_keys_run_and_stay_atomic(new_server, seed):
     client = server.client()
     fill_wide(client, rng)
     search = ("VSIM", "wide", "ELE", 0, "COUNT", 1000)
-    assert order_of_completion(client, search, "VCARD wide", "GET other")[1] == ["GET", "VSIM", "VCARD"]
+    assert order_of_completion(client, search, "VCARD wide", "GET other")[1] == ["VSIM", "VCARD", "GET"]
     for write in add_wide(rng, "new"), add_wide(rng, 1), ("VREM", "wide", 2):  # its connection waits for it
         assert order_of_completion(client, search, write, "GET other")[1] == ["VSIM", write[0], "GET"]
     found = client(*search)
     assert len(found) == WIDE_COUNT and found[0] == b"0"
     assert order_of_completion(client, "MULTI", search, "GET other", "EXEC")[0][3] == [found, None]
     assert client("EVAL", "return redis.call(unpack(ARGV))", 1, "wide", *search) == found
-    # The second search begins under the lock for which it has waited, ahead of the commands and the barrier behind it.
     replies = run(client, [search, search, "RENAME wide moved", "RENAME moved wide", search, "DBSIZE", search, "PEXPIREAT wide 1", search])
     assert replies == [found, found, "OK", "OK", found, 1, found, 1, []]
 
@@ -68,9 +67,28 @@ def begin(server, client, *commands):
     return sender
 
 
+def search_count(client):
+    """Each start of a search is a hit."""
+    return int(info_dict(client("INFO", "stats"))["keyspace_hits"])
+
+
+def send_slow_search(server, client):
+    """Returns a new client once its search has begun."""
+    sender, before = server.client(), search_count(client)
+    sender.send(*SLOW_SEARCH)
+    wait_until(lambda: search_count(client) > before)
+    return sender
+
+
+def restart_search(client):
+    before = search_count(client)
+    run(client, ["MULTI", "VSETATTR {v} 0 {}", "EXEC"])
+    wait_until(lambda: search_count(client) > before)
+
+
 def begin_slow_search(server, client, elements):
     run(client, [("VADD", "{v}", "VALUES", 1, 1, name, "EF", 1, "SETATTR", "{}") for name in range(elements)])
-    return begin(server, client, SLOW_SEARCH, "marker")
+    return send_slow_search(server, client)
 
 
 def test_a_long_search_and_those_who_wait_for_it_hold_up_nobody_else(new_server):
@@ -79,7 +97,10 @@ def test_a_long_search_and_those_who_wait_for_it_hold_up_nobody_else(new_server)
     replica = start_replica(new_server, server, None)
     wait_for_info(replica, "replication", "master_link_status", "up")
     run(client, [("MSET", *(f"{{v}}{i}" for i in range(4000)))])  # KEYS is long too
-    waiting = [begin_slow_search(server, client, 3000), begin(server, client, ("VCARD", "{v}"), "marker")]
+    waiting = [begin_slow_search(server, client, 3000)]
+    restart_search(client)
+    restart_search(client)  # now it keeps its lock
+    waiting.append(begin(server, client, ("VCARD", "{v}"), "marker"))
     for write in ("VADD", "{v}", "VALUES", 1, 1, "new"), ("VREM", "{v}", 1), ("VSETATTR", "{v}", 2, ""):
         waiting.append(begin(server, client, "marker", write))
         assert waiting[-1].reply() == "OK"
@@ -89,6 +110,65 @@ def test_a_long_search_and_those_who_wait_for_it_hold_up_nobody_else(new_server)
     run(client, ["RANDOMKEY", "ROLE", "MEMORY STATS", "BGSAVE"])
     wait_for_info(client, "persistence", "rdb_changes_since_last_save", 0)
     assert all(other.is_silent(0.001) for other in waiting)
+    server.kill()
+
+
+def test_a_long_search_gives_way_and_ends_with_its_client(new_server):
+    server = new_server(shards=2, args=DEBUG | {"appendonly": "yes"})
+    client = server.client()
+    run(client, ["TS.CREATE series LABELS a b"])
+    searcher = begin_slow_search(server, client, 3000)
+    searches = search_count(client)
+    run(client, ["SWAPDB 1 2", "CLIENT PAUSE 1", "ACL SETUSER u", "TS.QUERYINDEX a=b", ("EVAL", "return redis.call('dbsize')", 0),
+                 "MULTI", "VADD {v} VALUES 1 1 new EF 1", "EXEC", "EXPIRE {v} 1000"])
+    assert client("VCARD", "{v}") == 3001 and searcher.is_silent(0.001)
+    assert search_count(client) <= searches + 2, "the search has restarted"
+    assert client("FLUSHALL") == "OK" and searcher.reply() == []
+    begin_slow_search(server, client, 3000).close()
+    assert client("VREM", "{v}", 1) == 1  # it waits for searches
+    searcher = send_slow_search(server, client)
+    assert client.pipeline("CLIENT KILL TYPE normal", "VREM {v} 2")[1] == 1
+    searcher = send_slow_search(server, client)
+    assert server.terminate() == 0
+
+
+def test_a_search_that_restarts_needs_its_permission_again(new_server):
+    server = new_server(shards=2)
+    client = server.client()
+    searcher = begin_slow_search(server, client, 3000)
+    run(client, ["ACL SETUSER default -vsim", "DEL {v}"])
+    assert searcher.reply().code == "NOPERM"
+
+
+def test_a_long_search_on_a_replica_does_not_delay_replication(new_server):
+    server = new_server(shards=2, args=DEBUG)
+    client = server.client()
+    replica_server = new_server(shards=2, args=DEBUG)
+    replica = replica_server.client()
+    run(replica, [("REPLICAOF", "127.0.0.1", server.port)])
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    run(client, [("VADD", "{v}", "VALUES", 1, 1, name, "EF", 1, "SETATTR", "{}") for name in range(3000)])
+    wait_for_replicas(client)
+    searcher = send_slow_search(replica_server, replica)
+    for write in *(f"VADD {{v}} VALUES 1 1 new{i} EF 1" for i in range(5)), "VREM {v} 1":
+        run(client, [write])
+        wait_for_replicas(client)
+    assert replica("VCARD", "{v}") == 3004 and searcher.is_silent(0.001)
+    run(client, ["DEL {v}"])
+    assert searcher.reply() == []
+
+
+def test_writes_do_not_wait_for_the_commit_of_the_one_before(new_server):
+    server = new_server(shards=2, args={"repl-diskless-sync-delay": 0, "repl-redis8-version": "8.8", "repl-redis-modules": "vectorset"})
+    client = server.client()
+    silent_replica = RawReplica(server, options=("capa", "rdb-channel-repl"))
+    run(client, ["CONFIG SET min-replicas-to-ack 1"])
+    wait_for_info(client, "replication", "repl_acking_replicas", 1)
+    writer = server.client()
+    writer.send_raw(b"".join(encode("VADD", f"v{i % 8}", "VALUES", 1, 1, i) for i in range(20)))
+    wait_until(lambda: b"cmdstat_vadd:calls=20," in client("INFO", "commandstats"))
+    assert writer.is_silent(0.001)
+    silent_replica.close()
     server.kill()
 
 
@@ -127,9 +207,7 @@ def test_a_long_search_does_not_show_a_write_that_a_demotion_leaves_unconfirmed(
     wait_for_info(client, "replication", "repl_acking_replicas", 1)
     server.client().send("VREM", "{v}", 1)
     wait_for_info(client, "everything", "held_replies", 1)
-    reader = server.client()
-    reader.send_raw(encode(*SLOW_SEARCH) + encode("SET", "{v}marker", 1))
-    wait_until(lambda: "cmdstat_set" in info_dict(client("INFO", "commandstats")))
+    reader = send_slow_search(server, client)
     run(client, ["REPLICAOF 127.0.0.1 1"])
     reply = reader.reply()
     assert isinstance(reply, Error) and reply.code == "UNCONFIRMED"
@@ -153,10 +231,13 @@ def test_a_script_that_waits_for_a_drain_gets_the_permissions_set_meanwhile(new_
     script = ("EVAL", "redis.call('dbsize') return redis.pcall('get', 'secret')", 0)
     run(admin, ["TS.ADD series 1 1", "ACL SETUSER u on nopass +@all ~* &*"])
     run(user, ["AUTH u x", script])
-    begin_slow_search(server, admin, 60)
+    searcher = begin_slow_search(server, admin, 200)
+    restart_search(admin)
+    restart_search(admin)  # now it keeps its lock
     server.client().send("ACL", "SETUSER", "u", "resetkeys")
     wait_until(lambda: b"cmd=acl|setuser" in admin("CLIENT", "LIST"))
     assert isinstance(user(*script), Error)
+    searcher.close()
 
 
 def test_a_long_command_outlasts_its_client_and_precedes_what_removes_its_key(new_server, seed):
@@ -311,6 +392,7 @@ def test_limits_and_deliberate_differences(client):
     assert client.pipeline("VADD v VALUES 2 inf 1 a", "VADD v VALUES 2 1e30 1 a", ("VADD", "v", "FP32", b"\xff" * 8, "a")) == [invalid] * 3
     assert "must not exceed" in client("VADD", "v", "REDUCE", 257, "FP32", bytes(4 << 16), "a")
     assert client("EXISTS", "v") == 0
+    assert client("VRANDMEMBER", "v", -(1 << 28)) == [] and "out of range" in client("VRANDMEMBER", "v", -(1 << 28) - 1)
     run(client, [("VADD", "v", "REDUCE", 3, "VALUES", 3, 1, 2, 3, "a", "SETATTR", r'{"\u006e": "\u00e9"}')])
     assert client.pipeline("VSIM v VALUES 3 1 2 3 EPSILON 0.001", "VSIM v VALUES 3 inf 2 3") == [[b"a"], invalid]
     for expression in "not not .n == 1", "(.n != null)", ".n == 'é'", "(" * 4000 + "1" + ")" * 4000, "1 in [" + "0," * 100000 + "1]":

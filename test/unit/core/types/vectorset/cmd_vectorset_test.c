@@ -34,6 +34,18 @@ Test(cmd_vectorset, a_failed_allocation_changes_nothing) {
     harness_deinit(&h);
 }
 
+Test(cmd_vectorset, a_filter_without_memory_is_an_error) {
+    struct harness h;
+    struct buf effects = {0};
+    harness_init(&h);
+    (void)harness_run(&h, "VADD k VALUES 1 1 a SETATTR '{\"l\":[1]}'", &effects);
+    for (h.fail_nth = 1; h.fail_nth <= 2; h.fail_nth++) /* the member's name, and the list */
+        cr_expect(strncmp(harness_run(&h, "VSIM k ELE a FILTER .l", &effects), "-OOM", 4) == 0);
+    cr_expect_str_eq(harness_run(&h, "VSIM k ELE a FILTER .l", &effects), "*1 $1 a");
+    buf_deinit(&effects);
+    harness_deinit(&h);
+}
+
 Test(cmd_vectorset, replay_accepts_the_infinite_vectors_of_redis) {
     struct harness h;
     harness_init(&h);

@@ -3,10 +3,13 @@
  * The command's execution time is the sum of its slices. There are two kinds of command.
  *
  * One kind keeps its key locked from its handler to its last slice. Later requests for the key wait, as for a lent key.
+ * If it is a read that can resume, it *gives way* to them after each slice, by moving to the end of the queue. Should
+ * they change its value, it restarts as a new request, which is possible because its connection waits for it. After
+ * INCREMENTAL_RESTARTS_MAX it keeps the lock, so that it ends even under a stream of changes.
  *
  * The other scans the keyspace while other commands change it. Lent keys are absent from the table, so a slice that
  * ran then would miss keys that exist throughout. While any key may be lent, the slice therefore waits as a barrier. */
-#include "shards/request/incremental.h"
+#include "shards/txn/incremental.h"
 
 #include "core/base/attr.h"
 #include "core/base/keyhash.h"
@@ -17,16 +20,30 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/server.h"
-#include "shards/runtime/shard.h"
 #include "shards/runtime/task.h"
 #include "shards/runtime/yield.h"
+#include "shards/txn/lock_wait.h"
+#include "shards/txn/txn_retry.h"
+
+enum { INCREMENTAL_RESTARTS_MAX = 2 };
 
 struct incremental {
     struct task task;
     struct lock_waiter waiter;
     struct deferred *deferred;
     struct exec_task *rest;
+    uint64_t hash; /* of the key that it keeps */
 };
+
+static void incremental_free(struct shard *shard, struct incremental *p) {
+    bool has_key = p->rest->keeps_key;
+    p->rest->free(p->rest);
+    if (has_key) {
+        key_locks_leave(&shard->locks, &p->waiter);
+        key_locks_run_ready(shard, &shard->locks);
+    }
+    mem_free(p);
+}
 
 /* Runs until the deadline. Returns true if work remains. */
 static bool incremental_run(struct shard *shard, struct incremental *p, int64_t deadline_ns) {
@@ -43,13 +60,7 @@ static bool incremental_run(struct shard *shard, struct incremental *p, int64_t 
     p->deferred->part = p->rest->part;
     p->rest->part = (struct exec_part){0};
     deferred_reply(shard, p->deferred);
-    bool has_key = p->rest->keeps_key;
-    p->rest->free(p->rest);
-    if (has_key) {
-        key_locks_leave(&shard->locks, &p->waiter);
-        key_locks_run_ready(shard, &shard->locks);
-    }
-    mem_free(p);
+    incremental_free(shard, p);
     return false;
 }
 
@@ -60,8 +71,41 @@ static void incremental_on_barrier(struct shard *shard, struct lock_waiter *wait
         task_add(shard, &p->task);
 }
 
+/* A pause, such as that of a shutdown or a failover, ends the stream of changes. */
+static bool incremental_must_give_way(struct shard *shard, const struct incremental *p) {
+    const struct request *r = &p->deferred->request;
+    return key_locks_has_ordered_follower(&shard->locks, &p->waiter) &&
+           (r->stop_count < INCREMENTAL_RESTARTS_MAX || shard->server->hooks->may_be_paused(shard, r));
+}
+
+/* A slice of a read that can resume. It holds its lock. */
+static bool incremental_read(struct shard *shard, struct incremental *p, int64_t deadline_ns) {
+    struct request *r = &p->deferred->request;
+    const struct keyspace *ks = engine_find_db(&shard->engine, r->db);
+    if (atomic_load_explicit(&r->to.conn->is_abandoned, memory_order_relaxed)) {
+        BUF_PUT_LIT(&p->deferred->reply, "-ERR command cancelled: the client has closed its connection\r\n");
+        deferred_reply(shard, p->deferred);
+        incremental_free(shard, p);
+    } else if (!p->rest->resume(p->rest, ks != NULL ? keyspace_find(ks, r->argv[1], p->hash) : NULL)) {
+        if (r->stop_count < INCREMENTAL_RESTARTS_MAX)
+            r->stop_count++;
+        txn_retry(shard, r);
+        deferred_free(p->deferred);
+        incremental_free(shard, p);
+    } else if (incremental_run(shard, p, deadline_ns)) {
+        if (!incremental_must_give_way(shard, p))
+            return true;
+        key_locks_leave(&shard->locks, &p->waiter);
+        key_locks_enter(&shard->locks, &p->waiter, &p->hash, 1, shard->engine.now_ms);
+        key_locks_run_ready(shard, &shard->locks);
+    }
+    return false;
+}
+
 static bool incremental_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
     struct incremental *p = CONTAINER_OF(task, struct incremental, task);
+    if (p->rest->resume != NULL && lock_wait_is_unordered(&p->deferred->request))
+        return incremental_read(shard, p, deadline_ns);
     if (p->rest->keeps_key || key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST))
         return incremental_run(shard, p, deadline_ns);
     p->waiter = (struct lock_waiter){.on_ready = incremental_on_barrier, .passing = LOCK_PASS_TO_LIST};
@@ -87,8 +131,8 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
             p->deferred->lsn = shard->server->hooks->await_all(shard, &p->deferred->request);
         p->waiter.on_ready = incremental_on_key;
         p->waiter.use = command_may_write(x->command) ? LOCK_USE_REARRANGE : LOCK_USE_READ;
-        uint64_t hash = keyhash_hash(x->argv[1], shard->engine.hash_seed) + INJECTED(NO_KEPT_LOCK);
-        key_locks_keep(&shard->locks, &p->waiter, hash, shard->engine.now_ms);
+        p->hash = keyhash_hash(x->argv[1], shard->engine.hash_seed);
+        key_locks_keep(&shard->locks, &p->waiter, p->hash + INJECTED(NO_KEPT_LOCK), shard->engine.now_ms);
     }
     if (!rest->keeps_key || p->waiter.is_running)
         task_add(shard, &p->task);
