@@ -165,3 +165,26 @@ Test(hnsw, a_filter_is_called_in_steps_and_its_effort_is_limited) {
     hnsw_search_deinit(&search);
     cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
 }
+
+Test(hnsw, a_resumed_search_ignores_new_nodes) {
+    for (int is_exact = 0; is_exact < 2; is_exact++) {
+        struct fixture f = fixture_of(VECTOR_FLOATS, 1, 1);
+        struct hnsw_search search = {0};
+        add(&f, 630); /* the marks need another word from 640 on */
+        struct vector *vector = random_vector(&f);
+        hnsw_search_begin(&search, &f.graph,
+                          &(struct hnsw_query){.vector = vector, .count = 600, .is_exact = is_exact});
+        while (search.phase == HNSW_DESCENDING)
+            (void)hnsw_search_step(&search, &(int64_t){1});
+        while (!hnsw_search_step(&search, &(int64_t){STEP_WORK})) {
+            add(&f, f.graph.count < 700 ? 7 : 0);
+            cr_assert(hnsw_search_resume(&search, &f.graph));
+        }
+        cr_assert_eq(hnsw_search_count(&search), 600);
+        for (size_t i = 0; i < 600; i++)
+            cr_assert_lt(hnsw_search_get(&search, i).id, 630);
+        hnsw_search_deinit(&search);
+        mem_free(vector);
+        cr_assert(hnsw_free_step(&f.graph, SIZE_MAX));
+    }
+}
