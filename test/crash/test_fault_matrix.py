@@ -29,19 +29,29 @@ def has_healed(site):
     return (site.cell.mode, site.cell.fault) == ("cluster", "deleted") and site.cell.victim != "voters" and site.volumes[0].data.exists()
 
 
+def has_exited(site):
+    """A cluster node exits if it has news to save in nodes.conf, such as the role of another node. So does Redis."""
+    victim = site.victims[0]
+    return (site.cell.mode, site.cell.fault) == ("cluster", "read-only") and not victim.is_alive() and "Cannot save" in victim.log()
+
+
+def wait_for_symptom(site, condition):
+    wait_until(lambda: condition() or has_healed(site) or has_exited(site))
+
+
 def check_primary(site):
     if site.cell.fault in DISK_ERRORS:
-        wait_until(lambda: info(site.primary)["health_status"] == "aof-error" or has_healed(site))
-        assert ask(site.primary.port, "PING").startswith("MISCONF") or has_healed(site)
+        wait_for_symptom(site, lambda: info(site.primary).get("health_status") == "aof-error"
+                         and str(ask(site.primary.port, "PING")).startswith("MISCONF"))
 
 
 def check_replica(site):
     victim = site.victims[0]
-    wait_until(lambda: int(re.search(rf"port={victim.port},.*lag=(\d+)", ask(site.primary.port, "INFO", "replication").decode())[1]) >= 2
-               or has_healed(site))
+    lagging = rf"port={victim.port},.*lag=([2-9]|\d\d)"
+    wait_for_symptom(site, lambda: re.search(lagging, ask(site.primary.port, "INFO", "replication").decode()))
     if site.cell.fault in DISK_ERRORS:
-        found = info(victim)
-        assert [found[name] for name in ("health_status", "master_link_status", "slave_priority")] == ["replica-aof-error", "down", "0"] or has_healed(site)
+        expected = {"health_status": "replica-aof-error", "master_link_status": "down", "slave_priority": "0"}
+        wait_for_symptom(site, lambda: expected.items() <= info(victim).items())
 
 
 def check_voters(site):

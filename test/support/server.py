@@ -126,7 +126,8 @@ class Server:
         return command
 
     def environment(self):
-        env = dict(os.environ)
+        # pytest adds and removes its variable while other threads start servers.
+        env = {name: os.environ[name] for name in os.environ if name != "PYTEST_CURRENT_TEST"}
         for name in ("ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"):
             if "log_path" not in env.get(name, ""):
                 kept = env[name] + ":" if env.get(name) else ""
