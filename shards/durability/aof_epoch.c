@@ -113,8 +113,10 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
                                             group ? commit_group_member(group, i) : NULL};
         markers[i] = &marker->message;
     }
-    for (unsigned i = 0; i < server->shard_count && INJECTED(UNORDERED_MARKER); i++)
+    for (unsigned i = 0; i < server->shard_count && INJECTED(UNORDERED_MARKER); i++) {
         shard_send(shard, i, markers[i]);
+        INJECTED_PAUSE(5000);
+    }
     if (!INJECTED(UNORDERED_MARKER))
         delivery_broadcast(shard, markers);
 }

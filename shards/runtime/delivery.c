@@ -57,7 +57,7 @@ static void multicast(struct shard *from, const struct shard_set *set, struct me
             push(from, to, messages[to]);
         else
             delivery_send(from, to, messages[to]);
-        INJECTED_PAUSE();
+        INJECTED_PAUSE(20);
     }
     if (stamp)
         from->last_stamp = stamp_close(stamp, &from->server->stamp_clock);

@@ -80,9 +80,9 @@ __attribute__((weak)) enum injected injected_bugs_current(void);
 #endif
 
 #if BASALT_INJECTED_BUG
-#include <sched.h>
-/* Widens the window in which an injected bug does harm. */
-#define INJECTED_PAUSE() sched_yield()
+#include <unistd.h>
+/* Widens the window in which an injected bug does harm. A yield would not, unless another thread wants the same CPU. */
+#define INJECTED_PAUSE(us) ((void)usleep(us))
 #else
-#define INJECTED_PAUSE() ((void)0)
+#define INJECTED_PAUSE(us) ((void)0)
 #endif
