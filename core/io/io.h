@@ -39,6 +39,7 @@ struct io_options {
     enum io_backend backend;
     struct io_sim *sim;       /* the simulator for IO_SIM, else NULL; borrowed */
     size_t recv_memory_bytes; /* limit for all receive buffers, at least 256 KiB; 0: the backend's default */
+    unsigned io_count;        /* of the process, whose rings share RLIMIT_MEMLOCK; 0: one */
 
     /* io_uring only; 0 selects the default. Tests use small values to reach the overflow paths. */
     unsigned ring_entries;   /* submission queue size; the completion queue is 8 times larger */

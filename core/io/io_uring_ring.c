@@ -18,6 +18,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #define SQ_ENTRIES     4096
@@ -43,7 +44,7 @@ static void explain_refusal(const struct io_options *options, int error) {
     case ENOMEM:
         io__set_why(
             options,
-            "io_uring got no memory (RLIMIT_MEMLOCK or the memory of the control group is too small)");
+            "io_uring got no memory; raise RLIMIT_MEMLOCK (ulimit -l) or the memory of the control group");
         break;
     default: io__set_why(options, "io_uring was refused: %s", strerror(error)); break;
     }
@@ -51,6 +52,19 @@ static void explain_refusal(const struct io_options *options, int error) {
 
 /* Linux 6.15 added these. Without the flag, a wait for the network is accounted as a wait for the disk. */
 enum { FEATURE_NO_IOWAIT = 1 << 17, ENTER_NO_IOWAIT = 1 << 7 };
+
+/* Recent kernels charge rings to their user's RLIMIT_MEMLOCK, whose default of 8 MiB holds ten of full size. The first
+ * rings must not leave the last without any, and half is left for the user's other processes. */
+static unsigned fit_entries(unsigned ring_count) {
+    const rlim_t entry_bytes = sizeof(struct io_uring_sqe) + CQ_PER_SQ * sizeof(struct io_uring_cqe);
+    unsigned entries = SQ_ENTRIES;
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_MEMLOCK, &limit) != 0)
+        return entries;
+    while (entries > SQ_ENTRIES_MIN && entries * entry_bytes * ring_count > limit.rlim_cur / 2)
+        entries /= 2;
+    return entries;
+}
 
 /* Creates the ring, with fewer entries if memory is short. Returns 0 or -errno. */
 static int setup(unsigned entries, struct io_uring *ring) {
@@ -67,7 +81,7 @@ static int setup(unsigned entries, struct io_uring *ring) {
 
 enum err io_uring_ring__init(struct uring *u, const struct io_options *options) {
     struct io_uring *ring = mem_zalloc(sizeof *ring);
-    int error = setup(options->ring_entries ? options->ring_entries : SQ_ENTRIES, ring);
+    int error = setup(options->ring_entries ? options->ring_entries : fit_entries(options->io_count), ring);
     if (error < 0) {
         mem_free(ring);
         explain_refusal(options, -error);

@@ -111,6 +111,7 @@ struct server {
     atomic_int stop_signal;     /* signal of the pending shutdown; 0: none */
     struct shard *actor;        /* the shard that holds all batons; read under any baton */
     atomic_bool is_visiting_on;
+    atomic_bool has_fallen_back; /* a shard uses epoll because it could not use io_uring */
     pthread_mutex_t start_mutex; /* guards the next three: start-up only */
     pthread_cond_t start_changed;
     unsigned started;                   /* shards whose io is open */

@@ -400,7 +400,7 @@ void *server_shard_main(void *context) {
     if (!is_open)
         logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not open its event loop: %s",
                    shard->index, why);
-    else if (why[0] && shard->index == 0)
+    else if (why[0] && !atomic_exchange(&server->has_fallen_back, true))
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Using epoll instead of io_uring: %s", why);
     server_count_start(shard, is_open);
     if (!is_open)

@@ -33,7 +33,8 @@ def debian_unit_filter():
 
 
 def restrict(server, **restrictions):
-    """Keywords: allow or deny (system call names), uid, threads (RLIMIT_NPROC), cgroup (a directory). Returns the server."""
+    """Keywords: allow or deny (system call names), uid, threads (RLIMIT_NPROC), locked_bytes (RLIMIT_MEMLOCK), cgroup
+    (a directory). Returns the server."""
     if restrictions.get("uid"):
         os.chown(server.data_dir, restrictions["uid"], -1)
     server.command = lambda: [sys.executable, __file__, json.dumps(restrictions), *type(server).command(server)]
@@ -51,7 +52,7 @@ def install_filter(default, actions):
     assert library.seccomp_load(context) == 0
 
 
-def execute(command, allow=None, deny=None, uid=None, threads=None, cgroup=None):
+def execute(command, allow=None, deny=None, uid=None, threads=None, locked_bytes=None, cgroup=None):
     program = os.open(command[0], os.O_RDONLY)  # the new user may have no access to its directory
     if cgroup:
         Path(cgroup, "cgroup.procs").write_text(str(os.getpid()))
@@ -59,6 +60,8 @@ def execute(command, allow=None, deny=None, uid=None, threads=None, cgroup=None)
         os.setuid(uid)
     if threads:
         resource.setrlimit(resource.RLIMIT_NPROC, (threads, threads))
+    if locked_bytes:
+        resource.setrlimit(resource.RLIMIT_MEMLOCK, (locked_bytes, locked_bytes))
     if allow:  # the unit's RestrictNamespaces also makes clone3 fail
         install_filter(KILL_PROCESS, {**dict.fromkeys(allow, ALLOW), "clone3": ERRNO | errno.ENOSYS})
     if deny:

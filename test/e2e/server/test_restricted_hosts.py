@@ -128,6 +128,14 @@ def test_a_thread_limit_either_stops_the_start_or_loses_nothing(new_server, uid,
     assert server.start().client()("DBSIZE") == KEYS
 
 
+@pytest.mark.parametrize("backend", ["io_uring"])
+@pytest.mark.skipif(not IS_ROOT, reason="needs a user without other processes")
+def test_the_rings_of_many_shards_fit_into_the_default_locked_memory(new_server, uid, backend):
+    """Linux 6.18 charges them to RLIMIT_MEMLOCK; see findings/liburing-mlock-size.sh."""
+    server = restrict(new_server(start=False, shards=64, backend=backend), uid=uid, locked_bytes=8 << 20).start()
+    fill(server.client(), "key")
+
+
 @pytest.mark.skipif(len(CPUS) < 2, reason="needs two CPUs: one gives one shard anyway")
 def test_the_quota_of_a_parent_cgroup_sets_the_shard_count(new_server):
     """Against the kernel's cgroup v1; cgroup_test.c covers v2 and container layouts."""
