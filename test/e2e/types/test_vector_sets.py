@@ -225,12 +225,12 @@ def test_a_rule_that_waits_for_a_search_keeps_later_commands_in_order(new_server
 
 
 def test_a_script_that_waits_for_a_drain_gets_the_permissions_set_meanwhile(new_server):
-    """Once series are used, a script that stops all shards holds the clients first (ADR 180)."""
+    """After a write to a series, a script that stops all shards holds the clients first (ADR 180)."""
     server = new_server(shards=2)  # ACL SETUSER waits for the search, which is on shard 0
     admin, user = server.client(), server.client()
     script = ("EVAL", "redis.call('dbsize') return redis.pcall('get', 'secret')", 0)
-    run(admin, ["TS.ADD series 1 1", "ACL SETUSER u on nopass +@all ~* &*"])
-    run(user, ["AUTH u x", script])
+    run(admin, ["ACL SETUSER u on nopass +@all ~* &*"])
+    run(user, ["AUTH u x", script, "TS.ADD series 1 1"])
     searcher = begin_slow_search(server, admin, 200)
     restart_search(admin)
     restart_search(admin)  # now it keeps its lock
