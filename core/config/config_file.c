@@ -75,9 +75,12 @@ static bool load_module(ATTR_UNUSED struct parser *parser, const struct config__
 #include "core/types/types.def"
     };
     struct bytes path = tokens->items[1];
+    size_t at = path.len;
+    while (at != 0 && path.ptr[at - 1] != '/')
+        at--;
+    at += path.len - at > 3 && memcmp(path.ptr + at, "lib", 3) == 0 ? 3 : 0;
     for (size_t i = 0; i < COUNT_OF(built_in); i++) {
-        size_t len = strlen(built_in[i]);
-        if (path.len >= len && memcmp(path.ptr + path.len - len, built_in[i], len) == 0)
+        if (bytes_equal(bytes_of(path.ptr + at, path.len - at), bytes_cstr(built_in[i])))
             return tokens->count == 2 ||
                    reject(why, "this module is built in; replace its arguments with its directives");
     }

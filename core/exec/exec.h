@@ -201,6 +201,7 @@ struct engine {
     struct function_store *functions;
     /* For tasks that count their work: the estimated nanoseconds of one step. The simulator lowers it. */
     int64_t step_work;
+    uint64_t version_count; /* given to values so far; a rollback does not lower it */
 };
 
 /* The placement of a server with this configuration. */
@@ -272,6 +273,8 @@ struct exec {
      * paused. */
     bool is_lazy_expiry_paused;
     bool is_nested;        /* inside EXEC or a script: the command can neither block nor be deferred */
+    bool is_in_exec;       /* called directly by EXEC */
+    bool is_in_script;     /* called by a script */
     bool is_implicit;      /* inside effect_put_implicit */
     bool may_retry;        /* key_links_reach asks for a retry, without a rollback, instead of refusing */
     bool has_link_effects; /* from a stream that also has the effects on linked keys (key_links.h) */

@@ -168,7 +168,9 @@ bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key)
         return true;
     acl_log_record(shard, r->to.conn,
                    &(struct acl_denial){.reason = ACL_DENIED_KEY,
-                                        .context = ACL_CONTEXT_TOPLEVEL,
+                                        .context = x->is_in_script ? ACL_CONTEXT_SCRIPT
+                                                   : x->is_in_exec ? ACL_CONTEXT_EXEC
+                                                                   : ACL_CONTEXT_TOPLEVEL,
                                         .object = key,
                                         .user = user ? acl_user_name(user) : BYTES_LIT("")});
     return false;

@@ -26,6 +26,8 @@ static void inherit(struct exec *x, const struct exec *outer) {
     bool may_lose_effects = outer->undo != NULL && !(x->command->flags & CMD_WRITE);
     x->is_lazy_expiry_paused = outer->is_lazy_expiry_paused || may_lose_effects;
     x->is_nested = true;
+    x->is_in_script = outer->command->group == GROUP_SCRIPTING;
+    x->is_in_exec = !x->is_in_script;
     x->engines = outer->engines;
     x->lent = outer->lent;
     x->undo = outer->undo;

@@ -30,8 +30,8 @@ struct lock_waiter;
 /* What a waiter does with its keys. Except with LOCK_USE_ANY, they stay in their table. */
 enum lock_use {
     LOCK_USE_ANY,
-    LOCK_USE_READ,
-    LOCK_USE_REARRANGE, /* the rest of a write that has taken effect (struct exec_task) */
+    LOCK_USE_READ,      /* it has not begun, or checks its value before each slice */
+    LOCK_USE_REARRANGE, /* the rest of a command that points into its value (struct exec_task) */
     LOCK_USE_UNORDERED, /* a write that has no place in the serial order yet (lock_wait.h) */
     LOCK_USE_COUNT,
 };

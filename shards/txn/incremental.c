@@ -71,6 +71,10 @@ static void incremental_on_barrier(struct shard *shard, struct lock_waiter *wait
         task_add(shard, &p->task);
 }
 
+static bool incremental_can_resume(const struct incremental *p) {
+    return p->rest->resume != NULL && lock_wait_is_unordered(&p->deferred->request);
+}
+
 /* A pause, such as that of a shutdown or a failover, ends the stream of changes. */
 static bool incremental_must_give_way(struct shard *shard, const struct incremental *p) {
     const struct request *r = &p->deferred->request;
@@ -104,7 +108,7 @@ static bool incremental_read(struct shard *shard, struct incremental *p, int64_t
 
 static bool incremental_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
     struct incremental *p = CONTAINER_OF(task, struct incremental, task);
-    if (p->rest->resume != NULL && lock_wait_is_unordered(&p->deferred->request))
+    if (incremental_can_resume(p))
         return incremental_read(shard, p, deadline_ns);
     if (p->rest->keeps_key || key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST))
         return incremental_run(shard, p, deadline_ns);
@@ -130,7 +134,7 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
                 ->has_lsns) /* it takes effect now; later, a failed AOF or a demotion would not hold its reply */
             p->deferred->lsn = shard->server->hooks->await_all(shard, &p->deferred->request);
         p->waiter.on_ready = incremental_on_key;
-        p->waiter.use = command_may_write(x->command) ? LOCK_USE_REARRANGE : LOCK_USE_READ;
+        p->waiter.use = incremental_can_resume(p) ? LOCK_USE_READ : LOCK_USE_REARRANGE;
         p->hash = keyhash_hash(x->argv[1], shard->engine.hash_seed);
         key_locks_keep(&shard->locks, &p->waiter, p->hash + INJECTED(NO_KEPT_LOCK), shard->engine.now_ms);
     }

@@ -3,6 +3,7 @@
 #include "core/types/vectorset/vectorset_filter.h"
 
 enum { COUNT_DEFAULT = 10, BREADTH_DEFAULT = 100, EXPANSIONS_PER_RESULT = 100, RESULT_WORK = 200 };
+enum { SHARD_INDEX_BITS = 10 }; /* of a version: a set can move to another shard */
 
 struct search_args {
     int64_t count;
@@ -149,7 +150,7 @@ static bool parse_option(struct exec *x, int *at, struct search_task *t) {
         {"withscores", .flag = &args->has_scores},
         {"withattribs", .flag = &args->has_attributes},
         {"truth", .flag = &args->is_exact},
-        {"nothread", .flag = &args->is_unthreaded}, /* changes nothing */
+        {"nothread", .flag = &args->is_unthreaded},
         {"count", NULL, &args->count, INT64_MAX, REPLY_ERR_VECTORSET_COUNT},
         {"ef", NULL, &args->breadth, CMD_VECTORSET_BREADTH_MAX, REPLY_ERR_VECTORSET_EF},
         {"filter-ef", NULL, &args->expansions_max, INT64_MAX, REPLY_ERR_VECTORSET_FILTER_EF},
@@ -197,10 +198,9 @@ void cmd_vsim(struct exec *x) {
         return;
     }
     struct search_task *t = mem_zalloc(sizeof *t);
-    t->task = (struct exec_task){
-        .step = search_step, .free = search_free, .resume = search_resume, .keeps_key = true};
+    t->task = (struct exec_task){.step = search_step, .free = search_free, .keeps_key = true};
     if (set->version == 0)
-        set->version = rng_next(&x->engine->rng) | 1;
+        set->version = ++x->engine->version_count << SHARD_INDEX_BITS | x->engine->shard_index;
     t->set = set;
     t->version = set->version;
     t->args = (struct search_args){.count = COUNT_DEFAULT, .breadth = BREADTH_DEFAULT, .epsilon = 1};
@@ -212,6 +212,7 @@ void cmd_vsim(struct exec *x) {
         search_free(&t->task);
         return;
     }
+    t->task.resume = t->args.is_unthreaded ? NULL : search_resume;
     begin_search(t);
     exec_run_task(x, &t->task, CMD_VECTORSET_FIRST_STEPS);
 }

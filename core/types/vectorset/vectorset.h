@@ -25,7 +25,7 @@ struct vectorset {
         *projection; /* REDUCE: immutable floats, a row of input_dimension for each dimension; or NULL */
     uint32_t input_dimension; /* 0 without a projection */
     uint32_t attribute_count;
-    /* A random number by which a search recognizes the set. 0 again once an element is changed or removed. */
+    /* A unique number by which a search recognizes the set. 0 again once an element is changed or removed. */
     uint64_t version;
     uint64_t insertions; /* including updates */
     size_t bytes;        /* of its blocks, except its own and the graph's */

@@ -338,7 +338,8 @@ def test_label_queries_respect_key_permissions(new_server):
         replies = client.pipeline(f"{query} kind=a", ("EVAL", "return redis.pcall(unpack(ARGV))", 0, *query.split(), "kind=a"),
                                   "MULTI", f"{query} kind=a", "EXEC")
         assert [reply.code for reply in (replies[0], replies[1], replies[-1][0])] == ["NOPERM"] * 3
-    assert b"theirs" in client.do("ACL LOG 1")[0]
+    log = [dict(zip(entry[::2], entry[1::2])) for entry in client.do("ACL LOG")]
+    assert [(entry[b"object"], entry[b"context"]) for entry in log] == [(b"theirs", context) for context in (b"multi", b"lua", b"toplevel")]
 
 
 def test_empty_buckets_and_rules_have_limits(new_server):
@@ -394,7 +395,7 @@ def test_cluster_mode_keeps_rules_in_a_slot_and_refuses_label_queries(new_server
     nodes = create_cluster(new_server, primaries=2)
     slot = nodes[0]("CLUSTER", "KEYSLOT", "{t}")
     owner, other = nodes if not isinstance(nodes[0]("TS.CREATE", "{t}x", "LABELS", "kind", "a"), Error) else nodes[::-1]
-    assert "not supported in cluster mode with several primaries" in owner("TS.QUERYINDEX", "kind=a")
+    assert "not supported in cluster mode with several primaries; read the series by key" in owner("TS.QUERYINDEX", "kind=a")
     assert owner("CONFIG", "SET", "ts-compaction-policy", "sum:10m:0") == "OK"
     assert [owner("TS.ADD", "{t}s", time, 1) for time in (1, 11)] == [1, 11]
     assert not isinstance(other("CLUSTER", "MIGRATION", "IMPORT", slot, slot), Error)

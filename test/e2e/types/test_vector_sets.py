@@ -1,6 +1,7 @@
 """Vector sets: long commands, propagation, limits, and graphs in the RDB form. Replies are compared with Redis in test/compat."""
 
 import random
+import socket
 import struct
 
 import pytest
@@ -138,6 +139,43 @@ def test_a_search_that_restarts_needs_its_permission_again(new_server):
     searcher = begin_slow_search(server, client, 3000)
     run(client, ["ACL SETUSER default -vsim", "DEL {v}"])
     assert searcher.reply().code == "NOPERM"
+
+
+def test_a_search_does_not_take_the_set_of_a_retried_script_for_its_own(new_server):
+    """The search begins between the two runs of the script, which draw the same random numbers."""
+    server = new_server(shards=2)
+    client = server.client()
+    holder = begin_slow_search(server, client, 3000)
+    restart_search(client)
+    restart_search(client)  # now it keeps its lock
+    search = "redis.call('vsim', KEYS[1], 'ele', 0, 'count', 1, 'ef', 1)"
+    replace = "redis.call('del', KEYS[1]) redis.call('vadd', KEYS[1], 'values', 1, 1, 0, 'setattr', '{}')"
+    script = ("EVAL", f"{search} redis.call('dbsize') {replace} {search}", 1, "{v}")
+    queued = [begin(server, client, "marker", *commands) for commands in ([("MULTI",), ("VSETATTR", "{v}", 0, "{}"), ("EXEC",)], [script])]
+    searcher = begin(server, client, "marker", ("VSIM", "{v}", "ELE", 0, "TRUTH", "FILTER", " or ".join([SLOW_TERM] * 3)))
+    holder.close()
+    assert [queued[1].reply(), queued[1].reply(), searcher.reply(), searcher.reply()] == ["OK", None, "OK", []]
+
+
+def test_nothread_answers_a_client_that_has_stopped_sending(new_server):
+    """As in Redis 8.8.0, which drops the reply without NOTHREAD."""
+    client = new_server().client()
+    run(client, [("VADD", "{v}", "VALUES", 1, 1, name, "SETATTR", "{}") for name in range(10)])
+    client.send(*SLOW_SEARCH, "NOTHREAD")
+    client.sock.shutdown(socket.SHUT_WR)
+    assert client.reply() == []
+
+
+def test_a_long_search_does_not_delay_turning_the_aof_off_and_on(new_server):
+    server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
+    client = server.client()
+    searcher = begin_slow_search(server, client, 3000)
+    run(client, ["CONFIG SET appendonly no", "CONFIG SET appendonly yes"])
+    wait_for_info(client, "persistence", "aof_rewrites", 1)
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
+    assert searcher.is_silent(0.001)
+    searcher.sock.shutdown(socket.SHUT_WR)
+    assert "cancelled" in searcher.reply()
 
 
 def test_a_long_search_on_a_replica_does_not_delay_replication(new_server):

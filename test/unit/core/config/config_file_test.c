@@ -110,6 +110,7 @@ Test(config_file, an_error_is_reported_with_its_line) {
                  "'rdma-port' is not supported by this server; leave it at its default");
     expect_error("rename-command a", 1, "rename-command a", wrong);
     expect_error("loadmodule /x.so", 1, "loadmodule /x.so", "this server cannot load modules");
+    expect_error("loadmodule /kvset.so", 1, "loadmodule /kvset.so", "this server cannot load modules");
     expect_error("sentinel x", 1, "sentinel x", "sentinel directive while not in sentinel mode");
     expect_error("include", 1, "include", wrong);
     expect_error("user", 1, "user", wrong);
