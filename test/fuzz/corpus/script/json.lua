@@ -4,6 +4,7 @@ JSON.MSET j $.o.p "q" k . {"n":1}
 JSON.MERGE j $.o {"p":null,"r":["y"]}
 JSON.GET j INDENT _ NEWLINE _ SPACE _ $.a[0] .o
 JSON.MGET j k $.n
+JSON.SET f $ [0.1,2.5] FPHA FP16
 JSON.ARRAPPEND j $.a "z"
 JSON.ARRINSERT j $.a -1 "w"
 JSON.ARRINDEX j $.a "z" 0 9

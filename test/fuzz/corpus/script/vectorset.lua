@@ -13,6 +13,8 @@ VRANGE v [a (c 2
 VRANDMEMBER v 2
 VISMEMBER v a
 VINFO v
+VCARD v
+VDIM v
 VREM v a
 ]==]
 for line in lines:gmatch('[^\n]+') do
