@@ -16,6 +16,7 @@ import re
 import statistics
 import sys
 import tempfile
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
@@ -57,10 +58,17 @@ def used_bytes(server):
     return int(server.info("memory")["used_memory"])
 
 
+def flush(server):
+    """Returns the bytes that remain. Basalt frees the keys after its reply."""
+    server.call("FLUSHALL", "SYNC")
+    while int(server.info("memory")["lazyfree_pending_objects"]):
+        time.sleep(0.01)
+    return used_bytes(server)
+
+
 def fill(server, steps, options):
     """Returns the bytes for each of --count units."""
-    server.call("FLUSHALL", "SYNC")
-    before = used_bytes(server)
+    before = flush(server)
     for step in steps if isinstance(steps, list) else [steps]:
         if callable(step):
             send(server, step(random.Random(0), options.count))
@@ -103,8 +111,8 @@ def memory_rows(family, programs, options):
         commands, sizes = list(commands), []
         for name, program in programs.items():
             with started(name, program, family) as server:
-                send(server, commands[:1] + [("FLUSHALL", "SYNC")])  # whatever the first use allocates
-                before = used_bytes(server)
+                send(server, commands[:1])  # whatever the first use allocates
+                before = flush(server)
                 send(server, commands)
                 sizes.append((used_bytes(server) - before) / units)
         yield row(title, sizes)
