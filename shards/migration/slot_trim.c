@@ -20,7 +20,9 @@ struct update {
 static bool trim_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
     if (atomic_load(&shard->server->is_stopping)) /* the next start completes it */
         return false;
-    if (!key_locks_is_empty(&shard->locks) || aof_is_full(shard) || shard->pause->until_ms != 0) {
+    /* The waiters that it passes have no place in the logs, and use other slots (I1). */
+    if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_SAVE) || aof_is_full(shard) ||
+        shard->pause->until_ms != 0) {
         task_add_delayed(shard, task, deadline_ns + RETRY_NS);
         return false;
     }

@@ -6,6 +6,7 @@ import struct
 
 import pytest
 
+from support.cluster import create_cluster
 from support.data_types import run
 from support.failpoints import failpoint_program
 from support.replication import DEBUG, RawReplica, start_replica, wait_for_replicas
@@ -176,6 +177,18 @@ def test_a_long_search_does_not_delay_turning_the_aof_off_and_on(new_server):
     assert searcher.is_silent(0.001)
     searcher.sock.shutdown(socket.SHUT_WR)
     assert "cancelled" in searcher.reply()
+
+
+def test_slots_move_and_are_trimmed_during_a_long_search(new_server):
+    source, dest = create_cluster(new_server, 2, shards=1)
+    run(source.client, [("SET", f"{{b}}{i}", 1) for i in range(10)])
+    searcher = begin_slow_search(source.server, source.client, 3000)
+    dest("CLUSTER", "MIGRATION", "IMPORT", 3300, 3300)  # {b}
+    wait_until(lambda: info_dict(source("INFO", "keyspace"))["db0"].startswith("keys=1,"))
+    assert searcher.is_silent(0.001)
+    dest("CLUSTER", "MIGRATION", "IMPORT", 7761, 7761)  # {v}
+    assert searcher.reply().code == "MOVED"
+    wait_until(lambda: dest("VCARD", "{v}") == 3000)
 
 
 def test_a_long_search_on_a_replica_does_not_delay_replication(new_server):
