@@ -92,7 +92,7 @@ def test_checker_accepts_redis(history_program, redis_7, seed, long):
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", INJECTED, ids=lambda bug: INJECTED[bug].replace(" ", "-"))
 def test_injected_bug_is_detected(history_program, new_server, buggy_server, bug):
-    server = new_server(program=buggy_server(bug), shards=2)
+    server = new_server(program=buggy_server(bug), shards=4 if bug == 2 else 2)  # bug 2 needs two shards besides the sender
     found = []
     for round_number in range(10):
         for load in ("queues", "queue-order") if bug in BLOCKING_BUGS else ("registers", "registers-calls", "lists-multi", "ring"):
