@@ -144,7 +144,8 @@ def test_a_limited_address_space_holds_data(limited, shards, backend, limit):
 def test_a_value_that_cannot_be_duplicated_gets_an_error(limited, limit, size):
     """Each limit has room for the value once. The script may be rolled back, so it would keep the pages that it changes."""
     client = limited(limit, shards=2).start().client()
-    assert client("CMS.INITBYDIM", "k", size // 4, 1) == "OK"
+    widths = (size // 4 * percent // 100 for percent in range(100, 25, -5))  # what else is mapped depends on the build
+    assert any(client("CMS.INITBYDIM", "k", width, 1) == "OK" for width in widths)
     for command in "COPY k copy", "DUMP k", ("EVAL", "return redis.call('cms.merge', ARGV[1], 1, ARGV[1], 'weights', 2)", 1, "k", "k"):
         assert client.pipeline(command)[0].code == "OOM", command
     assert client.pipeline("CMS.INCRBY k a 1", "KEYS *") == [[1], [b"k"]]
