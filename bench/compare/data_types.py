@@ -61,7 +61,7 @@ def used_bytes(server):
 def flush(server):
     """Returns the bytes that remain. Basalt frees the keys after its reply."""
     server.call("FLUSHALL", "SYNC")
-    while int(server.info("memory")["lazyfree_pending_objects"]):
+    while int(server.info("memory").get("lazyfree_pending_bytes", 0)):
         time.sleep(0.01)
     return used_bytes(server)
 
