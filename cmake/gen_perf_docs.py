@@ -131,6 +131,23 @@ def block_memory():
     return comparison("Resident memory", by_column("memory_sizes", sizes) | by_column("memory_hashes", hashes))
 
 
+def type_rows(table, labels):
+    return {label: figures for family, titles in labels.items() for label, figures in by_column(f"{family}_{table}", titles).items()}
+
+
+def block_types():
+    document, sets = "1 KB document", {size: f"{size} dimensions, Q8" for size in (128, 768)}
+    cpu = {"json_documents": {f"JSON.SET of all; {document}": "JSON.SET, 1 KB", f"JSON.GET of all; {document}": "JSON.GET, 1 KB",
+                              f"JSON.SET $.address.city; {document}": "JSON.SET, one path", f"JSON.GET $.address.city; {document}": "JSON.GET, one path",
+                              "JSON.SET; 768 doubles": "JSON.SET, 768 doubles"},
+           "probabilistic": {title: title.partition(";")[0] for title in ("BF.ADD; Bloom filter", "CF.ADDNX; cuckoo filter", "TDIGEST.ADD; t-digest")},
+           "timeseries": {"TS.ADD; 100 series": "TS.ADD", "TS.RANGE avg over 1,000; 100 series of 1,000 samples": "TS.RANGE, mean of 1,000"},
+           "vectorset": {f"{name}; {title}": f"{name.split()[0]}, {size}" for size, title in sets.items() for name in ("VADD", "VSIM NOTHREAD")}}  # fmt: skip
+    memory = {"json_documents": {document: "B per document of 1 KB"}, "probabilistic": {"Bloom filter, defaults": "B per Bloom filter"},
+              "timeseries": {"regular, two decimals": "B per sample"}}  # fmt: skip
+    return comparison("CPU per command, µs", type_rows("cpu", cpu) | type_rows("memory", memory))
+
+
 def block_eviction():
     table, rows = data("miss_ratio"), {}
     for case, *cells in table["rows"][:-1]:  # the last has the mean
