@@ -132,11 +132,11 @@ bool engine_free_step(struct engine *e, size_t effort_max) {
     if (LIKELY(e->dropped_count == 0))
         return true;
     struct keyspace *last = e->dropped[e->dropped_count - 1];
-    size_t keys = keyspace_count(last);
+    size_t keys = keyspace_unfreed_count(last);
     e->dropped_bytes -= db_bytes(last);
     bool is_clear = keyspace_clear_step(last, effort_max);
     e->dropped_bytes += is_clear ? 0 : db_bytes(last);
-    e->stats.lazyfreed += keys - keyspace_count(last);
+    e->stats.lazyfreed += keys - keyspace_unfreed_count(last);
     if (is_clear) {
         keyspace_free(last);
         e->dropped_count--;

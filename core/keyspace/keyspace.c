@@ -401,6 +401,10 @@ bool keyspace_clear_step(struct keyspace *ks, size_t count_max) {
     return true;
 }
 
+size_t keyspace_unfreed_count(const struct keyspace *ks) {
+    return ks->count + (ks->partly_freed != NULL);
+}
+
 struct keyspace_sums {
     const struct keyspace *ks;
     size_t count;

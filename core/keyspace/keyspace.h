@@ -180,6 +180,9 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
  * with a slot index can only be cleared further or freed afterwards. */
 bool keyspace_clear_step(struct keyspace *ks, size_t count_max);
 
+/* The entries that keyspace_clear_step has yet to free, including one that it has begun. */
+size_t keyspace_unfreed_count(const struct keyspace *ks);
+
 /* Asserts all invariants. O(n). */
 void keyspace_check(const struct keyspace *ks);
 

@@ -82,7 +82,7 @@ static void info_read_dbs(struct shard *shard, struct info_shard *a) {
             a->dbs[db].length_counts[bin] = keyspace_length_counts(ks)[bin];
     }
     for (size_t i = 0; i < engine->dropped_count; i++)
-        a->dropped_keys += keyspace_count(engine->dropped[i]);
+        a->dropped_keys += keyspace_unfreed_count(engine->dropped[i]);
 }
 
 static void info_read_memory(struct shard *shard, struct info_shard *a) {

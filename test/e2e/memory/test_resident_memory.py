@@ -183,6 +183,15 @@ def test_used_memory_matches_the_payload_and_rss_for_every_size(start):
         wait_for_info(node.client, "memory", "lazyfree_pending_bytes", 0)
 
 
+def test_a_flushed_value_is_pending_until_all_of_it_is_freed(new_server):
+    """FLUSHALL SYNC frees only the beginning before it replies."""
+    client = new_server(shards=1).client()
+    client("ZADD", "large", *(word for i in range(60000) for word in (i, f"{i:0300}")))
+    info = info_dict(client.pipeline("MULTI", "FLUSHALL SYNC", "INFO memory", "EXEC")[-1][1])
+    assert int(info["lazyfree_pending_bytes"]) > MB and int(info["lazyfree_pending_objects"]) == 1
+    wait_for_info(client, "memory", "lazyfree_pending_objects", 0)
+
+
 def test_flushed_data_counts_until_it_is_freed_but_causes_no_oom(start):
     node = start()
     node.populate(60000, 200)
