@@ -152,10 +152,15 @@ def test_a_search_does_not_take_the_set_of_a_retried_script_for_its_own(new_serv
     search = "redis.call('vsim', KEYS[1], 'ele', 0, 'count', 1, 'ef', 1)"
     replace = "redis.call('del', KEYS[1]) redis.call('vadd', KEYS[1], 'values', 1, 1, 0, 'setattr', '{}')"
     script = ("EVAL", f"{search} redis.call('dbsize') {replace} {search}", 1, "{v}")
-    queued = [begin(server, client, "marker", *commands) for commands in ([("MULTI",), ("VSETATTR", "{v}", 0, "{}"), ("EXEC",)], [script])]
-    searcher = begin(server, client, "marker", ("VSIM", "{v}", "ELE", 0, "TRUTH", "FILTER", " or ".join([SLOW_TERM] * 3)))
+    writer, scripter, searcher = server.client(), server.client(), server.client()
+    run(writer, ["MULTI", "VSETATTR {v} 0 {}"])
+    for sender, command in (writer, ("EXEC",)), (scripter, script), (searcher, SLOW_SEARCH):
+        field = f"cmd={command[0].lower()} ".encode()
+        before = client("CLIENT", "LIST").count(field)
+        sender.send(*command)  # not with a marker, which would wait behind the script
+        wait_until(lambda: client("CLIENT", "LIST").count(field) > before)
     holder.close()
-    assert [queued[1].reply(), queued[1].reply(), searcher.reply(), searcher.reply()] == ["OK", None, "OK", []]
+    assert [scripter.reply(), searcher.reply()] == [None, []]
 
 
 def test_nothread_answers_a_client_that_has_stopped_sending(new_server):
