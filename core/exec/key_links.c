@@ -155,7 +155,8 @@ bool key_links_apply(struct key_view *kv) {
     if (!exec_is_replay(x) || x->argc <= RELINK_OLD_AT || !bytes_equal(x->argv[2], RELINK))
         return false;
     struct bytes new = without_prefix(x->argv[x->argc - 1]);
-    if (kv->entry != NULL && !key_links_are_followed(x))
-        relink(kv, without_prefix(x->argv[RELINK_OLD_AT]), x->argc > RELINK_NEW_AT ? &new : NULL);
+    bool is_removal = x->argc == RELINK_NEW_AT; /* its command may have failed, and then does not follow */
+    if (kv->entry != NULL && (is_removal || !key_links_are_followed(x)))
+        relink(kv, without_prefix(x->argv[RELINK_OLD_AT]), is_removal ? NULL : &new);
     return true;
 }

@@ -48,5 +48,5 @@ bool key_links_remove(const struct key_view *kv, struct bytes other);
 bool key_links_rename(struct key_view *kv, struct bytes to) ATTR_MUST_USE;
 
 /* For the handler of value_link_ops.effect_name, with its key. If the command is an effect of this module, applies it
- * unless links are followed, and returns true. */
+ * and returns true. Where links are followed, a new name is left to the RENAME. */
 bool key_links_apply(struct key_view *kv) ATTR_MUST_USE;
