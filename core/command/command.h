@@ -101,6 +101,7 @@ enum command_trait {
     TRAIT_FINDS_KEYS =
         1 << 19, /* SCOPE_LEND without keys: it reads those that the indexes of all shards name */
     TRAIT_WAITS_UNORDERED = 1 << 20, /* it may wait for a long command, or be one, and restart (ADR 181) */
+    TRAIT_SETS_DIRECTIVES = 1 << 21, /* from argv[2] on it has pairs of a directive and its value */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

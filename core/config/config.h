@@ -195,6 +195,7 @@ enum config_flag {
     CONFIG_AFTER_LOADING = 1 << 8, /* CONFIG SET rejects it while the dataset is loading */
     CONFIG_TLS = 1 << 9,           /* a change reloads the certificates */
     CONFIG_REAPPLIED = 1 << 10,    /* names a file: CONFIG SET applies it even if the value is the same */
+    CONFIG_ROUTING = 1 << 11,      /* commands are routed by it, so none may be in flight while it changes */
 };
 
 /* A bitmap of directives. */

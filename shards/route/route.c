@@ -415,6 +415,26 @@ static bool route_must_wait(struct shard *shard, struct conn *conn, const struct
            route_may_exceed_maxmemory(shard, conn, command);
 }
 
+static bool route_changes_routing(const struct request *r) {
+    for (int i = 2; command_has(r->command, TRAIT_SETS_DIRECTIVES) && i < r->argc; i += 2) {
+        enum config_id id = config_find(r->argv[i]);
+        if (id != CONFIG_COUNT && (config_flags(id) & CONFIG_ROUTING))
+            return true;
+    }
+    return false;
+}
+
+ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, struct request *r) {
+    if (shard->server->shard_count > 1 && !atomic_load(&shard->server->is_loading) &&
+        route_changes_routing(r)) {
+        r->flags |= REQUEST_HOLDS_CLIENTS;
+        route_planned(shard, conn, r);
+        return;
+    }
+    r->user = conn_user_get_id(conn); /* for acl_update_admits */
+    route_to(shard, conn, 0, r);
+}
+
 /* Sends an admitted command where it runs. */
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
                        const struct conn_request *parsed) {
@@ -435,10 +455,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_ALL: route_all(shard, conn, r); break;
     case SCOPE_CONN: route_run_local(shard, conn, r); break;
     case SCOPE_SUBSCRIBERS: route_publish(shard, conn, r); break;
-    case SCOPE_NODE:
-        r->user = conn_user_get_id(conn); /* for acl_update_admits */
-        route_to(shard, conn, 0, r);
-        break;
+    case SCOPE_NODE: route_node(shard, conn, r); break;
     case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
     if (route_is_barrier(r))

@@ -34,7 +34,7 @@ void route_retry_due(struct shard *shard);
 /* Sends the request to one shard, or runs it here if that keeps the order. */
 void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *request);
 
-/* Routes a multi-key command, a script or EXEC the way that plan.h chooses. */
+/* Routes a multi-key command, a script or EXEC the way that plan.h chooses. SCOPE_NODE stops all shards. */
 void route_planned(struct shard *shard, struct conn *conn, struct request *request);
 
 /* Sets request->to, with a new reply position, for a command that is sent in an ordered multicast. */

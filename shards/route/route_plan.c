@@ -67,6 +67,9 @@ ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p
     } else if (linked >= LINKED_REMOTE) {
         needs->all_shards = needs->may_link = true;
     }
+    /* An earlier command of the transaction may give the key its default links. */
+    if (linked == LINKED_REMOTE && r->multi != NULL && command_has(command, TRAIT_MOVES_LINKS))
+        linked = LINKED_NEW;
     if (linked == LINKED_NEW && !(r->flags & REQUEST_FROM_PRIMARY)) /* a primary is the only writer */
         r->flags |= REQUEST_HOLDS_CLIENTS;
 }
@@ -84,7 +87,8 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         return;
     for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
         needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
-    needs->all_shards = request_needs_all_shards(r->command, r->argc, r->argv);
+    needs->all_shards =
+        r->command->scope == SCOPE_NODE || request_needs_all_shards(r->command, r->argc, r->argv);
     if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
         add_links(shard, p, r->command, r->argc, r->argv);
     if (r->command->merge != MERGE_NONE)

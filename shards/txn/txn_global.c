@@ -360,8 +360,11 @@ static enum call_result txn_global_replay(struct shard *shard, struct txn_global
     bool has_commands = given->commands.state[0] != 0, has_script = given->script != 0;
     shard->engine.rng = has_commands ? given->commands : own.commands;
     shard->script_random = has_script ? given->script : own.script;
+    struct shard *host = txn->request.command->scope == SCOPE_NODE ? shard->server->shards[0] : shard;
+    host->ticks = shard->ticks;
     enum call_result result = call_run(
-        shard, &(struct call){.request = &txn->request, .reply = &txn->reply, .keys.engines = engines});
+        host, &(struct call){.request = &txn->request, .reply = &txn->reply, .keys.engines = engines});
+    shard->ticks = host->ticks;
     shard->engine.rng = has_commands ? own.commands : shard->engine.rng;
     shard->script_random = has_script ? own.script : shard->script_random;
     return result;

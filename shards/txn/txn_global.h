@@ -17,7 +17,8 @@
  *
  * An EXEC with administrative commands may change how commands are admitted: CLIENT PAUSE, ACL SETUSER, REPLICAOF. One
  * that was admitted under the old rules must not follow it. Before step 1, all shards therefore hold their clients
- * (client_pause.h) and drain (drain.h). The same goes for a request that links keys (linked_keys.h).
+ * (client_pause.h) and drain (drain.h). The same goes for a request that links keys (linked_keys.h), or sets a
+ * directive with CONFIG_ROUTING.
  *
  * It costs two messages per shard and one more, and pauses those shards. Prefer txn_lend.h where possible. */
 #pragma once

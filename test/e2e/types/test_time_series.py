@@ -12,7 +12,7 @@ from support.counts import counting
 from support.data_types import run
 from support.placement import keys_of
 from support.replication import DEBUG, RawReplica, info, start_replica, wait_for_replicas
-from support.resp import Error
+from support.resp import Error, encode, info_dict
 from support.server import ROOT
 from support.shard_ports import start_with_shard_ports
 from support.wait import wait_for_info, wait_until
@@ -293,6 +293,57 @@ def test_a_rename_follows_the_first_rule_that_a_script_makes_on_all_shards(new_s
     link = "EVAL", "return redis.call('ts.createrule', KEYS[1], KEYS[2], 'aggregation', 'sum', 10)", 2, SOURCE, FAR
     replies = client.pipeline("MULTI", "DBSIZE", link, "EXEC", f"RENAME {SOURCE} {OTHER}", f"TS.ADD {OTHER} 1 5", f"TS.ADD {OTHER} 11 1", f"TS.GET {FAR}")
     assert replies[3:] == [[2, "OK"], "OK", 1, 11, [0, "5"]]
+
+
+@pytest.mark.parametrize("cause", ["script", "policy", "changed_policy"])
+def test_pipelines_keep_their_order_while_another_client_causes_rules(new_server, cause):
+    """The pipelines use each key before, while and after it gets a link. A key is new in each round, and so has no mark."""
+    server = new_server(shards=SHARDS, args={"ts-compaction-policy": "sum:10m:0"} if cause == "policy" else {})
+    client, writers = server.client(), [server.client() for _ in range(SHARDS)]
+    link = "redis.call('ts.create', KEYS[2]) return redis.call('ts.createrule', KEYS[1], KEYS[2], 'aggregation', 'sum', 10)"
+    run(client, [("SET", OTHER, "ab" * 400)])  # LCS delays the transaction after it has been routed
+    for n in range(30):
+        old, new = f"{{{SOURCE}}}{n}", f"{{{FAR}}}{n}"
+        if cause == "changed_policy":
+            change = [("CONFIG", "SET", "ts-compaction-policy", "" if n % 2 else "sum:10m:0")]
+            pipelines = [[command for i in range(8) for command in (("TS.ADD", f"{old}:{w}:{i}", 1, 1), ("RENAME", f"{old}:{w}:{i}", f"{new}:{w}:{i}"),
+                                                                    ("TS.GET", f"{new}:{w}:{i}"))] for w in range(SHARDS)]
+        else:
+            first = ("TS.ADD", old, 1, 1), ("RENAME", old, new)
+            change = [("LCS", OTHER, OTHER, "LEN"), ("MULTI",), *first, *[("EVAL", link, 2, new, old)] * (cause == "script"), ("EXEC",)]
+            pipelines = [[("TS.ADD", new, time, 1, "ON_DUPLICATE", "last") for time in range(10, 200, 10)]] * SHARDS
+            run(client, [("TS.CREATE", new)])
+        sends = list(zip(writers, pipelines))
+        sends.insert(n % 3, (client, change))
+        for sender, commands in sends:
+            sender.send_raw(b"".join(encode(*command) for command in commands))
+        assert not [reply for sender, commands in sends for _ in commands if isinstance(reply := sender.reply(), Error)]
+
+
+def test_the_policy_is_set_together_with_other_directives_from_any_shard(new_server):
+    server = new_server(shards=SHARDS)
+    clients = [server.client() for _ in range(SHARDS)]
+    for n, client in enumerate(clients, 1):
+        assert isinstance(client.do("CONFIG SET hz 99 ts-compaction-policy wrong"), Error)
+        client.send("CONFIG", "SET", "ts-compaction-policy", f"sum:{n}s:0", "hz", n, "requirepass", n, "appendonly", ("no", "yes")[n % 2])
+    assert [client.reply() for client in clients] == ["OK"] * SHARDS
+    n = int(client.do("CONFIG GET hz")[1])
+    assert client.pipeline(("AUTH", n), "TS.ADD k 1 1", f"EXISTS k_SUM_{n}000") == ["OK", 1, 1]
+    assert info_dict(client("INFO", "commandstats"))["cmdstat_config|set"].startswith(f"calls={2 * SHARDS},")
+
+
+@pytest.mark.parametrize("shard_streams", ["yes", "no"])
+def test_a_replica_drops_the_stale_link_that_a_refused_command_has_removed(new_server, shard_streams):
+    """The link would be valid again once its other end has returned."""
+    server = new_server(shards=SHARDS, args=DEBUG | {"repl-shard-streams": shard_streams})
+    client, replica = server.client(), start_replica(new_server, server, None)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    create_rule(client)
+    create_rule(client, NEAR, OTHER)
+    assert isinstance(client.pipeline(f"MOVE {FAR} 1", f"TS.CREATERULE {SOURCE} {OTHER} AGGREGATION sum 10")[1], Error)
+    run(client, ["SELECT 1", f"MOVE {FAR} 0", "SELECT 0", f"TS.ADD {SOURCE} 1 1", f"TS.ADD {SOURCE} 11 1"])
+    wait_for_replicas(client)
+    assert describe(replica) == describe(client)
 
 
 @pytest.mark.parametrize("peer_module", ["timeseries"])
