@@ -144,7 +144,8 @@ def block_types():
            "timeseries": {"TS.ADD; 100 series": "TS.ADD", "TS.RANGE avg over 1,000; 100 series of 1,000 samples": "TS.RANGE, mean of 1,000"},
            "vectorset": {f"{name}; {title}": f"{name.split()[0]}, {size}" for size, title in sets.items() for name in ("VADD", "VSIM NOTHREAD")}}  # fmt: skip
     memory = {"json_documents": {document: "B per document of 1 KB"}, "probabilistic": {"Bloom filter, defaults": "B per Bloom filter"},
-              "timeseries": {"regular, two decimals": "B per sample"}}  # fmt: skip
+              "timeseries": {"regular, two decimals": "B per sample"},
+              "vectorset": {title: f"B per vector, {size}" for size, title in sets.items()}}  # fmt: skip
     return comparison("CPU per command, µs", type_rows("cpu", cpu) | type_rows("memory", memory))
 
 
