@@ -273,9 +273,9 @@ struct exec {
      * paused. */
     bool is_lazy_expiry_paused;
     bool is_nested;        /* inside EXEC or a script: the command can neither block nor be deferred */
-    bool is_in_exec;       /* called directly by EXEC */
-    bool is_in_script;     /* called by a script */
-    bool is_implicit;      /* inside effect_put_implicit */
+    bool is_in_exec : 1;   /* called directly by EXEC */
+    bool is_in_script : 1; /* called by a script */
+    bool is_implicit : 1;  /* inside effect_put_implicit */
     bool may_retry;        /* key_links_reach asks for a retry, without a rollback, instead of refusing */
     bool has_link_effects; /* from a stream that also has the effects on linked keys (key_links.h) */
     uint8_t
@@ -292,6 +292,8 @@ struct exec {
     bool is_waiting;           /* exec_block has blocked the client */
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
+
+_Static_assert(sizeof(struct exec) <= 136, "each command clears it, and GCC uses a slower way for more");
 
 /* The Unix time, for a handler whose reply or effect depends on it. The command's row must say so. */
 static inline int64_t exec_now_ms(const struct exec *x) {

@@ -23,7 +23,7 @@ static inline bool reply_has_passed_barrier(const struct conn *conn) {
            (conn->barrier == conn->run_barrier && reply_order_is_filled(&conn->order, conn->barrier - 1));
 }
 
-bool reply_has_capacity(const struct conn *conn) {
+ATTR_LINK_INLINE bool reply_has_capacity(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
     return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_passed_barrier(conn) &&
                                 outstanding * conn->reply_bytes_estimate < REPLY_IN_FLIGHT_BYTES);
