@@ -323,8 +323,9 @@ def test_pipelines_keep_their_order_while_another_client_causes_rules(new_server
 def test_the_policy_is_set_together_with_other_directives_from_any_shard(new_server):
     server = new_server(shards=SHARDS)
     clients = [server.client() for _ in range(SHARDS)]
-    for n, client in enumerate(clients, 1):
+    for client in clients:  # one that is accepted later would need the password
         assert isinstance(client.do("CONFIG SET hz 99 ts-compaction-policy wrong"), Error)
+    for n, client in enumerate(clients, 1):
         client.send("CONFIG", "SET", "ts-compaction-policy", f"sum:{n}s:0", "hz", n, "requirepass", n, "appendonly", ("no", "yes")[n % 2])
     assert [client.reply() for client in clients] == ["OK"] * SHARDS
     n = int(client.do("CONFIG GET hz")[1])
