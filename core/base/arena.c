@@ -1,0 +1,72 @@
+/* arena.c: a stack of blocks that grow with the arena. A large allocation gets a block of its own below the newest, so
+ * that the room in that one is not lost. */
+#include "core/base/arena.h"
+
+#include "core/base/mem.h"
+
+enum { ARENA_ALIGNMENT = 8, ARENA_BLOCK_BYTES_MIN = 1008, ARENA_BLOCK_BYTES_MAX = 64 << 10 };
+
+struct arena_block {
+    struct arena_block *older;
+    size_t capacity;
+    char data[];
+};
+
+static void free_blocks(struct arena_block *block) {
+    while (block != NULL) {
+        struct arena_block *older = block->older;
+        mem_free(block);
+        block = older;
+    }
+}
+
+void arena_deinit(struct arena *arena) {
+    free_blocks(arena->newest);
+    *arena = (struct arena){0};
+}
+
+void arena_clear(struct arena *arena) {
+    struct arena_block *kept = arena->newest;
+    if (kept == NULL || kept->capacity > ARENA_BLOCK_BYTES_MAX) {
+        arena_deinit(arena);
+        return;
+    }
+    free_blocks(kept->older);
+    kept->older = NULL;
+    *arena = (struct arena){.bytes = sizeof *kept + kept->capacity, .newest = kept};
+}
+
+static void *push_block(struct arena *arena, struct arena_block **stack, size_t capacity) {
+    struct arena_block *block = mem_alloc(sizeof *block + capacity);
+    *block = (struct arena_block){*stack, capacity};
+    *stack = block;
+    arena->bytes += sizeof *block + capacity;
+    return block->data;
+}
+
+void *arena_alloc(struct arena *arena, size_t bytes) {
+    must(bytes <= SIZE_MAX / 2);
+    bytes = (bytes + ARENA_ALIGNMENT - 1) / ARENA_ALIGNMENT * ARENA_ALIGNMENT;
+    struct arena_block *newest = arena->newest;
+    if (LIKELY(newest != NULL && newest->capacity - arena->used_bytes >= bytes)) {
+        arena->used_bytes += bytes;
+        return newest->data + arena->used_bytes - bytes;
+    }
+    size_t capacity = arena->bytes + ARENA_BLOCK_BYTES_MIN;
+    if (capacity > ARENA_BLOCK_BYTES_MAX)
+        capacity = ARENA_BLOCK_BYTES_MAX;
+    if (newest != NULL && bytes > capacity / 4)
+        return push_block(arena, &newest->older, bytes);
+    arena->used_bytes = bytes;
+    return push_block(arena, &arena->newest, bytes > capacity ? bytes : capacity);
+}
+
+void *arena_zalloc(struct arena *arena, size_t bytes) {
+    return memset(arena_alloc(arena, bytes), 0, bytes);
+}
+
+struct bytes arena_copy(struct arena *arena, struct bytes text) {
+    char *copy = arena_alloc(arena, text.len);
+    bytes_copy_short(copy, text);
+    return bytes_of(copy, text.len);
+}
