@@ -43,6 +43,8 @@ add_layer(core/handlers      USES core/base core/ds core/value core/command core
                              core/rdb)
 add_type_layers(        USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb core/handlers core/json core/vector)
+add_layer(core/search   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
+                             core/rdb core/handlers core/json core/vector core/types/json)
 add_layer(core/script   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb core/handlers)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
@@ -112,6 +114,8 @@ layer_library(core_base lib_crypto)
 layer_library(core_ds lib_lzf)
 layer_library(core_ds lib_pcre2)
 layer_library(core_json lib_yajl)
+layer_library(core_search lib_stemmer)
+layer_library(core_search lib_utf8proc)
 layer_library(core_io lib_uring)
 layer_library(core_io lib_ssl)
 layer_library(core_script lib_lua)

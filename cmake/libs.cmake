@@ -15,6 +15,7 @@ pkg_lib(ck ck)
 pkg_lib(lzf liblzf)
 pkg_lib(pcre2 libpcre2-8)
 pkg_lib(yajl yajl>=2.1)
+pkg_lib(utf8proc libutf8proc)
 pkg_lib(crypto libcrypto)
 pkg_lib(ssl openssl>=3.0)
 pkg_lib(systemd libsystemd)
@@ -35,6 +36,12 @@ endblock()
 if(HAVE_URING_BUF_REG_FLAGS)
     target_compile_definitions(lib_uring INTERFACE HAVE_URING_BUF_REG_FLAGS)
 endif()
+
+# Snowball's library has no pkg-config file.
+find_path(STEMMER_INCLUDE libstemmer.h REQUIRED)
+find_library(STEMMER_LIBRARY stemmer REQUIRED)
+add_library(lib_stemmer INTERFACE)
+target_link_libraries(lib_stemmer INTERFACE ${STEMMER_LIBRARY})
 
 # xxhash is used header-only (XXH_INLINE_ALL): the header must be there, nothing is linked.
 find_path(XXHASH_INCLUDE xxhash.h REQUIRED)

@@ -200,6 +200,7 @@ INCLUDERS = [
     (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
     (r"yajl/.*", r"core/json/json_parse\.c"),
+    (r"libstemmer\.h|utf8proc\.h", r"core/search/text/\w+\.c"),
     (r"pcre2\.h", r"core/ds/regex\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),
     (r"stdatomic\.h", r"shards/.*|core/io/.*|core/base/blob\.[ch]|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]|core/base/(page_)?heap\.[ch]|core/base/mem\.c"),

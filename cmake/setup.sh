@@ -12,7 +12,7 @@ set -eu
 
 tools="make cmake ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev
-           libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev"
+           libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev libstemmer-dev libutf8proc-dev"
 build="gcc $tools $libraries"
 packaging="dpkg-dev file patchelf"
 test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils

@@ -1,0 +1,48 @@
+/* search_value.h: the values of expressions and of result rows.
+ *
+ * A value is a view: whoever makes it says how long its text and items last. Thread: any. */
+#pragma once
+
+#include "core/base/arena.h"
+#include "core/base/num.h"
+
+enum search_value_kind {
+    SEARCH_VALUE_ABSENT, /* the row has no such property */
+    SEARCH_VALUE_NULL,
+    SEARCH_VALUE_NUMBER,
+    SEARCH_VALUE_STRING,
+    SEARCH_VALUE_ARRAY,
+};
+
+struct search_value {
+    enum search_value_kind kind;
+    uint32_t len; /* of `text` or `items` */
+    union {
+        double number;
+        const char *text;
+        const struct search_value *items;
+    };
+};
+
+static inline struct search_value search_value_of_number(double number) {
+    return (struct search_value){.kind = SEARCH_VALUE_NUMBER, .number = number};
+}
+
+static inline struct search_value search_value_of_string(struct bytes text) {
+    return (struct search_value){.kind = SEARCH_VALUE_STRING, .len = (uint32_t)text.len, .text = text.ptr};
+}
+
+/* A deep copy in the arena. */
+struct search_value search_value_copy(struct search_value value, struct arena *arena);
+
+/* False unless it is a number, or a string that holds one. */
+bool search_value_to_number(struct search_value value, double *number_out);
+
+/* A string, or a number as replies show it. Empty for other kinds. */
+struct bytes search_value_text(struct search_value value, char scratch[NUM_DOUBLE_SHORT_MAX]);
+
+/* A total order, for sorting and grouping. Returns <0, 0 or >0. Equal values have equal hashes. */
+int search_value_compare(struct search_value a, struct search_value b);
+uint64_t search_value_hash(struct search_value value, uint64_t seed);
+
+bool search_value_is_true(struct search_value value);

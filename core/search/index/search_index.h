@@ -1,0 +1,61 @@
+/* search_index.h: one shard's part of an index.
+ *
+ * It copies what it needs, and holds no pointer to an entry. A document has a small *number*, which it keeps through
+ * changes until it is removed; the number is then used again. Not thread-safe. */
+#pragma once
+
+#include "core/search/index/search_document.h"
+
+struct search_index;
+
+/* Borrows the schema until it is freed. `hash_seed` is that of the hashes of keys. */
+struct search_index *search_index_new(const struct search_schema *schema, uint64_t hash_seed);
+
+/* Returns true when it is freed; until then no other call but search_index_bytes is allowed. It must have no matcher. */
+bool search_index_free_step(struct search_index *index, int64_t *work_left);
+
+const struct search_schema *search_index_schema(const struct search_index *index);
+
+/* Makes the index agree with what a key with one of its prefixes holds. The entry may be NULL, expired or of any type.
+ * A document with a value that its field cannot hold is left out, and counted as a failure. Cheap if no indexed field
+ * has changed. Returns the work done. */
+int64_t search_index_update(struct search_index *index, struct bytes key, uint64_t hash,
+                            struct search_document document);
+
+/* Finds a key that needs search_index_update because it, or one of its indexed fields, has expired since the last.
+ * The key is borrowed until the index changes. */
+bool search_index_find_due(const struct search_index *index, int64_t now_ms, struct bytes *key_out);
+
+/* Work that updates have left for later, and that results do not depend on. The step returns true if none can be done. */
+bool search_index_has_work(const struct search_index *index);
+bool search_index_work_step(struct search_index *index, int64_t *work_left);
+
+/* All numbers are below this. */
+uint32_t search_index_number_end(const struct search_index *index);
+
+/* Borrows a document's key until the index changes. A NULL pointer if the number is unused. */
+struct bytes search_index_key(const struct search_index *index, uint32_t number);
+
+/* What a document is sorted by in a NUMERIC or SORTABLE field, without reading its entry. Borrowed likewise. */
+struct search_value search_index_sort_value(const struct search_index *index, uint32_t number,
+                                            unsigned field);
+
+/* Calls `visit` with each of a document's tags in a TAG field. */
+void search_index_visit_tags(const struct search_index *index, uint32_t number, unsigned field,
+                             void (*visit)(void *ctx, struct bytes tag), void *ctx);
+
+/* Allocated bytes. O(1). */
+size_t search_index_bytes(const struct search_index *index);
+
+/* For FT.INFO. The texts are borrowed until the index changes. */
+struct search_index_info {
+    uint64_t documents, terms, postings, failures;
+    uint64_t document_bytes, posting_bytes, sort_bytes, vector_bytes;
+    uint64_t unlinked_vectors;
+    struct bytes last_error, last_error_key;
+};
+
+struct search_index_info search_index_info(const struct search_index *index);
+
+/* Asserts all invariants. */
+void search_index_check(const struct search_index *index);

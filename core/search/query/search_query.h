@@ -1,0 +1,101 @@
+/* search_query.h: the query language of RediSearch 8, dialects 1 and 2, parsed into a tree.
+ *
+ * Parameters are substituted, fields resolved, words and tags folded and stop words removed, so evaluating the tree
+ * cannot meet a client's mistake. It is immutable, and points only into its arena. Thread: any. */
+#pragma once
+
+#include "core/ds/geohash.h"
+#include "core/search/schema/search_schema.h"
+
+enum { SEARCH_QUERY_DEPTH_MAX = 128, SEARCH_QUERY_NODES_MAX = 1 << 16 };
+
+enum search_node_kind {
+    SEARCH_NODE_NONE, /* matches nothing */
+    SEARCH_NODE_ALL,
+    SEARCH_NODE_AND, /* also a phrase */
+    SEARCH_NODE_OR,
+    SEARCH_NODE_NOT,
+    SEARCH_NODE_OPTIONAL, /* matches everything; its child only adds to the score */
+    SEARCH_NODE_WORD,
+    SEARCH_NODE_TAG,
+    SEARCH_NODE_RANGE,
+    SEARCH_NODE_GEO,
+    SEARCH_NODE_VECTOR_RANGE,
+    SEARCH_NODE_MISSING,
+    SEARCH_NODE_KEYS, /* INKEYS */
+};
+
+enum search_pattern {
+    SEARCH_EXACT,
+    SEARCH_STEMMED, /* also the words with the same stem */
+    SEARCH_PREFIX,
+    SEARCH_GLOB, /* of core/ds/glob.h: a suffix, an infix or w'...' */
+};
+
+/* One bit for each search_field.text_number. */
+struct search_text_fields {
+    uint64_t bits[SEARCH_TEXT_FIELDS_MAX / 64];
+};
+
+struct search_vector_query {
+    unsigned field;
+    struct bytes blob;          /* has the field's blob_bytes */
+    struct bytes distance_name; /* in results; may be empty for a range */
+    uint64_t count;             /* KNN */
+    uint32_t ef_runtime;        /* KNN */
+    bool is_exact;              /* KNN: HYBRID_POLICY ADHOC_BF */
+    double radius, epsilon;     /* a range */
+};
+
+struct search_node {
+    enum search_node_kind kind;
+    unsigned field; /* position in the schema: TAG, RANGE, GEO, MISSING */
+    double weight;  /* multiplies its score */
+    const struct search_node *first_child;
+    const struct search_node *next_sibling;
+    union {
+        struct {
+            int slop; /* the words that may lie between its children's; -1: any number */
+            bool is_in_order;
+        } phrase; /* AND */
+        struct {
+            struct bytes text; /* empty only with INDEXEMPTY */
+            enum search_pattern pattern;
+            struct search_text_fields fields; /* WORD */
+        } term;                               /* WORD, TAG */
+        struct {
+            double min, max; /* inclusive */
+        } range;
+        struct geohash_shape circle;
+        unsigned vector; /* position in search_query.vectors */
+        struct {
+            const struct bytes *at;
+            size_t count;
+        } keys;
+    };
+};
+
+struct search_query {
+    const struct search_node *root;            /* with has_knn, its filter */
+    const struct search_vector_query *vectors; /* the ranges, and then the KNN clause */
+    unsigned vector_count;
+    bool has_knn;
+    const struct search_language *language; /* for stems */
+};
+
+/* The arguments of a command that affect its query. Fields are private, except for the dialect. */
+struct search_query_options {
+    unsigned dialect;
+};
+
+void search_query_options_init(struct search_query_options *options, unsigned default_dialect);
+
+/* If argv[0] is DIALECT, PARAMS, VERBATIM, NOSTOPWORDS, LANGUAGE, SLOP, INORDER, INFIELDS, INKEYS, or the FILTER or
+ * GEOFILTER of FT.SEARCH, borrows the option and returns its number of arguments. Otherwise returns 0. Fails with -1. */
+int search_query_options_add(struct search_query_options *options, const struct bytes *argv, int argc,
+                             struct buf *why);
+
+/* Fails with NULL, also for syntax that is not supported. */
+const struct search_query *search_query_parse(struct bytes text, const struct search_schema *schema,
+                                              const struct search_query_options *options,
+                                              struct arena *arena, struct buf *why);

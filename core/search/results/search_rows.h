@@ -1,0 +1,39 @@
+/* search_rows.h: the result of a query: first one shard's, then merged, then written as one reply or, with a cursor, as
+ * several.
+ *
+ * It points to no index, schema or argument, so it can move between threads and outlive them. Not thread-safe. */
+#pragma once
+
+#include "core/resp/resp_write.h"
+
+enum search_progress { SEARCH_PAUSED, SEARCH_NEEDS_STATISTICS, SEARCH_DONE, SEARCH_FAILED };
+
+struct search_rows;
+
+void search_rows_free(struct search_rows *rows);
+
+/* Allocated bytes. */
+size_t search_rows_bytes(const struct search_rows *rows);
+
+/* Takes the result of another shard for the same command. O(1). */
+void search_rows_add(struct search_rows *rows, struct search_rows *other);
+
+/* Merges, and runs the stages that need all rows. Call it also if nothing was added. */
+enum search_progress search_rows_merge_step(struct search_rows *rows, int64_t *work_left, struct buf *why);
+
+/* The options of WITHCURSOR. */
+struct search_cursor_options {
+    bool is_wanted;
+    uint64_t count;      /* of rows in a reply */
+    int64_t idle_ms_max; /* 0: not given */
+};
+
+struct search_cursor_options search_rows_cursor_options(const struct search_rows *rows);
+
+/* After merging: writes one reply with the next `count_max` rows, without the cursor's ID. Call it with the same count
+ * and buffer until it returns true. */
+bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct resp_out *out,
+                            int64_t *work_left);
+
+/* True if rows are left for another reply. */
+bool search_rows_has_more(const struct search_rows *rows);
