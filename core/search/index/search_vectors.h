@@ -39,5 +39,47 @@ struct search_probe;
 struct search_probe *search_probe_new(struct search_vectors *vectors, const struct search_vector_query *query);
 void search_probe_free(struct search_probe *probe);
 
+/* Allocated bytes. */
+size_t search_probe_bytes(const struct search_probe *probe);
+
 /* The distance to the nearest vector that a document has now; NaN if it has none. */
 double search_probe_distance(const struct search_probe *probe, uint32_t number, int64_t *work_left);
+
+/* ---- KNN ---- */
+
+struct search_knn_options {
+    /* The documents to choose from: bit n % 64 of word n / 64, for n below number_end. NULL: all below it. The bits
+     * are borrowed until the probe is freed. They must not move, but may change or be out of date. */
+    const uint64_t *filter;
+    uint32_t number_end;
+    uint32_t filter_count; /* of set bits, roughly; it decides between the graph and a scan */
+    /* Orders equal distances. It is called from any function of this header, but only for documents with a vector. */
+    struct bytes (*key_of)(const void *ctx, uint32_t number);
+    const void *ctx;
+};
+
+struct search_neighbor {
+    uint32_t number;
+    double distance; /* as search_probe_distance would return now */
+};
+
+enum search_knn_result { SEARCH_KNN_FOUND, SEARCH_KNN_PAUSED, SEARCH_KNN_END };
+
+/* Call it once, before search_probe_next. */
+void search_probe_begin_knn(struct search_probe *probe, const struct search_knn_options *options);
+
+/* Yields documents of the filter, nearest first, each number at most once. The caller skips those that no longer match,
+ * and stops when it has the query's count. Asking for more than that count searches again, each time for four times as
+ * many, and the end comes only after every document that had its bit and a vector throughout. On the graph, the order
+ * is approximate. */
+enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,
+                                         struct search_neighbor *neighbor_out);
+
+/* ---- ranges ---- */
+
+/* Searches the graph, if that is cheaper than a scan. Call until it returns true, before the next function. */
+bool search_probe_prepare_range(struct search_probe *probe, int64_t *work_left);
+
+/* One bit for each of the 64 numbers from 64 * word on, set if it may be in range now. Such a document matches if
+ * search_probe_distance is at most the radius. O(1). */
+uint64_t search_probe_range_candidates(const struct search_probe *probe, uint32_t word);
