@@ -95,6 +95,9 @@ struct search_schema *search_schema_new(const struct bytes *argv, int argc, stru
 /* Gives a copy with the fields that follow SCHEMA ADD in FT.ALTER. Fails with NULL. */
 struct search_schema *search_schema_extend(const struct search_schema *schema, const struct bytes *argv,
                                            int argc, struct buf *why);
+
+/* Gives a copy. Any thread may call it. */
+struct search_schema *search_schema_copy(const struct search_schema *schema);
 void search_schema_free(struct search_schema *schema);
 
 /* NULL if no field has that name. */

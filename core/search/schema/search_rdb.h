@@ -1,0 +1,34 @@
+/* search_rdb.h: the definitions of indexes in an RDB file: the auxiliary record of Redis's module type "ft_index0",
+ * which precedes the keys. Thread: any. */
+#pragma once
+
+#include "core/rdb/rdb_reader.h"
+#include "core/rdb/rdb_writer.h"
+#include "core/search/schema/search_schema.h"
+
+#define SEARCH_RDB_MODULE_NAME "ft_index0"
+
+/* Encoding versions: those of RediSearch 2.2 to Redis 8.8 are read, and that of Redis 8.0 is written. */
+enum { SEARCH_RDB_VERSION_MIN = 18, SEARCH_RDB_VERSION_MAX = 26, SEARCH_RDB_VERSION_WRITTEN = 24 };
+
+struct search_rdb_index {
+    const struct search_schema *schema;
+    const struct bytes *aliases;
+    size_t alias_count;
+};
+
+/* Writes the whole record, from RDB_OP_MODULE_AUX on. */
+void search_rdb_write(struct rdb_writer *w, const struct search_rdb_index *indexes, size_t count);
+
+/* The callbacks borrow their arguments. */
+struct search_rdb_visitor {
+    /* A valid definition. Names and aliases may repeat in a damaged file. */
+    void (*found)(void *ctx, const struct search_rdb_index *index);
+    /* One that FT.CREATE would refuse with the error `why`, e.g. for a feature that is not supported. */
+    void (*refused)(void *ctx, struct bytes name, struct bytes why);
+    void *ctx;
+};
+
+/* Reads all of the record that follows its ID; `version` is rdb_module_version of that. Fails the reader if the record
+ * is damaged or its version is not supported, possibly after some callbacks. */
+void search_rdb_read(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor);
