@@ -394,6 +394,7 @@ const char *command_group_name(enum command_group group) {
         [GROUP_TRANSACTIONS] = "transactions",
         [GROUP_CLUSTER] = "cluster",
         [GROUP_SENTINEL] = "sentinel",
+        [GROUP_SEARCH] = "module",
     };
     return names[group];
 }

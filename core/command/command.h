@@ -157,6 +157,7 @@ enum command_group {
     GROUP_TRANSACTIONS,
     GROUP_CLUSTER,
     GROUP_SENTINEL,
+    GROUP_SEARCH,
     GROUP_COUNT
 };
 

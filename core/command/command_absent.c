@@ -9,7 +9,6 @@
 static const char *const names[] = {
     "clusterscan", "cluster|flushslot",
     "cluster|migrateslots", "cluster|getslotmigrations", "cluster|cancelslotmigrations",
-    "@search",
 };
 /* clang-format on */
 

@@ -51,6 +51,7 @@ static uint32_t group_bits(const struct command *c) {
         [GROUP_GEO] = CATEGORY(GEO),
         [GROUP_HYPERLOGLOG] = CATEGORY(HYPERLOGLOG),
         [GROUP_SCRIPTING] = CATEGORY(SCRIPTING),
+        [GROUP_SEARCH] = CATEGORY(SEARCH),
         [GROUP_TRANSACTIONS] = CATEGORY(TRANSACTION),
     };
     return command_is_container(c) ? 0 : table[c->group];

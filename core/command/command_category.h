@@ -28,7 +28,8 @@
     X(DANGEROUS, "dangerous")                                                                                \
     X(CONNECTION, "connection")                                                                              \
     X(TRANSACTION, "transaction")                                                                            \
-    X(SCRIPTING, "scripting")
+    X(SCRIPTING, "scripting")                                                                                \
+    X(SEARCH, "search")
 
 enum command_category {
 #define X(name, text) CATEGORY_##name,

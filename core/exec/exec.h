@@ -158,6 +158,8 @@ struct engine_ops {
     void (*on_link)(void *ctx, struct bytes key, struct bytes other);
     /* True if the client may read a key that a command with TRAIT_FINDS_KEYS has found. If NULL, it may. */
     bool (*may_read_key)(void *ctx, const struct exec *x, struct bytes key);
+    /* What search indexes need from the shard (core/search/catalog). May be NULL. */
+    const struct search_catalog_ops *search;
 };
 
 struct engine {
@@ -172,6 +174,7 @@ struct engine {
     struct engine_snapshot *snapshot;   /* the snapshot in progress, or NULL */
     struct hash_names_pool *hash_names; /* the field names that its small hashes share */
     struct hidden_slots *hidden_slots;  /* hidden_slots.h; usually NULL */
+    struct engine_indexes *indexes;     /* the search indexes; NULL if there are none */
     uint64_t hash_seed;                 /* the same in every shard of a server */
     const struct config *config;        /* borrowed, read-only; CONFIG SET replaces the pointer */
     int64_t now_ms;                     /* Unix time, constant during a command or transaction */

@@ -2,6 +2,8 @@
 #include "core/exec/modules.h"
 
 const struct data_type_module *modules_find_by_command(const struct command *command) {
+    if (command->group == GROUP_SEARCH)
+        return &data_type_modules()[MODULE_SEARCH];
     return command_has_type(command) ? data_type_get((enum value_type)command->group)->module : NULL;
 }
 

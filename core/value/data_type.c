@@ -14,12 +14,6 @@ enum { DIGEST_NUMBER_OF_MODULES = 5 };
     _Static_assert(sizeof name == sizeof "123456789", "the name of a module type has nine characters");
 #include "core/types/types.def"
 
-enum {
-#define MODULE(id, ...) MODULE_##id,
-#include "core/types/types.def"
-    MODULE_COUNT
-};
-
 static const struct data_type_module modules[MODULE_COUNT + 1] = {
 #define MODULE(id, name, version, file) {name, version},
 #include "core/types/types.def"

@@ -11,6 +11,13 @@ enum value_type {
     VALUE_TYPE_COUNT,
 };
 
+/* Positions in data_type_modules. */
+enum {
+#define MODULE(id, ...) MODULE_##id,
+#include "core/types/types.def"
+    MODULE_COUNT
+};
+
 /* A Redis module whose types and commands are built in. */
 struct data_type_module {
     const char *name;
