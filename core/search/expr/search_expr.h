@@ -7,6 +7,12 @@
 #include "core/base/buf.h"
 #include "core/search/expr/search_value.h"
 
+enum {
+    SEARCH_EXPR_DEPTH_MAX = 128,
+    SEARCH_EXPR_NODES_MAX = 4096,
+    SEARCH_EXPR_BYTES_MAX = 16 << 20, /* that one evaluation compares, searches and builds */
+};
+
 struct search_expr;
 
 /* Numbers the properties that an expression names. */
@@ -27,6 +33,6 @@ struct search_expr_context {
     struct buf *why;
 };
 
-/* The result may point into the row, the expression or the arena. */
+/* The result may point into the row, the expression or the arena. Reading an absent property fails, except in exists(). */
 bool search_expr_evaluate(const struct search_expr *expr, const struct search_expr_context *context,
                           struct search_value *result_out) ATTR_MUST_USE;

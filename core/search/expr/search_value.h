@@ -5,6 +5,7 @@
 
 #include "core/base/arena.h"
 #include "core/base/num.h"
+#include "core/ds/geohash.h"
 
 enum search_value_kind {
     SEARCH_VALUE_ABSENT, /* the row has no such property */
@@ -38,11 +39,17 @@ struct search_value search_value_copy(struct search_value value, struct arena *a
 /* False unless it is a number, or a string that holds one. */
 bool search_value_to_number(struct search_value value, double *number_out);
 
-/* A string, or a number as replies show it. Empty for other kinds. */
+/* False unless it is a string with a longitude and a latitude, separated by a comma or a space. They may lie outside the
+ * grid. */
+bool search_value_to_point(struct search_value value, struct geohash_point *point_out);
+
+/* A string, or a number as replies show it: an integer in full, any other with 12 digits. Empty for other kinds. */
 struct bytes search_value_text(struct search_value value, char scratch[NUM_DOUBLE_SHORT_MAX]);
 
-/* A total order, for sorting and grouping. Returns <0, 0 or >0. Equal values have equal hashes. */
+/* A total order, for sorting and grouping: by kind, and then by content, with NaN after all other numbers. Returns <0,
+ * 0 or >0. Equal values have equal hashes. */
 int search_value_compare(struct search_value a, struct search_value b);
 uint64_t search_value_hash(struct search_value value, uint64_t seed);
 
+/* True for a number other than 0, and for a string or an array that is not empty. */
 bool search_value_is_true(struct search_value value);
