@@ -9,7 +9,14 @@
 
 struct json_path;
 
-enum { SEARCH_FIELDS_MAX = 1024, SEARCH_TEXT_FIELDS_MAX = 128 };
+enum {
+    SEARCH_FIELDS_MAX = 1024,
+    SEARCH_TEXT_FIELDS_MAX = 128,
+    SEARCH_PREFIXES_MAX = 4096,
+    SEARCH_STOP_WORDS_MAX = 1024,
+    SEARCH_NAME_BYTES_MAX = 1 << 16, /* of any argument in a definition */
+    SEARCH_EF_MAX = 1000000,         /* EF_CONSTRUCTION and EF_RUNTIME */
+};
 
 enum search_field_kind { SEARCH_TEXT, SEARCH_TAG, SEARCH_NUMERIC, SEARCH_GEO, SEARCH_VECTOR };
 
@@ -66,6 +73,7 @@ enum search_schema_flag {
     SEARCH_NOFREQS = 1 << 3,
     SEARCH_MAXTEXTFIELDS = 1 << 4,
     SEARCH_SKIPINITIALSCAN = 1 << 5,
+    SEARCH_INDEXALL = 1 << 6, /* changes no result */
 };
 
 struct search_schema {

@@ -5,6 +5,9 @@
 
 #include "core/base/buf.h"
 
+/* True for the bytes that words consist of without an escape: ASCII letters and digits, "_", and all above 127. */
+bool search_text_is_letter(char c);
+
 /* Returns `text` in lower case: the text itself, or the new contents of `scratch`. */
 struct bytes search_text_fold(struct bytes text, struct buf *scratch);
 
@@ -16,10 +19,14 @@ struct bytes search_text_next_word(struct bytes *rest, struct buf *scratch);
 
 struct search_language {
     const char *name; /* as in LANGUAGE, in lower case */
+    unsigned rdb_number;
 };
 
 /* A static row; NULL if there is no stemmer for it. Ignores case. */
 const struct search_language *search_language_find(struct bytes name);
+
+/* NULL if no row has that number. */
+const char *search_language_name(uint64_t rdb_number);
 
 /* Not thread-safe. */
 struct search_stemmer;
@@ -27,7 +34,7 @@ struct search_stemmer;
 struct search_stemmer *search_stemmer_new(const struct search_language *language);
 void search_stemmer_free(struct search_stemmer *stemmer);
 
-/* The stem of a folded word, valid until the next call. It takes about a microsecond. */
+/* The stem of a folded word, valid until the next call, or the word itself. It takes about a microsecond. */
 struct bytes search_stemmer_stem(struct search_stemmer *stemmer, struct bytes word);
 
 /* ---- stop words ---- */

@@ -1,0 +1,87 @@
+/* search_text.c: words and their case.
+ *
+ * One table classifies bytes. A word is found in one pass that also collects the classes of its bytes, so the usual
+ * word, in lower-case ASCII, is returned without a copy. Only ASCII bytes separate words. */
+#include "core/search/text/search_text.h"
+
+#include <utf8proc.h>
+
+enum byte_class { SEPARATOR = 1, ESCAPE = 2, FOLDABLE = 4 };
+enum { UTF8_BYTES_MAX = 4, CAPITAL_I_WITH_DOT = 0x130 };
+
+__extension__ static const uint8_t classes[256] = {
+    [0 ... '/'] = SEPARATOR,   [':' ... '@'] = SEPARATOR, ['A' ... 'Z'] = FOLDABLE, ['['] = SEPARATOR,
+    ['\\'] = ESCAPE,           [']'] = SEPARATOR,         ['^'] = SEPARATOR,        ['`'] = SEPARATOR,
+    ['{' ... 127] = SEPARATOR, [128 ... 255] = FOLDABLE,
+};
+
+static unsigned class_of(char c) {
+    return classes[(uint8_t)c];
+}
+
+bool search_text_is_letter(char c) {
+    return (class_of(c) & (SEPARATOR | ESCAPE)) == 0;
+}
+
+/* Appends the first character in lower case, or an invalid byte as it is. Returns the bytes consumed. */
+static size_t fold_character(struct bytes text, struct buf *out) {
+    utf8proc_int32_t code;
+    utf8proc_ssize_t len = utf8proc_iterate((const uint8_t *)text.ptr, (utf8proc_ssize_t)text.len, &code);
+    if (len < 0) {
+        buf_put_char(out, text.ptr[0]);
+        return 1;
+    }
+    if (code == CAPITAL_I_WITH_DOT) { /* the only one whose lower case has two characters */
+        BUF_PUT_LIT(out, "i\xcc\x87");
+    } else {
+        uint8_t *room = (uint8_t *)buf_room(out, UTF8_BYTES_MAX);
+        buf_commit(out, (size_t)utf8proc_encode_char(utf8proc_tolower(code), room));
+    }
+    return (size_t)len;
+}
+
+static struct bytes fold_into(struct bytes text, bool has_escapes, struct buf *out) {
+    out->len = 0;
+    for (size_t at = 0; at < text.len;) {
+        if (has_escapes && text.ptr[at] == '\\' && ++at == text.len)
+            break;
+        char c = text.ptr[at];
+        if ((uint8_t)c >= 128) {
+            at += fold_character(bytes_of(text.ptr + at, text.len - at), out);
+        } else {
+            buf_put_char(out, class_of(c) == FOLDABLE ? (char)(c - 'A' + 'a') : c);
+            at++;
+        }
+    }
+    return buf_bytes(out);
+}
+
+struct bytes search_text_fold(struct bytes text, struct buf *scratch) {
+    for (size_t at = 0; at < text.len; at++)
+        if (class_of(text.ptr[at]) == FOLDABLE)
+            return fold_into(text, false, scratch);
+    return text;
+}
+
+struct bytes search_text_next_word(struct bytes *rest, struct buf *scratch) {
+    if (rest->len == 0)
+        return BYTES_NONE;
+    const char *at = rest->ptr, *end = at + rest->len;
+    while (at < end && class_of(*at) == SEPARATOR)
+        at++;
+    const char *start = at;
+    unsigned seen = 0;
+    for (; at < end; at++) {
+        unsigned class = class_of(*at);
+        if (LIKELY(class == 0))
+            continue;
+        if (class == SEPARATOR)
+            break;
+        seen |= class;
+        if (class == ESCAPE && at + 1 < end)
+            at++;
+    }
+    *rest = bytes_of(at, (size_t)(end - at));
+    struct bytes word = bytes_of(start, (size_t)(at - start));
+    return seen == 0 ? word : fold_into(word, true, scratch);
+}
