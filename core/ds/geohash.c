@@ -316,3 +316,17 @@ void geohash_check(const struct geohash_shape *shape, const struct geohash_range
             must(ranges[i].from != ranges[j].from);
     }
 }
+
+bool geohash_parse_unit(struct bytes name, double *metres_out) {
+    static const struct {
+        const char *keyword;
+        double metres;
+    } units[] = {{"m", 1}, {"km", 1000}, {"ft", 0.3048}, {"mi", 1609.34}};
+    *metres_out = 1;
+    for (size_t u = 0; u < COUNT_OF(units); u++)
+        if (bytes_is_word(name, units[u].keyword)) {
+            *metres_out = units[u].metres;
+            return true;
+        }
+    return false;
+}

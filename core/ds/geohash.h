@@ -44,6 +44,9 @@ static inline bool geohash_is_valid_point(struct geohash_point point) {
            point.lat <= GEOHASH_LAT_MAX;
 }
 
+/* Parses M, KM, FT or MI, in any case, into metres per unit. */
+bool geohash_parse_unit(struct bytes name, double *metres_out);
+
 /* The geohash of a valid point. */
 uint64_t geohash_encode(struct geohash_point point);
 

@@ -22,16 +22,8 @@ bool cmd_geo_arg_coords(struct exec *x, int i, struct geohash_point *coords_out)
 }
 
 bool cmd_geo_arg_unit(struct exec *x, int i, double *metres_out) {
-    static const struct {
-        const char *keyword;
-        double metres;
-    } units[] = {{"m", 1}, {"km", 1000}, {"ft", 0.3048}, {"mi", 1609.34}};
-    *metres_out = 1;
-    for (size_t u = 0; u < COUNT_OF(units); u++)
-        if (bytes_is_word(x->argv[i], units[u].keyword)) {
-            *metres_out = units[u].metres;
-            return true;
-        }
+    if (geohash_parse_unit(x->argv[i], metres_out))
+        return true;
     resp_error(x->out, BYTES_LIT("ERR unsupported unit provided. please use M, KM, FT, MI"));
     return false;
 }

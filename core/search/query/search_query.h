@@ -5,9 +5,17 @@
 #pragma once
 
 #include "core/ds/geohash.h"
+#include "core/search/schema/search_args.h"
 #include "core/search/schema/search_schema.h"
 
-enum { SEARCH_QUERY_DEPTH_MAX = 128, SEARCH_QUERY_NODES_MAX = 1 << 16 };
+enum {
+    SEARCH_QUERY_DEPTH_MAX = 128,
+    SEARCH_QUERY_NODES_MAX = 1 << 16,
+    SEARCH_QUERY_BYTES_MAX = 4 << 20, /* of its text, and of the values in its tree together */
+    SEARCH_QUERY_GLOB_BYTES_MAX = 1000,
+    SEARCH_QUERY_VECTORS_MAX = 64,
+    SEARCH_QUERY_FILTERS_MAX = 32, /* FILTER and GEOFILTER */
+};
 
 enum search_node_kind {
     SEARCH_NODE_NONE, /* matches nothing */
@@ -86,6 +94,12 @@ struct search_query {
 /* The arguments of a command that affect its query. Fields are private, except for the dialect. */
 struct search_query_options {
     unsigned dialect;
+    bool is_verbatim, keeps_stop_words, is_in_order;
+    int slop;
+    const struct search_language *language;
+    struct search_args parameters, fields, keys;           /* `at` is NULL if not given */
+    const struct bytes *filters[SEARCH_QUERY_FILTERS_MAX]; /* each from its keyword on */
+    unsigned filter_count;
 };
 
 void search_query_options_init(struct search_query_options *options, unsigned default_dialect);
@@ -97,5 +111,5 @@ int search_query_options_add(struct search_query_options *options, const struct 
 
 /* Fails with NULL, also for syntax that is not supported. */
 const struct search_query *search_query_parse(struct bytes text, const struct search_schema *schema,
-                                              const struct search_query_options *options,
-                                              struct arena *arena, struct buf *why);
+                                              const struct search_query_options *options, struct arena *arena,
+                                              struct buf *why);
