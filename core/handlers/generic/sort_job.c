@@ -1,6 +1,6 @@
 /* sort_job.c: the stages of SORT: collect elements, compute weights, sort, output.
  *
- *   I1  Strings are stored in arena chunks that never move, so they stay valid for the life of the job.
+ *   I1  Strings are stored in an arena, so they stay valid for the life of the job.
  *   I2  job->lookups is positional: one lookup per item for BY; for GET, one per selected item and key pattern.
  *
  * The sort is a stable merge sort, which matches Redis built with glibc. Equal numeric weights are ordered by
@@ -18,15 +18,6 @@
 #include <math.h>
 #include <stdlib.h>
 
-enum { CHUNK_BYTES = 16 * 1024 };
-
-struct sort_chunk {
-    struct sort_chunk *next;
-    size_t used;
-    size_t size;
-    char bytes[];
-};
-
 struct sort_item {
     struct bytes text;
     struct bytes weight; /* sort key with ALPHA */
@@ -40,34 +31,9 @@ struct sort_key {
     const struct sort_item *item;
 };
 
-/* ---- string arena ---- */
-
-/* Allocates `len` bytes from the arena (I1). */
-static char *arena_alloc(struct sort_job *job, size_t len) {
-    struct sort_chunk *chunk = job->chunks;
-    if (chunk == NULL || chunk->size - chunk->used < len) {
-        size_t size = len > CHUNK_BYTES ? len : CHUNK_BYTES;
-        chunk = mem_alloc(sizeof *chunk + size);
-        chunk->used = 0;
-        chunk->size = size;
-        chunk->next = job->chunks;
-        job->chunks = chunk;
-    }
-    char *at = chunk->bytes + chunk->used;
-    chunk->used += len;
-    return at;
-}
-
-static struct bytes arena_copy(struct sort_job *job, struct bytes text) {
-    char *at = arena_alloc(job, text.len);
-    if (text.len)
-        memcpy(at, text.ptr, text.len);
-    return bytes_of(at, text.len);
-}
-
-static struct bytes arena_concat(struct sort_job *job, struct bytes a, struct bytes b, struct bytes c) {
+static struct bytes concatenate(struct sort_job *job, struct bytes a, struct bytes b, struct bytes c) {
     const struct bytes parts[3] = {a, b, c};
-    char *at = arena_alloc(job, a.len + b.len + c.len);
+    char *at = arena_alloc(&job->arena, a.len + b.len + c.len);
     size_t len = 0;
     for (int i = 0; i < 3; i++) {
         if (parts[i].len)
@@ -81,7 +47,7 @@ static struct bytes arena_concat(struct sort_job *job, struct bytes a, struct by
 
 static void add_lookup(struct sort_job *job, const struct sort_pattern *pattern, struct bytes element) {
     job->lookups[job->lookup_count++] = (struct sort_lookup){
-        .key = arena_concat(job, pattern->prefix, element, pattern->suffix),
+        .key = concatenate(job, pattern->prefix, element, pattern->suffix),
         .field = pattern->field,
         .has_field = pattern->kind == SORT_FIELD,
     };
@@ -116,7 +82,7 @@ bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scra
 }
 
 void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text) {
-    lookup->value = arena_copy(job, text);
+    lookup->value = arena_copy(&job->arena, text);
     lookup->has_value = true;
 }
 
@@ -137,7 +103,7 @@ void sort_job_run_lookups(struct sort_job *job, struct exec *x) {
 
 static void add_element(void *ctx, struct bytes text) {
     struct sort_job *job = ctx;
-    job->items[job->item_count++] = (struct sort_item){.text = arena_copy(job, text)};
+    job->items[job->item_count++] = (struct sort_item){.text = arena_copy(&job->arena, text)};
 }
 
 /* Applies LIMIT to `count` elements, setting job->from and job->to. */
@@ -414,11 +380,7 @@ void sort_job_finish(struct sort_job *job, struct exec *x) {
 
 void sort_job_deinit(struct sort_job *job) {
     sort_plan_deinit(&job->plan);
-    while (job->chunks != NULL) {
-        struct sort_chunk *next = job->chunks->next;
-        mem_free(job->chunks);
-        job->chunks = next;
-    }
+    arena_deinit(&job->arena);
     mem_free(job->items);
     mem_free(job->lookups);
     *job = (struct sort_job){0};

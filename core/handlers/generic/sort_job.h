@@ -10,9 +10,9 @@
  * returns, the job holds no pointers into the sorted value. */
 #pragma once
 
+#include "core/base/arena.h"
 #include "core/handlers/generic/sort_plan.h"
 
-struct sort_chunk;
 struct sort_item;
 
 /* A key or hash field named by a BY or GET pattern. */
@@ -26,7 +26,7 @@ struct sort_lookup {
 
 struct sort_job {
     struct sort_plan plan;
-    struct sort_chunk *chunks; /* arena for elements, lookup keys and their values */
+    struct arena arena; /* for elements, lookup keys and their values */
     struct sort_item *items;
     size_t item_count;
     size_t from; /* LIMIT selects the sorted items[from..to) */
