@@ -239,23 +239,44 @@ VECTOR_TARGET static int32_t dot_bytes(const int8_t *a, const int8_t *b, size_t 
     return done == count ? sum : sum + simd_portable.dot_bytes(a + done, b + done, count - done);
 }
 
-VECTOR_INLINE void add_products(vector_f32 *sums, const float *a, const float *b) {
+/* The numbers that begin at bit `shift` of each word. */
+VECTOR_INLINE vector_f32 load_numbers(enum simd_format format, const uint8_t *at, unsigned shift) {
+    vector_u32 top = (vector_u32)vector_load(at) << (32 - simd_format_bits(format) - shift);
+    if (format == SIMD_INT8 || format == SIMD_UINT8)
+        return __builtin_convertvector(format == SIMD_INT8 ? (vector_i32)top >> 24 : (vector_i32)(top >> 24),
+                                       vector_f32);
+    if (format != SIMD_FLOAT16)
+        return (vector_f32)(format == SIMD_FLOAT32 ? top : top & 0xffff0000);
+    /* Arithmetic on subnormal floats is slow. So each number is read as a normal one, and corrected if it was not. */
+    vector_f32 size = (vector_f32)(((top & 0x7fff0000) >> 3) + (112 << 23));
+    size += (vector_f32)((vector_i32)(size - 0x1p-14f) & (size < 0x1p-14f));
+    return (vector_f32)((vector_u32)size | (top & 0x80000000));
+}
+
+VECTOR_INLINE void add_terms(enum simd_format format, bool is_distance, vector_f32 *sums, const uint8_t *a,
+                             const uint8_t *b) {
 #pragma GCC unroll 8
-    for (size_t i = 0; i < SIMD_FLOAT_SUMS / WORDS; i++)
-        sums[i] += (vector_f32)vector_load((const uint8_t *)(a + i * WORDS)) *
-                   (vector_f32)vector_load((const uint8_t *)(b + i * WORDS));
+    for (size_t i = 0; i < SIMD_FLOAT_SUMS / WORDS; i++) {
+#pragma GCC unroll 4
+        for (unsigned shift = 0; shift < 32; shift += simd_format_bits(format)) {
+            vector_f32 x = load_numbers(format, a + i * VECTOR_BYTES, shift);
+            vector_f32 y = load_numbers(format, b + i * VECTOR_BYTES, shift);
+            sums[i] += is_distance ? (x - y) * (x - y) : x * y;
+        }
+    }
 }
 
 /* The end of the arrays is padded with zeros, which change no sum. */
-VECTOR_TARGET static float dot_floats(const float *a, const float *b, size_t count) {
+VECTOR_INLINE float sum_terms(enum simd_format format, bool is_distance, const uint8_t *a, const uint8_t *b,
+                              size_t count) {
     vector_f32 sums[SIMD_FLOAT_SUMS / WORDS] = {0};
-    for (; count >= SIMD_FLOAT_SUMS; count -= SIMD_FLOAT_SUMS, a += SIMD_FLOAT_SUMS, b += SIMD_FLOAT_SUMS)
-        add_products(sums, a, b);
+    for (; count >= SIMD_FLOAT_SUMS; count -= SIMD_FLOAT_SUMS, a += sizeof sums, b += sizeof sums)
+        add_terms(format, is_distance, sums, a, b);
     if (count != 0) {
-        float ends[2][SIMD_FLOAT_SUMS] = {0};
-        __builtin_memcpy(ends[0], a, count * sizeof *a);
-        __builtin_memcpy(ends[1], b, count * sizeof *b);
-        add_products(sums, ends[0], ends[1]);
+        uint8_t ends[2][sizeof sums] = {0};
+        __builtin_memcpy(ends[0], a, count * sizeof(uint32_t));
+        __builtin_memcpy(ends[1], b, count * sizeof(uint32_t));
+        add_terms(format, is_distance, sums, ends[0], ends[1]);
     }
 #pragma GCC unroll 4
     for (size_t half = SIMD_FLOAT_SUMS / WORDS / 2; half > 0; half /= 2) {
@@ -270,9 +291,33 @@ VECTOR_TARGET static float dot_floats(const float *a, const float *b, size_t cou
     return (four[0] + four[2]) + (four[1] + four[3]);
 }
 
+/* Gives each format a loop of its own. */
+VECTOR_INLINE float sum_in_format(enum simd_format format, bool is_distance, const uint8_t *a,
+                                  const uint8_t *b, size_t count) {
+    if (LIKELY(format == SIMD_FLOAT32))
+        return sum_terms(SIMD_FLOAT32, is_distance, a, b, count);
+    if (format == SIMD_BFLOAT16)
+        return sum_terms(SIMD_BFLOAT16, is_distance, a, b, count);
+    if (format == SIMD_FLOAT16)
+        return sum_terms(SIMD_FLOAT16, is_distance, a, b, count);
+    if (format == SIMD_INT8)
+        return sum_terms(SIMD_INT8, is_distance, a, b, count);
+    return sum_terms(SIMD_UINT8, is_distance, a, b, count);
+}
+
+VECTOR_TARGET static float dot_floats(enum simd_format format, const uint8_t *a, const uint8_t *b,
+                                      size_t count) {
+    return sum_in_format(format, false, a, b, count);
+}
+
+VECTOR_TARGET static float squared_distance(enum simd_format format, const uint8_t *a, const uint8_t *b,
+                                            size_t count) {
+    return sum_in_format(format, true, a, b, count);
+}
+
 static const struct simd_kernels vector_kernels = {
     count_bits, span,   combine,           raise_sextets, pack_sextets, count_sextets,
-    rank,       filter, count_differences, dot_bytes,     dot_floats,
+    rank,       filter, count_differences, dot_bytes,     dot_floats,   squared_distance,
 };
 #endif
 

@@ -24,6 +24,14 @@ enum simd_op {
     SIMD_NOT,     /* ~a; b is ignored, but must be valid */
 };
 
+/* How a word of 32 bits holds one, two or four numbers, the first in its lowest bits. The highest exponent of
+ * SIMD_FLOAT16 is an ordinary one. */
+enum simd_format { SIMD_FLOAT32, SIMD_BFLOAT16, SIMD_FLOAT16, SIMD_INT8, SIMD_UINT8 };
+
+static inline unsigned simd_format_bits(enum simd_format format) {
+    return format == SIMD_FLOAT32 ? 32 : format < SIMD_INT8 ? 16 : 8;
+}
+
 enum { SIMD_SEXTET_VALUES = 64, SIMD_FLOAT_SUMS = 32 };
 
 /* `count` strictly ascending signed integers of `width` bytes each: 2, 4 or 8. */
@@ -64,9 +72,12 @@ struct simd_kernels {
     /* The dot product of at most 2^17 integers from -127 to 127. */
     int32_t (*dot_bytes)(const int8_t *a, const int8_t *b, size_t count);
 
-    /* The dot product, rounded alike everywhere. Product i is rounded and added to sum i % SIMD_FLOAT_SUMS. Then the
-     * upper half of the sums is added to the lower half, until one is left. */
-    float (*dot_floats)(const float *a, const float *b, size_t count);
+    /* The dot product of the numbers in `count` words, rounded alike everywhere. Each product of word i is rounded and
+     * added to sum i % SIMD_FLOAT_SUMS. Then the upper half of the sums is added to the lower, until one is left. */
+    float (*dot_floats)(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count);
+
+    /* The sum of the squares of their differences, rounded likewise. */
+    float (*squared_distance)(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count);
 };
 
 /* The fastest kernels that this CPU can run. */

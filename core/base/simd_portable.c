@@ -127,17 +127,41 @@ static int32_t dot_bytes(const int8_t *a, const int8_t *b, size_t count) {
     return sum;
 }
 
-static float dot_floats(const float *a, const float *b, size_t count) {
+static float number_at(enum simd_format format, const uint8_t *at) {
+    if (format == SIMD_INT8 || format == SIMD_UINT8)
+        return (float)(format == SIMD_INT8 ? (int8_t)*at : *at);
+    uint32_t word = (uint32_t)(at[0] | at[1] << 8) << 16;
+    if (format == SIMD_FLOAT32)
+        memcpy(&word, at, sizeof word);
+    if (format == SIMD_FLOAT16)
+        word = (word & 0x80000000) | (word & 0x7fffffff) >> 3;
+    float number;
+    memcpy(&number, &word, sizeof number);
+    return format == SIMD_FLOAT16 ? number * 0x1p112f : number;
+}
+
+static float sum_terms(enum simd_format format, bool is_distance, const uint8_t *a, const uint8_t *b,
+                       size_t count) {
     float sums[SIMD_FLOAT_SUMS] = {0};
-    for (size_t i = 0; i < count; i++)
-        sums[i % SIMD_FLOAT_SUMS] += a[i] * b[i];
+    for (size_t at = 0; at < 4 * count; at += simd_format_bits(format) / 8) {
+        float x = number_at(format, a + at), y = number_at(format, b + at);
+        sums[at / 4 % SIMD_FLOAT_SUMS] += is_distance ? (x - y) * (x - y) : x * y;
+    }
     for (size_t half = SIMD_FLOAT_SUMS / 2; half > 0; half /= 2)
         for (size_t i = 0; i < half; i++)
             sums[i] += sums[half + i];
     return sums[0];
 }
 
+static float dot_floats(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count) {
+    return sum_terms(format, false, a, b, count);
+}
+
+static float squared_distance(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count) {
+    return sum_terms(format, true, a, b, count);
+}
+
 const struct simd_kernels simd_portable = {
     count_bits, span,   combine,           raise_sextets, pack_sextets, count_sextets,
-    rank,       filter, count_differences, dot_bytes,     dot_floats,
+    rank,       filter, count_differences, dot_bytes,     dot_floats,   squared_distance,
 };

@@ -23,7 +23,7 @@ static float distance_of_cosine(float cosine) {
 
 static float distance_of_floats(const struct vector_space *space, const struct vector *a,
                                 const struct vector *b) {
-    return distance_of_cosine(space->kernels->dot_floats(floats_of(a), floats_of(b), space->dimension));
+    return distance_of_cosine(space->kernels->dot_floats(SIMD_FLOAT32, a->data, b->data, space->dimension));
 }
 
 static float distance_of_int8(const struct vector_space *space, const struct vector *a,

@@ -141,16 +141,18 @@ static bool byte_distances_agree(struct arrays *t) {
                -127 * 127 * (int32_t)t->len;
 }
 
-static bool dot_floats_agrees(struct arrays *t) {
-    float *a = (void *)place(t, 0, t->len), *b = (void *)place(t, 1, t->len);
-    size_t count = t->len / sizeof(float);
-    if ((uintptr_t)a % sizeof(float) != 0)
-        return true;
-    for (size_t i = 0; i < count; i++) {
-        a[i] = (float)(rng_unit(&t->rng) - 0.5);
-        b[i] = (float)(rng_unit(&t->rng) - 0.5);
+/* One format for each length and alignment. Exponents are of similar size, so that the order of the sums matters. */
+static bool float_distances_agree(struct arrays *t) {
+    enum simd_format format = (enum simd_format)rng_below(&t->rng, SIMD_UINT8 + 1);
+    uint8_t *a = place_random(t, 0, t->len, 0xff), *b = place_random(t, 1, t->len, 0xff);
+    size_t count = t->len / sizeof(float), width = simd_format_bits(format) / 8;
+    for (size_t i = width - 1; width > 1 && i < t->len; i += width) {
+        a[i] = format == SIMD_FLOAT16 ? a[i] & 0x8f : (a[i] & 0x81) | 0x3e;
+        b[i] = format == SIMD_FLOAT16 ? b[i] : (b[i] & 0x81) | 0x3e;
     }
-    return simd()->dot_floats(a, b, count) == simd_portable.dot_floats(a, b, count);
+    return simd()->dot_floats(format, a, b, count) == simd_portable.dot_floats(format, a, b, count) &&
+           simd()->squared_distance(format, a, b, count) ==
+               simd_portable.squared_distance(format, a, b, count);
 }
 
 static bool agrees_everywhere(struct arrays *t, bool (*agrees)(struct arrays *t)) {
@@ -186,6 +188,7 @@ int main(void) {
     stress_expect(&tally, "rank and filter", agrees_everywhere(&t, sorted_agree), true);
     stress_expect(&tally, "count_differences and dot_bytes", agrees_everywhere(&t, byte_distances_agree),
                   true);
-    stress_expect(&tally, "dot_floats", agrees_everywhere(&t, dot_floats_agrees), true);
+    stress_expect(&tally, "dot_floats and squared_distance", agrees_everywhere(&t, float_distances_agree),
+                  true);
     return stress_end(&tally);
 }
