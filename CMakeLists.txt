@@ -106,7 +106,7 @@ add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shar
 
 include(cmake/command_index.cmake)
 # A fused multiply-add rounds differently, and only some CPUs have it. Stored vectors must be the same on all.
-foreach(target core_base core_vector core_types_vectorset)
+foreach(target core_base core_vector core_search core_types_vectorset)
     target_compile_options(${target} PRIVATE -ffp-contract=off)
 endforeach()
 layer_library(core_base lib_mimalloc)

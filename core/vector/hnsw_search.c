@@ -130,6 +130,7 @@ static void offer_batch(struct hnsw_search *search, const uint32_t *ids, size_t 
     for (size_t i = 0; i < count; i++) {
         if (is_too_far(search, keys[i]))
             continue;
+        prefetch_line(hnsw_get(search->graph, (uint32_t)keys[i])->node);
         if (search->query.accepts != NULL) /* which may take long, so a step can end at each call */
             push(&search->unfiltered, ~keys[i]);
         else

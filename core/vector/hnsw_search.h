@@ -66,6 +66,11 @@ static inline size_t hnsw_search_count(const struct hnsw_search *search) {
     return search->result_count;
 }
 
+/* Allocated bytes. */
+static inline size_t hnsw_search_bytes(const struct hnsw_search *search) {
+    return search->visited.cap + search->candidates.cap + search->results.cap + search->unfiltered.cap;
+}
+
 /* Results are in ascending order of distance, and then of ID. */
 struct hnsw_result hnsw_search_get(const struct hnsw_search *search, size_t nth);
 

@@ -8,7 +8,8 @@
 struct search_vectors;
 
 /* Borrows both pointers. Its allocations are accounted in *bytes. */
-struct search_vectors *search_vectors_new(const struct search_vector_options *options, size_t *bytes);
+struct search_vectors *search_vectors_new(const struct search_vector_options *options, uint64_t hash_seed,
+                                          size_t *bytes);
 
 /* Returns true when it is freed. It must have no probe. */
 bool search_vectors_free_step(struct search_vectors *vectors, int64_t *work_left);
@@ -19,15 +20,16 @@ bool search_vectors_put_component(const struct search_vector_options *options, d
 
 /* Replaces a document's vectors with `blobs`: none, one or several, of any content. Cheap if they are the same. While
  * many vectors wait for links, it also links some. Returns the work done. */
-int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, uint64_t key_hash,
-                           struct bytes blobs);
+int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, struct bytes blobs);
 
+/* The vectors that wait to enter or leave the graph. */
 size_t search_vectors_unlinked_count(const struct search_vectors *vectors);
 
 /* As search_index_has_work and search_index_work_step. */
 bool search_vectors_has_work(const struct search_vectors *vectors);
 bool search_vectors_work_step(struct search_vectors *vectors, int64_t *work_left);
 
+/* Asserts all invariants. */
 void search_vectors_check(const struct search_vectors *vectors);
 
 /* ---- searching; the vectors may change between any two calls ---- */
@@ -36,13 +38,15 @@ void search_vectors_check(const struct search_vectors *vectors);
 struct search_probe;
 
 /* Borrows both arguments. */
-struct search_probe *search_probe_new(struct search_vectors *vectors, const struct search_vector_query *query);
+struct search_probe *search_probe_new(struct search_vectors *vectors,
+                                      const struct search_vector_query *query);
 void search_probe_free(struct search_probe *probe);
 
 /* Allocated bytes. */
 size_t search_probe_bytes(const struct search_probe *probe);
 
-/* The distance to the nearest vector that a document has now; NaN if it has none. */
+/* The distance to the nearest vector that a document has now; NaN if it has none. It is infinite if a component is not
+ * finite. A vector of zeros has the cosine distance 1 to any other. */
 double search_probe_distance(const struct search_probe *probe, uint32_t number, int64_t *work_left);
 
 /* ---- KNN ---- */
@@ -52,7 +56,8 @@ struct search_knn_options {
      * are borrowed until the probe is freed. They must not move, but may change or be out of date. */
     const uint64_t *filter;
     uint32_t number_end;
-    uint32_t filter_count; /* of set bits, roughly; it decides between the graph and a scan */
+    uint32_t
+        filter_count; /* with a filter: of its set bits, roughly; it decides between the graph and a scan */
     /* Orders equal distances. It is called from any function of this header, but only for documents with a vector. */
     struct bytes (*key_of)(const void *ctx, uint32_t number);
     const void *ctx;
@@ -70,8 +75,8 @@ void search_probe_begin_knn(struct search_probe *probe, const struct search_knn_
 
 /* Yields documents of the filter, nearest first, each number at most once. The caller skips those that no longer match,
  * and stops when it has the query's count. Asking for more than that count searches again, each time for four times as
- * many, and the end comes only after every document that had its bit and a vector throughout. On the graph, the order
- * is approximate. */
+ * many, and the end comes only after every document that had its bit and a vector throughout. The order is approximate
+ * on the graph, and for a document whose vectors change meanwhile. */
 enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,
                                          struct search_neighbor *neighbor_out);
 

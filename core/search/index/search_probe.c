@@ -1,0 +1,436 @@
+/* search_probe.c: KNN and range searches, in rounds.
+ *
+ * A round of KNN gathers the nearest documents that have not been yielded in a heap, sorts them and yields them. It
+ * either scans the filter, or searches the graph and then the backlog, whichever is estimated to be cheaper. A search
+ * that has cost as much as the scan, as when the filter's documents are all far away, gives way to it.
+ *
+ * Each round is four times as wide as the last, so there are few, whatever changes meanwhile: the last one is a scan
+ * that keeps all documents.
+ *
+ * A range widens its search until at most half of the nodes found are in range, and marks their documents. Those that
+ * have changed since it began are candidates too.
+ *
+ *   I1  A round yields nothing beyond its *horizon*, the distance up to which it has seen all documents. */
+#include "core/base/mem.h"
+#include "core/search/index/search_vectors_internal.h"
+
+#include <math.h>
+
+enum {
+    GROWTH = 4,
+    RANGE_BREADTH = 64,
+    SCANNED_COUNT = 500,  /* so few documents are always scanned, for an exact result */
+    DESCENT_BREADTH = 10, /* the upper levels cost as much as following the links of so many nodes */
+    USES_TESTED_MAX = 32, /* a point with more is assumed to pass the filter */
+    BATCH = 64,           /* documents of a scan whose slots are read together */
+    BATCH_WORK = 20000,
+    AHEAD = 4, /* vectors that a scan prefetches */
+    AHEAD_BYTES = 1024,
+    STEP_WORK = 20,
+};
+
+enum phase {
+    PLANNING,
+    WAITING, /* this and the next two are in vectors->probes */
+    SEARCHING,
+    COLLECTING,
+    SCANNING,
+    SORTING,
+    YIELDING,
+};
+
+struct search_probe {
+    struct search_vectors *vectors;
+    const struct search_vector_query *query;
+    struct vector *vector;
+    struct search_knn_options options;
+    bool is_range;
+    bool is_exact;
+    enum phase phase;
+    uint64_t version;  /* of the vectors, when it was made */
+    uint64_t *yielded; /* a bitmap of numbers */
+    uint64_t wanted;   /* documents in this round; 0 before the first */
+    double horizon;
+    size_t next;     /* number, result of the search, or neighbor, by phase */
+    struct buf best; /* struct search_neighbor: a heap with the farthest on top, and then sorted */
+    size_t heap_count;
+
+    struct link in_queue;
+    struct hnsw_search search;
+    int64_t search_work_left;
+    uint64_t *collected;        /* a bitmap of the numbers that the last search has led to */
+    struct link *backlog_at;    /* the last point read, or the head */
+    struct search_point *point; /* whose uses are being collected, or NULL */
+};
+
+static size_t bitmap_bytes(const struct search_probe *probe) {
+    return ((size_t)probe->options.number_end / 64 + 1) * sizeof(uint64_t);
+}
+
+static bool has_bit(const uint64_t *bits, uint32_t number) {
+    return bits[number / 64] >> number % 64 & 1;
+}
+
+static void set_bit(uint64_t *bits, uint32_t number) {
+    bits[number / 64] |= UINT64_C(1) << number % 64;
+}
+
+static uint64_t eligible_bits(const struct search_probe *probe, size_t word) {
+    uint64_t bits = probe->options.filter != NULL ? probe->options.filter[word] : UINT64_MAX;
+    return probe->yielded != NULL ? bits & ~probe->yielded[word] : bits;
+}
+
+static bool is_eligible(const struct search_probe *probe, uint32_t number) {
+    return number < probe->options.number_end && eligible_bits(probe, number / 64) >> number % 64 & 1;
+}
+
+static int64_t distance_work(const struct search_probe *probe) {
+    return hnsw_distance_work(&probe->vectors->space.graph);
+}
+
+static double measure(const struct search_probe *probe, const struct vector *vector, int64_t *work_left) {
+    *work_left -= distance_work(probe);
+    return search_vectors__distance(&probe->vectors->space, probe->vector, vector);
+}
+
+double search_probe_distance(const struct search_probe *probe, uint32_t number, int64_t *work_left) {
+    struct search_vector_slot slot = search_vectors__slot(probe->vectors, number);
+    if (slot.only != NULL)
+        return measure(probe, slot.only, work_left);
+    double distance = NAN;
+    for (uint32_t i = 0; slot.uses != NULL && i < slot.uses->count; i++)
+        distance = fmin(distance, measure(probe, slot.uses[i].vector, work_left));
+    return distance;
+}
+
+/* ---- the nearest documents ---- */
+
+static struct search_neighbor *best_of(const struct search_probe *probe) {
+    return (void *)probe->best.ptr;
+}
+
+static size_t best_count(const struct search_probe *probe) {
+    return probe->best.len / sizeof(struct search_neighbor);
+}
+
+static struct bytes key_of(const struct search_probe *probe, uint32_t number) {
+    bool has_vector = search_vectors__slot(probe->vectors, number).uses != NULL;
+    return has_vector ? probe->options.key_of(probe->options.ctx, number) : BYTES_NONE;
+}
+
+static bool is_nearer(const struct search_probe *probe, struct search_neighbor a, struct search_neighbor b,
+                      int64_t *work_left) {
+    *work_left -= a.distance != b.distance ? STEP_WORK / 4 : 4 * STEP_WORK;
+    if (a.distance != b.distance)
+        return a.distance < b.distance;
+    return bytes_compare(key_of(probe, a.number), key_of(probe, b.number)) < 0;
+}
+
+static void replace_top(struct search_probe *probe, struct search_neighbor neighbor, int64_t *work_left) {
+    struct search_neighbor *heap = best_of(probe);
+    size_t at = 0;
+    for (size_t child = 1; child < probe->heap_count; at = child, child = 2 * child + 1) {
+        child += child + 1 < probe->heap_count && is_nearer(probe, heap[child], heap[child + 1], work_left);
+        if (!is_nearer(probe, neighbor, heap[child], work_left))
+            break;
+        heap[at] = heap[child];
+    }
+    heap[at] = neighbor;
+}
+
+static void offer(struct search_probe *probe, uint32_t number, int64_t *work_left) {
+    struct search_neighbor neighbor = {number, search_probe_distance(probe, number, work_left)};
+    if (!(neighbor.distance <= probe->horizon))
+        return;
+    if (probe->heap_count < probe->wanted) {
+        buf_put(&probe->best, &neighbor, sizeof neighbor);
+        struct search_neighbor *heap = best_of(probe);
+        size_t at = probe->heap_count++;
+        for (; at > 0 && is_nearer(probe, heap[(at - 1) / 2], neighbor, work_left); at = (at - 1) / 2)
+            heap[at] = heap[(at - 1) / 2];
+        heap[at] = neighbor;
+    } else if (is_nearer(probe, neighbor, best_of(probe)[0], work_left)) {
+        replace_top(probe, neighbor, work_left);
+    }
+    if (probe->heap_count == probe->wanted)
+        probe->horizon = best_of(probe)[0].distance;
+}
+
+/* One step of heapsort. */
+static void sort(struct search_probe *probe, int64_t *work_left) {
+    if (probe->heap_count <= 1) {
+        probe->next = 0;
+        probe->phase = YIELDING;
+        return;
+    }
+    struct search_neighbor *heap = best_of(probe), last = heap[--probe->heap_count];
+    heap[probe->heap_count] = heap[0];
+    replace_top(probe, last, work_left);
+}
+
+/* ---- scanning ---- */
+
+/* Writes the next eligible numbers, and returns their count, which may be 0. */
+static size_t take_batch(struct search_probe *probe, int64_t *work_left, uint32_t numbers_out[BATCH]) {
+    size_t count = 0, next = probe->next, end = probe->options.number_end;
+    for (int64_t work = 0; count < BATCH && next < end && work < BATCH_WORK; work++) {
+        uint64_t bits = eligible_bits(probe, next / 64) >> next % 64;
+        next = bits != 0 ? next + (size_t)__builtin_ctzll(bits) : (next / 64 + 1) * 64;
+        if (bits != 0 && next < end) {
+            numbers_out[count++] = (uint32_t)next++;
+            work += distance_work(probe);
+        }
+    }
+    *work_left -= (int64_t)(count * STEP_WORK + (next - probe->next) / 32);
+    probe->next = next;
+    return count;
+}
+
+static void scan(struct search_probe *probe, int64_t *work_left) {
+    uint32_t numbers[BATCH];
+    const struct vector *ahead[BATCH];
+    size_t count = take_batch(probe, work_left, numbers),
+           bytes = search_vectors__size(&probe->vectors->space);
+    for (size_t i = 0; i < count; i++) {
+        ahead[i] = search_vectors__slot(probe->vectors, numbers[i]).only;
+        prefetch_line(ahead[i]);
+    }
+    for (size_t i = 0; i < count + AHEAD; i++) {
+        if (i < count && ahead[i] != NULL)
+            prefetch_lines(ahead[i], bytes < AHEAD_BYTES ? bytes : AHEAD_BYTES);
+        if (i >= AHEAD)
+            offer(probe, numbers[i - AHEAD], work_left);
+    }
+    if (probe->next >= probe->options.number_end)
+        probe->phase = SORTING;
+}
+
+/* ---- the graph ---- */
+
+static uint32_t number_of(struct link *use) {
+    return CONTAINER_OF(use, struct search_point_use, in_point)->number;
+}
+
+static enum hnsw_verdict accepts(void *ctx, const void *item, int64_t *work_left) {
+    *work_left -= STEP_WORK;
+    if ((uintptr_t)item % 2 == 1)
+        return is_eligible(ctx, (uint32_t)((uintptr_t)item / 2)) ? HNSW_ACCEPTED : HNSW_REJECTED;
+    const struct search_point *point = item;
+    unsigned tested = 0;
+    for (struct link *use = point->uses.next; use != &point->uses; use = use->next) {
+        *work_left -= 2 * STEP_WORK;
+        if (tested++ == USES_TESTED_MAX || is_eligible(ctx, number_of(use)))
+            return HNSW_ACCEPTED;
+    }
+    return HNSW_REJECTED;
+}
+
+static size_t breadth_of(const struct search_probe *probe) {
+    return probe->is_range || probe->wanted > probe->query->ef_runtime ? probe->wanted
+                                                                       : probe->query->ef_runtime;
+}
+
+static void leave_queue(struct search_probe *probe, enum phase phase) {
+    struct search_vectors *vectors = probe->vectors;
+    bool was_first = vectors->probes.next == &probe->in_queue;
+    link_remove(&probe->in_queue);
+    if (was_first) {
+        vectors->next_use = NULL;
+        vectors->is_update_next = vectors->backlog_count != 0 && !link_is_empty(&vectors->probes);
+    }
+    probe->phase = phase;
+}
+
+static double distance_of_result(const struct search_probe *probe, size_t nth, int64_t *work_left) {
+    if (nth >= hnsw_search_count(&probe->search))
+        return INFINITY;
+    uint32_t id = hnsw_search_get(&probe->search, nth).id;
+    return measure(probe, hnsw_get(&probe->vectors->space.graph, id)->vector, work_left);
+}
+
+static void end_search(struct search_probe *probe, int64_t *work_left) {
+    const struct search_vector_query *query = probe->query;
+    if (probe->is_range &&
+        distance_of_result(probe, breadth_of(probe) / 2, work_left) <= query->radius * (1 + query->epsilon)) {
+        leave_queue(probe, PLANNING);
+        return;
+    }
+    probe->horizon = probe->is_range ? query->radius
+                                     : distance_of_result(probe, breadth_of(probe) - 1, work_left); /* I1 */
+    mem_free(probe->collected);
+    probe->collected = mem_zalloc(bitmap_bytes(probe));
+    probe->backlog_at = &probe->vectors->backlog;
+    probe->phase = COLLECTING;
+}
+
+static void search(struct search_probe *probe, int64_t *work_left) {
+    int64_t share = *work_left < probe->search_work_left ? *work_left : probe->search_work_left, left = share;
+    bool is_done = hnsw_search_step(&probe->search, &left);
+    *work_left -= share - left;
+    probe->search_work_left -= share - left;
+    if (is_done) {
+        end_search(probe, work_left);
+    } else if (probe->search_work_left <= 0) {
+        probe->is_exact = true;
+        leave_queue(probe, SCANNING);
+    }
+}
+
+/* Goes to the next point of the results or the backlog. Returns NULL if it is too far, or there is none. */
+static struct search_point *take_point(struct search_probe *probe, int64_t *work_left) {
+    struct search_vectors *vectors = probe->vectors;
+    if (probe->next < hnsw_search_count(&probe->search)) {
+        struct hnsw_result result = hnsw_search_get(&probe->search, probe->next++);
+        if (result.distance > search_vectors__rounded(probe->horizon))
+            return NULL;
+        return search_vectors__point(vectors, hnsw_get(&vectors->space.graph, result.id)->vector);
+    }
+    probe->backlog_at = probe->backlog_at->next;
+    if (probe->backlog_at == &vectors->backlog) {
+        leave_queue(probe, SORTING);
+        return NULL;
+    }
+    struct search_point *point = CONTAINER_OF(probe->backlog_at, struct search_point, in_backlog);
+    return measure(probe, search_vectors__vector(vectors, point), work_left) <= probe->horizon ? point : NULL;
+}
+
+static void collect(struct search_probe *probe, int64_t *work_left) {
+    struct search_vectors *vectors = probe->vectors;
+    *work_left -= 2 * STEP_WORK;
+    if (probe->point == NULL || vectors->next_use == &probe->point->uses) {
+        probe->point = take_point(probe, work_left);
+        vectors->next_use = probe->point != NULL ? probe->point->uses.next : NULL;
+        return;
+    }
+    uint32_t number = number_of(vectors->next_use);
+    vectors->next_use = vectors->next_use->next;
+    if (!is_eligible(probe, number) || has_bit(probe->collected, number))
+        return;
+    set_bit(probe->collected, number);
+    if (!probe->is_range)
+        offer(probe, number, work_left);
+}
+
+void search_probe__advance(struct search_vectors *vectors, int64_t *work_left) {
+    struct search_probe *probe = CONTAINER_OF(vectors->probes.next, struct search_probe, in_queue);
+    if (probe->phase == WAITING) {
+        struct hnsw_query query = {
+            .vector = probe->vector, .count = breadth_of(probe), .accepts = accepts, .ctx = probe};
+        hnsw_search_begin(&probe->search, &vectors->space.graph, &query);
+        probe->phase = SEARCHING;
+    }
+    if (probe->phase == SEARCHING)
+        search(probe, work_left);
+    else
+        collect(probe, work_left);
+}
+
+/* ---- rounds ---- */
+
+/* Costs are in distances. To find one node that passes the filter, a search follows the links of 1 / share nodes. */
+static void plan(struct search_probe *probe) {
+    struct search_vectors *vectors = probe->vectors;
+    uint64_t first = probe->is_range ? RANGE_BREADTH : probe->query->count + (probe->query->count == 0);
+    probe->wanted = probe->wanted == 0 ? first : GROWTH * probe->wanted;
+    probe->next = probe->heap_count = probe->best.len = 0;
+    probe->horizon = INFINITY;
+    double documents = fmax(vectors->document_count, 1);
+    double share =
+        probe->options.filter != NULL ? fmin((probe->options.filter_count + 1.0) / documents, 1) : 1;
+    double scan_cost = share * fmax(documents, (double)vectors->points.count);
+    double search_cost = ((double)breadth_of(probe) / share + DESCENT_BREADTH) * vectors->space.graph.degree +
+                         (double)vectors->backlog_count;
+    probe->is_exact = probe->is_exact || scan_cost <= fmax(search_cost, SCANNED_COUNT);
+    probe->search_work_left = (int64_t)scan_cost * (distance_work(probe) + STEP_WORK);
+    probe->phase = probe->is_exact ? SCANNING : WAITING;
+    if (!probe->is_exact)
+        link_push_back(&vectors->probes, &probe->in_queue);
+}
+
+static void advance(struct search_probe *probe, int64_t *work_left) {
+    if (link_is_linked(&probe->in_queue))
+        search_vectors__advance(probe->vectors, work_left);
+    else if (probe->phase == SCANNING)
+        scan(probe, work_left);
+    else if (probe->phase == SORTING)
+        sort(probe, work_left);
+    else
+        plan(probe);
+}
+
+struct search_probe *search_probe_new(struct search_vectors *vectors,
+                                      const struct search_vector_query *query) {
+    struct search_probe *probe = mem_alloc(sizeof *probe);
+    *probe = (struct search_probe){
+        .vectors = vectors,
+        .query = query,
+        .vector = search_vectors__from_blob(&vectors->space, query->blob.ptr, 0),
+        .options.number_end = (uint32_t)search_vectors__page_count(vectors) * SEARCH_VECTOR_PAGE_SLOTS,
+        .is_range = true,
+        .is_exact = query->is_exact || !vectors->space.options->is_hnsw,
+        .version = vectors->version,
+    };
+    return probe;
+}
+
+void search_probe_free(struct search_probe *probe) {
+    if (probe == NULL)
+        return;
+    leave_queue(probe, PLANNING);
+    hnsw_search_deinit(&probe->search);
+    buf_deinit(&probe->best);
+    mem_free(probe->collected);
+    mem_free(probe->yielded);
+    mem_free(probe->vector);
+    mem_free(probe);
+}
+
+size_t search_probe_bytes(const struct search_probe *probe) {
+    size_t bitmaps = (size_t)(probe->yielded != NULL) + (probe->collected != NULL);
+    return sizeof *probe + search_vectors__size(&probe->vectors->space) + probe->best.cap +
+           bitmaps * bitmap_bytes(probe) + hnsw_search_bytes(&probe->search);
+}
+
+void search_probe_begin_knn(struct search_probe *probe, const struct search_knn_options *options) {
+    probe->options = *options;
+    probe->is_range = false;
+    probe->yielded = mem_zalloc(bitmap_bytes(probe));
+}
+
+enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,
+                                         struct search_neighbor *neighbor_out) {
+    *neighbor_out = (struct search_neighbor){0};
+    do {
+        if (probe->phase == YIELDING && probe->next < best_count(probe)) {
+            uint32_t number = best_of(probe)[probe->next++].number;
+            *work_left -= STEP_WORK;
+            *neighbor_out = (struct search_neighbor){number, search_probe_distance(probe, number, work_left)};
+            if (neighbor_out->distance <= probe->horizon) { /* I1: it may have changed */
+                set_bit(probe->yielded, number);
+                return SEARCH_KNN_FOUND;
+            }
+        } else if (probe->phase == YIELDING && probe->is_exact && best_count(probe) < probe->wanted) {
+            return SEARCH_KNN_END;
+        } else {
+            advance(probe, work_left);
+        }
+    } while (*work_left > 0);
+    return SEARCH_KNN_PAUSED;
+}
+
+bool search_probe_prepare_range(struct search_probe *probe, int64_t *work_left) {
+    while (probe->phase < SCANNING) {
+        advance(probe, work_left);
+        if (*work_left <= 0)
+            break;
+    }
+    return probe->phase >= SCANNING;
+}
+
+uint64_t search_probe_range_candidates(const struct search_probe *probe, uint32_t word) {
+    const struct search_vector_page *page = search_vectors__page(probe->vectors, word);
+    if (page == NULL)
+        return 0;
+    bool is_changed = probe->vectors->version != probe->version && page->version > probe->version;
+    return probe->is_exact || is_changed ? UINT64_MAX : probe->collected[word];
+}

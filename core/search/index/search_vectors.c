@@ -1,0 +1,342 @@
+/* search_vectors.c: stores the vectors of documents, and keeps the graph up to date.
+ *
+ * Equal vectors share one *point*, and so one node. Otherwise they would fill each other's lists of links, and trap
+ * searches. A change only edits the lists of uses, and appends points to the *backlog*. Searches scan the backlog, and
+ * pass through unused nodes.
+ *
+ * Removing a node renumbers another, which would break a paused search. So the graph serves one update or one probe at
+ * a time. Whoever needs it spends its own steps on the current one, and thus never depends on another's being
+ * scheduled. Probes go in order of arrival, with an update between any two that overlap.
+ *
+ *   I1  With HNSW, a point outside the backlog is in the graph and is used. With FLAT, all points are used.
+ *   I2  While a probe has the graph, no point is freed or leaves the backlog, and no link changes.
+ *   I3  The item of a node is 2 * number + 1 if its point has one use, which saves a filter two cache misses.
+ *       Otherwise it is the point. */
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/search/index/search_vectors_internal.h"
+
+#include <math.h>
+
+enum {
+    BACKLOG_FREE_COUNT = 256, /* beyond it, writers help */
+    PRESSURE_WORK = 4000,     /* at most, for each point beyond it */
+    POINT_WORK = 150,
+};
+
+static void *gain(struct search_vectors *vectors, void *block) {
+    vectors->block_bytes += mem_usable(block);
+    return block;
+}
+
+static void lose(struct search_vectors *vectors, void *block) {
+    vectors->block_bytes -= block != NULL ? mem_usable(block) : 0;
+    mem_free(block);
+}
+
+static void report_bytes(struct search_vectors *vectors) {
+    size_t bytes = sizeof *vectors + vectors->block_bytes + vectors->space.graph.bytes + vectors->pages.cap +
+                   vectors->points.bucket_count * sizeof(void *);
+    *vectors->total_bytes += bytes - vectors->reported_bytes;
+    vectors->reported_bytes = bytes;
+}
+
+/* ---- points ---- */
+
+static void *item_of(struct search_point *point) { /* I3 */
+    if (link_is_empty(&point->uses) || point->uses.next != point->uses.prev)
+        return point;
+    return (void *)(2 * (uintptr_t)CONTAINER_OF(point->uses.next, struct search_point_use, in_point)->number +
+                    1);
+}
+
+static struct search_point *find_or_add_point(struct search_vectors *vectors, const char *blob) {
+    struct vector *vector = search_vectors__from_blob(&vectors->space, blob, sizeof(struct search_point));
+    size_t bytes = search_vectors__size(&vectors->space);
+    uint64_t hash = keyhash_hash(bytes_of(vector, bytes), vectors->hash_seed);
+    for (struct hashtable_node *n = hashtable_find(&vectors->points, hash); n; n = hashtable_find_next(n)) {
+        struct search_point *known = CONTAINER_OF(n, struct search_point, by_content);
+        if (memcmp((const char *)known - bytes, vector, bytes) == 0) {
+            mem_free(vector);
+            return known;
+        }
+    }
+    struct search_point *point = search_vectors__point(vectors, gain(vectors, vector));
+    point->by_content.hash = hash;
+    link_init_head(&point->uses);
+    hashtable_add(&vectors->points, &point->by_content);
+    return point;
+}
+
+static void free_point(struct search_vectors *vectors, struct search_point *point) {
+    hashtable_remove(&vectors->points, &point->by_content);
+    lose(vectors, search_vectors__vector(vectors, point));
+}
+
+/* Restores I1 and I3. */
+static void settle(struct search_vectors *vectors, struct search_point *point) {
+    bool is_used = !link_is_empty(&point->uses);
+    if (point->is_in_graph)
+        hnsw_edit(&vectors->space.graph, point->id)->item = item_of(point);
+    if (!vectors->space.options->is_hnsw) {
+        if (!is_used)
+            free_point(vectors, point);
+    } else if (is_used != point->is_in_graph && !link_is_linked(&point->in_backlog)) {
+        link_push_back(&vectors->backlog, &point->in_backlog);
+        vectors->backlog_count++;
+    }
+}
+
+static struct search_point *pop_backlog(struct search_vectors *vectors) {
+    vectors->backlog_count--;
+    return CONTAINER_OF(link_pop_front(&vectors->backlog), struct search_point, in_backlog);
+}
+
+/* ---- the graph ---- */
+
+static void add_node(struct search_vectors *vectors, struct search_point *point) {
+    struct hnsw *graph = &vectors->space.graph;
+    struct vector *vector = search_vectors__vector(vectors, point);
+    if (!hnsw_add(graph, vector, item_of(point), hnsw_choose_level(graph, point->by_content.hash), NULL)) {
+        settle(vectors, point); /* to try again */
+        return;
+    }
+    vectors->block_bytes -= mem_usable(vector);
+    point->id = graph->count - 1;
+    point->is_in_graph = vectors->is_updating = true;
+    hnsw_update_link(&vectors->update, graph, point->id, vectors->space.options->ef_construction);
+}
+
+static void remove_node(struct search_vectors *vectors, struct search_point *point) {
+    struct hnsw *graph = &vectors->space.graph;
+    search_vectors__point(vectors, hnsw_get(graph, graph->count - 1)->vector)->id = point->id;
+    hashtable_remove(&vectors->points, &point->by_content);
+    hnsw_update_remove(&vectors->update, graph, point->id);
+    vectors->is_updating = true;
+}
+
+static void begin_update(struct search_vectors *vectors) {
+    struct search_point *point = pop_backlog(vectors);
+    bool is_used = !link_is_empty(&point->uses);
+    if (is_used && !point->is_in_graph)
+        add_node(vectors, point);
+    else if (!is_used && point->is_in_graph)
+        remove_node(vectors, point);
+    else if (!is_used)
+        free_point(vectors, point);
+    vectors->is_update_next = false;
+    report_bytes(vectors);
+}
+
+static void end_update(struct search_vectors *vectors) {
+    hnsw_update_deinit(&vectors->update);
+    vectors->update = (struct hnsw_update){0};
+    vectors->is_updating = false;
+}
+
+void search_vectors__advance(struct search_vectors *vectors, int64_t *work_left) {
+    *work_left = *work_left > 0 ? *work_left : 1; /* so that the graph's steps make progress */
+    if (vectors->is_updating) {
+        if (hnsw_update_step(&vectors->update, work_left))
+            end_update(vectors);
+    } else if (vectors->is_update_next || link_is_empty(&vectors->probes)) { /* I2 */
+        begin_update(vectors);
+        *work_left -= POINT_WORK * (int64_t)vectors->space.graph.degree;
+    } else {
+        search_probe__advance(vectors, work_left);
+    }
+}
+
+size_t search_vectors_unlinked_count(const struct search_vectors *vectors) {
+    return vectors->backlog_count + vectors->is_updating;
+}
+
+bool search_vectors_has_work(const struct search_vectors *vectors) {
+    return search_vectors_unlinked_count(vectors) != 0;
+}
+
+static bool reduce_backlog(struct search_vectors *vectors, size_t count, int64_t *work_left) {
+    while (search_vectors_unlinked_count(vectors) > count) {
+        search_vectors__advance(vectors, work_left);
+        if (*work_left <= 0)
+            break;
+    }
+    return search_vectors_unlinked_count(vectors) <= count;
+}
+
+bool search_vectors_work_step(struct search_vectors *vectors, int64_t *work_left) {
+    return reduce_backlog(vectors, 0, work_left);
+}
+
+/* A writer's share grows with the backlog, until it does as many updates as it causes. Returns the work done. */
+static int64_t apply_back_pressure(struct search_vectors *vectors, size_t count_before) {
+    if (count_before <= BACKLOG_FREE_COUNT)
+        return 0;
+    int64_t share = (int64_t)(count_before - BACKLOG_FREE_COUNT) * PRESSURE_WORK, work_left = share;
+    (void)reduce_backlog(vectors, count_before, &work_left);
+    return share - work_left;
+}
+
+/* ---- documents ---- */
+
+static uint32_t use_count(struct search_vector_slot slot) {
+    return slot.uses != NULL ? slot.uses->count : 0;
+}
+
+static bool has_blobs(struct search_vector_slot slot, struct bytes blobs, size_t blob_bytes) {
+    if (use_count(slot) * blob_bytes != blobs.len)
+        return false;
+    for (uint32_t i = 0; i < use_count(slot); i++) {
+        const struct vector *vector = slot.uses[i].vector;
+        if (isnan(vector->norm) || memcmp(vector->data, blobs.ptr + i * blob_bytes, blob_bytes) != 0)
+            return false;
+    }
+    return true;
+}
+
+static struct search_vector_slot *edit_slot(struct search_vectors *vectors, uint32_t number) {
+    size_t nth = number / SEARCH_VECTOR_PAGE_SLOTS;
+    while (search_vectors__page_count(vectors) <= nth)
+        buf_put(&vectors->pages, &(void *){NULL}, sizeof(void *));
+    struct search_vector_page **pages = (void *)vectors->pages.ptr;
+    if (pages[nth] == NULL)
+        pages[nth] = gain(vectors, mem_zalloc(sizeof **pages));
+    pages[nth]->version = ++vectors->version;
+    return &pages[nth]->slots[number % SEARCH_VECTOR_PAGE_SLOTS];
+}
+
+static struct search_vector_slot add_uses(struct search_vectors *vectors, uint32_t number,
+                                          struct bytes blobs) {
+    size_t blob_bytes = vectors->space.options->blob_bytes;
+    uint32_t count = (uint32_t)(blobs.len / blob_bytes);
+    if (count == 0)
+        return (struct search_vector_slot){0};
+    struct search_point_use *uses = gain(vectors, mem_alloc(count * sizeof *uses));
+    for (uint32_t i = 0; i < count; i++) {
+        struct search_point *point = find_or_add_point(vectors, blobs.ptr + i * blob_bytes);
+        uses[i] = (struct search_point_use){
+            .vector = search_vectors__vector(vectors, point), .number = number, .count = count};
+        link_push_front(&point->uses, &uses[i].in_point); /* where it cannot prolong a probe's reading */
+        settle(vectors, point);
+    }
+    vectors->document_count++;
+    return (struct search_vector_slot){uses, count == 1 ? uses->vector : NULL};
+}
+
+/* Returns the work done. */
+static int64_t remove_uses(struct search_vectors *vectors, struct search_vector_slot slot) {
+    uint32_t count = use_count(slot);
+    for (uint32_t i = 0; i < count; i++) {
+        if (vectors->next_use == &slot.uses[i].in_point)
+            vectors->next_use = vectors->next_use->next;
+        link_remove(&slot.uses[i].in_point);
+        settle(vectors, search_vectors__point(vectors, slot.uses[i].vector));
+    }
+    vectors->document_count -= count != 0;
+    lose(vectors, slot.uses);
+    return (int64_t)count * POINT_WORK;
+}
+
+int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, struct bytes blobs) {
+    size_t blob_bytes = vectors->space.options->blob_bytes,
+           count_before = search_vectors_unlinked_count(vectors);
+    struct search_vector_slot old = search_vectors__slot(vectors, number);
+    dcheck(blobs.len % blob_bytes == 0);
+    if (has_blobs(old, blobs, blob_bytes))
+        return (int64_t)blobs.len / 8;
+    struct search_vector_slot added = add_uses(vectors, number, blobs);
+    *edit_slot(vectors, number) = added;
+    int64_t work = remove_uses(vectors, old) + (int64_t)(use_count(added) * (POINT_WORK + blob_bytes / 2));
+    report_bytes(vectors);
+    return work + apply_back_pressure(vectors, count_before);
+}
+
+/* ---- the whole ---- */
+
+struct search_vectors *search_vectors_new(const struct search_vector_options *options, uint64_t hash_seed,
+                                          size_t *bytes) {
+    struct search_vectors *vectors = mem_alloc(sizeof *vectors);
+    *vectors = (struct search_vectors){.hash_seed = hash_seed, .total_bytes = bytes};
+    search_vectors__init_space(&vectors->space, options);
+    link_init_head(&vectors->backlog);
+    link_init_head(&vectors->probes);
+    report_bytes(vectors);
+    return vectors;
+}
+
+/* Frees a page, a point or a node. Returns false if none is left. */
+static bool free_next(struct search_vectors *vectors, int64_t *work_left) {
+    *work_left -= POINT_WORK;
+    if (vectors->backlog_count != 0 && vectors->pages.len == 0) {
+        struct search_point *point = pop_backlog(vectors);
+        if (!point->is_in_graph)
+            free_point(vectors, point);
+        return true;
+    }
+    if (vectors->pages.len == 0)
+        return !hnsw_free_step(&vectors->space.graph, 1);
+    struct search_vector_page *page = search_vectors__page(vectors, search_vectors__page_count(vectors) - 1);
+    for (size_t i = 0; page != NULL && i < SEARCH_VECTOR_PAGE_SLOTS; i++)
+        *work_left -= remove_uses(vectors, page->slots[i]);
+    lose(vectors, page);
+    vectors->pages.len -= sizeof(void *);
+    return true;
+}
+
+bool search_vectors_free_step(struct search_vectors *vectors, int64_t *work_left) {
+    must(link_is_empty(&vectors->probes));
+    while (free_next(vectors, work_left)) {
+        report_bytes(vectors);
+        if (*work_left <= 0)
+            return false;
+    }
+    dcheck(vectors->block_bytes == 0);
+    *vectors->total_bytes -= vectors->reported_bytes;
+    end_update(vectors);
+    hashtable_deinit(&vectors->points);
+    buf_deinit(&vectors->pages);
+    mem_free(vectors);
+    return true;
+}
+
+/* Returns the number of its uses. */
+static size_t check_point(const struct search_vectors *vectors, struct search_point *point) {
+    const struct vector *vector = search_vectors__vector(vectors, point);
+    size_t count = 0;
+    for (struct link *at = point->uses.next; at != &point->uses; at = at->next, count++) {
+        const struct search_point_use *use = CONTAINER_OF(at, struct search_point_use, in_point);
+        must(use->vector == vector);
+        must(search_vectors__slot(vectors, use->number).only == (use->count == 1 ? vector : NULL));
+    }
+    if (!link_is_linked(&point->in_backlog)) { /* I1 */
+        must(count != 0);
+        must(point->is_in_graph == vectors->space.options->is_hnsw);
+    }
+    if (point->is_in_graph) {
+        must(hnsw_get(&vectors->space.graph, point->id)->vector == vector);
+        must(hnsw_get(&vectors->space.graph, point->id)->node->item == item_of(point)); /* I3 */
+    }
+    return count;
+}
+
+void search_vectors_check(const struct search_vectors *vectors) {
+    size_t uses = 0, nodes = 0, backlog = 0, documents = 0;
+    hnsw_check(&vectors->space.graph);
+    for (struct hashtable_node *n = hashtable_first(&vectors->points); n;
+         n = hashtable_next(&vectors->points, n)) {
+        struct search_point *point = CONTAINER_OF(n, struct search_point, by_content);
+        uses += check_point(vectors, point);
+        nodes += point->is_in_graph;
+        backlog += link_is_linked(&point->in_backlog);
+    }
+    for (uint32_t number = 0; number < search_vectors__page_count(vectors) * SEARCH_VECTOR_PAGE_SLOTS;
+         number++) {
+        uint32_t count = use_count(search_vectors__slot(vectors, number));
+        uses -= count;
+        documents += count != 0;
+    }
+    must(uses == 0);
+    must(nodes == vectors->space.graph.count);
+    must(backlog == vectors->backlog_count);
+    must(documents == vectors->document_count);
+}

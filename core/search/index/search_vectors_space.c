@@ -1,0 +1,140 @@
+/* search_vectors_space.c: component types and metrics.
+ *
+ * A vector keeps the components of its blob, padded with zeros. Its `norm` is its dot product with itself, so its
+ * cosine distance to itself is exactly 0. All vectors with a component that is not finite are stored alike, as zeros
+ * with a norm of NaN. Distances have single precision, except those of FLOAT64. */
+#include "core/search/index/search_vectors_space.h"
+
+#include "core/base/mem.h"
+#include "core/search/index/search_vectors.h"
+
+#include <float.h>
+#include <math.h>
+
+struct component {
+    unsigned bits;
+    int fraction_bits;       /* 0 for an integer */
+    enum simd_format format; /* unless it has 64 bits */
+};
+
+static const struct component components[] = {
+    [SEARCH_FLOAT32] = {32, 23, SIMD_FLOAT32},  [SEARCH_FLOAT64] = {.bits = 64, .fraction_bits = 52},
+    [SEARCH_BFLOAT16] = {16, 7, SIMD_BFLOAT16}, [SEARCH_FLOAT16] = {16, 10, SIMD_FLOAT16},
+    [SEARCH_INT8] = {8, 0, SIMD_INT8},          [SEARCH_UINT8] = {8, 0, SIMD_UINT8},
+};
+
+/* ---- components ---- */
+
+static uint64_t sign_bit(const struct component *type) {
+    return UINT64_C(1) << (type->bits - 1);
+}
+
+static uint64_t infinity_bits(const struct component *type) {
+    return sign_bit(type) - (UINT64_C(1) << type->fraction_bits);
+}
+
+/* Rounds a finite number to nearest, ties to even. A carry goes from the fraction into the exponent. */
+static uint64_t float_bits(const struct component *type, double number) {
+    int exponent_min = 1 - (int)(infinity_bits(type) >> type->fraction_bits) / 2;
+    int exponent = ilogb(number);
+    exponent = exponent > exponent_min ? exponent : exponent_min;
+    uint64_t bits = ((uint64_t)(exponent - exponent_min) << type->fraction_bits) +
+                    (uint64_t)rint(ldexp(fabs(number), type->fraction_bits - exponent));
+    return (bits < infinity_bits(type) ? bits : infinity_bits(type)) | (signbit(number) ? sign_bit(type) : 0);
+}
+
+bool search_vectors_put_component(const struct search_vector_options *options, double number,
+                                  struct buf *blob) {
+    const struct component *type = &components[options->component];
+    double min = options->component == SEARCH_INT8 ? INT8_MIN : 0;
+    bool is_integer = type->fraction_bits == 0;
+    if (!isfinite(number) ||
+        (is_integer && (number < min || number > min + UINT8_MAX || number != trunc(number))))
+        return false;
+    uint64_t bits = is_integer ? (uint64_t)(int64_t)number : float_bits(type, number);
+    buf_put(blob, &bits, type->bits / 8);
+    return true;
+}
+
+/* Adding 1 to an exponent reaches the sign only if it is the highest. */
+static bool is_finite(const struct component *type, const uint8_t *data, size_t len) {
+    uint64_t each = UINT64_MAX / (2 * sign_bit(type) - 1), carries = 0, word;
+    for (size_t at = 0; type->fraction_bits != 0 && at < len; at += sizeof word) {
+        memcpy(&word, data + at, sizeof word);
+        carries |= (word & each * infinity_bits(type)) + (each << type->fraction_bits);
+    }
+    return (carries & each * sign_bit(type)) == 0;
+}
+
+/* ---- distances ---- */
+
+static double cosine(double dot, double norm_a, double norm_b) {
+    double lengths = sqrt(norm_a * norm_b);
+    return lengths != 0 ? dot / lengths : 0;
+}
+
+static double distance_of_doubles(const struct search_vector_options *options, const double *a,
+                                  const double *b) {
+    double sum = 0, norm_a = 0, norm_b = 0;
+    for (uint32_t i = 0; i < options->dimension; i++) {
+        sum += options->metric == SEARCH_L2 ? (a[i] - b[i]) * (a[i] - b[i]) : a[i] * b[i];
+        norm_a += a[i] * a[i];
+        norm_b += b[i] * b[i];
+    }
+    if (options->metric == SEARCH_L2)
+        return sum;
+    return 1 - (options->metric == SEARCH_IP ? sum : cosine(sum, norm_a, norm_b));
+}
+
+static float distance_of_floats(const struct search_space *space, const struct vector *a,
+                                const struct vector *b) {
+    const struct simd_kernels *kernels = space->graph.space.kernels;
+    enum simd_format format = components[space->options->component].format;
+    size_t words = space->graph.space.data_bytes / sizeof(uint32_t);
+    if (space->options->metric == SEARCH_L2)
+        return kernels->squared_distance(format, a->data, b->data, words);
+    float dot = kernels->dot_floats(format, a->data, b->data, words);
+    return 1 - (space->options->metric == SEARCH_IP ? dot : (float)cosine(dot, a->norm, b->norm));
+}
+
+double search_vectors__distance(const struct search_space *space, const struct vector *a,
+                                const struct vector *b) {
+    double distance = space->options->component == SEARCH_FLOAT64
+                          ? distance_of_doubles(space->options, (const void *)a->data, (const void *)b->data)
+                          : distance_of_floats(space, a, b);
+    return isnan(distance) || isunordered(a->norm, b->norm) ? INFINITY : distance;
+}
+
+float search_vectors__rounded(double distance) {
+    return (float)(LIKELY(fabs(distance) <= FLT_MAX) ? distance : copysign(FLT_MAX, distance));
+}
+
+static float distance_in_graph(const struct vector_space *inner, const struct vector *a,
+                               const struct vector *b) {
+    const struct search_space *space = CONTAINER_OF(inner, struct search_space, graph.space);
+    return search_vectors__rounded(search_vectors__distance(space, a, b));
+}
+
+/* ---- vectors ---- */
+
+void search_vectors__init_space(struct search_space *space, const struct search_vector_options *options) {
+    struct vector_space inner = {
+        .distance = distance_in_graph, .kernels = simd(), .data_bytes = (options->blob_bytes + 7) / 8 * 8};
+    hnsw_init(&space->graph, inner, options->degree > HNSW_DEGREE_MIN ? options->degree : HNSW_DEGREE_MIN);
+    space->options = options;
+}
+
+struct vector *search_vectors__from_blob(const struct search_space *space, const char *blob,
+                                         size_t extra_bytes) {
+    const struct component *type = &components[space->options->component];
+    size_t bytes = search_vectors__size(space) + extra_bytes, len = space->graph.space.data_bytes;
+    struct vector *vector = memset(mem_alloc_tight(bytes), 0, bytes);
+    memcpy(vector->data, blob, space->options->blob_bytes);
+    if (!is_finite(type, vector->data, len)) {
+        memset(vector->data, 0, len);
+        vector->norm = NAN;
+    } else if (space->options->component != SEARCH_FLOAT64) {
+        vector->norm = simd()->dot_floats(type->format, vector->data, vector->data, len / sizeof(uint32_t));
+    }
+    return vector;
+}
