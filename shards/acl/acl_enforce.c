@@ -157,6 +157,12 @@ bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const s
     return user && acl_check(user, &call, &at) == ACL_ALLOWED;
 }
 
+struct acl_version acl_enforce_version(const struct shard *shard, const struct request *r) {
+    uint32_t id = r->user != 0 ? r->user : conn_user_get_id(r->to.conn);
+    const struct acl_user *user = acl_users_find_id(shard->host.users, id);
+    return (struct acl_version){id, user ? keyhash_hash(acl_user_rules(user), shard->engine.hash_seed) : 0};
+}
+
 bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key) {
     struct shard *shard = ctx;
     const struct request *r = shard->current;

@@ -64,6 +64,19 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
 /* Checks against this shard's table, without an error text or an ACL LOG entry. Always true for user 0. */
 bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const struct acl_request *request);
 
+/* Identifies a user together with its rules. */
+struct acl_version {
+    uint32_t id;         /* conn_user_get_id */
+    uint64_t rules_hash; /* 0 if there is no such user */
+};
+
+/* That of the request's user now, also if it is unrestricted. On its coordinator. */
+struct acl_version acl_enforce_version(const struct shard *shard, const struct request *request);
+
+static inline bool acl_version_is_same(struct acl_version a, struct acl_version b) {
+    return a.id == b.id && a.rules_hash == b.rules_hash;
+}
+
 /* engine_ops.may_read_key. Records a denial in ACL LOG. */
 bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key);
 

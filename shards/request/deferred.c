@@ -62,6 +62,25 @@ void deferred_reply(struct shard *shard, struct deferred *p) {
     shard_send(shard, p->request.to.coordinator, &p->message);
 }
 
+void deferred_reply_merged(struct shard *shard, struct deferred *p, const struct reply_source *sources,
+                           unsigned source_count) {
+    const struct reply_to *to = &p->request.to;
+    dcheck(to->coordinator == shard->index);
+    deferred_end_call(shard, p);
+    reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&p->reply), sources, source_count);
+    deferred_free(p);
+}
+
+void deferred_reply_now(struct exec *x, struct deferred *deferred) {
+    x->is_deferred = false;
+    struct bytes reply = buf_bytes(&deferred->reply);
+    if (reply.len != 0 && reply.ptr[0] == '-') /* so that it is counted */
+        resp_error(x->out, bytes_of(reply.ptr + 1, reply.len - 1));
+    else
+        resp_raw(x->out, reply);
+    deferred_free(deferred);
+}
+
 struct deferred *deferred_begin(struct exec *x) {
     struct shard *shard = x->host;
     must(shard->current != NULL && !x->is_deferred);

@@ -14,6 +14,11 @@
 #include "shards/runtime/request.h"
 #include "shards/runtime/shard.h"
 
+struct reply_source;
+
+/* The reply of a long read that has been cancelled. */
+#define DEFERRED_ERROR_ABANDONED "ERR command cancelled: the client has closed its connection"
+
 struct deferred {
     struct message message;
     struct lock_waiter waiter;
@@ -58,3 +63,10 @@ void deferred_free(struct deferred *deferred);
 
 /* Takes the request and sends its completed reply to the coordinator. */
 void deferred_reply(struct shard *shard, struct deferred *deferred);
+
+/* The same on the coordinator, after the handler has returned, for a reply that depends on these LSNs only. */
+void deferred_reply_merged(struct shard *shard, struct deferred *deferred, const struct reply_source *sources,
+                           unsigned source_count);
+
+/* Undoes deferred_begin, for a handler that has completed the reply after all. Takes the request. */
+void deferred_reply_now(struct exec *x, struct deferred *deferred);

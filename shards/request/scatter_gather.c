@@ -223,15 +223,8 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
 static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops *ops,
                                  struct deferred *deferred, void *input) {
     scatter_gather_send(x->host, deferred, ops, input, x->is_nested); /* I2 */
-    if (!x->is_nested)
-        return;
-    x->is_deferred = false;
-    struct bytes reply = buf_bytes(&deferred->reply);
-    if (reply.len != 0 && reply.ptr[0] == '-') /* so that it is counted */
-        resp_error(x->out, bytes_of(reply.ptr + 1, reply.len - 1));
-    else
-        resp_raw(x->out, reply);
-    deferred_free(deferred);
+    if (x->is_nested)
+        deferred_reply_now(x, deferred);
 }
 
 void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *ops, void *input) {

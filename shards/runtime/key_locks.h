@@ -40,7 +40,7 @@ enum lock_use {
 enum lock_passing {
     LOCK_PASS_NONE = 0,
     LOCK_PASS_TO_SAVE = 1 << LOCK_USE_READ | 1 << LOCK_USE_UNORDERED, /* it reads values */
-    LOCK_PASS_TO_LIST = LOCK_PASS_TO_SAVE | 1 << LOCK_USE_REARRANGE,  /* it reads only names and sizes */
+    LOCK_PASS_TO_LIST = LOCK_PASS_TO_SAVE | 1 << LOCK_USE_REARRANGE,  /* it reads no vector set */
 };
 
 /* A waiter's entry in the queue of one key. */

@@ -63,6 +63,7 @@ struct server {
     struct loading *loading;
     struct reload *reload;
     struct acl_shared *acl;
+    struct search_shared *search;
     struct script_busy_shared *scripting;
     struct listeners *listeners;
     struct tls_context *tls;

@@ -14,6 +14,28 @@ static bool task_lazy_free(struct shard *shard, struct task *task, int64_t deadl
     return false;
 }
 
+static void task_scan_on_barrier(struct shard *shard, struct lock_waiter *waiter) {
+    struct task_scan *scan = CONTAINER_OF(waiter, struct task_scan, waiter);
+    key_locks_leave(&shard->locks, waiter); /* no key can be lent before this returns */
+    if (scan->step(shard, scan, io_fresh_ns(shard->io) + TASK_SLICE_NS))
+        task_add(shard, &scan->task);
+}
+
+static bool task_scan_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+    struct task_scan *scan = CONTAINER_OF(task, struct task_scan, task);
+    if (key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST))
+        return scan->step(shard, scan, deadline_ns);
+    scan->waiter = (struct lock_waiter){.on_ready = task_scan_on_barrier, .passing = LOCK_PASS_TO_LIST};
+    key_locks_enter(&shard->locks, &scan->waiter, NULL, 0, shard->engine.now_ms);
+    key_locks_run_ready(shard, &shard->locks);
+    return false;
+}
+
+void task_scan_init(struct task_scan *scan,
+                    bool (*step)(struct shard *shard, struct task_scan *scan, int64_t deadline_ns)) {
+    *scan = (struct task_scan){.task.step = task_scan_step, .step = step};
+}
+
 void task_init(struct task_queue *queue) {
     link_init_head(&queue->list);
     link_init_head(&queue->delayed);

@@ -9,6 +9,7 @@
 
 #include "core/base/link.h"
 #include "core/exec/exec.h"
+#include "shards/runtime/key_locks.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -24,6 +25,19 @@ struct task {
      * finished or now waits elsewhere, in which case it may have freed itself. */
     bool (*step)(struct shard *shard, struct task *task, int64_t deadline_ns);
 };
+
+/* A task that may look at any key. Lent keys are absent from the table, so a slice that ran then would miss keys that
+ * exist throughout. While any key may be lent, the slice therefore waits as a barrier (LOCK_PASS_TO_LIST), and may then
+ * run during a visit. */
+struct task_scan {
+    struct task task;
+    struct lock_waiter waiter;
+    bool (*step)(struct shard *shard, struct task_scan *scan, int64_t deadline_ns); /* as task.step */
+};
+
+/* Afterwards, pass scan->task to task_add. */
+void task_scan_init(struct task_scan *scan,
+                    bool (*step)(struct shard *shard, struct task_scan *scan, int64_t deadline_ns));
 
 struct task_queue {
     struct link list;

@@ -171,14 +171,7 @@ bool slot_check_may_be_elsewhere(const struct shard *shard, struct bytes key) {
 }
 
 bool slot_check_has_all_keys(const struct shard *shard) {
-    if (shard->slots == NULL)
-        return true;
-    const struct cluster_view *view = slots_view(shard);
-    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
-        if ((view->owner[slot] != CLUSTER_VIEW_NONE && !cluster_view_holds(view, slot)) ||
-            view->migrating_to[slot] != CLUSTER_VIEW_NONE)
-            return false;
-    return true;
+    return shard->slots == NULL || !shard->slots->lacks_keys;
 }
 
 /* ---- scripts ---- */

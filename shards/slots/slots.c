@@ -42,6 +42,14 @@ bool slots_parse(struct bytes text, unsigned *slot_out) {
     return is_slot;
 }
 
+static bool has_all_keys(const struct cluster_view *view) {
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if ((view->owner[slot] != CLUSTER_VIEW_NONE && !cluster_view_holds(view, slot)) ||
+            view->migrating_to[slot] != CLUSTER_VIEW_NONE)
+            return false;
+    return true;
+}
+
 static struct slots_update *update_new(struct slots *first, struct cluster_view *view) {
     struct slots_update *update = mem_zalloc(sizeof *update);
     update->view = view;
@@ -97,6 +105,7 @@ static void slots_apply(struct shard *shard, void *ctx) {
     slots->update = update;
     slots->view = update->view;
     slots->stable = update->stable;
+    slots->lacks_keys = !has_all_keys(update->view);
     for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
         if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)
             slots->counters[slot] = (struct slot_counters){0};

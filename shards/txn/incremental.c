@@ -7,8 +7,7 @@
  * they change its value, it restarts as a new request, which is possible because its connection waits for it. After
  * INCREMENTAL_RESTARTS_MAX it keeps the lock, so that it ends even under a stream of changes.
  *
- * The other scans the keyspace while other commands change it. Lent keys are absent from the table, so a slice that
- * ran then would miss keys that exist throughout. While any key may be lent, the slice therefore waits as a barrier. */
+ * The other scans the keyspace while other commands change it (struct task_scan). */
 #include "shards/txn/incremental.h"
 
 #include "core/base/attr.h"
@@ -28,7 +27,8 @@
 enum { INCREMENTAL_RESTARTS_MAX = 2 };
 
 struct incremental {
-    struct task task;
+    struct task_scan scan; /* unless it keeps a key */
+    struct task task;      /* this and the next: if it does */
     struct lock_waiter waiter;
     struct deferred *deferred;
     struct exec_task *rest;
@@ -64,11 +64,8 @@ static bool incremental_run(struct shard *shard, struct incremental *p, int64_t 
     return false;
 }
 
-static void incremental_on_barrier(struct shard *shard, struct lock_waiter *waiter) {
-    struct incremental *p = CONTAINER_OF(waiter, struct incremental, waiter);
-    key_locks_leave(&shard->locks, waiter); /* no key can be lent before this returns */
-    if (incremental_run(shard, p, io_fresh_ns(shard->io) + TASK_SLICE_NS))
-        task_add(shard, &p->task);
+static bool incremental_scan(struct shard *shard, struct task_scan *scan, int64_t deadline_ns) {
+    return incremental_run(shard, CONTAINER_OF(scan, struct incremental, scan), deadline_ns);
 }
 
 static bool incremental_can_resume(const struct incremental *p) {
@@ -87,7 +84,7 @@ static bool incremental_read(struct shard *shard, struct incremental *p, int64_t
     struct request *r = &p->deferred->request;
     const struct keyspace *ks = engine_find_db(&shard->engine, r->db);
     if (atomic_load_explicit(&r->to.conn->is_abandoned, memory_order_relaxed)) {
-        BUF_PUT_LIT(&p->deferred->reply, "-ERR command cancelled: the client has closed its connection\r\n");
+        BUF_PUT_LIT(&p->deferred->reply, "-" DEFERRED_ERROR_ABANDONED "\r\n");
         deferred_reply(shard, p->deferred);
         incremental_free(shard, p);
     } else if (!p->rest->resume(p->rest, ks != NULL ? keyspace_find(ks, r->argv[1], p->hash) : NULL)) {
@@ -110,12 +107,7 @@ static bool incremental_step(struct shard *shard, struct task *task, int64_t dea
     struct incremental *p = CONTAINER_OF(task, struct incremental, task);
     if (incremental_can_resume(p))
         return incremental_read(shard, p, deadline_ns);
-    if (p->rest->keeps_key || key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST))
-        return incremental_run(shard, p, deadline_ns);
-    p->waiter = (struct lock_waiter){.on_ready = incremental_on_barrier, .passing = LOCK_PASS_TO_LIST};
-    key_locks_enter(&shard->locks, &p->waiter, NULL, 0, shard->engine.now_ms);
-    key_locks_run_ready(shard, &shard->locks);
-    return false;
+    return incremental_run(shard, p, deadline_ns);
 }
 
 static void incremental_on_key(struct shard *shard, struct lock_waiter *waiter) {
@@ -129,15 +121,17 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     p->rest = rest;
     p->deferred = deferred_begin(x);
     deferred_pause(p->deferred);
-    if (rest->keeps_key) {
-        if (shard
-                ->has_lsns) /* it takes effect now; later, a failed AOF or a demotion would not hold its reply */
-            p->deferred->lsn = shard->server->hooks->await_all(shard, &p->deferred->request);
-        p->waiter.on_ready = incremental_on_key;
-        p->waiter.use = incremental_can_resume(p) ? LOCK_USE_READ : LOCK_USE_REARRANGE;
-        p->hash = keyhash_hash(x->argv[1], shard->engine.hash_seed);
-        key_locks_keep(&shard->locks, &p->waiter, p->hash + INJECTED(NO_KEPT_LOCK), shard->engine.now_ms);
+    if (!rest->keeps_key) {
+        task_scan_init(&p->scan, incremental_scan);
+        task_add(shard, &p->scan.task);
+        return;
     }
-    if (!rest->keeps_key || p->waiter.is_running)
+    if (shard->has_lsns) /* it takes effect now; later, a failed AOF or a demotion would not hold its reply */
+        p->deferred->lsn = shard->server->hooks->await_all(shard, &p->deferred->request);
+    p->waiter.on_ready = incremental_on_key;
+    p->waiter.use = incremental_can_resume(p) ? LOCK_USE_READ : LOCK_USE_REARRANGE;
+    p->hash = keyhash_hash(x->argv[1], shard->engine.hash_seed);
+    key_locks_keep(&shard->locks, &p->waiter, p->hash + INJECTED(NO_KEPT_LOCK), shard->engine.now_ms);
+    if (p->waiter.is_running)
         task_add(shard, &p->task);
 }

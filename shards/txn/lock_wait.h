@@ -20,8 +20,8 @@ static inline bool lock_wait_is_unordered(const struct request *r) {
 
 /* What a request with undeclared keys passes. */
 static inline enum lock_passing lock_wait_passing(const struct request *r) {
-    return r->command->scope == SCOPE_ALL && (r->command->flags & CMD_READONLY) ? LOCK_PASS_TO_LIST
-                                                                                : LOCK_PASS_NONE;
+    bool is_keyless = r->command->scope == SCOPE_ALL || r->command->scope == SCOPE_CONN;
+    return is_keyless && (r->command->flags & CMD_READONLY) ? LOCK_PASS_TO_LIST : LOCK_PASS_NONE;
 }
 
 /* Copies the request, and runs it and replies once its keys are unlocked. While a script is busy, rejects it instead
