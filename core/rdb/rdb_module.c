@@ -129,15 +129,19 @@ struct sketch_array rdb_module_get_array(struct rdb_reader *r, uint64_t len) {
 
 /* ---- IDs ---- */
 
-uint64_t rdb_module_id(enum value_type type) {
-    const struct data_type *row = data_type_get(type);
+uint64_t rdb_module_id_of_name(const char name[RDB_MODULE_NAME_BYTES], unsigned version) {
     uint64_t id = 0;
     for (int i = 0; i < RDB_MODULE_NAME_BYTES; i++) {
-        const char *letter = memchr(letters, row->name[i], sizeof letters - 1);
+        const char *letter = memchr(letters, name[i], sizeof letters - 1);
         must(letter != NULL);
         id = id << LETTER_BITS | (uint64_t)(letter - letters);
     }
-    return id << VERSION_BITS | row->rdb->module_versions.written;
+    return id << VERSION_BITS | version;
+}
+
+uint64_t rdb_module_id(enum value_type type) {
+    const struct data_type *row = data_type_get(type);
+    return rdb_module_id_of_name(row->name, row->rdb->module_versions.written);
 }
 
 void rdb_module_name(uint64_t id, char name[RDB_MODULE_NAME_BYTES]) {

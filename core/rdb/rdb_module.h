@@ -63,6 +63,7 @@ enum { RDB_MODULE_NAME_BYTES = 9, RDB_MODULE_ID_BYTES = 9, RDB_MODULE_WHY_MAX = 
 
 /* The ID with which a module type is written. */
 uint64_t rdb_module_id(enum value_type type);
+uint64_t rdb_module_id_of_name(const char name[RDB_MODULE_NAME_BYTES], unsigned version);
 
 /* Writes the name in an ID, without a NUL. */
 void rdb_module_name(uint64_t id, char name[RDB_MODULE_NAME_BYTES]);

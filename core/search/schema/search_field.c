@@ -105,7 +105,6 @@ static bool parse_vector(struct search_args *args, struct search_vector_options 
         !search_args_list(args, "vector similarity number of parameters", &list))
         return false;
     vector->is_hnsw = algorithm != 0;
-    vector->epsilon = SEARCH_EPSILON_DEFAULT;
     int64_t values[PARAMETER_COUNT];
     for (unsigned i = 0; i < PARAMETER_COUNT; i++)
         values[i] = parameters[i].fallback;
@@ -118,6 +117,8 @@ static bool parse_vector(struct search_args *args, struct search_vector_options 
                                "SEARCH_PARSE_ARGS Missing mandatory parameter: cannot create %s index "
                                "without specifying %s argument",
                                search_field_algorithms[algorithm], parameters[i].word);
+    if (vector->epsilon == 0)
+        vector->epsilon = SEARCH_EPSILON_DEFAULT;
     vector->component = (enum search_component)values[TYPE];
     vector->metric = (enum search_metric)values[METRIC];
     vector->dimension = (uint32_t)values[DIM];

@@ -8,8 +8,8 @@
 
 #define SEARCH_RDB_MODULE_NAME "ft_index0"
 
-/* Encoding versions: those of RediSearch 2.2 to Redis 8.8 are read, and that of Redis 8.0 is written. */
-enum { SEARCH_RDB_VERSION_MIN = 18, SEARCH_RDB_VERSION_MAX = 26, SEARCH_RDB_VERSION_WRITTEN = 24 };
+/* The encoding versions that are read: those of RediSearch 2.2 to Redis 8.8. */
+enum { SEARCH_RDB_VERSION_MIN = 18, SEARCH_RDB_VERSION_MAX = 26 };
 
 struct search_rdb_index {
     const struct search_schema *schema;
@@ -17,7 +17,8 @@ struct search_rdb_index {
     size_t alias_count;
 };
 
-/* Writes the whole record, from RDB_OP_MODULE_AUX on. */
+/* Writes the whole record, from RDB_OP_MODULE_AUX on, in the version of Redis 8.0. That cannot hold EPSILON, so if a
+ * field sets it, the next version is written. */
 void search_rdb_write(struct rdb_writer *w, const struct search_rdb_index *indexes, size_t count);
 
 /* The callbacks borrow their arguments. */

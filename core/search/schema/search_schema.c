@@ -11,6 +11,8 @@
 #include "core/search/schema/search_describe.h"
 #include "core/search/schema/search_field.h"
 
+enum { NARROW_TEXT_FIELDS_MAX = 32 }; /* more imply MAXTEXTFIELDS, which Redis needs in an RDB file */
+
 /* ---- options before SCHEMA ---- */
 
 static bool check_size(struct bytes argument, struct buf *why) {
@@ -195,6 +197,8 @@ static bool add_field(struct search_schema *schema, struct search_args *args, st
             return search_fail(args->why, "SEARCH_LIMIT_OVER Schema is limited to %d TEXT fields",
                                SEARCH_TEXT_FIELDS_MAX);
         field.text_number = schema->text_field_count++;
+        if (field.text_number >= NARROW_TEXT_FIELDS_MAX && !(schema->flags & SEARCH_NOFIELDS))
+            schema->flags |= SEARCH_MAXTEXTFIELDS;
     }
     bool is_valid = compile_path(schema, &field, args->why);
     buf_put(fields, &field, sizeof field); /* I1: also with an invalid path */

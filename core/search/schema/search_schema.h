@@ -31,6 +31,7 @@ enum search_field_flag {
     SEARCH_WITHSUFFIXTRIE = 1 << 7, /* changes no result */
 };
 
+/* RDB files hold the values of the next two. */
 enum search_component {
     SEARCH_FLOAT32,
     SEARCH_FLOAT64,
