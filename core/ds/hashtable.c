@@ -8,7 +8,7 @@
  *   I2  count <= bucket_count <= max(16, 2 * count), so chains stay short and memory is released.
  *
  * Buckets are stored in segments. Segment 0 has 16 and each later one doubles the total, so growing never copies the
- * bucket array. */
+ * bucket array. Nor does it clear a segment: each split writes its own bucket. */
 #include "core/ds/hashtable.h"
 
 #include "core/base/mem.h"
@@ -64,7 +64,7 @@ static void hashtable_split(struct hashtable *table) {
     unsigned top = top_bit(fresh);
     if (fresh == (size_t)1 << top) {
         must(top - HASHTABLE_FIRST_BITS + 1 < HASHTABLE_SEGMENTS);
-        table->segments[top - HASHTABLE_FIRST_BITS + 1] = mem_zalloc(fresh * sizeof(struct hashtable_node *));
+        table->segments[top - HASHTABLE_FIRST_BITS + 1] = mem_alloc(fresh * sizeof(struct hashtable_node *));
     }
     table->bucket_count++;
     struct hashtable_node **from = bucket_at(table, fresh - ((size_t)1 << top));
@@ -159,6 +159,10 @@ struct hashtable_node *hashtable_next(const struct hashtable *table, const struc
 
 struct hashtable_node *hashtable_bucket(const struct hashtable *table, size_t bucket) {
     return *bucket_at(table, bucket);
+}
+
+size_t hashtable_bytes(const struct hashtable *table) {
+    return table->bucket_count ? 2 * sizeof(struct hashtable_node *) << top_bit(table->bucket_count - 1) : 0;
 }
 
 void hashtable_check(const struct hashtable *table) {

@@ -56,5 +56,8 @@ struct hashtable_node *hashtable_next(const struct hashtable *table, const struc
 /* The first node in `bucket` (0 .. bucket_count - 1), or NULL. Follow `next` for the rest. */
 struct hashtable_node *hashtable_bucket(const struct hashtable *table, size_t bucket);
 
+/* The bytes allocated for buckets. */
+size_t hashtable_bytes(const struct hashtable *table);
+
 /* Asserts all invariants. */
 void hashtable_check(const struct hashtable *table);

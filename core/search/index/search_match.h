@@ -40,13 +40,17 @@ void search_match_free(struct search_match *match);
 /* Allocated bytes. */
 size_t search_match_bytes(const struct search_match *match);
 
-/* Finds the query's terms. Call until it returns true, before the functions below. */
+/* Finds the query's terms. Call until it returns true, before the functions below. Documents that are added after the
+ * first call are not returned. */
 bool search_match_prepare(struct search_match *match, int64_t *work_left);
 
-/* Gives this shard's statistics. NULL if scores need none, which is then so on every shard. */
-struct search_statistics *search_match_statistics(const struct search_match *match);
+/* The same on every shard. */
+bool search_match_needs_statistics(const struct search_match *match);
 
-/* Scores by the sum over all shards, instead of this shard's own. */
+/* Gives this shard's statistics, once; search_match_use_statistics must follow. NULL if scores need none. */
+struct search_statistics *search_match_statistics(struct search_match *match);
+
+/* Scores by the sum over all shards, instead of this shard's own. Borrows it for all later steps. */
 void search_match_use_statistics(struct search_match *match, const struct search_statistics *sum);
 
 /* Valid until the next call, or a change of the index. */
@@ -61,3 +65,7 @@ enum search_match_result { SEARCH_MATCH_HIT, SEARCH_MATCH_PAUSED, SEARCH_MATCH_E
 /* Pauses when the work is spent. */
 enum search_match_result search_match_next(struct search_match *match, int64_t *work_left,
                                            struct search_hit *hit_out);
+
+/* After SEARCH_MATCH_END: true, with an error in `why`, if hits are missing because a single document or term would
+ * have held the shard for too long. */
+bool search_match_has_failed(const struct search_match *match, struct buf *why);

@@ -1,0 +1,315 @@
+/* search_document.c: the fields of hashes and JSON documents.
+ *
+ * A document is read and validated completely before the index changes, so that a failure leaves nothing to undo. A
+ * JSON field has several values if its path has several matches, or one that is an array. Nulls are skipped. The work
+ * of a path is limited in proportion to the size of the document. */
+#include "core/search/index/search_document.h"
+
+#include "core/json/json_path.h"
+#include "core/json/json_write.h"
+#include "core/search/index/search_reader.h"
+#include "core/search/index/search_varint.h"
+#include "core/search/index/search_vectors.h"
+#include "core/types/json/json.h"
+#include "core/value/hash.h"
+
+#include <float.h>
+#include <math.h>
+
+enum {
+    PATH_STEPS_MIN = 100000,
+    PATH_STEPS_PER_BYTE = 8,
+    VALUES_BYTES_MAX = 512 << 20,
+    GEO_BYTES_MAX = 128,
+    QUOTED_BYTES_MAX = 128,
+    FIELD_WORK = 80,
+    STEP_WORK = 10,
+};
+
+/* ---- single values ---- */
+
+static bool find_in_hash(struct search_reader *reader, struct search_document document, struct bytes name,
+                         struct hash_item *item_out) {
+    if (!hash_find(document.entry, name, item_out))
+        return false;
+    if (item_out->expire_ms == HASH_NO_EXPIRE)
+        return true;
+    if (item_out->expire_ms <= document.now_ms)
+        return false;
+    if (item_out->expire_ms < reader->due_ms)
+        reader->due_ms = item_out->expire_ms;
+    return true;
+}
+
+static bool find_in_json(struct search_reader *reader, struct search_document document,
+                         struct json_path *path, struct json_matches *matches) {
+    struct json_doc doc = json_doc_of(document.entry, 0);
+    uint64_t steps = PATH_STEPS_MIN + PATH_STEPS_PER_BYTE * (uint64_t)json_doc_bytes(doc);
+    matches->is_like_redis = true;
+    matches->steps_left = steps;
+    matches->count_max = steps / PATH_STEPS_PER_BYTE;
+    bool is_complete = json_path_find(path, json_doc_root(doc), matches);
+    reader->work += (int64_t)(steps - matches->steps_left) * STEP_WORK;
+    return is_complete;
+}
+
+static struct search_value value_of_json(const struct json_value *value, struct arena *arena) {
+    switch (json_value_kind(value)) {
+    case JSON_NULL: return (struct search_value){.kind = SEARCH_VALUE_NULL};
+    case JSON_BOOLEAN: return search_value_of_number(value->tag == JSON_TAG_TRUE);
+    case JSON_INTEGER:
+    case JSON_DOUBLE: return search_value_of_number(json_value_double(value));
+    case JSON_STRING: return search_value_of_string(json_value_string(value));
+    case JSON_ARRAY:
+    case JSON_OBJECT: break;
+    }
+    struct buf text = {0};
+    json_write(&(struct json_writer){.out = &text, .len_max = SIZE_MAX}, value);
+    struct bytes copy = arena_copy(arena, buf_bytes(&text));
+    buf_deinit(&text);
+    return search_value_of_string(copy);
+}
+
+static struct search_value get(struct search_reader *reader, struct search_document document,
+                               const struct search_field *field, struct arena *arena) {
+    struct search_value value = {.kind = SEARCH_VALUE_ABSENT};
+    if (entry_type(document.entry) == VALUE_HASH) {
+        struct hash_item item;
+        if (find_in_hash(reader, document, field->identifier, &item)) /* a short value may be in the item */
+            value = search_value_of_string(item.value.len <= NUM_INT_TEXT_MAX ? arena_copy(arena, item.value)
+                                                                              : item.value);
+    } else if (field->path != NULL) {
+        struct json_matches matches = {.wants_one = true};
+        if (find_in_json(reader, document, field->path, &matches) && matches.count > 0)
+            value = value_of_json(matches.at[0].value, arena);
+        json_matches_deinit(&matches);
+    }
+    return value;
+}
+
+struct search_value search_document_get(struct search_document document, struct bytes identifier,
+                                        struct json_path *path, struct arena *arena) {
+    return get(&(struct search_reader){0}, document,
+               &(struct search_field){.identifier = identifier, .path = path}, arena);
+}
+
+/* ---- the values of a field ---- */
+
+ATTR_PRINTF(2, 3) static bool fail(struct search_reader *reader, const char *format, ...) {
+    va_list args;
+    va_start(args, format);
+    reader->error.len = 0;
+    buf_vprintf(&reader->error, format, args);
+    va_end(args);
+    return false;
+}
+
+static bool put_code(struct search_reader *reader, uint64_t code) {
+    buf_put(&reader->values, &code, sizeof code);
+    return true;
+}
+
+static bool put_point(struct search_reader *reader, struct bytes text) {
+    if (text.len > GEO_BYTES_MAX)
+        return fail(reader, "SEARCH_PARSE_ARGS Geo string cannot be longer than %d bytes", GEO_BYTES_MAX);
+    struct geohash_point point;
+    if (!search_value_to_point(search_value_of_string(text), &point))
+        return fail(reader, "SEARCH_PARSE_ARGS Invalid geo string");
+    if (!geohash_is_valid_point(point))
+        return fail(reader, "SEARCH_GEO_COORDINATES_INVALID Invalid geo coordinates: %f, %f", point.lon,
+                    point.lat);
+    return put_code(reader, geohash_encode(point));
+}
+
+static bool has_room(struct search_reader *reader, size_t bytes) {
+    return reader->values.len + bytes <= VALUES_BYTES_MAX ||
+           fail(reader, "SEARCH_LIMIT_OVER The indexed fields exceed %d bytes", VALUES_BYTES_MAX);
+}
+
+static bool put_string(struct search_reader *reader, const struct search_field *field, struct bytes text) {
+    struct search_input *input = &reader->inputs[field - reader->schema->fields];
+    double number;
+    if (!has_room(reader, text.len))
+        return false;
+    if ((field->flags & SEARCH_SORTABLE) && input->first.ptr == NULL)
+        input->first = text.len ? arena_copy(&reader->arena, text) : BYTES_LIT("");
+    switch (field->kind) {
+    case SEARCH_NUMERIC:
+        if (num_parse_double(text, &number))
+            return put_code(reader, search_reader_encode(number));
+        return fail(reader, "SEARCH_NUMERIC_VALUE_INVALID Invalid numeric value: '%.*s'",
+                    text.len < QUOTED_BYTES_MAX ? (int)text.len : QUOTED_BYTES_MAX, text.ptr);
+    case SEARCH_GEO: return put_point(reader, text);
+    case SEARCH_VECTOR:
+        if (text.len != field->vector.blob_bytes)
+            return fail(
+                reader,
+                "SEARCH_VECTOR_BLOB_SIZE_MISMATCH Could not add vector with blob size %zu (expected size %u)",
+                text.len, field->vector.blob_bytes);
+        break;
+    case SEARCH_TEXT:
+    case SEARCH_TAG: search_varint_put(&reader->values, text.len); break;
+    }
+    buf_put_bytes(&reader->values, text);
+    return true;
+}
+
+static bool put_component(struct search_reader *reader, const struct search_field *field,
+                          const struct json_value *value, size_t nth) {
+    return (json_value_is_number(value) &&
+            search_vectors_put_component(&field->vector, json_value_double(value), &reader->values)) ||
+           fail(reader, "SEARCH_VALUE_BAD Invalid vector element at index %zu", nth);
+}
+
+static bool begin_vector(struct search_reader *reader, const struct search_field *field, size_t count) {
+    if (count != field->vector.dimension)
+        return fail(reader, "SEARCH_VECTOR_LEN_BAD Invalid vector length. Expected %u, got %zu",
+                    field->vector.dimension, count);
+    reader->work += (int64_t)count * STEP_WORK;
+    return has_room(reader, field->vector.blob_bytes);
+}
+
+static bool put_vector(struct search_reader *reader, const struct search_field *field,
+                       const struct json_value *array) {
+    struct json_iter it;
+    bool is_valid = begin_vector(reader, field, json_value_count(array));
+    for (json_iter_init(&it, array, 0, NULL); is_valid && json_iter_next(&it);)
+        is_valid = put_component(reader, field, it.value, it.index);
+    return is_valid;
+}
+
+static const struct json_rule {
+    unsigned field_kinds;
+    const char *error;
+} json_rules[] = {
+    [JSON_BOOLEAN] = {1 << SEARCH_TAG, "Boolean type can represent only TAG field"},
+    [JSON_INTEGER] = {1 << SEARCH_NUMERIC, "Numeric type can represent only NUMERIC field"},
+    [JSON_DOUBLE] = {1 << SEARCH_NUMERIC, "Numeric type can represent only NUMERIC field"},
+    [JSON_STRING] = {1 << SEARCH_TEXT | 1 << SEARCH_TAG | 1 << SEARCH_GEO,
+                     "String type can represent only TEXT, TAG, GEO or GEOMETRY field"},
+    [JSON_ARRAY] = {1 << SEARCH_VECTOR, "Nested arrays can represent only VECTOR field"},
+    [JSON_OBJECT] = {0, "Object type cannot represent a field"},
+};
+
+static bool put_json(struct search_reader *reader, const struct search_field *field,
+                     const struct json_value *value) {
+    enum json_kind kind = json_value_kind(value);
+    reader->work += STEP_WORK;
+    if (kind == JSON_NULL)
+        return true;
+    if (!(json_rules[kind].field_kinds >> field->kind & 1))
+        return fail(reader, "SEARCH_JSON_TYPE_INVALID Invalid JSON type: %s", json_rules[kind].error);
+    if (kind == JSON_ARRAY)
+        return put_vector(reader, field, value);
+    if (json_value_is_number(value))
+        return has_room(reader, sizeof(uint64_t)) &&
+               put_code(reader, search_reader_encode(json_value_double(value)));
+    if (kind == JSON_BOOLEAN)
+        return put_string(reader, field, bytes_cstr(value->tag == JSON_TAG_TRUE ? "true" : "false"));
+    return put_string(reader, field, json_value_string(value));
+}
+
+static bool put_matches(struct search_reader *reader, const struct search_field *field,
+                        const struct json_matches *matches) {
+    const struct json_value *first = matches->at[0].value;
+    struct json_iter it;
+    bool is_valid = true;
+    if (field->kind == SEARCH_VECTOR && matches->count > 1 && json_value_is_number(first)) {
+        is_valid = begin_vector(reader, field, matches->count);
+        for (size_t i = 0; is_valid && i < matches->count; i++)
+            is_valid = put_component(reader, field, matches->at[i].value, i);
+        return is_valid;
+    }
+    bool is_list = matches->count == 1 && json_value_kind(first) == JSON_ARRAY;
+    if (is_list && field->kind == SEARCH_VECTOR)
+        is_list = !field->path->is_singular && json_value_find_index(first, 0, &it) &&
+                  !json_value_is_number(it.value);
+    if (is_list) {
+        for (json_iter_init(&it, first, 0, NULL); is_valid && json_iter_next(&it);)
+            is_valid = put_json(reader, field, it.value);
+        return is_valid;
+    }
+    for (size_t i = 0; is_valid && i < matches->count; i++)
+        is_valid = put_json(reader, field, matches->at[i].value);
+    return is_valid;
+}
+
+static bool read_field(struct search_reader *reader, struct search_document document, unsigned nth,
+                       struct json_matches *matches) {
+    const struct search_field *field = &reader->schema->fields[nth];
+    struct search_input *input = &reader->inputs[nth];
+    if (!reader->schema->is_json) {
+        struct hash_item item;
+        input->is_present = find_in_hash(reader, document, field->identifier, &item);
+        return !input->is_present || put_string(reader, field, item.value);
+    }
+    if (field->path == NULL)
+        return true;
+    if (!find_in_json(reader, document, field->path, matches))
+        return fail(reader, "SEARCH_LIMIT_OVER The path of a field takes too much work");
+    input->is_present = matches->count > 0;
+    return !input->is_present || put_matches(reader, field, matches);
+}
+
+/* ---- documents ---- */
+
+static struct search_value get_column(struct search_reader *reader, struct search_document document,
+                                      struct bytes name) {
+    const struct search_field *field = search_schema_find_field(reader->schema, name);
+    struct search_value value =
+        get(reader, document, field ? field : &(struct search_field){.identifier = name}, &reader->arena);
+    double number;
+    if (field != NULL && field->kind == SEARCH_NUMERIC && search_value_to_number(value, &number))
+        return search_value_of_number(number);
+    return value;
+}
+
+static bool passes_filter(struct search_reader *reader, struct bytes key, struct search_document document) {
+    const struct search_schema *schema = reader->schema;
+    struct search_value *row = arena_alloc(&reader->arena, schema->filter_name_count * sizeof *row);
+    for (unsigned i = 0; i < schema->filter_name_count; i++) {
+        struct bytes name = schema->filter_names[i];
+        row[i] = bytes_equal(name, BYTES_LIT("__key")) ? search_value_of_string(key)
+                                                       : get_column(reader, document, name);
+        reader->work += FIELD_WORK;
+    }
+    struct buf why = {0};
+    int64_t work_left = 0;
+    struct search_expr_context context = {
+        .row = row, .arena = &reader->arena, .work_left = &work_left, .why = &why};
+    struct search_value result;
+    bool passes = search_expr_evaluate(schema->filter, &context, &result) && search_value_is_true(result);
+    reader->work -= work_left;
+    buf_deinit(&why);
+    return passes;
+}
+
+static float read_score(struct search_reader *reader, struct search_document document) {
+    const struct search_field *field = &reader->schema->score_field;
+    double score;
+    if (field->identifier.len > 0 &&
+        search_value_to_number(get(reader, document, field, &reader->arena), &score) &&
+        fabs(score) <= FLT_MAX)
+        return (float)score;
+    return (float)reader->schema->score;
+}
+
+enum search_reading search_reader_read(struct search_reader *reader, struct bytes key,
+                                       struct search_document document) {
+    reader->due_ms = entry_has_expire(document.entry) ? entry_expire_ms(document.entry) : INT64_MAX;
+    if (reader->schema->filter != NULL && !passes_filter(reader, key, document))
+        return SEARCH_READ_FILTERED;
+    reader->score = read_score(reader, document);
+    struct json_matches matches = {0};
+    bool is_valid = true;
+    for (unsigned i = 0; is_valid && i < reader->schema->field_count; i++) {
+        struct search_input *input = &reader->inputs[i];
+        *input = (struct search_input){.from = reader->values.len};
+        is_valid = read_field(reader, document, i, &matches);
+        input->len = reader->values.len - input->from;
+        reader->work += FIELD_WORK + (int64_t)input->len / 4;
+    }
+    if (reader->schema->is_json)
+        json_matches_deinit(&matches);
+    return is_valid ? SEARCH_READ : SEARCH_READ_FAILED;
+}

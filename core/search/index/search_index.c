@@ -1,0 +1,253 @@
+/* search_index.c: the life of an index, and access to its documents. search_index_update.c changes them.
+ *
+ * The forward records (search_record.h) are the truth, and everything else is derived from them. So a removal is exact,
+ * and leaves nothing to collect later.
+ *
+ *   I1  There is one posting for each distinct term or value in a slot of an indexed field, for each absent slot with
+ *       INDEXMISSING and for each due time, and no other.
+ *   I2  A stem lists exactly the words that name it.
+ *   I3  `length` is the sum over all documents, and each byte counter that of its allocations. */
+#include "core/search/index/search_index_internal.h"
+#include "core/search/index/search_memory.h"
+
+enum { FREE_WORK = 150, FREQUENCY_MAX = 1 << 20, STEM_WEIGHT_DIVISOR = 5 };
+
+/* As in RediSearch, a weight counts in whole occurrences. */
+static uint32_t frequency_of(double weight) {
+    return weight >= FREQUENCY_MAX ? FREQUENCY_MAX : weight >= 1 ? (uint32_t)weight : 1;
+}
+
+static void init_field(struct search_index *index, unsigned nth) {
+    const struct search_field *definition = &index->schema->fields[nth];
+    struct search_index_field *field = &index->fields[nth];
+    switch (definition->kind) {
+    case SEARCH_TEXT:
+        field->terms = &index->words;
+        field->frequency = frequency_of(definition->weight);
+        if (!(definition->flags & SEARCH_NOSTEM))
+            field->stem_frequency = frequency_of(definition->weight / STEM_WEIGHT_DIVISOR);
+        break;
+    case SEARCH_TAG:
+        field->terms = arena_alloc(&index->arena, sizeof *field->terms);
+        search_terms_init(field->terms, keyhash_hash(bytes_of(&nth, sizeof nth), index->seed),
+                          &index->posting_bytes);
+        break;
+    case SEARCH_VECTOR:
+        field->vectors = search_vectors_new(&definition->vector, index->seed, &index->vector_bytes);
+        return;
+    case SEARCH_NUMERIC: return;
+    case SEARCH_GEO: break;
+    }
+    if (definition->flags & SEARCH_SORTABLE)
+        field->sort_slot = index->due_slot++;
+    if (field->terms != NULL)
+        field->digest_slot = index->due_slot++;
+}
+
+struct search_index *search_index_new(const struct search_schema *schema, uint64_t hash_seed) {
+    struct search_index *index = mem_zalloc(sizeof *index + schema->field_count * sizeof *index->fields);
+    index->schema = index->reader.schema = schema;
+    index->seed = hash_seed;
+    index->documents.bytes = &index->document_bytes;
+    index->stemmer = search_stemmer_new(schema->language);
+    index->due_slot = schema->field_count;
+    link_init_head(&index->watches);
+    search_terms_init(&index->words, hash_seed, &index->posting_bytes);
+    search_terms_init(&index->stems, keyhash_hash(BYTES_LIT("stems"), hash_seed), &index->posting_bytes);
+    for (unsigned i = 0; i < schema->field_count; i++)
+        init_field(index, i);
+    index->reader.inputs = arena_alloc(&index->arena, schema->field_count * sizeof(struct search_input));
+    index->old_slots = arena_alloc(&index->arena, (index->due_slot + 1) * sizeof(struct bytes));
+    index->new_slots = arena_alloc(&index->arena, (index->due_slot + 1) * sizeof(struct bytes));
+    return index;
+}
+
+static bool clear_field_step(struct search_index *index, struct search_index_field *field,
+                             int64_t *work_left) {
+    if (field->vectors != NULL && !search_vectors_free_step(field->vectors, work_left))
+        return false;
+    field->vectors = NULL;
+    return (field->terms == NULL || search_terms_clear_step(field->terms, work_left)) &&
+           search_postings_clear_step(&field->values, &index->posting_bytes, work_left) &&
+           search_postings_clear_step(&field->missing, &index->posting_bytes, work_left);
+}
+
+bool search_index_free_step(struct search_index *index, int64_t *work_left) {
+    must(link_is_empty(&index->watches));
+    for (unsigned i = 0; i < index->schema->field_count; i++)
+        if (!clear_field_step(index, &index->fields[i], work_left))
+            return false;
+    if (!search_terms_clear_step(&index->stems, work_left) ||
+        !search_postings_clear_step(&index->due, &index->posting_bytes, work_left))
+        return false;
+    while (index->documents.end > 0) {
+        struct search_record *record = search_index__record(index, index->documents.end - 1);
+        search_table_remove(&index->documents, index->documents.end - 1);
+        search_memory_free(&index->document_bytes, record);
+        if ((*work_left -= FREE_WORK) <= 0)
+            return false;
+    }
+    dcheck(index->document_bytes + index->posting_bytes == 0); /* I3 */
+    struct buf *bufs[] = {&index->error_key, &index->reader.error, &index->reader.values,
+                          &index->draft,     &index->slot,         &index->word};
+    for (size_t i = 0; i < COUNT_OF(bufs); i++)
+        buf_deinit(bufs[i]);
+    search_stemmer_free(index->stemmer);
+    arena_deinit(&index->reader.arena);
+    arena_deinit(&index->arena);
+    mem_free(index);
+    return true;
+}
+
+const struct search_schema *search_index_schema(const struct search_index *index) {
+    return index->schema;
+}
+
+bool search_index_has_work(const struct search_index *index) {
+    for (unsigned i = 0; i < index->schema->field_count; i++)
+        if (index->fields[i].vectors != NULL && search_vectors_has_work(index->fields[i].vectors))
+            return true;
+    return false;
+}
+
+bool search_index_work_step(struct search_index *index, int64_t *work_left) {
+    for (unsigned i = 0; i < index->schema->field_count; i++)
+        if (index->fields[i].vectors != NULL &&
+            !search_vectors_work_step(index->fields[i].vectors, work_left))
+            return false;
+    return true;
+}
+
+/* ---- documents ---- */
+
+struct search_record *search_index__find(const struct search_index *index, struct bytes key, uint64_t hash) {
+    struct hashtable_node *node = hashtable_find(&index->documents.by_hash, hash);
+    while (node != NULL && !bytes_equal_short(search_record_key((struct search_record *)node), key))
+        node = hashtable_find_next(node);
+    return (struct search_record *)node;
+}
+
+bool search_index_find_due(const struct search_index *index, int64_t now_ms, struct bytes *key_out) {
+    *key_out = BYTES_NONE;
+    if (index->due.count == 0)
+        return false;
+    struct search_posting first = search_postings_first(&index->due);
+    *key_out = search_index_key(index, first.number);
+    return (int64_t)first.value <= now_ms;
+}
+
+uint32_t search_index_number_end(const struct search_index *index) {
+    return index->documents.end;
+}
+
+struct bytes search_index_key(const struct search_index *index, uint32_t number) {
+    const struct search_record *record = search_index__record(index, number);
+    return record ? search_record_key(record) : BYTES_NONE;
+}
+
+struct search_value search_index_sort_value(const struct search_index *index, uint32_t number,
+                                            unsigned field) {
+    const struct search_record *record = search_index__record(index, number);
+    unsigned sort_slot = index->fields[field].sort_slot;
+    struct bytes slot = search_record_slot(record, sort_slot ? sort_slot : field);
+    if (sort_slot != 0 && slot.ptr != NULL)
+        return search_value_of_string(slot);
+    if (slot.len > 0)
+        return search_value_of_number(search_reader_decode(search_record_take_value(&slot)));
+    return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+}
+
+void search_index_visit_tags(const struct search_index *index, uint32_t number, unsigned field,
+                             void (*visit)(void *ctx, struct bytes tag), void *ctx) {
+    struct bytes slot = search_record_slot(search_index__record(index, number), field);
+    for (uint32_t tag; search_record_take_term(&slot, &tag);)
+        visit(ctx, search_term_text(search_terms_at(index->fields[field].terms, tag)));
+}
+
+/* ---- inspection ---- */
+
+size_t search_index_bytes(const struct search_index *index) {
+    size_t scratch = index->error_key.cap + index->reader.error.cap + index->reader.values.cap +
+                     index->reader.arena.bytes + index->draft.cap + index->slot.cap + index->word.cap;
+    return mem_usable(index) + index->arena.bytes + scratch + index->document_bytes + index->posting_bytes +
+           index->vector_bytes;
+}
+
+struct search_index_info search_index_info(const struct search_index *index) {
+    struct search_index_info info = {
+        .documents = index->documents.by_hash.count,
+        .terms = index->words.table.by_hash.count + index->stems.table.by_hash.count,
+        .postings = index->posting_count - index->due.count,
+        .failures = index->failures,
+        .document_bytes = index->document_bytes - index->sort_bytes,
+        .posting_bytes = index->posting_bytes,
+        .sort_bytes = index->sort_bytes,
+        .vector_bytes = index->vector_bytes,
+        .last_error = buf_bytes(&index->reader.error),
+        .last_error_key = buf_bytes(&index->error_key),
+    };
+    for (unsigned i = 0; i < index->schema->field_count; i++)
+        if (index->fields[i].vectors != NULL)
+            info.unlinked_vectors += search_vectors_unlinked_count(index->fields[i].vectors);
+    return info;
+}
+
+static void check_posting(const struct search_postings *set, uint64_t value, uint32_t number) {
+    struct search_posting found[SEARCH_POSTINGS_READ_MAX];
+    must(search_postings_read(set, &(struct search_posting){value, number}, found) > 0);
+    must(found[0].value == value && found[0].number == number);
+}
+
+/* I1 and I2, from the side of the record. */
+static void check_slot(const struct search_index *index, const struct search_record *record, unsigned nth) {
+    const struct search_index_field *field = &index->fields[nth];
+    unsigned flags = index->schema->fields[nth].flags;
+    struct bytes slot = search_record_slot(record, nth);
+    if (slot.ptr == NULL && (flags & SEARCH_INDEXMISSING))
+        check_posting(&field->missing, 0, record->number);
+    for (uint32_t number; field->terms != NULL && search_record_take_term(&slot, &number);) {
+        const struct search_term *term = search_terms_at(field->terms, number);
+        const struct search_list *list = &term->list;
+        while (list->field != nth)
+            list = list->next;
+        check_posting(&list->postings, 0, record->number);
+        must(term->document_count >= list->postings.count);
+        must(term->list.next != NULL || term->document_count == list->postings.count);
+        if (term->stem != SEARCH_NO_STEM)
+            check_posting(&search_terms_at(&index->stems, term->stem)->list.postings, 0, number);
+    }
+    while (slot.len > 0 && !(flags & SEARCH_NOINDEX))
+        check_posting(&field->values, search_record_take_value(&slot), record->number);
+}
+
+void search_index_check(const struct search_index *index) {
+    uint64_t postings = index->due.count;
+    uint64_t length = 0;
+    size_t bytes = search_postings_check(&index->due) + search_terms_check(&index->words, &postings) +
+                   search_terms_check(&index->stems, &(uint64_t){0});
+    for (unsigned i = 0; i < index->schema->field_count; i++) {
+        const struct search_index_field *field = &index->fields[i];
+        bytes += search_postings_check(&field->values) + search_postings_check(&field->missing);
+        postings += field->values.count;
+        if (index->schema->fields[i].kind == SEARCH_TAG)
+            bytes += search_terms_check(field->terms, &postings);
+        if (field->vectors != NULL)
+            search_vectors_check(field->vectors);
+    }
+    for (uint32_t number = 0; number < index->documents.end; number++) {
+        const struct search_record *record = search_index__record(index, number);
+        if (record == NULL)
+            continue;
+        must(record->number == number);
+        length += record->length;
+        for (unsigned i = 0; i < index->schema->field_count; i++)
+            check_slot(index, record, i);
+        struct bytes due = search_record_slot(record, index->due_slot);
+        if (due.len > 0)
+            check_posting(&index->due, search_record_take_value(&due), number);
+    }
+    must(postings == index->posting_count);
+    must(length == index->length); /* I3 */
+    must(bytes == index->posting_bytes);
+    must(search_table_check(&index->documents) == index->document_bytes);
+}

@@ -1,0 +1,266 @@
+/* search_match.c: runs a query on an index that changes meanwhile.
+ *
+ * The query is planned (search_match_plan.c), and its matches are collected in a bitmap (search_match_collect.c). They
+ * are then returned in the order of their numbers, or of their distances, and scored by their records
+ * (search_match_record.c). Nothing is locked or pinned, and nothing starts again after a write. The index only tells the
+ * matcher which documents have changed.
+ *
+ *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a term
+ *       is freed or created meanwhile, only changed documents have its number.
+ *   I2  A changed document is a candidate whatever `found` says, and is tested by the text of its terms when its turn
+ *       comes.
+ *   I3  A document that is added after the start is skipped, so that no key is returned twice and the work is finite. */
+#include "core/search/index/search_match_internal.h"
+#include "core/search/index/search_memory.h"
+
+#include <math.h>
+
+enum { HIT_WORK = 20, FILTER_WORK = 50, PAGE_WORK = 150 };
+
+struct search_match *search_match_new(struct search_index *index,
+                                      const struct search_match_options *options) {
+    struct search_match *match = mem_zalloc(sizeof *match);
+    const struct search_query *query = options->query;
+    match->index = index;
+    match->options = *options;
+    match->found.bytes = match->watch.changed.bytes = match->watch.added.bytes = &match->bitmap_bytes;
+    match->is_scanned = arena_zalloc(&match->arena, index->schema->field_count * sizeof *match->is_scanned);
+    match->slots = arena_alloc(&match->arena, index->schema->field_count * sizeof *match->slots);
+    match->distances = arena_alloc(&match->arena, query->vector_count * sizeof *match->distances);
+    match->probes = arena_zalloc(&match->arena, query->vector_count * sizeof *match->probes);
+    return match;
+}
+
+void search_match_free(struct search_match *match) {
+    if (match == NULL)
+        return;
+    link_remove(&match->watch.link);
+    for (unsigned i = 0; i < match->options.query->vector_count && match->probes[i] != NULL; i++)
+        search_probe_free(match->probes[i]);
+    for (unsigned i = 0; match->frames != NULL && i < match->depth; i++) {
+        search_bitmap_clear(&match->frames[i].current);
+        search_bitmap_clear(&match->frames[i].next);
+    }
+    for (struct search_clause *clause = match->keys; clause != NULL; clause = clause->next_keys)
+        search_bitmap_clear(&clause->keys);
+    search_bitmap_clear(&match->found);
+    search_bitmap_clear(&match->watch.changed);
+    search_bitmap_clear(&match->watch.added);
+    struct buf *bufs[] = {&match->expansions, &match->resume, &match->always, &match->occurrences,
+                          &match->chains};
+    for (size_t i = 0; i < COUNT_OF(bufs); i++)
+        buf_deinit(bufs[i]);
+    if (match->stemmer != NULL)
+        search_stemmer_free(match->stemmer);
+    search_statistics_free(match->own);
+    hashtable_deinit(&match->leaves);
+    arena_deinit(&match->arena);
+    mem_free(match);
+}
+
+size_t search_match_bytes(const struct search_match *match) {
+    size_t bytes = sizeof *match + match->arena.bytes + match->bitmap_bytes +
+                   hashtable_bytes(&match->leaves) + match->expansions.cap + match->resume.cap +
+                   match->always.cap + match->occurrences.cap + match->chains.cap;
+    if (match->own != NULL)
+        bytes += sizeof *match->own + match->own->arena.bytes + hashtable_bytes(&match->own->terms);
+    for (unsigned i = 0; i < match->options.query->vector_count && match->probes[i] != NULL; i++)
+        bytes += search_probe_bytes(match->probes[i]);
+    return bytes;
+}
+
+/* ---- preparing ---- */
+
+static bool is_plain_knn(const struct search_match *match) {
+    return match->options.query->has_knn && match->options.query->root->kind == SEARCH_NODE_ALL;
+}
+
+static double average(uint64_t length, uint64_t documents) {
+    return documents ? (double)length / (double)documents : 0;
+}
+
+/* False if the default scorer gives every match of the node 0. */
+static bool has_terms(const struct search_node *node) {
+    for (const struct search_node *child = node->first_child; child != NULL && node->kind != SEARCH_NODE_NOT;
+         child = child->next_sibling)
+        if (has_terms(child))
+            return true;
+    return node->kind == SEARCH_NODE_WORD || node->kind == SEARCH_NODE_TAG || node->kind == SEARCH_NODE_ALL;
+}
+
+static void begin(struct search_match *match) {
+    struct search_index *index = match->index;
+    const struct search_query *query = match->options.query;
+    const struct search_scorer *scorer = match->options.scorer;
+    match->watch.end = index->documents.end;
+    link_push_back(&index->watches, &match->watch.link);
+    match->average_length = average(index->length, index->documents.by_hash.count);
+    for (unsigned i = 0; i < query->vector_count; i++)
+        match->probes[i] =
+            search_probe_new(index->fields[query->vectors[i].field].vectors, &query->vectors[i]);
+    if (scorer == NULL || scorer->term == NULL)
+        return;
+    if (is_plain_knn(match) || (!(scorer->flags & SEARCH_SCORER_COUNTS_FILTERS) && !has_terms(query->root))) {
+        match->options.scorer = NULL;
+    } else if (scorer->idf != NULL) {
+        match->statistics = match->own = mem_zalloc(sizeof *match->own);
+        match->own->documents = index->documents.by_hash.count;
+        match->own->length = index->length;
+    }
+}
+
+bool search_match_prepare(struct search_match *match, int64_t *work_left) {
+    if (match->phase != SEARCH_PREPARING)
+        return true;
+    if (!link_is_linked(&match->watch.link))
+        begin(match);
+    if (!search_match__plan(match, work_left) && !match->has_failed)
+        return false;
+    match->active = arena_alloc(&match->arena, match->always.len);
+    match->frames = arena_alloc(&match->arena, match->depth * sizeof *match->frames);
+    for (unsigned i = 0; i < match->depth; i++)
+        match->frames[i] =
+            (struct search_frame){.current.bytes = &match->bitmap_bytes, .next.bytes = &match->bitmap_bytes};
+    match->phase = is_plain_knn(match) ? SEARCH_FILTERING : SEARCH_COLLECTING;
+    return true;
+}
+
+struct search_statistics *search_match_statistics(struct search_match *match) {
+    struct search_statistics *own = match->own;
+    match->statistics = match->own = NULL;
+    return own;
+}
+
+bool search_match_needs_statistics(const struct search_match *match) {
+    return match->options.scorer != NULL && match->options.scorer->idf != NULL;
+}
+
+void search_match_use_statistics(struct search_match *match, const struct search_statistics *sum) {
+    match->statistics = sum;
+    match->average_length = average(sum->length, sum->documents);
+}
+
+/* ---- hits ---- */
+
+static inline bool make_hit(struct search_match *match, uint32_t number, int64_t *work_left,
+                            struct search_hit *hit_out) {
+    const struct search_query *query = match->options.query;
+    const struct search_key_filter *filter = &match->options.filter;
+    const struct search_record *record = search_index__record(match->index, number);
+    *work_left -= HIT_WORK + (filter->accepts ? FILTER_WORK : 0);
+    if (UNLIKELY(search_bitmap_has(&match->watch.changed, number)) &&
+        (record == NULL || search_bitmap_has(&match->watch.added, number) || /* I3 */
+         !search_match__test(match, &match->root, record, work_left)))       /* I2 */
+        return false;
+    if (filter->accepts != NULL && !filter->accepts(filter->ctx, search_record_key(record)))
+        return false;
+    for (unsigned i = 0; i < query->vector_count - query->has_knn; i++) {
+        double distance = search_probe_distance(match->probes[i], number, work_left);
+        match->distances[i] = distance <= query->vectors[i].radius ? distance : NAN;
+    }
+    double score = match->options.scorer ? search_match__score(match, record, work_left) : 0;
+    *hit_out = (struct search_hit){.number = number, .score = score, .distances = match->distances};
+    return !match->has_failed;
+}
+
+static enum search_match_result next_by_number(struct search_match *match, int64_t *work_left,
+                                               struct search_hit *hit_out) {
+    do {
+        uint64_t bits = search_bitmap_word(&match->found, match->cursor / 64) >> match->cursor % 64;
+        uint32_t number = bits ? match->cursor + (uint32_t)__builtin_ctzll(bits)
+                               : search_bitmap_next(&match->found, match->cursor);
+        if (number >= match->watch.end)
+            return SEARCH_MATCH_END;
+        if (number >= match->prefetched)
+            match->prefetched = search_match__prefetch(match, &match->found, number);
+        match->cursor = number + 1;
+        if (make_hit(match, number, work_left, hit_out))
+            return SEARCH_MATCH_HIT;
+    } while (*work_left > 0);
+    return SEARCH_MATCH_PAUSED;
+}
+
+static enum search_match_result next_by_distance(struct search_match *match, int64_t *work_left,
+                                                 struct search_hit *hit_out) {
+    unsigned knn = match->options.query->vector_count - 1;
+    if (match->hit_count == match->options.query->vectors[knn].count)
+        return SEARCH_MATCH_END;
+    do {
+        struct search_neighbor neighbor;
+        enum search_knn_result result = search_probe_next(match->probes[knn], work_left, &neighbor);
+        if (result != SEARCH_KNN_FOUND)
+            return result == SEARCH_KNN_END ? SEARCH_MATCH_END : SEARCH_MATCH_PAUSED;
+        match->distances[knn] = neighbor.distance;
+        if (make_hit(match, neighbor.number, work_left, hit_out)) {
+            match->hit_count++;
+            return SEARCH_MATCH_HIT;
+        }
+    } while (*work_left > 0);
+    return SEARCH_MATCH_PAUSED;
+}
+
+/* Adds the changed documents to `found` (I2), and for KNN copies that to one array. A document that changes only later
+ * and is not in `found` has not matched throughout. */
+static bool complete_candidates(struct search_match *match, int64_t *work_left) {
+    uint32_t page_count = (match->watch.end + SEARCH_BITMAP_PAGE_BITS - 1) / SEARCH_BITMAP_PAGE_BITS;
+    if (match->options.query->has_knn && match->knn_filter == NULL)
+        match->knn_filter = arena_alloc(&match->arena, (size_t)page_count * SEARCH_BITMAP_PAGE_BITS / 8);
+    while (match->cursor < page_count) {
+        uint32_t page = match->cursor++;
+        uint32_t first = page * SEARCH_BITMAP_PAGE_WORDS;
+        const uint64_t *changed = search_bitmap_page(&match->watch.changed, page);
+        for (uint32_t i = 0; changed != NULL && i < SEARCH_BITMAP_PAGE_WORDS; i++)
+            search_bitmap_put_word(&match->found, first + i, changed[i]);
+        const uint64_t *found = search_bitmap_page(&match->found, page);
+        for (uint32_t i = 0; match->knn_filter != NULL && i < SEARCH_BITMAP_PAGE_WORDS; i++)
+            match->knn_filter[first + i] = found ? found[i] : 0;
+        if ((changed != NULL || match->knn_filter != NULL) && (*work_left -= PAGE_WORK) <= 0)
+            return false;
+    }
+    match->cursor = 0;
+    return true;
+}
+
+static struct bytes key_of(const void *index, uint32_t number) {
+    return search_index_key(index, number);
+}
+
+ATTR_NOINLINE static bool find_candidates(struct search_match *match, int64_t *work_left) {
+    const struct search_query *query = match->options.query;
+    must(match->phase != SEARCH_PREPARING);
+    must(match->statistics != NULL || !search_match_needs_statistics(match));
+    if (match->phase == SEARCH_COLLECTING && !search_match__collect(match, work_left))
+        return false;
+    match->phase = SEARCH_FILTERING;
+    if (!is_plain_knn(match) && !complete_candidates(match, work_left))
+        return false;
+    if (query->has_knn) {
+        struct search_knn_options options = {
+            .filter = match->knn_filter,
+            .number_end = match->watch.end,
+            .filter_count =
+                match->knn_filter ? match->found.count : (uint32_t)match->index->documents.by_hash.count,
+            .key_of = key_of,
+            .ctx = match->index,
+        };
+        search_probe_begin_knn(match->probes[query->vector_count - 1], &options);
+    }
+    match->phase = SEARCH_YIELDING;
+    return true;
+}
+
+enum search_match_result search_match_next(struct search_match *match, int64_t *work_left,
+                                           struct search_hit *hit_out) {
+    if (match->has_failed)
+        return SEARCH_MATCH_END;
+    if (match->phase != SEARCH_YIELDING && !find_candidates(match, work_left))
+        return SEARCH_MATCH_PAUSED;
+    return match->options.query->has_knn ? next_by_distance(match, work_left, hit_out)
+                                         : next_by_number(match, work_left, hit_out);
+}
+
+bool search_match_has_failed(const struct search_match *match, struct buf *why) {
+    if (match->has_failed)
+        BUF_PUT_LIT(why, "SEARCH_LIMIT_OVER The query takes too much work for one document");
+    return match->has_failed;
+}

@@ -1,0 +1,242 @@
+/* search_match_collect.c: finds the matches of a query as a bitmap, one clause at a time.
+ *
+ * Collecting a clause adds its matches *within* a set to another set. An intersection starts with its rarest child and
+ * hands the result to the next. Where that leaves few documents, their records are tested instead of reading postings,
+ * so a unique tag beside a wide range costs one test.
+ *
+ * Every function returns true when it is done, and otherwise leaves its progress in the frame of its level. Frames hold
+ * numbers and no pointers into the index. */
+#include "core/search/index/search_match_internal.h"
+
+enum { PAGE_WORK = 400, PREFETCH_COUNT = 16, PREFETCH_BYTES = 128, WORD_WORK = 4 };
+
+struct task {
+    struct search_match *match;
+    struct search_clause *clause;
+    struct search_frame *frame;
+    const struct search_bitmap *within; /* NULL: all documents */
+    struct search_bitmap *into;
+    int64_t *work_left;
+};
+
+static bool collect(const struct task *task);
+
+/* ---- postings ---- */
+
+/* Reads from the frame's cursor on, while the values are below `end`. */
+static bool collect_postings(const struct task *task, const struct search_postings *set, uint64_t end) {
+    struct search_posting postings[SEARCH_POSTINGS_READ_MAX];
+    const struct search_bitmap *within = task->within;
+    const struct geohash_shape *circle =
+        task->clause->kind == SEARCH_NODE_GEO ? &task->clause->node->circle : NULL;
+    uint32_t number_end = task->match->watch.end;
+    for (size_t count, reads = 0; (count = search_postings_read(set, &task->frame->cursor, postings)) > 0;) {
+        *task->work_left -=
+            SEARCH_LIST_WORK + (int64_t)count * (circle ? SEARCH_POINT_WORK : SEARCH_POSTING_WORK);
+        for (size_t i = 0; i < count; i++) {
+            uint32_t number = postings[i].number;
+            double distance;
+            if (postings[i].value >= end)
+                return true;
+            if ((within ? search_bitmap_has(within, number) : number < number_end) &&
+                (circle == NULL || geohash_is_inside(circle, geohash_decode(postings[i].value), &distance)))
+                search_bitmap_put(task->into, number);
+        }
+        if (reads++ > 0 &&
+            *task->work_left <= 0) /* the second read sees the end of a set that keeps growing */
+            return false;
+    }
+    return true;
+}
+
+static bool collect_leaf(const struct task *task) {
+    struct search_match *match = task->match;
+    struct search_frame *frame = task->frame;
+    const struct search_leaf *leaf = &task->clause->leaf;
+    const struct search_terms *terms =
+        task->clause->kind == SEARCH_NODE_TAG ? leaf->terms : &match->index->words;
+    const uint32_t *expansions = (const void *)match->expansions.ptr;
+    while (frame->part < leaf->count) {
+        const struct search_term *term = search_terms_at(terms, expansions[leaf->first + frame->part]);
+        for (const struct search_list *list = term ? &term->list : NULL; list != NULL; list = list->next) {
+            if (list->field < frame->field || !search_match__has_field(match, task->clause, list->field))
+                continue;
+            if (list->field > frame->field)
+                frame->cursor.number = 0;
+            frame->field = list->field;
+            if (!collect_postings(task, &list->postings, 1))
+                return false;
+        }
+        frame->part++;
+        frame->field = frame->cursor.number = 0;
+        if ((*task->work_left -= SEARCH_LIST_WORK) <= 0)
+            return false;
+    }
+    return true;
+}
+
+static bool collect_ranges(const struct task *task) {
+    struct search_frame *frame = task->frame;
+    for (; frame->part < task->clause->range_count; frame->part++) {
+        struct geohash_range range = task->clause->ranges[frame->part];
+        if (frame->cursor.value < range.from)
+            frame->cursor.value = range.from;
+        if (!collect_postings(task, task->clause->postings, range.to))
+            return false;
+        frame->cursor = (struct search_posting){0};
+    }
+    return true;
+}
+
+/* ---- records ---- */
+
+uint32_t search_match__prefetch(const struct search_match *match, const struct search_bitmap *numbers,
+                                uint32_t from) {
+    for (unsigned count = 0; count < PREFETCH_COUNT; from = (from | 63) + 1) {
+        from = search_bitmap_next(numbers, from);
+        if (from == SEARCH_BITMAP_END)
+            break;
+        for (uint64_t bits = search_bitmap_word(numbers, from / 64) >> from % 64; bits != 0;
+             bits &= bits - 1, count++) {
+            const struct search_record *record =
+                search_index__record(match->index, from + (uint32_t)__builtin_ctzll(bits));
+            if (record != NULL)
+                prefetch_lines(&record->length, match->word_filter ? PREFETCH_BYTES : PREFETCH_BYTES / 4);
+        }
+    }
+    return from;
+}
+
+static bool test_each(const struct task *task, const struct search_bitmap *candidates) {
+    uint32_t prefetched = 0;
+    for (uint32_t number;
+         (number = search_bitmap_next(candidates, task->frame->number)) != SEARCH_BITMAP_END;) {
+        if (number >= prefetched)
+            prefetched = search_match__prefetch(task->match, candidates, number);
+        const struct search_record *record = search_index__record(task->match->index, number);
+        if (record != NULL && search_match__test(task->match, task->clause, record, task->work_left))
+            search_bitmap_put(task->into, number);
+        task->frame->number = number + 1;
+        if ((*task->work_left -= SEARCH_CLAUSE_WORK) <= 0)
+            return false;
+    }
+    return true;
+}
+
+static bool is_testing_cheaper(const struct task *task) {
+    const struct search_clause *clause = task->clause;
+    double work = SEARCH_RECORD_WORK + (double)clause->test_work;
+    if (clause->has_leaf && task->match->word_filter != NULL)
+        work += task->match->average_length * WORD_WORK;
+    return task->within != NULL && task->within->count * work <= (double)clause->collect_work;
+}
+
+/* ---- bitmaps ---- */
+
+static uint64_t mask_of(const struct task *task, uint32_t word) {
+    if (task->clause->kind == SEARCH_NODE_VECTOR_RANGE)
+        return search_probe_range_candidates(task->match->probes[task->clause->node->vector], word);
+    if (task->clause->kind == SEARCH_NODE_KEYS)
+        return search_bitmap_word(&task->clause->keys, word);
+    return ~search_bitmap_word(&task->frame->current, word);
+}
+
+/* Adds the documents of mask_of. */
+static bool collect_masked(const struct task *task, struct search_bitmap *into) {
+    const struct search_bitmap *bound =
+        task->clause->kind == SEARCH_NODE_KEYS ? &task->clause->keys : task->within;
+    while (task->frame->page * SEARCH_BITMAP_PAGE_BITS < task->match->watch.end) {
+        uint32_t page = task->frame->page++;
+        if (bound != NULL && search_bitmap_page(bound, page) == NULL)
+            continue;
+        for (uint32_t word = page * SEARCH_BITMAP_PAGE_WORDS; word < (page + 1) * SEARCH_BITMAP_PAGE_WORDS;
+             word++) {
+            uint64_t bits = task->within ? search_bitmap_word(task->within, word)
+                                         : search_table_used(&task->match->index->documents, word);
+            search_bitmap_put_word(into, word, bits ? bits & mask_of(task, word) : 0);
+        }
+        if ((*task->work_left -= PAGE_WORK) <= 0)
+            return false;
+    }
+    return true;
+}
+
+static bool collect_vector_range(const struct task *task) {
+    if (task->frame->part == 0 &&
+        !search_probe_prepare_range(task->match->probes[task->clause->node->vector], task->work_left))
+        return false;
+    task->frame->part = 1;
+    return collect_masked(task, &task->frame->current) && test_each(task, &task->frame->current);
+}
+
+/* ---- the tree ---- */
+
+static bool collect_child(const struct task *task, size_t nth, const struct search_bitmap *within,
+                          struct search_bitmap *into) {
+    bool is_done = collect(&(struct task){task->match, &task->clause->children[nth], task->frame + 1, within,
+                                          into, task->work_left});
+    task->frame->part += is_done;
+    return is_done;
+}
+
+static bool collect_union(const struct task *task, struct search_bitmap *into) {
+    while (task->frame->part < task->clause->child_count)
+        if (!collect_child(task, task->frame->part, task->within, into) || *task->work_left <= 0)
+            return false;
+    return true;
+}
+
+static bool collect_intersection(const struct task *task) {
+    const struct search_clause *clause = task->clause;
+    struct search_frame *frame = task->frame;
+    while (frame->part < clause->child_count) {
+        size_t part = frame->part;
+        size_t nth = part == 0 ? clause->rarest : part - (part <= clause->rarest);
+        bool is_final = part + 1 == clause->child_count && !clause->is_phrase;
+        if (!collect_child(task, nth, part == 0 ? task->within : &frame->current,
+                           is_final ? task->into : &frame->next))
+            return false;
+        search_bitmap_clear(&frame->current);
+        frame->current = frame->next;
+        frame->next = (struct search_bitmap){.bytes = frame->current.bytes};
+        if (frame->current.count == 0)
+            return true;
+        if (*task->work_left <= 0)
+            return false;
+    }
+    return test_each(task, &frame->current);
+}
+
+static bool collect_by_kind(const struct task *task) {
+    switch (task->clause->kind) {
+    case SEARCH_NODE_NONE: break;
+    case SEARCH_NODE_ALL:
+    case SEARCH_NODE_OPTIONAL:
+    case SEARCH_NODE_KEYS: return collect_masked(task, task->into);
+    case SEARCH_NODE_AND: return collect_intersection(task);
+    case SEARCH_NODE_OR: return collect_union(task, task->into);
+    case SEARCH_NODE_NOT:
+        return collect_union(task, &task->frame->current) && collect_masked(task, task->into);
+    case SEARCH_NODE_WORD:
+    case SEARCH_NODE_TAG: return collect_leaf(task);
+    case SEARCH_NODE_RANGE:
+    case SEARCH_NODE_GEO:
+    case SEARCH_NODE_MISSING: return collect_ranges(task);
+    case SEARCH_NODE_VECTOR_RANGE: return collect_vector_range(task);
+    }
+    return true;
+}
+
+static bool collect(const struct task *task) {
+    struct search_frame *frame = task->frame;
+    if (!(is_testing_cheaper(task) ? test_each(task, task->within) : collect_by_kind(task)))
+        return false;
+    *task->work_left -= SEARCH_LIST_WORK + task->match->watch.end / SEARCH_BITMAP_PAGE_BITS;
+    search_bitmap_clear(&frame->current);
+    *frame = (struct search_frame){.current = frame->current, .next = frame->next};
+    return true;
+}
+
+bool search_match__collect(struct search_match *match, int64_t *work_left) {
+    return collect(&(struct task){match, &match->root, match->frames, NULL, &match->found, work_left});
+}

@@ -1,0 +1,131 @@
+/* search_match_phrase.c: the positions of a query's words in one document.
+ *
+ * Positions run on through all TEXT fields in the order of the schema, as in RediSearch. A child of a phrase stands at
+ * each word that it has matched; a child without words, such as a tag, is ignored. The slop of a choice of one position
+ * for each child is the number of other positions between the first and the last. The occurrences are in ascending
+ * order, and one pass keeps the latest, and so the best, choice that ends at each. */
+#include "core/search/index/search_match_internal.h"
+
+#include <math.h>
+
+/* The state of one child. Positions begin at 1, so 0 means none. */
+struct chain {
+    int64_t position;      /* its latest */
+    int64_t start;         /* of the latest ordered choice that ends there */
+    int64_t earlier_start; /* the same for its position before */
+    int64_t gap;           /* the least distance to the child before */
+};
+
+struct walk {
+    struct search_match *match;
+    const struct search_clause *clause;
+    size_t offset;
+    /* the current occurrence */
+    struct search_clause *child;
+    int64_t position;
+};
+
+/* Moves to the next occurrence that is part of a child's match. */
+static inline bool walk_next(struct walk *walk) {
+    struct search_match *match = walk->match;
+    while (walk->offset < match->occurrences.len) {
+        const struct search_occurrence *occurrence = (const void *)(match->occurrences.ptr + walk->offset);
+        walk->offset += sizeof *occurrence;
+        for (struct search_clause *at = occurrence->clause; at != NULL; at = at->parent) {
+            if (!search_match__spend(match, SEARCH_POSTING_WORK))
+                return false;
+            if (at->matched_visit != match->visit)
+                break;
+            if (at->parent == walk->clause) {
+                walk->child = at;
+                walk->position = occurrence->position;
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Ranks the children that have words, and gives each a zeroed chain. */
+static struct chain *rank_children(struct search_match *match, struct search_clause *clause,
+                                   uint32_t *count_out) {
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < clause->child_count; i++)
+        clause->children[i].rank = 0;
+    for (struct walk walk = {.match = match, .clause = clause}; walk_next(&walk);)
+        walk.child->rank = 1;
+    for (uint32_t i = 0; i < clause->child_count; i++)
+        if (clause->children[i].rank != 0)
+            clause->children[i].rank = count++;
+    match->work += (int64_t)clause->child_count * SEARCH_POSTING_WORK;
+    *count_out = count;
+    size_t bytes = (count + 1) * sizeof(struct chain);
+    return memset(buf_room(&match->chains, bytes), 0, bytes);
+}
+
+static bool is_in_order(struct walk walk, struct chain *chains, uint32_t count, int64_t span_max) {
+    while (walk_next(&walk)) {
+        struct chain *chain = &chains[walk.child->rank];
+        if (chain->position == walk.position)
+            continue;
+        chain->earlier_start = chain->start;
+        chain->position = chain->start = walk.position;
+        if (chain > chains)
+            chain->start = chain[-1].position < walk.position ? chain[-1].start : chain[-1].earlier_start;
+        if (chain == &chains[count - 1] && chain->start > 0 && walk.position - chain->start <= span_max)
+            return true;
+    }
+    return false;
+}
+
+/* Children may share a position, but not all of them. */
+static bool is_close(struct walk walk, struct chain *chains, uint32_t count, int64_t span_max) {
+    int64_t latest = 0;
+    int64_t earlier = 0;
+    while (walk_next(&walk) && search_match__spend(walk.match, count)) {
+        if (walk.position > latest)
+            earlier = latest;
+        latest = chains[walk.child->rank].position = walk.position;
+        int64_t start = earlier;
+        for (uint32_t i = 0; i < count; i++)
+            start = chains[i].position < start ? chains[i].position : start;
+        if (start > 0 && latest - start <= span_max)
+            return true;
+    }
+    return false;
+}
+
+bool search_match__is_phrase(struct search_match *match, struct search_clause *clause) {
+    uint32_t count;
+    struct chain *chains = rank_children(match, clause, &count);
+    int64_t slop = clause->node->phrase.slop;
+    struct walk walk = {.match = match, .clause = clause};
+    return count < 2 || (clause->node->phrase.is_in_order ? is_in_order : is_close)(
+                            walk, chains, count, slop < 0 ? INT64_MAX : slop + count - 1);
+}
+
+/* The Euclidean norm of the gaps between neighbouring children, rounded down. Without gaps, their number less one. */
+double search_match__distance(struct search_match *match, struct search_clause *clause) {
+    if (clause->kind != SEARCH_NODE_AND && clause->kind != SEARCH_NODE_OR)
+        return 1;
+    uint32_t count;
+    struct chain *chains = rank_children(match, clause, &count);
+    for (uint32_t i = 1; i < count; i++)
+        chains[i].gap = INT64_MAX;
+    for (struct walk walk = {.match = match, .clause = clause}; walk_next(&walk);) {
+        uint32_t rank = walk.child->rank;
+        chains[rank].position = walk.position;
+        for (uint32_t i = rank ? rank : 1; i <= rank + 1 && i < count; i++) {
+            int64_t other = chains[i == rank ? i - 1 : i].position;
+            if (other > 0 && walk.position - other < chains[i].gap)
+                chains[i].gap = walk.position - other;
+        }
+    }
+    double squares = 0;
+    double matched = 0;
+    for (uint32_t i = 1; i < count; i++)
+        squares += (double)chains[i].gap * (double)chains[i].gap;
+    for (uint32_t i = 0; i < clause->child_count; i++)
+        matched += clause->children[i].matched_visit == match->visit;
+    return squares > 0 ? floor(sqrt(squares)) : fmax(matched - 1, 1);
+}

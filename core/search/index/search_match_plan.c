@@ -1,0 +1,345 @@
+/* search_match_plan.c: turns the nodes of a query into clauses: finds their terms, and estimates their cost.
+ *
+ * The tree is walked depth first. Each clause remembers how far it is, so a step resumes by descending again. */
+#include "core/ds/glob.h"
+#include "core/search/index/search_match_internal.h"
+
+#include <math.h>
+
+enum {
+    CLAUSE_WORK = 200,
+    STEM_WORK = 1000,
+    RANGE_WORK = 1000,
+    TERM_WORK = 50,
+    STEP_TERMS_MIN = 16,
+    GLOB_STEP_WORK = 3,
+    GRAPH_DISTANCES = 2000, /* that a search of the graph computes, roughly */
+};
+
+static void read_field(struct search_match *match, unsigned field) {
+    if (field >= match->slot_count)
+        match->slot_count = field + 1;
+}
+
+/* ---- leaves ---- */
+
+static void read_words(struct search_match *match) {
+    match->word_filter = arena_zalloc(&match->arena, SEARCH_WORD_FILTER_BITS / 8);
+    match->word_filter[0] = 1; /* the code between values */
+    for (unsigned i = 0; i < match->index->schema->field_count; i++) {
+        if (match->index->fields[i].terms == &match->index->words) {
+            match->is_scanned[i] = true;
+            read_field(match, i);
+        }
+    }
+}
+
+static void init_leaf(struct search_match *match, struct search_clause *clause,
+                      const struct search_terms *terms, struct bytes text) {
+    struct search_leaf *leaf = &clause->leaf;
+    enum search_pattern pattern = clause->node->term.pattern;
+    *leaf = (struct search_leaf){
+        .node.hash = search_terms_hash(terms, text),
+        .terms = terms,
+        .text = text,
+        .pattern = pattern == SEARCH_STEMMED ? SEARCH_EXACT : pattern,
+        .first = match->term_count,
+        .idf = NAN,
+    };
+    clause->needs_term = clause->has_leaf = true;
+    if (leaf->pattern == SEARCH_EXACT) {
+        hashtable_add(&match->leaves, &leaf->node);
+    } else {
+        leaf->next_pattern = match->patterns;
+        match->patterns = clause;
+    }
+    if (clause->kind == SEARCH_NODE_TAG) {
+        match->is_scanned[clause->node->field] = true;
+        read_field(match, clause->node->field);
+    } else if (match->word_filter == NULL) {
+        read_words(match);
+    }
+}
+
+static void add_expansion(struct search_match *match, struct search_clause *clause,
+                          const struct search_term *term) {
+    uint32_t code = term->number + 1;
+    if (match->term_count < SEARCH_FEW_TERMS_MAX) {
+        struct search_needle *needle = &match->few[match->term_count];
+        *needle = (struct search_needle){.clause = clause, .number = term->number};
+        needle->len = (uint8_t)(search_varint_write(needle->code, code) - needle->code);
+    }
+    if (clause->kind == SEARCH_NODE_WORD)
+        match->word_filter[code % SEARCH_WORD_FILTER_BITS / 64] |= UINT64_C(1) << code % 64;
+    buf_put(&match->expansions, &term->number, sizeof term->number);
+    match->term_count++;
+    clause->leaf.count++;
+    for (const struct search_list *list = &term->list; list != NULL; list = list->next) {
+        if (search_match__has_field(match, clause, list->field)) {
+            clause->estimate += list->postings.count;
+            clause->collect_work += SEARCH_LIST_WORK + list->postings.count * SEARCH_POSTING_WORK;
+        }
+    }
+}
+
+static void add_term(struct search_match *match, struct search_clause *clause, const struct search_term *term,
+                     int64_t *work_left) {
+    *work_left -= 2 * TERM_WORK;
+    if (match->own != NULL)
+        search_statistics_put(match->own, term->node.hash, term->document_count);
+    if (clause->leaf.terms != &match->index->stems) {
+        add_expansion(match, clause, term);
+        return;
+    }
+    struct search_posting words[SEARCH_POSTINGS_READ_MAX];
+    struct search_posting cursor = {0};
+    for (size_t count; (count = search_postings_read(&term->list.postings, &cursor, words)) > 0;)
+        for (size_t i = 0; i < count; i++, *work_left -= TERM_WORK)
+            add_expansion(match, clause, search_terms_at(&match->index->words, words[i].number));
+}
+
+static bool has_prefix(const struct search_term *term, struct bytes prefix) {
+    return term->len >= prefix.len && bytes_equal(bytes_of(term->text, prefix.len), prefix);
+}
+
+bool search_match__is_expansion(struct search_match *match, const struct search_leaf *leaf,
+                                const struct search_term *term) {
+    if (!search_match__spend(match, SEARCH_CLAUSE_WORK + (int64_t)leaf->text.len / 16))
+        return false;
+    if (leaf->pattern == SEARCH_PREFIX)
+        return has_prefix(term, leaf->text);
+    uint64_t steps = (uint64_t)(match->work_max - match->work) / GLOB_STEP_WORK + 1;
+    uint64_t steps_left = steps;
+    bool is_match = glob_match_within(leaf->text, search_term_text(term), GLOB_CASE, &steps_left);
+    return search_match__spend(match, (int64_t)(steps - steps_left) * GLOB_STEP_WORK) && is_match;
+}
+
+/* What all terms of a pattern begin with. */
+static struct bytes prefix_of(const struct search_leaf *leaf) {
+    size_t len = leaf->pattern == SEARCH_PREFIX ? leaf->text.len : 0;
+    while (len < leaf->text.len && glob_is_literal(bytes_of(leaf->text.ptr + len, 1)))
+        len++;
+    return bytes_of(leaf->text.ptr, len);
+}
+
+static bool prepare_leaf(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+    const struct search_leaf *leaf = &clause->leaf;
+    if (leaf->pattern == SEARCH_EXACT) {
+        const struct search_term *term = search_terms_find(leaf->terms, leaf->text, leaf->node.hash);
+        if (term != NULL)
+            add_term(match, clause, term, work_left);
+        return true;
+    }
+    struct bytes prefix = prefix_of(leaf);
+    struct ordset_iter iter;
+    const struct search_term *term =
+        search_terms_seek(leaf->terms, match->resume.len ? buf_bytes(&match->resume) : prefix, &iter);
+    match->resume.len = 0;
+    for (size_t count = 0; term != NULL && has_prefix(term, prefix); term = search_terms_next(&iter)) {
+        if (count++ >= STEP_TERMS_MIN && *work_left <= 0) {
+            buf_put_bytes(&match->resume, search_term_text(term));
+            return false;
+        }
+        search_match__allow(match, term->len);
+        if (search_match__is_expansion(match, leaf, term))
+            add_term(match, clause, term, work_left);
+        *work_left -= TERM_WORK + match->work;
+    }
+    return true;
+}
+
+/* ---- other clauses without children ---- */
+
+static void prepare_ranges(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+    const struct search_node *node = clause->node;
+    const struct search_index_field *field = &match->index->fields[node->field];
+    bool is_geo = node->kind == SEARCH_NODE_GEO;
+    clause->postings = node->kind == SEARCH_NODE_MISSING ? &field->missing : &field->values;
+    clause->ranges = arena_alloc(&match->arena, (is_geo ? GEOHASH_CELLS_MAX : 1) * sizeof *clause->ranges);
+    clause->ranges[0] = (struct geohash_range){0, 1};
+    clause->range_count = is_geo ? geohash_cover(&node->circle, clause->ranges) : 1;
+    if (node->kind == SEARCH_NODE_RANGE)
+        clause->ranges[0] = (struct geohash_range){search_reader_encode(node->range.min),
+                                                   search_reader_encode(node->range.max) + 1};
+    for (unsigned i = 0; i < clause->range_count; i++, *work_left -= RANGE_WORK)
+        clause->estimate +=
+            search_postings_estimate(clause->postings, clause->ranges[i].from, clause->ranges[i].to - 1);
+    clause->collect_work = clause->estimate * (is_geo ? SEARCH_POINT_WORK : 2 * SEARCH_POSTING_WORK);
+    clause->test_work += is_geo ? SEARCH_POINT_WORK : 0;
+    read_field(match, node->field);
+}
+
+static bool prepare_keys(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+    while (clause->prepared < clause->node->keys.count) {
+        struct bytes key = clause->node->keys.at[clause->prepared++];
+        const struct search_record *record =
+            search_index__find(match->index, key, keyhash_hash(key, match->index->seed));
+        if (record != NULL)
+            search_bitmap_put(&clause->keys, record->number);
+        if ((*work_left -= CLAUSE_WORK) <= 0)
+            return false;
+    }
+    clause->estimate = clause->keys.count;
+    return true;
+}
+
+/* ---- the tree ---- */
+
+static uint32_t add_ids(struct search_match *match, uint32_t count) {
+    match->clause_count += count;
+    while (match->always.len * 8 < match->clause_count)
+        buf_put(&match->always, &(uint64_t){0}, sizeof(uint64_t));
+    return match->clause_count - count;
+}
+
+static void add_children(struct search_match *match, struct search_clause *clause, uint32_t count) {
+    clause->child_count = count;
+    clause->children = arena_alloc(&match->arena, (count ? count : 1) * sizeof *clause->children);
+    clause->children[0] = (struct search_clause){.id = add_ids(match, count)};
+    clause->needs_term = clause->kind == SEARCH_NODE_OR;
+}
+
+/* Accounts for the next child, which is prepared. */
+static void adopt(struct search_match *match, struct search_clause *clause) {
+    const struct search_clause *child = &clause->children[clause->prepared];
+    if (child->estimate < clause->children[clause->rarest].estimate)
+        clause->rarest = clause->prepared;
+    if (clause->kind == SEARCH_NODE_AND) {
+        clause->estimate = clause->children[clause->rarest].estimate;
+        clause->needs_term |= child->needs_term;
+    } else if (clause->kind == SEARCH_NODE_OR) {
+        clause->estimate += child->estimate;
+        clause->needs_term &= child->needs_term;
+    }
+    if (!child->needs_term)
+        ((uint64_t *)(void *)match->always.ptr)[child->id / 64] |= UINT64_C(1) << child->id % 64;
+    if (clause->kind != SEARCH_NODE_OPTIONAL)
+        clause->collect_work += child->collect_work;
+    if (clause->kind != SEARCH_NODE_OR || !child->needs_term)
+        clause->test_work += child->test_work;
+    clause->has_phrase |= child->has_phrase;
+    clause->has_leaf |= child->has_leaf;
+    if (++clause->prepared < clause->child_count)
+        clause->children[clause->prepared] = (struct search_clause){.id = child->id + 1};
+}
+
+static void expand_stem(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+    struct search_index *index = match->index;
+    const struct search_language *language = match->options.query->language;
+    if (match->stemmer == NULL && language != index->schema->language)
+        match->stemmer = search_stemmer_new(language);
+    struct bytes word = clause->node->term.text;
+    struct bytes stem = arena_copy(
+        &match->arena, search_stemmer_stem(match->stemmer ? match->stemmer : index->stemmer, word));
+    *work_left -= STEM_WORK;
+    clause->kind = SEARCH_NODE_OR;
+    add_children(match, clause, bytes_equal(word, stem) ? 2 : 3);
+    for (uint32_t i = 0; i < clause->child_count; i++) {
+        struct search_clause *child = &clause->children[i];
+        *child = (struct search_clause){
+            .node = clause->node, .parent = clause, .kind = SEARCH_NODE_WORD, .id = child->id, .weight = 1};
+        init_leaf(match, child, i == 1 ? &index->stems : &index->words, i == 0 ? word : stem);
+        child->leaf.is_derived = i > 0;
+        prepare_leaf(match, child, work_left);
+        adopt(match, clause);
+    }
+}
+
+/* True if, in a document that matches the query, the clause's score depends on more than the length. */
+static bool is_scored_by_content(const struct search_clause *clause) {
+    for (const struct search_clause *above = clause->parent; above != NULL; above = above->parent)
+        if (above->kind == SEARCH_NODE_NOT && above->is_required)
+            return false;
+    return !clause->is_required || clause->kind == SEARCH_NODE_WORD ||
+           (clause->kind == SEARCH_NODE_TAG && clause->node->term.pattern != SEARCH_EXACT);
+}
+
+static void init_clause(struct search_match *match, struct search_clause *clause,
+                        const struct search_node *node, int64_t *work_left) {
+    const struct search_clause *parent = clause->parent;
+    bool has_field = node->kind == SEARCH_NODE_RANGE || node->kind == SEARCH_NODE_GEO;
+    bool is_void = has_field && (match->index->schema->fields[node->field].flags & SEARCH_NOINDEX);
+    uint32_t count = 0;
+    clause->node = node;
+    clause->kind = is_void ? SEARCH_NODE_NONE : node->kind;
+    clause->weight = node->weight;
+    clause->test_work = SEARCH_CLAUSE_WORK;
+    clause->is_required =
+        parent == NULL ||
+        (parent->is_required &&
+         (parent->kind == SEARCH_NODE_AND || (parent->kind == SEARCH_NODE_OR && parent->child_count == 1)));
+    match->is_scored_by_length = match->is_scored_by_length && !is_scored_by_content(clause);
+    *work_left -= CLAUSE_WORK;
+    switch (clause->kind) {
+    case SEARCH_NODE_NONE:
+    case SEARCH_NODE_ALL:
+    case SEARCH_NODE_AND:
+    case SEARCH_NODE_OR:
+    case SEARCH_NODE_NOT:
+    case SEARCH_NODE_OPTIONAL:
+        for (const struct search_node *child = node->first_child; child != NULL; child = child->next_sibling)
+            count++;
+        add_children(match, clause, count);
+        clause->unprepared = node->first_child;
+        clause->estimate =
+            clause->kind == SEARCH_NODE_OR || clause->kind == SEARCH_NODE_NONE ? 0 : match->watch.end;
+        clause->is_phrase = clause->has_phrase =
+            clause->kind == SEARCH_NODE_AND && (node->phrase.slop >= 0 || node->phrase.is_in_order);
+        match->has_optional_phrase |= clause->is_phrase && !clause->is_required;
+        break;
+    case SEARCH_NODE_WORD:
+        if (node->term.pattern == SEARCH_STEMMED)
+            expand_stem(match, clause, work_left);
+        else
+            init_leaf(match, clause, &match->index->words, node->term.text);
+        break;
+    case SEARCH_NODE_TAG:
+        init_leaf(match, clause, match->index->fields[node->field].terms, node->term.text);
+        break;
+    case SEARCH_NODE_RANGE:
+    case SEARCH_NODE_GEO:
+    case SEARCH_NODE_MISSING: prepare_ranges(match, clause, work_left); break;
+    case SEARCH_NODE_VECTOR_RANGE:
+        clause->estimate = match->watch.end + 1u; /* so that filters come first */
+        clause->test_work += SEARCH_RECORD_WORK + match->options.query->vectors[node->vector].blob.len / 16;
+        clause->collect_work = clause->test_work * GRAPH_DISTANCES;
+        break;
+    case SEARCH_NODE_KEYS:
+        clause->keys = (struct search_bitmap){.bytes = &match->bitmap_bytes};
+        clause->next_keys = match->keys;
+        match->keys = clause;
+        break;
+    }
+}
+
+static bool prepare(struct search_match *match, struct search_clause *clause, unsigned depth,
+                    int64_t *work_left) {
+    if (depth > match->depth)
+        match->depth = depth;
+    if (clause->kind == SEARCH_NODE_WORD || clause->kind == SEARCH_NODE_TAG)
+        return prepare_leaf(match, clause, work_left);
+    if (clause->kind == SEARCH_NODE_KEYS)
+        return prepare_keys(match, clause, work_left);
+    while (clause->node->first_child != NULL && clause->unprepared != NULL) {
+        struct search_clause *child = &clause->children[clause->prepared];
+        child->parent = clause;
+        if (child->node == NULL)
+            init_clause(match, child, clause->unprepared, work_left);
+        if (!prepare(match, child, depth + 1, work_left))
+            return false;
+        adopt(match, clause);
+        clause->unprepared = clause->unprepared->next_sibling;
+        if (*work_left <= 0)
+            return false;
+    }
+    return true;
+}
+
+bool search_match__plan(struct search_match *match, int64_t *work_left) {
+    if (match->root.node == NULL) {
+        match->root.id = add_ids(match, 1);
+        match->is_scored_by_length = true;
+        init_clause(match, &match->root, match->options.query->root, work_left);
+    }
+    return prepare(match, &match->root, 2, work_left); /* with a level for the parts of a stemmed word */
+}

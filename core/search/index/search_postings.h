@@ -1,0 +1,49 @@
+/* search_postings.h: a compressed ordered set of pairs of a value and a number.
+ *
+ * It holds the documents of a term, where all values are 0, and the contents of a NUMERIC or GEO field. A zeroed set is
+ * empty, and an empty one owns no memory. Allocations are accounted in *bytes, which must be the same in all calls.
+ * Operations are O(log n). Not thread-safe. */
+#pragma once
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum { SEARCH_POSTINGS_READ_MAX = 512 };
+
+/* Ordered by value, and then by number. */
+struct search_posting {
+    uint64_t value;
+    uint32_t number; /* below UINT32_MAX */
+};
+
+struct search_postings {
+    size_t count;
+    /* private */
+    struct search_block *tail;
+    union {
+        struct ordset *blocks; /* with a tail: those before it, or NULL */
+        uint32_t only;         /* without */
+    };
+};
+
+/* Returns true when the set is empty; until then no other call is allowed. */
+bool search_postings_clear_step(struct search_postings *set, size_t *bytes, int64_t *work_left);
+
+/* Each returns false if it has changed nothing. */
+bool search_postings_add(struct search_postings *set, struct search_posting posting, size_t *bytes);
+bool search_postings_remove(struct search_postings *set, struct search_posting posting, size_t *bytes);
+
+/* The set must not be empty. */
+struct search_posting search_postings_first(const struct search_postings *set);
+
+/* Copies some postings from *cursor on, and moves it past them. Returns their count, which is 0 only at the end. The
+ * set may change between calls. */
+size_t search_postings_read(const struct search_postings *set, struct search_posting *cursor,
+                            struct search_posting postings_out[SEARCH_POSTINGS_READ_MAX]);
+
+/* Roughly how many postings have a value in the inclusive range. */
+size_t search_postings_estimate(const struct search_postings *set, uint64_t min, uint64_t max);
+
+/* Asserts all invariants. Returns the allocated bytes. */
+size_t search_postings_check(const struct search_postings *set);

@@ -1,0 +1,163 @@
+/* search_terms.c: terms by hash and number, and in a B+ tree for prefixes.
+ *
+ * The tree holds the first 8 bytes of each term, so that most comparisons touch no term. A term with one document in
+ * one field is a single allocation.
+ *
+ *   I1  The table and the tree have the same terms.
+ *   I2  Between updates of the index, no list is empty. A term's lists ascend by field. */
+#include "core/search/index/search_terms.h"
+
+#include "core/search/index/search_memory.h"
+
+enum { FREE_WORK = 300 };
+
+struct term_item {
+    uint64_t head;
+    struct search_term *term;
+};
+
+struct term_key {
+    uint64_t head;
+    struct bytes text;
+};
+
+static struct term_key key_of(struct bytes text) {
+    uint64_t head = 0;
+    for (size_t i = 0; i < sizeof head; i++)
+        head = head << 8 | (i < text.len ? (uint8_t)text.ptr[i] : 0u);
+    return (struct term_key){head, text};
+}
+
+static int compare(const void *wanted, const void *stored) {
+    const struct term_key *key = wanted;
+    const struct term_item *item = stored;
+    if (key->head != item->head)
+        return key->head < item->head ? -1 : 1;
+    return bytes_compare(key->text, search_term_text(item->term));
+}
+
+static struct search_term *term_of(const struct term_item *item) {
+    return item ? item->term : NULL;
+}
+
+static int compare_items(const void *a, const void *b) {
+    const struct term_item *item = a;
+    struct term_key key = key_of(search_term_text(item->term));
+    return compare(&key, b);
+}
+
+static const struct ordset_type term_type = {sizeof(struct term_item), sizeof(struct term_item), compare,
+                                             compare_items};
+
+void search_terms_init(struct search_terms *terms, uint64_t seed, size_t *bytes) {
+    *terms = (struct search_terms){.seed = seed, .table.bytes = bytes};
+    ordset_init(&terms->by_text, &term_type, bytes);
+}
+
+struct search_term *search_terms_find(const struct search_terms *terms, struct bytes text, uint64_t hash) {
+    struct hashtable_node *node = hashtable_find(&terms->table.by_hash, hash);
+    while (node != NULL && !bytes_equal_short(search_term_text((struct search_term *)node), text))
+        node = hashtable_find_next(node);
+    return (struct search_term *)node;
+}
+
+struct search_term *search_terms_add(struct search_terms *terms, struct bytes text, uint64_t hash) {
+    size_t size = offsetof(struct search_term, text) + text.len;
+    struct search_term *term =
+        search_memory_count(terms->table.bytes, mem_alloc_tight(size > sizeof *term ? size : sizeof *term));
+    *term = (struct search_term){.node.hash = hash, .stem = SEARCH_NO_STEM, .len = (uint32_t)text.len};
+    bytes_copy_short(term->text, text);
+    term->number = search_table_add(&terms->table, &term->node);
+    struct term_key key = key_of(text);
+    ordset_add(&terms->by_text, &key, &(struct term_item){key.head, term}); /* I1 */
+    return term;
+}
+
+void search_terms_remove(struct search_terms *terms, struct search_term *term) {
+    struct term_key key = key_of(search_term_text(term));
+    ordset_remove(&terms->by_text, &key, NULL); /* I1 */
+    search_table_remove(&terms->table, term->number);
+    search_memory_free(terms->table.bytes, term);
+}
+
+void search_terms_link(struct search_terms *terms, struct search_term *term, unsigned field,
+                       uint32_t number) {
+    struct search_list *list = &term->list;
+    while (list->field < field && list->next != NULL)
+        list = list->next;
+    if (list->field != field && list->postings.count > 0) {
+        struct search_list *next = search_memory_count(terms->table.bytes, mem_alloc_tight(sizeof *next));
+        if (list->field > field) { /* I2 */
+            *next = *list;
+            *list = (struct search_list){.next = next};
+        } else {
+            *next = (struct search_list){0};
+            list->next = next;
+            list = next;
+        }
+    }
+    list->field = field;
+    must(search_postings_add(&list->postings, (struct search_posting){0, number}, terms->table.bytes));
+}
+
+/* Removes an empty list, unless it is the only one. */
+static void drop_list(struct search_terms *terms, struct search_list *previous, struct search_list *list) {
+    struct search_list *unused = previous ? list : list->next;
+    if (previous != NULL)
+        previous->next = list->next;
+    else if (unused != NULL)
+        *list = *unused;
+    search_memory_free(terms->table.bytes, unused);
+}
+
+void search_terms_unlink(struct search_terms *terms, struct search_term *term, unsigned field,
+                         uint32_t number) {
+    struct search_list *previous = NULL;
+    struct search_list *list = &term->list;
+    for (; list->field != field; list = list->next)
+        previous = list;
+    must(search_postings_remove(&list->postings, (struct search_posting){0, number}, terms->table.bytes));
+    if (list->postings.count == 0)
+        drop_list(terms, previous, list); /* I2 */
+}
+
+bool search_terms_clear_step(struct search_terms *terms, int64_t *work_left) {
+    for (struct search_term *term; (term = term_of(ordset_last(&terms->by_text))) != NULL;) {
+        if (!search_postings_clear_step(&term->list.postings, terms->table.bytes, work_left))
+            return false;
+        if (term->list.next != NULL)
+            drop_list(terms, NULL, &term->list);
+        else
+            search_terms_remove(terms, term);
+        if ((*work_left -= FREE_WORK) <= 0)
+            return false;
+    }
+    return true;
+}
+
+struct search_term *search_terms_seek(const struct search_terms *terms, struct bytes text,
+                                      struct ordset_iter *iter_out) {
+    struct term_key key = key_of(text);
+    return term_of(ordset_seek_ge(&terms->by_text, &key, iter_out));
+}
+
+struct search_term *search_terms_next(struct ordset_iter *iter) {
+    return term_of(ordset_next(iter));
+}
+
+size_t search_terms_check(const struct search_terms *terms, uint64_t *posting_count) {
+    size_t bytes = search_table_check(&terms->table) + ordset_check(&terms->by_text);
+    must(terms->by_text.count == terms->table.by_hash.count); /* I1 */
+    struct ordset_iter iter;
+    for (const struct search_term *term = search_terms_seek(terms, BYTES_LIT(""), &iter); term;
+         term = search_terms_next(&iter)) {
+        must(search_terms_at(terms, term->number) == term); /* I1 */
+        for (const struct search_list *list = &term->list; list != NULL; list = list->next) {
+            must(list->postings.count > 0);                              /* I2 */
+            must(list->next == NULL || list->field < list->next->field); /* I2 */
+            bytes += search_postings_check(&list->postings) + (list->next ? mem_usable(list->next) : 0);
+            *posting_count += list->postings.count;
+        }
+    }
+    return bytes;
+}
