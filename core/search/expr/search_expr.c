@@ -73,13 +73,6 @@ const struct search_operator *search_expr__find_operator(struct bytes text) {
     return NULL;
 }
 
-static size_t size_of(struct search_value value) {
-    size_t bytes = value.kind == SEARCH_VALUE_STRING ? value.len : 0;
-    for (uint32_t i = 0; value.kind == SEARCH_VALUE_ARRAY && i < value.len; i++)
-        bytes += sizeof value + size_of(value.items[i]);
-    return bytes;
-}
-
 /* Null is less than all else. Any other value is converted if it meets a number. */
 static bool compare(struct search_evaluation *evaluation, unsigned outcomes, struct search_value *left,
                     struct search_value right) {
@@ -87,7 +80,7 @@ static bool compare(struct search_evaluation *evaluation, unsigned outcomes, str
     double a, b;
     if ((left->kind != SEARCH_VALUE_NUMBER && right.kind != SEARCH_VALUE_NUMBER) ||
         left->kind == SEARCH_VALUE_NULL || right.kind == SEARCH_VALUE_NULL) {
-        if (left->kind == right.kind && !search_expr__spend(evaluation, size_of(right)))
+        if (left->kind == right.kind && !search_expr__spend(evaluation, search_value_bytes(right)))
             return false;
         int order = search_value_compare(*left, right);
         outcome = order < 0 ? LESS : order > 0 ? GREATER : EQUAL;

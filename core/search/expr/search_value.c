@@ -23,6 +23,13 @@ struct search_value search_value_copy(struct search_value value, struct arena *a
     return value;
 }
 
+size_t search_value_bytes(struct search_value value) {
+    size_t bytes = value.kind == SEARCH_VALUE_STRING ? value.len : 0;
+    for (uint32_t i = 0; value.kind == SEARCH_VALUE_ARRAY && i < value.len; i++)
+        bytes += sizeof value + search_value_bytes(value.items[i]);
+    return bytes;
+}
+
 bool search_value_to_number(struct search_value value, double *number_out) {
     *number_out = value.kind == SEARCH_VALUE_NUMBER ? value.number : 0;
     return value.kind == SEARCH_VALUE_NUMBER ||

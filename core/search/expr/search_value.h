@@ -36,6 +36,9 @@ static inline struct search_value search_value_of_string(struct bytes text) {
 /* A deep copy in the arena. */
 struct search_value search_value_copy(struct search_value value, struct arena *arena);
 
+/* The size of what such a copy points to. */
+size_t search_value_bytes(struct search_value value);
+
 /* False unless it is a number, or a string that holds one. */
 bool search_value_to_number(struct search_value value, double *number_out);
 

@@ -11,7 +11,7 @@
 enum search_command { SEARCH_COMMAND_SEARCH, SEARCH_COMMAND_AGGREGATE, SEARCH_COMMAND_TAGVALS };
 
 struct search_limits {
-    uint64_t search_rows_max; /* of LIMIT's offset and count together */
+    uint64_t search_rows_max; /* of LIMIT's offset, and of its count */
     uint64_t aggregate_rows_max;
     uint64_t bytes_max; /* of one part, and of merging */
     int64_t timeout_ms; /* without TIMEOUT; 0: none */
@@ -28,8 +28,8 @@ struct search_part_options {
     struct search_document (*find)(void *ctx, struct bytes key);
     void *ctx;
     struct search_limits limits;
-    uint64_t hash_seed; /* secret; the same on all shards */
-    bool is_alone;      /* there is no other shard */
+    uint64_t random_seed; /* secret, and new for each part */
+    bool is_alone;        /* there is no other shard */
 };
 
 struct search_part;

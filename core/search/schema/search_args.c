@@ -24,6 +24,15 @@ static bool refuse(const struct search_args *args, const char *name, const char 
     return search_fail(args->why, "SEARCH_PARSE_ARGS Bad arguments for %s: %s", name, reason);
 }
 
+bool search_args_fail_unknown(const struct search_args *args, const struct bytes *first, const char *name) {
+    return search_fail(args->why, "SEARCH_ARG_UNRECOGNIZED Unknown argument `%.*s` at position %td for %s",
+                       SEARCH_SHOWN(args->at[0]), args->at - first, name);
+}
+
+struct bytes search_args_property(struct bytes text) {
+    return text.len != 0 && text.ptr[0] == '@' ? bytes_of(text.ptr + 1, text.len - 1) : text;
+}
+
 struct bytes search_args_take(struct search_args *args) {
     must(args->count > 0);
     args->count--;

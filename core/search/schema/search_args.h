@@ -17,6 +17,12 @@ struct search_args {
 bool search_fail(struct buf *why, const char *format, ...) ATTR_PRINTF(2, 3);
 bool search_fail_unsupported(struct buf *why, const char *feature);
 
+/* Fails because of the next argument, in the list `name` that begins at `first`. */
+bool search_args_fail_unknown(const struct search_args *args, const struct bytes *first, const char *name);
+
+/* The name of a property without its "@", if it has one. */
+struct bytes search_args_property(struct bytes text);
+
 /* Takes the next argument, which must exist. */
 struct bytes search_args_take(struct search_args *args);
 

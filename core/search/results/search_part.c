@@ -1,0 +1,335 @@
+/* search_part.c: turns the matcher's hits into rows.
+ *
+ * Most hits of a top-k lose against its last row, so a hit is read in three parts: as many sort keys as decide that;
+ * then the other early columns; and the late columns, such as its content, only if it is still kept when the step ends.
+ * Until then it is *pending*, and the step reserves work for it.
+ *
+ * I1 A row's mark is 1 + its position in `pending`, or else 0. No row is pending between steps. */
+#include "core/search/results/search_part.h"
+
+#include "core/base/mem.h"
+#include "core/search/results/search_rows_internal.h"
+#include "core/value/hash.h"
+
+#include <math.h>
+
+enum {
+    HIT_WORK = 10,
+    COLUMN_WORK = 5,
+    FIND_WORK = 150,
+    FIELD_WORK = 50,
+    PATH_WORK = 200,
+    JSON_BYTE_WORK = 3
+};
+
+/* The first pending rows reserve nothing. Otherwise, with large documents, a step would end before it could displace a
+ * row, and hits in ascending order would all be loaded. */
+enum { PENDING_UNRESERVED = 16, FIRST_LOAD_WORK = 4000 };
+
+struct pending {
+    struct search_row *row;
+    uint32_t number;
+};
+
+struct search_part {
+    struct search_part_options options;
+    struct search_plan_input input;
+    struct search_rows *rows; /* NULL once taken */
+    struct search_match *match;
+    const struct search_source *sources;
+    unsigned width;
+    bool is_prepared;
+    bool has_late_columns;
+    struct buf pending;
+    int64_t load_work; /* of a pending row, on average, in the last step that had any */
+    int64_t reserved_work;
+    /* Of the current hit: */
+    struct search_hit hit;
+    struct search_document document; /* a NULL entry until it is needed */
+    struct arena scratch;
+    struct buf list; /* its content or its tags */
+};
+
+static bool is_late(const struct search_source *source) {
+    return !source->is_early && source->kind != SEARCH_SOURCE_STAGE;
+}
+
+struct search_part *search_part_new(const struct search_part_options *options, struct buf *why) {
+    struct search_part *part = mem_alloc(sizeof *part);
+    *part = (struct search_part){.options = *options, .load_work = FIRST_LOAD_WORK};
+    part->rows = search_rows__new(options, why, &part->input);
+    if (part->rows == NULL) {
+        search_part_free(part);
+        return NULL;
+    }
+    part->match = search_match_new(options->index, &part->input.match);
+    part->sources = (const void *)part->input.sources.ptr;
+    part->width = (unsigned)(part->input.sources.len / sizeof *part->sources);
+    for (unsigned i = 0; i < part->width; i++)
+        part->has_late_columns |= is_late(&part->sources[i]);
+    return part;
+}
+
+void search_part_free(struct search_part *part) {
+    if (part->match != NULL)
+        search_match_free(part->match);
+    if (part->rows != NULL)
+        search_rows_free(part->rows);
+    search_plan_input_deinit(&part->input);
+    buf_deinit(&part->pending);
+    buf_deinit(&part->list);
+    arena_deinit(&part->scratch);
+    mem_free(part);
+}
+
+int64_t search_part_timeout_ms(const struct search_part *part) {
+    return part->input.timeout_ms;
+}
+
+/* What can grow while a row is read. */
+static size_t row_bytes(const struct search_part *part) {
+    return part->scratch.bytes + part->list.cap + (part->rows != NULL ? search_rows_bytes(part->rows) : 0);
+}
+
+size_t search_part_bytes(const struct search_part *part) {
+    return sizeof *part + part->input.arena.bytes + part->input.sources.cap + part->pending.cap +
+           search_match_bytes(part->match) + row_bytes(part);
+}
+
+struct search_match *search_part_match(struct search_part *part) {
+    return part->match;
+}
+
+struct search_rows *search_part_take_rows(struct search_part *part) {
+    struct search_rows *rows = part->rows;
+    part->rows = NULL;
+    return rows;
+}
+
+/* ---- columns ---- */
+
+static void spend(struct search_part *part, int64_t work) {
+    *part->rows->pool.work_left -= work;
+}
+
+static void forget_document(struct search_part *part) {
+    part->document.entry = NULL;
+    if (part->scratch.bytes != 0)
+        arena_clear(&part->scratch);
+}
+
+static struct search_document document_of(struct search_part *part) {
+    if (part->document.entry == NULL) {
+        part->document =
+            part->options.find(part->options.ctx, search_index_key(part->options.index, part->hit.number));
+        must(part->document.entry != NULL);
+        spend(part, FIND_WORK);
+    }
+    return part->document;
+}
+
+static struct search_value read_field(struct search_part *part, const struct search_source *source) {
+    double number;
+    struct search_value value =
+        search_document_get(document_of(part), source->identifier, source->path, &part->scratch);
+    spend(part, source->path != NULL ? PATH_WORK + (int64_t)value.len * JSON_BYTE_WORK : FIELD_WORK);
+    bool is_number = source->kind == SEARCH_SOURCE_NUMBER && search_value_to_number(value, &number);
+    return is_number ? search_value_of_number(number) : value;
+}
+
+static bool is_shown(const struct search_plan *plan, struct bytes name) {
+    for (unsigned i = 0; i < plan->shown_count; i++)
+        if (bytes_equal(plan->shown[i].name, name))
+            return true;
+    return false;
+}
+
+/* Stops at the memory limit, which the caller checks. */
+static struct search_value read_content(struct search_part *part) {
+    struct search_document document = document_of(part);
+    struct resp_out out;
+    struct hash_item item;
+    uint32_t count = 0;
+    part->list.len = 0;
+    buf_put(&part->list, &count, sizeof count);
+    resp_out_init(&out, &part->list, 2);
+    for (struct hash_iter iter = hash_iter_begin(document.entry);
+         part->list.len <= part->options.limits.bytes_max && hash_iter_next(&iter, &item);) {
+        spend(part, FIELD_WORK + part->rows->plan.shown_count);
+        bool is_expired = item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= document.now_ms;
+        if (is_expired || is_shown(&part->rows->plan, item.field))
+            continue;
+        resp_bulk(&out, item.field);
+        resp_bulk(&out, item.value);
+        count++;
+    }
+    memcpy(part->list.ptr, &count, sizeof count);
+    return search_value_of_string(buf_bytes(&part->list));
+}
+
+static void add_tag(void *ctx, struct bytes tag) {
+    struct search_part *part = ctx;
+    struct search_value value = search_value_of_string(arena_copy(&part->scratch, tag));
+    buf_put(&part->list, &value, sizeof value);
+}
+
+static struct search_value read_tags(struct search_part *part, unsigned field) {
+    part->list.len = 0;
+    search_index_visit_tags(part->options.index, part->hit.number, field, add_tag, part);
+    spend(part, FIND_WORK);
+    return (struct search_value){.kind = SEARCH_VALUE_ARRAY,
+                                 .len = (uint32_t)(part->list.len / sizeof(struct search_value)),
+                                 .items = (const void *)part->list.ptr};
+}
+
+/* Valid until forget_document, or the end of the step. */
+ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
+                                                const struct search_source *source) {
+    const struct search_hit *hit = &part->hit;
+    switch (source->kind) {
+    case SEARCH_SOURCE_STAGE: break;
+    case SEARCH_SOURCE_KEY: return search_value_of_string(search_index_key(part->options.index, hit->number));
+    case SEARCH_SOURCE_SCORE: return search_value_of_number(hit->score);
+    case SEARCH_SOURCE_DISTANCE:
+        if (isnan(hit->distances[source->nth]))
+            break;
+        return search_value_of_number(hit->distances[source->nth]);
+    case SEARCH_SOURCE_SORT_VALUE:
+        return search_index_sort_value(part->options.index, hit->number, source->nth);
+    case SEARCH_SOURCE_TAGS: return read_tags(part, source->nth);
+    case SEARCH_SOURCE_FIELD:
+    case SEARCH_SOURCE_NUMBER: return read_field(part, source);
+    case SEARCH_SOURCE_CONTENT: return read_content(part);
+    }
+    return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+}
+
+/* ---- pending rows ---- */
+
+static void add_pending(struct search_part *part, struct search_row *row) {
+    struct pending pending = {row, part->hit.number};
+    if (row->mark != 0) { /* it has displaced a pending row */
+        memcpy(part->pending.ptr + (row->mark - 1) * sizeof pending, &pending, sizeof pending);
+        return;
+    }
+    buf_put(&part->pending, &pending, sizeof pending);
+    row->mark = (uint32_t)(part->pending.len / sizeof pending);
+    if (row->mark > PENDING_UNRESERVED) {
+        part->reserved_work += part->load_work;
+        spend(part, part->load_work);
+    }
+}
+
+static bool load_row(struct search_part *part, struct pending pending, struct buf *why) {
+    forget_document(part);
+    part->hit.number = pending.number;
+    pending.row->mark = 0; /* I1 */
+    for (unsigned i = 0; i < part->width; i++) {
+        if (!is_late(&part->sources[i]))
+            continue;
+        struct search_value value = read_column(part, &part->sources[i]);
+        if (!search_rows__check_bytes(part->rows, row_bytes(part) + value.len, why))
+            return false;
+        if (part->list.len > UINT32_MAX)
+            return search_fail(why, "SEARCH_LIMIT_OVER A document is too large to be returned");
+        pending.row->values[i] = search_tree_keep(&part->rows->pool, value);
+    }
+    return true;
+}
+
+static bool load_pending(struct search_part *part, int64_t *work_left, struct buf *why) {
+    const struct pending *pending = (const void *)part->pending.ptr;
+    size_t count = part->pending.len / sizeof *pending;
+    int64_t work_before = *work_left;
+    for (size_t i = 0; i < count; i++)
+        if (!load_row(part, pending[i], why))
+            return false;
+    if (count != 0)
+        part->load_work = (work_before - *work_left) / (int64_t)count;
+    *work_left += part->reserved_work;
+    part->reserved_work = 0;
+    part->pending.len = 0;
+    return true;
+}
+
+/* ---- hits ---- */
+
+/* True if the first stage is a SORT that has no room for the hit. */
+static bool is_beyond_limit(struct search_part *part) {
+    const struct search_rows *rows = part->rows;
+    const struct search_layout *layout = &rows->plan.stages[0].layout;
+    if (rows->sink != 0 || rows->output.count < layout->rows_max)
+        return false;
+    for (unsigned i = 0; rows->output.last != NULL && i < layout->key_count; i++) {
+        struct search_sort_key key = layout->keys[i];
+        struct search_value value = read_column(part, &part->sources[key.column]);
+        int order = search_tree_compare(key, &value, &rows->output.last->values[key.column]);
+        if (order != 0)
+            return order > 0;
+    }
+    return true;
+}
+
+/* False if the work is spent first. */
+static bool join_groups(struct search_rows *rows) {
+    while (rows->groups_left != 0) {
+        search_rows__join_group(rows);
+        if (*rows->pool.work_left <= 0)
+            break;
+    }
+    return rows->groups_left == 0;
+}
+
+static bool add_hit(struct search_part *part, struct buf *why) {
+    struct search_rows *rows = part->rows;
+    struct search_row *kept;
+    size_t bytes = 0;
+    spend(part, (int64_t)part->width * COLUMN_WORK);
+    for (unsigned i = 0; i < part->width; i++) {
+        const struct search_source *source = &part->sources[i];
+        rows->values[i] =
+            source->is_early ? read_column(part, source) : (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+        bytes += rows->values[i].len;
+        if (UNLIKELY(bytes > rows->limits.bytes_max))
+            return search_rows__check_bytes(rows, bytes, why);
+    }
+    if (!search_rows__push(rows, &part->scratch, why, &kept))
+        return false;
+    if (kept != NULL && part->has_late_columns)
+        add_pending(part, kept);
+    if (!join_groups(rows)) /* the document may change before the next step */
+        for (unsigned i = 0; i < part->width; i++)
+            rows->values[i] = search_value_copy(rows->values[i], &part->scratch);
+    return true;
+}
+
+static enum search_progress add_hits(struct search_part *part, int64_t *work_left, struct buf *why) {
+    if (!join_groups(part->rows))
+        return SEARCH_PAUSED;
+    do {
+        enum search_match_result result = search_match_next(part->match, work_left, &part->hit);
+        if (result == SEARCH_MATCH_PAUSED)
+            break;
+        if (result == SEARCH_MATCH_END)
+            return search_match_has_failed(part->match, why) ? SEARCH_FAILED : SEARCH_DONE;
+        *work_left -= HIT_WORK;
+        part->rows->total++;
+        forget_document(part);
+        if (!is_beyond_limit(part) && !add_hit(part, why))
+            return SEARCH_FAILED;
+    } while (*work_left > 0);
+    return SEARCH_PAUSED;
+}
+
+enum search_progress search_part_step(struct search_part *part, int64_t *work_left, struct buf *why) {
+    part->rows->pool.work_left = work_left;
+    if (!part->is_prepared) {
+        part->is_prepared = search_match_prepare(part->match, work_left);
+        if (part->is_prepared && !part->options.is_alone && search_match_needs_statistics(part->match))
+            return SEARCH_NEEDS_STATISTICS;
+    }
+    enum search_progress progress = part->is_prepared ? add_hits(part, work_left, why) : SEARCH_PAUSED;
+    bool is_ok = progress != SEARCH_FAILED && load_pending(part, work_left, why) &&
+                 search_rows__check_bytes(part->rows, search_part_bytes(part), why);
+    return is_ok ? progress : SEARCH_FAILED;
+}

@@ -1,0 +1,506 @@
+/* search_plan.c: resolves names to columns, and turns clauses into stages.
+ *
+ *   FT.SEARCH      [nearest k]  SORT by a property or the score
+ *   FT.AGGREGATE   [nearest k]  its clauses  [SORT, to collect the rows]
+ *   FT.TAGVALS     GROUP by the tags of every document  SORT
+ *
+ * LOAD is not a stage. Because a column is never overwritten, the shard can read it wherever the clause stands.
+ *
+ * I1 Every order ends with the columns that identify a row: its key, or its group's properties. So there are no ties,
+ *    and results do not depend on the shards. */
+#include "core/search/results/search_plan.h"
+
+#include "core/json/json_path.h"
+
+#include <ctype.h>
+
+struct builder {
+    struct search_plan *plan;
+    struct search_plan_input *input;
+    const struct search_schema *schema;
+    struct arena *arena;
+    struct buf *why;
+    bool has_blocking, has_group, loads_all;
+    /* Of the rows since the last GROUP: */
+    struct buf properties;
+    unsigned width;
+    unsigned first_stage;
+    const struct search_sort_key *order;
+    unsigned order_count;
+    unsigned identity_count; /* the leading columns that identify a row */
+};
+
+/* ---- columns and properties ---- */
+
+static struct search_source *source_of(const struct builder *b, unsigned column) {
+    return (struct search_source *)(void *)b->input->sources.ptr + column;
+}
+
+static unsigned add_column(struct builder *b, struct search_source source) {
+    if (!b->has_group)
+        buf_put(&b->input->sources, &source, sizeof source);
+    return b->width++;
+}
+
+static bool check_width(const struct builder *b) {
+    return b->width <= SEARCH_COLUMNS_MAX ||
+           search_fail(b->why, "SEARCH_LIMIT_OVER More than %d properties", SEARCH_COLUMNS_MAX);
+}
+
+/* Notes that the next stage reads the column. */
+static unsigned use_column(struct builder *b, unsigned column) {
+    if (!b->has_blocking)
+        source_of(b, column)->is_early = true;
+    return column;
+}
+
+static unsigned score_column(struct builder *b) {
+    if (b->plan->score_column < 0)
+        b->plan->score_column =
+            (int)add_column(b, (struct search_source){.kind = SEARCH_SOURCE_SCORE, .is_early = true});
+    return (unsigned)b->plan->score_column;
+}
+
+static size_t property_count(const struct builder *b) {
+    return b->properties.len / sizeof(struct search_property);
+}
+
+static struct search_property *property_at(const struct builder *b, size_t nth) {
+    return (struct search_property *)(void *)b->properties.ptr + nth;
+}
+
+static struct search_property *find_property(const struct builder *b, struct bytes name) {
+    for (size_t i = 0; i < property_count(b); i++)
+        if (bytes_equal(property_at(b, i)->name, name))
+            return property_at(b, i);
+    return NULL;
+}
+
+static unsigned put_property(struct builder *b, struct bytes name, unsigned column) {
+    struct search_property property = {arena_copy(b->arena, name), column, true},
+                           *old = find_property(b, name);
+    if (old != NULL)
+        *old = property;
+    else
+        buf_put(&b->properties, &property, sizeof property);
+    return column;
+}
+
+static bool add_property(struct builder *b, struct bytes name, unsigned column) {
+    if (find_property(b, name) != NULL)
+        return search_fail(b->why, "SEARCH_FIELD_DUP Property `%.*s` specified more than once",
+                           SEARCH_SHOWN(name));
+    put_property(b, name, column);
+    return true;
+}
+
+/* The index is cheaper to read than the document, but may have folded a text, or chosen from an array. */
+static struct search_source field_source(const struct builder *b, const struct search_field *field,
+                                         bool is_verbatim) {
+    bool is_number = field->kind == SEARCH_NUMERIC;
+    bool is_in_index = (field->flags & SEARCH_SORTABLE) || (is_number && !(field->flags & SEARCH_NOINDEX));
+    bool is_unchanged = is_number && !b->schema->is_json;
+    struct search_source source = {is_number ? SEARCH_SOURCE_NUMBER : SEARCH_SOURCE_FIELD,
+                                   (unsigned)(field - b->schema->fields), field->identifier, field->path,
+                                   false};
+    if (is_in_index && (is_unchanged || !is_verbatim))
+        source.kind = SEARCH_SOURCE_SORT_VALUE;
+    return source;
+}
+
+/* The column that the next stage reads for a name, or -1. A field of the schema needs no LOAD. */
+static int resolve(struct builder *b, struct bytes name) {
+    const struct search_property *property = find_property(b, name);
+    if (property != NULL)
+        return (int)use_column(b, property->column);
+    const struct search_field *field = b->has_group ? NULL : search_schema_find_field(b->schema, name);
+    if (field == NULL)
+        return -1;
+    return (int)use_column(b, put_property(b, name, add_column(b, field_source(b, field, b->loads_all))));
+}
+
+static int resolve_operand(void *ctx, struct bytes name, struct buf *why) {
+    int column = resolve(ctx, name);
+    if (column < 0)
+        search_fail(why, "SEARCH_PROP_NOT_FOUND Property not loaded nor in pipeline: `%.*s`",
+                    SEARCH_SHOWN(name));
+    return column;
+}
+
+/* ---- LOAD and RETURN ---- */
+
+/* NULL if the text is not a path. */
+static struct json_path *compile_path(struct builder *b, struct bytes text) {
+    if (text.len == 0 || text.ptr[0] != '$')
+        return NULL;
+    struct buf reason = {0};
+    struct json_path *path = arena_zalloc(&b->input->arena, sizeof *path);
+    buf_put(&b->input->paths, &path, sizeof(struct json_path *));
+    bool is_valid = json_path_init(path, text, &reason);
+    buf_deinit(&reason);
+    return is_valid ? path : NULL;
+}
+
+static unsigned load_column(struct builder *b, struct bytes identifier) {
+    const struct search_field *field = search_schema_find_field(b->schema, identifier);
+    const struct search_property *property = find_property(b, identifier);
+    struct search_source source = {.kind = SEARCH_SOURCE_FIELD, .identifier = identifier};
+    if (field != NULL)
+        source = field_source(b, field, true);
+    else if (property != NULL && source_of(b, property->column)->kind == SEARCH_SOURCE_DISTANCE)
+        source = *source_of(b, property->column);
+    else if (bytes_equal(identifier, BYTES_LIT("__key")))
+        source.kind = SEARCH_SOURCE_KEY;
+    else if (b->schema->is_json && (source.path = compile_path(b, identifier)) == NULL)
+        source.kind = SEARCH_SOURCE_STAGE; /* always absent */
+    return add_column(b, source);
+}
+
+/* A name keeps its first meaning, but a value from the index gives way to the document's. */
+static void load(struct builder *b, struct bytes identifier, struct bytes name) {
+    struct search_property *property = find_property(b, name);
+    if (property == NULL ||
+        (source_of(b, property->column)->kind == SEARCH_SOURCE_SORT_VALUE && bytes_equal(identifier, name)))
+        put_property(b, name, load_column(b, identifier));
+    else
+        property->is_shown = true;
+}
+
+static bool load_list(struct builder *b, struct search_args list) {
+    bool is_search = b->plan->command == SEARCH_COMMAND_SEARCH;
+    const char *keyword = is_search ? "RETURN" : "LOAD";
+    while (list.count != 0) {
+        struct bytes given = search_args_take(&list);
+        struct bytes identifier = is_search ? given : search_args_property(given), name = identifier;
+        if (search_args_accept(&list, "AS")) {
+            if (list.count == 0)
+                return search_fail(
+                    b->why, "SEARCH_PARSE_ARGS %s path AS name - must be accompanied with NAME", keyword);
+            name = search_args_take(&list);
+            if (bytes_is_word(name, "AS"))
+                return search_fail(b->why, "SEARCH_PARSE_ARGS Alias for %s cannot be `AS`", keyword);
+        }
+        load(b, identifier, name);
+        if (!check_width(b))
+            return false;
+    }
+    return true;
+}
+
+/* Shows the whole document. A field of a hash that is also a property is shown as it is stored. */
+static void load_content(struct builder *b) {
+    if (b->schema->is_json) {
+        load(b, BYTES_LIT("$"), BYTES_LIT("$"));
+        return;
+    }
+    for (size_t i = 0; i < property_count(b); i++) {
+        struct search_property *property = property_at(b, i);
+        const struct search_source *source = source_of(b, property->column);
+        if ((source->kind == SEARCH_SOURCE_SORT_VALUE || source->kind == SEARCH_SOURCE_NUMBER) &&
+            bytes_equal(source->identifier, property->name))
+            property->column = add_column(
+                b, (struct search_source){.kind = SEARCH_SOURCE_FIELD, .identifier = property->name});
+    }
+    b->plan->content_column = (int)add_column(b, (struct search_source){.kind = SEARCH_SOURCE_CONTENT});
+}
+
+/* ---- stages ---- */
+
+static struct search_stage *add_stage(struct builder *b, enum search_stage_kind kind) {
+    struct search_plan *plan = b->plan;
+    if (!b->has_blocking)
+        plan->first_blocking = plan->stage_count;
+    b->has_blocking |= kind == SEARCH_STAGE_SORT || kind == SEARCH_STAGE_GROUP;
+    plan->stages[plan->stage_count] = (struct search_stage){.kind = kind};
+    return &plan->stages[plan->stage_count++];
+}
+
+static void set_order(struct builder *b, const struct search_sort_key *keys, unsigned count) {
+    b->order_count = count + b->identity_count; /* I1 */
+    struct search_sort_key *order = arena_alloc(b->arena, b->order_count * sizeof *order);
+    for (unsigned i = 0; i < b->order_count; i++)
+        order[i] = i < count ? keys[i] : (struct search_sort_key){i - count, false};
+    b->order = order;
+}
+
+/* Sorts by the current order. */
+static struct search_stage *add_sort(struct builder *b, uint64_t offset, uint64_t count) {
+    struct search_stage *stage = add_stage(b, SEARCH_STAGE_SORT);
+    stage->offset = offset;
+    stage->layout =
+        (struct search_layout){.keys = b->order, .key_count = b->order_count, .rows_max = offset + count};
+    return stage;
+}
+
+/* The current rows get no more columns. */
+static void end_rows(struct builder *b) {
+    for (unsigned i = b->first_stage; i < b->plan->stage_count; i++)
+        b->plan->stages[i].layout.width = b->width;
+    if (b->width > b->plan->width_max)
+        b->plan->width_max = b->width;
+}
+
+/* Begins new rows, which have a column for each input and no properties yet. */
+static struct search_stage *add_group(struct builder *b, const unsigned *inputs, unsigned count) {
+    end_rows(b);
+    struct search_stage *stage = add_stage(b, SEARCH_STAGE_GROUP);
+    b->has_group = true;
+    b->loads_all = false;
+    b->properties.len = 0;
+    b->width = b->identity_count = count;
+    b->first_stage = b->plan->stage_count;
+    b->plan->score_column = b->plan->sort_column = -1;
+    set_order(b, NULL, 0);
+    stage->inputs = inputs;
+    stage->sets_total = true;
+    stage->layout =
+        (struct search_layout){.keys = b->order, .key_count = count, .width = count, .rows_max = UINT64_MAX};
+    return stage;
+}
+
+static bool build_sort(struct builder *b, const struct search_clause *clause) {
+    struct search_sort_key keys[SEARCH_SORT_KEYS_MAX];
+    unsigned count = 0;
+    bool is_search = b->plan->command == SEARCH_COMMAND_SEARCH;
+    for (struct search_args list = clause->list; list.count != 0;) {
+        struct bytes given = search_args_take(&list), name = is_search ? given : search_args_property(given);
+        if (!is_search && name.len == given.len)
+            return search_fail(b->why, "SEARCH_PARSE_ARGS MISSING ASC or DESC after sort field (%.*s)",
+                               SEARCH_SHOWN(name));
+        if (count == SEARCH_SORT_KEYS_MAX)
+            return search_fail(b->why, "SEARCH_LIMIT_OVER Cannot sort by more than %d fields",
+                               SEARCH_SORT_KEYS_MAX);
+        int column = resolve(b, name);
+        if (column < 0)
+            return search_fail(b->why, "SEARCH_PROP_NOT_FOUND Property `%.*s` not loaded nor in schema",
+                               SEARCH_SHOWN(name));
+        bool is_descending = !search_args_accept(&list, "ASC") && search_args_accept(&list, "DESC");
+        keys[count++] = (struct search_sort_key){(unsigned)column, is_descending};
+    }
+    if (count != 0)
+        b->plan->sort_column = (int)keys[0].column;
+    else if ((is_search || b->plan->score_column >= 0) && clause->count != 0)
+        keys[count++] = (struct search_sort_key){score_column(b), true};
+    if (count != 0)
+        set_order(b, keys, count);
+    add_sort(b, clause->offset, clause->count);
+    return true;
+}
+
+static bool build_expression(struct builder *b, const struct search_clause *clause,
+                             enum search_stage_kind kind) {
+    struct search_stage *stage = add_stage(b, kind);
+    stage->expr =
+        search_expr_parse(clause->text, (struct search_columns){resolve_operand, b}, b->arena, b->why);
+    if (kind == SEARCH_STAGE_APPLY)
+        stage->column = put_property(b, clause->alias.ptr != NULL ? clause->alias : clause->text,
+                                     add_column(b, (struct search_source){.kind = SEARCH_SOURCE_STAGE}));
+    return stage->expr != NULL;
+}
+
+static bool name_reduction(struct builder *b, const struct search_clause *clause) {
+    if (clause->alias.ptr != NULL)
+        return add_property(b, clause->alias, b->width++);
+    struct buf name = {0};
+    BUF_PUT_LIT(&name, "__generated_alias");
+    buf_put_bytes(&name, clause->text);
+    for (int i = 0; i < clause->list.count; i++) {
+        if (i != 0)
+            buf_put_char(&name, ',');
+        buf_put_bytes(&name, search_args_property(clause->list.at[i]));
+    }
+    for (size_t i = 0; i < name.len; i++)
+        name.ptr[i] = (char)tolower((unsigned char)name.ptr[i]);
+    bool is_new = add_property(b, buf_bytes(&name), b->width++);
+    buf_deinit(&name);
+    return is_new;
+}
+
+static bool resolve_group_key(struct builder *b, struct bytes given, unsigned *column_out) {
+    struct bytes name = search_args_property(given);
+    int column = resolve(b, name);
+    *column_out = (unsigned)column;
+    if (name.len == given.len)
+        return search_fail(
+            b->why,
+            "SEARCH_PARSE_ARGS Bad arguments for GROUPBY: Unknown property `%.*s`. Did you mean `@%.*s`?",
+            SEARCH_SHOWN(name), SEARCH_SHOWN(name));
+    return column >= 0 ||
+           search_fail(b->why, "SEARCH_PROP_NOT_FOUND No such property `%.*s`", SEARCH_SHOWN(name));
+}
+
+/* Also builds the REDUCE clauses that follow. */
+static bool build_group(struct builder *b, const struct search_clause *clause) {
+    unsigned key_count = (unsigned)clause->list.count, count = 0;
+    if (key_count > SEARCH_GROUP_KEYS_MAX)
+        return search_fail(b->why, "SEARCH_LIMIT_OVER Cannot group by more than %d fields",
+                           SEARCH_GROUP_KEYS_MAX);
+    unsigned *inputs = arena_alloc(b->arena, key_count * sizeof *inputs);
+    for (unsigned i = 0; i < key_count; i++)
+        if (!resolve_group_key(b, clause->list.at[i], &inputs[i]))
+            return false;
+
+    const struct search_clause *clauses[SEARCH_CLAUSES_MAX];
+    for (const struct search_clause *c = clause->next; c != NULL && c->kind == SEARCH_CLAUSE_REDUCE;
+         c = c->next)
+        clauses[count++] = c;
+    struct search_reduction *reductions = arena_alloc(b->arena, count * sizeof *reductions);
+    struct search_reducer_input input = {{resolve_operand, b}, b->order, b->order_count};
+    size_t state_bytes = 0;
+    for (unsigned i = 0; i < count; i++) {
+        const struct search_reducer *reducer =
+            search_reducer_parse(clauses[i]->text, clauses[i]->list, &input, b->arena);
+        if (reducer == NULL)
+            return false;
+        reductions[i] = (struct search_reduction){reducer, state_bytes};
+        state_bytes += search_reducer_state_bytes(reducer);
+    }
+
+    struct search_stage *stage = add_group(b, inputs, key_count);
+    stage->reductions = reductions;
+    stage->reduction_count = count;
+    stage->layout.extra_bytes = state_bytes;
+    for (unsigned i = 0; i < key_count; i++)
+        if (!add_property(b, search_args_property(clause->list.at[i]), i))
+            return false;
+    for (unsigned i = 0; i < count; i++)
+        if (!name_reduction(b, clauses[i]))
+            return false;
+    return true;
+}
+
+static bool build_clause(struct builder *b, const struct search_clause *clause) {
+    switch (clause->kind) {
+    case SEARCH_CLAUSE_LOAD:
+    case SEARCH_CLAUSE_LOAD_ALL:
+        if (b->has_group)
+            return search_fail(b->why,
+                               "SEARCH_QUERY_BAD LOAD cannot be applied after projectors or reducers");
+        b->loads_all |= clause->kind == SEARCH_CLAUSE_LOAD_ALL;
+        return load_list(b, clause->list);
+    case SEARCH_CLAUSE_APPLY: return build_expression(b, clause, SEARCH_STAGE_APPLY);
+    case SEARCH_CLAUSE_FILTER: return build_expression(b, clause, SEARCH_STAGE_FILTER);
+    case SEARCH_CLAUSE_SORT: return build_sort(b, clause);
+    case SEARCH_CLAUSE_GROUP: return build_group(b, clause);
+    case SEARCH_CLAUSE_REDUCE: break;
+    }
+    return true;
+}
+
+/* ---- commands ---- */
+
+static bool build_distances(struct builder *b, const struct search_query *query) {
+    for (unsigned i = 0; i < query->vector_count; i++) {
+        struct bytes name = query->vectors[i].distance_name;
+        bool is_knn = query->has_knn && i == query->vector_count - 1;
+        if (name.len == 0 && !is_knn)
+            continue;
+        if (search_schema_find_field(b->schema, name) != NULL)
+            return search_fail(b->why, "SEARCH_INDEX_EXISTS Property `%.*s` already exists in schema",
+                               SEARCH_SHOWN(name));
+        unsigned column =
+            add_column(b, (struct search_source){.kind = SEARCH_SOURCE_DISTANCE, .nth = i, .is_early = true});
+        if (!add_property(b, name, column) || !check_width(b))
+            return false;
+        if (is_knn) {
+            set_order(b, &(struct search_sort_key){column, false}, 1);
+            add_sort(b, 0, query->vectors[i].count)->sets_total = true;
+        }
+    }
+    return true;
+}
+
+static bool build_query(struct builder *b, const struct search_request *request) {
+    if (!build_distances(b, b->input->match.query))
+        return false;
+    if (request->flags & SEARCH_WITHSCORES)
+        score_column(b);
+    if (request->flags & SEARCH_ADDSCORES)
+        put_property(b, BYTES_LIT("__score"), score_column(b));
+    for (const struct search_clause *clause = request->clauses; clause != NULL; clause = clause->next)
+        if (!build_clause(b, clause) || !check_width(b))
+            return false;
+    if (b->plan->score_column >= 0 || (request->flags & (SEARCH_WITHSCORES | SEARCH_ADDSCORES)))
+        b->input->match.scorer = request->scorer;
+
+    bool has_content = !(request->flags & SEARCH_NOCONTENT);
+    if (!has_content || request->returned.count != 0) {
+        for (size_t i = 0; i < property_count(b); i++)
+            property_at(b, i)->is_shown = false;
+        return !has_content || load_list(b, request->returned);
+    }
+    if (b->loads_all || b->plan->command == SEARCH_COMMAND_SEARCH)
+        load_content(b);
+    return true;
+}
+
+static bool build_tag_values(struct builder *b, struct bytes name) {
+    const struct search_field *field = search_schema_find_field(b->schema, name);
+    if (field == NULL || field->kind != SEARCH_TAG)
+        return search_fail(b->why, "SEARCH_ATTR_BAD %s", field == NULL ? "No such field" : "Not a tag field");
+    unsigned *input = arena_alloc(b->arena, sizeof *input);
+    *input = add_column(b, (struct search_source){.kind = SEARCH_SOURCE_TAGS,
+                                                  .nth = (unsigned)(field - b->schema->fields),
+                                                  .is_early = true});
+    add_group(b, input, 1);
+    put_property(b, BYTES_LIT("tag"), 0);
+    return build_expression(b, &(struct search_clause){.text = BYTES_LIT("@tag != NULL")},
+                            SEARCH_STAGE_FILTER);
+}
+
+static void finish(struct builder *b) {
+    struct search_plan *plan = b->plan;
+    if (plan->stage_count == 0 || plan->stages[plan->stage_count - 1].kind != SEARCH_STAGE_SORT)
+        add_sort(b, 0, UINT64_MAX);
+    end_rows(b);
+    struct search_property *shown = arena_alloc(b->arena, b->properties.len);
+    for (size_t i = 0; i < property_count(b); i++)
+        if (property_at(b, i)->is_shown)
+            shown[plan->shown_count++] = *property_at(b, i);
+    plan->shown = shown;
+}
+
+bool search_plan_build(const struct search_part_options *options, struct arena *arena, struct buf *why,
+                       struct search_plan *plan_out, struct search_plan_input *input_out) {
+    enum { IMPLIED_STAGES_MAX = 3 };
+    *plan_out = (struct search_plan){
+        .command = options->command, .score_column = -1, .sort_column = -1, .content_column = -1};
+    *input_out = (struct search_plan_input){.match.filter = options->filter};
+    const struct search_schema *schema = search_index_schema(options->index);
+    bool is_tag_values = options->command == SEARCH_COMMAND_TAGVALS;
+    struct search_request request;
+    if (!search_request_parse(options, &input_out->arena, why, &request))
+        return false;
+    input_out->timeout_ms = request.timeout_ms;
+    input_out->match.query = search_query_parse(is_tag_values ? BYTES_LIT("*") : options->argv[2], schema,
+                                                &request.query, &input_out->arena, why);
+    if (input_out->match.query == NULL)
+        return false;
+    plan_out->flags = request.flags;
+    plan_out->cursor = request.cursor;
+    plan_out->stages =
+        arena_alloc(arena, (request.clause_count + IMPLIED_STAGES_MAX) * sizeof *plan_out->stages);
+
+    struct builder b = {.plan = plan_out,
+                        .input = input_out,
+                        .schema = schema,
+                        .arena = arena,
+                        .why = why,
+                        .identity_count = 1};
+    add_column(&b, (struct search_source){.kind = SEARCH_SOURCE_KEY, .is_early = true});
+    set_order(&b, NULL, 0);
+    bool is_built = is_tag_values ? build_tag_values(&b, options->argv[2]) : build_query(&b, &request);
+    if (is_built)
+        finish(&b);
+    buf_deinit(&b.properties);
+    return is_built;
+}
+
+void search_plan_input_deinit(struct search_plan_input *input) {
+    struct json_path **paths = (void *)input->paths.ptr;
+    for (size_t i = 0; i < input->paths.len / sizeof(struct json_path *); i++)
+        json_path_deinit(paths[i]);
+    buf_deinit(&input->paths);
+    buf_deinit(&input->sources);
+    arena_deinit(&input->arena);
+}

@@ -1,0 +1,87 @@
+/* search_plan.h: a command as a pipeline of stages over rows.
+ *
+ * A row is an array of *columns*, each of which is written once. A *property* is a client's name for a column. Rows begin
+ * as documents, with the key in column 0; a GROUP stage makes new ones, of its properties and then its reducers.
+ *
+ * SORT and GROUP are *blocking*: they need all their input. The last stage is a SORT. A plan is immutable. Thread: any. */
+#pragma once
+
+#include "core/search/results/search_reducer.h"
+#include "core/search/results/search_request.h"
+
+enum { SEARCH_COLUMNS_MAX = 2048, SEARCH_KEY_COLUMN = 0 };
+
+enum search_source_kind {
+    SEARCH_SOURCE_STAGE, /* computed */
+    SEARCH_SOURCE_KEY,
+    SEARCH_SOURCE_SCORE,
+    SEARCH_SOURCE_DISTANCE,
+    SEARCH_SOURCE_SORT_VALUE,
+    SEARCH_SOURCE_TAGS,
+    SEARCH_SOURCE_FIELD,
+    SEARCH_SOURCE_NUMBER,  /* a field, converted if possible */
+    SEARCH_SOURCE_CONTENT, /* a string: a uint32_t count, then as many fields and values of a hash in RESP */
+};
+
+/* Where a column of a document's row comes from. */
+struct search_source {
+    enum search_source_kind kind;
+    unsigned nth;            /* field of the schema, or vector of the query */
+    struct bytes identifier; /* of a field */
+    struct json_path *path;
+    bool
+        is_early; /* needed up to the first blocking stage; the others are read only for the rows that it keeps */
+};
+
+enum search_stage_kind { SEARCH_STAGE_APPLY, SEARCH_STAGE_FILTER, SEARCH_STAGE_SORT, SEARCH_STAGE_GROUP };
+
+struct search_reduction {
+    const struct search_reducer *reducer;
+    size_t state_at; /* in the extra bytes of a group */
+};
+
+struct search_stage {
+    enum search_stage_kind kind;
+    const struct search_expr *expr; /* APPLY, FILTER */
+    unsigned column;                /* APPLY */
+    struct search_layout layout;    /* SORT, GROUP */
+    uint64_t offset;                /* SORT: the rows to skip */
+    bool sets_total;                /* the reply's total becomes the number of rows that it holds */
+    const unsigned *inputs;         /* GROUP: a column for each of the layout's keys */
+    const struct search_reduction *reductions;
+    unsigned reduction_count;
+};
+
+struct search_property {
+    struct bytes name;
+    unsigned column;
+    bool is_shown;
+};
+
+/* It points only into its arena. */
+struct search_plan {
+    enum search_command command;
+    unsigned flags; /* enum search_request_flag */
+    struct search_cursor_options cursor;
+    struct search_stage *stages;
+    unsigned stage_count;
+    unsigned first_blocking;
+    unsigned width_max;
+    const struct search_property *shown;
+    unsigned shown_count;
+    int score_column, sort_column, content_column; /* of the final rows; -1: none */
+};
+
+/* What only the shard needs. It also points into the schema and the arguments. */
+struct search_plan_input {
+    struct search_match_options match;
+    int64_t timeout_ms;
+    struct buf sources; /* struct search_source, for each column */
+    struct buf paths;   /* struct json_path *, owned */
+    struct arena arena;
+};
+
+/* Fails with false. Call search_plan_input_deinit in any case. */
+bool search_plan_build(const struct search_part_options *options, struct arena *arena, struct buf *why,
+                       struct search_plan *plan_out, struct search_plan_input *input_out);
+void search_plan_input_deinit(struct search_plan_input *input);

@@ -1,0 +1,293 @@
+/* search_reducer.c: a state is a count with an extreme, sums or a tree.
+ *
+ *   function                 a row of its tree                         rows kept
+ *   COUNT_DISTINCT, TOLIST   the value                                 all
+ *   QUANTILE                 the number, with its frequency            all
+ *   FIRST_VALUE              the value, BY, the order of the input     one
+ *   RANDOM_SAMPLE            the value, a random rank                  the size of the sample */
+#include "core/search/results/search_reducer.h"
+
+#include "core/search/results/search_sum.h"
+
+#include <math.h>
+
+enum { SAMPLE_MAX = 1000, ADD_WORK = 20, FINISH_WORK = 100 };
+enum { WIDTH_MAX = 2 + SEARCH_SORT_KEYS_MAX + SEARCH_GROUP_KEYS_MAX };
+
+enum kind { COUNT, MINIMUM, MAXIMUM, SUM, AVERAGE, DEVIATION, QUANTILE, DISTINCT, LIST, FIRST, SAMPLE };
+
+struct function {
+    const char *name;
+    enum kind kind;
+    bool is_numeric; /* it skips other values */
+    unsigned sum_count;
+    bool (*parse_rest)(struct search_reducer *reducer, struct search_args *args,
+                       const struct search_reducer_input *input);
+};
+
+struct search_reducer {
+    const struct function *function;
+    double fraction;             /* QUANTILE */
+    struct search_layout layout; /* of the tree */
+    struct search_sort_key *keys;
+    unsigned columns[]; /* of the input, for each value of a row of the tree */
+};
+
+struct state {
+    uint64_t count; /* of the values that were not skipped */
+    union {
+        double extreme;
+        uint64_t passed;            /* while QUANTILE finishes */
+        struct search_value *items; /* while a list finishes */
+    };
+    struct search_tree tree;
+    struct search_sum sums[]; /* of the numbers, and of their squares */
+};
+
+/* ---- arguments ---- */
+
+static bool parse_column(const struct search_reducer *reducer, struct search_args *args,
+                         const struct search_reducer_input *input, unsigned *column_out) {
+    *column_out = 0;
+    if (args->count == 0)
+        return search_fail(args->why, "SEARCH_PARSE_ARGS Missing arguments for %s", reducer->function->name);
+    int column =
+        input->columns.find(input->columns.ctx, search_args_property(search_args_take(args)), args->why);
+    *column_out = (unsigned)column;
+    return column >= 0;
+}
+
+/* Orders the tree by a further column of the input, instead of by the value. */
+static void order_by(struct search_reducer *reducer, struct search_sort_key key) {
+    unsigned at = reducer->layout.width++;
+    must(at < WIDTH_MAX);
+    reducer->columns[at] = key.column;
+    reducer->keys[at - 1] = (struct search_sort_key){at, key.is_descending};
+    reducer->layout.key_count = at;
+}
+
+static bool parse_first(struct search_reducer *reducer, struct search_args *args,
+                        const struct search_reducer_input *input) {
+    if (search_args_accept(args, "BY")) {
+        struct search_sort_key key;
+        if (!parse_column(reducer, args, input, &key.column))
+            return false;
+        key.is_descending = !search_args_accept(args, "ASC") && search_args_accept(args, "DESC");
+        order_by(reducer, key);
+    }
+    for (unsigned i = 0; i < input->order_count; i++)
+        order_by(reducer, input->order[i]);
+    reducer->layout.rows_max = 1;
+    return true;
+}
+
+static bool parse_quantile(struct search_reducer *reducer, struct search_args *args,
+                           const struct search_reducer_input *input) {
+    (void)input;
+    int64_t resolution; /* of no use to an exact result */
+    if (!search_args_double(args, "QUANTILE", -HUGE_VAL, HUGE_VAL, &reducer->fraction))
+        return false;
+    if (reducer->fraction < 0 || reducer->fraction > 1)
+        return search_fail(args->why, "SEARCH_PARSE_ARGS Percentage must be between 0.0 and 1.0");
+    return args->count == 0 || search_args_int(args, "<resolution>", 1, SAMPLE_MAX, &resolution);
+}
+
+static bool parse_sample(struct search_reducer *reducer, struct search_args *args,
+                         const struct search_reducer_input *input) {
+    (void)input;
+    int64_t size;
+    if (!search_args_int(args, "<sample size>", 0, INT64_MAX, &size))
+        return false;
+    order_by(reducer, (struct search_sort_key){reducer->columns[0], false}); /* to be replaced by the rank */
+    reducer->layout.rows_max = (uint64_t)size;
+    return size <= SAMPLE_MAX || search_fail(args->why, "SEARCH_PARSE_ARGS Sample size too large");
+}
+
+static const struct function functions[] = {
+    {"COUNT", COUNT, false, 0, NULL},
+    {"MIN", MINIMUM, true, 0, NULL},
+    {"MAX", MAXIMUM, true, 0, NULL},
+    {"SUM", SUM, true, 1, NULL},
+    {"AVG", AVERAGE, true, 1, NULL},
+    {"STDDEV", DEVIATION, true, 2, NULL},
+    {"QUANTILE", QUANTILE, true, 0, parse_quantile},
+    {"COUNT_DISTINCT", DISTINCT, false, 0, NULL},
+    {"COUNT_DISTINCTISH", DISTINCT, false, 0, NULL},
+    {"TOLIST", LIST, false, 0, NULL},
+    {"FIRST_VALUE", FIRST, false, 0, parse_first},
+    {"RANDOM_SAMPLE", SAMPLE, false, 0, parse_sample},
+};
+
+static bool parse_arguments(struct search_reducer *reducer, struct search_args args,
+                            const struct search_reducer_input *input) {
+    const struct function *function = reducer->function;
+    const struct bytes *first = args.at;
+    if (function->kind == COUNT)
+        return args.count == 0 || search_fail(args.why, "SEARCH_ATTR_BAD Count accepts 0 values only");
+    if (!parse_column(reducer, &args, input, &reducer->columns[0]))
+        return false;
+    return function->parse_rest == NULL ||
+           (function->parse_rest(reducer, &args, input) &&
+            (args.count == 0 || search_args_fail_unknown(&args, first, function->name)));
+}
+
+const struct search_reducer *search_reducer_parse(struct bytes function, struct search_args args,
+                                                  const struct search_reducer_input *input,
+                                                  struct arena *arena) {
+    for (size_t i = 0; i < COUNT_OF(functions); i++) {
+        if (!bytes_is_word(function, functions[i].name))
+            continue;
+        size_t width = 2 + input->order_count;
+        struct search_reducer *reducer = arena_zalloc(arena, sizeof *reducer + width * sizeof(unsigned));
+        reducer->function = &functions[i];
+        reducer->keys = arena_zalloc(arena, width * sizeof *reducer->keys);
+        reducer->layout =
+            (struct search_layout){.keys = reducer->keys, .key_count = 1, .width = 1, .rows_max = UINT64_MAX};
+        return parse_arguments(reducer, args, input) ? reducer : NULL;
+    }
+    search_fail(args.why, "SEARCH_REDUCER_NOT_FOUND No such reducer: %.*s", SEARCH_SHOWN(function));
+    return NULL;
+}
+
+size_t search_reducer_state_bytes(const struct search_reducer *reducer) {
+    return sizeof(struct state) + reducer->function->sum_count * sizeof(struct search_sum);
+}
+
+/* ---- adding and merging ---- */
+
+static void add_extreme(enum kind kind, struct state *state, double number) {
+    if (state->count == 0)
+        state->extreme = number;
+    else
+        state->extreme = kind == MINIMUM ? fmin(state->extreme, number) : fmax(state->extreme, number);
+}
+
+/* False if the function skips the row. */
+static bool read_value(const struct search_reducer *reducer, const struct search_value *row,
+                       struct search_value *value_out) {
+    enum kind kind = reducer->function->kind;
+    *value_out = search_value_of_number(0);
+    if (reducer->function->is_numeric)
+        return search_value_to_number(row[reducer->columns[0]], &value_out->number);
+    if (kind != COUNT)
+        *value_out = row[reducer->columns[0]];
+    if (kind == FIRST && value_out->kind == SEARCH_VALUE_ABSENT)
+        value_out->kind = SEARCH_VALUE_NULL;
+    return value_out->kind != SEARCH_VALUE_ABSENT &&
+           !(kind == DISTINCT && value_out->kind == SEARCH_VALUE_NULL);
+}
+
+void search_reducer_add(const struct search_reducer *reducer, void *state, const struct search_value *row,
+                        struct search_pool *pool) {
+    struct state *own = state;
+    struct search_value values[WIDTH_MAX];
+    enum kind kind = reducer->function->kind;
+    *pool->work_left -= ADD_WORK;
+    if (!read_value(reducer, row, &values[0]))
+        return;
+    switch (kind) {
+    case COUNT: break;
+    case MINIMUM:
+    case MAXIMUM: add_extreme(kind, own, values[0].number); break;
+    case SUM:
+    case AVERAGE:
+    case DEVIATION:
+        search_sum_add(&own->sums[0], values[0].number);
+        if (kind == DEVIATION)
+            search_sum_add_product(&own->sums[1], values[0].number, values[0].number);
+        break;
+    case QUANTILE:
+    case DISTINCT:
+    case LIST:
+    case FIRST:
+    case SAMPLE:
+        for (unsigned i = 1; i < reducer->layout.width; i++)
+            values[i] = kind == SAMPLE ? search_value_of_number((double)rng_next(&pool->rng))
+                                       : row[reducer->columns[i]];
+        search_tree_add(&own->tree, &reducer->layout, pool, values, 1);
+        break;
+    }
+    own->count++;
+}
+
+bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,
+                               struct search_pool *pool) {
+    struct state *own = state, *from = other;
+    enum kind kind = reducer->function->kind;
+    *pool->work_left -= ADD_WORK;
+    if (own->count == 0) {
+        memcpy(own, from, search_reducer_state_bytes(reducer));
+        return true;
+    }
+    while (from->tree.count != 0) {
+        struct search_row *row = search_tree_take_first(&from->tree, pool);
+        search_tree_add(&own->tree, &reducer->layout, pool, row->values, row->count);
+        search_tree_release(row, &reducer->layout, pool);
+        if (*pool->work_left <= 0)
+            return false;
+    }
+    if ((kind == MINIMUM || kind == MAXIMUM) && from->count != 0)
+        add_extreme(kind, own, from->extreme);
+    for (unsigned i = 0; i < reducer->function->sum_count; i++)
+        search_sum_merge(&own->sums[i], &from->sums[i]);
+    own->count += from->count;
+    return true;
+}
+
+/* ---- results ---- */
+
+static bool finish_quantile(double fraction, struct state *state, struct search_pool *pool,
+                            struct search_value *result) {
+    *result = search_value_of_number((double)NAN);
+    while (state->tree.count != 0) {
+        const struct search_row *row = search_tree_take_first(&state->tree, pool);
+        *result = row->values[0];
+        state->passed += row->count;
+        if ((double)state->passed >= fraction * (double)state->count)
+            break;
+        if (*pool->work_left <= 0)
+            return false;
+    }
+    return true;
+}
+
+/* Shared items count towards the memory limit, or else lists of lists could grow exponentially. */
+static bool finish_list(struct state *state, struct search_pool *pool, struct search_value *result) {
+    if (result->kind == SEARCH_VALUE_ABSENT) {
+        state->items = arena_alloc(&pool->arena, state->tree.count * sizeof *state->items);
+        *result = (struct search_value){.kind = SEARCH_VALUE_ARRAY, .items = state->items};
+    }
+    while (state->tree.count != 0) {
+        struct search_value item = search_tree_take_first(&state->tree, pool)->values[0];
+        size_t bytes = search_value_bytes(item);
+        state->items[result->len++] = item;
+        pool->shared_bytes += bytes;
+        *pool->work_left -= (int64_t)(bytes / 4);
+        if (*pool->work_left <= 0)
+            return false;
+    }
+    return true;
+}
+
+bool search_reducer_finish_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,
+                                struct search_value *result) {
+    struct state *own = state;
+    bool is_empty = own->count == 0;
+    double number = (double)own->count;
+    *pool->work_left -= FINISH_WORK;
+    switch (reducer->function->kind) {
+    case COUNT: break;
+    case MINIMUM: number = is_empty ? HUGE_VAL : own->extreme; break;
+    case MAXIMUM: number = is_empty ? -HUGE_VAL : own->extreme; break;
+    case SUM: number = is_empty ? (double)NAN : search_sum_value(&own->sums[0]); break;
+    case AVERAGE: number = is_empty ? (double)NAN : search_sum_value(&own->sums[0]) / number; break;
+    case DEVIATION: number = search_sum_deviation(own->sums[0], own->sums[1], own->count); break;
+    case DISTINCT: number = (double)own->tree.count; break;
+    case QUANTILE: return finish_quantile(reducer->fraction, own, pool, result);
+    case LIST:
+    case SAMPLE: return finish_list(own, pool, result);
+    case FIRST: *result = own->tree.last->values[0]; return true;
+    }
+    *result = search_value_of_number(number);
+    return true;
+}

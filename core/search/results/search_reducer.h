@@ -1,0 +1,39 @@
+/* search_reducer.h: the REDUCE functions of GROUPBY.
+ *
+ * A reducer is immutable. Each group has a *state* for it, which is initially zero. The result does not depend on the
+ * order in which rows are added or states merged. Thread: the pool's. */
+#pragma once
+
+#include "core/search/expr/search_expr.h"
+#include "core/search/results/search_tree.h"
+#include "core/search/schema/search_args.h"
+
+struct search_reducer;
+
+/* The rows that a reducer reads. */
+struct search_reducer_input {
+    struct search_columns columns;
+    const struct search_sort_key *order; /* says which is the first */
+    unsigned order_count;
+};
+
+/* Fails with NULL. */
+const struct search_reducer *search_reducer_parse(struct bytes function, struct search_args args,
+                                                  const struct search_reducer_input *input,
+                                                  struct arena *arena);
+
+/* A multiple of 8. */
+size_t search_reducer_state_bytes(const struct search_reducer *reducer);
+
+void search_reducer_add(const struct search_reducer *reducer, void *state, const struct search_value *row,
+                        struct search_pool *pool);
+
+/* These need a pool that is sharing. Call each with the same arguments until it returns true. The first uses up `other`.
+ * The second uses up `state`, and builds *result, which is initially absent, in the pool. */
+bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,
+                               struct search_pool *pool);
+bool search_reducer_finish_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,
+                                struct search_value *result);
+
+/* The most properties of a GROUPBY and of a SORTBY. Their sum bounds order_count. */
+enum { SEARCH_GROUP_KEYS_MAX = 64, SEARCH_SORT_KEYS_MAX = 8 };

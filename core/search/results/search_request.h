@@ -1,0 +1,50 @@
+/* search_request.h: the arguments of FT.SEARCH and FT.AGGREGATE, divided into options and clauses.
+ *
+ * No name is resolved yet: that needs the query, which depends on options that may come last. Thread: any. */
+#pragma once
+
+#include "core/search/results/search_part.h"
+#include "core/search/schema/search_args.h"
+
+enum { SEARCH_CLAUSES_MAX = 256, SEARCH_DEFAULT_LIMIT = 10 };
+
+enum search_request_flag {
+    SEARCH_NOCONTENT = 1 << 0,
+    SEARCH_WITHSCORES = 1 << 1,
+    SEARCH_WITHSORTKEYS = 1 << 2,
+    SEARCH_ADDSCORES = 1 << 3,
+};
+
+enum search_clause_kind {
+    SEARCH_CLAUSE_LOAD,
+    SEARCH_CLAUSE_LOAD_ALL,
+    SEARCH_CLAUSE_APPLY,
+    SEARCH_CLAUSE_FILTER,
+    SEARCH_CLAUSE_SORT, /* SORTBY and LIMIT between two GROUPBYs, at the position of the first of them */
+    SEARCH_CLAUSE_GROUP,
+    SEARCH_CLAUSE_REDUCE,
+};
+
+struct search_clause {
+    struct search_clause *next;
+    enum search_clause_kind kind;
+    struct search_args list; /* SORT: a NULL pointer without SORTBY */
+    struct bytes text;       /* an expression, or the function of REDUCE */
+    struct bytes alias;      /* a NULL pointer without AS */
+    uint64_t offset, count;  /* SORT */
+};
+
+struct search_request {
+    unsigned flags;                /* enum search_request_flag */
+    struct search_clause *clauses; /* FT.SEARCH has exactly one, which sorts */
+    unsigned clause_count;
+    struct search_args returned; /* empty without RETURN */
+    struct search_query_options query;
+    const struct search_scorer *scorer;
+    struct search_cursor_options cursor;
+    int64_t timeout_ms;
+};
+
+/* The request points into the arguments and the arena. Fails with false. */
+bool search_request_parse(const struct search_part_options *options, struct arena *arena, struct buf *why,
+                          struct search_request *request_out);

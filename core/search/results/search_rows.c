@@ -1,0 +1,225 @@
+/* search_rows.c: runs the stages of a plan.
+ *
+ * Each shard runs them up to the first blocking stage, and so holds its own first rows, or its own groups with the states
+ * of their reducers. The coordinator adds the trees of the others to one of them. Then, for each further blocking stage,
+ * it empties the tree through the stages between into a new one. From the merge on, values are shared and not copied. */
+#include "core/search/results/search_rows_internal.h"
+
+#include "core/base/mem.h"
+
+#include <inttypes.h>
+
+/* A row cannot pause between expressions, so together they get little more than one may take. */
+enum { ROW_WORK = 10, ROW_WORK_MAX = 2 * SEARCH_EXPR_BYTES_MAX };
+
+struct search_rows *search_rows__new(const struct search_part_options *options, struct buf *why,
+                                     struct search_plan_input *input_out) {
+    struct search_rows *rows = mem_zalloc(sizeof *rows);
+    if (!search_plan_build(options, &rows->pool.arena, why, &rows->plan, input_out)) {
+        search_rows_free(rows);
+        return NULL;
+    }
+    rng_init(&rows->pool.rng, options->random_seed);
+    rows->limits = options->limits;
+    rows->sink = rows->plan.first_blocking;
+    rows->values = arena_zalloc(&rows->pool.arena, rows->plan.width_max * sizeof *rows->values);
+    return rows;
+}
+
+void search_rows_free(struct search_rows *rows) {
+    while (rows->others != NULL) {
+        struct search_rows *other = rows->others;
+        rows->others = other->next;
+        search_rows_free(other);
+    }
+    arena_deinit(&rows->pool.arena);
+    mem_free(rows);
+}
+
+size_t search_rows_bytes(const struct search_rows *rows) {
+    return sizeof *rows + rows->pool.arena.bytes + rows->others_bytes;
+}
+
+bool search_rows__check_bytes(const struct search_rows *rows, size_t bytes, struct buf *why) {
+    return bytes <= rows->limits.bytes_max ||
+           search_fail(why, "SEARCH_OOM The query needs more than %" PRIu64 " bytes of memory",
+                       rows->limits.bytes_max);
+}
+
+struct search_cursor_options search_rows_cursor_options(const struct search_rows *rows) {
+    return rows->plan.cursor;
+}
+
+/* ---- one row ---- */
+
+static void *state_of(struct search_row *group, const struct search_stage *stage, unsigned nth) {
+    return (char *)(group->values + stage->layout.width) + stage->reductions[nth].state_at;
+}
+
+static bool count_groups(struct search_rows *rows, const struct search_stage *stage, struct buf *why) {
+    uint64_t count = 1;
+    for (unsigned i = 0; i < stage->layout.width; i++) {
+        struct search_value value = rows->values[stage->inputs[i]];
+        if (value.kind == SEARCH_VALUE_ARRAY && value.len != 0)
+            count *= value.len;
+        if (count > UINT32_MAX)
+            return search_fail(why, "SEARCH_LIMIT_OVER A row belongs to too many groups");
+    }
+    rows->groups_left = count;
+    return true;
+}
+
+void search_rows__join_group(struct search_rows *rows) {
+    const struct search_stage *stage = &rows->plan.stages[rows->sink];
+    struct search_value keys[SEARCH_GROUP_KEYS_MAX];
+    uint64_t choices = --rows->groups_left; /* a digit for each array */
+    for (unsigned i = 0; i < stage->layout.width; i++) {
+        struct search_value value = rows->values[stage->inputs[i]];
+        if (value.kind == SEARCH_VALUE_ARRAY && value.len != 0) {
+            keys[i] = value.items[choices % value.len];
+            choices /= value.len;
+        } else if (value.kind == SEARCH_VALUE_ARRAY || value.kind == SEARCH_VALUE_ABSENT) {
+            keys[i] = (struct search_value){.kind = SEARCH_VALUE_NULL};
+        } else {
+            keys[i] = value;
+        }
+    }
+    struct search_row *group = search_tree_add(&rows->output, &stage->layout, &rows->pool, keys, 1);
+    for (unsigned i = 0; i < stage->reduction_count; i++)
+        search_reducer_add(stage->reductions[i].reducer, state_of(group, stage, i), rows->values,
+                           &rows->pool);
+}
+
+bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf *why,
+                       struct search_row **kept_out) {
+    const struct search_stage *sink = &rows->plan.stages[rows->sink];
+    struct search_expr_context context = {rows->values, arena, rows->pool.work_left, why};
+    int64_t work_before = *context.work_left;
+    *context.work_left -= ROW_WORK;
+    *kept_out = NULL;
+    for (const struct search_stage *stage = &rows->plan.stages[rows->first]; stage < sink; stage++) {
+        struct search_value result;
+        if (work_before - *context.work_left > ROW_WORK_MAX)
+            return search_fail(why, "SEARCH_LIMIT_OVER The expressions of one row process too many bytes");
+        if (!search_expr_evaluate(stage->expr, &context, &result))
+            return false;
+        if (stage->kind == SEARCH_STAGE_APPLY) {
+            rows->values[stage->column] = result;
+        } else if (!search_value_is_true(result)) {
+            rows->total--;
+            return true;
+        }
+    }
+    if (sink->kind == SEARCH_STAGE_GROUP)
+        return count_groups(rows, sink, why);
+    *kept_out = search_tree_add(&rows->output, &sink->layout, &rows->pool, rows->values, 1);
+    return true;
+}
+
+/* ---- merging ---- */
+
+void search_rows_add(struct search_rows *rows, struct search_rows *other) {
+    must(other->others == NULL);
+    other->next = rows->others;
+    rows->others = rows->unmerged = other;
+    rows->others_bytes += search_rows_bytes(other);
+    rows->total += other->total;
+}
+
+static void release_taken(struct search_rows *rows, const struct search_stage *stage) {
+    search_tree_release(rows->taken, &stage->layout, &rows->pool);
+    rows->taken = NULL;
+    rows->reduction_at = 0;
+}
+
+/* Moves a row of another shard into the output, or a part of it. */
+static void merge_row(struct search_rows *rows) {
+    const struct search_stage *stage = &rows->plan.stages[rows->sink];
+    if (rows->taken == NULL) {
+        struct search_tree *from = &rows->unmerged->output;
+        struct search_row *row = from->count != 0 ? search_tree_take_first(from, &rows->pool) : NULL;
+        rows->target =
+            row != NULL ? search_tree_add(&rows->output, &stage->layout, &rows->pool, row->values, 1) : NULL;
+        if (rows->target == NULL) { /* any later row is beyond the limit too */
+            rows->unmerged = rows->unmerged->next;
+            return;
+        }
+        rows->taken = row;
+    }
+    for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
+        if (!search_reducer_merge_step(stage->reductions[i].reducer, state_of(rows->target, stage, i),
+                                       state_of(rows->taken, stage, i), &rows->pool))
+            return;
+    release_taken(rows, stage);
+}
+
+/* Moves a row of the input into `values`. False if it needs another call. */
+static bool read_row(struct search_rows *rows) {
+    const struct search_stage *stage = &rows->plan.stages[rows->first - 1];
+    unsigned width = stage->layout.width;
+    if (rows->taken == NULL) {
+        rows->taken = search_tree_take_first(&rows->input, &rows->pool);
+        memcpy(rows->values, rows->taken->values, width * sizeof *rows->values);
+        memset(rows->values + width, 0, (rows->plan.width_max - width) * sizeof *rows->values);
+        *rows->pool.work_left -= rows->plan.width_max;
+    }
+    for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
+        if (!search_reducer_finish_step(stage->reductions[i].reducer, state_of(rows->taken, stage, i),
+                                        &rows->pool, &rows->values[width + i]))
+            return false;
+    release_taken(rows, stage);
+    return true;
+}
+
+/* The sink has all its rows: they become the result, or the input of the next stage. */
+static enum search_progress end_stage(struct search_rows *rows, struct buf *why) {
+    const struct search_plan *plan = &rows->plan;
+    if (plan->stages[rows->sink].sets_total)
+        rows->total = rows->output.count;
+    if (rows->sink == plan->stage_count - 1) {
+        if (plan->command != SEARCH_COMMAND_AGGREGATE ||
+            rows->output.count <= rows->limits.aggregate_rows_max)
+            return SEARCH_DONE;
+        search_fail(why, "SEARCH_LIMIT_OVER The result exceeds maximum of %" PRIu64 " rows",
+                    rows->limits.aggregate_rows_max);
+        return SEARCH_FAILED;
+    }
+    rows->input = rows->output;
+    rows->output = (struct search_tree){0};
+    rows->skipped = 0;
+    rows->first = ++rows->sink;
+    while (plan->stages[rows->sink].expr != NULL)
+        rows->sink++;
+    return SEARCH_PAUSED;
+}
+
+static enum search_progress advance(struct search_rows *rows, struct buf *why) {
+    const struct search_stage *sink = &rows->plan.stages[rows->sink];
+    struct search_row *kept;
+    if (rows->unmerged != NULL) {
+        merge_row(rows);
+    } else if (rows->groups_left != 0) {
+        search_rows__join_group(rows);
+    } else if (rows->taken != NULL || rows->input.count != 0) {
+        if (read_row(rows) && !search_rows__push(rows, &rows->pool.arena, why, &kept))
+            return SEARCH_FAILED;
+    } else if (rows->skipped < sink->offset && rows->output.count != 0) {
+        search_tree_take_first(&rows->output, &rows->pool);
+        rows->skipped++;
+    } else {
+        return end_stage(rows, why);
+    }
+    return SEARCH_PAUSED;
+}
+
+enum search_progress search_rows_merge_step(struct search_rows *rows, int64_t *work_left, struct buf *why) {
+    enum search_progress progress;
+    rows->pool.work_left = work_left;
+    rows->pool.is_sharing = true;
+    do {
+        if (!search_rows__check_bytes(rows, search_rows_bytes(rows) + rows->pool.shared_bytes, why))
+            return SEARCH_FAILED;
+        progress = advance(rows, why);
+    } while (progress == SEARCH_PAUSED && *work_left > 0);
+    return progress;
+}

@@ -1,0 +1,77 @@
+/* search_sum.c: binned summation.
+ *
+ * A term is cut into digits at fixed binary positions, and each position is summed as an integer. Only the highest
+ * positions are kept. Nothing is carried between them, so it does not matter when a low one is dropped. */
+#include "core/search/results/search_sum.h"
+
+#include <math.h>
+#include <string.h>
+
+enum { DIGIT_BITS = 28, DIGIT_BASE = 1 << DIGIT_BITS, FRACTION_BITS = 52, EXPONENT_MIN = -1074 };
+
+static void add_digit(struct search_sum *sum, int position, int64_t digit) {
+    if (position > sum->top) {
+        int rise = position - sum->top;
+        for (int i = SEARCH_SUM_DIGITS - 1; i >= 0; i--)
+            sum->digits[i] = i >= rise ? sum->digits[i - rise] : 0;
+        sum->top = position;
+    }
+    if (sum->top - position < SEARCH_SUM_DIGITS)
+        sum->digits[sum->top - position] += digit;
+}
+
+void search_sum_add(struct search_sum *sum, double term) {
+    if (!isfinite(term)) {
+        sum->not_finite += (float)term;
+        return;
+    }
+    uint64_t bits, one = UINT64_C(1) << FRACTION_BITS;
+    memcpy(&bits, &term, sizeof bits);
+    uint64_t rest = bits % one;
+    int scale = (int)(bits << 1 >> (FRACTION_BITS + 1)); /* of the lowest bit, above EXPONENT_MIN */
+    if (scale != 0) {
+        rest += one;
+        scale--;
+    }
+    for (int position = scale / DIGIT_BITS, shift = scale % DIGIT_BITS; rest != 0; position++, shift = 0) {
+        int64_t digit = (int64_t)((rest << shift) % DIGIT_BASE);
+        add_digit(sum, position, term < 0 ? -digit : digit);
+        rest >>= DIGIT_BITS - shift;
+    }
+}
+
+void search_sum_add_product(struct search_sum *sum, double a, double b) {
+    double rounded = a * b;
+    search_sum_add(sum, rounded);
+    search_sum_add(sum, fma(a, b, -rounded));
+}
+
+void search_sum_merge(struct search_sum *sum, const struct search_sum *other) {
+    for (int i = 0; i < SEARCH_SUM_DIGITS; i++)
+        add_digit(sum, other->top - i, other->digits[i]);
+    sum->not_finite += other->not_finite;
+}
+
+double search_sum_value(const struct search_sum *sum) {
+    if (!isfinite(sum->not_finite))
+        return (double)sum->not_finite;
+    long double value = 0;
+    for (int i = 0; i < SEARCH_SUM_DIGITS; i++)
+        value = value * DIGIT_BASE + (long double)sum->digits[i];
+    return (double)ldexpl(value, (sum->top - SEARCH_SUM_DIGITS + 1) * DIGIT_BITS + EXPONENT_MIN);
+}
+
+/* With sum = n * mean + rest, the squared deviations add up to squares - n * mean^2 - 2 * mean * rest - rest^2 / n. The
+ * first terms nearly cancel, so they are subtracted exactly. */
+double search_sum_deviation(struct search_sum sum, struct search_sum squares, uint64_t count) {
+    if (count < 2)
+        return 0;
+    double n = (double)count, mean = search_sum_value(&sum) / n, product = n * mean;
+    search_sum_add_product(&sum, -n, mean);
+    double rest = search_sum_value(&sum);
+    search_sum_add_product(&squares, -mean, product);
+    search_sum_add_product(&squares, -mean, fma(n, mean, -product));
+    search_sum_add_product(&squares, -2 * mean, rest);
+    double total = search_sum_value(&squares) - rest * rest / n;
+    return total < 0 ? 0 : sqrt(total / (n - 1));
+}

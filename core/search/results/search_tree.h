@@ -1,0 +1,81 @@
+/* search_tree.h: ordered sets of rows, which serve for sorting, top-k, grouping and distinct values.
+ *
+ * An operation takes O(log n) comparisons. Rows live in a pool and are freed with it. A row may be released to another
+ * pool if both are freed together. Not thread-safe. */
+#pragma once
+
+#include "core/base/rng.h"
+#include "core/search/expr/search_value.h"
+
+enum { SEARCH_POOL_CLASSES = 128 };
+
+/* Zero it, and seed `rng` with a secret. */
+struct search_pool {
+    struct arena arena;
+    struct rng rng;
+    int64_t *work_left;  /* of the current step; every operation draws on it */
+    bool is_sharing;     /* values last as long as the pool, so they are neither copied nor released */
+    size_t shared_bytes; /* that the items of lists would take if they were copies */
+    void *released[SEARCH_POOL_CLASSES];
+};
+
+struct search_sort_key {
+    unsigned column;
+    bool is_descending; /* absent values come last in either direction */
+};
+
+/* What the rows of a tree have in common. */
+struct search_layout {
+    const struct search_sort_key *keys;
+    unsigned key_count;
+    unsigned width;     /* values in a row */
+    size_t extra_bytes; /* after the values; initially zero */
+    uint64_t rows_max;  /* only the first rows are kept */
+};
+
+struct search_row {
+    struct search_row *children[2];
+    uint32_t priority;
+    uint32_t mark;  /* for the caller; initially 0, or that of the row that it displaced */
+    uint64_t count; /* how often it was added */
+    struct search_value values[];
+};
+
+/* A zeroed tree is empty. */
+struct search_tree {
+    struct search_row *root;
+    struct search_row *last;
+    uint64_t count;
+};
+
+/* A copy for a row of the pool, to replace an absent value that is not a sort key. */
+struct search_value search_tree_keep(struct search_pool *pool, struct search_value value);
+
+/* Negative if `a` comes first. */
+static inline int search_tree_compare(struct search_sort_key key, const struct search_value *a,
+                                      const struct search_value *b) {
+    int order;
+    if (a->kind == SEARCH_VALUE_NUMBER && b->kind == SEARCH_VALUE_NUMBER &&
+        !__builtin_isunordered(a->number, b->number))
+        order = (a->number > b->number) - (a->number < b->number);
+    else if (a->kind == SEARCH_VALUE_STRING && b->kind == SEARCH_VALUE_STRING)
+        order = bytes_compare(bytes_of(a->text, a->len), bytes_of(b->text, b->len));
+    else if (a->kind == SEARCH_VALUE_ABSENT || b->kind == SEARCH_VALUE_ABSENT)
+        return (a->kind == SEARCH_VALUE_ABSENT) - (b->kind == SEARCH_VALUE_ABSENT);
+    else
+        order = search_value_compare(*a, *b);
+    return key.is_descending ? -order : order;
+}
+
+/* Adds `count` to the row with the sort keys of `values`, and returns it. If there is none, it copies the values into a
+ * new row, which displaces the last of a full tree. NULL if the row would be beyond rows_max. */
+struct search_row *search_tree_add(struct search_tree *tree, const struct search_layout *layout,
+                                   struct search_pool *pool, const struct search_value *values,
+                                   uint64_t count);
+
+/* Removes the first row of a tree that is not empty. */
+struct search_row *search_tree_take_first(struct search_tree *tree, struct search_pool *pool);
+
+/* Makes the memory of a removed row available to others. */
+void search_tree_release(struct search_row *row, const struct search_layout *layout,
+                         struct search_pool *pool);
