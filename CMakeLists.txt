@@ -58,7 +58,7 @@ add_layer(cluster       USES ${engine} core/acl core/handlers core/script net pe
 
 # The layers of shards/, from the bottom up (shards/README.md).
 set(host ${engine} core/acl core/log core/os net cluster)
-set(feature ${host} core/handlers shards/runtime shards/suspend shards/stats shards/request)
+set(feature ${host} core/handlers core/search shards/runtime shards/suspend shards/stats shards/request)
 set(durability persist/rdb persist/aof shards/durability)
 set(script_store core/script shards/script_store)
 add_layer(shards/runtime      USES ${host})
@@ -80,6 +80,7 @@ add_layer(shards/blocking     USES ${feature} ${durability})
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl
                                    core/script)
+add_layer(shards/search       USES ${feature} shards/memory ${durability} shards/acl)
 add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${durability} shards/recovery
                                    shards/blocking shards/txn shards/acl)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
@@ -102,7 +103,7 @@ add_layer(shards/metrics      USES ${feature} shards/memory ${durability} shards
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
                                    shards/route shards/sentinel shards/admin shards/replication persist/tools
-                                   shards/migration shards/metrics EXCEPT main.c)
+                                   shards/migration shards/metrics shards/search EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 # A fused multiply-add rounds differently, and only some CPUs have it. Stored vectors must be the same on all.

@@ -44,7 +44,8 @@ Besides the directives below, a file may hold `include PATH` (a pattern may matc
 def read_table(path):
     """The text of a table, with the rows of the data types' directories."""
     rows = "".join(part.read_text() for part in sorted(ROOT.glob(f"core/types/*/{path.name}")))
-    return path.read_text().replace(f'#include "types_{path.stem}.inc"', rows)
+    text = re.sub(r'#include "(core/config/\w+\.def)"', lambda match: (ROOT / match[1]).read_text(), path.read_text())
+    return text.replace(f'#include "types_{path.stem}.inc"', rows)
 
 
 def words_by_enum():

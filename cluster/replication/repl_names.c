@@ -22,7 +22,7 @@ bool repl_names_is_known(const struct engine *engine, const struct command *comm
 
 bool repl_names_can_relay(const struct engine *engine, const struct conn_request *request) {
     const struct command *command = request->command;
-    if (command == NULL || !command_arity_ok(command, request->argc))
+    if (command == NULL || !command_arity_ok(command, request->argc) || command->group == GROUP_SEARCH)
         return true;
     bool is_needed = command->id == COMMAND_SELECT ? !bytes_is_word(request->argv[1], "0")
                                                    : (command->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) != 0;

@@ -228,6 +228,14 @@ static enum repl_level level_of(const struct rewrite *r, const struct command *c
     return of_type > command->repl_level ? of_type : (enum repl_level)command->repl_level;
 }
 
+/* A Redis replica needs the names that a Redis primary sends. rename-command does not apply to them. */
+static void put_search(const struct rewrite *r, const struct command *command) {
+    struct bytes *argv = copy_args(1, 1, r->effect->argc, r->effect->argv);
+    argv[0] = command_names_propagated(command);
+    repl_log_put(r->log, r->effect->db, level_of(r, command), r->effect->argc, argv);
+    mem_free(argv);
+}
+
 ATTR_UNUSED static bool is_as_in_redis_7(const struct rewrite *r, const struct command *command) {
     return command == NULL || (rewrites[command->id] == NULL && level_of(r, command) == REPL_LEVEL_REDIS_7);
 }
@@ -241,6 +249,8 @@ void repl_rewrite(struct repl_log *log, const struct engine *engine, const struc
         put_unchanged(&r, REPL_LEVEL_REDIS_7);
     else if (rewrites[command->id] != NULL)
         rewrites[command->id](&r);
+    else if (command->group == GROUP_SEARCH)
+        put_search(&r, command);
     else
         put_unchanged(&r, level_of(&r, command));
 }

@@ -11,6 +11,14 @@ static bool is_listed(const struct config_list *names, const char *name) {
     return false;
 }
 
+static enum repl_level level_of_module(const struct config *config, const struct data_type_module *module) {
+    return is_listed(&config->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_BASALT;
+}
+
+enum repl_level repl_types_level_of_search(const struct config *config) {
+    return level_of_module(config, &data_type_modules()[MODULE_SEARCH]);
+}
+
 enum repl_level repl_types_level(const struct config *config, enum value_type type) {
     static const uint8_t levels[VALUE_TYPE_COUNT] = {
 #define TYPE(id, prefix, name, group, digest, level) [VALUE_##id] = level,
@@ -19,7 +27,7 @@ enum repl_level repl_types_level(const struct config *config, enum value_type ty
     const struct data_type_module *module = data_type_get(type)->module;
     if (LIKELY(module == NULL))
         return (enum repl_level)levels[type];
-    return is_listed(&config->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_BASALT;
+    return level_of_module(config, module);
 }
 
 enum repl_level repl_types_level_of_call(const struct config *config, const struct command *command,
@@ -27,6 +35,8 @@ enum repl_level repl_types_level_of_call(const struct config *config, const stru
     uint64_t id;
     if (command_has_type(command))
         return repl_types_level(config, (enum value_type)command->group);
+    if (command->group == GROUP_SEARCH)
+        return repl_types_level_of_search(config);
     bool is_restore = command->id == COMMAND_RESTORE || command->id == COMMAND_RESTORE_ASKING;
     if (!is_restore || !rdb_module_id_of_payload(argv[3], &id))
         return REPL_LEVEL_REDIS_7;

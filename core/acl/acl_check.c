@@ -234,6 +234,30 @@ bool acl_may_read(const struct acl_user *user, const struct acl_call *call, stru
     return may_read(user, call, &key);
 }
 
+/* A pattern that ends in a wildcard matches whatever follows a match. A backslash, or a bracket that is not closed,
+ * could make that star a plain character. */
+static bool writes_prefix(const struct acl_selector *selector, struct bytes prefix) {
+    for (size_t i = 0; i < selector->keys.count; i++) {
+        struct bytes text = acl_pattern_text(&selector->keys.items[i]);
+        if ((selector->keys.items[i].tag & ACL_WRITE) && text.len != 0 && text.ptr[text.len - 1] == '*' &&
+            !memchr(text.ptr, '\\', text.len) && !memchr(text.ptr, '[', text.len) &&
+            (text.len == 1 || glob_match(text, prefix, GLOB_CASE)))
+            return true;
+    }
+    return selector->has_all_keys;
+}
+
+bool acl_may_write_prefix(const struct acl_user *user, const struct acl_call *given, struct bytes prefix) {
+    struct call call;
+    bool is_allowed = user->is_unlimited;
+    call_init(&call, given);
+    for (size_t i = 0; i < user->selector_count && !is_allowed; i++)
+        is_allowed = writes_prefix(&user->selectors[i], prefix) &&
+                     check_selector(&user->selectors[i], &call) == ACL_ALLOWED;
+    command_keys_deinit(&call.keys);
+    return is_allowed;
+}
+
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) {
     for (size_t i = 0; i < user->selector_count; i++)
         if (allows_channel(&user->selectors[i], channel, is_pattern))

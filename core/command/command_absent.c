@@ -1,4 +1,4 @@
-/* command_absent.c: a list of names, and the prefixes of module commands. */
+/* command_absent.c: a list of names, and the prefix of search commands. */
 #include "core/command/command_absent.h"
 
 #include "core/base/attr.h"
@@ -12,9 +12,8 @@ static const char *const names[] = {
 };
 /* clang-format on */
 
-static const char *const module_prefixes[] = {"ft."};
-
-static bool is_module_command(struct bytes name, struct bytes prefix) {
+bool command_absent_is_search(struct bytes name) {
+    struct bytes prefix = BYTES_LIT("ft.");
     if (name.len <= prefix.len || !bytes_equal_nocase(bytes_of(name.ptr, prefix.len), prefix))
         return false;
     for (size_t i = prefix.len; i < name.len; i++)
@@ -27,8 +26,5 @@ bool command_absent_has(struct bytes name) {
     for (size_t i = 0; i < COUNT_OF(names); i++)
         if (bytes_is_word(name, names[i]))
             return true;
-    for (size_t i = 0; i < COUNT_OF(module_prefixes); i++)
-        if (is_module_command(name, bytes_cstr(module_prefixes[i])))
-            return true;
-    return false;
+    return command_absent_is_search(name);
 }

@@ -9,3 +9,6 @@
 /* `name` is a full name (such as "clusterscan") or a category with its "@", in any case. Ask only after the lookup in
  * the command table has failed. */
 bool command_absent_has(struct bytes name);
+
+/* The same, for the FT.* commands only. */
+bool command_absent_is_search(struct bytes name);

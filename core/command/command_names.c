@@ -110,9 +110,39 @@ struct bytes command_names_current(const struct command_names *names, const stru
     return names->is_hidden[command->id] ? BYTES_NONE : bytes_cstr(command->name);
 }
 
+/* Redis propagates changes to search indexes under these names; before version 8 without the first underscore. */
+static const struct {
+    const char *name;
+    enum command_id id;
+} propagated[] = {
+    {"_FT._CREATEIFNX", COMMAND_FT_CREATE},      {"_FT._ALTERIFNX", COMMAND_FT_ALTER},
+    {"_FT._DROPINDEXIFX", COMMAND_FT_DROPINDEX}, {"_FT._DROPIFX", COMMAND_FT_DROP},
+    {"_FT._ALIASADDIFNX", COMMAND_FT_ALIASADD},  {"_FT._ALIASDELIFX", COMMAND_FT_ALIASDEL},
+    {"_FT.ALIASUPDATE", COMMAND_FT_ALIASUPDATE}, {"_FT.SYNUPDATE", COMMAND_FT_SYNUPDATE},
+    {"_FT.DICTADD", COMMAND_FT_SYNUPDATE},       {"_FT.DICTDEL", COMMAND_FT_SYNUPDATE},
+};
+
+static const struct command *find_propagated(struct bytes name) {
+    for (size_t i = 0; i < COUNT_OF(propagated); i++)
+        if (bytes_equal_nocase(name, bytes_cstr(propagated[i].name)) ||
+            bytes_equal_nocase(name, bytes_cstr(propagated[i].name + 1)))
+            return command_get(propagated[i].id);
+    return NULL;
+}
+
+struct bytes command_names_propagated(const struct command *command) {
+    size_t i = 0;
+    while (i < COUNT_OF(propagated) && propagated[i].id != command->id)
+        i++;
+    must(i < COUNT_OF(propagated));
+    return bytes_cstr(propagated[i].name);
+}
+
 const struct command *command_names_find_either(const struct command_names *names, bool prefers_renamed,
                                                 int argc, const struct bytes *argv) {
     const struct command *original = command_find(argc, argv);
+    if (original == NULL && argc != 0)
+        original = find_propagated(argv[0]);
     if (names == NULL || (original != NULL && !prefers_renamed))
         return original;
     const struct command *renamed = command_names_find_changed(names, argc, argv);

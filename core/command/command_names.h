@@ -35,7 +35,11 @@ static inline const struct command *command_names_find(const struct command_name
     return LIKELY(!names) ? command_find(argc, argv) : command_names_find_changed(names, argc, argv);
 }
 
+/* The static name under which Redis propagates a search command that writes. */
+struct bytes command_names_propagated(const struct command *command);
+
 /* For an AOF or a replication stream, which may have both kinds of names. `prefers_renamed` decides about a name that
- * was taken from one command and given to another. `names` may be NULL. */
+ * was taken from one command and given to another. Also knows the names that Redis uses only there. `names` may be
+ * NULL. */
 const struct command *command_names_find_either(const struct command_names *names, bool prefers_renamed,
                                                 int argc, const struct bytes *argv);

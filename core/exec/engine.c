@@ -36,6 +36,8 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
 }
 
 void engine_deinit(struct engine *e) {
+    if (e->indexes.catalog != NULL)
+        e->indexes.ops->free(e->indexes.catalog);
     mem_free(e->hidden_slots);
     if (e->snapshot != NULL)
         engine_snapshot_abort(e->snapshot);
@@ -74,6 +76,8 @@ struct keyspace *engine_get_db(struct engine *e, int db) {
 }
 
 static void notify_db_replaced(struct engine *e, int db) {
+    if (db == 0 && e->indexes.count != 0)
+        e->indexes.ops->on_db_replaced(e->indexes.catalog);
     if (e->ops.on_db_replaced != NULL)
         e->ops.on_db_replaced(e->ops.ctx, db);
 }
@@ -129,6 +133,10 @@ bool engine_free_step(struct engine *e, size_t effort_max) {
     e->stats.lazyfreed += waiting - e->lazyfree.count;
     if (!is_empty)
         return false;
+    if (UNLIKELY(e->indexes.dropped_count != 0)) {
+        e->indexes.ops->free_step(e->indexes.catalog, effort_max);
+        return !engine_has_garbage(e);
+    }
     if (LIKELY(e->dropped_count == 0))
         return true;
     struct keyspace *last = e->dropped[e->dropped_count - 1];
@@ -145,7 +153,8 @@ bool engine_free_step(struct engine *e, size_t effort_max) {
 }
 
 size_t engine_used_bytes(const struct engine *e) {
-    size_t sum = e->lazyfree.bytes + e->dropped_bytes + hash_names_pool_bytes(e->hash_names);
+    size_t sum =
+        e->lazyfree.bytes + e->dropped_bytes + e->indexes.bytes + hash_names_pool_bytes(e->hash_names);
     for (int db = 0; db < e->db_end; db++)
         if (e->dbs[db])
             sum += db_bytes(e->dbs[db]);

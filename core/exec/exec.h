@@ -141,6 +141,8 @@ struct engine_ops {
     void (*on_flushed)(void *ctx, struct exec *x);
     /* True if the running SCAN or flush covers this shard only, and not the whole server. May be NULL. */
     bool (*is_shard_only)(void *ctx);
+    /* With is_shard_only: true if the flush is that of another shard, and runs here only to drop the search indexes. */
+    bool (*is_other_shard)(void *ctx);
     /* RESTORE received a payload with a valid checksum but malformed contents. May be NULL. */
     void (*on_corrupt_payload)(void *ctx, const char *what);
     /* Borrows the blob whose data is this argument of the running command, or returns NULL. May be NULL. */
@@ -160,6 +162,26 @@ struct engine_ops {
     bool (*may_read_key)(void *ctx, const struct exec *x, struct bytes key);
     /* What search indexes need from the shard (core/search/catalog). May be NULL. */
     const struct search_catalog_ops *search;
+    /* An index from a file or the primary is left out, because of the error `why`. May be NULL. */
+    void (*on_index_skipped)(void *ctx, struct bytes name, struct bytes why);
+};
+
+/* What the layers below core/search know of the search indexes. All zero until the first is defined. */
+struct engine_indexes {
+    struct search_catalog *catalog;
+    const struct engine_index_ops *ops;
+    size_t bytes; /* including the dropped ones */
+    unsigned count;
+    unsigned scanning_count;
+    unsigned dropped_count; /* awaiting lazy free */
+};
+
+struct engine_index_ops {
+    void (*on_db_replaced)(struct search_catalog *catalog); /* database 0 */
+    void (*on_evicted)(struct search_catalog *catalog);     /* frees what they hold for evicted keys */
+    void (*drop_all)(struct exec *x);                       /* with effects; every shard must call it */
+    void (*free_step)(struct search_catalog *catalog, size_t effort_max);
+    void (*free)(struct search_catalog *catalog);
 };
 
 struct engine {
@@ -174,7 +196,6 @@ struct engine {
     struct engine_snapshot *snapshot;   /* the snapshot in progress, or NULL */
     struct hash_names_pool *hash_names; /* the field names that its small hashes share */
     struct hidden_slots *hidden_slots;  /* hidden_slots.h; usually NULL */
-    struct engine_indexes *indexes;     /* the search indexes; NULL if there are none */
     uint64_t hash_seed;                 /* the same in every shard of a server */
     const struct config *config;        /* borrowed, read-only; CONFIG SET replaces the pointer */
     int64_t now_ms;                     /* Unix time, constant during a command or transaction */
@@ -205,6 +226,7 @@ struct engine {
     /* For tasks that count their work: the estimated nanoseconds of one step. The simulator lowers it. */
     int64_t step_work;
     uint64_t version_count; /* given to values so far; a rollback does not lower it */
+    struct engine_indexes indexes;
 };
 
 /* The placement of a server with this configuration. */
@@ -239,13 +261,13 @@ void engine_swap_dbs(struct engine *e, int a, int b);
 
 /* True if lazy free work is pending. */
 static inline bool engine_has_garbage(const struct engine *e) {
-    return e->dropped_count != 0 || e->lazyfree.count != 0;
+    return e->dropped_count != 0 || e->lazyfree.count != 0 || e->indexes.dropped_count != 0;
 }
 
 /* Does about `effort_max` units of lazy free work (see entry_free_effort). Returns true when none is left. */
 bool engine_free_step(struct engine *e, size_t effort_max);
 
-/* Returns the bytes used by all databases and by large values awaiting lazy free. */
+/* Returns the bytes used by all databases, by search indexes and by large values awaiting lazy free. */
 size_t engine_used_bytes(const struct engine *e);
 
 struct exec {

@@ -15,6 +15,7 @@
 enum {
     VERSION_WITH_CHECKSUM = 5,
     NAME_BYTES_MAX = 100,
+    MODULE_BYTES_MAX = 256 << 20,
     OPCODES_FROM = 200, /* lower numbers are value types */
 };
 
@@ -129,9 +130,14 @@ static enum rdb_item file_read_function(struct rdb_file_reader *f, uint64_t at) 
 
 static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
     struct rdb_window *w = &f->window;
+    rdb_window_begin_keeping(w, MODULE_BYTES_MAX);
     rdb_module_name(rdb_reader_length(&w->reader), f->name.scratch);
     f->name.bytes = bytes_of(f->name.scratch, RDB_MODULE_NAME_BYTES);
     rdb_skip(w, "m");
+    if (!rdb_window_end_keeping(w, &f->value.bytes)) {
+        f->value.bytes = BYTES_NONE;
+        rdb_skip(w, "lm");
+    }
     return rdb_reader_has_failed(&w->reader) ? file_refuse(f, at, "module data is truncated or corrupt")
                                              : RDB_ITEM_MODULE_AUX;
 }

@@ -19,7 +19,7 @@ enum rdb_item {
     RDB_ITEM_ENTRY,      /* key, type, db, expire_ms, access: a value may be loaded now */
     RDB_ITEM_AUX,        /* name, value */
     RDB_ITEM_FUNCTION,   /* value: the source text of a library */
-    RDB_ITEM_MODULE_AUX, /* skipped data of the module `name` */
+    RDB_ITEM_MODULE_AUX, /* name: a module type; value: the record from its ID on, or empty if huge */
     RDB_ITEM_END,        /* checksum_stored, checksum_computed; nothing may be read any more */
     RDB_ITEM_BAD,        /* why */
 };

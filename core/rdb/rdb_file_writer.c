@@ -46,6 +46,10 @@ void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info) {
     else if (info->stream_db != 0)
         put_number(w, "repl-stream-db", info->stream_db);
     put_number(w, "aof-base", info->is_aof_base);
+    if (info->indexes.len != 0) {
+        rdb_writer_byte(w, RDB_OP_MODULE_AUX);
+        rdb_writer_raw(w, info->indexes.ptr, info->indexes.len);
+    }
 }
 
 void rdb_file_put_db(struct rdb_writer *w, int db) {

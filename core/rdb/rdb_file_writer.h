@@ -28,6 +28,7 @@ struct rdb_file_info {
     int stream_db;             /* the database in which a replication stream continues after the file */
     const char *repl_id;       /* of that stream; NULL: unknown */
     int64_t repl_offset;       /* -1: the caller writes this field later */
+    struct bytes indexes;      /* the record of search indexes, without its opcode; empty if there are none */
 };
 
 /* LRU or LFU metadata of a key. */

@@ -163,15 +163,19 @@ struct acl_version acl_enforce_version(const struct shard *shard, const struct r
     return (struct acl_version){id, user ? keyhash_hash(acl_user_rules(user), shard->engine.hash_seed) : 0};
 }
 
-bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key) {
-    struct shard *shard = ctx;
+static bool acl_enforce_found_key(struct shard *shard, const struct acl_users *users, const struct exec *x,
+                                  struct bytes key,
+                                  bool (*allows)(const struct acl_user *user, const struct acl_call *call,
+                                                 struct bytes key)) {
     const struct request *r = shard->current;
     if (r->user == 0)
         return true;
-    const struct acl_user *user = acl_users_find_id(shard->host.users, r->user);
+    const struct acl_user *user = acl_users_find_id(users, r->user);
     struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
-    if (user != NULL && acl_may_read(user, &call, key))
+    if (user != NULL && allows(user, &call, key))
         return true;
+    if (x->part != NULL && shard->index != r->to.coordinator) /* one entry for all parts */
+        return false;
     acl_log_record(shard, r->to.conn,
                    &(struct acl_denial){.reason = ACL_DENIED_KEY,
                                         .context = x->is_in_script ? ACL_CONTEXT_SCRIPT
@@ -180,6 +184,16 @@ bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key)
                                         .object = key,
                                         .user = user ? acl_user_name(user) : BYTES_LIT("")});
     return false;
+}
+
+bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key) {
+    struct shard *shard = ctx;
+    return acl_enforce_found_key(shard, shard->host.users, x, key, acl_may_read);
+}
+
+bool acl_enforce_may_write_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
+                                  struct bytes prefix) {
+    return acl_enforce_found_key(shard, users, x, prefix, acl_may_write_prefix);
 }
 
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user) {

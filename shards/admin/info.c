@@ -91,6 +91,9 @@ static void info_read_memory(struct shard *shard, struct info_shard *a) {
         a->heap = heap_stats(shard->engine.heap);
     a->lazyfree_bytes = shard->engine.lazyfree.bytes + shard->engine.dropped_bytes;
     a->dropped_keys += shard->engine.lazyfree.count;
+    a->index_bytes = shard->engine.indexes.bytes;
+    a->index_count = shard->engine.indexes.count;
+    a->scanning_indexes = shard->engine.indexes.scanning_count;
     a->defrag_percent = shard->defrag->cpu_percent;
     a->defrag_running_ms = a->defrag_percent ? shard->engine.now_ms - shard->defrag->pass_begun_ms : 0;
 }
@@ -200,6 +203,13 @@ static void info_add_global_stops(struct info_shard *sum, const struct info_shar
     sum->shard.rollbacks += a->shard.rollbacks;
 }
 
+static void info_add_indexes(struct info_shard *sum, const struct info_shard *a) {
+    sum->index_bytes += a->index_bytes;
+    sum->index_count = a->index_count > sum->index_count ? a->index_count : sum->index_count;
+    if (a->scanning_indexes > sum->scanning_indexes)
+        sum->scanning_indexes = a->scanning_indexes;
+}
+
 static void info_add_counters(struct info_shard *sum, const struct info_shard *a) {
     sum->engine.commands += a->engine.commands;
     sum->engine.hits += a->engine.hits;
@@ -258,6 +268,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->table_bytes += a->table_bytes;
     sum->client_bytes += a->client_bytes;
     sum->script_bytes += a->script_bytes;
+    info_add_indexes(sum, a);
     sum->function_bytes += a->function_bytes;
     sum->dropped_keys += a->dropped_keys;
     sum->aof_bytes += a->aof_bytes;

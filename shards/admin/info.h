@@ -66,8 +66,10 @@ struct info_shard {
     struct heap_stats heap;
     unsigned defrag_percent;   /* in a sum, the maximum */
     int64_t defrag_running_ms; /* likewise */
-    uint64_t script_bytes;     /* Lua VM for EVAL */
-    uint64_t function_bytes;   /* Lua VM for FCALL */
+    uint64_t index_bytes;
+    uint64_t index_count, scanning_indexes; /* their sum is the maximum */
+    uint64_t script_bytes;                  /* Lua VM for EVAL */
+    uint64_t function_bytes;                /* Lua VM for FCALL */
     uint64_t input_max_bytes;
     uint64_t output_max_bytes;
     uint64_t dropped_keys; /* deleted or flushed, and still to be freed */

@@ -17,6 +17,7 @@
 #include "core/base/mem.h"
 #include "core/base/slot_set.h"
 #include "core/base/time_units.h"
+#include "core/search/catalog/search_persist.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/runtime/barrier.h"
@@ -301,6 +302,22 @@ static void part_put_functions(struct snapshot_part *part) {
     function_store_save(part->shard->server->functions, &w);
 }
 
+/* Redis indexes only the keys that follow the definitions, so these are in the header. Its size is fixed before the
+ * snapshot point. If they have changed since, the trailer corrects them. */
+static void part_check_indexes(struct snapshot_part *part) {
+    struct snapshot *s = part->snapshot;
+    const struct engine *engine = &part->shard->engine;
+    if (s->indexes == SNAPSHOT_INDEXES_REFUSED) {
+        s->has_refused_indexes = engine->indexes.count != 0;
+        if (s->has_refused_indexes)
+            snapshot_fail(s, ERR_UNSUPPORTED);
+    } else if (search_persist_version(engine) != s->indexes_version) {
+        search_persist_put_correction(engine, &s->frame.late_info);
+        if (s->indexes == SNAPSHOT_INDEXES_IN_HEADER)
+            snapshot_fail(s, ERR_CANCELED);
+    }
+}
+
 /* Runs once all earlier requests have finished (I1). */
 static void part_begin(struct shard *shard, void *ctx) {
     struct snapshot *s = ctx;
@@ -322,6 +339,8 @@ static void part_begin(struct shard *shard, void *ctx) {
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
     if (shard->index == 0)
         part_put_functions(part);
+    if (shard->index == 0 && s->slots == NULL)
+        part_check_indexes(part);
     part_put_resizedb(part);
     part->dirty = shard->engine.stats.dirty;
     atomic_fetch_add_explicit(&s->keys, part->scan.key_count, memory_order_relaxed);
@@ -340,7 +359,12 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
     static const struct barrier_ops ops = {
         .on_arrival = part_on_snapshot_point, .on_exclusive = part_begin, .passing = LOCK_PASS_TO_SAVE};
     struct server *server = s->server;
+    struct buf indexes = {0};
+    if (s->slots == NULL && s->indexes != SNAPSHOT_INDEXES_REFUSED)
+        search_persist_save(&shard->engine, &indexes);
+    s->indexes_version = search_persist_version(&shard->engine);
     struct rdb_file_info info = {
+        .indexes = buf_bytes(&indexes),
         .redis_version = server->config->redis_version,
         .created_s = shard->engine.now_ms / MS_PER_S,
         .used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed),
@@ -354,6 +378,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
     s->left = server->shard_count;
     s->parts = mem_zalloc(server->shard_count * sizeof *s->parts);
     snapshot_frame_init(&s->frame, &info, s->has_checksum);
+    buf_deinit(&indexes);
     atomic_store(&s->end, s->frame.end);
     for (unsigned i = 0; i < server->shard_count; i++)
         s->parts[i].snapshot = s;

@@ -50,6 +50,13 @@ struct snapshot_part {
     bool is_throttling;           /* counted in server->aof->full_count */
 };
 
+/* Where the file's reader accepts the definitions of search indexes. */
+enum snapshot_indexes {
+    SNAPSHOT_INDEXES_ANYWHERE,
+    SNAPSHOT_INDEXES_IN_HEADER, /* a change just before the snapshot point fails with ERR_CANCELED */
+    SNAPSHOT_INDEXES_REFUSED,   /* any index fails with ERR_UNSUPPORTED */
+};
+
 struct snapshot {
     struct server *server;
     /* Set by the caller. */
@@ -57,7 +64,8 @@ struct snapshot {
     enum rdb_target target; /* RDB_TARGET_BASALT: the base file of an AOF */
     unsigned version_max;   /* a value that needs a newer RDB version fails with ERR_UNSUPPORTED; 0: any */
     unsigned refused_types; /* likewise a value of these types, as bits 1 << enum value_type */
-    const struct slot_set *slots; /* whose keys are saved; borrowed. NULL: all */
+    const struct slot_set *slots;  /* whose keys are saved; borrowed. NULL: all */
+    enum snapshot_indexes indexes; /* none are saved with `slots` */
     bool has_checksum;
     bool is_uncompressed; /* overrides rdbcompression */
     bool is_final;        /* writes are paused, and the server stops afterwards */
@@ -82,6 +90,8 @@ struct snapshot {
     atomic_uint_fast64_t end; /* file offset of the next block */
     atomic_int fault;         /* enum err: the first error */
     atomic_uint refused_types_found;
+    bool has_refused_indexes; /* this and the next: owned by shard 0 */
+    uint64_t indexes_version; /* of those in the header */
     atomic_uint_fast64_t keys, keys_done;
     atomic_bool has_throttled;       /* and has logged it */
     atomic_uint_fast64_t peak_bytes; /* sum of the shards' peak memory; valid in on_end */

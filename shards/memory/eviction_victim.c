@@ -45,7 +45,7 @@ struct evict_source eviction_victim_source(struct shard *shard) {
 }
 
 static bool victim_has_lazy_free(const struct shard *shard) {
-    return shard->engine.lazyfree.count != 0 || shard->engine.dropped_count != 0;
+    return engine_has_garbage(&shard->engine);
 }
 
 /* Keys that are being imported count as eligible but are never evicted, so only sampling shows if there are others. */
@@ -142,6 +142,8 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
     must(taken == victim->entry);
     lazyfree_put(&engine->lazyfree, taken);
     hash_names_pool_trim(engine->hash_names); /* or more keys would be evicted for names that nothing uses */
+    if (engine->indexes.count != 0)
+        engine->indexes.ops->on_evicted(engine->indexes.catalog);
 }
 
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {

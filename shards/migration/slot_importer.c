@@ -206,12 +206,8 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++)
         importer->sockets[i] =
             (struct import_socket){.import = &importer->import, .channel = &importer->import.channels[i]};
-    importer->conn_host =
-        (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
-    link_init_head(&importer->conn_host.with_output);
-    struct conn *conn = importer->conn =
-        conn_new(&importer->conn_host, atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
-    conn->is_primary = conn->is_authenticated = true;
+    struct conn *conn = importer->conn = shard_new_primary_conn(
+        shard, &importer->conn_host, atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
     snprintf(conn->addr, sizeof conn->addr, "%s:%d", source->ip, importer->source_port);
     slot_trim__update(shard, &task->slots, &task->slots);
     return importer;

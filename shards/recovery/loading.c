@@ -150,3 +150,16 @@ void loading_log_index(struct server *server, const struct rdb_load_result *resu
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "The RDB file has an index: the shards have read its %zu blocks", result->block_count);
 }
+
+void loading_note_skipped_index(void *shard, struct bytes name, struct bytes why) {
+    struct server *server = ((const struct shard *)shard)->server;
+    struct buf text = {0};
+    rdb_file_put_name(&text, why);
+    BUF_PUT_LIT(&text, " (index '");
+    rdb_file_put_name(&text, name);
+    BUF_PUT_LIT(&text, "')\0");
+    logger_log_detail(&server->logger, LOGLEVEL_WARNING, text.ptr,
+                      "A search index is left out, but its keys are kept");
+    buf_deinit(&text);
+    atomic_fetch_add(&server->loading->skipped_indexes, 1);
+}

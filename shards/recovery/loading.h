@@ -32,6 +32,7 @@ struct loading {
     atomic_uint round;
     uint64_t rdb_keys_loaded; /* this and the next refer to the last RDB file loaded */
     uint64_t rdb_keys_expired;
+    atomic_uint_fast64_t skipped_indexes; /* since the start */
     /* The position in a replication stream that was found in dbfilename. Shard 0. */
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
@@ -59,3 +60,6 @@ void loading_barrier(struct shard *shard);
 
 /* Logs whether the index of an RDB file that has been loaded was used. */
 void loading_log_index(struct server *server, const struct rdb_load_result *result);
+
+/* engine_ops.on_index_skipped: logs and counts it. Any thread. */
+void loading_note_skipped_index(void *shard, struct bytes name, struct bytes why);

@@ -6,6 +6,7 @@
 
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
+#include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_index.h"
 #include "persist/rdb/snapshot_writer.h"
 #include "shards/script_store/function_store.h"
@@ -27,13 +28,17 @@ struct engine_writer {
 };
 
 void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
-                     const struct rdb_file_info *info, struct function_store *functions) {
+                     struct rdb_file_info info, const struct engine *engine) {
     struct rdb_writer w;
     *file = (struct rdb_write_file){
         .fs = fs, .fd = fd, .is_compressing = config->rdbcompression, .mutex = PTHREAD_MUTEX_INITIALIZER};
     rdb_writer_init(&w, &file->head, false);
-    rdb_file_put_info(&w, info);
-    function_store_save(functions, &w);
+    struct buf indexes = {0};
+    search_persist_save(engine, &indexes);
+    info.indexes = buf_bytes(&indexes);
+    rdb_file_put_info(&w, &info);
+    buf_deinit(&indexes);
+    function_store_save(engine->functions, &w);
     atomic_init(&file->end, RDB_FILE_MAGIC_BYTES + file->head.len);
     atomic_init(&file->version, RDB_VERSION_COMMON);
 }

@@ -29,11 +29,9 @@ struct rdb_write_file {
     uint64_t crc;
 };
 
-struct function_store;
-
-/* Takes `fd`, an empty file that is open for writing, and serializes the function libraries. */
+/* Takes `fd`, an empty file that is open for writing, and serializes the engine's functions and index definitions. */
 void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
-                     const struct rdb_file_info *info, struct function_store *functions);
+                     struct rdb_file_info info, const struct engine *engine);
 
 /* Writes all keys of the engine. Calls `on_chunk` after each write; an error from it aborts and is returned. */
 enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),

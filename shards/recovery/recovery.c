@@ -25,6 +25,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim.h"
+#include "core/search/catalog/search_persist.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/aof_load.h"
@@ -72,6 +73,7 @@ void recovery_free(struct recovery *r) {
     recovery__rdb_close(r);
     manifest_deinit(&r->manifest);
     buf_deinit(&r->repl_state);
+    buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_tail);
     config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
@@ -279,6 +281,7 @@ static struct engine *recovery_engine(struct recovery *r, unsigned k, struct pla
     e->placement = placement;
     engine_set_clock(e, server->shards[0]->engine.now_us);
     e->functions = server->functions;
+    e->ops = (struct engine_ops){.ctx = server->shards[0], .on_index_skipped = loading_note_skipped_index};
     return e;
 }
 
@@ -291,8 +294,10 @@ static void recovery_begin_reshard(struct recovery *r, struct placement placemen
     r->engine_count = count;
     for (unsigned k = 0; k < count; k++)
         r->engines[k] = recovery_engine(r, k, placement);
-    if (r->previous)
-        r->reshard = reshard_new(r->previous, r->previous_count, r->engines, count, r->threads);
+    if (!r->previous)
+        return;
+    search_persist_save(r->previous[0], &r->indexes);
+    r->reshard = reshard_new(r->previous, r->previous_count, r->engines, count, r->threads);
 }
 
 static void recovery_drop_engines(struct recovery *r, struct engine **engines, unsigned count) {
@@ -456,6 +461,7 @@ static void recovery_finish(struct recovery *r) {
     if (r->is_startup)
         server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
     buf_deinit(&r->repl_state);
+    buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_tail);
     atomic_store(&server->is_loading, false);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
@@ -556,6 +562,9 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
         reshard_take(r->reshard, thread, &p.pace);
     if (r->step == STEP_RESHARD_PUT && r->reshard)
         reshard_put(r->reshard, thread, &p.pace);
+    if (r->step == STEP_RDB_VERIFY || r->step == STEP_RESHARD_PUT)
+        for (unsigned k = thread; k < r->engine_count; k += r->threads)
+            search_persist_load(r->engines[k], buf_bytes(&r->indexes));
     if (r->step == STEP_OPEN)
         recovery_open_aof(r, shard);
     if (r->step == STEP_ABORT)

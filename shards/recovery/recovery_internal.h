@@ -68,6 +68,7 @@ struct recovery {
     bool is_serving;
     bool is_startup;               /* neither a reload nor a tool */
     struct buf repl_state;         /* from aof_repl_state.h */
+    struct buf indexes;            /* definitions on their way to `engines` (search_persist.h) */
     bool is_single_thread;         /* one thread runs every shard's steps in turn */
     bool is_read_only;             /* no file may change */
     bool is_aof;                   /* loading the AOF rather than dbfilename */

@@ -3,6 +3,7 @@
  *       unchanged.
  *   I2  An unreadable file is an error; it is never treated as missing. */
 #include "core/base/mem.h"
+#include "core/search/catalog/search_persist.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/runtime/server.h"
@@ -111,6 +112,8 @@ static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
 static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     struct recovery *r = ctx;
     struct server *server = r->server;
+    if (search_persist_take_item(item, f, &r->indexes))
+        return true;
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f);
     if (item == RDB_ITEM_AUX && !r->is_aof)

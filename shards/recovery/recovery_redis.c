@@ -232,7 +232,7 @@ void recovery__redis_begin(struct recovery *r) {
         e = io_fs_open(r->location.fs, redis->temporary, O_RDWR | O_CREAT | O_TRUNC, 0644, &fd);
     redis->is_writing = e == ERR_OK;
     if (redis->is_writing)
-        rdb_write_begin(&redis->file, r->location.fs, fd, config, &info, r->server->functions);
+        rdb_write_begin(&redis->file, r->location.fs, fd, config, info, r->engines[0]);
     else
         recovery__fail(r, redis->base, err_explain(e));
 }

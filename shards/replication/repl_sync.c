@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim.h"
+#include "core/search/schema/search_rdb.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
@@ -197,27 +198,30 @@ void repl_sync__read(struct shard *shard, struct repl_session *session) {
 
 /* ---- writing ---- */
 
-/* A module type that has failed the snapshot, or NULL. No newer version is sure to have it. */
-static const struct data_type *lacked_type(const struct repl_sync *sync) {
+/* A module type that has failed the snapshot; else its name is NULL. No newer version is sure to have it. */
+static struct data_type lacked_type(const struct repl_sync *sync) {
+    if (sync->pipe.snapshot.has_refused_indexes)
+        return (struct data_type){.name = SEARCH_RDB_MODULE_NAME,
+                                  .module = &data_type_modules()[MODULE_SEARCH]};
     unsigned types = atomic_load(&sync->pipe.snapshot.refused_types_found);
-    return types != 0 ? data_type_get((enum value_type)__builtin_ctz(types)) : NULL;
+    return types != 0 ? *data_type_get((enum value_type)__builtin_ctz(types)) : (struct data_type){0};
 }
 
 static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_session *session) {
     struct repl_replica *replica = &session->replica;
     char text[REPL_ERROR_SIZE];
     const char *reason = text;
-    const struct data_type *lacked = lacked_type(sync);
-    if (lacked != NULL && sync->level < REPL_LEVEL_REDIS_8_0)
+    struct data_type lacked = lacked_type(sync);
+    if (lacked.name != NULL && sync->level < REPL_LEVEL_REDIS_8_0)
         snprintf(text, sizeof text,
                  "only Redis 8 can have the type '%s'; if this replica is that, with the module '%s', set "
                  "repl-unidentified-version and repl-redis-modules",
-                 lacked->name, lacked->module->name);
-    else if (lacked != NULL)
+                 lacked.name, lacked.module->name);
+    else if (lacked.name != NULL)
         snprintf(text, sizeof text,
                  "this replica may lack the type '%s'; if it has the module '%s', add that to "
                  "repl-redis-modules",
-                 lacked->name, lacked->module->name);
+                 lacked.name, lacked.module->name);
     else if (sync->result == ERR_UNSUPPORTED)
         reason = repl_peer_limitation(sync->level);
     else if (sync->result == ERR_CANCELED)
@@ -271,7 +275,7 @@ static void on_finished(struct shard *shard, struct background_io *io) {
         if (sync->result == ERR_OK)
             repl_version_note_fits(&primary->versions, sync->level);
         if (sync->result == ERR_UNSUPPORTED && session->replica.is_level_assumed &&
-            session->replica.may_raise_level && lacked_type(sync) == NULL) {
+            session->replica.may_raise_level && lacked_type(sync).name == NULL) {
             repl_primary__raise_level(shard, session, session->replica.offset);
         } else if (can_stream_instead(sync)) {
             repl_replica_fail_file(&session->replica);
@@ -514,6 +518,10 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     sync->pipe.snapshot.version_max =
         level == REPL_LEVEL_VALKEY_9 ? RDB_VERSION_COMMON : repl_peer_rdb_version(level);
     sync->pipe.snapshot.refused_types = repl_types_lacked_modules(server->config, level);
+    sync->pipe.snapshot.indexes = level == REPL_LEVEL_BASALT ? SNAPSHOT_INDEXES_ANYWHERE
+                                  : level >= repl_types_level_of_search(server->config)
+                                      ? SNAPSHOT_INDEXES_IN_HEADER
+                                      : SNAPSHOT_INDEXES_REFUSED;
     sync->pipe.snapshot.is_uncompressed = should_stream(server, first);
     sync->pipe.snapshot.has_checksum = server->config->rdbchecksum;
     sync->pipe.snapshot.on_snapshot_point = on_snapshot_start;

@@ -40,19 +40,11 @@ static bool may_skip_failure(void *ctx, const char *failure) {
     return may_skip;
 }
 
-struct conn *replica_apply__new_conn(struct shard *shard, struct conn_host *host, uint64_t id) {
-    *host = (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
-    link_init_head(&host->with_output);
-    struct conn *conn = conn_new(host, id);
-    conn->is_primary = conn->is_authenticated = true;
-    return conn;
-}
-
 void replica_apply__begin(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
     struct conn *conn =
-        replica_apply__new_conn(shard, &replica->conn_host, atomic_fetch_add(&server->next_conn_id, 1) + 1);
+        shard_new_primary_conn(shard, &replica->conn_host, atomic_fetch_add(&server->next_conn_id, 1) + 1);
     conn->db = server->primary->backlog.db;
     snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica->host, replica->port);
     replica->conn = shard->primary_conn = conn;
@@ -178,7 +170,7 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     struct replica *replica = shard->server->replica;
     struct conn *conn = replica->conn;
     enum repl_command_kind kind = REPL_COMMAND_PLAIN;
-    if (UNLIKELY(shard->engine.names != NULL))
+    if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
         repl_names_resolve(&shard->engine,
                            !replica->handshake.is_basalt && replica->state != REPLICA_LINK_TAIL, request);
     if (UNLIKELY(!request->is_simple) && repl_reference_matches(request->argc, request->argv))

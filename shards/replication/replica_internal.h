@@ -140,9 +140,6 @@ void replica_link__report(struct shard *shard, const char *reason);
 void replica_apply__begin(struct shard *shard);
 void replica_apply__end(struct shard *shard);
 
-/* Gives a client without a socket for the primary's commands, and initializes its host. Any shard. */
-struct conn *replica_apply__new_conn(struct shard *shard, struct conn_host *host, uint64_t id);
-
 /* True if a primary may send this command, which may be NULL. Any thread. */
 bool replica_apply__is_supported(const struct command *command, int argc);
 

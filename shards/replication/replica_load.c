@@ -12,13 +12,14 @@
  *   I3  the AOF is closed and no save runs from before the flush or swap until after the swap. So new effects never
  *       follow old data, no file gets a partial data set, and no older snapshot replaces the received one.
  *   I4  while `pending` is not 0, the background thread owns `file` and `writing`, or each shard owns its part and may
- *       read `loader`, `config`, `step` and `is_accepted`. Messages order this.
+ *       read `loader`, `config`, `indexes`, `step` and `is_accepted`. Messages order this.
  *   I5  if the load fails after the flush, the files keep the old data. */
 #include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_writer.h"
+#include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_load.h"
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/rdb_save.h"
@@ -85,6 +86,7 @@ struct replica_load {
     struct rdb_loader *loader;
     struct engine *engines[SHARDS_MAX];
     struct function_store functions;
+    struct buf indexes; /* search_persist.h */
     int64_t stream_db;
     struct buf slot_task; /* the slot migration that the primary is running, if any */
     struct replica_load_part *parts;
@@ -243,6 +245,8 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     struct function_load how = {.is_replacing = true, .is_replay = true};
     struct buf name = {0}, error = {0};
     bool is_valid = true;
+    if (search_persist_take_item(item, f, &load->indexes))
+        return true;
     if (item == RDB_ITEM_FUNCTION) {
         is_valid = function_store_load(&load->functions, f->value.bytes, how, &name, &error);
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-stream-db")) {
@@ -322,6 +326,7 @@ static void run_exclusive_step(struct shard *shard, void *ctx) {
         engine_drop_db(&shard->engine, db);
     if (load->is_accepted) {
         engine_replace_dbs(&shard->engine, &part->engine);
+        search_persist_load(&shard->engine, buf_bytes(&load->indexes));
         if (shard->index == 0)
             swap_functions(load);
     }
@@ -622,6 +627,7 @@ static enum replica_load_result finish(struct replica_load *load) {
     buf_deinit(&load->received);
     buf_deinit(&load->writing);
     buf_deinit(&load->slot_task);
+    buf_deinit(&load->indexes);
     mem_free(load->parts);
     mem_free(load);
     return is_accepted ? REPLICA_LOAD_DONE : REPLICA_LOAD_FAILED;

@@ -122,7 +122,7 @@ static void route_step(struct pass *pass, const struct step *step, struct conn_r
         if (repl_order_compare(step->order, pass->place.order) > 0) /* I3 */
             pass->place.order = step->order;
     }
-    if (UNLIKELY(engine->names != NULL)) {
+    if (UNLIKELY(engine->names != NULL || request->command == NULL)) {
         repl_names_resolve(engine, false, request);
         pass->outcome->needs_basalt |= !repl_names_can_relay(engine, request);
     }
@@ -212,7 +212,7 @@ static bool has_message(struct reader reader) {
 static struct conn *get_conn(struct shard *shard, const struct conn *like) {
     struct replica_router *router = &shard->replication->router;
     if (router->conn == NULL)
-        router->conn = replica_apply__new_conn(shard, &router->conn_host, like->id);
+        router->conn = shard_new_primary_conn(shard, &router->conn_host, like->id);
     router->conn->id = like->id;
     memcpy(router->conn->addr, like->addr, sizeof like->addr);
     router->conn_host.now_ms = shard->host.now_ms;

@@ -4,7 +4,8 @@
  * them in one ordered multicast. Each owner runs the ordinary handler on its part. The replies are merged according
  * to the merge column of commands.def.
  *
- * Owners may read txn_id and participants, which are constant. All other fields belong to the coordinator. */
+ * Owners may read txn_id and participants, which are constant, and call fanout_agree. All other fields belong to the
+ * coordinator. */
 #pragma once
 
 #include "core/base/buf_ref.h"
@@ -12,6 +13,8 @@
 #include "shards/request/fanout_clock.h"
 #include "shards/runtime/request.h"
 #include "shards/stats/commandlog.h"
+
+#include <stdatomic.h>
 
 struct resp_out;
 struct shard;
@@ -33,6 +36,7 @@ struct fanout {
     uint64_t txn_id; /* identifies the transaction in the participants' AOFs */
     struct shard_set participants;
     uint8_t proto;
+    atomic_schar verdict; /* of fanout_agree: 1 or -1; 0 before */
     unsigned part_count;
     unsigned pending;
     struct commandlog_args args; /* a copy, since the parts take the arguments */
@@ -61,6 +65,12 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
                           int key_count);
 unsigned fanout_add_part(struct fanout *fanout, unsigned owner);
 void fanout_send(struct shard *shard, struct fanout *fanout, unsigned part, const struct request *request);
+
+/* For a decision that all parts must share: returns the `proposal` of the first owner that has called it. */
+static inline bool fanout_agree(struct fanout *fanout, bool proposal) {
+    signed char first = 0;
+    return atomic_compare_exchange_strong(&fanout->verdict, &first, proposal ? 1 : -1) ? proposal : first > 0;
+}
 
 /* The sum of the parts' execution times, or FANOUT_CLOCK_NOT_RUN if the command counts as rejected. Call when all have
  * replied, before merging. */

@@ -3,9 +3,10 @@
 
 #include "shards/runtime/server.h"
 
-bool port_request_is_local(const struct command *command) {
+bool port_request_is_local(const struct shard *shard, const struct command *command) {
     return command->scope == SCOPE_ALL &&
-           ((command->flags & CMD_READONLY) || command_has(command, TRAIT_FLUSHES));
+           ((command->flags & CMD_READONLY) ||
+            (command_has(command, TRAIT_FLUSHES) && shard->engine.indexes.count == 0));
 }
 
 static uint64_t arguments_hash(const struct exec *x) {

@@ -32,8 +32,9 @@ static inline bool port_request_covers(const struct request *r, unsigned shard_i
     return !port_request_is(r) || r->to.coordinator == shard_index;
 }
 
-/* True for the SCOPE_ALL commands that a shard port runs on its own shard only. */
-bool port_request_is_local(const struct command *command);
+/* True for the SCOPE_ALL commands that a shard port runs on its own shard only. A flush also runs on the others if it
+ * has search indexes to drop. */
+bool port_request_is_local(const struct shard *shard, const struct command *command);
 
 /* On shard 0: records that the running command has succeeded, if it came from a shard port. */
 void port_request_note_done(const struct exec *x);

@@ -3,6 +3,7 @@
 #include "shards/route/admission.h"
 #include "cluster/migration/slot_task.h"
 
+#include "core/command/command_absent.h"
 #include "core/command/command_names.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/aof_state.h"
@@ -34,6 +35,11 @@ static void admission_unknown(const struct shard *shard, const struct conn_reque
     const struct command *container = command_names_find(shard->engine.names, 1, argv);
     if (container != NULL && argc > 1) {
         admission_unknown_subcommand(container, argv[1], error);
+        return;
+    }
+    if (argv[0].len < ADMISSION_QUOTE_MAX && command_absent_is_search(argv[0]) &&
+        command_find_name(argv[0]) == NULL) {
+        buf_printf(error, "SEARCH_UNSUPPORTED %.*s is not supported", (int)argv[0].len, argv[0].ptr);
         return;
     }
     buf_printf(error, "ERR unknown command '%.*s'",

@@ -202,7 +202,8 @@ void route_open_ordered(struct shard *shard, struct conn *conn, struct request *
 }
 
 static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
-    if (shard->server->shard_count == 1 || (conn->is_shard_port && port_request_is_local(r->command))) {
+    if (shard->server->shard_count == 1 ||
+        (conn->is_shard_port && port_request_is_local(shard, r->command))) {
         route_to(shard, conn, shard->index, r);
         return;
     }

@@ -123,3 +123,11 @@ struct blob *shard_find_arg_blob(void *ctx, struct bytes arg) {
     const struct shard *shard = ctx;
     return blob_list_find(shard->host.arg_blobs, arg.ptr);
 }
+
+struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host, uint64_t id) {
+    *host = (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
+    link_init_head(&host->with_output);
+    struct conn *conn = conn_new(host, id);
+    conn->is_primary = conn->is_authenticated = true;
+    return conn;
+}

@@ -174,6 +174,9 @@ unsigned shard_of_key(const struct server *server, struct bytes key);
 /* Returns the shard's connection with this ID, or NULL if it is closed or closing. */
 struct conn *shard_find_conn(const struct shard *shard, uint64_t id);
 
+/* Gives a connection without a socket, whose commands run as a primary's do. Initializes and borrows `host`. */
+struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host, uint64_t id);
+
 /* Sets the shard's clock (Unix microseconds). Backward steps of less than a second are ignored: threads read the
  * time at different moments, and an expired key must not reappear. A larger step is a real clock change. */
 void shard_set_clock(struct shard *shard, int64_t wall_us);

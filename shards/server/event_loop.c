@@ -42,6 +42,7 @@
 #include "shards/runtime/visit.h"
 #include "shards/runtime/yield.h"
 #include "shards/scripting/script_wait.h"
+#include "shards/search/search_indexing.h"
 #include "shards/server/busy_loop.h"
 #include "shards/server/cron.h"
 #include "shards/stats/monitor.h"
@@ -245,6 +246,7 @@ static void event_loop_run_background(struct shard *shard) {
         cron_remove_keys(shard);
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
+    search_indexing_run(shard);
     memory_reclaim_continue(shard);
     if (shard->index == 0 && shard->server->gossip)
         gossip_host_run(shard);

@@ -55,7 +55,7 @@ static void export_begin(struct export *x) {
     int fd;
     enum err e = io_fs_open_like(io_fs_real(), x->path, x->temporary, &fd);
     if (e == ERR_OK)
-        rdb_write_begin(&x->file, io_fs_real(), fd, config, &info, x->server->functions);
+        rdb_write_begin(&x->file, io_fs_real(), fd, config, info, &x->server->shards[0]->engine);
     else
         export_fail(x, e);
 }

@@ -22,6 +22,7 @@
 #include "shards/runtime/server.h"
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
+#include "shards/search/search_indexing.h"
 #include "shards/server/busy_loop.h"
 #include "shards/slots/slots.h"
 #include "shards/stats/commandlog.h"

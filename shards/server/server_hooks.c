@@ -26,6 +26,7 @@
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
+#include "shards/search/search_indexing.h"
 #include "shards/server/busy_loop.h"
 #include "shards/server/event_loop.h"
 #include "shards/stats/monitor.h"
@@ -41,6 +42,7 @@ static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash)
     if (tracking_is_on(shard->tracking))
         tracking_note_changed(shard, key, hash);
     migration_note_changed(shard, db, key, hash);
+    search_indexing_note_changed(shard, db, key, hash);
 }
 
 static void server_on_view_changed(struct shard *shard) {
@@ -50,6 +52,7 @@ static void server_on_view_changed(struct shard *shard) {
 }
 
 static bool server_end_visit(struct shard *shard) {
+    search_indexing_run(shard);
     eviction_publish_change(shard);
     if (shard->aof)
         aof_write(shard);

@@ -52,6 +52,7 @@
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/script_busy.h"
+#include "shards/search/search_indexing.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/server/banner.h"
 #include "shards/server/dispatch.h"
@@ -321,6 +322,7 @@ void server_end_shard(struct shard *shard) {
         replication_stop(shard);
     }
     event_loop_close_conns(shard);
+    search_indexing_stop(shard);
     if (server->sentinel)
         sentinel_host_stop(shard);
     server_stop_barrier(shard, &server->shards_without_clients);

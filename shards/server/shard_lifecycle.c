@@ -12,6 +12,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/recovery/loading.h"
 #include "shards/replication/replication.h"
 #include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
@@ -64,6 +65,11 @@ static bool shard_is_shard_only(void *ctx) {
     return shard->server->shard_count > 1 && port_request_is_running(shard);
 }
 
+static bool shard_is_other_shard(void *ctx) {
+    const struct shard *shard = ctx;
+    return !port_request_covers(shard->current, shard->index);
+}
+
 static void shard_on_corrupt_payload(void *ctx, const char *what) {
     const struct shard *shard = ctx;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
@@ -102,6 +108,8 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .block = wait_queue_block,
         .on_db_replaced = shard_on_db_replaced,
         .is_shard_only = shard_is_shard_only,
+        .is_other_shard = shard_is_other_shard,
+        .on_index_skipped = loading_note_skipped_index,
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .has_room = shard_has_room,

@@ -212,7 +212,7 @@ static enum call_result nested_dispatch(struct shard *shard, const struct call *
     bool is_global = call->outer->engines != NULL;
     enum call_result result = CALL_DONE;
     if (is_global && r->command->scope == SCOPE_ALL && r->command->merge != MERGE_CURSOR &&
-        !(port_request_is(r) && port_request_is_local(r->command)))
+        !(port_request_is(r) && port_request_is_local(shard, r->command)))
         nested_run_all(shard, call);
     else
         result =

@@ -10,7 +10,7 @@ from support.server import ROOT
 ROW = re.compile(r'^(?:MODULE_)?TYPE\(\w+, (\w+), "([^"]+)", (\w*)', re.MULTILINE)
 MODULE_ROW = re.compile(r'^MODULE\((\w+), "([^"]+)"', re.MULTILINE)
 TABLE = (ROOT / "core/types/types.def").read_text()
-MODULES = [name for _, name in MODULE_ROW.findall(TABLE)]  # those that Redis has too
+MODULES = [name for module, name in MODULE_ROW.findall(TABLE) if any(row[2] == module for row in ROW.findall(TABLE))]  # those of Redis with a type
 SIZES = (10, 400)
 COMMAND_TABLES = sorted([*ROOT.glob("core/command/table/*.def"), *ROOT.glob("core/types/*/commands.def")])
 

@@ -51,9 +51,24 @@ static void report_shard_flush(struct exec *x, int first, int last) {
     x->is_replicated = true;
 }
 
+/* The drops have effects of their own, because the AOF does not tell the flush of one shard from that of all. A flush
+ * that was routed to one shard, just before the first index was defined, leaves that index. */
+static void drop_indexes(struct exec *x) {
+    if (x->engine->indexes.count != 0 && !x->is_own_effect && (x->part != NULL || !exec_is_shard_only(x)))
+        x->engine->indexes.ops->drop_all(x);
+}
+
+static bool is_other_shard(const struct exec *x) {
+    return exec_is_shard_only(x) && x->engine->ops.is_other_shard(x->engine->ops.ctx);
+}
+
 /* Empties databases first..last. The dirty counter grows by the number of keys removed. */
 static void flush(struct exec *x, int first, int last, struct bytes word) {
     struct engine *engine = x->engine;
+    if (first == 0)
+        drop_indexes(x);
+    if (is_other_shard(x))
+        return;
     uint64_t changes = engine->stats.dirty;
     if (exec_is_shard_only(x))
         report_shard_flush(x, first, last);
@@ -83,7 +98,7 @@ void cmd_flushall(struct exec *x) {
     if (!flush_args_ok(x))
         return;
     flush(x, 0, x->engine->db_count - 1, BYTES_LIT("FLUSHALL"));
-    if (x->engine->ops.on_flushed != NULL && !x->engine->is_replaying)
+    if (x->engine->ops.on_flushed != NULL && !x->engine->is_replaying && !is_other_shard(x))
         x->engine->ops.on_flushed(x->engine->ops.ctx, x);
     if (!x->is_deferred)
         resp_ok(x->out);

@@ -1,4 +1,4 @@
-/* search_catalog.h: the indexes of one engine, as queries see them.
+/* search_catalog.h: the indexes of one engine, as queries and the shard see them.
  *
  * All engines of a server have the same definitions at each point of the serial order. Indexes cover database 0 and lag
  * behind its keys, until search_catalog_catch_up. Thread: the one that runs the engine. */
@@ -6,6 +6,8 @@
 
 #include "core/exec/exec.h"
 #include "core/search/index/search_index.h"
+
+/* ---- queries ---- */
 
 /* An index with the state of its scan. */
 struct search_handle;
@@ -21,17 +23,20 @@ void search_catalog_release(struct search_handle *handle);
 /* Constant for a handle. */
 struct search_index *search_catalog_index(const struct search_handle *handle);
 
+/* Equal on all shards. It outlasts FT.ALTER and SWAPDB, and no later index gets it. */
+uint64_t search_catalog_id(const struct search_handle *handle);
+bool search_catalog_has_id(const struct engine *engine, uint64_t id);
+
 enum search_catalog_state {
-    SEARCH_CATALOG_CURRENT,   /* the index agrees with the keys at the engine's time, and none is lent */
+    SEARCH_CATALOG_CURRENT,   /* the index agrees with the keys at the engine's time */
     SEARCH_CATALOG_BEHIND,    /* the work was spent on keys that have changed or expired */
     SEARCH_CATALOG_SCANNING,  /* the work was spent on the keys that are older than the index */
     SEARCH_CATALOG_NO_MEMORY, /* that scan is paused by maxmemory */
-    SEARCH_CATALOG_LENT,      /* a key with one of its prefixes is lent */
     SEARCH_CATALOG_REPLACED,  /* final: by FT.ALTER, SWAPDB or a load; the name has a new handle */
     SEARCH_CATALOG_DROPPED,   /* final */
 };
 
-/* Updates the index from the keys. Not while a command that may be rolled back is running. */
+/* Updates the index from the keys. No key may be lent, and no command that may be rolled back may be running. */
 enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, int64_t *work_left);
 
 /* The share of the scan that is done, from 0 to 1. */
@@ -39,3 +44,39 @@ double search_catalog_progress(const struct search_handle *handle);
 
 /* search_part_options.find; `engine` is a struct engine. */
 struct search_document search_catalog_find_document(void *engine, struct bytes key);
+
+/* ---- the shard ---- */
+
+/* The idle cursors of one index, and of all. */
+struct search_cursor_counts {
+    size_t of_index, total;
+};
+
+/* engine_ops.search. The callbacks get engine_ops.ctx. */
+struct search_catalog_ops {
+    /* An index was added. From now on, search_catalog_note_changed must be called. */
+    void (*on_defined)(void *ctx);
+    /* True if a key that is not in its table may be lent. */
+    bool (*may_be_lent)(void *ctx, uint64_t hash);
+    /* True if maxmemory lets a scan continue. */
+    bool (*may_scan)(void *ctx);
+    /* True if the client may delete every key with the schema's prefixes. All shards must give the same answer. */
+    bool (*may_delete)(void *ctx, const struct exec *x, const struct search_schema *schema);
+    /* May be NULL. */
+    struct search_cursor_counts (*count_cursors)(void *ctx, uint64_t id);
+};
+
+/* The following need engine->indexes.catalog. */
+
+/* Records that a key of database 0 has changed, or is about to. */
+void search_catalog_note_changed(struct search_catalog *catalog, struct bytes key, uint64_t hash);
+
+/* Indexes all such keys, except those that may be lent. Not while a command that may be rolled back is running. */
+void search_catalog_read_changes(struct search_catalog *catalog);
+
+/* Scans, and the work that indexes leave for later. The step has the conditions of search_catalog_catch_up. */
+bool search_catalog_has_work(const struct search_catalog *catalog);
+void search_catalog_work_step(struct search_catalog *catalog, int64_t *work_left);
+
+/* Tries again the work that could not be done, e.g. for lack of memory. Call it regularly. */
+void search_catalog_resume(struct search_catalog *catalog);

@@ -10,7 +10,7 @@ from support.resp import Error, Map, Verbatim
 from support.wait import wait_until
 
 DEFAULT = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
-           "Errorstats", "Cluster", "Keyspace", "Keysizes"]
+           "Search", "Errorstats", "Cluster", "Keyspace", "Keysizes"]
 
 
 def sections(text):

@@ -1,0 +1,220 @@
+/* cmd_ft_define.c: FT.CREATE, FT.ALTER, FT.DROPINDEX and the aliases. Each runs on every shard.
+ *
+ *   I1  Whether a command succeeds depends only on what all shards have in common.
+ *   I2  A command from an AOF or the primary never fails, because that would stop the data too. An index that it cannot
+ *       reproduce is dropped and reported, and later commands on that index do nothing.
+ *
+ * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
+#include "core/exec/key_links.h"
+#include "core/handlers/cmd.h"
+#include "core/search/catalog/search_catalog_internal.h"
+#include "core/search/catalog/search_definitions.h"
+#include "core/search/schema/search_args.h"
+
+static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why)) {
+    struct buf why = {0};
+    bool is_replay = exec_is_replay(x);
+    bool is_done = (is_replay || search_definitions_check_db(x->db, &why)) && change(x, &why);
+    if (is_done || is_replay) /* I2 */
+        resp_ok(x->out);
+    else
+        resp_error(x->out, buf_bytes(&why));
+    buf_deinit(&why);
+}
+
+/* For a change that has failed: I2. `definition` may be NULL. Returns false. */
+static bool skip_if_replayed(struct exec *x, struct search_definition *definition, const struct buf *why) {
+    if (!exec_is_replay(x))
+        return false;
+    search_definitions_report_skipped(x->engine, x->argv[1], buf_bytes(why));
+    if (definition != NULL)
+        search_definitions_drop(x, definition, false);
+    return false;
+}
+
+static bool check_has_all_keys(struct exec *x, struct buf *why) {
+    return exec_is_replay(x) || key_links_try(x, BYTES_NONE, false) == EXEC_REACH_HERE ||
+           search_fail_unsupported(why, "search in a cluster with several primaries");
+}
+
+static bool check_may_delete(struct exec *x, const struct search_schema *schema, struct buf *why) {
+    const struct engine_ops *ops = &x->engine->ops;
+    return exec_is_replay(x) || ops->search == NULL || ops->search->may_delete(ops->ctx, x, schema) ||
+           search_fail(why, "NOPERM No permissions to delete every key with the prefixes of this index");
+}
+
+static struct search_definition *resolve(const struct exec *x, struct bytes name, struct buf *why) {
+    return search_catalog_find(x->engine, 0, name, why) != NULL ? search_definitions_resolve(x->engine, name)
+                                                                : NULL;
+}
+
+/* ---- indexes ---- */
+
+/* A small database is indexed before the reply. Loading must leave the scan at its start. */
+static void begin_scan(const struct exec *x, struct search_handle *handle) {
+    if (!x->engine->is_replaying)
+        (void)search_catalog_catch_up(handle, &(int64_t){x->engine->step_work});
+}
+
+static bool create(struct exec *x, struct buf *why) {
+    struct engine *engine = x->engine;
+    struct search_definition *old = search_definitions_find(engine, x->argv[1]);
+    if (!exec_is_replay(x) && old != NULL)
+        return search_fail(why, "Index already exists");
+    if (!exec_is_replay(x) && engine->indexes.count >= SEARCH_INDEXES_MAX)
+        return search_fail(why, "SEARCH_LIMIT_OVER Maximum number of indexes (%d) reached",
+                           SEARCH_INDEXES_MAX);
+    struct search_schema *schema = search_schema_new(x->argv + 1, x->argc - 1, why);
+    if (schema == NULL)
+        return skip_if_replayed(x, old, why);
+    if (!check_has_all_keys(x, why) || (schema->idle_ms_max != 0 && !check_may_delete(x, schema, why))) {
+        search_schema_free(schema);
+        return false;
+    }
+    struct search_handle *handle = search_definitions_put(engine, schema)->handle;
+    if ((schema->flags & SEARCH_SKIPINITIALSCAN) && !engine->is_replaying)
+        search_catalog__skip_scan(handle);
+    begin_scan(x, handle);
+    effect_put_global(x, x->argc, x->argv);
+    return true;
+}
+
+/* FT.CREATE index [option ...] SCHEMA field ... */
+void cmd_ft_create(struct exec *x) {
+    run(x, create);
+}
+
+static bool has_field(const struct search_schema *schema, struct search_args field) {
+    bool has_name = field.count > 2 && bytes_is_word(field.at[1], "as");
+    return field.count != 0 && search_schema_find_field(schema, field.at[has_name ? 2 : 0]) != NULL;
+}
+
+static bool alter(struct exec *x, struct buf *why) {
+    struct search_args args = {x->argv + 2, x->argc - 2, why};
+    struct search_definition *definition = resolve(x, x->argv[1], why);
+    if (definition == NULL)
+        return false;
+    (void)search_args_accept(&args, "skipinitialscan");
+    if (!search_args_accept(&args, "schema"))
+        return search_fail(why, "ALTER must be followed by SCHEMA");
+    if (!search_args_accept(&args, "add"))
+        return search_fail(why, "Unknown action passed to ALTER SCHEMA");
+    if (args.count == 0)
+        return search_fail(why, "No fields provided");
+    if (exec_is_replay(x) && has_field(definition->handle->schema, args))
+        return true; /* Redis propagates an FT._ALTERIFNX that has done nothing */
+    struct search_schema *schema = search_schema_extend(definition->handle->schema, args.at, args.count, why);
+    if (schema == NULL)
+        return skip_if_replayed(x, definition, why);
+    search_definitions_alter(definition, schema);
+    begin_scan(x, definition->handle);
+    effect_put_global(x, x->argc, x->argv);
+    return true;
+}
+
+/* FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD field ... */
+void cmd_ft_alter(struct exec *x) {
+    run(x, alter);
+}
+
+static bool refuse_synonyms(struct exec *x, struct buf *why) {
+    struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
+    bool is_synonym = bytes_is_word(x->argv[0], "ft.synupdate") || bytes_is_word(x->argv[0], "_ft.synupdate");
+    search_fail_unsupported(why, "FT.SYNUPDATE");
+    return is_synonym && definition != NULL && skip_if_replayed(x, definition, why);
+}
+
+/* FT.SYNUPDATE index group term ...; also gets the replayed changes of spelling dictionaries, which affect no index. */
+void cmd_ft_synupdate(struct exec *x) {
+    run(x, refuse_synonyms);
+}
+
+/* The server's own FT.DROPINDEX index _EXPIRED id. The name may belong to a new index by now. */
+static bool has_expired(const struct exec *x, const struct search_handle *handle) {
+    uint64_t id;
+    return x->is_from_primary && x->argc == 4 && bytes_is_word(x->argv[2], "_expired") &&
+           num_parse_uint(x->argv[3], &id) && id == handle->id;
+}
+
+static bool drop(struct exec *x, struct buf *why) {
+    bool is_old_form = x->command->id == COMMAND_FT_DROP;
+    struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
+    if (definition == NULL)
+        return search_fail(why, "Unknown Index name");
+    const struct search_schema *schema = definition->handle->schema;
+    struct bytes option = x->argc == 3 ? x->argv[2] : BYTES_LIT(""); /* old clients send an empty one */
+    bool deletes = is_old_form || schema->idle_ms_max != 0;
+    if (x->argc > 3 && !has_expired(x, definition->handle))
+        return search_fail(why, "ERR wrong number of arguments for '%s' command", x->command->fullname);
+    if (bytes_is_word(option, "_forcekeepdocs") || (is_old_form && bytes_is_word(option, "keepdocs")))
+        deletes = false;
+    else if (!is_old_form && bytes_is_word(option, "dd"))
+        deletes = true;
+    else if (option.len != 0)
+        return search_fail(why, "SEARCH_ARG_UNRECOGNIZED Unknown argument");
+    if (deletes && (!check_has_all_keys(x, why) || !check_may_delete(x, schema, why)))
+        return false;
+    search_definitions_drop(x, definition, deletes);
+    return true;
+}
+
+/* FT.DROPINDEX index [DD]. A TEMPORARY index always takes its documents with it. */
+void cmd_ft_dropindex(struct exec *x) {
+    run(x, drop);
+}
+
+/* FT.DROP index [KEEPDOCS] */
+void cmd_ft_drop(struct exec *x) {
+    run(x, drop);
+}
+
+/* ---- aliases ---- */
+
+static bool delete_alias(struct exec *x, struct buf *why) {
+    struct search_alias *alias = search_definitions_find_alias(x->engine, x->argv[1]);
+    if (alias == NULL)
+        return search_fail(why, "Alias does not exist");
+    search_definitions_remove_alias(alias);
+    effect_put_global(x, 2, (struct bytes[]){BYTES_LIT("FT.ALIASDEL"), x->argv[1]});
+    return true;
+}
+
+/* FT.ALIASDEL alias */
+void cmd_ft_aliasdel(struct exec *x) {
+    run(x, delete_alias);
+}
+
+static bool check_alias(const struct exec *x, struct bytes name, struct buf *why) {
+    if (search_definitions_find(x->engine, name) != NULL)
+        return search_fail(why, "SEARCH_ALIAS_CONFLICT Alias conflicts with an existing index name");
+    if (search_definitions_find_alias(x->engine, name) != NULL)
+        return x->command->id == COMMAND_FT_ALIASUPDATE ||
+               search_fail(why, "SEARCH_INDEX_EXISTS Alias already exists");
+    if (name.len > SEARCH_ALIAS_BYTES_MAX)
+        return search_fail(why, "SEARCH_LIMIT_OVER An alias has at most %d bytes", SEARCH_ALIAS_BYTES_MAX);
+    return x->engine->indexes.catalog->aliases.count < SEARCH_ALIASES_MAX ||
+           search_fail(why, "SEARCH_LIMIT_OVER Maximum number of aliases (%d) reached", SEARCH_ALIASES_MAX);
+}
+
+static bool put_alias(struct exec *x, struct buf *why) {
+    struct search_definition *definition = search_definitions_find(x->engine, x->argv[2]);
+    if (definition == NULL && exec_is_replay(x))
+        return delete_alias(x, why); /* it must not go on naming its former index */
+    if (definition == NULL)
+        return search_fail(why, "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)");
+    if (!exec_is_replay(x) && !check_alias(x, x->argv[1], why))
+        return false;
+    search_definitions_put_alias(definition, x->argv[1]);
+    effect_put_global(x, x->argc, x->argv);
+    return true;
+}
+
+/* FT.ALIASADD alias index */
+void cmd_ft_aliasadd(struct exec *x) {
+    run(x, put_alias);
+}
+
+/* FT.ALIASUPDATE alias index */
+void cmd_ft_aliasupdate(struct exec *x) {
+    run(x, put_alias);
+}

@@ -1,0 +1,195 @@
+/* cmd_ft_info.c: FT._LIST and FT.INFO.
+ *
+ * FT.INFO runs with all shards stopped (TRAIT_FINDS_KEYS), and adds up their figures. Some clients read the reply by
+ * position, so its first fields are those of RediSearch 2.2, in their order. What Basalt lacks has size 0. */
+#include "core/base/mem.h"
+#include "core/exec/key_links.h"
+#include "core/handlers/cmd.h"
+#include "core/search/catalog/search_catalog_internal.h"
+#include "core/search/catalog/search_definitions.h"
+#include "core/search/schema/search_args.h"
+#include "core/search/schema/search_describe.h"
+
+#include <math.h>
+
+/* FT._LIST */
+void cmd_ft_list(struct exec *x) {
+    resp_set(x->out, x->engine->indexes.count);
+    for (const struct search_definition *d = NULL; (d = search_definitions_next(x->engine, d)) != NULL;) {
+        struct bytes name = d->handle->schema->name;
+        bool has_line_break =
+            name.len != 0 && (memchr(name.ptr, '\r', name.len) || memchr(name.ptr, '\n', name.len));
+        (has_line_break ? resp_bulk : resp_simple)(x->out, name);
+    }
+}
+
+enum { CATCH_UP_STEPS = 16 }; /* on all shards together */
+
+struct totals {
+    struct search_index_info sum;
+    uint64_t numbers, bytes;
+    double progress; /* the mean */
+    bool lacks_memory;
+    bool is_loaded;
+};
+
+static void add_shard(struct totals *t, struct search_handle *handle) {
+    search_catalog_read_changes(handle->catalog);
+    const struct engine *engine = handle->catalog->engine;
+    int64_t work_left = engine->step_work * CATCH_UP_STEPS / engine->shard_count;
+    t->is_loaded |= handle->is_loaded;
+    t->lacks_memory |= search_catalog_catch_up(handle, &work_left) == SEARCH_CATALOG_NO_MEMORY;
+    struct search_index_info info = search_index_info(handle->index);
+    t->sum.documents += info.documents;
+    t->sum.terms += info.terms;
+    t->sum.postings += info.postings;
+    t->sum.failures += info.failures;
+    t->sum.document_bytes += info.document_bytes;
+    t->sum.posting_bytes += info.posting_bytes;
+    t->sum.sort_bytes += info.sort_bytes;
+    t->sum.vector_bytes += info.vector_bytes;
+    t->sum.unlinked_vectors += info.unlinked_vectors;
+    if (info.failures != 0) {
+        t->sum.last_error = info.last_error;
+        t->sum.last_error_key = info.last_error_key;
+    }
+    t->numbers += search_index_number_end(handle->index);
+    t->bytes += handle->bytes;
+    t->progress += search_catalog_progress(handle);
+}
+
+static bool add_shards(struct exec *x, struct totals *t, struct buf *why) {
+    unsigned count = x->engines != NULL ? x->engine->shard_count : 1;
+    for (unsigned i = 0; i < count; i++) {
+        struct engine *engine = x->engines != NULL ? x->engines[i] : x->engine;
+        struct search_handle *handle = search_catalog_find(engine, x->db, x->argv[1], why);
+        if (handle == NULL)
+            return false;
+        mem_use_heap(engine->heap);
+        add_shard(t, handle);
+        mem_use_heap(x->engine->heap);
+    }
+    t->progress /= count;
+    /* Redis is still loading at this point. LangChain numbers new keys from num_docs, and would overwrite others. */
+    if (t->is_loaded && t->progress < 1 && !t->lacks_memory)
+        return search_fail(why, "LOADING The existing keys are being indexed (%d%% done)",
+                           (int)(100 * t->progress));
+    return key_links_try(x, BYTES_NONE, false) == EXEC_REACH_HERE ||
+           search_fail_unsupported(why, "search in a cluster with several primaries");
+}
+
+/* A map that counts its pairs. */
+struct map {
+    struct resp_out *out;
+    size_t mark, pairs;
+};
+
+/* Returns where the value goes. */
+static struct resp_out *put_name(struct map *map, const char *name) {
+    resp_simple(map->out, bytes_cstr(name));
+    map->pairs++;
+    return map->out;
+}
+
+static struct map begin_map(struct resp_out *out) {
+    return (struct map){out, resp_defer(out), 0};
+}
+
+static void end_map(const struct map *map) {
+    resp_defer_map(map->out, map->mark, map->pairs);
+}
+
+static void put_count(struct map *map, const char *name, uint64_t count) {
+    resp_int(put_name(map, name), (int64_t)count);
+}
+
+static void put_ratio(struct map *map, const char *name, uint64_t total, uint64_t count) {
+    resp_double(put_name(map, name), count != 0 ? (double)total / (double)count : (double)NAN);
+}
+
+static void put_megabytes(struct map *map, const char *name, uint64_t bytes) {
+    put_ratio(map, name, bytes, 1 << 20);
+}
+
+static void put_sizes(struct map *map, const struct totals *t) {
+    const struct search_index_info *sum = &t->sum;
+    put_count(map, "num_docs", sum->documents);
+    put_count(map, "max_doc_id", t->numbers);
+    put_count(map, "num_terms", sum->terms);
+    put_count(map, "num_records", sum->postings);
+    put_megabytes(map, "inverted_sz_mb", sum->posting_bytes);
+    put_megabytes(map, "vector_index_sz_mb", sum->vector_bytes);
+    put_count(map, "total_inverted_index_blocks", 0);
+    put_megabytes(map, "offset_vectors_sz_mb", 0);
+    put_megabytes(map, "doc_table_size_mb", sum->document_bytes);
+    put_megabytes(map, "sortable_values_size_mb", sum->sort_bytes);
+    put_megabytes(map, "key_table_size_mb", 0);
+    put_ratio(map, "records_per_doc_avg", sum->postings, sum->documents);
+    put_ratio(map, "bytes_per_record_avg", sum->posting_bytes, sum->postings);
+    put_ratio(map, "offsets_per_term_avg", 0, sum->postings);
+    put_ratio(map, "offset_bits_per_record_avg", 0, 0);
+}
+
+static void put_garbage_collection(struct resp_out *out) {
+    static const char *const names[] = {"bytes_collected",  "total_ms_run",
+                                        "total_cycles",     "average_cycle_time_ms",
+                                        "last_run_time_ms", "gc_numeric_trees_missed",
+                                        "gc_blocks_denied"};
+    struct map map = begin_map(out);
+    for (size_t i = 0; i < COUNT_OF(names); i++)
+        resp_double(put_name(&map, names[i]), 0);
+    end_map(&map);
+}
+
+static void put_cursors(struct resp_out *out, const struct engine *engine, uint64_t id) {
+    struct search_cursor_counts counts = {0};
+    if (engine->ops.search != NULL && engine->ops.search->count_cursors != NULL)
+        counts = engine->ops.search->count_cursors(engine->ops.ctx, id);
+    struct map map = begin_map(out);
+    put_count(&map, "global_idle", counts.total);
+    put_count(&map, "global_total", counts.total);
+    put_count(&map, "index_capacity", (uint64_t)engine->config->search_index_cursor_limit);
+    put_count(&map, "index_total", counts.of_index);
+    end_map(&map);
+}
+
+/* The last error quotes a key and its value, so the client must be allowed to read that key. */
+static void put_errors(struct resp_out *out, const struct exec *x, const struct totals *t) {
+    const struct engine_ops *ops = &x->engine->ops;
+    bool is_shown = t->sum.failures != 0 &&
+                    (ops->may_read_key == NULL || ops->may_read_key(ops->ctx, x, t->sum.last_error_key));
+    struct map map = begin_map(out);
+    put_count(&map, "indexing failures", t->sum.failures);
+    resp_bulk(put_name(&map, "last indexing error"), is_shown ? t->sum.last_error : BYTES_LIT("N/A"));
+    resp_bulk(put_name(&map, "last indexing error key"), is_shown ? t->sum.last_error_key : BYTES_LIT("N/A"));
+    resp_simple(put_name(&map, "background indexing status"),
+                bytes_cstr(t->lacks_memory ? "paused by maxmemory" : "OK"));
+    end_map(&map);
+}
+
+/* FT.INFO index */
+void cmd_ft_info(struct exec *x) {
+    struct totals t = {0};
+    struct buf why = {0};
+    if (!add_shards(x, &t, &why)) {
+        resp_error(x->out, buf_bytes(&why));
+        buf_deinit(&why);
+        return;
+    }
+    const struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
+    const struct search_handle *handle = definition->handle;
+    struct map map = begin_map(x->out);
+    map.pairs += search_describe_info(handle->schema, x->out);
+    put_sizes(&map, &t);
+    put_count(&map, "hash_indexing_failures", t.sum.failures);
+    put_count(&map, "indexing", t.progress < 1);
+    resp_double(put_name(&map, "percent_indexed"), t.progress);
+    put_garbage_collection(put_name(&map, "gc_stats"));
+    put_cursors(put_name(&map, "cursor_stats"), x->engine, handle->id);
+    map.pairs += search_describe_stop_words(handle->schema, x->out);
+    put_megabytes(&map, "total_index_memory_sz_mb", t.bytes);
+    put_count(&map, "number_of_uses", definition->use_count);
+    put_count(&map, "unlinked_vectors", t.sum.unlinked_vectors);
+    put_errors(put_name(&map, "Index Errors"), x, &t);
+    end_map(&map);
+}

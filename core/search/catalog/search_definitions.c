@@ -1,0 +1,222 @@
+/* search_definitions.c: a definition outlasts its handles, which FT.ALTER and SWAPDB replace.
+ *
+ * The catalog is allocated with the first index and then kept, so that IDs never repeat.
+ *
+ *   I1  A definition is in the list and in both tables, and its handle is not retired.
+ *   I2  An alias is in the table of aliases and in the list of its definition. */
+#include "core/search/catalog/search_definitions.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/search/catalog/search_catalog_internal.h"
+#include "core/search/schema/search_args.h"
+
+/* ---- finding ---- */
+
+struct search_definition *search_definitions_find(const struct engine *engine, struct bytes name) {
+    if (engine->indexes.count == 0)
+        return NULL;
+    struct hashtable_node *n =
+        hashtable_find(&engine->indexes.catalog->by_name, keyhash_hash(name, engine->hash_seed));
+    for (; n != NULL; n = hashtable_find_next(n)) {
+        struct search_definition *definition = CONTAINER_OF(n, struct search_definition, name_node);
+        if (bytes_equal(definition->handle->schema->name, name))
+            return definition;
+    }
+    return NULL;
+}
+
+struct search_alias *search_definitions_find_alias(const struct engine *engine, struct bytes name) {
+    if (engine->indexes.count == 0)
+        return NULL;
+    struct hashtable_node *n =
+        hashtable_find(&engine->indexes.catalog->aliases, keyhash_hash(name, engine->hash_seed));
+    for (; n != NULL; n = hashtable_find_next(n)) {
+        struct search_alias *alias = CONTAINER_OF(n, struct search_alias, node);
+        if (bytes_equal(alias->name, name))
+            return alias;
+    }
+    return NULL;
+}
+
+struct search_definition *search_definitions_resolve(const struct engine *engine, struct bytes name) {
+    struct search_definition *definition = search_definitions_find(engine, name);
+    const struct search_alias *alias =
+        definition == NULL ? search_definitions_find_alias(engine, name) : NULL;
+    return alias != NULL ? alias->definition : definition;
+}
+
+struct search_definition *search_definitions_next(const struct engine *engine,
+                                                  const struct search_definition *previous) {
+    if (engine->indexes.count == 0)
+        return NULL;
+    const struct link *head = &engine->indexes.catalog->definitions;
+    struct link *node = previous != NULL ? previous->link.next : head->next;
+    return node != head ? CONTAINER_OF(node, struct search_definition, link) : NULL;
+}
+
+bool search_definitions_check_db(int db, struct buf *why) {
+    return db == 0 || search_fail_unsupported(why, "search in a database other than 0");
+}
+
+struct search_handle *search_catalog_find(struct engine *engine, int db, struct bytes name, struct buf *why) {
+    struct search_definition *definition = search_definitions_resolve(engine, name);
+    if (definition == NULL) { /* Redis 8.8's text, and the words of earlier versions that clients look for */
+        search_fail(why, "SEARCH_INDEX_NOT_FOUND Index not found: %.*s (no such index)", SEARCH_SHOWN(name));
+        return NULL;
+    }
+    definition->use_count++;
+    return search_definitions_check_db(db, why) ? definition->handle : NULL;
+}
+
+bool search_catalog_has_id(const struct engine *engine, uint64_t id) {
+    return engine->indexes.count != 0 && hashtable_find(&engine->indexes.catalog->by_id, id) != NULL;
+}
+
+/* ---- aliases ---- */
+
+void search_definitions_remove_alias(struct search_alias *alias) {
+    struct search_catalog *catalog = alias->definition->handle->catalog;
+    hashtable_remove(&catalog->aliases, &alias->node); /* I2 */
+    link_remove(&alias->link);
+    mem_free(alias);
+    catalog->version++;
+}
+
+void search_definitions_put_alias(struct search_definition *definition, struct bytes name) {
+    struct search_catalog *catalog = definition->handle->catalog;
+    struct search_alias *alias = search_definitions_find_alias(catalog->engine, name);
+    if (alias != NULL)
+        search_definitions_remove_alias(alias);
+    alias = mem_alloc(sizeof *alias + name.len);
+    *alias = (struct search_alias){.node.hash = keyhash_hash(name, catalog->engine->hash_seed),
+                                   .definition = definition,
+                                   .name = bytes_of(alias + 1, name.len)};
+    if (name.len != 0)
+        memcpy(alias + 1, name.ptr, name.len);
+    hashtable_add(&catalog->aliases, &alias->node); /* I2 */
+    link_push_back(&definition->aliases, &alias->link);
+    catalog->version++;
+}
+
+/* ---- removing ---- */
+
+/* Frees the definition and gives its handle. */
+static struct search_handle *take_handle(struct search_definition *definition) {
+    struct search_handle *handle = definition->handle;
+    struct search_catalog *catalog = handle->catalog;
+    while (!link_is_empty(&definition->aliases))
+        search_definitions_remove_alias(
+            CONTAINER_OF(link_pop_front(&definition->aliases), struct search_alias, link));
+    hashtable_remove(&catalog->by_name, &definition->name_node); /* I1 */
+    hashtable_remove(&catalog->by_id, &definition->id_node);
+    link_remove(&definition->link);
+    mem_free(definition);
+    catalog->engine->indexes.count--;
+    catalog->version++;
+    return handle;
+}
+
+void search_definitions_drop(struct exec *x, struct search_definition *definition, bool deletes_documents) {
+    struct search_handle *handle = take_handle(definition);
+    struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), handle->schema->name, BYTES_LIT("_FORCEKEEPDOCS")};
+    effect_put_global(x, COUNT_OF(argv), argv);
+    if (deletes_documents)
+        search_catalog__delete_documents(x, handle);
+    else
+        search_catalog__retire(handle, SEARCH_CATALOG_DROPPED);
+}
+
+static void drop_all(struct exec *x) {
+    while (x->engine->indexes.count != 0)
+        search_definitions_drop(x, search_definitions_next(x->engine, NULL), false);
+}
+
+void search_definitions_clear(struct engine *engine) {
+    while (engine->indexes.count != 0)
+        search_catalog__retire(take_handle(search_definitions_next(engine, NULL)), SEARCH_CATALOG_REPLACED);
+}
+
+static void free_catalog(struct search_catalog *catalog) {
+    search_definitions_clear(catalog->engine);
+    search_catalog_read_changes(catalog);
+    while (!link_is_empty(&catalog->dropped))
+        search_catalog__free_step(catalog, SIZE_MAX);
+    hashtable_deinit(&catalog->prefixes);
+    hashtable_deinit(&catalog->changes);
+    hashtable_deinit(&catalog->by_name);
+    hashtable_deinit(&catalog->by_id);
+    hashtable_deinit(&catalog->aliases);
+    buf_deinit(&catalog->prefix_lengths);
+    mem_free(catalog);
+}
+
+/* ---- adding and replacing ---- */
+
+void search_definitions_alter(struct search_definition *definition, struct search_schema *schema) {
+    struct search_handle *old = definition->handle;
+    old->catalog->version++;
+    definition->handle = search_catalog__open(old->catalog, schema, old->id);
+    search_catalog__retire(old, SEARCH_CATALOG_REPLACED);
+}
+
+static void on_db_replaced(struct search_catalog *catalog) {
+    for (struct search_definition *d = NULL; (d = search_definitions_next(catalog->engine, d)) != NULL;)
+        if (d->handle->position != 0)
+            search_definitions_alter(d, search_schema_copy(d->handle->schema));
+}
+
+static struct search_catalog *get_catalog(struct engine *engine) {
+    static const struct engine_index_ops ops = {
+        .on_db_replaced = on_db_replaced,
+        .on_evicted = search_catalog_read_changes,
+        .drop_all = drop_all,
+        .free_step = search_catalog__free_step,
+        .free = free_catalog,
+    };
+    if (engine->indexes.catalog != NULL)
+        return engine->indexes.catalog;
+    struct search_catalog *catalog = mem_zalloc(sizeof *catalog);
+    catalog->engine = engine;
+    link_init_head(&catalog->change_queue);
+    link_init_head(&catalog->working);
+    link_init_head(&catalog->paused);
+    link_init_head(&catalog->dropped);
+    link_init_head(&catalog->definitions);
+    engine->indexes = (struct engine_indexes){.catalog = catalog, .ops = &ops};
+    return catalog;
+}
+
+struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema) {
+    struct search_catalog *catalog = get_catalog(engine);
+    struct search_definition *definition = search_definitions_find(engine, schema->name);
+    if (definition != NULL)
+        search_catalog__retire(take_handle(definition), SEARCH_CATALOG_REPLACED);
+    definition = mem_zalloc(sizeof *definition);
+    definition->name_node.hash = keyhash_hash(schema->name, engine->hash_seed);
+    definition->id_node.hash = ++catalog->last_id;
+    definition->handle = search_catalog__open(catalog, schema, catalog->last_id);
+    definition->aged_use_count = UINT64_MAX;
+    link_init_head(&definition->aliases);
+    hashtable_add(&catalog->by_name, &definition->name_node); /* I1 */
+    hashtable_add(&catalog->by_id, &definition->id_node);
+    link_push_back(&catalog->definitions, &definition->link);
+    engine->indexes.count++;
+    catalog->version++;
+    if (engine->ops.search != NULL)
+        engine->ops.search->on_defined(engine->ops.ctx);
+    return definition;
+}
+
+void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why) {
+    if (engine->shard_index == 0 && engine->ops.on_index_skipped != NULL)
+        engine->ops.on_index_skipped(engine->ops.ctx, name, why);
+}
+
+bool search_definitions_age(struct search_definition *definition, int64_t elapsed_ms) {
+    int64_t idle_ms_max = definition->handle->schema->idle_ms_max;
+    definition->idle_ms =
+        definition->aged_use_count == definition->use_count ? definition->idle_ms + elapsed_ms : 0;
+    definition->aged_use_count = definition->use_count;
+    return idle_ms_max != 0 && definition->idle_ms >= idle_ms_max;
+}

@@ -1,0 +1,63 @@
+/* search_definitions.h: the names and aliases of an engine's indexes.
+ *
+ * Every engine of a server must get the same changes, while none of its keys is lent. Nothing here checks a limit.
+ * Thread: the engine's. */
+#pragma once
+
+#include "core/base/link.h"
+#include "core/ds/hashtable.h"
+#include "core/search/catalog/search_catalog.h"
+
+enum { SEARCH_INDEXES_MAX = 10000, SEARCH_ALIASES_MAX = 10000, SEARCH_ALIAS_BYTES_MAX = 1024 };
+
+/* Read-only for other modules. */
+struct search_definition {
+    struct link link;
+    struct hashtable_node name_node, id_node;
+    struct search_handle *handle;
+    struct link aliases; /* struct search_alias */
+    uint64_t use_count;
+    uint64_t aged_use_count; /* at the last search_definitions_age */
+    int64_t idle_ms;
+};
+
+struct search_alias {
+    struct link link;
+    struct hashtable_node node;
+    struct search_definition *definition;
+    struct bytes name;
+};
+
+/* These return NULL if there is none. The last accepts both kinds of names, and prefers that of an index. */
+struct search_definition *search_definitions_find(const struct engine *engine, struct bytes name);
+struct search_alias *search_definitions_find_alias(const struct engine *engine, struct bytes name);
+struct search_definition *search_definitions_resolve(const struct engine *engine, struct bytes name);
+
+/* Iterates from the oldest. Pass NULL to start; returns NULL at the end. */
+struct search_definition *search_definitions_next(const struct engine *engine,
+                                                  const struct search_definition *previous);
+
+/* Takes the schema, and replaces any index of its name. The scan has not begun. */
+struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema);
+
+/* Takes a schema with the same name, and starts a new index with it. */
+void search_definitions_alter(struct search_definition *definition, struct search_schema *schema);
+
+/* Removes an index and its aliases, and propagates that. */
+void search_definitions_drop(struct exec *x, struct search_definition *definition, bool deletes_documents);
+
+/* Removes all indexes, without an effect. */
+void search_definitions_clear(struct engine *engine);
+
+/* Copies the name, and replaces any alias that has it. */
+void search_definitions_put_alias(struct search_definition *definition, struct bytes name);
+void search_definitions_remove_alias(struct search_alias *alias);
+
+/* Reports an index that a file or the primary has, but this server cannot. Only the first shard's report counts. */
+void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why);
+
+/* Adds to the idle time, unless the index has been used since the last call. True if it has expired. */
+bool search_definitions_age(struct search_definition *definition, int64_t elapsed_ms);
+
+/* Fails with false unless `db` is the one that indexes cover. */
+bool search_definitions_check_db(int db, struct buf *why);

@@ -1,0 +1,203 @@
+/* search_indexing.c: changed keys are indexed in the iteration that has changed them, so writers pay for it and cannot
+ * outrun it. Scans and linking are a task, whose slices grow with the time between them: under load, an iteration may
+ * take milliseconds.
+ *
+ * Shard 0 of a primary decides that an index has expired, since every query passes there. It sends FT.DROPINDEX through
+ * a connection of its own, so that the drop is ordered, logged and replicated like a client's. */
+#include "shards/search/search_indexing.h"
+
+#include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "core/search/catalog/search_definitions.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/write_check.h"
+#include "shards/memory/eviction.h"
+#include "shards/request/fanout.h"
+#include "shards/runtime/server.h"
+#include "shards/suspend/busy.h"
+#include "shards/suspend/client_pause.h"
+
+enum {
+    SHARE_DIVISOR = 4, /* a slice is extended by this fraction of the time that it has waited */
+    EXTENSION_NS_MAX = 5 * TASK_SLICE_NS,
+    OVERDRAFT_DIVISOR = 32, /* of maxmemory, so that a server that was full can rebuild its indexes */
+    DROPS_MAX = 64,         /* per tick */
+};
+
+struct search_indexing {
+    struct task_scan task;
+    bool is_scheduled;
+    bool is_observing;
+    int64_t waiting_since_ns; /* of the task */
+
+    /* Shard 0. */
+    int64_t aged_at_ms;
+    struct conn_host *conn_host; /* this and the next: NULL until an index expires */
+    struct conn *conn;
+};
+
+/* ---- search_catalog_ops ---- */
+
+static void observe(void *ctx) {
+    struct shard *shard = ctx;
+    shard_observe_changes(shard, &shard->indexing->is_observing, shard->engine.indexes.count != 0);
+}
+
+static bool may_be_lent(void *ctx, uint64_t hash) {
+    const struct shard *shard = ctx;
+    return shard->locks.uses[LOCK_USE_ANY] != 0 && key_locks_is_locked(&shard->locks, hash);
+}
+
+static bool may_scan(void *ctx) {
+    struct shard *shard = ctx;
+    uint64_t limit = shard->engine.config->maxmemory;
+    return eviction_fits(shard, 0) || eviction_total_bytes(shard) <= limit + limit / OVERDRAFT_DIVISOR;
+}
+
+/* While ACL SETUSER is under way, the shards' tables of users differ, so one table decides. */
+static bool may_delete(void *ctx, const struct exec *x, const struct search_schema *schema) {
+    const struct shard *shard = ctx;
+    const struct request *r = shard->current;
+    const struct shard *judge = shard->stop != NULL ? shard->server->shards[0] : shard;
+    bool is_allowed = true;
+    for (unsigned i = 0; i < schema->prefix_count && is_allowed; i++)
+        is_allowed = acl_enforce_may_write_prefix(ctx, judge->host.users, x, schema->prefixes[i]);
+    return shard->stop == NULL && r->to.fanout != NULL ? fanout_agree(r->to.fanout, is_allowed) : is_allowed;
+}
+
+/* ---- indexing ---- */
+
+static bool is_serving(const struct shard *shard) {
+    return !atomic_load_explicit(&shard->server->is_loading, memory_order_acquire) &&
+           !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
+}
+
+static bool has_work(const struct shard *shard) {
+    return search_catalog_has_work(shard->engine.indexes.catalog) && is_serving(shard);
+}
+
+static bool run_slice(struct shard *shard, ATTR_UNUSED struct task_scan *task, int64_t deadline_ns) {
+    struct search_indexing *indexing = shard->indexing;
+    int64_t now_ns = deadline_ns - TASK_SLICE_NS;
+    int64_t extension_ns = (now_ns - indexing->waiting_since_ns) / SHARE_DIVISOR;
+    deadline_ns += extension_ns < EXTENSION_NS_MAX ? extension_ns : EXTENSION_NS_MAX;
+    for (; now_ns < deadline_ns && has_work(shard); now_ns = io_fresh_ns(shard->io))
+        search_catalog_work_step(shard->engine.indexes.catalog, &(int64_t){shard->engine.step_work});
+    indexing->waiting_since_ns = now_ns;
+    indexing->is_scheduled = has_work(shard);
+    return indexing->is_scheduled;
+}
+
+void search_indexing_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
+    if (shard->engine.indexes.count != 0 && db == 0)
+        search_catalog_note_changed(shard->engine.indexes.catalog, key, hash);
+}
+
+void search_indexing__run(struct shard *shard) {
+    struct search_indexing *indexing = shard->indexing;
+    dcheck(shard->undo == NULL);
+    struct heap *outer =
+        mem_use_heap(shard->engine.heap); /* a global transaction ends on its coordinator's */
+    search_catalog_read_changes(shard->engine.indexes.catalog);
+    mem_use_heap(outer);
+    if (shard->engine.indexes.count != 0)
+        eviction_enforce(shard); /* admission has not seen this growth */
+    if (indexing->is_scheduled || !has_work(shard))
+        return;
+    indexing->is_scheduled = true;
+    indexing->waiting_since_ns = io_fresh_ns(shard->io);
+    task_add(shard, &indexing->task.task);
+}
+
+/* ---- TEMPORARY indexes ---- */
+
+/* Discards the replies to earlier drops. Returns false if some are outstanding. */
+static bool collect_replies(struct conn *conn) {
+    buf_clear(&conn->out, 0);
+    link_remove(&conn->output_link);
+    return conn->in_flight == 0 && reply_order_is_idle(&conn->order);
+}
+
+static bool may_write(struct shard *shard) {
+    struct buf error = {0};
+    bool is_allowed = shard->pause->until_ms == 0 && shard->pause->hold_count == 0 &&
+                      !shard->is_cron_paused && !busy_is_any(shard->server) && !aof_is_full(shard) &&
+                      write_check_disk(shard, CMD_WRITE, &error) &&
+                      write_check_replicas(shard, CMD_WRITE, &error);
+    buf_deinit(&error);
+    return is_allowed;
+}
+
+static void send_drop(struct shard *shard, const struct search_handle *handle) {
+    struct search_indexing *indexing = shard->indexing;
+    if (indexing->conn == NULL) {
+        indexing->conn_host = mem_alloc(sizeof *indexing->conn_host);
+        indexing->conn = shard_new_primary_conn(shard, indexing->conn_host,
+                                                atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
+    }
+    struct buf name = {0}; /* the drop may run at once */
+    char id[NUM_INT_TEXT_MAX];
+    buf_put_bytes(&name, search_index_schema(search_catalog_index(handle))->name);
+    struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name), BYTES_LIT("_EXPIRED"),
+                           bytes_of(id, num_from_uint(id, search_catalog_id(handle)))};
+    shard->server->hooks->route_streamed(indexing->conn,
+                                         &(struct conn_request){.command = command_get(COMMAND_FT_DROPINDEX),
+                                                                .argc = COUNT_OF(argv),
+                                                                .argv = argv});
+    buf_deinit(&name);
+}
+
+static void drop_expired(struct shard *shard) {
+    struct search_indexing *indexing = shard->indexing;
+    int64_t now_ms = io_now_ns(shard->io) / NS_PER_MS, elapsed_ms = now_ms - indexing->aged_at_ms;
+    bool is_primary = !shard->engine.is_replica && is_serving(shard);
+    bool is_idle = indexing->conn == NULL || collect_replies(indexing->conn);
+    unsigned count = 0;
+    indexing->aged_at_ms = now_ms;
+    for (struct search_definition *d = search_definitions_next(&shard->engine, NULL), *next; d != NULL;
+         d = next) {
+        next = search_definitions_next(&shard->engine, d);
+        /* A replica does not see its primary's queries, so the idle time starts with its promotion. */
+        if (search_definitions_age(d, is_primary ? elapsed_ms : -d->idle_ms) && is_idle &&
+            count++ < DROPS_MAX && may_write(shard))
+            send_drop(shard, d->handle);
+    }
+    if (count != 0)
+        outbox_push(shard);
+}
+
+/* ---- the feature ---- */
+
+void search_indexing_init(struct shard *shard) {
+    static const struct search_catalog_ops ops = {
+        .on_defined = observe,
+        .may_be_lent = may_be_lent,
+        .may_scan = may_scan,
+        .may_delete = may_delete,
+    };
+    shard->engine.ops.search = &ops;
+    shard->indexing = mem_zalloc(sizeof *shard->indexing);
+    task_scan_init(&shard->indexing->task, run_slice);
+}
+
+void search_indexing_stop(struct shard *shard) {
+    while (shard->indexing->conn != NULL && !collect_replies(shard->indexing->conn))
+        shard_run_loop_once(shard, true);
+}
+
+void search_indexing_deinit(struct shard *shard) {
+    if (shard->indexing->conn != NULL)
+        conn_free(shard->indexing->conn);
+    mem_free(shard->indexing->conn_host);
+    mem_free(shard->indexing);
+}
+
+void search_indexing_tick(struct shard *shard) {
+    if (LIKELY(shard->engine.indexes.catalog == NULL))
+        return;
+    observe(shard);
+    search_catalog_resume(shard->engine.indexes.catalog);
+    if (shard->index == 0)
+        drop_expired(shard);
+}

@@ -1,0 +1,26 @@
+/* search_indexing.h: drives a shard's catalog (core/search/catalog), and drops TEMPORARY indexes that have expired.
+ *
+ * The caller holds the shard's baton. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+
+void search_indexing_init(struct shard *shard);
+void search_indexing_deinit(struct shard *shard);
+
+/* On the shard's own thread. */
+void search_indexing_tick(struct shard *shard);
+
+/* Likewise, at shutdown: runs the event loop until the drops of expired indexes are done. */
+void search_indexing_stop(struct shard *shard);
+
+/* hooks.on_key_changed */
+void search_indexing_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);
+
+void search_indexing__run(struct shard *shard);
+
+/* Indexes the keys that have changed, and schedules background work. Call in each iteration and after each visit. */
+static inline void search_indexing_run(struct shard *shard) {
+    if (UNLIKELY(shard->engine.indexes.catalog != NULL))
+        search_indexing__run(shard);
+}

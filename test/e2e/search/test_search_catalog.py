@@ -1,0 +1,203 @@
+"""Defining search indexes, and keeping them up to date."""
+
+import threading
+
+import pytest
+
+from support.cluster import create_cluster
+from support.replication import DEBUG, info
+from support.search_catalog import CREATE, add_documents, as_dict, index_info, run
+from support.shard_ports import start_with_shard_ports
+from support.wait import wait_for_info, wait_until
+
+
+def found(client, query="@t:{a}"):
+    return sorted(run(client, ("FT.SEARCH", "idx", query, "NOCONTENT", "LIMIT", 0, 10000))[0][1:])
+
+
+def test_errors(client):
+    run(client, CREATE, "FT.ALIASADD alias idx")
+    for command, text in {
+        CREATE: "Index already exists",
+        "FT.DROPINDEX no": "Unknown Index name",
+        "FT.INFO IDX": "SEARCH_INDEX_NOT_FOUND Index not found: IDX (no such index)",
+        "FT.ALTER no SCHEMA ADD x TAG": "SEARCH_INDEX_NOT_FOUND Index not found: no (no such index)",
+        "FT.ALTER idx FIELD ADD x TAG": "ALTER must be followed by SCHEMA",
+        "FT.ALTER idx SCHEMA DEL x": "Unknown action passed to ALTER SCHEMA",
+        "FT.ALTER idx SKIPINITIALSCAN SCHEMA ADD": "No fields provided",
+        "FT.DROPINDEX idx KEEPDOCS": "SEARCH_ARG_UNRECOGNIZED Unknown argument",
+        "FT.DROPINDEX idx _EXPIRED 1": "ERR wrong number of arguments for 'ft.dropindex' command",
+        "FT.ALIASADD alias idx": "SEARCH_INDEX_EXISTS Alias already exists",
+        "FT.ALIASADD idx idx": "SEARCH_ALIAS_CONFLICT Alias conflicts with an existing index name",
+        "FT.ALIASUPDATE alias alias": "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)",
+        f"FT.ALIASADD {'a' * 1025} idx": "SEARCH_LIMIT_OVER An alias has at most 1024 bytes",
+        "FT.ALIASDEL idx": "Alias does not exist",
+        "FT.SYNUPDATE idx g a b": "SEARCH_UNSUPPORTED FT.SYNUPDATE is not supported",
+        "FT.SUGADD k a 1": "SEARCH_UNSUPPORTED FT.SUGADD is not supported",
+        "FT._DROPINDEXIFX idx": "SEARCH_UNSUPPORTED FT._DROPINDEXIFX is not supported",
+    }.items():
+        assert client.do(command) == text
+    assert "Duplicate field" in client.do("FT.ALTER idx SCHEMA ADD t TAG")
+    assert all("database other than 0" in reply for reply in client.pipeline("SELECT 1", "FT.DROP idx", "FT.INFO idx", "SELECT 0")[1:3])
+    assert (client("FT._LIST"), index_info(client, "alias")["index_name"]) == (["idx"], "idx")
+
+
+def test_info_adds_up_the_shards(client):
+    add_documents(client, 300)
+    run(client, "SET doc:string a", "HSET other t a", CREATE)
+    index_info(client)
+    run(client, "HSET doc:bad n x", "DEL doc:0")
+    figures = as_dict(client("FT.INFO", "idx"))
+    assert [float(figures[name]) for name in ("num_docs", "hash_indexing_failures", "percent_indexed")] == [299, 1, 1]
+    assert as_dict(figures["Index Errors"])["last indexing error key"] == b"doc:bad"
+    assert [list(figures).index(name) for name in ("num_docs", "indexing", "cursor_stats")] == [4, 20, 23]  # for node-redis 4
+
+
+def test_aliases_and_alter(client):
+    run(client, "HSET doc:1 x no", "HSET doc:2 x 1", CREATE, "FT.CREATE new SKIPINITIALSCAN PREFIX 2 d doc SCHEMA t TAG", "FT.ALIASADD alias idx")
+    assert index_info(client, "alias")["num_docs"] == 2
+    run(client, "FT.ALTER alias SCHEMA ADD x NUMERIC")
+    assert index_info(client, "alias")["num_docs"] == 1
+    run(client, "FT.ALIASUPDATE alias new", "HSET doc:3 t a", "FT.DROPINDEX idx")
+    assert index_info(client, "alias")["num_docs"] == 1
+    assert client.pipeline("FT.DROPINDEX alias", "FT._LIST", "FT.ALIASDEL alias") == ["OK", [], "Alias does not exist"]
+
+
+@pytest.mark.parametrize("is_scanned", [False, True])
+def test_dropping_deletes_exactly_the_documents(client, is_scanned):
+    run(client, "SET doc:string a", "HSET doc:bad n x", "HSET other t a")
+    for option, drop, left in [("", "FT.DROPINDEX idx", 300), ("", "FT.DROP idx KEEPDOCS", 300), ('FILTER "@n >= 100"', "FT.DROPINDEX idx DD", 100),
+                               ("", 'FT.DROP idx ""', 0), ("TEMPORARY 1000", "FT.DROPINDEX idx", 0)]:
+        add_documents(client, 300)
+        run(client, "PING" if is_scanned else "MULTI", CREATE.replace("SCHEMA", option + " SCHEMA"))
+        assert not is_scanned or index_info(client)
+        run(client, drop, "PING" if is_scanned else "EXEC")
+        assert client.pipeline("FT._LIST", "DBSIZE") == [[], 3 + left]
+    wait_for_info(client, "search", "search_used_memory_indexes", 0)
+
+
+def test_a_script_defines_and_drops(client):
+    script = """redis.call('hset', KEYS[1], 't', 'a'); redis.call('ft.create', 'idx', 'schema', 't', 'tag')
+                redis.call('ft.aliasadd', 'alias', 'idx'); redis.call('hset', 'b', 't', 'a')
+                return {redis.call('ft.info', 'alias')[10], #redis.call('ft._list'), redis.call('ft.dropindex', 'idx', 'dd')}"""
+    assert client.pipeline(("EVAL", script, 1, "a"), "DBSIZE") == [[2, 1, "OK"], 0]
+
+
+@pytest.mark.parametrize("shards", [1, 3])
+def test_deleting_documents_needs_write_access_to_the_prefixes(new_server, shards):
+    server = new_server(shards=shards)
+    admin, user = server.client(), server.client()
+    run(admin, CREATE, "HSET doc:1 t a", "HSET doc:bad n secret", "ACL SETUSER u on nopass +@search +@transaction")
+    run(user, "AUTH u x")
+    assert "secret" not in str(index_info(user)) and "secret" in str(index_info(admin))
+    for pattern in "%R~*", "~doc:", "~doc:1*", "~doc[:*":
+        run(admin, f"ACL SETUSER u resetkeys {pattern}", "ACL LOG RESET")
+        assert user.do("FT.DROPINDEX idx DD").code == "NOPERM" and admin.do("ACL LOG")[0][1] == 1
+        assert user.pipeline("MULTI", "FT.DROP idx", "EXEC")[2][0].code == "NOPERM"
+        assert user.do("FT.CREATE t TEMPORARY 1 PREFIX 1 doc: SCHEMA t TAG").code == "NOPERM"
+    run(admin, "ACL SETUSER u %W~d?c*")
+    assert (user.do("FT.DROPINDEX idx DD"), admin.do("KEYS *")) == ("OK", [b"doc:bad"])
+
+
+def test_flushes_drop_the_indexes_of_their_database(client):
+    for flush in "FLUSHALL", "FLUSHDB ASYNC":
+        assert run(client, CREATE, "FT.ALIASADD alias idx", "SELECT 1", "FLUSHDB", "SELECT 0", "FT._LIST", flush, "FT._LIST")[-3::2] == [["idx"], []]
+
+
+@pytest.mark.parametrize("flush", [["FLUSHALL"], ["MULTI", "FLUSHDB", "EXEC"]])
+def test_a_shard_port_flushes_its_own_keys_and_all_indexes(new_server, flush):
+    server, ports = start_with_shard_ports(new_server, args={"appendonly": "yes"})
+    add_documents(server.client(), 100)
+    run(ports[2], CREATE)
+    left = index_info(ports[0])["num_docs"] - ports[1]("DBSIZE")
+    run(ports[1], *flush, CREATE.replace("idx", "new"))
+    assert [port("FT._LIST") for port in ports] == [["new"]] * 3
+    assert 0 < index_info(ports[0], "new")["num_docs"] == left < 100
+    server.kill()
+    client = server.start().client()
+    assert (client("FT._LIST"), index_info(client, "new")["num_docs"]) == (["new"], left)
+
+
+def test_several_primaries_refuse_an_index(new_server):
+    assert "several primaries" in create_cluster(new_server, primaries=2)[0](*CREATE.split())
+
+
+def test_limits(new_server):
+    client = new_server(shards=1).client()
+    for command in "FT.CREATE i{0} PREFIX 1 {0}: SCHEMA t TAG", "FT.ALIASADD a{0} i0":
+        *replies, last = client.pipeline(*map(command.format, range(10001)))
+        assert set(replies) == {"OK"} and "(10000) reached" in last
+
+
+def test_every_kind_of_change_reaches_the_index(new_server):
+    client = new_server(shards=4, args=DEBUG | {"appendonly": "yes"}).client()
+    run(client, CREATE, "HSET source t a")
+    payload = client("DUMP", "source")
+    rolled_back = "redis.call('hset', KEYS[1], 't', 'b'); for i = 1, 9 do redis.call('incr', i) end"
+    for change in ["HDEL {} t", "HSET {} t b", "UNLINK {} x y", "SET {} a", "RENAME {0} {0}x", "RENAME {} out", "COPY {0} {0}y", "MOVE {} 1",
+                   "HGETDEL {} FIELDS 1 t", "HPEXPIRE {} 0 FIELDS 1 t", "PEXPIRE {} 0", "SUNIONSTORE {} none", "SORT none STORE {}",
+                   ("RESTORE", "doc:restored", 0, payload), f'EVAL "{rolled_back}" 1 {{}}', ("SWAPDB", 0, 1), ("DEBUG", "RELOAD"), ("DEBUG", "LOADAOF")]:
+        add_documents(client, 12)
+        found(client)
+        run(client, *([change] if isinstance(change, tuple) else (change.format(f"doc:{i}") for i in range(6))))
+        assert found(client) == sorted(key for key in client("KEYS", "doc:*") if client("HGET", key, "t") == b"a"), change
+        run(client, ("DEL", *client("KEYS", "*")))
+    for is_active in 1, 0:
+        add_documents(client, 3)
+        run(client, f"DEBUG SET-ACTIVE-EXPIRE {is_active}", "PEXPIRE doc:0 20", "HPEXPIRE doc:1 20 FIELDS 1 t")
+        wait_until(lambda: not is_active or (info(client, "expired_keys") != "0" and client("DBSIZE") == 2))
+        wait_until(lambda: found(client) == [b"doc:2"])
+
+
+def test_lent_keys_are_not_missed(new_server, long):
+    server = new_server(shards=4)
+    client, other, done = server.client(), server.client(), threading.Event()
+    add_documents(client, 200)
+    lend = ("EVAL", "return 1", 100, *(f"doc:{i}" for i in range(100)))
+
+    def keep_lending():
+        while not done.is_set():
+            other.pipeline(*(command for i in range(10) for command in (f"HINCRBY doc:{i} n 1", lend)))
+
+    thread = threading.Thread(target=keep_lending)
+    thread.start()
+    try:
+        for _ in range(max(1, int(5 * long))):
+            run(client, CREATE)
+            wait_for_info(client, "search", "search_number_of_active_indexes_indexing", 0)
+            assert index_info(client)["num_docs"] == 200
+            run(client, "FT.DROPINDEX idx")
+    finally:
+        done.set()
+        thread.join()
+
+
+def add_texts(client, numbers):
+    for start in numbers[::50]:
+        run(client, *(("HSET", f"doc:{i}", "t", ",".join(f"{i}x{j}" for j in range(20))) for i in range(start, start + 50)))
+
+
+def test_eviction_frees_index_memory(new_server):
+    client = new_server(shards=3, args={"maxmemory-policy": "allkeys-lru"}).client()
+    run(client, CREATE)
+    add_texts(client, range(1500))
+    index_bytes = int(info(client, "search_used_memory_indexes"))
+    limit = int(info(client, "used_memory")) - index_bytes // 8
+    run(client, f"CONFIG SET maxmemory {limit}")
+    add_texts(client, range(1500, 3000))
+    wait_until(lambda: int(info(client, "used_memory")) <= limit)
+    figures, keys = run(client, "MULTI", "FT.INFO idx", "DBSIZE", "EXEC")[-1]
+    assert 900 < as_dict(figures)["num_docs"] == keys < 1500
+
+
+def test_the_scan_waits_for_memory(new_server):
+    client = new_server(shards=3).client()
+    add_texts(client, range(3000))
+    limit = int(info(client, "used_memory")) + 200_000
+    run(client, f"CONFIG SET maxmemory {limit}", CREATE)
+    wait_until(lambda: "paused by maxmemory" in as_dict(client("FT.INFO", "idx"))["Index Errors"])
+    assert 0 < float(as_dict(client("FT.INFO", "idx"))["percent_indexed"]) < 1
+    assert int(info(client, "used_memory")) < limit * 1.04 + 200_000
+    run(client, "CONFIG SET maxmemory 0")
+    wait_for_info(client, "search", "search_number_of_active_indexes_indexing", 0)
+    assert index_info(client)["num_docs"] == 3000

@@ -1,0 +1,30 @@
+"""Search indexes as FT.INFO shows them."""
+
+from support.resp import Error, Map
+from support.wait import wait_until
+
+CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA t TAG n NUMERIC"
+
+
+def run(client, *commands):
+    """Returns the replies to a pipeline in which nothing may fail."""
+    replies = client.pipeline(*commands)
+    assert not [(command, reply) for command, reply in zip(commands, replies) if isinstance(reply, Error)]
+    return replies
+
+
+def add_documents(client, count, prefix="doc:"):
+    run(client, *(("HSET", f"{prefix}{i}", "t", "a", "n", i) for i in range(count)))
+
+
+def as_dict(reply):
+    assert not isinstance(reply, Error), reply
+    return dict(reply if isinstance(reply, Map) else zip(reply[::2], reply[1::2]))
+
+
+def index_info(client, name="idx"):
+    """FT.INFO, once the existing keys are indexed."""
+    def complete():
+        reply = client("FT.INFO", name)
+        return reply[:7] != "LOADING" and as_dict(reply)["indexing"] == 0 and as_dict(reply)
+    return wait_until(complete)
