@@ -61,6 +61,7 @@ int query__peek(const struct search_parser *p) {
 
 struct search_token query__take(struct search_parser *p) {
     struct search_token token = p->lexer.token;
+    p->field_count += token.kind == TOKEN_FIELD;
     if (query__check_limit(p, p->token_count++, TOKENS_MAX, "tokens"))
         search_lexer_next(&p->lexer);
     return token;

@@ -41,6 +41,7 @@ struct search_parser {
     struct vector_clause *vectors[SEARCH_QUERY_VECTORS_MAX];
     unsigned vector_count;
     unsigned depth, node_count, token_count;
+    unsigned field_count; /* TOKEN_FIELD taken so far */
     size_t value_bytes;
     struct buf unescaped, folded; /* scratch */
 };

@@ -12,7 +12,9 @@
  *   -a b       -(a b)       (-a) b
  *   -a b*      -(a b*)      -(a b*)
  *   @t:a|b     @t:(a|b)     (@t:a)|b
- *   a* b|c     a* (b|c)     (a* b)|c */
+ *   a* b|c     a* (b|c)     (a* b)|c
+ *   a|b @t:x   (a|b) @t:x   a|(b @t:x)
+ *   a|b|c @t:x (a|b|c) @t:x (a|b|c) @t:x */
 #include "core/search/query/search_parser.h"
 
 enum {
@@ -70,6 +72,7 @@ static struct clause *parse_field(struct search_parser *p) {
         query__add_text_field(&fields, query__field(p, &name, SEARCH_TEXT));
         name = query__expect(p, query__is_at(p, TOKEN_NUMBER) ? TOKEN_NUMBER : TOKEN_WORD);
     }
+    query__any_field(p, &name); /* the better error comes first */
     query__expect(p, ':');
     if (!is_list && query__accept(p, '{'))
         return query__tags(p, &name);
@@ -110,19 +113,41 @@ static struct clause *parse_operand(struct search_parser *p) {
     return query__text(p);
 }
 
+/* Adds what follows "|" to two or more alternatives that name no field. In dialect 2, a field after such a list filters
+ * all of it. */
+static struct clause *parse_further_alternative(struct search_parser *p, struct clause *list) {
+    unsigned field_count = p->field_count;
+    struct clause *last = parse_clauses(p, AND_STRENGTH);
+    bool is_text = p->field_count == field_count;
+    while (strength_of(p, p->lexer.token.kind) > strength_of(p, '|') && !query__is_at(p, TOKEN_ARROW)) {
+        struct clause *next = parse_clauses(p, AND_STRENGTH);
+        if (is_text && p->field_count != field_count)
+            return query__join(p, SEARCH_NODE_AND, query__join(p, SEARCH_NODE_OR, list, last), next);
+        last = query__join(p, SEARCH_NODE_AND, last, next);
+    }
+    return query__join(p, SEARCH_NODE_OR, list, last);
+}
+
 /* Parses the operand of an operator of this strength. */
 static struct clause *parse_clauses(struct search_parser *p, unsigned strength) {
     query__check_limit(p, ++p->depth, NESTING_MAX, "levels of nesting");
+    unsigned field_count = p->field_count, bar_count = 0;
     struct clause *left = parse_operand(p);
     while (strength_of(p, p->lexer.token.kind) > strength) {
         if (query__is_at(p, TOKEN_ARROW) && query__peek(p) == '[')
             break;
-        if (query__accept(p, TOKEN_ARROW))
+        if (query__accept(p, TOKEN_ARROW)) {
             query__attributes(p, left);
-        else if (query__accept(p, '|'))
-            left = query__join(p, SEARCH_NODE_OR, left, parse_clauses(p, strength_of(p, '|')));
-        else
+            if (p->is_in_field && strength == strength_of(p, TOKEN_FIELD))
+                strength = AND_STRENGTH; /* in "@t:a=>{...} b*", the field does not reach b* */
+        } else if (query__accept(p, '|')) {
+            if (++bar_count >= 2 && p->field_count == field_count && p->lexer.dialect != 1)
+                left = parse_further_alternative(p, left);
+            else
+                left = query__join(p, SEARCH_NODE_OR, left, parse_clauses(p, strength_of(p, '|')));
+        } else {
             left = query__join(p, SEARCH_NODE_AND, left, parse_clauses(p, AND_STRENGTH));
+        }
     }
     p->depth--;
     return left;

@@ -23,7 +23,7 @@
 #include "core/search/schema/search_describe.h"
 #include "core/search/schema/search_field.h"
 
-enum { BEFORE_KEYS = 1, LIST_MAX = 1 << 20, FLAT_BLOCK_SIZE = 1024, PERMANENT_MS = -1000 };
+enum { BEFORE_KEYS = 1, LIST_MAX = 1 << 20, BLOCK_VECTORS = 1024, PERMANENT_MS = -1000 };
 enum version {
     WITH_BLOB_BYTES = 20,
     WITH_SEVERAL = 21,
@@ -114,7 +114,7 @@ static void put_vector(struct rdb_writer *w, const struct search_field *field, u
     rdb_module_put_uint(w, vector->metric);
     rdb_module_put_uint(w, field->path != NULL && !field->path->is_singular);
     if (version < WITH_EPSILON)
-        rdb_module_put_uint(w, 0);
+        rdb_module_put_uint(w, BLOCK_VECTORS);
     if (vector->is_hnsw) {
         rdb_module_put_uint(w, vector->degree);
         rdb_module_put_uint(w, vector->ef_construction);
@@ -122,7 +122,7 @@ static void put_vector(struct rdb_writer *w, const struct search_field *field, u
         if (version >= WITH_EPSILON)
             rdb_module_put_double(w, vector->epsilon);
     } else if (version < WITH_EPSILON) {
-        rdb_module_put_uint(w, FLAT_BLOCK_SIZE);
+        rdb_module_put_uint(w, BLOCK_VECTORS);
     }
 }
 
