@@ -99,7 +99,7 @@ enum command_trait {
     TRAIT_MAKES_LINKS = 1 << 17, /* with the previous one: it links its keys to each other */
     TRAIT_MOVES_LINKS = 1 << 18, /* likewise: it gives the links of argv[1] to argv[2] */
     TRAIT_FINDS_KEYS =
-        1 << 19, /* SCOPE_LEND without keys: it reads those that the indexes of all shards name */
+        1 << 19, /* it has no keys, but reads those that the indexes of all shards name */
     TRAIT_WAITS_UNORDERED = 1 << 20, /* it may wait for a long command, or be one, and restart (ADR 181) */
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* from argv[2] on it has pairs of a directive and its value */
 };

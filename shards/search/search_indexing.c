@@ -15,6 +15,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/request/fanout.h"
 #include "shards/runtime/server.h"
+#include "shards/search/search_shared.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/client_pause.h"
 
@@ -175,6 +176,7 @@ void search_indexing_init(struct shard *shard) {
         .may_be_lent = may_be_lent,
         .may_scan = may_scan,
         .may_delete = may_delete,
+        .count_cursors = search_cursor_count,
     };
     shard->engine.ops.search = &ops;
     shard->indexing = mem_zalloc(sizeof *shard->indexing);

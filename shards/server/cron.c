@@ -32,6 +32,7 @@
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
+#include "shards/search/search_shared.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/server/features.h"
 #include "shards/stats/stats.h"
@@ -124,7 +125,8 @@ static void cron_sample_memory(struct shard *shard) {
         return;
     struct replication_info replication = replication_info(server);
     shard->sampled_bytes += (uint64_t)(replication.backlog_bytes - replication.lagging_bytes) +
-                            atomic_load(&server->scripts->bytes) + atomic_load(&server->functions->bytes);
+                            atomic_load(&server->scripts->bytes) + atomic_load(&server->functions->bytes) +
+                            search_shared_bytes(server->search);
 }
 
 static void cron_sample_server(struct shard *shard) {

@@ -23,6 +23,8 @@
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
 #include "shards/search/search_indexing.h"
+#include "shards/search/search_job.h"
+#include "shards/search/search_shared.h"
 #include "shards/server/busy_loop.h"
 #include "shards/slots/slots.h"
 #include "shards/stats/commandlog.h"

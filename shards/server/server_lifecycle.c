@@ -53,6 +53,7 @@
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/search/search_indexing.h"
+#include "shards/search/search_shared.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/server/banner.h"
 #include "shards/server/dispatch.h"
@@ -104,6 +105,7 @@ struct server_block {
     struct loading loading;
     struct reload reload;
     struct acl_shared acl;
+    struct search_shared search;
     struct script_busy_shared scripting;
     struct listeners listeners;
     struct shard_loads loads;
@@ -137,6 +139,7 @@ static struct server *server_alloc(void) {
     server->loading = &block->loading;
     server->reload = &block->reload;
     server->acl = &block->acl;
+    server->search = &block->search;
     server->scripting = &block->scripting;
     server->listeners = &block->listeners;
     server->loads = &block->loads;
@@ -206,6 +209,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     pthread_mutex_init(&server->scripting->busy_mutex, NULL);
     pthread_cond_init(&server->start_changed, NULL);
     subscriber_index_init(server->subscribers, server->shard_count, server->hash_seed);
+    search_shared_init(server->search);
     script_store_init(server->scripts);
     function_store_init(server->functions, config->redis_version);
     server->functions->logger = &server->logger;
@@ -253,6 +257,7 @@ void server_free(struct server *server) {
         shard_free(server->shards[i]);
     mem_free(server->shards);
     subscriber_index_deinit(server->subscribers);
+    search_shared_deinit(server->search);
     script_store_deinit(server->scripts);
     function_store_deinit(server->functions);
     mem_free(server->executable);

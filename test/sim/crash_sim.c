@@ -16,6 +16,7 @@ enum {
     CYCLE_STEPS_MAX = 40000,
     FAILED_FSYNC_EVERY = 8,
     VECTORS_EVERY = 11,
+    SEARCH_EVERY = 17,
     SERIES_EVERY = 7
 };
 
@@ -31,6 +32,8 @@ static void add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_vectors, 500);
     if (only ? strcmp(workload_series.name, only) == 0 : h->seed % SERIES_EVERY == 1)
         harness_add_workload(h, &workload_series, 500);
+    if (only ? strcmp(workload_search.name, only) == 0 : h->seed % SEARCH_EVERY == 2)
+        harness_add_workload(h, &workload_search, 500);
     unsigned wanted = only ? 0 : 1 + (unsigned)rng_below(&h->rng, 4);
     for (unsigned i = 0; i < wanted; i++) {
         const struct workload *workload = harness_workloads[rng_below(&h->rng, count)];

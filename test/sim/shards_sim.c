@@ -18,6 +18,7 @@ enum {
     SHARDS_RARE_ONE_IN = 10,
     SHARDS_WALKS_ONE_IN = 12,
     SHARDS_SERIES_ONE_IN = 15,
+    SHARDS_SEARCH_ONE_IN = 19,
     SHARDS_ADMIN_ONE_IN = 7,
     SHARDS_NOISE_ONE_IN = 4,
     SHARDS_REPLICA_ONE_IN = 5,
@@ -84,6 +85,11 @@ static bool add_workloads(struct harness *h) {
     if (h->seed % SHARDS_SERIES_ONE_IN == 0 || h->seed % SHARDS_SERIES_ONE_IN == 4) {
         bool has_replica = h->seed % SHARDS_REPLICA_ONE_IN == 0;
         harness_add_workload(h, has_replica ? &workload_series_with_replica : &workload_series, 20);
+        harness_add_workload(h, &workload_registers, 10);
+        return true;
+    }
+    if (h->seed % SHARDS_SEARCH_ONE_IN == 8) {
+        harness_add_workload(h, &workload_search, 15);
         harness_add_workload(h, &workload_registers, 10);
         return true;
     }

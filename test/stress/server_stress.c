@@ -140,9 +140,23 @@ static void client_series_command(struct client *c) {
     }
 }
 
+/* Rows and cursors move between threads while their keys and their index change. */
+static void client_search_command(struct client *c) {
+    unsigned a = client_pick(c, 20), b = client_pick(c, 20);
+    switch (client_pick(c, 12)) {
+    case 0: client_command(c, a == 0 ? "FT.DROPINDEX ft" : "FT.CREATE ft PREFIX 1 ft SCHEMA t TEXT"); return;
+    case 1: client_command(c, "RENAME ft%u ft%u", a, b); return;
+    case 2: client_command(c, "FT.SEARCH ft all|w%u", a); return;
+    case 3: client_command(c, "FT.AGGREGATE ft * LOAD 1 @t WITHCURSOR COUNT 1 MAXIDLE 1"); return;
+    case 4: client_command(c, "FT.CURSOR READ ft %u", a); return;
+    default: client_command(c, "HSET ft%u t all,w%u", a, b);
+    }
+}
+
 static void client_random_command(struct client *c) {
     unsigned a = client_pick(c, 30), b = client_pick(c, 30), n = client_pick(c, 100000);
-    switch (client_pick(c, 15)) {
+    switch (client_pick(c, 16)) {
+    case 15: client_search_command(c); return;
     case 13: client_series_command(c); return;
     case 0: client_command(c, "GET k%u", a); return;
     case 1: client_command(c, "SET k%u %u", a, n); return;

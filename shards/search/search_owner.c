@@ -1,0 +1,188 @@
+/* search_owner.c: each step checks that the query may go on, brings the index up to date, and then matches.
+ *
+ * A job holds no lock between its steps, so anything may have happened since the last.
+ *
+ *   I1  `handle` and `part` exist only from the first round until an outcome other than SEARCH_OUTCOME_STATISTICS, and
+ *       are used only on their shard.
+ *   I2  `lsn` covers every write that a step may have seen. */
+#include "shards/search/search_owner.h"
+
+#include "core/exec/hidden_slots.h"
+#include "core/search/catalog/search_catalog.h"
+#include "shards/durability/commit.h"
+#include "shards/request/deferred.h"
+#include "shards/runtime/server.h"
+#include "shards/search/search_shared.h"
+#include "shards/slots/slot_check.h"
+
+/* A client that has closed only its sending side still gets the reply to a query of this length. */
+enum { ABANDONED_GRACE_NS = 100 * NS_PER_MS };
+
+static int64_t age_ns(const struct shard *shard, const struct search_input *input) {
+    return search_jobs_now_ns(shard->search) - input->begun_ns;
+}
+
+bool search_check_time(const struct shard *shard, const struct search_input *input, int64_t spent_ns,
+                       int64_t timeout_ms, struct buf *why) {
+    if (timeout_ms != 0 && spent_ns / NS_PER_MS >= timeout_ms)
+        BUF_PUT_LIT(why, "SEARCH_TIMEOUT Timeout limit was reached");
+    else if (age_ns(shard, input) >= ABANDONED_GRACE_NS && !input->is_nested &&
+             atomic_load_explicit(&input->request->to.conn->is_abandoned, memory_order_relaxed))
+        BUF_PUT_LIT(why, DEFERRED_ERROR_ABANDONED);
+    else
+        return true;
+    return false;
+}
+
+bool search_check_memory(const struct shard *shard, size_t *counted, size_t bytes, struct buf *why) {
+    if (search_shared_count(shard, counted, bytes))
+        return true;
+    BUF_PUT_LIT(why, "SEARCH_OOM Running queries use too much memory; see search-max-query-memory");
+    return false;
+}
+
+/* Fails unless this node has all keys. */
+static bool check_node(const struct shard *shard, struct buf *why) {
+    if (atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+        buf_put_bytes(why, reply_err_text(REPLY_ERR_LOADING));
+    else if (!slot_check_has_all_keys(shard))
+        BUF_PUT_LIT(why,
+                    "SEARCH_UNSUPPORTED A query is not supported in cluster mode with several primaries");
+    else if (shard->slots != NULL && !slots_view(shard)->is_ok &&
+             !shard->engine.config->cluster_allow_reads_when_down)
+        buf_put_bytes(why, reply_err_text(REPLY_ERR_CLUSTERDOWN));
+    else
+        return true;
+    return false;
+}
+
+/* I2. Once at the end would be too late: a demotion forgets which writes were unconfirmed. A transaction waits for all
+ * writes itself. */
+static void note_seen_writes(struct shard *shard, struct search_owner *owner) {
+    uint64_t seen = shard->has_lsns && !owner->input->is_nested ? commit_read_all_lsn(shard) : 0;
+    if (seen != 0 && !pending_replies_is_abandoned(shard->pending_replies, shard->index, owner->lsn))
+        owner->lsn = commit_await(shard, owner->input->request, lsn_later(owner->lsn, seen));
+}
+
+/* I1 */
+static enum search_job_result end_with(struct search_owner *owner, enum search_outcome outcome) {
+    owner->outcome = outcome;
+    if (outcome != SEARCH_OUTCOME_ROWS)
+        atomic_store_explicit(&owner->input->is_cancelled, true, memory_order_relaxed);
+    if (owner->part != NULL)
+        search_part_free(owner->part);
+    if (owner->handle != NULL)
+        search_catalog_release(owner->handle);
+    owner->part = NULL;
+    owner->handle = NULL;
+    return SEARCH_JOB_ENDED;
+}
+
+static bool accepts_key(void *ctx, struct bytes key) {
+    const struct search_owner *owner = ctx;
+    const struct engine *engine = &owner->shard->engine;
+    const struct request *r = owner->input->request;
+    if (engine->hidden_slots != NULL && hidden_slots_has(engine, keyhash_slot(key)))
+        return false;
+    struct acl_call call = {r->command, r->argc, r->argv, 0, engine->db_count};
+    return owner->input->user == NULL || acl_may_read(owner->input->user, &call, key);
+}
+
+static bool parse(struct shard *shard, struct search_owner *owner) {
+    const struct search_input *input = owner->input;
+    owner->has_filter = input->user != NULL || shard->engine.hidden_slots != NULL;
+    struct search_part_options options = {
+        .command = input->command,
+        .argv = input->request->argv,
+        .argc = input->request->argc,
+        .index = search_catalog_index(owner->handle),
+        .filter = {owner->has_filter ? accepts_key : NULL, owner},
+        .find = search_catalog_find_document,
+        .ctx = &shard->engine,
+        .limits = input->limits,
+        .random_seed = rng_next(&shard->engine.rng),
+        .is_alone = shard->server->shard_count == 1,
+    };
+    owner->part = search_part_new(&options, &owner->why);
+    owner->timeout_ms = owner->part != NULL ? search_part_timeout_ms(owner->part) : 0;
+    return owner->part != NULL;
+}
+
+/* The step of a job whose index is current. */
+static enum search_job_result match(struct shard *shard, struct search_owner *owner) {
+    if (owner->part == NULL && !parse(shard, owner))
+        return end_with(owner, SEARCH_OUTCOME_FAILED);
+    if (shard->engine.hidden_slots != NULL && !owner->has_filter)
+        return end_with(owner, SEARCH_OUTCOME_STALE);
+    if (owner->outcome == SEARCH_OUTCOME_STATISTICS) {
+        search_match_use_statistics(search_part_match(owner->part), owner->input->statistics);
+        owner->outcome = SEARCH_OUTCOME_ROWS;
+    }
+    int64_t work_left = shard->engine.step_work;
+    enum search_progress progress = search_part_step(owner->part, &work_left, &owner->why);
+    if (progress == SEARCH_FAILED ||
+        !search_check_memory(shard, &owner->counted_bytes, search_part_bytes(owner->part), &owner->why))
+        return end_with(owner, SEARCH_OUTCOME_FAILED);
+    if (progress == SEARCH_PAUSED)
+        return SEARCH_JOB_WORKED;
+    if (progress == SEARCH_NEEDS_STATISTICS) {
+        owner->statistics = search_match_statistics(search_part_match(owner->part));
+        owner->outcome = SEARCH_OUTCOME_STATISTICS;
+        return SEARCH_JOB_ENDED;
+    }
+    owner->rows = search_part_take_rows(owner->part);
+    return end_with(owner, SEARCH_OUTCOME_ROWS);
+}
+
+static enum search_job_result step(struct shard *shard, struct search_job *job) {
+    struct search_owner *owner = CONTAINER_OF(job, struct search_owner, job);
+    const struct search_input *input = owner->input;
+    if (atomic_load_explicit(&input->is_cancelled, memory_order_relaxed))
+        return end_with(owner, SEARCH_OUTCOME_CANCELLED);
+    if (!check_node(shard, &owner->why) ||
+        !search_check_time(shard, input, job->spent_ns, owner->timeout_ms, &owner->why))
+        return end_with(owner, SEARCH_OUTCOME_FAILED);
+    note_seen_writes(shard, owner);
+    int64_t work_left = shard->engine.step_work;
+    enum search_catalog_state state = search_catalog_catch_up(owner->handle, &work_left);
+    if (state == SEARCH_CATALOG_CURRENT)
+        return match(shard, owner);
+    if (state == SEARCH_CATALOG_REPLACED || state == SEARCH_CATALOG_DROPPED)
+        return end_with(owner, SEARCH_OUTCOME_STALE);
+    if (state == SEARCH_CATALOG_BEHIND ||
+        (state == SEARCH_CATALOG_SCANNING && age_ns(shard, input) < input->wait_ns))
+        return SEARCH_JOB_INDEXED;
+    buf_printf(&owner->why, "%s (%d%% done)",
+               state == SEARCH_CATALOG_SCANNING ? "LOADING The existing keys are being indexed"
+                                                : "OOM Indexing of the existing keys is paused by maxmemory",
+               (int)(100 * search_catalog_progress(owner->handle)));
+    return end_with(owner, SEARCH_OUTCOME_FAILED);
+}
+
+bool search_owner_begin_round(struct search_owner *owner) {
+    struct shard *shard = owner->shard;
+    const struct request *r = owner->input->request;
+    if (owner->job.step != NULL) /* the second round */
+        return owner->outcome == SEARCH_OUTCOME_STATISTICS;
+    owner->job.step = step;
+    note_seen_writes(shard, owner); /* definitions are writes too */
+    if (check_node(shard, &owner->why))
+        owner->handle = search_catalog_find(&shard->engine, r->db, r->argv[1], &owner->why);
+    if (owner->handle == NULL) {
+        (void)end_with(owner, SEARCH_OUTCOME_FAILED);
+        return false;
+    }
+    search_catalog_hold(owner->handle);
+    owner->index_id = search_catalog_id(owner->handle);
+    return true;
+}
+
+void search_owner_reset(const struct shard *coordinator, struct search_owner *owner) {
+    must(owner->handle == NULL); /* I1 */
+    if (owner->rows != NULL)
+        search_rows_free(owner->rows);
+    owner->rows = NULL;
+    owner->job.step = NULL;
+    buf_deinit(&owner->why);
+    (void)search_shared_count(coordinator, &owner->counted_bytes, 0);
+}

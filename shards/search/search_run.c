@@ -1,0 +1,351 @@
+/* search_run.c: the coordinator's side of a query: rounds of jobs on all shards, and then one job of its own.
+ *
+ * A round is a barrier, inside which each shard runs a first slice. A job that needs more leaves the barrier all the
+ * same, and reports its end by a message. So a long query delays nobody, and is not a scatter-gather, which would stop
+ * connection moves. Nothing waits for it either: if its index or its user changes, it starts again. That is possible
+ * because its connection waits for it.
+ *
+ *   I1  During a round, each shard uses its own element of `owners`. Between rounds, all belongs to the coordinator.
+ *   I2  `pending` counts the barrier and the jobs that have outlasted it. A shard adds its job before it leaves the
+ *       barrier, and only the coordinator subtracts, so the count reaches 0 once.
+ *   I3  A reply is sent only if the user is still the one that the rows were filtered for. */
+#include "shards/search/search_run.h"
+
+#include "core/base/mem.h"
+#include "shards/request/deferred.h"
+#include "shards/request/reply.h"
+#include "shards/runtime/barrier.h"
+#include "shards/runtime/server.h"
+#include "shards/search/search_owner.h"
+
+enum {
+    NESTED_WAIT_MS_MAX = 1000, /* for existing keys to be indexed, while all clients wait too */
+    RESTARTS_MIN = 4,          /* more are allowed during search-indexing-wait */
+    REPLY_FIRST_BYTES = 2048,
+};
+
+struct run_owner {
+    _Alignas(CACHE_LINE_BYTES) struct search_owner owner;
+    struct message message;
+};
+
+struct search_run {
+    struct search_input input;
+    struct deferred *deferred;
+    atomic_uint pending; /* I2 */
+    bool is_in_handler;
+    unsigned restart_count;
+
+    struct search_job job;       /* merges and replies */
+    struct search_cursor result; /* also without WITHCURSOR */
+    bool is_merged;
+    int64_t timeout_ms;
+    int64_t longest_ns; /* of the owners' jobs */
+    size_t counted_bytes;
+    struct buf why; /* empty unless it has failed */
+
+    unsigned owner_count; /* 0 when it reads a cursor */
+    struct run_owner owners[];
+};
+
+static bool run_proceed(struct shard *shard, struct search_run *run);
+static void run_complete(struct shard *shard, struct search_run *run);
+
+/* ---- rounds ---- */
+
+static struct search_run *run_of(const struct search_owner *owner) {
+    return CONTAINER_OF(owner->input, struct search_run, input);
+}
+
+static void round_count_down(struct shard *shard, void *ctx) {
+    struct search_run *run = ctx;
+    if (atomic_fetch_sub(&run->pending, 1) == 1 && run_proceed(shard, run)) /* I2 */
+        run_complete(shard, run);
+}
+
+static void round_on_report(struct shard *shard, struct message *message) {
+    round_count_down(shard, run_of(&CONTAINER_OF(message, struct run_owner, message)->owner));
+}
+
+static void round_on_job_ended(struct shard *shard, struct search_job *job) {
+    struct run_owner *own = CONTAINER_OF(job, struct run_owner, owner.job);
+    own->message.run = round_on_report;
+    shard_send(shard, own->owner.input->request->to.coordinator, &own->message);
+}
+
+static void round_on_exclusive(struct shard *shard, void *ctx) {
+    struct search_run *run = ctx;
+    struct search_owner *owner = &run->owners[shard->index].owner; /* I1 */
+    if (search_owner_begin_round(owner) && !search_job_start(shard, &owner->job))
+        atomic_fetch_add(&run->pending, 1); /* I2 */
+}
+
+/* The caller holds all batons. */
+static void round_run_whole(struct search_run *run) {
+    for (unsigned i = 0; i < run->owner_count; i++) {
+        struct search_owner *owner = &run->owners[i].owner;
+        struct heap *outer = mem_use_heap(owner->shard->engine.heap);
+        if (search_owner_begin_round(owner))
+            search_job_run_whole(owner->shard, &owner->job);
+        mem_use_heap(outer);
+    }
+}
+
+/* Returns true if the round is over already. Only vector sets are rearranged under a lock, so it passes those. */
+static bool round_start(struct shard *shard, struct search_run *run) {
+    static const struct barrier_ops ops = {NULL, round_on_exclusive, round_count_down, LOCK_PASS_TO_LIST};
+    if (run->input.is_nested) {
+        round_run_whole(run);
+        return true;
+    }
+    if (run->is_in_handler && run->owner_count == 1) { /* the handler has waited like a barrier */
+        round_on_exclusive(shard, run);
+        return atomic_load(&run->pending) == 0;
+    }
+    atomic_store_explicit(&run->pending, 1, memory_order_relaxed);
+    barrier_broadcast(shard, &ops, run);
+    return false;
+}
+
+/* ---- starting, and starting again ---- */
+
+/* Shards get a new table of users at different times, so the query carries its user with it. */
+static void run_set_user(const struct shard *shard, struct search_run *run) {
+    const struct request *r = run->input.request;
+    run->result.user = acl_enforce_version(shard, r);
+    if (run->result.user.id == 0)
+        return;
+    const struct acl_user *user = acl_users_find_id(shard->host.users, run->result.user.id);
+    struct acl_call call = {r->command, r->argc, r->argv, 0, shard->engine.db_count};
+    if (user == NULL)
+        buf_put_bytes(&run->why, reply_err_text(REPLY_ERR_NOAUTH));
+    else if (!acl_may_read_all(user, &call))
+        run->input.user = acl_user_copy(user);
+}
+
+/* Frees all that an attempt has made, except for the reply. */
+static void run_reset(const struct shard *shard, struct search_run *run) {
+    for (unsigned i = 0; i < run->owner_count; i++)
+        search_owner_reset(shard, &run->owners[i].owner);
+    if (run->input.user != NULL)
+        acl_user_free(run->input.user);
+    if (run->input.statistics != NULL)
+        search_statistics_free(run->input.statistics);
+    if (run->result.rows != NULL)
+        search_rows_free(run->result.rows);
+    run->input.user = NULL;
+    run->input.statistics = NULL;
+    run->result.rows = NULL;
+    run->is_merged = false;
+    atomic_store_explicit(&run->input.is_cancelled, false, memory_order_relaxed);
+    (void)search_shared_count(shard, &run->counted_bytes, 0);
+    buf_deinit(&run->why);
+}
+
+/* Prepares for a new first round, or fails with false. */
+static bool run_restart(struct shard *shard, struct search_run *run) {
+    run_reset(shard, run);
+    buf_truncate(&run->deferred->reply, 0);
+    if (run->owner_count == 0)
+        BUF_PUT_LIT(&run->why, "NOPERM The user has changed since the cursor was opened");
+    else if (++run->restart_count > RESTARTS_MIN &&
+             io_fresh_ns(shard->io) - run->input.begun_ns >= run->input.wait_ns)
+        BUF_PUT_LIT(&run->why, "TRYAGAIN The index or the user keeps changing during the query");
+    else if (acl_enforce_recheck(shard, run->input.request, &run->why))
+        run_set_user(shard, run);
+    return run->why.len == 0;
+}
+
+/* ---- between rounds ---- */
+
+static void run_sum_statistics(struct search_run *run) {
+    for (unsigned i = 0; i < run->owner_count; i++) {
+        struct search_owner *owner = &run->owners[i].owner;
+        if (run->input.statistics == NULL)
+            run->input.statistics = owner->statistics;
+        else if (owner->statistics != NULL)
+            search_statistics_merge(run->input.statistics, owner->statistics);
+        owner->statistics = NULL;
+    }
+}
+
+static void run_take_rows(const struct shard *shard, struct search_run *run) {
+    run->result.index_id = run->owners[0].owner.index_id;
+    run->timeout_ms = run->owners[0].owner.timeout_ms;
+    for (unsigned i = 0; i < run->owner_count; i++) {
+        struct search_owner *owner = &run->owners[i].owner;
+        if (i == 0)
+            run->result.rows = owner->rows;
+        else
+            search_rows_add(run->result.rows, owner->rows);
+        owner->rows = NULL;
+        run->longest_ns = owner->job.spent_ns > run->longest_ns ? owner->job.spent_ns : run->longest_ns;
+        search_owner_reset(shard, owner);
+    }
+    struct search_cursor_options cursor = search_rows_cursor_options(run->result.rows);
+    run->result.count = cursor.is_wanted ? cursor.count : UINT64_MAX;
+}
+
+/* Takes the results of a round. Returns true if another is needed. */
+static bool run_collect(struct shard *shard, struct search_run *run) {
+    const struct search_owner *decisive = &run->owners[0].owner;
+    for (unsigned i = 1; i < run->owner_count; i++)
+        if (run->owners[i].owner.outcome > decisive->outcome)
+            decisive = &run->owners[i].owner;
+    switch (decisive->outcome) {
+    case SEARCH_OUTCOME_STATISTICS: run_sum_statistics(run); return true;
+    case SEARCH_OUTCOME_CANCELLED:
+    case SEARCH_OUTCOME_STALE: return run_restart(shard, run);
+    case SEARCH_OUTCOME_FAILED: buf_put_bytes(&run->why, buf_bytes(&decisive->why)); break;
+    case SEARCH_OUTCOME_ROWS: run_take_rows(shard, run); break;
+    }
+    return false;
+}
+
+/* ---- merging and replying ---- */
+
+static bool run_has_cursor(const struct search_run *run) {
+    return search_rows_cursor_options(run->result.rows).is_wanted;
+}
+
+static struct resp_out run_out(struct search_run *run) {
+    struct resp_out out;
+    resp_out_init(&out, &run->deferred->reply, run->input.request->proto);
+    return out;
+}
+
+static enum search_job_result reply_step(struct shard *shard, struct search_job *job) {
+    struct search_run *run = CONTAINER_OF(job, struct search_run, job);
+    struct search_rows *rows = run->result.rows;
+    struct resp_out out = run_out(run);
+    int64_t work_left = shard->engine.step_work;
+    int64_t timeout_ms = run->is_merged ? 0 : run->timeout_ms;
+    if (!search_check_time(shard, &run->input, run->longest_ns + job->spent_ns, timeout_ms, &run->why) ||
+        !search_check_memory(shard, &run->counted_bytes, search_rows_bytes(rows) + out.buf->len, &run->why))
+        return SEARCH_JOB_ENDED;
+    if (!run->is_merged) {
+        enum search_progress progress = search_rows_merge_step(rows, &work_left, &run->why);
+        if (progress != SEARCH_DONE)
+            return progress == SEARCH_FAILED ? SEARCH_JOB_ENDED : SEARCH_JOB_WORKED;
+        run->is_merged = true;
+    }
+    return search_rows_reply_step(rows, run->result.count, &out, &work_left) ? SEARCH_JOB_ENDED
+                                                                             : SEARCH_JOB_WORKED;
+}
+
+static void reply_on_ended(struct shard *shard, struct search_job *job) {
+    run_complete(shard, CONTAINER_OF(job, struct search_run, job));
+}
+
+/* Returns true if the job has ended already. */
+static bool reply_start(struct shard *shard, struct search_run *run) {
+    struct resp_out out = run_out(run);
+    (void)buf_room(out.buf, REPLY_FIRST_BYTES);
+    if (run_has_cursor(run))
+        resp_array(&out, 2);
+    if (!run->input.is_nested)
+        return search_job_start(shard, &run->job);
+    search_job_run_whole(shard, &run->job);
+    return true;
+}
+
+/* Appends the cursor's ID, or replaces the reply by the error. */
+static void reply_end(const struct shard *shard, struct search_run *run) {
+    struct resp_out out = run_out(run);
+    if (run->why.len == 0 && run_has_cursor(run)) {
+        bool is_open =
+            search_rows_has_more(run->result.rows) && search_cursor_put(shard, &run->result, &run->why);
+        resp_int(&out, is_open ? (int64_t)run->result.id : 0);
+    }
+    if (run->why.len == 0)
+        return;
+    resp_undo(&out, 0);
+    resp_error(&out, buf_bytes(&run->why));
+}
+
+/* ---- the command ---- */
+
+/* Continues after a round. Returns true if only reply_end remains; if not, run_complete will be called. */
+static bool run_proceed(struct shard *shard, struct search_run *run) {
+    while (run_collect(shard, run))
+        if (!round_start(shard, run))
+            return false;
+    return run->why.len != 0 || reply_start(shard, run);
+}
+
+static void run_free(const struct shard *shard, struct search_run *run) {
+    run_reset(shard, run);
+    mem_free(run);
+}
+
+static void run_complete(struct shard *shard, struct search_run *run) {
+    if (!acl_version_is_same(run->result.user, acl_enforce_version(shard, run->input.request)) &&
+        run_restart(shard, run)) { /* I3 */
+        must(!round_start(shard, run));
+        return;
+    }
+    reply_end(shard, run);
+    struct reply_source sources[SHARDS_MAX];
+    int64_t spent_ns = run->job.spent_ns;
+    for (unsigned i = 0; i < run->owner_count; i++) {
+        sources[i] = (struct reply_source){i, run->owners[i].owner.lsn};
+        spent_ns += run->owners[i].owner.job.spent_ns;
+    }
+    run->deferred->ticks = (uint64_t)((double)spent_ns * shard->server->ticks_per_us / NS_PER_US);
+    deferred_reply_merged(shard, run->deferred, sources, run->owner_count);
+    run_free(shard, run);
+}
+
+static struct search_run *run_new(struct exec *x, unsigned owner_count) {
+    struct shard *shard = x->host;
+    struct search_run *run =
+        mem_zalloc_aligned(sizeof *run + owner_count * sizeof run->owners[0], CACHE_LINE_BYTES);
+    run->deferred = deferred_begin(x);
+    run->input.request = &run->deferred->request;
+    run->input.begun_ns = io_fresh_ns(shard->io);
+    run->input.is_nested = x->is_nested;
+    run->is_in_handler = true;
+    run->job = (struct search_job){.step = reply_step, .on_ended = reply_on_ended};
+    run->owner_count = owner_count;
+    for (unsigned i = 0; i < owner_count; i++)
+        run->owners[i].owner = (struct search_owner){
+            .job.on_ended = round_on_job_ended, .input = &run->input, .shard = shard->server->shards[i]};
+    return run;
+}
+
+static void run_leave_handler(struct exec *x, struct search_run *run, bool has_ended) {
+    run->is_in_handler = false;
+    if (!has_ended) {
+        deferred_pause(run->deferred);
+        return;
+    }
+    reply_end(x->host, run);
+    deferred_reply_now(x, run->deferred);
+    run_free(x->host, run);
+}
+
+void search_run_query(struct exec *x, enum search_command command) {
+    struct shard *shard = x->host;
+    const struct config *config = shard->engine.config;
+    struct search_run *run = run_new(x, shard->server->shard_count);
+    int64_t wait_ms = config->search_indexing_wait;
+    run->input.wait_ns =
+        (x->is_nested && wait_ms > NESTED_WAIT_MS_MAX ? NESTED_WAIT_MS_MAX : wait_ms) * NS_PER_MS;
+    run->input.command = command;
+    run->input.limits = (struct search_limits){
+        .search_rows_max = (uint64_t)config->search_max_search_results,
+        .aggregate_rows_max = (uint64_t)config->search_max_aggregate_results,
+        .bytes_max = config->search_max_query_memory,
+        .timeout_ms = config->search_timeout,
+        .default_dialect = (unsigned)config->search_default_dialect,
+    };
+    run_set_user(shard, run);
+    run_leave_handler(x, run, run->why.len != 0 || (round_start(shard, run) && run_proceed(shard, run)));
+}
+
+void search_run_cursor(struct exec *x, const struct search_cursor *cursor) {
+    struct search_run *run = run_new(x, 0);
+    run->result = *cursor;
+    run->is_merged = true;
+    run_leave_handler(x, run, reply_start(x->host, run));
+}

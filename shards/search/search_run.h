@@ -1,0 +1,15 @@
+/* search_run.h: runs a query on all shards, merges their rows and replies (ADR 182).
+ *
+ * For the handlers of SCOPE_CONN commands with TRAIT_FINDS_KEYS. The reply is deferred unless the work ends in its
+ * first slice and needs no other shard. Inside EXEC or a script, which then holds all shards, it never is. */
+#pragma once
+
+#include "core/exec/exec.h"
+#include "core/search/results/search_part.h"
+#include "shards/search/search_shared.h"
+
+/* The index is argv[1]. */
+void search_run_query(struct exec *x, enum search_command command);
+
+/* Takes the cursor, replies with its next rows, and puts it back if any are left. */
+void search_run_cursor(struct exec *x, const struct search_cursor *cursor);

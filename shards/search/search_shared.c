@@ -1,0 +1,169 @@
+/* search_shared.c: an array of cursors under a mutex, and two counters.
+ *
+ * A pool of connections may read a cursor on any shard. The reader takes it out of the array, writes its reply in
+ * slices, and puts it back.
+ *
+ *   I1  Rows have one owner: the array or one command. They are never read or freed under the mutex.
+ *   I2  cursor_bytes is the size of the cursors in the array. */
+#include "shards/search/search_shared.h"
+
+#include "core/base/time_units.h"
+#include "shards/runtime/server.h"
+
+#include <inttypes.h>
+
+/* Jobs are counted in whole units, so that most never write the shared line. */
+enum { COUNTED_UNIT_BYTES = 256 * 1024 };
+
+/* JavaScript and Lua hold integers of this size exactly. */
+enum { CURSOR_ID_BITS = 53 };
+
+static struct search_cursor *cursors_of(const struct search_shared *shared) {
+    return (void *)shared->cursors.ptr;
+}
+
+static size_t cursor_count(const struct search_shared *shared) {
+    return shared->cursors.len / sizeof(struct search_cursor);
+}
+
+static void free_cursors(struct buf *array) {
+    const struct search_cursor *cursors = (void *)array->ptr;
+    for (size_t i = 0; i < array->len / sizeof *cursors; i++)
+        search_rows_free(cursors[i].rows);
+    buf_deinit(array);
+}
+
+void search_shared_init(struct search_shared *shared) {
+    pthread_mutex_init(&shared->mutex, NULL);
+}
+
+void search_shared_deinit(struct search_shared *shared) {
+    free_cursors(&shared->cursors);
+    pthread_mutex_destroy(&shared->mutex);
+}
+
+/* ---- memory ---- */
+
+size_t search_shared_bytes(const struct search_shared *shared) {
+    return atomic_load(&shared->query_bytes) + atomic_load(&shared->cursor_bytes);
+}
+
+static bool is_within_limit(const struct shard *shard, size_t total_bytes) {
+    return total_bytes / SEARCH_SHARED_QUERIES <= shard->engine.config->search_max_query_memory;
+}
+
+bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes) {
+    atomic_size_t *total = &shard->server->search->query_bytes;
+    size_t before = *counted, after = bytes - bytes % COUNTED_UNIT_BYTES;
+    *counted = after;
+    if (after < before)
+        atomic_fetch_sub(total, before - after);
+    return after <= before ||
+           is_within_limit(shard, atomic_fetch_add(total, after - before) + after - before);
+}
+
+/* ---- cursors ---- */
+
+static size_t count_of_index(const struct search_shared *shared, uint64_t index_id) {
+    size_t count = 0;
+    for (size_t i = 0; i < cursor_count(shared); i++)
+        count += cursors_of(shared)[i].index_id == index_id;
+    return count;
+}
+
+struct search_cursor_counts search_cursor_count(void *ctx, uint64_t index_id) {
+    const struct shard *shard = ctx;
+    struct search_shared *shared = shard->server->search;
+    pthread_mutex_lock(&shared->mutex);
+    struct search_cursor_counts counts = {count_of_index(shared, index_id), cursor_count(shared)};
+    pthread_mutex_unlock(&shared->mutex);
+    return counts;
+}
+
+static bool has_room(const struct shard *shard, const struct search_cursor *cursor, struct buf *why) {
+    const struct search_shared *shared = shard->server->search;
+    int64_t limit = shard->engine.config->search_index_cursor_limit;
+    if ((int64_t)count_of_index(shared, cursor->index_id) >= limit)
+        buf_printf(why, "SEARCH_LIMIT_OVER INDEX_CURSOR_LIMIT of %" PRId64 " has been reached for an index",
+                   limit);
+    else if (cursor_count(shared) >= SEARCH_CURSORS_MAX)
+        buf_printf(why, "SEARCH_LIMIT_OVER The server has %d open cursors", SEARCH_CURSORS_MAX);
+    else if (!is_within_limit(shard, atomic_load(&shared->cursor_bytes) + cursor->bytes))
+        BUF_PUT_LIT(why, "SEARCH_OOM Open cursors use too much memory; see search-max-query-memory");
+    else
+        return true;
+    return false;
+}
+
+static int64_t idle_ms_max(const struct shard *shard, const struct search_rows *rows) {
+    int64_t asked_ms = search_rows_cursor_options(rows).idle_ms_max;
+    int64_t limit_ms = shard->engine.config->search_cursor_max_idle;
+    return asked_ms != 0 && asked_ms < limit_ms ? asked_ms : limit_ms;
+}
+
+static bool is_expired(const struct search_cursor *cursor, int64_t now_ns) {
+    return (now_ns - cursor->used_ns) / NS_PER_MS >= cursor->idle_ms_max;
+}
+
+bool search_cursor_put(const struct shard *shard, struct search_cursor *cursor, struct buf *why) {
+    struct search_shared *shared = shard->server->search;
+    bool is_new = cursor->id == 0;
+    if (is_new)
+        cursor->id = server_random() >> (64 - CURSOR_ID_BITS) | 1;
+    cursor->bytes = sizeof *cursor + search_rows_bytes(cursor->rows);
+    cursor->used_ns = io_fresh_ns(shard->io);
+    cursor->idle_ms_max = idle_ms_max(shard, cursor->rows);
+    pthread_mutex_lock(&shared->mutex);
+    bool is_kept = !is_new || has_room(shard, cursor, why);
+    if (is_kept) {
+        buf_put(&shared->cursors, cursor, sizeof *cursor);
+        atomic_fetch_add(&shared->cursor_bytes, cursor->bytes); /* I2 */
+        cursor->rows = NULL;                                    /* I1 */
+    }
+    pthread_mutex_unlock(&shared->mutex);
+    return is_kept;
+}
+
+/* The last cursor takes its place. */
+static struct search_cursor take_at(struct search_shared *shared, size_t i) {
+    struct search_cursor cursor = cursors_of(shared)[i];
+    cursors_of(shared)[i] = cursors_of(shared)[cursor_count(shared) - 1];
+    buf_truncate(&shared->cursors, shared->cursors.len - sizeof cursor);
+    atomic_fetch_sub(&shared->cursor_bytes, cursor.bytes); /* I2 */
+    return cursor;
+}
+
+bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor) {
+    struct search_shared *shared = shard->server->search;
+    int64_t now_ns = io_fresh_ns(shard->io);
+    bool is_found = false;
+    pthread_mutex_lock(&shared->mutex);
+    for (size_t i = 0; i < cursor_count(shared) && !is_found; i++) {
+        const struct search_cursor *idle = &cursors_of(shared)[i];
+        is_found = idle->id == cursor->id && idle->index_id == cursor->index_id &&
+                   acl_version_is_same(idle->user, cursor->user) && !is_expired(idle, now_ns);
+        if (is_found)
+            *cursor = take_at(shared, i);
+    }
+    pthread_mutex_unlock(&shared->mutex);
+    return is_found;
+}
+
+/* Every shard has had the index before its first cursor, since all take part in a query. */
+void search_shared_tick(struct shard *shard) {
+    struct search_shared *shared = shard->server->search;
+    if (shard->index != 0 || atomic_load(&shared->cursor_bytes) == 0 ||
+        atomic_load(&shard->server->is_loading))
+        return;
+    struct buf ended = {0};
+    pthread_mutex_lock(&shared->mutex);
+    for (size_t i = cursor_count(shared); i-- > 0;) {
+        const struct search_cursor *idle = &cursors_of(shared)[i];
+        if (!is_expired(idle, io_now_ns(shard->io)) && search_catalog_has_id(&shard->engine, idle->index_id))
+            continue;
+        struct search_cursor cursor = take_at(shared, i);
+        buf_put(&ended, &cursor, sizeof cursor);
+    }
+    pthread_mutex_unlock(&shared->mutex);
+    free_cursors(&ended); /* I1 */
+}

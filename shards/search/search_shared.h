@@ -1,0 +1,61 @@
+/* search_shared.h: what the queries of all shards share: the idle cursors, and the total of their memory.
+ *
+ * A small query without a cursor uses none of it. Any thread; the caller holds the baton of the shard that it passes. */
+#pragma once
+
+#include "core/search/catalog/search_catalog.h"
+#include "core/search/results/search_rows.h"
+#include "shards/acl/acl_enforce.h"
+
+#include <pthread.h>
+
+enum {
+    SEARCH_CURSORS_MAX = 4096, /* of all indexes */
+    /* All running queries together may use this many times search-max-query-memory. So may all idle cursors. */
+    SEARCH_SHARED_QUERIES = 4,
+};
+
+/* server->search. Fields are private. */
+struct search_shared {
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t query_bytes;
+    atomic_size_t cursor_bytes; /* changed under the mutex */
+    pthread_mutex_t mutex;
+    struct buf cursors; /* array of struct search_cursor */
+};
+
+void search_shared_init(struct search_shared *shared);
+void search_shared_deinit(struct search_shared *shared);
+
+/* The part of used_memory that queries and cursors have. */
+size_t search_shared_bytes(const struct search_shared *shared);
+
+/* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must be returned to
+ * 0. False if the job has grown and all together are over their limit. */
+bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes);
+
+/* The rest of a result. */
+struct search_cursor {
+    uint64_t id;       /* random and below 2^53; 0: none yet */
+    uint64_t index_id; /* search_catalog_id */
+    struct acl_version user;
+    struct search_rows *rows; /* owned */
+    uint64_t count;           /* of rows in a reply */
+
+    /* Set by search_cursor_put. */
+    size_t bytes;
+    int64_t used_ns;
+    int64_t idle_ms_max;
+};
+
+/* Keeps a copy of the cursor until its idle time is over, and takes its rows. One without an ID gets one, or fails
+ * with false if a limit has been reached. */
+bool search_cursor_put(const struct shard *shard, struct search_cursor *cursor, struct buf *why);
+
+/* Removes the cursor with the ID, index and user of *cursor, and gives it there. False if there is none. */
+bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor);
+
+/* search_catalog_ops.count_cursors; `ctx` is a shard. */
+struct search_cursor_counts search_cursor_count(void *ctx, uint64_t index_id);
+
+/* On shard 0, frees the cursors that have been idle for too long or have lost their index. */
+void search_shared_tick(struct shard *shard);
