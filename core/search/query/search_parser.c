@@ -1,6 +1,6 @@
 /* search_parser.c: the parser's errors, tokens, values and nodes.
  *
- * All limits are enforced here, where tokens are taken, values resolved and nodes made. A parameter counts each time that
+ * All limits are enforced here, where tokens are taken, values resolved and nodes made. A parameter counts whenever
  * it is used, so time and memory are bounded whatever the query repeats.
  *
  * I1. An AND or OR has at least two children, and none of its own kind that is not closed.

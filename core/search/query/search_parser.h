@@ -1,6 +1,6 @@
 /* search_parser.h: what the files of the query parser share. Private to this directory.
  *
- * Failure is sticky: the first error is kept, every token after it is TOKEN_END, and all functions still return harmless
+ * Failure is sticky: the first error is kept, every token after it is TOKEN_END, and functions still return harmless
  * values. A NULL clause is one that says nothing, such as a stop word; operators leave it out. */
 #pragma once
 

@@ -5,7 +5,7 @@
  *   operand  text | "(" clauses ")" | "-" clauses | "~" clauses | "@a|b:" clauses
  *            | "@a:{...}" | "@a:[...]" | "@a" comparison | "ismissing(@a)"
  *
- * The dialects differ in how far an operator reaches. AND has no token, so its strength is that of the token that begins
+ * Dialects differ in how far an operator reaches. AND has no token, so its strength is that of the token that begins
  * its right side, and in Redis that is not the same for all:
  *
  *   query      dialect 1    dialect 2

@@ -105,7 +105,7 @@ struct search_query_options {
 void search_query_options_init(struct search_query_options *options, unsigned default_dialect);
 
 /* If argv[0] is DIALECT, PARAMS, VERBATIM, NOSTOPWORDS, LANGUAGE, SLOP, INORDER, INFIELDS, INKEYS, or the FILTER or
- * GEOFILTER of FT.SEARCH, borrows the option and returns its number of arguments. Otherwise returns 0. Fails with -1. */
+ * GEOFILTER of FT.SEARCH, borrows the option and returns its number of arguments. Else returns 0. Fails with -1. */
 int search_query_options_add(struct search_query_options *options, const struct bytes *argv, int argc,
                              struct buf *why);
 

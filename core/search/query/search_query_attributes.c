@@ -1,6 +1,6 @@
 /* search_query_attributes.c: attributes, "=>{$name: value; ...}", and the vector clauses that most of them belong to.
  *
- * A KNN clause takes the same attributes inside its brackets and after them. BATCH_SIZE and SHARD_K_RATIO are checked and
+ * KNN takes the same attributes inside its brackets and after them. BATCH_SIZE and SHARD_K_RATIO are checked and
  * then ignored: they tune algorithms that are not used here. */
 #include "core/search/query/search_parser.h"
 

@@ -1,4 +1,4 @@
-/* search_query_options.c: collects the arguments that affect a query. What needs the schema is checked with the query. */
+/* search_query_options.c: collects the arguments that affect a query. What needs the schema is checked later. */
 #include "core/search/query/search_query.h"
 
 #include <limits.h>

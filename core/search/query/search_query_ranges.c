@@ -1,6 +1,6 @@
 /* search_query_ranges.c: ranges of numbers, of distances on the earth, and of distances between vectors.
  *
- * An exclusive bound becomes the next double inside the range, so the tree has only inclusive ranges that are not empty. */
+ * An exclusive bound becomes the next double inside the range, so the tree has only inclusive ranges. */
 #include "core/search/query/search_parser.h"
 
 #include <math.h>

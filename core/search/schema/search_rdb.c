@@ -15,7 +15,7 @@
  *       HNSW     u M, u EF_CONSTRUCTION, u EF_RUNTIME, d EPSILON (from 25)
  *       SVS      five u, d
  *
- * An index is read into a draft, which is described as FT.CREATE and parsed, so a file can define only what a client can. */
+ * An index is read into a draft, which is described as FT.CREATE and parsed, so it passes the same checks. */
 #include "core/search/schema/search_rdb.h"
 
 #include "core/json/json_path.h"

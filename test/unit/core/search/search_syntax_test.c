@@ -151,7 +151,7 @@ Test(search_schema, keeps_every_option) {
         "$.t AS t TEXT WEIGHT 2.5 NOSTEM WITHSUFFIXTRIE INDEXEMPTY INDEXMISSING $.g[*] AS g TAG "
         "CASESENSITIVE $.n AS n NUMERIC SORTABLE UNF NOINDEX "
         "$.f AS f VECTOR FLAT 6 " SPACE " $.v AS v VECTOR HNSW 14 TYPE INT8 DIM 3 DISTANCE_METRIC IP M 5 "
-                                        "EF_CONSTRUCTION 6 EF_RUNTIME 7 EPSILON 0.5 INDEXMISSING";
+        "EF_CONSTRUCTION 6 EF_RUNTIME 7 EPSILON 0.5 INDEXMISSING";
     expect_schema(define(all), all);
     expect_schema(define("i prefix 0 schema t text sortable weight numeric sortable g tag v vector flat 8 "
                          "block_size 5.0 " SPACE),
