@@ -24,6 +24,7 @@ enum {
     QUOTED_BYTES_MAX = 128,
     FIELD_WORK = 80,
     STEP_WORK = 10,
+    JSON_BYTE_WORK = 3,
 };
 
 /* ---- single values ---- */
@@ -88,9 +89,12 @@ static struct search_value get(struct search_reader *reader, struct search_docum
 }
 
 struct search_value search_document_get(struct search_document document, struct bytes identifier,
-                                        struct json_path *path, struct arena *arena) {
-    return get(&(struct search_reader){0}, document,
-               &(struct search_field){.identifier = identifier, .path = path}, arena);
+                                        struct json_path *path, struct arena *arena, int64_t *work_left) {
+    struct search_reader reader = {.work = FIELD_WORK};
+    struct search_value value =
+        get(&reader, document, &(struct search_field){.identifier = identifier, .path = path}, arena);
+    *work_left -= reader.work + (path != NULL ? (int64_t)value.len * JSON_BYTE_WORK : 0);
+    return value;
 }
 
 /* ---- the values of a field ---- */

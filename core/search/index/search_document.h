@@ -14,4 +14,4 @@ struct search_document {
 /* A field as replies show it: that of a hash, or else the first match of `path`, with a container as JSON text. The
  * value points into the entry or the arena. */
 struct search_value search_document_get(struct search_document document, struct bytes identifier,
-                                        struct json_path *path, struct arena *arena);
+                                        struct json_path *path, struct arena *arena, int64_t *work_left);

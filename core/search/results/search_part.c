@@ -13,14 +13,7 @@
 
 #include <math.h>
 
-enum {
-    HIT_WORK = 10,
-    COLUMN_WORK = 5,
-    FIND_WORK = 150,
-    FIELD_WORK = 50,
-    PATH_WORK = 200,
-    JSON_BYTE_WORK = 3
-};
+enum { HIT_WORK = 10, COLUMN_WORK = 5, FIND_WORK = 150, FIELD_WORK = 50 };
 
 /* The first pending rows reserve nothing. Otherwise, with large documents, a step would end before it could displace a
  * row, and hits in ascending order would all be loaded. */
@@ -130,9 +123,8 @@ static struct search_document document_of(struct search_part *part) {
 
 static struct search_value read_field(struct search_part *part, const struct search_source *source) {
     double number;
-    struct search_value value =
-        search_document_get(document_of(part), source->identifier, source->path, &part->scratch);
-    spend(part, source->path != NULL ? PATH_WORK + (int64_t)value.len * JSON_BYTE_WORK : FIELD_WORK);
+    struct search_value value = search_document_get(document_of(part), source->identifier, source->path,
+                                                    &part->scratch, part->rows->pool.work_left);
     bool is_number = source->kind == SEARCH_SOURCE_NUMBER && search_value_to_number(value, &number);
     return is_number ? search_value_of_number(number) : value;
 }

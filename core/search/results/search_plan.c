@@ -279,7 +279,7 @@ static bool build_sort(struct builder *b, const struct search_clause *clause) {
     }
     if (count != 0)
         b->plan->sort_column = (int)keys[0].column;
-    else if ((is_search || b->plan->score_column >= 0) && clause->count != 0)
+    else if (is_search && clause->count != 0)
         keys[count++] = (struct search_sort_key){score_column(b), true};
     if (count != 0)
         set_order(b, keys, count);

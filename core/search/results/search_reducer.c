@@ -37,7 +37,7 @@ struct state {
     uint64_t count; /* of the values that were not skipped */
     union {
         double extreme;
-        uint64_t passed;            /* while QUANTILE finishes */
+        uint64_t passed;            /* while QUANTILE finishes, or TOLIST adds an array */
         struct search_value *items; /* while a list finishes */
     };
     struct search_tree tree;
@@ -177,14 +177,29 @@ static bool read_value(const struct search_reducer *reducer, const struct search
            !(kind == DISTINCT && value_out->kind == SEARCH_VALUE_NULL);
 }
 
-void search_reducer_add(const struct search_reducer *reducer, void *state, const struct search_value *row,
-                        struct search_pool *pool) {
+/* TOLIST takes an array apart. */
+static bool add_items(const struct search_reducer *reducer, struct state *state, struct search_value array,
+                      struct search_pool *pool) {
+    while (state->passed < array.len) {
+        search_tree_add(&state->tree, &reducer->layout, pool, &array.items[state->passed++], 1);
+        state->count++;
+        if (*pool->work_left <= 0)
+            return false;
+    }
+    state->passed = 0;
+    return true;
+}
+
+bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
+                             const struct search_value *row, struct search_pool *pool) {
     struct state *own = state;
     struct search_value values[WIDTH_MAX];
     enum kind kind = reducer->function->kind;
     *pool->work_left -= ADD_WORK;
     if (!read_value(reducer, row, &values[0]))
-        return;
+        return true;
+    if (kind == LIST && values[0].kind == SEARCH_VALUE_ARRAY)
+        return add_items(reducer, own, values[0], pool);
     switch (kind) {
     case COUNT: break;
     case MINIMUM:
@@ -208,6 +223,7 @@ void search_reducer_add(const struct search_reducer *reducer, void *state, const
         break;
     }
     own->count++;
+    return true;
 }
 
 bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,

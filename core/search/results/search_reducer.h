@@ -25,8 +25,9 @@ const struct search_reducer *search_reducer_parse(struct bytes function, struct 
 /* A multiple of 8. */
 size_t search_reducer_state_bytes(const struct search_reducer *reducer);
 
-void search_reducer_add(const struct search_reducer *reducer, void *state, const struct search_value *row,
-                        struct search_pool *pool);
+/* Call it with the same row until it returns true. */
+bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
+                             const struct search_value *row, struct search_pool *pool);
 
 /* These need a pool that is sharing. Call each with the same arguments until it returns true. The first uses up `other`.
  * The second uses up `state`, and builds *result, which is initially absent, in the pool. */

@@ -72,7 +72,7 @@ static bool count_groups(struct search_rows *rows, const struct search_stage *st
 void search_rows__join_group(struct search_rows *rows) {
     const struct search_stage *stage = &rows->plan.stages[rows->sink];
     struct search_value keys[SEARCH_GROUP_KEYS_MAX];
-    uint64_t choices = --rows->groups_left; /* a digit for each array */
+    uint64_t choices = rows->groups_left - 1; /* a digit for each array */
     for (unsigned i = 0; i < stage->layout.width; i++) {
         struct search_value value = rows->values[stage->inputs[i]];
         if (value.kind == SEARCH_VALUE_ARRAY && value.len != 0) {
@@ -85,9 +85,12 @@ void search_rows__join_group(struct search_rows *rows) {
         }
     }
     struct search_row *group = search_tree_add(&rows->output, &stage->layout, &rows->pool, keys, 1);
-    for (unsigned i = 0; i < stage->reduction_count; i++)
-        search_reducer_add(stage->reductions[i].reducer, state_of(group, stage, i), rows->values,
-                           &rows->pool);
+    for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
+        if (!search_reducer_add_step(stage->reductions[i].reducer, state_of(group, stage, i), rows->values,
+                                     &rows->pool))
+            return;
+    rows->reduction_at = 0;
+    rows->groups_left--;
 }
 
 bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf *why,

@@ -42,7 +42,7 @@ struct search_rows *search_rows__new(const struct search_part_options *options, 
 bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf *why,
                        struct search_row **kept_out);
 
-/* Adds `values` to one of its groups_left. */
+/* Adds `values` to one of its groups_left, unless the work is spent first. */
 void search_rows__join_group(struct search_rows *rows);
 
 /* Fails with false if `bytes` is over the limit. */

@@ -252,7 +252,7 @@ Test(search_index, json) {
     expect(&f, "*=>[KNN 5 @w $v]", "01");
     expect(&f, "@g:{true}=>[KNN 1 @v $v]", "0");
     expect_text(search_document_get((struct search_document){entry, 0}, BYTES_NONE, f.schema->fields[2].path,
-                                    &f.arena),
+                                    &f.arena, &(int64_t){0}),
                 "[7,1.5,7]");
     entry_free(entry);
     static const char *const bad[] = {"{\"t\":1}",        "{\"t\":[[\"a\"]]}", "{\"g\":{}}",

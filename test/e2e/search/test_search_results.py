@@ -1,0 +1,80 @@
+"""What test/compat cannot compare: replies for JSON, limits, and results that are more exact than Redis's."""
+
+import json
+import math
+import random
+import statistics
+
+import pytest
+
+from support.data_types import run
+
+FIRST = b'{"name":"Zoe","age":31.5,"tags":["a","B"],"sizes":[3,1],"home":{"city":"Oslo"},"ok":true,"none":null}'
+SECOND = b'{"name":"Al","age":7,"tags":["b"],"sizes":[2]}'
+
+
+@pytest.fixture
+def people(client):
+    run(client, ["FT.CREATE i ON JSON SCHEMA $.name AS name TEXT SORTABLE $.age AS age NUMERIC $.tags[*] AS tags TAG $.sizes AS sizes NUMERIC",
+                 ("JSON.SET", "a", "$", FIRST), ("JSON.SET", "b", "$", SECOND)])
+    return lambda command: client(*command.split())
+
+
+def test_a_json_document_is_the_property_dollar(people):
+    assert people("FT.SEARCH i zoe") == people("FT.SEARCH i zoe RETURN 1 $") == [1, b"a", [b"$", FIRST]]
+    assert people("FT.SEARCH i * SORTBY age LIMIT 0 1") == [2, b"b", [b"age", b"7", b"$", SECOND]]
+    assert people("FT.SEARCH i * SORTBY name LIMIT 0 1") == [2, b"b", [b"name", b"Al", b"$", SECOND]]
+    assert people("FT.AGGREGATE i * LOAD *") == [2, [b"$", FIRST], [b"$", SECOND]]
+    people("HELLO 3")
+    assert people("FT.SEARCH i zoe").as_dict()["results"] == [[("id", b"a"), ("extra_attributes", [(b"$", FIRST)]), ("values", [])]]
+
+
+def test_a_json_path_gives_its_first_match(people):
+    for path, value in {"name": b"Zoe", "age": b"31.5", "tags": b"a", "sizes": b"[3,1]", "$.tags": b'["a","B"]', "$..city": b"Oslo",
+                        "$.home": b'{"city":"Oslo"}', "$.ok": b"1", "$.none": None}.items():
+        assert people(f"FT.SEARCH i zoe RETURN 1 {path}") == [1, b"a", [path.encode(), value]]
+        assert people(f"FT.AGGREGATE i zoe LOAD 3 {path} AS x") == [1, [b"x", value]]
+    assert people("FT.SEARCH i zoe RETURN 3 $.other $[ home") == [1, b"a", []]
+    assert people("FT.AGGREGATE i * LOAD 3 $.age AS x SORTBY 1 @x") == [2, [b"x", b"7"], [b"x", b"31.5"]]
+    assert people("FT.TAGVALS i tags") == [b"a", b"b"]
+
+
+def test_unsupported_options_are_named(people):
+    for option in ["HIGHLIGHT", "SUMMARIZE", "WITHPAYLOADS", "EXPLAINSCORE", "SCORER HAMMING", "FORMAT EXPAND"]:
+        assert people(f"FT.SEARCH i * {option}") == f"SEARCH_UNSUPPORTED {option} is not supported"
+
+
+def test_an_error_in_any_row_fails_the_query(people):
+    for steps in ["", "SORTBY 1 @age"]:
+        assert people(f"FT.AGGREGATE i * LOAD 3 $.ok AS ok {steps} FILTER @ok").code == "SEARCH_VALUE_NOT_FOUND"
+
+
+def test_the_size_of_a_pipeline_is_limited(people):
+    for steps in ["FILTER 1 " * 257, "GROUPBY 0" + " REDUCE COUNT 0" * 256, "GROUPBY 65" + " @age" * 65,
+                  "LOAD 2048 " + " ".join(map(str, range(2048)))]:
+        assert people(f"FT.AGGREGATE i * {steps}").code == "SEARCH_LIMIT_OVER"
+
+
+def test_rows_and_memory_are_limited(new_server):
+    limits = {"search-max-search-results": 5, "search-max-aggregate-results": 7, "search-max-query-memory": "1mb", "search-timeout": 0}
+    client = new_server(shards=2, args=limits).client()
+    run(client, ["FT.CREATE i SCHEMA n NUMERIC"] + [("HSET", n, "n", n, "text", f"{n:03}" * 5000) for n in range(300)])
+    assert len(client("FT.SEARCH", "i", "*", "NOCONTENT")) == 1 + 5
+    assert client("FT.SEARCH", "i", "*", "LIMIT", 0, 6) == "SEARCH_LIMIT_OVER LIMIT exceeds maximum of 5"
+    assert client("FT.AGGREGATE", "i", "*") == "SEARCH_LIMIT_OVER The result exceeds maximum of 7 rows"
+    for steps in ["LOAD *", "LOAD 1 text GROUPBY 1 @text", "LOAD 1 text GROUPBY 0 REDUCE TOLIST 1 text"]:
+        assert client("FT.AGGREGATE", "i", "*", *steps.split()).code == "SEARCH_OOM"
+    # Every hit displaces a row.
+    assert client(*"FT.AGGREGATE i * LOAD 1 text SORTBY 2 @text DESC MAX 1".split()) == [300, [b"text", b"299" * 5000]]
+
+
+def test_reducers_are_exact(client, seed):
+    generator = random.Random(seed)
+    times = [1.7e12 + generator.random() for _ in range(200)]
+    amounts = [1e20, -1e20] + [generator.uniform(-1, 1) for _ in times[2:]]
+    run(client, ["FT.CREATE i ON JSON SCHEMA $.t AS t NUMERIC $.a AS a NUMERIC"]
+        + [("JSON.SET", n, "$", json.dumps({"t": t, "a": a})) for n, (t, a) in enumerate(zip(times, amounts))])
+    command = "FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 1 a REDUCE STDDEV 1 t REDUCE QUANTILE 2 a 0.5 REDUCE RANDOM_SAMPLE 2 a 20".split()
+    *numbers, sample = client(*command)[1][1::2]
+    assert list(map(float, numbers)) == pytest.approx([math.fsum(amounts), statistics.stdev(times), statistics.median_low(amounts)], rel=1e-11)
+    assert len(set(sample)) == 20 and sample != client(*command)[1][-1]
