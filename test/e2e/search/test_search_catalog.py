@@ -6,6 +6,7 @@ import pytest
 
 from support.cluster import create_cluster
 from support.replication import DEBUG, info
+from support.resp import Error
 from support.search_catalog import CREATE, add_documents, as_dict, index_info, run
 from support.shard_ports import start_with_shard_ports
 from support.wait import wait_for_info, wait_until
@@ -120,6 +121,27 @@ def test_a_shard_port_flushes_its_own_keys_and_all_indexes(new_server, flush):
 
 def test_several_primaries_refuse_an_index(new_server):
     assert "several primaries" in create_cluster(new_server, primaries=2)[0](*CREATE.split())
+
+
+def test_trimmed_and_imported_slots_reach_the_index(new_server):
+    home, other = create_cluster(new_server, primaries=2)
+    slot = home("CLUSTER", "KEYSLOT", "b")
+
+    def move(target, first, last, key):
+        wait_until(lambda: not isinstance(target("CLUSTER", "MIGRATION", "IMPORT", first, last), Error))
+        wait_until(lambda: not isinstance(target("EXISTS", key), Error))
+
+    assert other("CONFIG", "SET", "cluster-allow-replica-migration", "no") == "OK"
+    move(home, 8192, 16383, "a")
+    client = home.server.client()
+    run(client, CREATE, "HSET doc:{b}1 t a", "HSET doc:{b}2 t a")
+    move(other, slot, slot, "b")
+    assert (other("DEL", "doc:{b}1"), other("HSET", "doc:{b}3", "t", "a"), other("FT._LIST")) == (1, 1, [])
+    wait_until(lambda: "several primaries" in client("FT.INFO", "idx"))
+    assert "several primaries" in client.do("FT.DROPINDEX idx DD")
+    move(home, slot, slot, "b")
+    wait_until(lambda: found(client) == [b"doc:{b}2", b"doc:{b}3"])
+    assert index_info(client)["num_docs"] == 2
 
 
 def test_limits(new_server):

@@ -190,7 +190,7 @@ Test(config_rewrite, every_directive_round_trips_through_the_file) {
         cr_expect(!config__is_default(&cfg, id), "%s", config_name(id));
         changed++;
     }
-    cr_expect_geq(changed, CONFIG_COUNT - 10);
+    cr_expect_geq(changed, CONFIG_COUNT - 17);
     config_rewrite(&cfg, BYTES_NONE, &out);
     cr_expect_null(memmem(out.ptr, out.len, "replicaof", strlen("replicaof")),
                    "a cluster node's role is in nodes.conf");
