@@ -78,8 +78,10 @@ static bool compare(struct search_evaluation *evaluation, unsigned outcomes, str
                     struct search_value right) {
     enum outcome outcome = UNORDERED;
     double a, b;
-    if ((left->kind != SEARCH_VALUE_NUMBER && right.kind != SEARCH_VALUE_NUMBER) ||
-        left->kind == SEARCH_VALUE_NULL || right.kind == SEARCH_VALUE_NULL) {
+    if (left->kind == SEARCH_VALUE_ABSENT || right.kind == SEARCH_VALUE_ABSENT) {
+        outcomes = 0;
+    } else if ((left->kind != SEARCH_VALUE_NUMBER && right.kind != SEARCH_VALUE_NUMBER) ||
+               left->kind == SEARCH_VALUE_NULL || right.kind == SEARCH_VALUE_NULL) {
         if (left->kind == right.kind && !search_expr__spend(evaluation, search_value_bytes(right)))
             return false;
         int order = search_value_compare(*left, right);
@@ -154,9 +156,13 @@ static bool evaluate_call(struct search_evaluation *evaluation, const struct sea
     if (node->argument_count > ARGUMENTS_INLINE)
         argv = arena_alloc(evaluation->context->arena, node->argument_count * sizeof *argv);
     struct search_call call = {evaluation, node->function, argv, 0, {.kind = SEARCH_VALUE_NULL}};
-    for (const struct search_expr *child = node->first_child; child != NULL; child = child->next_sibling)
-        if (!evaluate(evaluation, child, &argv[call.argc++]))
+    for (const struct search_expr *child = node->first_child; child != NULL; child = child->next_sibling) {
+        if (!evaluate(evaluation, child, &argv[call.argc]))
             return false;
+        if (argv[call.argc].kind == SEARCH_VALUE_ABSENT)
+            argv[call.argc].kind = SEARCH_VALUE_NULL;
+        call.argc++;
+    }
     *evaluation->context->work_left -= CALL_WORK;
     bool is_ok = check_types(&call) && node->function->run(&call);
     *result_out = call.result;
@@ -173,7 +179,7 @@ static bool evaluate(struct search_evaluation *evaluation, const struct search_e
     case SEARCH_EXPR_LITERAL: break;
     case SEARCH_EXPR_PROPERTY:
         *result_out = context->row[node->column];
-        return result_out->kind != SEARCH_VALUE_ABSENT ||
+        return result_out->kind != SEARCH_VALUE_ABSENT || context->allows_absent ||
                search_expr__fail(context->why,
                                  "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, "
                                  "consider using EXISTS if applicable for %.*s",

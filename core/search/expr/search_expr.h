@@ -31,6 +31,8 @@ struct search_expr_context {
     struct arena *arena; /* for new values */
     int64_t *work_left;
     struct buf *why;
+    bool
+        allows_absent; /* an absent property is false, and so is a comparison with it; otherwise it is an error */
 };
 
 /* The result may point into the row, the expression or the arena. Reading an absent property fails, except in exists(). */

@@ -280,7 +280,7 @@ static bool passes_filter(struct search_reader *reader, struct bytes key, struct
     struct buf why = {0};
     int64_t work_left = 0;
     struct search_expr_context context = {
-        .row = row, .arena = &reader->arena, .work_left = &work_left, .why = &why};
+        .row = row, .arena = &reader->arena, .work_left = &work_left, .why = &why, .allows_absent = true};
     struct search_value result;
     bool passes = search_expr_evaluate(schema->filter, &context, &result) && search_value_is_true(result);
     reader->work -= work_left;

@@ -46,8 +46,8 @@ void search_match_free(struct search_match *match) {
     search_bitmap_clear(&match->found);
     search_bitmap_clear(&match->watch.changed);
     search_bitmap_clear(&match->watch.added);
-    struct buf *bufs[] = {&match->expansions, &match->resume, &match->always, &match->occurrences,
-                          &match->chains};
+    struct buf *bufs[] = {&match->expansions, &match->resume,      &match->always,
+                          &match->sightings,  &match->occurrences, &match->chains};
     for (size_t i = 0; i < COUNT_OF(bufs); i++)
         buf_deinit(bufs[i]);
     if (match->stemmer != NULL)
@@ -61,7 +61,7 @@ void search_match_free(struct search_match *match) {
 size_t search_match_bytes(const struct search_match *match) {
     size_t bytes = sizeof *match + match->arena.bytes + match->bitmap_bytes +
                    hashtable_bytes(&match->leaves) + match->expansions.cap + match->resume.cap +
-                   match->always.cap + match->occurrences.cap + match->chains.cap;
+                   match->always.cap + match->sightings.cap + match->occurrences.cap + match->chains.cap;
     if (match->own != NULL)
         bytes += sizeof *match->own + match->own->arena.bytes + hashtable_bytes(&match->own->terms);
     for (unsigned i = 0; i < match->options.query->vector_count && match->probes[i] != NULL; i++)

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/search/index/search_index_internal.h"
+#include "core/search/index/search_needle.h"
 #include "core/search/index/search_score.h"
 
 enum {
@@ -54,6 +55,8 @@ struct search_clause {
             const struct search_node *unprepared;
             uint32_t child_count;
             uint32_t rarest;
+            struct search_needle *pair; /* the first two words of an exact phrase, or NULL */
+            uint8_t pair_middle;        /* the last byte of the first */
         };
         struct search_leaf leaf;
         struct {
@@ -68,12 +71,12 @@ struct search_clause {
     };
 };
 
-/* A term as it appears in records. */
-struct search_needle {
+/* One of the terms of a query that has few. */
+struct search_target {
     struct search_clause *clause;
+    const struct search_terms *terms;
     uint32_t number;
-    uint8_t len;
-    uint8_t code[SEARCH_VARINT_BYTES_MAX];
+    struct search_needle needle;
 };
 
 /* The progress of collecting one clause. */
@@ -117,24 +120,26 @@ struct search_match {
         *word_filter; /* a bit for each word's code in records, modulo the size; NULL without WORD clauses */
     bool *is_scanned; /* for each field */
     unsigned slot_count; /* that the query reads */
-    struct search_needle few[SEARCH_FEW_TERMS_MAX];
+    struct search_target few[SEARCH_FEW_TERMS_MAX];
     size_t term_count;
     bool has_optional_phrase; /* one that is not required */
-    bool is_scored_by_length; /* nothing else in the record of a known match affects its score */
+    bool is_scored_by_terms;  /* only its terms and its length affect the score of a match */
+    bool is_scored_by_length; /* only its length */
 
     /* scores */
     struct search_statistics *own;
     const struct search_statistics *statistics;
     double average_length;
     struct search_cached_score *score_cache, *idf_cache;
+    unsigned cache_bits;
 
     /* the current document */
     const struct search_record *record;
     struct bytes *slots;
     uint64_t visit;
     uint64_t *active; /* `always`, and the clauses with one of its terms */
-    bool wants_score, wants_positions;
-    struct buf occurrences, chains;
+    bool is_changed, wants_score, wants_positions;
+    struct buf sightings, occurrences, chains;
     int64_t work, work_max;
 
     /* the matches */

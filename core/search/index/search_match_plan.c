@@ -65,9 +65,11 @@ static void add_expansion(struct search_match *match, struct search_clause *clau
                           const struct search_term *term) {
     uint32_t code = term->number + 1;
     if (match->term_count < SEARCH_FEW_TERMS_MAX) {
-        struct search_needle *needle = &match->few[match->term_count];
-        *needle = (struct search_needle){.clause = clause, .number = term->number};
-        needle->len = (uint8_t)(search_varint_write(needle->code, code) - needle->code);
+        struct search_target *target = &match->few[match->term_count];
+        target->clause = clause;
+        target->terms = clause->kind == SEARCH_NODE_TAG ? clause->leaf.terms : &match->index->words;
+        target->number = term->number;
+        search_needle_append(&target->needle, term->number);
     }
     if (clause->kind == SEARCH_NODE_WORD)
         match->word_filter[code % SEARCH_WORD_FILTER_BITS / 64] |= UINT64_C(1) << code % 64;
@@ -245,13 +247,20 @@ static void expand_stem(struct search_match *match, struct search_clause *clause
     }
 }
 
-/* True if, in a document that matches the query, the clause's score depends on more than the length. */
-static bool is_scored_by_content(const struct search_clause *clause) {
+/* Notes what the clause's score depends on, in a document that matches the query. */
+static void note_dependence(struct search_match *match, const struct search_clause *clause) {
+    const unsigned filters = 1 << SEARCH_NODE_RANGE | 1 << SEARCH_NODE_GEO | 1 << SEARCH_NODE_VECTOR_RANGE |
+                             1 << SEARCH_NODE_MISSING | 1 << SEARCH_NODE_KEYS;
+    const struct search_node *node = clause->node;
     for (const struct search_clause *above = clause->parent; above != NULL; above = above->parent)
         if (above->kind == SEARCH_NODE_NOT && above->is_required)
-            return false;
-    return !clause->is_required || clause->kind == SEARCH_NODE_WORD ||
-           (clause->kind == SEARCH_NODE_TAG && clause->node->term.pattern != SEARCH_EXACT);
+            return;
+    if (!clause->is_required || node->kind == SEARCH_NODE_WORD ||
+        (node->kind == SEARCH_NODE_TAG && node->term.pattern != SEARCH_EXACT))
+        match->is_scored_by_length = false;
+    if (!clause->is_required && (clause->is_phrase || (filters >> node->kind & 1)))
+        match->is_scored_by_terms = false;
+    match->has_optional_phrase |= clause->is_phrase && !clause->is_required;
 }
 
 static void init_clause(struct search_match *match, struct search_clause *clause,
@@ -268,7 +277,10 @@ static void init_clause(struct search_match *match, struct search_clause *clause
         parent == NULL ||
         (parent->is_required &&
          (parent->kind == SEARCH_NODE_AND || (parent->kind == SEARCH_NODE_OR && parent->child_count == 1)));
-    match->is_scored_by_length = match->is_scored_by_length && !is_scored_by_content(clause);
+    clause->is_phrase =
+        clause->kind == SEARCH_NODE_AND && (node->phrase.slop >= 0 || node->phrase.is_in_order);
+    clause->has_phrase = clause->is_phrase;
+    note_dependence(match, clause);
     *work_left -= CLAUSE_WORK;
     switch (clause->kind) {
     case SEARCH_NODE_NONE:
@@ -283,9 +295,6 @@ static void init_clause(struct search_match *match, struct search_clause *clause
         clause->unprepared = node->first_child;
         clause->estimate =
             clause->kind == SEARCH_NODE_OR || clause->kind == SEARCH_NODE_NONE ? 0 : match->watch.end;
-        clause->is_phrase = clause->has_phrase =
-            clause->kind == SEARCH_NODE_AND && (node->phrase.slop >= 0 || node->phrase.is_in_order);
-        match->has_optional_phrase |= clause->is_phrase && !clause->is_required;
         break;
     case SEARCH_NODE_WORD:
         if (node->term.pattern == SEARCH_STEMMED)
@@ -312,6 +321,20 @@ static void init_clause(struct search_match *match, struct search_clause *clause
     }
 }
 
+static void prepare_pair(struct search_match *match, struct search_clause *clause) {
+    const uint32_t *expansions = (const void *)match->expansions.ptr;
+    if (!clause->is_phrase || clause->node->phrase.slop != 0 || !clause->node->phrase.is_in_order ||
+        clause->child_count < 2)
+        return;
+    for (unsigned i = 0; i < 2; i++)
+        if (clause->children[i].kind != SEARCH_NODE_WORD || clause->children[i].leaf.count != 1)
+            return;
+    clause->pair = arena_zalloc(&match->arena, sizeof *clause->pair);
+    search_needle_append(clause->pair, expansions[clause->children[0].leaf.first]);
+    clause->pair_middle = (uint8_t)clause->pair->code[clause->pair->len - 1][0];
+    search_needle_append(clause->pair, expansions[clause->children[1].leaf.first]);
+}
+
 static bool prepare(struct search_match *match, struct search_clause *clause, unsigned depth,
                     int64_t *work_left) {
     if (depth > match->depth)
@@ -332,13 +355,14 @@ static bool prepare(struct search_match *match, struct search_clause *clause, un
         if (*work_left <= 0)
             return false;
     }
+    prepare_pair(match, clause);
     return true;
 }
 
 bool search_match__plan(struct search_match *match, int64_t *work_left) {
     if (match->root.node == NULL) {
         match->root.id = add_ids(match, 1);
-        match->is_scored_by_length = true;
+        match->is_scored_by_length = match->is_scored_by_terms = true;
         init_clause(match, &match->root, match->options.query->root, work_left);
     }
     return prepare(match, &match->root, 2, work_left); /* with a level for the parts of a stemmed word */

@@ -4,8 +4,11 @@
  * visits only its active children, so that thousands of alternatives cost little more than one. Scores are added in the
  * order of the query, which is the same on all shards.
  *
- * There are two scans. With few terms, the record is searched for the code of each. Otherwise each of its terms is
- * looked up among the leaves by text; in an unchanged document, a filter of codes skips most words first. */
+ * There are two scans. With few terms, the record is searched for each. Otherwise a filter of codes picks the words that
+ * may matter, or all in a changed document, and those are looked up among the leaves by text.
+ *
+ * Many matches have the same terms equally often, and the same length. A small cache of scores saves them all but the
+ * scan. */
 #include "core/base/mem.h"
 #include "core/search/index/search_match_internal.h"
 
@@ -13,7 +16,9 @@
 
 enum {
     VALUE_GAP = 99, /* unused positions between the values of an array */
-    CACHE_SLOTS = 128,
+    CACHE_BITS_MIN = 4,
+    CACHE_BITS_MAX = 12,
+    SCAN_BYTES = 256,
     LOOKUP_WORK = 30,
     BYTE_WORK = 2,
 };
@@ -23,22 +28,108 @@ struct search_cached_score {
     double value;
 };
 
-static struct search_cached_score *cache_slot(struct search_match *match, struct search_cached_score **cache,
-                                              uint64_t key) {
-    if (*cache == NULL)
-        *cache = arena_zalloc(&match->arena, CACHE_SLOTS * sizeof **cache);
-    return &(*cache)[key % CACHE_SLOTS];
+/* The key is a hash. */
+static inline struct search_cached_score *cache_slot(struct search_match *match,
+                                                     struct search_cached_score **cache, uint64_t key) {
+    if (UNLIKELY(*cache == NULL)) {
+        match->cache_bits = CACHE_BITS_MIN;
+        while (match->cache_bits < CACHE_BITS_MAX && match->found.count >> match->cache_bits > 1)
+            match->cache_bits++;
+        *cache = arena_zalloc(&match->arena, sizeof **cache << match->cache_bits);
+    }
+    return &(*cache)[key >> (64 - match->cache_bits)];
 }
 
 /* ---- scanning ---- */
 
-/* Occurrences of a term in one field. */
+/* Occurrences of a term in one field. It is hashed, and so has no padding. */
 struct sighting {
-    const struct search_term *term;
-    unsigned field;
-    uint32_t count;
-    int64_t position;
+    uint32_t number; /* of the term; with few terms, its place among them */
+    uint32_t field;
+    int64_t amount; /* with few terms, their count; otherwise the position, or 0 if that is not wanted */
 };
+
+static inline void put_sighting(struct search_match *match, struct sighting sighting, bool is_kept) {
+    memcpy(buf_room(&match->sightings, sizeof sighting), &sighting, sizeof sighting);
+    match->sightings.len += is_kept * sizeof sighting;
+}
+
+static void scan_for_few(struct search_match *match, unsigned field) {
+    struct bytes slot = match->slots[field];
+    for (uint32_t i = 0; i < match->term_count; i++) {
+        if (match->few[i].terms != match->index->fields[field].terms)
+            continue;
+        uint32_t count = search_needle_count(&match->few[i].needle, slot);
+        put_sighting(match, (struct sighting){i, field, count}, count > 0);
+        match->work += SEARCH_POSTING_WORK + (int64_t)slot.len / 4;
+    }
+}
+
+/* Returns the position of the last word. The inner loops do not branch on the contents, which are unpredictable. */
+static int64_t scan_words(struct search_match *match, unsigned field, int64_t position) {
+    struct bytes slot = match->slots[field];
+    const uint64_t *filter = match->word_filter;
+    uint64_t takes_all = match->is_changed;
+    uint32_t codes[SCAN_BYTES], picks[SCAN_BYTES];
+    uint32_t code = 0;
+    for (size_t at = 0; at < slot.len;) {
+        size_t count = 0, pick_count = 0;
+        for (size_t end = at + SCAN_BYTES < slot.len ? at + SCAN_BYTES : slot.len; at < end; at++) {
+            int32_t byte = (int8_t)slot.ptr[at];
+            codes[count] = code += byte & 0x7f;
+            count += byte >= 0;
+            code = code << 7 & (uint32_t)(byte >> 7);
+        }
+        for (uint32_t i = 0; i < count; i++) {
+            picks[pick_count] = i;
+            pick_count += (filter[codes[i] % SEARCH_WORD_FILTER_BITS / 64] >> codes[i] % 64 | takes_all) & 1;
+        }
+        for (size_t i = 0; i < pick_count; i++) {
+            uint32_t picked = codes[picks[i]];
+            position += picked == 0 ? VALUE_GAP - 1 : 0;
+            put_sighting(
+                match,
+                (struct sighting){picked - 1, field, match->wants_positions ? position + picks[i] + 1 : 0},
+                picked != 0);
+        }
+        position += (int64_t)count;
+    }
+    match->work += (int64_t)slot.len * BYTE_WORK;
+    return position;
+}
+
+static bool has_few_terms(const struct search_match *match) {
+    return match->term_count <= SEARCH_FEW_TERMS_MAX && !match->is_changed && !match->wants_positions;
+}
+
+static void scan(struct search_match *match) {
+    int64_t position = 0;
+    for (unsigned field = 0; field < match->slot_count; field++) {
+        struct bytes slot = match->slots[field];
+        if (!match->is_scanned[field])
+            continue;
+        if (has_few_terms(match))
+            scan_for_few(match, field);
+        else if (match->index->fields[field].terms == &match->index->words)
+            position = scan_words(match, field, position);
+        else
+            for (uint32_t tag; search_record_take_term(&slot, &tag); match->work += SEARCH_POSTING_WORK)
+                put_sighting(match, (struct sighting){tag, field, 0}, true);
+    }
+}
+
+static inline void open_record(struct search_match *match, const struct search_record *record) {
+    const uint8_t *at = search_record_slots(record);
+    for (unsigned i = 0; i < match->slot_count; i++)
+        match->slots[i] = search_record_next_slot(&at);
+    match->record = record;
+    match->is_changed = search_bitmap_has(&match->watch.changed, record->number);
+    match->sightings.len = 0;
+    search_match__allow(match, (size_t)(at - record->data));
+    match->work = SEARCH_RECORD_WORK + match->slot_count * BYTE_WORK;
+}
+
+/* ---- marking ---- */
 
 static inline bool is_active(const struct search_match *match, const struct search_clause *clause) {
     return match->active[clause->id / 64] >> clause->id % 64 & 1;
@@ -47,7 +138,7 @@ static inline bool is_active(const struct search_match *match, const struct sear
 /* As in RediSearch, a word's frequency counts all fields, and a pattern is scored by one of its terms: here the least
  * that is in one of the clause's fields, with its frequency in those. */
 static inline void note(struct search_match *match, struct search_clause *clause,
-                        const struct sighting *seen) {
+                        const struct search_term *term, const struct sighting *seen) {
     struct search_leaf *leaf = &clause->leaf;
     const struct search_index_field *field = &match->index->fields[seen->field];
     bool has_field = search_match__has_field(match, clause, seen->field);
@@ -55,57 +146,21 @@ static inline void note(struct search_match *match, struct search_clause *clause
     if (is_pattern && !has_field)
         return;
     if (leaf->visit != match->visit ||
-        (is_pattern && bytes_compare(search_term_text(seen->term), search_term_text(leaf->term)) < 0)) {
+        (is_pattern && bytes_compare(search_term_text(term), search_term_text(leaf->term)) < 0)) {
         leaf->visit = match->visit;
-        leaf->term = seen->term;
+        leaf->term = term;
         leaf->frequency = 0;
     }
-    if (!is_pattern || leaf->term == seen->term)
-        leaf->frequency += (uint64_t)seen->count *
+    if (!is_pattern || leaf->term == term)
+        leaf->frequency += (has_few_terms(match) ? (uint64_t)seen->amount : 1) *
                            (leaf->terms == &match->index->stems ? field->stem_frequency : field->frequency);
     if (!has_field)
         return;
     if (match->wants_positions && clause->kind == SEARCH_NODE_WORD)
-        buf_put(&match->occurrences, &(struct search_occurrence){clause, seen->position},
+        buf_put(&match->occurrences, &(struct search_occurrence){clause, seen->amount},
                 sizeof(struct search_occurrence));
     for (; clause != NULL && !is_active(match, clause); clause = clause->parent)
         match->active[clause->id / 64] |= UINT64_C(1) << clause->id % 64;
-}
-
-static uint32_t count_needle(struct bytes slot, const struct search_needle *needle) {
-    if (slot.len < needle->len)
-        return 0;
-    const uint8_t *start = (const uint8_t *)slot.ptr;
-    const uint8_t *end = start + slot.len;
-    size_t last = needle->len - 1u;
-    uint32_t count = 0;
-    for (const uint8_t *at = start + last; (at = memchr(at, needle->code[last], (size_t)(end - at))) != NULL;
-         at++) {
-        const uint8_t *code = at - last;
-        bool is_equal = code == start || !(code[-1] & SEARCH_VARINT_MORE);
-        for (size_t i = 0; i < last; i++)
-            is_equal &= code[i] == needle->code[i];
-        count += is_equal;
-    }
-    return count;
-}
-
-static const struct search_terms *terms_in_records(const struct search_match *match,
-                                                   const struct search_clause *clause) {
-    return clause->kind == SEARCH_NODE_TAG ? clause->leaf.terms : &match->index->words;
-}
-
-static void scan_for_few(struct search_match *match, unsigned field) {
-    const struct search_terms *terms = match->index->fields[field].terms;
-    for (const struct search_needle *needle = match->few; needle < match->few + match->term_count; needle++) {
-        if (terms_in_records(match, needle->clause) != terms)
-            continue;
-        uint32_t count = count_needle(match->slots[field], needle);
-        match->work += SEARCH_CLAUSE_WORK * (int64_t)(count + 1) + (int64_t)match->slots[field].len / 8;
-        if (count > 0)
-            note(match, needle->clause,
-                 &(struct sighting){search_terms_at(terms, needle->number), field, count, 0});
-    }
 }
 
 static void note_equal(struct search_match *match, const struct search_terms *terms,
@@ -114,77 +169,36 @@ static void note_equal(struct search_match *match, const struct search_terms *te
     for (; search_match__spend(match, LOOKUP_WORK) && node != NULL; node = hashtable_find_next(node)) {
         struct search_clause *clause = CONTAINER_OF(node, struct search_clause, leaf.node);
         if (clause->leaf.terms == terms && bytes_equal(clause->leaf.text, search_term_text(term)))
-            note(match, clause, seen);
+            note(match, clause, term, seen);
     }
 }
 
-ATTR_NOINLINE static void look_up(struct search_match *match, unsigned field, uint32_t number,
-                                  int64_t position) {
-    const struct search_terms *terms = match->index->fields[field].terms;
+static void look_up(struct search_match *match, const struct sighting *seen) {
+    const struct search_terms *terms = match->index->fields[seen->field].terms;
     const struct search_terms *stems = &match->index->stems;
-    struct sighting seen = {search_terms_at(terms, number), field, 1, position};
-    note_equal(match, terms, seen.term, &seen);
-    if (seen.term->stem != SEARCH_NO_STEM && match->leaves.count > 0)
-        note_equal(match, stems, search_terms_at(stems, seen.term->stem), &seen);
+    const struct search_term *term = search_terms_at(terms, seen->number);
+    note_equal(match, terms, term, seen);
+    if (term->stem != SEARCH_NO_STEM && match->leaves.count > 0)
+        note_equal(match, stems, search_terms_at(stems, term->stem), seen);
     for (struct search_clause *clause = match->patterns;
          clause != NULL && search_match__spend(match, BYTE_WORK); clause = clause->leaf.next_pattern)
-        if (clause->leaf.terms == terms && search_match__is_expansion(match, &clause->leaf, seen.term))
-            note(match, clause, &seen);
+        if (clause->leaf.terms == terms && search_match__is_expansion(match, &clause->leaf, term))
+            note(match, clause, term, seen);
 }
 
-/* Returns the position of the last word. The loop has no branch on the length of a code, which is unpredictable. */
-static int64_t scan_words(struct search_match *match, unsigned field, int64_t position, bool is_changed) {
-    struct bytes slot = match->slots[field];
-    const uint64_t *filter = match->word_filter;
-    uint32_t code = 0;
-    for (size_t i = 0; i < slot.len; i++) {
-        uint8_t byte = (uint8_t)slot.ptr[i];
-        uint32_t is_last = byte < SEARCH_VARINT_MORE;
-        code = code << 7 | (byte & 0x7f);
-        position += is_last;
-        if (UNLIKELY(is_last & (filter[code % SEARCH_WORD_FILTER_BITS / 64] >> code % 64 | is_changed))) {
-            if (code == 0)
-                position += VALUE_GAP - 1;
-            else
-                look_up(match, field, code - 1, position);
-        }
-        code &= is_last - 1;
-    }
-    match->work += (int64_t)slot.len * BYTE_WORK;
-    return position;
-}
-
-static void scan(struct search_match *match) {
-    bool is_changed = search_bitmap_has(&match->watch.changed, match->record->number);
-    bool has_few = match->term_count <= SEARCH_FEW_TERMS_MAX && !is_changed && !match->wants_positions;
-    int64_t position = 0;
-    for (unsigned field = 0; field < match->slot_count; field++) {
-        struct bytes slot = match->slots[field];
-        if (!match->is_scanned[field])
-            continue;
-        if (has_few)
-            scan_for_few(match, field);
-        else if (match->index->fields[field].terms == &match->index->words)
-            position = scan_words(match, field, position, is_changed);
-        else
-            for (uint32_t tag; search_record_take_term(&slot, &tag);)
-                look_up(match, field, tag, 0);
-    }
-}
-
-static void open_record(struct search_match *match, const struct search_clause *clause,
-                        const struct search_record *record) {
-    const uint8_t *at = search_record_slots(record);
-    for (unsigned i = 0; i < match->slot_count; i++)
-        match->slots[i] = search_record_next_slot(&at);
-    match->record = record;
+static void mark_active(struct search_match *match) {
     match->visit++;
     match->occurrences.len = 0;
+    match->work += match->clause_count / 32;
     bytes_copy_short((char *)match->active, buf_bytes(&match->always));
-    search_match__allow(match, (size_t)(at - record->data));
-    match->work = SEARCH_RECORD_WORK + match->slot_count * BYTE_WORK + match->clause_count / 32;
-    if (clause->has_leaf)
-        scan(match);
+    for (size_t at = 0; at < match->sightings.len; at += sizeof(struct sighting)) {
+        const struct sighting *seen = (const void *)(match->sightings.ptr + at);
+        const struct search_target *target = has_few_terms(match) ? &match->few[seen->number] : NULL;
+        if (target != NULL)
+            note(match, target->clause, search_terms_at(target->terms, target->number), seen);
+        else
+            look_up(match, seen);
+    }
 }
 
 /* ---- the scores of terms ---- */
@@ -312,26 +326,71 @@ static bool evaluate(struct search_match *match, struct search_clause *clause, d
     return true;
 }
 
+/* A fast path that rejects most candidates of an exact phrase. The pair may also span two fields. */
+static bool may_have_pair(struct search_match *match, const struct search_clause *clause) {
+    if (!clause->is_phrase || clause->pair == NULL || match->is_changed)
+        return true;
+    bool may_begin = false;
+    for (unsigned field = 0; field < match->slot_count; field++) {
+        struct bytes slot = match->slots[field];
+        if (match->index->fields[field].terms != &match->index->words || slot.len == 0)
+            continue;
+        match->work += (int64_t)slot.len / 4;
+        if (may_begin || search_needle_count(clause->pair, slot) > 0)
+            return true;
+        may_begin = (uint8_t)slot.ptr[slot.len - 1] == clause->pair_middle;
+    }
+    return false;
+}
+
 bool search_match__test(struct search_match *match, struct search_clause *clause,
                         const struct search_record *record, int64_t *work_left) {
     match->wants_score = false;
     match->wants_positions = clause->has_phrase;
-    open_record(match, clause, record);
-    bool is_match = evaluate(match, clause, &(double){0});
+    open_record(match, record);
+    bool is_match = may_have_pair(match, clause);
+    if (is_match) {
+        if (clause->has_leaf)
+            scan(match);
+        mark_active(match);
+        is_match = evaluate(match, clause, &(double){0});
+    }
     *work_left -= match->work;
     return is_match;
 }
 
 /* ---- the score of a document ---- */
 
-static double sum_clauses(struct search_match *match, const struct search_record *record) {
-    double sum;
+static void scan_to_score(struct search_match *match, const struct search_record *record) {
     match->wants_score = true;
     match->wants_positions =
         match->has_optional_phrase || (match->options.scorer->flags & SEARCH_SCORER_BY_DISTANCE);
-    open_record(match, &match->root, record);
+    open_record(match, record);
+    scan(match);
+}
+
+static double sum_clauses(struct search_match *match) {
+    double sum;
+    mark_active(match);
     evaluate(match, &match->root, &sum);
     return sum;
+}
+
+static inline double cached_sum(struct search_match *match, const struct search_record *record) {
+    uint64_t key = (record->length + UINT64_C(1)) * UINT64_C(0x9e3779b97f4a7c15);
+    if (!match->is_scored_by_length) {
+        scan_to_score(match, record);
+        if (!match->is_scored_by_terms || match->is_changed)
+            return sum_clauses(match);
+        key ^= keyhash_hash(buf_bytes(&match->sightings), match->index->seed);
+    }
+    struct search_cached_score *cached = cache_slot(match, &match->score_cache, key);
+    if (cached->key != key) {
+        if (match->is_scored_by_length)
+            scan_to_score(match, record);
+        *cached = (struct search_cached_score){key, sum_clauses(match)};
+    }
+    return cached->value;
 }
 
 static double normalize(struct search_match *match, double score) {
@@ -353,15 +412,10 @@ double search_match__score(struct search_match *match, const struct search_recor
     if (scorer->term == NULL)
         return score;
     if (scorer->flags & SEARCH_SCORER_BY_DISTANCE) {
-        score = normalize(match, score * sum_clauses(match, record));
-    } else if (match->is_scored_by_length) {
-        uint64_t key = record->length + UINT64_C(1);
-        struct search_cached_score *cached = cache_slot(match, &match->score_cache, key);
-        if (cached->key != key)
-            *cached = (struct search_cached_score){key, sum_clauses(match, record)};
-        score *= cached->value;
+        scan_to_score(match, record);
+        score = normalize(match, score * sum_clauses(match));
     } else {
-        score *= sum_clauses(match, record);
+        score *= cached_sum(match, record);
     }
     *work_left -= match->work;
     return isnan(score) ? 0 : scorer->finish ? scorer->finish(score) : score;

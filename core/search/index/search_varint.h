@@ -1,7 +1,6 @@
 /* search_varint.h: integers of variable length, for data that never leaves memory.
  *
- * Each byte holds 7 bits, the most significant first, and all but the last have the top bit set. A sequence can
- * therefore be searched for a value by its last byte. */
+ * Each byte holds 7 bits, the most significant first, and all but the last have the top bit set. */
 #pragma once
 
 #include "core/base/buf.h"

@@ -263,7 +263,7 @@ Test(search_index, json) {
 }
 
 Test(search_index, filter_and_expiry) {
-    struct fixture f = open_index("i FILTER @n>9&&@__key!='2' SCHEMA n NUMERIC g TAG");
+    struct fixture f = open_index("i FILTER @none!=1||(@n>9&&@__key!='2') SCHEMA n NUMERIC g TAG");
     struct entry *entry = entry_set_expire(entry_of("n|10"), 200);
     must(hash_put(entry, &limits, BYTES_LIT("g"), BYTES_LIT("x"), 100) == HASH_ADDED);
     update(&f, 0, entry);

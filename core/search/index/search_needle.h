@@ -1,0 +1,46 @@
+/* search_needle.h: searches a slot of a record (search_record.h) for a term, or for two adjacent ones.
+ *
+ * It compares 16 positions at a time, and does not branch on the contents. It goes from the end of the slot, so that
+ * what it reads beyond the slot is the start of the same record. */
+#pragma once
+
+#include "core/search/index/search_record.h"
+
+enum { SEARCH_NEEDLE_BYTES_MAX = 10, SEARCH_NEEDLE_LANES = 16 };
+
+_Static_assert(offsetof(struct search_record, data) >= SEARCH_NEEDLE_LANES + SEARCH_NEEDLE_BYTES_MAX,
+               "reads stay in the record");
+
+typedef int8_t search_lanes __attribute__((vector_size(SEARCH_NEEDLE_LANES), aligned(1), may_alias));
+
+/* A zeroed needle is empty. */
+struct search_needle {
+    size_t len;
+    search_lanes code[SEARCH_NEEDLE_BYTES_MAX]; /* each byte in all lanes */
+};
+
+static inline void search_needle_append(struct search_needle *needle, uint32_t term_number) {
+    uint8_t code[SEARCH_VARINT_BYTES_MAX];
+    for (const uint8_t *at = code, *end = search_varint_write(code, term_number + 1); at < end; at++)
+        memset(&needle->code[needle->len++], *at, SEARCH_NEEDLE_LANES);
+}
+
+/* The needle must not be empty. */
+static inline uint32_t search_needle_count(const struct search_needle *needle, struct bytes slot) {
+    const search_lanes from_end = {15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1, 0};
+    uint32_t count = 0;
+    for (ptrdiff_t end = (ptrdiff_t)slot.len - (ptrdiff_t)needle->len + 1; end > 0;
+         end -= SEARCH_NEEDLE_LANES) {
+        const char *at = slot.ptr + end - SEARCH_NEEDLE_LANES;
+        search_lanes found =
+            (search_lanes)(*(const search_lanes *)(at - 1) >= 0) & 1; /* after a whole varint */
+        int8_t inside = (int8_t)(end < SEARCH_NEEDLE_LANES ? end : SEARCH_NEEDLE_LANES);
+        found &= (search_lanes)(from_end < inside);
+        for (size_t i = 0; i < needle->len; i++)
+            found &= (search_lanes)(*(const search_lanes *)(at + i) == needle->code[i]);
+        uint64_t halves[2];
+        memcpy(halves, &found, sizeof halves);
+        count += (uint32_t)((halves[0] + halves[1]) * UINT64_C(0x0101010101010101) >> 56);
+    }
+    return count;
+}
