@@ -11,7 +11,7 @@ struct search_index;
 /* Borrows the schema until it is freed. `hash_seed` is that of the hashes of keys. */
 struct search_index *search_index_new(const struct search_schema *schema, uint64_t hash_seed);
 
-/* Returns true when it is freed; until then no other call but search_index_bytes is allowed. It must have no matcher. */
+/* Returns true when it is freed; until then only search_index_bytes is allowed. It must have no matcher. */
 bool search_index_free_step(struct search_index *index, int64_t *work_left);
 
 const struct search_schema *search_index_schema(const struct search_index *index);
@@ -26,7 +26,7 @@ int64_t search_index_update(struct search_index *index, struct bytes key, uint64
  * The key is borrowed until the index changes. */
 bool search_index_find_due(const struct search_index *index, int64_t now_ms, struct bytes *key_out);
 
-/* Work that updates have left for later, and that results do not depend on. The step returns true if none can be done. */
+/* Work that updates have deferred, and that results do not depend on. The step returns true if none can be done. */
 bool search_index_has_work(const struct search_index *index);
 bool search_index_work_step(struct search_index *index, int64_t *work_left);
 

@@ -2,14 +2,14 @@
  *
  * The query is planned (search_match_plan.c), and its matches are collected in a bitmap (search_match_collect.c). They
  * are then returned in the order of their numbers, or of their distances, and scored by their records
- * (search_match_record.c). Nothing is locked or pinned, and nothing starts again after a write. The index only tells the
+ * (search_match_record.c). Nothing is locked or pinned, and nothing restarts after a write. The index only tells the
  * matcher which documents have changed.
  *
  *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a term
  *       is freed or created meanwhile, only changed documents have its number.
  *   I2  A changed document is a candidate whatever `found` says, and is tested by the text of its terms when its turn
  *       comes.
- *   I3  A document that is added after the start is skipped, so that no key is returned twice and the work is finite. */
+ *   I3  A document added after the start is skipped, so that no key is returned twice and the work is finite. */
 #include "core/search/index/search_match_internal.h"
 #include "core/search/index/search_memory.h"
 

@@ -8,7 +8,7 @@
  * numbers and no pointers into the index. */
 #include "core/search/index/search_match_internal.h"
 
-enum { PAGE_WORK = 400, PREFETCH_COUNT = 16, PREFETCH_BYTES = 128, WORD_WORK = 4 };
+enum { PAGE_WORK = 400, PREFETCH_COUNT = 32, WORD_WORK = 4 };
 
 struct task {
     struct search_match *match;
@@ -90,19 +90,26 @@ static bool collect_ranges(const struct task *task) {
 
 /* ---- records ---- */
 
+/* Two passes, so that the cache misses on the table overlap too. */
 uint32_t search_match__prefetch(const struct search_match *match, const struct search_bitmap *numbers,
                                 uint32_t from) {
-    for (unsigned count = 0; count < PREFETCH_COUNT; from = (from | 63) + 1) {
-        from = search_bitmap_next(numbers, from);
-        if (from == SEARCH_BITMAP_END)
-            break;
-        for (uint64_t bits = search_bitmap_word(numbers, from / 64) >> from % 64; bits != 0;
-             bits &= bits - 1, count++) {
-            const struct search_record *record =
-                search_index__record(match->index, from + (uint32_t)__builtin_ctzll(bits));
-            if (record != NULL)
-                prefetch_lines(&record->length, match->word_filter ? PREFETCH_BYTES : PREFETCH_BYTES / 4);
-        }
+    uint32_t batch[PREFETCH_COUNT];
+    unsigned count = 0;
+    while (count < PREFETCH_COUNT && (from = search_bitmap_next(numbers, from)) != SEARCH_BITMAP_END) {
+        uint64_t bits = search_bitmap_word(numbers, from / 64) >> from % 64;
+        for (; bits != 0 && count < PREFETCH_COUNT; bits &= bits - 1)
+            batch[count++] = from + (uint32_t)__builtin_ctzll(bits);
+        from = bits ? batch[count - 1] + 1 : (from | 63) + 1;
+    }
+    bool reads_slots = match->phase != SEARCH_YIELDING || !match->is_scored_by_length;
+    for (unsigned i = 0; i < count; i++) {
+        const char *record = (const char *)search_index__record(match->index, batch[i]);
+        if (record == NULL)
+            continue;
+        prefetch_line(record + offsetof(struct search_record, number));
+        prefetch_line(record + (reads_slots ? CACHE_LINE_BYTES : sizeof(struct search_record) + 8));
+        if (reads_slots)
+            prefetch_line(record + 2 * CACHE_LINE_BYTES);
     }
     return from;
 }

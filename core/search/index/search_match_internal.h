@@ -6,8 +6,7 @@
 #include "core/search/index/search_score.h"
 
 enum {
-    SEARCH_FEW_TERMS_MAX = 6,
-    SEARCH_WORD_FILTER_BITS = 1 << 16,
+    SEARCH_FEW_TERMS_MAX = 4,
     SEARCH_POSTING_WORK = 5,
     SEARCH_LIST_WORK = 80,
     SEARCH_POINT_WORK = 80,
@@ -22,9 +21,9 @@ struct search_leaf {
     const struct search_terms *terms; /* words, stems or tags */
     struct bytes text;
     enum search_pattern pattern; /* never SEARCH_STEMMED */
-    bool is_derived;             /* by stemming, so that it does not apply to NOSTEM fields */
-    size_t first, count;         /* its words or tags, in search_match.expansions */
-    double idf;                  /* NaN until it is needed */
+    bool skips_nostem;
+    size_t first, count; /* its words or tags, in search_match.expansions */
+    double idf;          /* NaN until it is needed */
     /* in the current document */
     uint64_t visit;
     const struct search_term *term; /* the one that is scored */
@@ -113,13 +112,12 @@ struct search_match {
     struct search_stemmer *stemmer; /* NULL: the index's */
     struct hashtable leaves;
     struct search_clause *patterns, *keys;
-    struct buf expansions; /* uint32_t numbers of terms */
-    struct buf resume;     /* the term at which a pattern goes on */
-    struct buf always;     /* a bit for each clause, set unless it needs a term */
-    uint64_t
-        *word_filter; /* a bit for each word's code in records, modulo the size; NULL without WORD clauses */
-    bool *is_scanned; /* for each field */
-    unsigned slot_count; /* that the query reads */
+    struct buf expansions;                  /* uint32_t numbers of terms */
+    struct buf resume;                      /* the term at which a pattern goes on */
+    struct buf always;                      /* a bit for each clause, set unless it needs a term */
+    struct search_code_filter *word_filter; /* NULL without WORD clauses */
+    bool *is_scanned;                       /* for each field */
+    unsigned slot_count;                    /* that the query reads */
     struct search_target few[SEARCH_FEW_TERMS_MAX];
     size_t term_count;
     bool has_optional_phrase; /* one that is not required */
@@ -167,7 +165,7 @@ static inline bool search_match__has_field(const struct search_match *match,
         return true;
     unsigned bit = match->index->schema->fields[field].text_number;
     return (clause->node->term.fields.bits[bit / 64] >> bit % 64 & 1) &&
-           (!clause->leaf.is_derived || match->index->fields[field].stem_frequency > 0);
+           (!clause->leaf.skips_nostem || match->index->fields[field].stem_frequency > 0);
 }
 
 /* Tests a document against a clause. */

@@ -24,8 +24,8 @@ static void read_field(struct search_match *match, unsigned field) {
 /* ---- leaves ---- */
 
 static void read_words(struct search_match *match) {
-    match->word_filter = arena_zalloc(&match->arena, SEARCH_WORD_FILTER_BITS / 8);
-    match->word_filter[0] = 1; /* the code between values */
+    match->word_filter = arena_zalloc(&match->arena, sizeof *match->word_filter);
+    search_code_filter_add(match->word_filter, 0); /* the code between values */
     for (unsigned i = 0; i < match->index->schema->field_count; i++) {
         if (match->index->fields[i].terms == &match->index->words) {
             match->is_scanned[i] = true;
@@ -63,7 +63,6 @@ static void init_leaf(struct search_match *match, struct search_clause *clause,
 
 static void add_expansion(struct search_match *match, struct search_clause *clause,
                           const struct search_term *term) {
-    uint32_t code = term->number + 1;
     if (match->term_count < SEARCH_FEW_TERMS_MAX) {
         struct search_target *target = &match->few[match->term_count];
         target->clause = clause;
@@ -72,7 +71,7 @@ static void add_expansion(struct search_match *match, struct search_clause *clau
         search_needle_append(&target->needle, term->number);
     }
     if (clause->kind == SEARCH_NODE_WORD)
-        match->word_filter[code % SEARCH_WORD_FILTER_BITS / 64] |= UINT64_C(1) << code % 64;
+        search_code_filter_add(match->word_filter, term->number + 1);
     buf_put(&match->expansions, &term->number, sizeof term->number);
     match->term_count++;
     clause->leaf.count++;
@@ -225,6 +224,15 @@ static void adopt(struct search_match *match, struct search_clause *clause) {
         clause->children[clause->prepared] = (struct search_clause){.id = child->id + 1};
 }
 
+static bool has_all_fields(const struct search_schema *schema, const struct search_node *node) {
+    for (const struct search_field *field = schema->fields; field < schema->fields + schema->field_count;
+         field++)
+        if (field->kind == SEARCH_TEXT && !(field->flags & SEARCH_NOINDEX) &&
+            !(node->term.fields.bits[field->text_number / 64] >> field->text_number % 64 & 1))
+            return false;
+    return true;
+}
+
 static void expand_stem(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
     struct search_index *index = match->index;
     const struct search_language *language = match->options.query->language;
@@ -241,7 +249,8 @@ static void expand_stem(struct search_match *match, struct search_clause *clause
         *child = (struct search_clause){
             .node = clause->node, .parent = clause, .kind = SEARCH_NODE_WORD, .id = child->id, .weight = 1};
         init_leaf(match, child, i == 1 ? &index->stems : &index->words, i == 0 ? word : stem);
-        child->leaf.is_derived = i > 0;
+        /* As in RediSearch, the stem as a word skips NOSTEM fields only if the query leaves fields out. */
+        child->leaf.skips_nostem = i == 1 || (i == 2 && !has_all_fields(index->schema, clause->node));
         prepare_leaf(match, child, work_left);
         adopt(match, clause);
     }

@@ -4,7 +4,7 @@
  * visits only its active children, so that thousands of alternatives cost little more than one. Scores are added in the
  * order of the query, which is the same on all shards.
  *
- * There are two scans. With few terms, the record is searched for each. Otherwise a filter of codes picks the words that
+ * There are two scans. With few terms, the record is searched for each. Otherwise a filter picks the words that
  * may matter, or all in a changed document, and those are looked up among the leaves by text.
  *
  * Many matches have the same terms equally often, and the same length. A small cache of scores saves them all but the
@@ -18,7 +18,6 @@ enum {
     VALUE_GAP = 99, /* unused positions between the values of an array */
     CACHE_BITS_MIN = 4,
     CACHE_BITS_MAX = 12,
-    SCAN_BYTES = 256,
     LOOKUP_WORK = 30,
     BYTE_WORK = 2,
 };
@@ -65,36 +64,22 @@ static void scan_for_few(struct search_match *match, unsigned field) {
     }
 }
 
-/* Returns the position of the last word. The inner loops do not branch on the contents, which are unpredictable. */
+/* Returns the position of the last word, if positions are wanted. */
 static int64_t scan_words(struct search_match *match, unsigned field, int64_t position) {
-    struct bytes slot = match->slots[field];
-    const uint64_t *filter = match->word_filter;
-    uint64_t takes_all = match->is_changed;
-    uint32_t codes[SCAN_BYTES], picks[SCAN_BYTES];
-    uint32_t code = 0;
-    for (size_t at = 0; at < slot.len;) {
-        size_t count = 0, pick_count = 0;
-        for (size_t end = at + SCAN_BYTES < slot.len ? at + SCAN_BYTES : slot.len; at < end; at++) {
-            int32_t byte = (int8_t)slot.ptr[at];
-            codes[count] = code += byte & 0x7f;
-            count += byte >= 0;
-            code = code << 7 & (uint32_t)(byte >> 7);
-        }
-        for (uint32_t i = 0; i < count; i++) {
-            picks[pick_count] = i;
-            pick_count += (filter[codes[i] % SEARCH_WORD_FILTER_BITS / 64] >> codes[i] % 64 | takes_all) & 1;
-        }
-        for (size_t i = 0; i < pick_count; i++) {
-            uint32_t picked = codes[picks[i]];
-            position += picked == 0 ? VALUE_GAP - 1 : 0;
-            put_sighting(
-                match,
-                (struct sighting){picked - 1, field, match->wants_positions ? position + picks[i] + 1 : 0},
-                picked != 0);
-        }
-        position += (int64_t)count;
+    const uint8_t *at = (const uint8_t *)match->slots[field].ptr;
+    const uint8_t *end = at + match->slots[field].len;
+    match->work += (end - at) * BYTE_WORK;
+    while (at < end) {
+        const uint8_t *from = at;
+        uint32_t code = match->is_changed ? (uint32_t)search_varint_read(&at) : 0;
+        bool is_found = match->is_changed || search_code_filter_next(match->word_filter, &at, end, &code);
+        while (match->wants_positions && from < at)
+            position += *from++ < SEARCH_VARINT_MORE;
+        if (is_found && code != 0)
+            put_sighting(match, (struct sighting){code - 1, field, position}, true);
+        else if (is_found && match->wants_positions)
+            position += VALUE_GAP - 1;
     }
-    match->work += (int64_t)slot.len * BYTE_WORK;
     return position;
 }
 
@@ -106,7 +91,7 @@ static void scan(struct search_match *match) {
     int64_t position = 0;
     for (unsigned field = 0; field < match->slot_count; field++) {
         struct bytes slot = match->slots[field];
-        if (!match->is_scanned[field])
+        if (!match->is_scanned[field] || slot.len == 0)
             continue;
         if (has_few_terms(match))
             scan_for_few(match, field);
@@ -135,8 +120,8 @@ static inline bool is_active(const struct search_match *match, const struct sear
     return match->active[clause->id / 64] >> clause->id % 64 & 1;
 }
 
-/* As in RediSearch, a word's frequency counts all fields, and a pattern is scored by one of its terms: here the least
- * that is in one of the clause's fields, with its frequency in those. */
+/* As in RediSearch, a word's frequency counts all fields, and a pattern is scored by one of its terms: the least
+ * that is in one of the clause's fields. */
 static inline void note(struct search_match *match, struct search_clause *clause,
                         const struct search_term *term, const struct sighting *seen) {
     struct search_leaf *leaf = &clause->leaf;
@@ -151,9 +136,8 @@ static inline void note(struct search_match *match, struct search_clause *clause
         leaf->term = term;
         leaf->frequency = 0;
     }
-    if (!is_pattern || leaf->term == term)
-        leaf->frequency += (has_few_terms(match) ? (uint64_t)seen->amount : 1) *
-                           (leaf->terms == &match->index->stems ? field->stem_frequency : field->frequency);
+    leaf->frequency += (has_few_terms(match) ? (uint64_t)seen->amount : 1) *
+                       (leaf->terms == &match->index->stems ? field->stem_frequency : field->frequency);
     if (!has_field)
         return;
     if (match->wants_positions && clause->kind == SEARCH_NODE_WORD)
@@ -220,6 +204,19 @@ static double score_term(const struct search_match *match, const struct search_c
         clause->weight, idf, (double)frequency, match->record->length, match->average_length});
 }
 
+/* Of the word that a pattern is scored by, which is known only after all sightings. */
+static uint64_t frequency_of(struct search_match *match, const struct search_clause *clause) {
+    uint64_t frequency = 0;
+    bool has_few = has_few_terms(match);
+    for (size_t at = 0; at < match->sightings.len; at += sizeof(struct sighting), match->work += BYTE_WORK) {
+        const struct sighting *seen = (const void *)(match->sightings.ptr + at);
+        uint32_t number = has_few ? match->few[seen->number].number : seen->number;
+        if (number == clause->leaf.term->number && (!has_few || match->few[seen->number].clause == clause))
+            frequency += (has_few ? (uint64_t)seen->amount : 1) * match->index->fields[seen->field].frequency;
+    }
+    return frequency;
+}
+
 static double score_leaf(struct search_match *match, struct search_clause *clause) {
     struct search_leaf *leaf = &clause->leaf;
     if (leaf->pattern != SEARCH_EXACT) {
@@ -228,6 +225,7 @@ static double score_leaf(struct search_match *match, struct search_clause *claus
         if (cached->key != hash)
             *cached = (struct search_cached_score){hash, idf_of(match, hash)};
         leaf->idf = cached->value;
+        leaf->frequency = frequency_of(match, clause);
     } else if (isnan(leaf->idf)) {
         leaf->idf = idf_of(match, leaf->node.hash);
     }

@@ -1,7 +1,7 @@
-/* search_needle.h: searches a slot of a record (search_record.h) for a term, or for two adjacent ones.
+/* search_needle.h: searches a slot of a record (search_record.h) for terms.
  *
- * It compares 16 positions at a time, and does not branch on the contents. It goes from the end of the slot, so that
- * what it reads beyond the slot is the start of the same record. */
+ * A needle is one term, or two adjacent ones. It is compared at 16 positions at a time, without branches on the
+ * contents, and from the end of the slot, so that what is read beyond the slot is the start of the same record. */
 #pragma once
 
 #include "core/search/index/search_record.h"
@@ -43,4 +43,41 @@ static inline uint32_t search_needle_count(const struct search_needle *needle, s
         count += (uint32_t)((halves[0] + halves[1]) * UINT64_C(0x0101010101010101) >> 56);
     }
     return count;
+}
+
+/* ---- many terms ---- */
+
+/* A set of codes in TEXT slots, with few false positives. A zeroed filter is empty. */
+struct search_code_filter {
+    uint64_t endings[(1 << 16) / 64]; /* by the two bytes of a slot that end with a code */
+    uint64_t codes[(1 << 16) / 64];   /* by its low bits */
+};
+
+static inline void search_code_filter_add(struct search_code_filter *filter, uint32_t code) {
+    uint32_t ending = (code & 0x7f) << 8;
+    filter->codes[(uint16_t)code / 64] |= UINT64_C(1) << code % 64;
+    if (code < SEARCH_VARINT_MORE) { /* it follows the last byte of any varint */
+        filter->endings[ending / 64] = filter->endings[ending / 64 + 1] = UINT64_MAX;
+    } else {
+        ending |= SEARCH_VARINT_MORE | (code >> 7 & 0x7f);
+        filter->endings[ending / 64] |= UINT64_C(1) << ending % 64;
+    }
+}
+
+/* Finds the next code of the set without decoding the others, and moves *at past it. False at the end of the slot. */
+static inline bool search_code_filter_next(const struct search_code_filter *filter, const uint8_t **at,
+                                           const uint8_t *end, uint32_t *code_out) {
+    *code_out = 0;
+    for (const uint8_t *pair = *at - 1; pair < end - 1; pair++) {
+        size_t ending = (uint16_t)(pair[0] | pair[1] << 8);
+        if (LIKELY(!(filter->endings[ending / 64] >> ending % 64 & 1)))
+            continue;
+        for (*at = pair + 1; (*at)[-1] & SEARCH_VARINT_MORE;)
+            --*at;
+        *code_out = (uint32_t)search_varint_read(at);
+        if (filter->codes[(uint16_t)*code_out / 64] >> *code_out % 64 & 1)
+            return true;
+    }
+    *at = end;
+    return false;
 }

@@ -96,7 +96,8 @@ void search_rows__join_group(struct search_rows *rows) {
 bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf *why,
                        struct search_row **kept_out) {
     const struct search_stage *sink = &rows->plan.stages[rows->sink];
-    struct search_expr_context context = {rows->values, arena, rows->pool.work_left, why};
+    struct search_expr_context context = {
+        .row = rows->values, .arena = arena, .work_left = rows->pool.work_left, .why = why};
     int64_t work_before = *context.work_left;
     *context.work_left -= ROW_WORK;
     *kept_out = NULL;

@@ -174,6 +174,7 @@ Test(search_index, scores_are_those_of_redis) {
     } cases[] = {
         {"cat", "BM25STD", 1.8934752374564265, 0.7069183168512362},
         {"@u:cat", "BM25STD", 1.8934752374564265, 0},
+        {"@u:cat*", "BM25STD", 1.8934752374564265, 0},
         {"running", "BM25STD", 2.239945486969048, 0.7069183168512362},
         {"cat*=>{$weight:3}", "BM25STD", 5.68042571236928, 2.1207549505537084},
         {"@g:{x}", "BM25STD", 0.5594281775636014, 0.44643109841156065},
@@ -474,6 +475,9 @@ static bool is_term(const struct search_node *node, const char *term, bool is_st
         return strncmp(term, text.ptr, text.len) == 0;
     if (node->term.pattern == SEARCH_STEMMED && is_stemmed)
         return bytes_equal(stem_of(text), stem_of(bytes_cstr(term)));
+    if (node->term.pattern == SEARCH_STEMMED && (node->term.fields.bits[0] & 3) == 3 &&
+        bytes_equal(stem_of(text), bytes_cstr(term)))
+        return true;
     return glob_match(text, bytes_cstr(term), GLOB_CASE);
 }
 
