@@ -143,7 +143,7 @@ static void put_garbage_collection(struct resp_out *out) {
 
 static void put_cursors(struct resp_out *out, const struct engine *engine, uint64_t id) {
     struct search_cursor_counts counts = {0};
-    if (engine->ops.search != NULL && engine->ops.search->count_cursors != NULL)
+    if (engine->ops.search != NULL)
         counts = engine->ops.search->count_cursors(engine->ops.ctx, id);
     struct map map = begin_map(out);
     put_count(&map, "global_idle", counts.total);

@@ -62,7 +62,6 @@ struct search_catalog_ops {
     bool (*may_scan)(void *ctx);
     /* True if the client may delete every key with the schema's prefixes. All shards must give the same answer. */
     bool (*may_delete)(void *ctx, const struct exec *x, const struct search_schema *schema);
-    /* May be NULL. */
     struct search_cursor_counts (*count_cursors)(void *ctx, uint64_t id);
 };
 
