@@ -162,8 +162,6 @@ static enum search_job_result step(struct shard *shard, struct search_job *job) 
 bool search_owner_begin_round(struct search_owner *owner) {
     struct shard *shard = owner->shard;
     const struct request *r = owner->input->request;
-    if (owner->input->clock_us > shard->engine.now_us) /* the clock of a sleeping shard stands still */
-        shard_set_clock(shard, owner->input->clock_us);
     if (owner->job.step != NULL) /* the second round */
         return owner->outcome == SEARCH_OUTCOME_STATISTICS;
     owner->job.step = step;

@@ -17,7 +17,6 @@ struct search_input {
     struct search_limits limits;
     struct acl_user *user;                /* a copy; NULL if it may read all keys */
     struct search_statistics *statistics; /* the sum, for the second round */
-    int64_t clock_us;                     /* the coordinator's Unix time when the round began */
     int64_t begun_ns;
     int64_t wait_ns;          /* from then on, for existing keys to be indexed */
     bool is_nested;           /* in EXEC or a script */

@@ -102,7 +102,6 @@ static bool round_start(struct shard *shard, struct search_run *run) {
         round_on_exclusive(shard, run);
         return atomic_load(&run->pending) == 0;
     }
-    run->input.clock_us = shard->engine.now_us;
     atomic_store_explicit(&run->pending, 1, memory_order_relaxed);
     barrier_broadcast(shard, &ops, run);
     return false;

@@ -95,14 +95,6 @@ def test_transactions_and_retried_scripts_see_their_own_writes_once(admin):
     assert admin("EVAL", read, 0, admin(*CURSOR)[1])[1:] == [[b"n", b"4"], [b"n", b"5"]]
 
 
-def test_keys_expire_for_a_query_on_shards_that_are_asleep(admin):
-    admin("CONFIG", "SET", "hz", 1)
-    for n in range(5):
-        run(admin, [f"PEXPIRE a:{n} 15", "SET timer 1 PX 20"])
-        wait_until(lambda: not admin("EXISTS", "timer"))
-        assert admin(*COUNT) == [9 - n]
-
-
 def test_a_long_query_holds_up_nothing(new_server, node, admin):
     slow = start_slow(admin, node.client())
     slow.send("DEL", "a:0")
@@ -169,7 +161,7 @@ def test_a_query_is_counted_logged_and_monitored_once(node, admin):
 
 
 def test_a_reply_waits_until_the_writes_that_it_shows_are_acknowledged(node, admin):
-    raw = RawReplica(node, options=("capa", "rdb-channel-repl"))
+    raw = RawReplica(node, announces=("listening-port", 7000, "capa", "psync2"))
     admin("CONFIG", "SET", "min-replicas-to-ack", 1, "min-replicas-ack-timeout", 600000)
     wait_for_info(admin, "replication", "repl_acking_replicas", 1)
 
