@@ -29,17 +29,21 @@ enum {
 
 /* ---- single values ---- */
 
+/* If so, the document is due when the field expires. */
+static bool is_live(struct search_reader *reader, struct search_document document,
+                    const struct hash_item *item) {
+    if (item->expire_ms == HASH_NO_EXPIRE)
+        return true;
+    if (item->expire_ms <= document.now_ms)
+        return false;
+    if (item->expire_ms < reader->due_ms)
+        reader->due_ms = item->expire_ms;
+    return true;
+}
+
 static bool find_in_hash(struct search_reader *reader, struct search_document document, struct bytes name,
                          struct hash_item *item_out) {
-    if (!hash_find(document.entry, name, item_out))
-        return false;
-    if (item_out->expire_ms == HASH_NO_EXPIRE)
-        return true;
-    if (item_out->expire_ms <= document.now_ms)
-        return false;
-    if (item_out->expire_ms < reader->due_ms)
-        reader->due_ms = item_out->expire_ms;
-    return true;
+    return hash_find(document.entry, name, item_out) && is_live(reader, document, item_out);
 }
 
 static bool find_in_json(struct search_reader *reader, struct search_document document,
@@ -298,9 +302,20 @@ static float read_score(struct search_reader *reader, struct search_document doc
     return (float)reader->schema->score;
 }
 
+/* A hash ends with its last field, whether that is indexed or not. The first live field stands for all. */
+static bool has_live_field(struct search_reader *reader, struct search_document document) {
+    struct hash_iter iter = hash_iter_begin(document.entry);
+    for (struct hash_item item; hash_iter_next(&iter, &item); reader->work += STEP_WORK)
+        if (is_live(reader, document, &item))
+            return true;
+    return false;
+}
+
 enum search_reading search_reader_read(struct search_reader *reader, struct bytes key,
                                        struct search_document document) {
     reader->due_ms = entry_has_expire(document.entry) ? entry_expire_ms(document.entry) : INT64_MAX;
+    if (!reader->schema->is_json && hash_has_ttls(document.entry) && !has_live_field(reader, document))
+        return SEARCH_READ_FILTERED;
     if (reader->schema->filter != NULL && !passes_filter(reader, key, document))
         return SEARCH_READ_FILTERED;
     reader->score = read_score(reader, document);

@@ -95,6 +95,11 @@ def test_transactions_and_retried_scripts_see_their_own_writes_once(admin):
     assert admin("EVAL", read, 0, admin(*CURSOR)[1])[1:] == [[b"n", b"4"], [b"n", b"5"]]
 
 
+def test_a_hash_leaves_the_results_with_its_last_field(admin):
+    run(admin, ["DEBUG SET-ACTIVE-EXPIRE 0", "HSETEX a:new PX 5 FIELDS 1 unindexed 1", "HPEXPIRE a:0 5 FIELDS 3 n tag text"])
+    wait_until(lambda: admin(*COUNT) == [9])
+
+
 def test_a_long_query_holds_up_nothing(new_server, node, admin):
     slow = start_slow(admin, node.client())
     slow.send("DEL", "a:0")
@@ -161,7 +166,8 @@ def test_a_query_is_counted_logged_and_monitored_once(node, admin):
 
 
 def test_a_reply_waits_until_the_writes_that_it_shows_are_acknowledged(node, admin):
-    raw = RawReplica(node, announces=("listening-port", 7000, "capa", "psync2"))
+    admin("CONFIG", "SET", "repl-redis-modules", "search")
+    raw = RawReplica(node, options=("capa", "rdb-channel-repl"))
     admin("CONFIG", "SET", "min-replicas-to-ack", 1, "min-replicas-ack-timeout", 600000)
     wait_for_info(admin, "replication", "repl_acking_replicas", 1)
 
