@@ -35,6 +35,6 @@ struct search_expr_context {
         allows_absent; /* an absent property is false, and so is a comparison with it; otherwise it is an error */
 };
 
-/* The result may point into the row, the expression or the arena. Reading an absent property fails, except in exists(). */
+/* The result may point into the row, the expression or the arena. exists() accepts an absent property. */
 bool search_expr_evaluate(const struct search_expr *expr, const struct search_expr_context *context,
                           struct search_value *result_out) ATTR_MUST_USE;
