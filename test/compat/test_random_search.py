@@ -1,9 +1,11 @@
 """Compares random documents, changes and queries with RediSearch. Needs the module; nothing is recorded.
 
-The generator avoids documented differences: stems as suffixes or in NOSTEM fields, repeated words in a phrase, and the scores of patterns.
+The generator avoids documented differences: stems as suffixes or in NOSTEM fields, phrases with a field or a repeated word, attributes
+next to another clause, and the scores of patterns.
 """
 
 import random
+import re
 import struct
 
 import pytest
@@ -16,6 +18,7 @@ CREATE = ("FT.CREATE i SCHEMA title TEXT WEIGHT 2 body TEXT code TEXT NOSTEM tag
 PLAIN_WORDS = "red green black wolf fox salt milk".split()
 WORDS = PLAIN_WORDS + "run runs running jump jumped Jumping city cities Über".split()
 TAGS = ["red", "Ready", "blue", "dark blue", "x1"]
+ONE_TERM_SCORED = re.compile(r"\*|\{[^}]*\|")  # of a pattern, or a list of tags
 REDUCERS = ["COUNT 0", "SUM 1 @n", "AVG 1 @rank", "MIN 1 @n", "MAX 1 @n", "STDDEV 1 @n", "COUNT_DISTINCT 1 @tag", "TOLIST 1 @n",
             "FIRST_VALUE 4 @n BY @rank DESC", "QUANTILE 2 @rank 0.5"]
 
@@ -41,13 +44,16 @@ class Generator(random.Random):
                             ["RENAME", key, f"d:{self.randrange(50, 1000000)}"]])
 
     def text(self):
-        word, (first, second) = self.choice(WORDS), self.sample(PLAIN_WORDS, 2)
-        return self.choice([word, word, f"{word[:2]}*", f"*{first[-2:]}", f'"{first} {second}"', f"({first}|{word})",
-                            f"(({first} {second})=>{{$slop:{self.randrange(3)}; $inorder:{self.choice(['true', 'false'])}}})"])
+        word, plain = self.choice(WORDS), self.choice(PLAIN_WORDS)
+        return self.choice([word, word, f"{word[:2]}*", f"*{plain[-2:]}", f"({plain}|{word})"])
+
+    def phrase(self):
+        words = " ".join(self.sample(PLAIN_WORDS, self.randint(2, 3)))
+        return self.choice([f'"{words}"', f"((({words})=>{{$slop:{self.randrange(4)}; $inorder:{self.choice(['true', 'false'])}}})|nothing)"])
 
     def condition(self):
         low = self.randint(-5, 5)
-        return self.choice([self.text(), self.text(), f"(@{self.choice(['title', 'body', 'code', 'title|body'])}:{self.text()})",
+        return self.choice([self.text(), self.phrase(), f"(@{self.choice(['title', 'body', 'code', 'title|body'])}:{self.text()})",
                             f"@tag:{{{'|'.join(self.some(TAGS, 2))}}}", "@kind:{re*}",
                             f"@n:[{self.choice(['', '('])}{low} {self.choice([low + 3, 'inf'])}]",
                             f"@place:[0.5 0.5 {self.randint(10, 60)} km]"])
@@ -69,7 +75,7 @@ class Generator(random.Random):
         everything = ["NOCONTENT", "LIMIT", 0, 1000, "DIALECT", self.randint(1, 2)]
         return self.choice([
             ["FT.SEARCH", "i", query, *everything],
-            ["FT.SEARCH", "i", query, *everything, "WITHSCORES" if has_scores and "*" not in query else "VERBATIM"],
+            ["FT.SEARCH", "i", query, *everything, "WITHSCORES" if has_scores and not ONE_TERM_SCORED.search(query) else "VERBATIM"],
             ["FT.SEARCH", "i", f"{query}|ismissing(@tag)", "SORTBY", "rank", direction, *page, "DIALECT", 2],
             ["FT.SEARCH", "i", nearest, "SORTBY", self.choice(["rank", "distance"]), direction, *page, "RETURN", 2, "n", "distance", *vector],
             ["FT.SEARCH", "i", f"{query} @v:[VECTOR_RANGE 0.2 $v]", *everything, *vector],
