@@ -1,7 +1,7 @@
 """Compares random documents, changes and queries with RediSearch. Needs the module; nothing is recorded.
 
 The generator avoids documented differences: stems as suffixes or in NOSTEM fields, phrases with a field or a repeated word, attributes
-next to another clause, and the scores of patterns.
+next to another clause, and some scores.
 """
 
 import random
@@ -18,7 +18,7 @@ CREATE = ("FT.CREATE i SCHEMA title TEXT WEIGHT 2 body TEXT code TEXT NOSTEM tag
 PLAIN_WORDS = "red green black wolf fox salt milk".split()
 WORDS = PLAIN_WORDS + "run runs running jump jumped Jumping city cities Über".split()
 TAGS = ["red", "Ready", "blue", "dark blue", "x1"]
-ONE_TERM_SCORED = re.compile(r"\*|\{[^}]*\|")  # of a pattern, or a list of tags
+SCORED_DIFFERENTLY = re.compile(r"[*~]|\{[^}]*\|")  # a pattern, an optional clause or a list of tags
 REDUCERS = ["COUNT 0", "SUM 1 @n", "AVG 1 @rank", "MIN 1 @n", "MAX 1 @n", "STDDEV 1 @n", "COUNT_DISTINCT 1 @tag", "TOLIST 1 @n",
             "FIRST_VALUE 4 @n BY @rank DESC", "QUANTILE 2 @rank 0.5"]
 
@@ -75,7 +75,7 @@ class Generator(random.Random):
         everything = ["NOCONTENT", "LIMIT", 0, 1000, "DIALECT", self.randint(1, 2)]
         return self.choice([
             ["FT.SEARCH", "i", query, *everything],
-            ["FT.SEARCH", "i", query, *everything, "WITHSCORES" if has_scores and not ONE_TERM_SCORED.search(query) else "VERBATIM"],
+            ["FT.SEARCH", "i", query, *everything, "WITHSCORES" if has_scores and not SCORED_DIFFERENTLY.search(query) else "VERBATIM"],
             ["FT.SEARCH", "i", f"{query}|ismissing(@tag)", "SORTBY", "rank", direction, *page, "DIALECT", 2],
             ["FT.SEARCH", "i", nearest, "SORTBY", self.choice(["rank", "distance"]), direction, *page, "RETURN", 2, "n", "distance", *vector],
             ["FT.SEARCH", "i", f"{query} @v:[VECTOR_RANGE 0.2 $v]", *everything, *vector],

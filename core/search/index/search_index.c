@@ -164,6 +164,13 @@ void search_index_visit_tags(const struct search_index *index, uint32_t number, 
         visit(ctx, search_term_text(search_terms_at(index->fields[field].terms, tag)));
 }
 
+struct bytes search_index_find_tag(const struct search_index *index, unsigned field, struct bytes from) {
+    struct ordset_iter iter;
+    const struct search_terms *tags = index->fields[field].terms;
+    const struct search_term *tag = tags ? search_terms_seek(tags, from, &iter) : NULL;
+    return tag ? search_term_text(tag) : BYTES_NONE;
+}
+
 /* ---- inspection ---- */
 
 size_t search_index_bytes(const struct search_index *index) {

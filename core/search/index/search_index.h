@@ -44,6 +44,9 @@ struct search_value search_index_sort_value(const struct search_index *index, ui
 void search_index_visit_tags(const struct search_index *index, uint32_t number, unsigned field,
                              void (*visit)(void *ctx, struct bytes tag), void *ctx);
 
+/* The least tag of a TAG field that is not less than `from`, borrowed until the index changes; or a NULL pointer. */
+struct bytes search_index_find_tag(const struct search_index *index, unsigned field, struct bytes from);
+
 /* Allocated bytes. O(1). */
 size_t search_index_bytes(const struct search_index *index);
 

@@ -142,8 +142,8 @@ void search_match_use_statistics(struct search_match *match, const struct search
 
 /* ---- hits ---- */
 
-static inline bool make_hit(struct search_match *match, uint32_t number, int64_t *work_left,
-                            struct search_hit *hit_out) {
+ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, int64_t *work_left,
+                              struct search_hit *hit_out) {
     const struct search_query *query = match->options.query;
     const struct search_key_filter *filter = &match->options.filter;
     const struct search_record *record = search_index__record(match->index, number);
@@ -163,18 +163,39 @@ static inline bool make_hit(struct search_match *match, uint32_t number, int64_t
     return !match->has_failed;
 }
 
+static uint32_t page_count_of(const struct search_match *match) {
+    return (match->watch.end + SEARCH_BITMAP_PAGE_BITS - 1) / SEARCH_BITMAP_PAGE_BITS;
+}
+
+/* False at the end. */
+ATTR_NOINLINE static bool fill_batch(struct search_match *match) {
+    bool is_reversed = match->options.is_reversed;
+    uint32_t word_count = page_count_of(match) * SEARCH_BITMAP_PAGE_WORDS, cursor = match->cursor;
+    unsigned count = 0;
+    while (count < SEARCH_BATCH_MIN && cursor < word_count) {
+        uint32_t word = is_reversed ? word_count - 1 - cursor : cursor;
+        const uint64_t *page = search_bitmap_page(&match->found, word / SEARCH_BITMAP_PAGE_WORDS);
+        uint64_t bits = page ? page[word % SEARCH_BITMAP_PAGE_WORDS] : 0;
+        cursor += page ? 1 : SEARCH_BITMAP_PAGE_WORDS;
+        for (bits = is_reversed ? num_reverse_bits(bits) : bits; bits != 0; bits &= bits - 1) {
+            match->batch[count] = word * 64 + ((uint32_t)__builtin_ctzll(bits) ^ (is_reversed ? 63u : 0));
+            count += match->batch[count] < match->watch.end;
+        }
+    }
+    match->cursor = cursor;
+    match->batch_count = count;
+    match->batch_at = 0;
+    if (!match->options.is_counting)
+        search_match__prefetch(match, match->batch, count);
+    return count != 0;
+}
+
 static enum search_match_result next_by_number(struct search_match *match, int64_t *work_left,
                                                struct search_hit *hit_out) {
     do {
-        uint64_t bits = search_bitmap_word(&match->found, match->cursor / 64) >> match->cursor % 64;
-        uint32_t number = bits ? match->cursor + (uint32_t)__builtin_ctzll(bits)
-                               : search_bitmap_next(&match->found, match->cursor);
-        if (number >= match->watch.end)
+        if (match->batch_at == match->batch_count && !fill_batch(match))
             return SEARCH_MATCH_END;
-        if (number >= match->prefetched)
-            match->prefetched = search_match__prefetch(match, &match->found, number);
-        match->cursor = number + 1;
-        if (make_hit(match, number, work_left, hit_out))
+        if (make_hit(match, match->batch[match->batch_at++], work_left, hit_out))
             return SEARCH_MATCH_HIT;
     } while (*work_left > 0);
     return SEARCH_MATCH_PAUSED;
@@ -202,7 +223,7 @@ static enum search_match_result next_by_distance(struct search_match *match, int
 /* Adds the changed documents to `found` (I2), and for KNN copies that to one array. A document that changes only later
  * and is not in `found` has not matched throughout. */
 static bool complete_candidates(struct search_match *match, int64_t *work_left) {
-    uint32_t page_count = (match->watch.end + SEARCH_BITMAP_PAGE_BITS - 1) / SEARCH_BITMAP_PAGE_BITS;
+    uint32_t page_count = page_count_of(match);
     if (match->options.query->has_knn && match->knn_filter == NULL)
         match->knn_filter = arena_alloc(&match->arena, (size_t)page_count * SEARCH_BITMAP_PAGE_BITS / 8);
     while (match->cursor < page_count) {

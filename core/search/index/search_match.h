@@ -32,6 +32,8 @@ struct search_match_options {
     const struct search_query *query;
     const struct search_scorer *scorer; /* NULL: scores are not needed */
     struct search_key_filter filter;    /* applies before KNN chooses */
+    bool is_reversed;                   /* the highest numbers first, which tend to be the newest documents */
+    bool is_counting;                   /* the caller reads nothing of the hits */
 };
 
 struct search_match *search_match_new(struct search_index *index, const struct search_match_options *options);

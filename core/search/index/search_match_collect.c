@@ -90,17 +90,7 @@ static bool collect_ranges(const struct task *task) {
 
 /* ---- records ---- */
 
-/* Two passes, so that the cache misses on the table overlap too. */
-uint32_t search_match__prefetch(const struct search_match *match, const struct search_bitmap *numbers,
-                                uint32_t from) {
-    uint32_t batch[PREFETCH_COUNT];
-    unsigned count = 0;
-    while (count < PREFETCH_COUNT && (from = search_bitmap_next(numbers, from)) != SEARCH_BITMAP_END) {
-        uint64_t bits = search_bitmap_word(numbers, from / 64) >> from % 64;
-        for (; bits != 0 && count < PREFETCH_COUNT; bits &= bits - 1)
-            batch[count++] = from + (uint32_t)__builtin_ctzll(bits);
-        from = bits ? batch[count - 1] + 1 : (from | 63) + 1;
-    }
+void search_match__prefetch(const struct search_match *match, const uint32_t *batch, unsigned count) {
     bool reads_slots = match->phase != SEARCH_YIELDING || !match->is_scored_by_length;
     for (unsigned i = 0; i < count; i++) {
         const char *record = (const char *)search_index__record(match->index, batch[i]);
@@ -111,6 +101,20 @@ uint32_t search_match__prefetch(const struct search_match *match, const struct s
         if (reads_slots)
             prefetch_line(record + 2 * CACHE_LINE_BYTES);
     }
+}
+
+/* Returns the number after those that it has prefetched. */
+static uint32_t prefetch_from(const struct search_match *match, const struct search_bitmap *numbers,
+                              uint32_t from) {
+    uint32_t batch[PREFETCH_COUNT];
+    unsigned count = 0;
+    while (count < PREFETCH_COUNT && (from = search_bitmap_next(numbers, from)) != SEARCH_BITMAP_END) {
+        uint64_t bits = search_bitmap_word(numbers, from / 64) >> from % 64;
+        for (; bits != 0 && count < PREFETCH_COUNT; bits &= bits - 1)
+            batch[count++] = from + (uint32_t)__builtin_ctzll(bits);
+        from = bits ? batch[count - 1] + 1 : (from | 63) + 1;
+    }
+    search_match__prefetch(match, batch, count);
     return from;
 }
 
@@ -119,7 +123,7 @@ static bool test_each(const struct task *task, const struct search_bitmap *candi
     for (uint32_t number;
          (number = search_bitmap_next(candidates, task->frame->number)) != SEARCH_BITMAP_END;) {
         if (number >= prefetched)
-            prefetched = search_match__prefetch(task->match, candidates, number);
+            prefetched = prefetch_from(task->match, candidates, number);
         const struct search_record *record = search_index__record(task->match->index, number);
         if (record != NULL && search_match__test(task->match, task->clause, record, task->work_left))
             search_bitmap_put(task->into, number);

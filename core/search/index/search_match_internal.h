@@ -95,6 +95,8 @@ struct search_occurrence {
 
 enum search_phase { SEARCH_PREPARING, SEARCH_COLLECTING, SEARCH_FILTERING, SEARCH_YIELDING };
 
+enum { SEARCH_BATCH_MIN = 24 };
+
 struct search_match {
     struct search_index *index;
     struct search_match_options options;
@@ -144,7 +146,8 @@ struct search_match {
     struct search_frame *frames; /* one for each level */
     struct search_bitmap found;
     uint32_t cursor;
-    uint32_t prefetched; /* the records of `found` below it */
+    uint32_t batch[SEARCH_BATCH_MIN + 64]; /* taken from the words of `found` before the cursor */
+    unsigned batch_count, batch_at;
     uint64_t *knn_filter;
     uint64_t hit_count;
     double *distances;
@@ -181,9 +184,8 @@ double search_match__score(struct search_match *match, const struct search_recor
 bool search_match__is_phrase(struct search_match *match, struct search_clause *clause);
 double search_match__distance(struct search_match *match, struct search_clause *clause);
 
-/* Prefetches the records of some numbers from `from` on. Returns the number after the last. */
-uint32_t search_match__prefetch(const struct search_match *match, const struct search_bitmap *numbers,
-                                uint32_t from);
+/* Prefetches the records of several documents, so that their cache misses overlap. */
+void search_match__prefetch(const struct search_match *match, const uint32_t *batch, unsigned count);
 
 /* False once the current document or term has taken too much work, which fails the query. */
 static inline bool search_match__spend(struct search_match *match, int64_t work) {

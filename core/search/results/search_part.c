@@ -246,20 +246,28 @@ static bool load_pending(struct search_part *part, int64_t *work_left, struct bu
 
 /* ---- hits ---- */
 
-/* True if the first stage is a SORT that has no room for the hit. */
+/* True if the first stage is a SORT that has no room for the hit. Its last sort key is the document's key. */
 static bool is_beyond_limit(struct search_part *part) {
     const struct search_rows *rows = part->rows;
     const struct search_layout *layout = &rows->plan.stages[0].layout;
     if (rows->sink != 0 || rows->output.count < layout->rows_max)
         return false;
-    for (unsigned i = 0; rows->output.last != NULL && i < layout->key_count; i++) {
+    if (rows->output.last == NULL)
+        return true;
+    const struct search_value *last = rows->output.last->values;
+    for (unsigned i = 0; i < layout->key_count - 1; i++) {
         struct search_sort_key key = layout->keys[i];
-        struct search_value value = read_column(part, &part->sources[key.column]);
-        int order = search_tree_compare(key, &value, &rows->output.last->values[key.column]);
+        const struct search_source *source = &part->sources[key.column];
+        struct search_value value = source->kind == SEARCH_SOURCE_SCORE
+                                        ? search_value_of_number(part->hit.score)
+                                        : read_column(part, source);
+        int order = search_tree_compare(key, &value, &last[key.column]);
         if (order != 0)
             return order > 0;
     }
-    return true;
+    return search_tree__compare_texts(search_index_key(part->options.index, part->hit.number),
+                                      bytes_of(last[SEARCH_KEY_COLUMN].text, last[SEARCH_KEY_COLUMN].len)) >=
+           0;
 }
 
 /* False if the work is spent first. */
@@ -272,7 +280,7 @@ static bool join_groups(struct search_rows *rows) {
     return rows->groups_left == 0;
 }
 
-static bool add_hit(struct search_part *part, struct buf *why) {
+ATTR_NOINLINE static bool add_hit(struct search_part *part, struct buf *why) {
     struct search_rows *rows = part->rows;
     struct search_row *kept;
     size_t bytes = 0;
@@ -313,6 +321,24 @@ static enum search_progress add_hits(struct search_part *part, int64_t *work_lef
     return SEARCH_PAUSED;
 }
 
+/* Without a key filter, FT.TAGVALS reads the dictionary instead of the documents. */
+static enum search_progress add_all_tags(struct search_part *part, int64_t *work_left) {
+    struct search_rows *rows = part->rows;
+    const struct search_stage *group = &rows->plan.stages[0];
+    do {
+        struct bytes tag = search_index_find_tag(part->options.index, part->sources[group->inputs[0]].nth,
+                                                 buf_bytes(&part->list));
+        if (tag.ptr == NULL)
+            return SEARCH_DONE;
+        struct search_value value = search_value_of_string(tag);
+        search_tree_add(&rows->output, &group->layout, &rows->pool, &value, 1);
+        part->list.len = 0; /* the least text after it */
+        buf_put_bytes(&part->list, tag);
+        buf_put_char(&part->list, '\0');
+    } while ((*work_left -= 2 * FIND_WORK) > 0);
+    return SEARCH_PAUSED;
+}
+
 enum search_progress search_part_step(struct search_part *part, int64_t *work_left, struct buf *why) {
     part->rows->pool.work_left = work_left;
     if (!part->is_prepared) {
@@ -320,7 +346,11 @@ enum search_progress search_part_step(struct search_part *part, int64_t *work_le
         if (part->is_prepared && !part->options.is_alone && search_match_needs_statistics(part->match))
             return SEARCH_NEEDS_STATISTICS;
     }
-    enum search_progress progress = part->is_prepared ? add_hits(part, work_left, why) : SEARCH_PAUSED;
+    enum search_progress progress = SEARCH_PAUSED;
+    if (part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL)
+        progress = add_all_tags(part, work_left);
+    else if (part->is_prepared)
+        progress = add_hits(part, work_left, why);
     bool is_ok = progress != SEARCH_FAILED && load_pending(part, work_left, why) &&
                  search_rows__check_bytes(part->rows, search_part_bytes(part), why);
     return is_ok ? progress : SEARCH_FAILED;

@@ -453,6 +453,11 @@ static void finish(struct builder *b) {
     if (plan->stage_count == 0 || plan->stages[plan->stage_count - 1].kind != SEARCH_STAGE_SORT)
         add_sort(b, 0, UINT64_MAX);
     end_rows(b);
+    /* Times and counters grow with the numbers of documents. In ascending order, every hit would displace a row. */
+    const struct search_layout *first = &plan->stages[plan->first_blocking].layout;
+    b->input->match.is_reversed = first->key_count != 0 && first->keys[0].is_descending &&
+                                  source_of(b, first->keys[0].column)->kind != SEARCH_SOURCE_SCORE;
+    b->input->match.is_counting = plan->first_blocking == 0 && first->rows_max == 0;
     struct search_property *shown = arena_alloc(b->arena, b->properties.len);
     for (size_t i = 0; i < property_count(b); i++)
         if (property_at(b, i)->is_shown)

@@ -82,7 +82,7 @@ struct insertion {
     bool is_last; /* known to follow all rows */
 };
 
-static int compare(const struct insertion *insertion, const struct search_row *row) {
+ATTR_HOT_INLINE int compare(const struct insertion *insertion, const struct search_row *row) {
     int order = 0;
     for (unsigned i = 0; order == 0 && i < insertion->layout->key_count; i++) {
         struct search_sort_key key = insertion->layout->keys[i];

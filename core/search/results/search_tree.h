@@ -51,15 +51,27 @@ struct search_tree {
 /* A copy for a row of the pool, to replace an absent value that is not a sort key. */
 struct search_value search_tree_keep(struct search_pool *pool, struct search_value value);
 
+/* bytes_compare, without a call for texts that are short or differ early. */
+ATTR_HOT_INLINE int search_tree__compare_texts(struct bytes a, struct bytes b) {
+    size_t common = a.len < b.len ? a.len : b.len, at = 0;
+    for (; at + 8 <= common && memcmp(a.ptr + at, b.ptr + at, 8) == 0; at += 8)
+        if (at == 32)
+            return bytes_compare(a, b);
+    for (; at < common; at++)
+        if (a.ptr[at] != b.ptr[at])
+            return (uint8_t)a.ptr[at] - (uint8_t)b.ptr[at];
+    return (a.len > b.len) - (a.len < b.len);
+}
+
 /* Negative if `a` comes first. */
-static inline int search_tree_compare(struct search_sort_key key, const struct search_value *a,
-                                      const struct search_value *b) {
+ATTR_HOT_INLINE int search_tree_compare(struct search_sort_key key, const struct search_value *a,
+                                        const struct search_value *b) {
     int order;
     if (a->kind == SEARCH_VALUE_NUMBER && b->kind == SEARCH_VALUE_NUMBER &&
         !__builtin_isunordered(a->number, b->number))
         order = (a->number > b->number) - (a->number < b->number);
     else if (a->kind == SEARCH_VALUE_STRING && b->kind == SEARCH_VALUE_STRING)
-        order = bytes_compare(bytes_of(a->text, a->len), bytes_of(b->text, b->len));
+        order = search_tree__compare_texts(bytes_of(a->text, a->len), bytes_of(b->text, b->len));
     else if (a->kind == SEARCH_VALUE_ABSENT || b->kind == SEARCH_VALUE_ABSENT)
         return (a->kind == SEARCH_VALUE_ABSENT) - (b->kind == SEARCH_VALUE_ABSENT);
     else
