@@ -1,7 +1,7 @@
 /* search_job.h: shares a shard's time among the queries that run on it.
  *
  * A *job* is one shard's part of a query, or the merging and the reply on its coordinator. However many there are, they
- * take at most SEARCH_JOB_ARRIVALS_NS and one slice from an event loop iteration. The caller holds the shard's baton. */
+ * take at most SEARCH_JOB_ARRIVALS_NS and one slice from a loop iteration. The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/time_units.h"

@@ -1,6 +1,6 @@
 /* search_shared.h: what the queries of all shards share: the idle cursors, and the total of their memory.
  *
- * A small query without a cursor uses none of it. Any thread; the caller holds the baton of the shard that it passes. */
+ * A small query without a cursor uses none of it. Any thread; the caller holds the baton of the given shard. */
 #pragma once
 
 #include "core/search/catalog/search_catalog.h"
@@ -29,7 +29,7 @@ void search_shared_deinit(struct search_shared *shared);
 /* The part of used_memory that queries and cursors have. */
 size_t search_shared_bytes(const struct search_shared *shared);
 
-/* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must be returned to
+/* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must end at
  * 0. False if the job has grown and all together are over their limit. */
 bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes);
 

@@ -142,6 +142,28 @@ def test_a_query_outlives_a_new_schema_but_not_its_index(node, admin):
         fill(admin)
 
 
+def test_a_query_gives_no_part_of_data_that_is_being_loaded(new_server, node, admin):
+    primary = new_server(shards=2, args=ARGS)
+    fill(primary.client())
+    admin("SAVE")
+    slow = node.client()
+    for line in "DEBUG RELOAD NOSAVE", f"REPLICAOF 127.0.0.1 {primary.port}":
+        start_slow(admin, slow)
+        assert admin.do(line) == "OK"
+        reply = slow.reply()
+        assert reply == [1, [b"count", b"10"]] or reply.code == "LOADING"
+        wait_until(lambda: admin(*COUNT) == [10])
+
+
+def test_a_query_continues_after_a_busy_script(node, admin):
+    slow, script = start_slow(admin, node.client()), node.client()
+    admin("CONFIG", "SET", "busy-reply-threshold", 1)
+    script.send("EVAL", "while true do redis.call(unpack(ARGV)) end", 0, *COUNT)
+    wait_until(lambda: "BUSY" in admin(*COUNT))
+    assert admin("SCRIPT", "KILL") == "OK" and isinstance(script.reply(), Error)
+    assert finish_slow(admin, slow) == 10
+
+
 def test_a_query_waits_for_the_existing_keys_or_fails(admin):
     add_slow_keys(admin)
     assert admin.pipeline("FT.DROPINDEX i", CREATE, COUNT)[-1] == [10 + len(SLOW_KEYS)]

@@ -1,7 +1,7 @@
 /* workload_search.c: queries that run in slices on all shards while their documents and indexes change (ADR 182).
  *
- * Each client owns one document with a word of its own, and a query must find it exactly as the client has last left it.
- * Meanwhile the others borrow that document, replace the index by FT.ALTER, and drop a second index under its queries. */
+ * Each client owns one document with a word of its own, and a query must find it exactly as the client left it.
+ * Meanwhile the others borrow that document, replace the index by FT.ALTER, and drop a second index in use. */
 #include "test/sim/harness/harness.h"
 
 #include <stdio.h>
