@@ -35,6 +35,7 @@ RUNS = {
     "memory_sizes": f"memory/memory.py --sizes {ALL}",
     "memory_hashes": f"memory/memory.py --hashes {ALL}",
     **{f"{family}_cpu": f"compare/data_types.py {family} {REDIS_ONLY} {ROWS.get(family, '')}" for family in MODULE_FAMILIES},
+    **{f"search_{part}": f"compare/search.py --only {part} {REDIS_ONLY}" for part in ("text", "knn")},
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
     "replication": f"replication/replication.py {ALL} --shards 0",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",

@@ -149,6 +149,13 @@ def block_types():
     return comparison("CPU per command, µs", type_rows("cpu", cpu) | type_rows("memory", memory))
 
 
+def block_search():
+    cpu = {"HSET, µs": "Indexed HSET"} | {f"{kind}, µs": kind.capitalize() for kind in ("tag", "range", "word", "phrase")}
+    knn = {f"KNN among {share}%, µs": f"KNN among {share}%" for share in (50, 10, 1)}
+    others = {"index, allocated B per document": "Index, B per document", "longest wait of a GET, worst, ms": "GET during a 50 ms query, ms"}
+    return comparison("CPU per command, µs", by_column("search_text", cpu) | by_column("search_knn", knn) | by_column("search_text", others))
+
+
 def block_eviction():
     table, rows = data("miss_ratio"), {}
     for case, *cells in table["rows"][:-1]:  # the last has the mean

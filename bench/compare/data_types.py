@@ -90,11 +90,19 @@ def instruction_count(server, commands, seed, options):
     return instructions.count_during(server, options.profiles, server.name, lambda: run(server, commands, seed, options))
 
 
+def programs_with_modules(specs):
+    programs = launch.parse(specs)
+    for program in programs.values():
+        for path in filter(None, os.environ.get("BASALT_PEER_MODULES", "").split(":")):
+            program.extra += [] if program.is_basalt else ["--loadmodule", os.path.abspath(path)]
+    return programs
+
+
 @contextlib.contextmanager
-def started(name, program, family):
+def started(name, program, module):
     with launch.Server(name, program, cpus=[0]) as server:
         server.wait_ready()
-        if (module := getattr(family, "MODULE", None)) and module not in [entry[1] for entry in server.call("MODULE", "LIST")]:
+        if module and module not in [entry[1] for entry in server.call("MODULE", "LIST")]:
             raise SystemExit(f"{name} lacks the module {module}: name its file in BASALT_PEER_MODULES")
         yield server
 
@@ -110,7 +118,7 @@ def memory_rows(family, programs, options):
         units, commands = make(random.Random(1), options.count)
         commands, sizes = list(commands), []
         for name, program in programs.items():
-            with started(name, program, family) as server:
+            with started(name, program, getattr(family, "MODULE", None)) as server:
                 send(server, commands[:1])  # whatever the first use allocates
                 before = flush(server)
                 send(server, commands)
@@ -155,10 +163,7 @@ def main():
     family = importlib.import_module(f"families.{options.family}")
     is_counting = options.only == "instructions"
     options.count, options.rounds = options.count or family.COUNT, options.rounds or (1 if is_counting else 3)
-    programs = launch.parse(options.server)
-    for program in programs.values():
-        for path in filter(None, os.environ.get("BASALT_PEER_MODULES", "").split(":")):
-            program.extra += [] if program.is_basalt else ["--loadmodule", os.path.abspath(path)]
+    programs = programs_with_modules(options.server)
     columns = [*programs, f"{list(programs)[-1]} / {list(programs)[0]}"]
 
     def publish(name, title, rows):
@@ -174,7 +179,7 @@ def main():
             options.profiles = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-instructions-")))
             for program in programs.values():
                 instructions.use_callgrind(program, options.profiles)
-        servers = [stack.enter_context(started(name, program, family)) for name, program in programs.items()]
+        servers = [stack.enter_context(started(name, program, getattr(family, "MODULE", None))) for name, program in programs.items()]
         measure = {"memory": None, "instructions": instruction_count}.get(options.only, cpu_us)
         sizes, figures, costs = workload_rows(family, servers, measure, options)
     if wants_sizes and not hasattr(family, "SHAPES"):

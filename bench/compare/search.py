@@ -1,0 +1,250 @@
+#!/usr/bin/python3
+"""Measures indexing, queries and index memory on one core. The first server should be Redis with RediSearch.
+
+    BASALT_PEER_MODULES=redisearch.so bench/compare/search.py --server redis=PATH --server basalt
+
+The documents are hashes that describe products. CPU time is that of all threads, until background work has ended; for indexing it
+includes the HSET. The servers take turns, and must report the same totals. Index memory is the difference from a server that has
+the same keys and no index. Queries return their first ten documents, and KNN its ten keys with their distances.
+
+For KNN, the first server gets the smallest EF_RUNTIME that has a recall of 0.95, and the others the smallest that equals its recall."""
+
+import concurrent.futures
+import contextlib
+import itertools
+import os
+import pathlib
+import random
+import statistics
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from lib import launch, report  # noqa: E402
+from lib.resp import Client, info  # noqa: E402
+
+from data_types import PIPELINE, TIMEOUT_SECONDS, programs_with_modules, row, send, started, used_bytes  # noqa: E402
+from families.vectorset import vector  # noqa: E402
+
+TURNS = 10  # while loading
+PRICE_MAX = 1000
+SCHEMA = "title TEXT body TEXT category TAG labels TAG price NUMERIC created NUMERIC"
+QUERY_OPTIONS = ("TIMEOUT", 0, "DIALECT", 2)
+SLOW_QUERY_SECONDS = 0.05
+RECALL_MIN = 0.95
+RECALL_TOLERANCE = 0.002
+BREADTHS = (10, 12, 14, 16, 20, 24, 28, 32, 40, 48, 56, 64, 80, 96, 128, 160, 200, 256, 384, 512, 1024)
+SHARES = {"half": 2, "tenth": 10, "hundredth": 100}  # tag fields, and the number of their values
+
+
+def vocabulary(size):
+    """Returns words, the most frequent first. Some share a stem."""
+    rng, words = random.Random(size), {}
+    while len(words) < size:
+        stem = "".join(rng.choice("bcdfgklmnprstvz") + rng.choice("aeiou") for _ in range(rng.randint(2, 3))) + rng.choice("dkmpt")
+        words[stem + rng.choice(["", "", "", "s", "ed", "ing"])] = None
+    return list(words)
+
+
+WORDS, LABELS, CATEGORIES = vocabulary(50_000), vocabulary(1000), vocabulary(50)
+ZIPF = {len(words): list(itertools.accumulate(1 / rank for rank in range(1, len(words) + 1))) for words in (WORDS, LABELS, CATEGORIES)}
+
+
+def zipf(rng, words, count=1, separator=" "):
+    return separator.join(rng.choices(words, cum_weights=ZIPF[len(words)], k=count))
+
+
+def product(rng, number):
+    return ("HSET", f"product:{number}", "title", zipf(rng, WORDS, rng.randint(3, 7)), "body", zipf(rng, WORDS, rng.randint(15, 45)),
+            "category", zipf(rng, CATEGORIES), "labels", zipf(rng, LABELS, rng.randint(1, 5), ","),
+            "price", round(rng.uniform(0, PRICE_MAX), 2), "created", 1_700_000_000 + 60 * number + rng.randrange(60))  # fmt: skip
+
+
+def prices(rng, share):
+    low = rng.uniform(0, PRICE_MAX * (1 - share))
+    return f"@price:[{low:.2f} {low + PRICE_MAX * share:.2f}]"
+
+
+def common_word(rng):
+    return rng.choice(WORDS[10:200])
+
+
+QUERIES = {
+    "tag": lambda rng: [f"@category:{{{rng.choice(CATEGORIES)}}}"],
+    "rare tag": lambda rng: [f"@labels:{{{rng.choice(LABELS[500:])}}}"],
+    "two tags": lambda rng: [f"@category:{{{zipf(rng, CATEGORIES)}}} @labels:{{{zipf(rng, LABELS)}}}"],
+    "range": lambda rng: [prices(rng, 0.01)],
+    "tag and range, sorted": lambda rng: [f"@category:{{{rng.choice(CATEGORIES)}}} {prices(rng, 0.1)}", "SORTBY", "created", "DESC"],
+    "word": lambda rng: [common_word(rng)],
+    "rare word": lambda rng: [rng.choice(WORDS[2000:20_000])],
+    "two words": lambda rng: [f"{common_word(rng)} {common_word(rng)}"],
+    "phrase": lambda rng: [f'"{common_word(rng)} {common_word(rng)}"'],
+    "prefix": lambda rng: [f"{rng.choice(WORDS)[:4]}*"],
+}
+
+
+def idle_cpu_seconds(server):
+    """Waits for the end of background work."""
+    before = -1
+    while (now := server.cpu_seconds()) - before > 0.002:
+        before = now
+        time.sleep(0.05)
+    return now
+
+
+@contextlib.contextmanager
+def loaded(programs, documents, schema):
+    """Yields servers, and for each its CPU time in µs, allocated bytes and resident bytes per document."""
+    with contextlib.ExitStack() as stack:
+        servers = [stack.enter_context(started(name, program, None if program.is_basalt else "search")) for name, program in programs.items()]
+        seconds = dict.fromkeys(servers, 0)
+        for server in servers if schema else []:
+            server.call("FT.CREATE", "products", "PREFIX", 1, "product:", "SCHEMA", *schema.split())
+        for turn, server in itertools.product(range(TURNS), servers):
+            before = server.cpu_seconds()
+            send(server, documents[len(documents) * turn // TURNS : len(documents) * (turn + 1) // TURNS])
+            seconds[server] += idle_cpu_seconds(server) - before
+        yield servers, [[total / len(documents) for total in (seconds[server] * 1e6, used_bytes(server), server.rss_bytes())] for server in servers]
+
+
+@contextlib.contextmanager
+def indexed(programs, documents, schema):
+    """Yields servers, and the rows about their indexes."""
+    with loaded(programs, documents, None) as (_, costs):
+        plain_cpu, *plain_sizes = zip(*costs)
+    with loaded(programs, documents, schema) as (servers, costs):
+        cpu, *sizes = zip(*costs)
+        rows = [row("HSET without an index, µs", plain_cpu), row("HSET, µs", cpu)]
+        for kind, after, before in zip(("allocated", "resident"), sizes, plain_sizes):
+            rows.append(row(f"index, {kind} B per document", [a - b for a, b in zip(after, before)]))
+        yield servers, rows
+
+
+def ask(server, queries):
+    """Returns the CPU time per query in µs, and the replies."""
+    commands = [("FT.SEARCH", "products", *query, *QUERY_OPTIONS) for query in queries]
+    with Client(server.port, TIMEOUT_SECONDS) as client:
+        before = server.cpu_seconds()
+        replies = [reply for at in range(0, len(commands), PIPELINE) for reply in client.pipeline(commands[at : at + PIPELINE])]
+        time.sleep(0.002)  # the clock of a running process lags
+        return (server.cpu_seconds() - before) / len(commands) * 1e6, replies
+
+
+def draw(make, seed, options):
+    rng = random.Random(seed)
+    return [make(rng) for _ in range(options.requests)]
+
+
+def query_row(title, makers, options):
+    """`makers` has the function that makes a query for each server."""
+    rounds = []
+    for seed in range(options.rounds):
+        queries = [draw(make, seed, options) for make in makers.values()]
+        costs, replies = zip(*map(ask, makers, queries))
+        for query, *answers in zip(queries[0], *replies):
+            if len(set(totals := [answer[0] for answer in answers])) != 1:
+                raise SystemExit(f"the totals for {query[0]} differ: {totals}")
+        rounds.append(costs)
+    return row(f"{title}, µs", [statistics.median(column) for column in zip(*rounds)])
+
+
+def own_cpu_seconds(client):
+    """Unlike Server.cpu_seconds, it is exact while the server runs."""
+    fields = info(client, "cpu")
+    return float(fields["used_cpu_sys"]) + float(fields["used_cpu_user"])
+
+
+def slow_query(share):
+    return ("FT.AGGREGATE", "products", f"@price:[0 {PRICE_MAX * share}]", "LOAD", 3, "category", "price", "body", "APPLY", "strlen(upper(@body))", "AS", "size",
+            "GROUPBY", 1, "@category", "REDUCE", "AVG", 1, "@price", "REDUCE", "MAX", 1, "@size", *QUERY_OPTIONS)  # fmt: skip
+
+
+def waits_ms(server, options):
+    """Returns the CPU time of a slow query, and the longest wait of a GET during one: the median of all queries, and the worst.
+    A wait is the CPU time between an INFO before the GET and one after it, so it is an upper bound."""
+    share, seconds, longest = 0.05, SLOW_QUERY_SECONDS, []
+    with Client(server.port) as client, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        client.call("SET", "plain", "value")
+        for _ in range(5):
+            share, before = min(1, share * SLOW_QUERY_SECONDS / seconds), own_cpu_seconds(client)
+            client.call(*slow_query(share))
+            seconds = own_cpu_seconds(client) - before
+        for _ in range(3 * options.rounds):
+            clocks, query = [own_cpu_seconds(client)], pool.submit(server.call, *slow_query(share))
+            while len(clocks) == 1 or not query.done():
+                client.call("GET", "plain")
+                clocks.append(own_cpu_seconds(client))
+            query.result()
+            longest.append(max(b - a for a, b in itertools.pairwise(clocks)))
+    return [1000 * figure for figure in (seconds, statistics.median(longest), max(longest))]
+
+
+def text_rows(programs, options):
+    rng = random.Random("documents")
+    with indexed(programs, [product(rng, number) for number in range(options.count)], SCHEMA) as (servers, rows):
+        yield from rows
+        for title, make in QUERIES.items():
+            yield query_row(title, dict.fromkeys(servers, make), options)
+        titles = ("slow query, ms", "longest wait of a GET, median, ms", "longest wait of a GET, worst, ms")
+        yield from map(row, titles, zip(*(waits_ms(server, options) for server in servers)))
+
+
+def knn(field, attribute, options):
+    return lambda rng: [f"@{field}:{{t{rng.randrange(SHARES[field])}}}=>[KNN 10 @embedding $v {attribute} AS distance]",
+                        "PARAMS", 2, "v", vector(rng, options.dimension), "SORTBY", "distance", "RETURN", 1, "distance"]  # fmt: skip
+
+
+def neighbors(server, field, attribute, options):
+    _, replies = ask(server, draw(knn(field, attribute, options), "recall", options))
+    return {(nth, key) for nth, reply in enumerate(replies) for key in reply[1::2]}
+
+
+def tune(server, field, exact, recall_min, options):
+    """Returns EF_RUNTIME and its recall."""
+    for breadth in BREADTHS:
+        if (recall := len(neighbors(server, field, f"EF_RUNTIME {breadth}", options) & exact) / len(exact)) >= recall_min:
+            return breadth, recall
+    raise SystemExit(f"{server.name} does not reach a recall of {recall_min:.3f}: raise --ef-construction")
+
+
+def knn_rows(programs, options):
+    rng = random.Random("documents")
+    documents = [("HSET", f"product:{number}", "embedding", vector(rng, options.dimension),
+                  *(word for field, values in SHARES.items() for word in (field, f"t{rng.randrange(values)}"))) for number in range(options.count)]  # fmt: skip
+    graph = f"TYPE FLOAT32 DIM {options.dimension} DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION {options.ef_construction}"
+    with indexed(programs, documents, f"{' TAG '.join(SHARES)} TAG embedding VECTOR HNSW 10 {graph}") as (servers, rows):
+        yield from rows
+        for field, values in SHARES.items():
+            title, exact = f"KNN among {1 / values:.0%}", neighbors(servers[0], field, "HYBRID_POLICY ADHOC_BF", options)
+            first = tune(servers[0], field, exact, RECALL_MIN, options)
+            breadths, recalls = zip(first, *(tune(server, field, exact, max(RECALL_MIN, first[1] - RECALL_TOLERANCE), options) for server in servers[1:]))
+            yield row(f"{title}, EF_RUNTIME", breadths, str)
+            yield row(f"{title}, recall", recalls, "{:.3f}".format)
+            yield query_row(title, {server: knn(field, f"EF_RUNTIME {breadth}", options) for server, breadth in zip(servers, breadths)}, options)
+
+
+PARTS = {"text": text_rows, "knn": knn_rows}
+
+
+def main():
+    parser = launch.argument_parser(__doc__)
+    parser.add_argument("--only", choices=PARTS, help="default: both; text includes tags and ranges")
+    parser.add_argument("--count", type=launch.count, default=200_000, help="of documents")
+    parser.add_argument("--requests", type=launch.count, default=200, help="of a round")
+    parser.add_argument("--rounds", type=launch.count, default=3)
+    parser.add_argument("--dimension", type=launch.count, default=128)
+    parser.add_argument("--ef-construction", type=launch.count, default=64)
+    options = parser.parse_args()
+    programs = programs_with_modules(options.server)
+    os.sched_setaffinity(0, os.sched_getaffinity(0) - {0} or {0})
+    for part in [options.only] if options.only else PARTS:
+        rows = []
+        for cells in PARTS[part](programs, options):
+            print(*cells, sep="  ", file=sys.stderr)
+            rows.append(cells)
+        report.publish_table(f"search_{part}", ["measurement", *programs, f"{list(programs)[-1]} / {list(programs)[0]}"], rows, programs, options)
+
+
+if __name__ == "__main__":
+    main()
