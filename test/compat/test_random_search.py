@@ -18,7 +18,7 @@ CREATE = ("FT.CREATE i SCHEMA title TEXT WEIGHT 2 body TEXT code TEXT NOSTEM tag
 PLAIN_WORDS = "red green black wolf fox salt milk".split()
 WORDS = PLAIN_WORDS + "run runs running jump jumped Jumping city cities Über".split()
 TAGS = ["red", "Ready", "blue", "dark blue", "x1"]
-SCORED_DIFFERENTLY = re.compile(r"[*~]|\{[^}]*\|")  # a pattern, an optional clause or a list of tags
+SCORED_DIFFERENTLY = re.compile(r"[*~]|weight|\{[^}]*\|")  # a pattern, an optional clause, a weight or a list of tags
 REDUCERS = ["COUNT 0", "SUM 1 @n", "AVG 1 @rank", "MIN 1 @n", "MAX 1 @n", "STDDEV 1 @n", "COUNT_DISTINCT 1 @tag", "TOLIST 1 @n",
             "FIRST_VALUE 4 @n BY @rank DESC", "QUANTILE 2 @rank 0.5"]
 
@@ -101,7 +101,7 @@ def test_random_queries_match_redis(server, live_reference, seed, long):
         for _ in range(500):
             command = generator.command(has_scores=turn == 0)  # Redis's statistics also count deleted documents
             ours, theirs = (hits(client(*command)) for client in clients)
-            if not is_same(ours, theirs):
+            if ours != theirs and not is_same(ours, theirs):
                 rows = [[row for row in a[1] if not any(is_same(row, other) for other in b[1])] for a, b in ((theirs, ours), (ours, theirs))]
                 found.append((len(command[2]), f"{command}\n    Redis : {theirs[0]} {rows[0][:2]}\n    Basalt: {ours[0]} {rows[1][:2]}"))
         changes = [generator.change() for _ in range(30)]

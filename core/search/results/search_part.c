@@ -36,6 +36,7 @@ struct search_part {
     struct buf pending;
     int64_t load_work; /* of a pending row, on average, in the last step that had any */
     int64_t reserved_work;
+    double score_min; /* a hit with a lower score is beyond the limit */
     /* Of the current hit: */
     struct search_hit hit;
     struct search_document document; /* a NULL entry until it is needed */
@@ -49,7 +50,7 @@ static bool is_late(const struct search_source *source) {
 
 struct search_part *search_part_new(const struct search_part_options *options, struct buf *why) {
     struct search_part *part = mem_alloc(sizeof *part);
-    *part = (struct search_part){.options = *options, .load_work = FIRST_LOAD_WORK};
+    *part = (struct search_part){.options = *options, .load_work = FIRST_LOAD_WORK, .score_min = -HUGE_VAL};
     part->rows = search_rows__new(options, why, &part->input);
     if (part->rows == NULL) {
         search_part_free(part);
@@ -280,6 +281,16 @@ static bool join_groups(struct search_rows *rows) {
     return rows->groups_left == 0;
 }
 
+/* After a SORT has kept a row. */
+static void raise_score_min(struct search_part *part) {
+    const struct search_rows *rows = part->rows;
+    const struct search_layout *layout = &rows->plan.stages[rows->sink].layout;
+    struct search_sort_key key = layout->keys[0];
+    if (rows->sink == 0 && rows->output.count == layout->rows_max && key.is_descending &&
+        part->sources[key.column].kind == SEARCH_SOURCE_SCORE)
+        part->score_min = rows->output.last->values[key.column].number;
+}
+
 ATTR_NOINLINE static bool add_hit(struct search_part *part, struct buf *why) {
     struct search_rows *rows = part->rows;
     struct search_row *kept;
@@ -295,6 +306,8 @@ ATTR_NOINLINE static bool add_hit(struct search_part *part, struct buf *why) {
     }
     if (!search_rows__push(rows, &part->scratch, why, &kept))
         return false;
+    if (kept != NULL)
+        raise_score_min(part);
     if (kept != NULL && part->has_late_columns)
         add_pending(part, kept);
     if (!join_groups(rows)) /* the document may change before the next step */
@@ -314,6 +327,8 @@ static enum search_progress add_hits(struct search_part *part, int64_t *work_lef
             return search_match_has_failed(part->match, why) ? SEARCH_FAILED : SEARCH_DONE;
         *work_left -= HIT_WORK;
         part->rows->total++;
+        if (part->hit.score < part->score_min)
+            continue;
         forget_document(part);
         if (!is_beyond_limit(part) && !add_hit(part, why))
             return SEARCH_FAILED;

@@ -1,9 +1,10 @@
 /* search_plan.h: a command as a pipeline of stages over rows.
  *
- * A row is an array of *columns*, each of which is written once. A *property* is a client's name for a column. Rows begin
- * as documents, with the key in column 0; a GROUP stage makes new ones, of its properties and then its reducers.
+ * A row is an array of *columns*, each of which is written once. A *property* is a client's name for a column. Rows
+ * begin as documents, with the key in column 0; a GROUP stage makes new ones, of its properties and then its reducers.
  *
- * SORT and GROUP are *blocking*: they need all their input. The last stage is a SORT. A plan is immutable. Thread: any. */
+ * SORT and GROUP are *blocking*: they need all their input. The last stage is a SORT. A plan is immutable. Thread:
+ * any. */
 #pragma once
 
 #include "core/search/results/search_reducer.h"

@@ -29,8 +29,8 @@ size_t search_reducer_state_bytes(const struct search_reducer *reducer);
 bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
                              const struct search_value *row, struct search_pool *pool);
 
-/* These need a pool that is sharing. Call each with the same arguments until it returns true. The first uses up `other`.
- * The second uses up `state`, and builds *result, which is initially absent, in the pool. */
+/* These need a pool that is sharing. Call each with the same arguments until it returns true. The first uses up
+ * `other`. The second uses up `state`, and builds *result, which is initially absent, in the pool. */
 bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,
                                struct search_pool *pool);
 bool search_reducer_finish_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,

@@ -1,8 +1,9 @@
 /* search_rows.c: runs the stages of a plan.
  *
- * Each shard runs them up to the first blocking stage, and so holds its own first rows, or its own groups with the states
- * of their reducers. The coordinator adds the trees of the others to one of them. Then, for each further blocking stage,
- * it empties the tree through the stages between into a new one. From the merge on, values are shared and not copied. */
+ * Each shard runs them up to the first blocking stage, and so holds its own first rows, or its own groups with the
+ * states of their reducers. The coordinator adds the trees of the others to one of them. Then, for each further
+ * blocking stage, it empties the tree through the stages between into a new one. From the merge on, values are shared
+ * and not copied. */
 #include "core/search/results/search_rows_internal.h"
 
 #include "core/base/mem.h"
@@ -11,6 +12,8 @@
 
 /* A row cannot pause between expressions, so together they get little more than one may take. */
 enum { ROW_WORK = 10, ROW_WORK_MAX = 2 * SEARCH_EXPR_BYTES_MAX };
+
+enum { RECENT_GROUPS = 1024, UNCACHED_GROUPS_MAX = 4, HASH_WORK = 20 };
 
 struct search_rows *search_rows__new(const struct search_part_options *options, struct buf *why,
                                      struct search_plan_input *input_out) {
@@ -69,6 +72,29 @@ static bool count_groups(struct search_rows *rows, const struct search_stage *st
     return true;
 }
 
+/* Most queries have few groups, which a cache finds faster than the tree. A collision costs only a search of the tree,
+ * so the hash needs no secret. */
+static struct search_row *open_group(struct search_rows *rows, const struct search_layout *layout,
+                                     const struct search_value *keys) {
+    struct search_pool *pool = &rows->pool;
+    if (rows->output.count <= UNCACHED_GROUPS_MAX || rows->output.count > RECENT_GROUPS)
+        return search_tree_add(&rows->output, layout, pool, keys, 1);
+    if (rows->recent_groups == NULL)
+        rows->recent_groups = arena_zalloc(&pool->arena, RECENT_GROUPS * sizeof(struct search_row *));
+    uint64_t hash = 0;
+    for (unsigned i = 0; i < layout->width; i++) {
+        hash = search_value_hash(keys[i], hash);
+        *pool->work_left -= HASH_WORK + (int64_t)(search_value_bytes(keys[i]) / 4);
+    }
+    struct search_row **recent = &rows->recent_groups[hash % RECENT_GROUPS];
+    bool is_same = *recent != NULL;
+    for (unsigned i = 0; is_same && i < layout->width; i++)
+        is_same = search_tree_compare(layout->keys[i], &keys[i], &(*recent)->values[i]) == 0;
+    if (!is_same)
+        *recent = search_tree_add(&rows->output, layout, pool, keys, 1);
+    return *recent;
+}
+
 void search_rows__join_group(struct search_rows *rows) {
     const struct search_stage *stage = &rows->plan.stages[rows->sink];
     struct search_value keys[SEARCH_GROUP_KEYS_MAX];
@@ -84,7 +110,7 @@ void search_rows__join_group(struct search_rows *rows) {
             keys[i] = value;
         }
     }
-    struct search_row *group = search_tree_add(&rows->output, &stage->layout, &rows->pool, keys, 1);
+    struct search_row *group = open_group(rows, &stage->layout, keys);
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
         if (!search_reducer_add_step(stage->reductions[i].reducer, state_of(group, stage, i), rows->values,
                                      &rows->pool))
@@ -190,6 +216,7 @@ static enum search_progress end_stage(struct search_rows *rows, struct buf *why)
     }
     rows->input = rows->output;
     rows->output = (struct search_tree){0};
+    rows->recent_groups = NULL;
     rows->skipped = 0;
     rows->first = ++rows->sink;
     while (plan->stages[rows->sink].expr != NULL)

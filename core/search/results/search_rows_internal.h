@@ -9,12 +9,15 @@ struct search_rows {
     struct search_limits limits;
     uint64_t total;
 
-    /* Rows pass from `input`, or from the matcher, through the stages from `first` on, into the blocking stage `sink`. */
+    /* Rows pass from `input`, or from the matcher, through the stages from `first` on, into the blocking stage
+     * `sink`. */
     struct search_tree input;
     unsigned first, sink;
     struct search_tree output;
     struct search_value *values; /* the row that is passing */
     uint64_t groups_left;        /* that it has yet to join; an array joins one for each item */
+
+    struct search_row **recent_groups; /* of the output, by hash; NULL until it has several */
 
     struct search_rows *others; /* a list through `next`; their pools hold values of this result */
     struct search_rows *next;

@@ -78,3 +78,28 @@ def test_reducers_are_exact(client, seed):
     *numbers, sample = client(*command)[1][1::2]
     assert list(map(float, numbers)) == pytest.approx([math.fsum(amounts), statistics.stdev(times), statistics.median_low(amounts)], rel=1e-11)
     assert len(set(sample)) == 20 and sample != client(*command)[1][-1]
+
+
+STEPS = ["LOAD *", "LOAD 2 @? __key", "LOAD 3 @? AS ?", "APPLY @? AS ?", "APPLY split(to_str(@?)) AS ?", "APPLY sqrt(@?) AS ?", "FILTER @?!=1",
+         "SORTBY 1 @?", "SORTBY 3 @? DESC @? MAX #", "LIMIT # #", "GROUPBY 0 % %", "GROUPBY 1 @? %", "GROUPBY 2 @? @? %", "ADDSCORES",
+         "WITHSCORES", "WITHSORTKEYS", "NOCONTENT"]
+REDUCERS = ["COUNT 0", "AVG 1 ?", "MAX 1 ?", "STDDEV 1 ?", "TOLIST 1 ?", "COUNT_DISTINCT 1 ?", "QUANTILE 2 ? 0.7", "FIRST_VALUE 1 ?",
+            "FIRST_VALUE 3 ? BY ?"]
+
+
+def test_any_pipeline_gives_the_same_reply_with_any_number_of_shards(new_server, seed, long):
+    generator = random.Random(seed)
+    choices = {"?": "abc", "#": "01259", "%": [f"REDUCE {reducer} AS ?" for reducer in REDUCERS]}
+
+    def expand(text):
+        return "".join(expand(generator.choice(choices[c])) if c in choices else c for c in text)
+
+    clients = [new_server(shards=shards, args={"search-timeout": 0}).client() for shards in (1, 4)]
+    documents = [expand(f"HSET {n} a #.# b x#,# c #").split() for n in range(40)]
+    for client in clients:
+        run(client, ["FT.CREATE i SCHEMA a NUMERIC b TAG SORTABLE c TEXT", *documents])
+    for _ in range(20000 if long else 500):
+        words = expand(" ".join(generator.choices(STEPS, k=generator.randint(1, 5)))).split()
+        if generator.random() < 0.2:
+            words.pop(generator.randrange(len(words)))
+        assert clients[0]("FT.AGGREGATE", "i", "*", *words) == clients[1]("FT.AGGREGATE", "i", "*", *words), words
