@@ -41,15 +41,15 @@ static void search_key(const struct client *c, unsigned role, const struct owned
 
 /* Scores need a round for statistics. */
 static void search_find(struct client *c, unsigned number) {
-    client_command(c, "FT.SEARCH ft w%u NOCONTENT TIMEOUT 0%s", number, client_pick(c, 2) ? " SORTBY t" : "");
+    client_command(c, "FT.SEARCH ft w%u TIMEOUT 0%s", number, client_pick(c, 2) ? " SORTBY t" : "");
 }
 
 static void search_disturb(struct client *c, enum search_op op, unsigned fresh) {
     unsigned role = client_pick(c, SEARCH_CLIENTS_MAX);
     char key[SEARCH_KEY_MAX];
     search_key(c, role, &((struct search_workload *)c->shared)->documents[role], key);
-    for (unsigned i = 0; op == OP_BORROW && i < HARNESS_KEYS; i++)
-        client_command(c, "COPY %s ftcopy%s REPLACE", key, c->harness->keys[i]);
+    for (unsigned i = 0; i < (op == OP_BORROW ? 4 : 1) * HARNESS_KEYS; i++)
+        client_command(c, "COPY %s ftcopy%s REPLACE", key, c->harness->keys[i % HARNESS_KEYS]);
     if (op == OP_ALTER)
         client_command(c, "FT.ALTER ft SCHEMA ADD f%u TAG", fresh % 16);
     if (op == OP_DROP)
@@ -76,10 +76,8 @@ static void search_change(struct client *c, enum search_op op) {
         client_command(c, "EXEC");
         return;
     case OP_SET_IN_SCRIPT:
-        client_command(c, "EVAL %s 1 %s w%u",
-                       "redis.call('HSET',KEYS[1],'t',ARGV[1])return{0,redis.call('FT.SEARCH','ft',ARGV[1],'"
-                       "NOCONTENT')}",
-                       key, fresh);
+        client_command(c, "EVAL %s%s 1 %s w%u", "redis.call('HSET',KEYS[1],'t','all,'..ARGV[1])",
+                       "return{0,redis.call('FT.SEARCH','ft',ARGV[1])}", key, fresh);
         return;
     case OP_RENAME:
         next->place = client_pick(c, HARNESS_KEYS);
@@ -104,10 +102,12 @@ static void search_request(struct client *c) {
 }
 
 static void search_expect(struct client *c, struct bytes reply, const struct owned_document *d) {
-    char key[SEARCH_KEY_MAX], wanted[2 * SEARCH_KEY_MAX] = "*1\r\n:0\r\n";
+    char key[SEARCH_KEY_MAX], text[SEARCH_KEY_MAX], wanted[4 * SEARCH_KEY_MAX] = "*1\r\n:0\r\n";
     search_key(c, c->role, d, key);
+    snprintf(text, sizeof text, "all,w%u", d->number);
     if (d->number != 0)
-        snprintf(wanted, sizeof wanted, "*2\r\n:1\r\n$%zu\r\n%s\r\n", strlen(key), key);
+        snprintf(wanted, sizeof wanted, "*3\r\n:1\r\n$%zu\r\n%s\r\n*2\r\n$1\r\nt\r\n$%zu\r\n%s\r\n",
+                 strlen(key), key, strlen(text), text);
     struct bytes all = client_replies(c);
     if (!bytes_equal(reply, bytes_cstr(wanted)))
         harness_fail(c->harness, "search: %.*s must be %s in %.*s", (int)reply.len, reply.ptr, wanted,
