@@ -7,13 +7,15 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
-/* Ends a slice even if the clock stands still, as it may in the simulator. */
-enum { SLICE_STEPS_MAX = 16 };
+/* The simulator's clock hardly moves during a slice, so there a slice ends after a random number of steps. */
+static bool is_preempted(void) {
+    return YIELD_RANDOM(0) % 2 != 0;
+}
 
 /* Runs at least one step. jobs->now_ns must be fresh, and stays so. Returns true if the job has ended. */
 static bool run_until(struct shard *shard, struct search_job *job, int64_t deadline_ns) {
     struct search_jobs *jobs = shard->search;
-    for (unsigned i = 0; i < SLICE_STEPS_MAX; i++) {
+    do {
         int64_t begun_ns = jobs->now_ns;
         enum search_job_result result = job->step(shard, job);
         jobs->now_ns = io_fresh_ns(shard->io);
@@ -21,9 +23,7 @@ static bool run_until(struct shard *shard, struct search_job *job, int64_t deadl
             job->spent_ns += jobs->now_ns - begun_ns;
         if (result == SEARCH_JOB_ENDED)
             return true;
-        if (jobs->now_ns >= deadline_ns)
-            break;
-    }
+    } while (jobs->now_ns < deadline_ns && !is_preempted());
     YIELD_POINT();
     return false;
 }
