@@ -66,8 +66,8 @@ def prices(rng, share):
     return f"@price:[{low:.2f} {low + PRICE_MAX * share:.2f}]"
 
 
-def common_word(rng):
-    return rng.choice(WORDS[10:200])
+def common_words(rng, count):
+    return " ".join(rng.sample(WORDS[10:200], count))
 
 
 QUERIES = {
@@ -76,10 +76,10 @@ QUERIES = {
     "two tags": lambda rng: [f"@category:{{{zipf(rng, CATEGORIES)}}} @labels:{{{zipf(rng, LABELS)}}}"],
     "range": lambda rng: [prices(rng, 0.01)],
     "tag and range, sorted": lambda rng: [f"@category:{{{rng.choice(CATEGORIES)}}} {prices(rng, 0.1)}", "SORTBY", "created", "DESC"],
-    "word": lambda rng: [common_word(rng)],
+    "word": lambda rng: [common_words(rng, 1)],
     "rare word": lambda rng: [rng.choice(WORDS[2000:20_000])],
-    "two words": lambda rng: [f"{common_word(rng)} {common_word(rng)}"],
-    "phrase": lambda rng: [f'"{common_word(rng)} {common_word(rng)}"'],
+    "two words": lambda rng: [common_words(rng, 2)],
+    "phrase": lambda rng: [f'"{common_words(rng, 2)}"'],
     "prefix": lambda rng: [f"{rng.choice(WORDS)[:4]}*"],
 }
 

@@ -42,8 +42,8 @@ size_t search_value_bytes(struct search_value value);
 /* False unless it is a number, or a string that holds one. */
 bool search_value_to_number(struct search_value value, double *number_out);
 
-/* False unless it is a string with a longitude and a latitude, separated by a comma or a space. They may lie outside the
- * grid. */
+/* False unless it is a string with a longitude and a latitude, separated by a comma or a space. They may lie outside
+ * the grid. */
 bool search_value_to_point(struct search_value value, struct geohash_point *point_out);
 
 /* A string, or a number as replies show it: an integer in full, any other with 12 digits. Empty for other kinds. */

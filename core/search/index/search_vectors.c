@@ -36,7 +36,7 @@ static void lose(struct search_vectors *vectors, void *block) {
 
 static void report_bytes(struct search_vectors *vectors) {
     size_t bytes = sizeof *vectors + vectors->block_bytes + vectors->space.graph.bytes + vectors->pages.cap +
-                   vectors->points.bucket_count * sizeof(void *);
+                   hashtable_bytes(&vectors->points);
     *vectors->total_bytes += bytes - vectors->reported_bytes;
     vectors->reported_bytes = bytes;
 }
