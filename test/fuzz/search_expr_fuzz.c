@@ -21,7 +21,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct arena arena = {0};
     struct buf why = {0};
     struct search_value value;
-    struct search_expr_context context = {row, &arena, &(int64_t){0}, &why};
+    struct search_expr_context context = {
+        .row = row, .arena = &arena, .work_left = &(int64_t){0}, .why = &why};
     const struct search_expr *expr =
         search_expr_parse(bytes_of(data, size), (struct search_columns){find_column, NULL}, &arena, &why);
     bool is_ok = expr != NULL && search_expr_evaluate(expr, &context, &value);
