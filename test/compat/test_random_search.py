@@ -1,11 +1,10 @@
 """Compares random documents, changes and queries with RediSearch. Needs the module; nothing is recorded.
 
 The generator avoids documented differences: stems as suffixes or in NOSTEM fields, phrases with a field or a repeated word, attributes
-next to another clause, and some scores.
+next to another clause, and the scores of patterns, optional clauses and nested unions.
 """
 
 import random
-import re
 import struct
 
 import pytest
@@ -18,7 +17,6 @@ CREATE = ("FT.CREATE i SCHEMA title TEXT WEIGHT 2 body TEXT code TEXT NOSTEM tag
 PLAIN_WORDS = "red green black wolf fox salt milk".split()
 WORDS = PLAIN_WORDS + "run runs running jump jumped Jumping city cities Über".split()
 TAGS = ["red", "Ready", "blue", "dark blue", "x1"]
-SCORED_DIFFERENTLY = re.compile(r"[*~]|weight|\{[^}]*\|")  # a pattern, an optional clause, a weight or a list of tags
 REDUCERS = ["COUNT 0", "SUM 1 @n", "AVG 1 @rank", "MIN 1 @n", "MAX 1 @n", "STDDEV 1 @n", "COUNT_DISTINCT 1 @tag", "TOLIST 1 @n",
             "FIRST_VALUE 4 @n BY @rank DESC", "QUANTILE 2 @rank 0.5"]
 
@@ -72,10 +70,12 @@ class Generator(random.Random):
         reducers = " ".join(f"REDUCE {reducer}" for reducer in self.some(REDUCERS, 4)).split()
         nearest = f"({query})=>[KNN {self.randint(1, 9)} @v $v AS distance]"
         vector = ["PARAMS", 2, "v", self.vector(), "DIALECT", 2]
+        scores = ["WITHSCORES"] * has_scores
         everything = ["NOCONTENT", "LIMIT", 0, 1000, "DIALECT", self.randint(1, 2)]
         return self.choice([
             ["FT.SEARCH", "i", query, *everything],
-            ["FT.SEARCH", "i", query, *everything, "WITHSCORES" if has_scores and not SCORED_DIFFERENTLY.search(query) else "VERBATIM"],
+            ["FT.SEARCH", "i", query, *everything, "VERBATIM", *scores * set("*~|").isdisjoint(query)],
+            ["FT.SEARCH", "i", "|".join(self.some(WORDS, 3)), *everything, *scores],
             ["FT.SEARCH", "i", f"{query}|ismissing(@tag)", "SORTBY", "rank", direction, *page, "DIALECT", 2],
             ["FT.SEARCH", "i", nearest, "SORTBY", self.choice(["rank", "distance"]), direction, *page, "RETURN", 2, "n", "distance", *vector],
             ["FT.SEARCH", "i", f"{query} @v:[VECTOR_RANGE 0.2 $v]", *everything, *vector],
