@@ -236,10 +236,11 @@ bool acl_may_read(const struct acl_user *user, const struct acl_call *call, stru
 
 /* A pattern that ends in a wildcard matches whatever follows a match. A backslash, or a bracket that is not closed,
  * could make that star a plain character. */
-static bool writes_prefix(const struct acl_selector *selector, struct bytes prefix) {
+static bool allows_prefix(const struct acl_selector *selector, struct bytes prefix,
+                          enum acl_permission permission) {
     for (size_t i = 0; i < selector->keys.count; i++) {
         struct bytes text = acl_pattern_text(&selector->keys.items[i]);
-        if ((selector->keys.items[i].tag & ACL_WRITE) && text.len != 0 && text.ptr[text.len - 1] == '*' &&
+        if ((selector->keys.items[i].tag & permission) && text.len != 0 && text.ptr[text.len - 1] == '*' &&
             !memchr(text.ptr, '\\', text.len) && !memchr(text.ptr, '[', text.len) &&
             (text.len == 1 || glob_match(text, prefix, GLOB_CASE)))
             return true;
@@ -247,12 +248,13 @@ static bool writes_prefix(const struct acl_selector *selector, struct bytes pref
     return selector->has_all_keys;
 }
 
-bool acl_may_write_prefix(const struct acl_user *user, const struct acl_call *given, struct bytes prefix) {
+bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *given, struct bytes prefix,
+                        bool is_write) {
     struct call call;
     bool is_allowed = user->is_unlimited;
     call_init(&call, given);
     for (size_t i = 0; i < user->selector_count && !is_allowed; i++)
-        is_allowed = writes_prefix(&user->selectors[i], prefix) &&
+        is_allowed = allows_prefix(&user->selectors[i], prefix, is_write ? ACL_WRITE : ACL_READ) &&
                      check_selector(&user->selectors[i], &call) == ACL_ALLOWED;
     command_keys_deinit(&call.keys);
     return is_allowed;

@@ -37,9 +37,9 @@ bool acl_may_read_all(const struct acl_user *user, const struct acl_call *call) 
 /* The same for reading one key that the arguments do not name. */
 bool acl_may_read(const struct acl_user *user, const struct acl_call *call, struct bytes key) ATTR_MUST_USE;
 
-/* True if one selector allows both this call and writing every key with this prefix. In doubt, false. */
-bool acl_may_write_prefix(const struct acl_user *user, const struct acl_call *call,
-                          struct bytes prefix) ATTR_MUST_USE;
+/* True if one selector allows both this call and reading, or writing, every key with this prefix. In doubt, false. */
+bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *call, struct bytes prefix,
+                        bool is_write) ATTR_MUST_USE;
 
 /* True if the user may subscribe to this channel or pattern. */
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) ATTR_MUST_USE;

@@ -163,17 +163,10 @@ struct acl_version acl_enforce_version(const struct shard *shard, const struct r
     return (struct acl_version){id, user ? keyhash_hash(acl_user_rules(user), shard->engine.hash_seed) : 0};
 }
 
-static bool acl_enforce_found_key(struct shard *shard, const struct acl_users *users, const struct exec *x,
-                                  struct bytes key,
-                                  bool (*allows)(const struct acl_user *user, const struct acl_call *call,
-                                                 struct bytes key)) {
+/* Logs the denial of a key that the arguments do not name. Returns false. */
+static bool acl_enforce_deny_key(struct shard *shard, const struct acl_user *user, const struct exec *x,
+                                 struct bytes key) {
     const struct request *r = shard->current;
-    if (r->user == 0)
-        return true;
-    const struct acl_user *user = acl_users_find_id(users, r->user);
-    struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
-    if (user != NULL && allows(user, &call, key))
-        return true;
     if (x->part != NULL && shard->index != r->to.coordinator) /* one entry for all parts */
         return false;
     acl_log_record(shard, r->to.conn,
@@ -188,12 +181,21 @@ static bool acl_enforce_found_key(struct shard *shard, const struct acl_users *u
 
 bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key) {
     struct shard *shard = ctx;
-    return acl_enforce_found_key(shard, shard->host.users, x, key, acl_may_read);
+    if (shard->current->user == 0)
+        return true;
+    const struct acl_user *user = acl_users_find_id(shard->host.users, shard->current->user);
+    struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
+    return (user != NULL && acl_may_read(user, &call, key)) || acl_enforce_deny_key(shard, user, x, key);
 }
 
-bool acl_enforce_may_write_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
-                                  struct bytes prefix) {
-    return acl_enforce_found_key(shard, users, x, prefix, acl_may_write_prefix);
+bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
+                                struct bytes prefix, bool is_write) {
+    if (shard->current->user == 0)
+        return true;
+    const struct acl_user *user = acl_users_find_id(users, shard->current->user);
+    struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
+    return (user != NULL && acl_may_use_prefix(user, &call, prefix, is_write)) ||
+           acl_enforce_deny_key(shard, user, x, prefix);
 }
 
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user) {

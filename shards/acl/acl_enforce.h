@@ -80,9 +80,9 @@ static inline bool acl_version_is_same(struct acl_version a, struct acl_version 
 /* engine_ops.may_read_key. Records a denial in ACL LOG. */
 bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key);
 
-/* The same for writing every key with a prefix, according to `users`. */
-bool acl_enforce_may_write_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
-                                  struct bytes prefix);
+/* The same for reading, or writing, every key with a prefix, according to `users`. */
+bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
+                                struct bytes prefix, bool is_write);
 
 /* conn_host.on_auth_failure: records a failed AUTH or HELLO in ACL LOG. */
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user);

@@ -34,7 +34,7 @@ uint64_t eviction_used_bytes(const struct shard *shard) {
            shard->sampled_bytes + hit_model_bytes(shard->engine.evict.model);
 }
 
-static bool eviction_has_limit(const struct shard *shard) {
+bool eviction_has_limit(const struct shard *shard) {
     return shard->engine.config->maxmemory != 0 &&
            !(shard->engine.is_replica && shard->engine.config->replica_ignore_maxmemory);
 }

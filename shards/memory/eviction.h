@@ -68,6 +68,9 @@ uint64_t eviction_total_bytes(struct shard *shard);
 
 /* The remaining functions may be called whether or not maxmemory is set. */
 
+/* True if maxmemory is set, and applies in the current role. */
+bool eviction_has_limit(const struct shard *shard);
+
 /* True if the total plus `bytes` is within maxmemory, or no limit applies. */
 bool eviction_fits(struct shard *shard, uint64_t bytes);
 

@@ -5,6 +5,7 @@
 #include "core/search/catalog/search_catalog.h"
 #include "core/search/schema/search_args.h"
 #include "shards/runtime/shard.h"
+#include "shards/search/search_indexing.h"
 #include "shards/search/search_run.h"
 
 #include <inttypes.h>
@@ -23,7 +24,7 @@ void cmd_ft_tagvals(struct exec *x) {
 
 /* Fills in what search_cursor_take looks for. Returns false after replying with an error. */
 static bool parse_cursor(struct exec *x, struct search_cursor *cursor_out) {
-    const struct shard *shard = x->host;
+    struct shard *shard = x->host;
     *cursor_out = (struct search_cursor){.user = acl_enforce_version(shard, shard->current)};
     int64_t id;
     if (!num_parse_int(x->argv[3], &id)) {
@@ -33,10 +34,12 @@ static bool parse_cursor(struct exec *x, struct search_cursor *cursor_out) {
     cursor_out->id = (uint64_t)id;
     struct buf why = {0};
     const struct search_handle *handle = search_catalog_find(x->engine, x->db, x->argv[2], &why);
-    if (handle != NULL)
+    if (handle != NULL) {
         cursor_out->index_id = search_catalog_id(handle);
-    else
+        search_indexing_report_use(shard, handle);
+    } else {
         resp_error(x->out, buf_bytes(&why));
+    }
     buf_deinit(&why);
     return handle != NULL;
 }

@@ -22,8 +22,10 @@
 enum {
     SHARE_DIVISOR = 4, /* a slice is extended by this fraction of the time that it has waited */
     EXTENSION_NS_MAX = 5 * TASK_SLICE_NS,
-    OVERDRAFT_DIVISOR = 32, /* of maxmemory, so that a server that was full can rebuild its indexes */
-    DROPS_MAX = 64,         /* per tick */
+    OVERDRAFT_DIVISOR = 32, /* a scan may exceed maxmemory by this fraction, which makes it evict */
+    LOADED_OVERDRAFT_DIVISOR =
+        4,          /* a full server is over the limit by what its last pipelines have indexed */
+    DROPS_MAX = 64, /* per tick */
 };
 
 struct search_indexing {
@@ -50,21 +52,24 @@ static bool may_be_lent(void *ctx, uint64_t hash) {
     return shard->locks.uses[LOCK_USE_ANY] != 0 && key_locks_is_locked(&shard->locks, hash);
 }
 
-static bool may_scan(void *ctx) {
+static bool may_scan(void *ctx, bool is_loaded) {
     struct shard *shard = ctx;
     uint64_t limit = shard->engine.config->maxmemory;
-    return eviction_fits(shard, 0) || eviction_total_bytes(shard) <= limit + limit / OVERDRAFT_DIVISOR;
+    uint64_t overdraft = limit / (is_loaded ? LOADED_OVERDRAFT_DIVISOR : OVERDRAFT_DIVISOR);
+    return !eviction_has_limit(shard) || eviction_total_bytes(shard) <= limit + overdraft;
 }
 
-/* While ACL SETUSER is under way, the shards' tables of users differ, so one table decides. */
-static bool may_delete(void *ctx, const struct exec *x, const struct search_schema *schema) {
-    const struct shard *shard = ctx;
-    const struct request *r = shard->current;
+/* A transaction has no fan-out to agree in, so one table of users decides. */
+static bool may_use_prefix(void *ctx, const struct exec *x, struct bytes prefix, bool is_write) {
+    struct shard *shard = ctx;
     const struct shard *judge = shard->stop != NULL ? shard->server->shards[0] : shard;
-    bool is_allowed = true;
-    for (unsigned i = 0; i < schema->prefix_count && is_allowed; i++)
-        is_allowed = acl_enforce_may_write_prefix(ctx, judge->host.users, x, schema->prefixes[i]);
-    return shard->stop == NULL && r->to.fanout != NULL ? fanout_agree(r->to.fanout, is_allowed) : is_allowed;
+    return acl_enforce_may_use_prefix(shard, judge->host.users, x, prefix, is_write);
+}
+
+static bool agree(void *ctx, bool proposal) {
+    const struct shard *shard = ctx;
+    struct fanout *fanout = shard->current->to.fanout;
+    return shard->stop == NULL && fanout != NULL ? fanout_agree(fanout, proposal) : proposal;
 }
 
 /* ---- indexing ---- */
@@ -98,12 +103,12 @@ void search_indexing_note_changed(struct shard *shard, int db, struct bytes key,
 void search_indexing__run(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
     dcheck(shard->undo == NULL);
-    struct heap *outer =
-        mem_use_heap(shard->engine.heap); /* a global transaction ends on its coordinator's */
+    /* A global transaction ends on its coordinator's heap. */
+    struct heap *outer = mem_use_heap(shard->engine.heap);
     search_catalog_read_changes(shard->engine.indexes.catalog);
-    mem_use_heap(outer);
     if (shard->engine.indexes.count != 0)
         eviction_enforce(shard); /* admission has not seen this growth */
+    mem_use_heap(outer);
     if (indexing->is_scheduled || !has_work(shard))
         return;
     indexing->is_scheduled = true;
@@ -112,6 +117,25 @@ void search_indexing__run(struct shard *shard) {
 }
 
 /* ---- TEMPORARY indexes ---- */
+
+struct use_report {
+    struct message message;
+    uint64_t index_id;
+};
+
+static void on_use_report(struct shard *shard, struct message *message) {
+    struct use_report *report = CONTAINER_OF(message, struct use_report, message);
+    search_catalog_note_used(&shard->engine, report->index_id);
+    mem_free(report);
+}
+
+void search_indexing_report_use(struct shard *shard, const struct search_handle *handle) {
+    if (shard->index == 0 || search_index_schema(search_catalog_index(handle))->idle_ms_max == 0)
+        return;
+    struct use_report *report = mem_alloc(sizeof *report);
+    *report = (struct use_report){{.run = on_use_report}, search_catalog_id(handle)};
+    shard_send(shard, 0, &report->message);
+}
 
 /* Discards the replies to earlier drops. Returns false if some are outstanding. */
 static bool collect_replies(struct conn *conn) {
@@ -175,7 +199,8 @@ void search_indexing_init(struct shard *shard) {
         .on_defined = observe,
         .may_be_lent = may_be_lent,
         .may_scan = may_scan,
-        .may_delete = may_delete,
+        .may_use_prefix = may_use_prefix,
+        .agree = agree,
         .count_cursors = search_cursor_count,
     };
     shard->engine.ops.search = &ops;

@@ -5,6 +5,8 @@
 
 #include "shards/runtime/shard.h"
 
+struct search_handle;
+
 void search_indexing_init(struct shard *shard);
 void search_indexing_deinit(struct shard *shard);
 
@@ -13,6 +15,9 @@ void search_indexing_tick(struct shard *shard);
 
 /* Likewise, at shutdown: runs the event loop until the drops of expired indexes are done. */
 void search_indexing_stop(struct shard *shard);
+
+/* Keeps a TEMPORARY index alive, for a command that runs on this shard only. */
+void search_indexing_report_use(struct shard *shard, const struct search_handle *handle);
 
 /* hooks.on_key_changed */
 void search_indexing_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);

@@ -10,6 +10,7 @@
 #include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_catalog.h"
 #include "shards/durability/commit.h"
+#include "shards/memory/eviction.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
 #include "shards/search/search_shared.h"
@@ -37,7 +38,8 @@ bool search_check_time(const struct shard *shard, const struct search_input *inp
 bool search_check_memory(const struct shard *shard, size_t *counted, size_t bytes, struct buf *why) {
     if (search_shared_count(shard, counted, bytes))
         return true;
-    BUF_PUT_LIT(why, "SEARCH_OOM Running queries use too much memory; see search-max-query-memory");
+    BUF_PUT_LIT(why,
+                "SEARCH_OOM Running queries use too much memory; see search-max-query-memory and maxmemory");
     return false;
 }
 
@@ -134,6 +136,10 @@ static enum search_job_result match(struct shard *shard, struct search_owner *ow
     return end_with(owner, SEARCH_OUTCOME_ROWS);
 }
 
+static bool is_freeing_memory(const struct shard *shard) {
+    return engine_has_garbage(&shard->engine) || eviction_is_possible(shard);
+}
+
 static enum search_job_result step(struct shard *shard, struct search_job *job) {
     struct search_owner *owner = CONTAINER_OF(job, struct search_owner, job);
     const struct search_input *input = owner->input;
@@ -149,8 +155,8 @@ static enum search_job_result step(struct shard *shard, struct search_job *job) 
         return match(shard, owner);
     if (state == SEARCH_CATALOG_REPLACED || state == SEARCH_CATALOG_DROPPED)
         return end_with(owner, SEARCH_OUTCOME_STALE);
-    if (state == SEARCH_CATALOG_BEHIND ||
-        (state == SEARCH_CATALOG_SCANNING && age_ns(shard, input) < input->wait_ns))
+    bool will_advance = state == SEARCH_CATALOG_SCANNING || (!input->is_nested && is_freeing_memory(shard));
+    if (state == SEARCH_CATALOG_BEHIND || (will_advance && age_ns(shard, input) < input->wait_ns))
         return SEARCH_JOB_INDEXED;
     buf_printf(&owner->why, "%s (%d%% done)",
                state == SEARCH_CATALOG_SCANNING ? "LOADING The existing keys are being indexed"

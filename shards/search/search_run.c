@@ -253,6 +253,7 @@ static bool reply_start(struct shard *shard, struct search_run *run) {
 static void reply_end(const struct shard *shard, struct search_run *run) {
     struct resp_out out = run_out(run);
     if (run->why.len == 0 && run_has_cursor(run)) {
+        (void)search_shared_count(shard, &run->counted_bytes, 0); /* the rows will count as a cursor */
         bool is_open =
             search_rows_has_more(run->result.rows) && search_cursor_put(shard, &run->result, &run->why);
         resp_int(&out, is_open ? (int64_t)run->result.id : 0);

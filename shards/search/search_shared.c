@@ -1,4 +1,4 @@
-/* search_shared.c: an array of cursors under a mutex, and two counters.
+/* search_shared.c: an array of cursors under a mutex, and counters of memory.
  *
  * A pool of connections may read a cursor on any shard. The reader takes it out of the array, writes its reply in
  * slices, and puts it back.
@@ -8,12 +8,17 @@
 #include "shards/search/search_shared.h"
 
 #include "core/base/time_units.h"
+#include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 
 #include <inttypes.h>
 
 /* Jobs are counted in whole units, so that most never write the shared line. */
 enum { COUNTED_UNIT_BYTES = 256 * 1024 };
+
+/* Queries and cursors may have this fraction of maxmemory at the cost of keys. Beyond it they need free memory: a result
+ * is a copy, and could otherwise evict all that it has read. */
+enum { MAXMEMORY_DIVISOR = 16 };
 
 /* JavaScript and Lua hold integers of this size exactly. */
 enum { CURSOR_ID_BITS = 53 };
@@ -44,8 +49,21 @@ void search_shared_deinit(struct search_shared *shared) {
 
 /* ---- memory ---- */
 
-size_t search_shared_bytes(const struct search_shared *shared) {
+static size_t used_bytes(const struct search_shared *shared) {
     return atomic_load(&shared->query_bytes) + atomic_load(&shared->cursor_bytes);
+}
+
+size_t search_shared_sample(struct search_shared *shared) {
+    size_t bytes = used_bytes(shared);
+    atomic_store(&shared->sampled_bytes, bytes);
+    return bytes;
+}
+
+static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
+    const struct server *server = shard->server;
+    uint64_t limit = shard->engine.config->maxmemory, bytes = used_bytes(server->search) + added_bytes;
+    return !eviction_has_limit(shard) || bytes <= limit / MAXMEMORY_DIVISOR + COUNTED_UNIT_BYTES ||
+           atomic_load(&server->used_bytes) + bytes <= limit + atomic_load(&server->search->sampled_bytes);
 }
 
 static bool is_within_limit(const struct shard *shard, size_t total_bytes) {
@@ -59,7 +77,8 @@ bool search_shared_count(const struct shard *shard, size_t *counted, size_t byte
     if (after < before)
         atomic_fetch_sub(total, before - after);
     return after <= before ||
-           is_within_limit(shard, atomic_fetch_add(total, after - before) + after - before);
+           (is_within_limit(shard, atomic_fetch_add(total, after - before) + after - before) &&
+            fits_maxmemory(shard, 0));
 }
 
 /* ---- cursors ---- */
@@ -88,8 +107,10 @@ static bool has_room(const struct shard *shard, const struct search_cursor *curs
                    limit);
     else if (cursor_count(shared) >= SEARCH_CURSORS_MAX)
         buf_printf(why, "SEARCH_LIMIT_OVER The server has %d open cursors", SEARCH_CURSORS_MAX);
-    else if (!is_within_limit(shard, atomic_load(&shared->cursor_bytes) + cursor->bytes))
-        BUF_PUT_LIT(why, "SEARCH_OOM Open cursors use too much memory; see search-max-query-memory");
+    else if (!is_within_limit(shard, atomic_load(&shared->cursor_bytes) + cursor->bytes) ||
+             !fits_maxmemory(shard, cursor->bytes))
+        BUF_PUT_LIT(why,
+                    "SEARCH_OOM Open cursors use too much memory; see search-max-query-memory and maxmemory");
     else
         return true;
     return false;

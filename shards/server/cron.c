@@ -126,7 +126,7 @@ static void cron_sample_memory(struct shard *shard) {
     struct replication_info replication = replication_info(server);
     shard->sampled_bytes += (uint64_t)(replication.backlog_bytes - replication.lagging_bytes) +
                             atomic_load(&server->scripts->bytes) + atomic_load(&server->functions->bytes) +
-                            search_shared_bytes(server->search);
+                            search_shared_sample(server->search);
 }
 
 static void cron_sample_server(struct shard *shard) {

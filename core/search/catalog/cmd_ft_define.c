@@ -3,9 +3,10 @@
  *   I1  Whether a command succeeds depends only on what all shards have in common.
  *   I2  A command from an AOF or the primary never fails, because that would stop the data too. An index that it cannot
  *       reproduce is dropped and reported, and later commands on that index do nothing.
+ *   I3  A client changes an index or its aliases only if it may read all keys with its prefixes; to delete documents, it
+ *       needs write access. Otherwise a FILTER and the counts of FT.INFO would reveal any value.
  *
  * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
-#include "core/exec/key_links.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
@@ -32,15 +33,25 @@ static bool skip_if_replayed(struct exec *x, struct search_definition *definitio
     return false;
 }
 
-static bool check_has_all_keys(struct exec *x, struct buf *why) {
-    return exec_is_replay(x) || key_links_try(x, BYTES_NONE, false) == EXEC_REACH_HERE ||
-           search_fail_unsupported(why, "search in a cluster with several primaries");
+static bool may_use(const struct exec *x, const struct search_schema *schema, bool is_write) {
+    const struct engine_ops *ops = &x->engine->ops;
+    if (exec_is_replay(x) || ops->search == NULL)
+        return true;
+    for (unsigned i = 0; i < schema->prefix_count; i++)
+        if (!ops->search->may_use_prefix(ops->ctx, x, schema->prefixes[i], is_write))
+            return false;
+    return true;
 }
 
-static bool check_may_delete(struct exec *x, const struct search_schema *schema, struct buf *why) {
+static bool may_change(const struct exec *x, const struct search_definition *definition) {
+    return may_use(x, definition->handle->schema, false);
+}
+
+/* I1 and I3. At most once per command. */
+static bool check_access(const struct exec *x, bool is_allowed_here, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
-    return exec_is_replay(x) || ops->search == NULL || ops->search->may_delete(ops->ctx, x, schema) ||
-           search_fail(why, "NOPERM No permissions to delete every key with the prefixes of this index");
+    return exec_is_replay(x) || ops->search == NULL || ops->search->agree(ops->ctx, is_allowed_here) ||
+           search_fail(why, "NOPERM No permissions to access every key with the prefixes of this index");
 }
 
 static struct search_definition *resolve(const struct exec *x, struct bytes name, struct buf *why) {
@@ -67,7 +78,8 @@ static bool create(struct exec *x, struct buf *why) {
     struct search_schema *schema = search_schema_new(x->argv + 1, x->argc - 1, why);
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
-    if (!check_has_all_keys(x, why) || (schema->idle_ms_max != 0 && !check_may_delete(x, schema, why))) {
+    bool is_allowed = may_use(x, schema, false) && (schema->idle_ms_max == 0 || may_use(x, schema, true));
+    if (!check_access(x, is_allowed, why) || !search_definitions_check_node(x, why)) {
         search_schema_free(schema);
         return false;
     }
@@ -92,7 +104,7 @@ static bool has_field(const struct search_schema *schema, struct search_args fie
 static bool alter(struct exec *x, struct buf *why) {
     struct search_args args = {x->argv + 2, x->argc - 2, why};
     struct search_definition *definition = resolve(x, x->argv[1], why);
-    if (definition == NULL)
+    if (definition == NULL || !check_access(x, may_change(x, definition), why))
         return false;
     (void)search_args_accept(&args, "skipinitialscan");
     if (!search_args_accept(&args, "schema"))
@@ -152,7 +164,8 @@ static bool drop(struct exec *x, struct buf *why) {
         deletes = true;
     else if (option.len != 0)
         return search_fail(why, "SEARCH_ARG_UNRECOGNIZED Unknown argument");
-    if (deletes && (!check_has_all_keys(x, why) || !check_may_delete(x, schema, why)))
+    if (!check_access(x, may_use(x, schema, deletes), why) ||
+        (deletes && !search_definitions_check_node(x, why)))
         return false;
     search_definitions_drop(x, definition, deletes);
     return true;
@@ -174,6 +187,8 @@ static bool delete_alias(struct exec *x, struct buf *why) {
     struct search_alias *alias = search_definitions_find_alias(x->engine, x->argv[1]);
     if (alias == NULL)
         return search_fail(why, "Alias does not exist");
+    if (!check_access(x, may_change(x, alias->definition), why))
+        return false;
     search_definitions_remove_alias(alias);
     effect_put_global(x, 2, (struct bytes[]){BYTES_LIT("FT.ALIASDEL"), x->argv[1]});
     return true;
@@ -203,6 +218,9 @@ static bool put_alias(struct exec *x, struct buf *why) {
     if (definition == NULL)
         return search_fail(why, "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)");
     if (!exec_is_replay(x) && !check_alias(x, x->argv[1], why))
+        return false;
+    const struct search_alias *old = search_definitions_find_alias(x->engine, x->argv[1]);
+    if (!check_access(x, may_change(x, definition) && (old == NULL || may_change(x, old->definition)), why))
         return false;
     search_definitions_put_alias(definition, x->argv[1]);
     effect_put_global(x, x->argc, x->argv);

@@ -3,7 +3,6 @@
  * FT.INFO runs with all shards stopped (TRAIT_FINDS_KEYS), and adds up their figures. Some clients read the reply by
  * position, so its first fields are those of RediSearch 2.2, in their order. What Basalt lacks has size 0. */
 #include "core/base/mem.h"
-#include "core/exec/key_links.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
@@ -40,7 +39,7 @@ static void add_shard(struct totals *t, struct search_handle *handle) {
     t->is_loaded |= handle->is_loaded;
     t->lacks_memory |= search_catalog_catch_up(handle, &work_left) == SEARCH_CATALOG_NO_MEMORY;
     struct search_index_info info = search_index_info(handle->index);
-    t->sum.documents += info.documents;
+    t->sum.documents += search_catalog__count_documents(handle);
     t->sum.terms += info.terms;
     t->sum.postings += info.postings;
     t->sum.failures += info.failures;
@@ -74,8 +73,7 @@ static bool add_shards(struct exec *x, struct totals *t, struct buf *why) {
     if (t->is_loaded && t->progress < 1 && !t->lacks_memory)
         return search_fail(why, "LOADING The existing keys are being indexed (%d%% done)",
                            (int)(100 * t->progress));
-    return key_links_try(x, BYTES_NONE, false) == EXEC_REACH_HERE ||
-           search_fail_unsupported(why, "search in a cluster with several primaries");
+    return search_definitions_check_node(x, why);
 }
 
 /* A map that counts its pairs. */

@@ -261,7 +261,8 @@ static bool scan_step(struct search_handle *handle, int64_t *work_left) {
     struct scan scan = {handle->index, engine, 0};
     bool has_memory;
     do {
-        has_memory = engine->ops.search == NULL || engine->ops.search->may_scan(engine->ops.ctx);
+        has_memory =
+            engine->ops.search == NULL || engine->ops.search->may_scan(engine->ops.ctx, handle->is_loaded);
         if (has_memory)
             set_position(handle, scan_from(&scan, handle->position));
         account(handle);
@@ -272,6 +273,11 @@ static bool scan_step(struct search_handle *handle, int64_t *work_left) {
 
 void search_catalog__skip_scan(struct search_handle *handle) {
     set_position(handle, KEYSPACE_POSITION_END);
+}
+
+uint64_t search_catalog__count_documents(const struct search_handle *handle) {
+    uint64_t count = search_index_info(handle->index).documents;
+    return is_scanning(handle) && count < handle->former_documents ? handle->former_documents : count;
 }
 
 double search_catalog_progress(const struct search_handle *handle) {

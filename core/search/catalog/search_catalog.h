@@ -27,6 +27,9 @@ struct search_index *search_catalog_index(const struct search_handle *handle);
 uint64_t search_catalog_id(const struct search_handle *handle);
 bool search_catalog_has_id(const struct engine *engine, uint64_t id);
 
+/* Restarts the idle time of the index with this ID, if it exists. */
+void search_catalog_note_used(struct engine *engine, uint64_t id);
+
 enum search_catalog_state {
     SEARCH_CATALOG_CURRENT,   /* the index agrees with the keys at the engine's time */
     SEARCH_CATALOG_BEHIND,    /* the work was spent on keys that have changed or expired */
@@ -58,10 +61,12 @@ struct search_catalog_ops {
     void (*on_defined)(void *ctx);
     /* True if a key that is not in its table may be lent. */
     bool (*may_be_lent)(void *ctx, uint64_t hash);
-    /* True if maxmemory lets a scan continue. */
-    bool (*may_scan)(void *ctx);
-    /* True if the client may delete every key with the schema's prefixes. All shards must give the same answer. */
-    bool (*may_delete)(void *ctx, const struct exec *x, const struct search_schema *schema);
+    /* True if maxmemory lets a scan continue. `is_loaded`: its index is from a file or a full sync. */
+    bool (*may_scan)(void *ctx, bool is_loaded);
+    /* True if the client may read, or write, every key with the prefix. Shards may differ while the user is changed. */
+    bool (*may_use_prefix)(void *ctx, const struct exec *x, struct bytes prefix, bool is_write);
+    /* Returns on all shards the `proposal` of one of them. At most once per command. */
+    bool (*agree)(void *ctx, bool proposal);
     struct search_cursor_counts (*count_cursors)(void *ctx, uint64_t id);
 };
 

@@ -14,6 +14,7 @@ struct search_handle {
     size_t references;               /* of its definition, of queries and of changed keys */
     uint64_t position;               /* of the scan; KEYSPACE_POSITION_END after it */
     bool is_loaded;                  /* from a file or a full sync */
+    uint64_t former_documents;       /* of the index that FT.ALTER has replaced with it */
     size_t bytes;                    /* its part of engine_indexes.bytes */
     struct link link;                /* in at most one of the catalog's lists of handles */
     struct search_prefix {
@@ -48,6 +49,9 @@ void search_catalog__retire(struct search_handle *handle, enum search_catalog_st
 
 /* Leaves the existing keys out. */
 void search_catalog__skip_scan(struct search_handle *handle);
+
+/* For FT.INFO. The scan after FT.ALTER does not lower it. */
+uint64_t search_catalog__count_documents(const struct search_handle *handle);
 
 /* Deletes the keys that the index would hold after catching up, with effects and events, and retires the handle. */
 void search_catalog__delete_documents(struct exec *x, struct search_handle *handle);

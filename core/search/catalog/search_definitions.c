@@ -8,6 +8,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/exec/key_links.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/schema/search_args.h"
 
@@ -59,6 +60,11 @@ bool search_definitions_check_db(int db, struct buf *why) {
     return db == 0 || search_fail_unsupported(why, "search in a database other than 0");
 }
 
+bool search_definitions_check_node(struct exec *x, struct buf *why) {
+    return exec_is_replay(x) || key_links_try(x, BYTES_NONE, false) == EXEC_REACH_HERE ||
+           search_fail_unsupported(why, "search in a cluster with several primaries");
+}
+
 struct search_handle *search_catalog_find(struct engine *engine, int db, struct bytes name, struct buf *why) {
     struct search_definition *definition = search_definitions_resolve(engine, name);
     if (definition == NULL) { /* Redis 8.8's text, and the words of earlier versions that clients look for */
@@ -71,6 +77,13 @@ struct search_handle *search_catalog_find(struct engine *engine, int db, struct 
 
 bool search_catalog_has_id(const struct engine *engine, uint64_t id) {
     return engine->indexes.count != 0 && hashtable_find(&engine->indexes.catalog->by_id, id) != NULL;
+}
+
+void search_catalog_note_used(struct engine *engine, uint64_t id) {
+    struct hashtable_node *node =
+        engine->indexes.count != 0 ? hashtable_find(&engine->indexes.catalog->by_id, id) : NULL;
+    if (node != NULL)
+        CONTAINER_OF(node, struct search_definition, id_node)->use_count++;
 }
 
 /* ---- aliases ---- */
@@ -153,17 +166,26 @@ static void free_catalog(struct search_catalog *catalog) {
 
 /* ---- adding and replacing ---- */
 
-void search_definitions_alter(struct search_definition *definition, struct search_schema *schema) {
+static void replace_handle(struct search_definition *definition, struct search_schema *schema) {
     struct search_handle *old = definition->handle;
     old->catalog->version++;
     definition->handle = search_catalog__open(old->catalog, schema, old->id);
     search_catalog__retire(old, SEARCH_CATALOG_REPLACED);
 }
 
+void search_definitions_alter(struct search_definition *definition, struct search_schema *schema) {
+    search_catalog_read_changes(definition->handle->catalog);
+    uint64_t documents = search_catalog__count_documents(definition->handle);
+    bool is_loading = definition->handle->is_loaded && search_catalog_progress(definition->handle) < 1;
+    replace_handle(definition, schema);
+    definition->handle->former_documents = documents;
+    definition->handle->is_loaded |= is_loading;
+}
+
 static void on_db_replaced(struct search_catalog *catalog) {
     for (struct search_definition *d = NULL; (d = search_definitions_next(catalog->engine, d)) != NULL;)
         if (d->handle->position != 0)
-            search_definitions_alter(d, search_schema_copy(d->handle->schema));
+            replace_handle(d, search_schema_copy(d->handle->schema));
 }
 
 static struct search_catalog *get_catalog(struct engine *engine) {

@@ -61,3 +61,6 @@ bool search_definitions_age(struct search_definition *definition, int64_t elapse
 
 /* Fails with false unless `db` is the one that indexes cover. */
 bool search_definitions_check_db(int db, struct buf *why);
+
+/* Fails with false if other nodes of a cluster have keys, unless the command is replayed. */
+bool search_definitions_check_node(struct exec *x, struct buf *why);

@@ -100,6 +100,35 @@ def test_deleting_documents_needs_write_access_to_the_prefixes(new_server, shard
     assert (user.do("FT.DROPINDEX idx DD"), admin.do("KEYS *")) == ("OK", [b"doc:bad"])
 
 
+@pytest.mark.parametrize("shards", [1, 3])
+def test_changing_a_definition_needs_read_access_to_the_prefixes(new_server, shards):
+    client = new_server(shards=shards).client()
+    run(client, CREATE, "FT.ALIASADD alias idx", "ACL SETUSER u on nopass +@all %R~own:* %W~doc:*", "AUTH u x",
+        "FT.CREATE own PREFIX 1 own: SCHEMA t TAG", "FT.ALTER own SCHEMA ADD x TAG", "FT.ALIASADD a own", "FT.ALIASUPDATE a own")
+    for command in ("FT.CREATE guess PREFIX 2 own: doc: FILTER @n>5 SCHEMA n NUMERIC", "FT.CREATE t TEMPORARY 9 PREFIX 1 doc: SCHEMA t TAG",
+                    "FT.CREATE all SCHEMA t TAG", "FT.ALTER alias SCHEMA ADD x TAG", "FT.ALIASADD b idx", "FT.ALIASUPDATE a idx",
+                    "FT.ALIASUPDATE alias own", "FT.ALIASDEL alias", "FT.DROPINDEX idx"):
+        replies = client.pipeline(command, ("EVAL", "return redis.pcall(unpack(ARGV))", 0, *command.split()))
+        assert [reply[:6] for reply in replies] == ["NOPERM"] * 2, command
+    run(client, "FT.ALIASDEL a", "FT.DROPINDEX own")
+
+
+def test_alter_keeps_the_count_of_documents(client):
+    run(client, CREATE)
+    add_documents(client, 2000)
+    replies = run(client, "MULTI", "DEL doc:0", "FT.ALTER idx SCHEMA ADD x TAG", "FT.ALTER idx SCHEMA ADD y TAG", "FT.INFO idx", "EXEC")[-1]
+    assert as_dict(replies[-1])["num_docs"] == 1999
+
+
+def test_reading_a_cursor_on_any_shard_is_a_use_of_a_temporary_index(new_server):
+    """Shard 0 expires an index whose count of uses stands still."""
+    server, ports = start_with_shard_ports(new_server)
+    add_documents(server.client(), 30)
+    cursor = run(ports[1], "FT.CREATE idx TEMPORARY 9000 SCHEMA t TAG", "FT.AGGREGATE idx * WITHCURSOR COUNT 1")[1][1]
+    run(ports[1], *[f"FT.CURSOR READ idx {cursor}"] * 20, "FT.SEARCH idx *")
+    assert index_info(ports[0])["number_of_uses"] > 20
+
+
 def test_flushes_drop_the_indexes_of_their_database(client):
     for flush in "FLUSHALL", "FLUSHDB ASYNC":
         assert run(client, CREATE, "FT.ALIASADD alias idx", "SELECT 1", "FLUSHDB", "SELECT 0", "FT._LIST", flush, "FT._LIST")[-3::2] == [["idx"], []]
@@ -210,6 +239,32 @@ def test_eviction_frees_index_memory(new_server):
     wait_until(lambda: int(info(client, "used_memory")) <= limit)
     figures, keys = run(client, "MULTI", "FT.INFO idx", "DBSIZE", "EXEC")[-1]
     assert 900 < as_dict(figures)["num_docs"] == keys < 1500
+
+
+def test_results_evict_few_keys(new_server):
+    client = new_server(shards=2, args={"maxmemory-policy": "allkeys-lru", "search-timeout": 0}).client()
+    run(client, CREATE, *(("HSET", f"doc:{i}", "n", i, "data", "x" * 20000) for i in range(500)))
+    used, load = int(info(client, "used_memory")), "FT.AGGREGATE idx '@n:[0 {}]' LOAD * WITHCURSOR COUNT 1"
+    run(client, f"CONFIG SET maxmemory {used + 500_000}")
+    first, *_, last, large = client.pipeline(*[load.format(5)] * 100, load.format(500))
+    assert first[1] != 0 and last[:10] == large[:10] == "SEARCH_OOM" and client("DBSIZE") > 300
+    run(client, f"CONFIG SET maxmemory {used * 3}", load.format(500))
+
+
+def test_a_full_server_rebuilds_its_index(new_server):
+    """Writes are admitted before they are indexed, so the last ones take it over the limit."""
+    client = new_server(shards=2, args=DEBUG | {"search-timeout": 0}).client()
+    run(client, CREATE)
+    add_texts(client, range(1500))
+    limit = int(info(client, "used_memory")) * 9 // 10
+    assert run(client, f"CONFIG SET maxmemory {limit}", "SAVE", "DEBUG RELOAD NOSAVE", "FT.SEARCH idx * LIMIT 0 0")[-1] == [1500]
+
+
+def test_a_query_waits_while_eviction_makes_room_for_the_scan(new_server):
+    client = new_server(shards=2, args={"maxmemory-policy": "allkeys-lru", "search-timeout": 0}).client()
+    empty = int(info(client, "used_memory"))
+    run(client, "EVAL \"for i = 1, 5000 do redis.call('hset', 'doc:' .. i, 'data', string.rep('x', 1000)) end\" 0")
+    run(client, "MULTI", CREATE, f"CONFIG SET maxmemory {empty + 1_000_000}", "EXEC", "FT.SEARCH idx * LIMIT 0 0")
 
 
 def test_the_scan_waits_for_memory(new_server):
