@@ -25,24 +25,30 @@ static inline void search_needle_append(struct search_needle *needle, uint32_t t
         memset(&needle->code[needle->len++], *at, SEARCH_NEEDLE_LANES);
 }
 
+/* Counts the lanes of `ones` at whose position after `at` the needle begins. Most needles have one or two bytes. */
+static inline uint32_t search_needle__count_at(const struct search_needle *needle, const char *at,
+                                               search_lanes ones) {
+    size_t last = needle->len - 1;
+    ones &= (search_lanes)(*(const search_lanes *)(at - 1) >= 0); /* after a whole varint */
+    ones &= (search_lanes)(*(const search_lanes *)at == needle->code[0]);
+    ones &= (search_lanes)(*(const search_lanes *)(at + last) == needle->code[last]);
+    for (size_t i = 1; UNLIKELY(i < last); i++)
+        ones &= (search_lanes)(*(const search_lanes *)(at + i) == needle->code[i]);
+    uint64_t halves[2];
+    memcpy(halves, &ones, sizeof halves);
+    return (uint32_t)((halves[0] + halves[1]) * UINT64_C(0x0101010101010101) >> 56);
+}
+
 /* The needle must not be empty. */
 static inline uint32_t search_needle_count(const struct search_needle *needle, struct bytes slot) {
     const search_lanes from_end = {15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1, 0};
+    const search_lanes ones = (search_lanes){0} + 1;
+    ptrdiff_t end = (ptrdiff_t)slot.len - (ptrdiff_t)needle->len + 1;
     uint32_t count = 0;
-    for (ptrdiff_t end = (ptrdiff_t)slot.len - (ptrdiff_t)needle->len + 1; end > 0;
-         end -= SEARCH_NEEDLE_LANES) {
-        const char *at = slot.ptr + end - SEARCH_NEEDLE_LANES;
-        search_lanes found =
-            (search_lanes)(*(const search_lanes *)(at - 1) >= 0) & 1; /* after a whole varint */
-        int8_t inside = (int8_t)(end < SEARCH_NEEDLE_LANES ? end : SEARCH_NEEDLE_LANES);
-        found &= (search_lanes)(from_end < inside);
-        for (size_t i = 0; i < needle->len; i++)
-            found &= (search_lanes)(*(const search_lanes *)(at + i) == needle->code[i]);
-        uint64_t halves[2];
-        memcpy(halves, &found, sizeof halves);
-        count += (uint32_t)((halves[0] + halves[1]) * UINT64_C(0x0101010101010101) >> 56);
-    }
-    return count;
+    for (; end > SEARCH_NEEDLE_LANES; end -= SEARCH_NEEDLE_LANES)
+        count += search_needle__count_at(needle, slot.ptr + end - SEARCH_NEEDLE_LANES, ones);
+    search_lanes inside = (search_lanes)(from_end < (int8_t)end) & ones;
+    return count + search_needle__count_at(needle, slot.ptr + end - SEARCH_NEEDLE_LANES, inside);
 }
 
 /* ---- many terms ---- */
