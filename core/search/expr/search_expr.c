@@ -179,6 +179,8 @@ static bool evaluate(struct search_evaluation *evaluation, const struct search_e
     case SEARCH_EXPR_LITERAL: break;
     case SEARCH_EXPR_PROPERTY:
         *result_out = context->row[node->column];
+        /* Any use of a string may parse it as a number. */
+        *context->work_left -= result_out->len < NUM_DOUBLE_TEXT_MAX ? result_out->len : NUM_DOUBLE_TEXT_MAX;
         return result_out->kind != SEARCH_VALUE_ABSENT || context->allows_absent ||
                search_expr__fail(context->why,
                                  "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, "

@@ -2,7 +2,8 @@
  *
  * A document is read and validated completely before the index changes, so that a failure leaves nothing to undo. A
  * JSON field has several values if its path has several matches, or one that is an array. Nulls are skipped. The work
- * of a path is limited in proportion to the size of the document. */
+ * of all paths together is limited in proportion to the size of the document. Indexed bytes count as steps, because a
+ * path can match the same value many times. */
 #include "core/search/index/search_document.h"
 
 #include "core/json/json_path.h"
@@ -17,8 +18,8 @@
 #include <math.h>
 
 enum {
-    PATH_STEPS_MIN = 100000,
-    PATH_STEPS_PER_BYTE = 8,
+    PATH_STEPS_MIN = 200000,
+    PATH_STEPS_PER_BYTE = 16,
     VALUES_BYTES_MAX = 512 << 20,
     GEO_BYTES_MAX = 128,
     QUOTED_BYTES_MAX = 128,
@@ -46,16 +47,23 @@ static bool find_in_hash(struct search_reader *reader, struct search_document do
     return hash_find(document.entry, name, item_out) && is_live(reader, document, item_out);
 }
 
+static uint64_t steps_max_of(struct search_document document) {
+    return PATH_STEPS_MIN + PATH_STEPS_PER_BYTE * (uint64_t)json_doc_bytes(json_doc_of(document.entry, 0));
+}
+
 static bool find_in_json(struct search_reader *reader, struct search_document document,
                          struct json_path *path, struct json_matches *matches) {
-    struct json_doc doc = json_doc_of(document.entry, 0);
-    uint64_t steps = PATH_STEPS_MIN + PATH_STEPS_PER_BYTE * (uint64_t)json_doc_bytes(doc);
+    if (reader->is_over_limit)
+        return false;
+    reader->path_steps_max = steps_max_of(document);
+    uint64_t steps = reader->path_steps_max - reader->path_steps;
     matches->is_like_redis = true;
     matches->steps_left = steps;
-    matches->count_max = steps / PATH_STEPS_PER_BYTE;
-    bool is_complete = json_path_find(path, json_doc_root(doc), matches);
+    matches->count_max = reader->path_steps_max / PATH_STEPS_PER_BYTE;
+    reader->is_over_limit = !json_path_find(path, json_doc_root(json_doc_of(document.entry, 0)), matches);
+    reader->path_steps += steps - matches->steps_left;
     reader->work += (int64_t)(steps - matches->steps_left) * STEP_WORK;
-    return is_complete;
+    return !reader->is_over_limit;
 }
 
 static struct search_value value_of_json(const struct json_value *value, struct arena *arena) {
@@ -92,11 +100,14 @@ static struct search_value get(struct search_reader *reader, struct search_docum
     return value;
 }
 
-struct search_value search_document_get(struct search_document document, struct bytes identifier,
+struct search_value search_document_get(struct search_loader *loader, struct bytes identifier,
                                         struct json_path *path, struct arena *arena, int64_t *work_left) {
-    struct search_reader reader = {.work = FIELD_WORK};
+    struct search_reader reader = {
+        .work = FIELD_WORK, .path_steps = loader->path_steps, .is_over_limit = loader->is_over_limit};
     struct search_value value =
-        get(&reader, document, &(struct search_field){.identifier = identifier, .path = path}, arena);
+        get(&reader, loader->document, &(struct search_field){.identifier = identifier, .path = path}, arena);
+    loader->path_steps = reader.path_steps;
+    loader->is_over_limit = reader.is_over_limit;
     *work_left -= reader.work + (path != NULL ? (int64_t)value.len * JSON_BYTE_WORK : 0);
     return value;
 }
@@ -129,7 +140,13 @@ static bool put_point(struct search_reader *reader, struct bytes text) {
     return put_code(reader, geohash_encode(point));
 }
 
+static bool fail_paths(struct search_reader *reader) {
+    return fail(reader, SEARCH_PATHS_ERROR);
+}
+
 static bool has_room(struct search_reader *reader, size_t bytes) {
+    if (reader->schema->is_json && (reader->path_steps += bytes) > reader->path_steps_max)
+        return fail_paths(reader);
     return reader->values.len + bytes <= VALUES_BYTES_MAX ||
            fail(reader, "SEARCH_LIMIT_OVER The indexed fields exceed %d bytes", VALUES_BYTES_MAX);
 }
@@ -203,6 +220,8 @@ static bool put_json(struct search_reader *reader, const struct search_field *fi
                      const struct json_value *value) {
     enum json_kind kind = json_value_kind(value);
     reader->work += STEP_WORK;
+    if (!has_room(reader, 1))
+        return false;
     if (kind == JSON_NULL)
         return true;
     if (!(json_rules[kind].field_kinds >> field->kind & 1))
@@ -251,10 +270,8 @@ static bool read_field(struct search_reader *reader, struct search_document docu
         input->is_present = find_in_hash(reader, document, field->identifier, &item);
         return !input->is_present || put_string(reader, field, item.value);
     }
-    if (field->path == NULL)
-        return true;
     if (!find_in_json(reader, document, field->path, matches))
-        return fail(reader, "SEARCH_LIMIT_OVER The path of a field takes too much work");
+        return fail_paths(reader);
     input->is_present = matches->count > 0;
     return !input->is_present || put_matches(reader, field, matches);
 }
@@ -313,10 +330,13 @@ static bool has_live_field(struct search_reader *reader, struct search_document 
 
 enum search_reading search_reader_read(struct search_reader *reader, struct bytes key,
                                        struct search_document document) {
+    reader->path_steps = 0;
+    reader->is_over_limit = false;
     reader->due_ms = entry_has_expire(document.entry) ? entry_expire_ms(document.entry) : INT64_MAX;
     if (!reader->schema->is_json && hash_has_ttls(document.entry) && !has_live_field(reader, document))
         return SEARCH_READ_FILTERED;
-    if (reader->schema->filter != NULL && !passes_filter(reader, key, document))
+    /* Over the limit, the filter has not seen all values, and the first field fails. */
+    if (reader->schema->filter != NULL && !passes_filter(reader, key, document) && !reader->is_over_limit)
         return SEARCH_READ_FILTERED;
     reader->score = read_score(reader, document);
     struct json_matches matches = {0};

@@ -11,7 +11,7 @@ enum {
     STEM_WORK = 1000,
     RANGE_WORK = 1000,
     TERM_WORK = 50,
-    STEP_TERMS_MIN = 16,
+    PATTERN_WORK_MIN = 4000, /* in a step, so that it overtakes terms that are added meanwhile */
     GLOB_STEP_WORK = 3,
     GRAPH_DISTANCES = 2000, /* that a search of the graph computes, roughly */
 };
@@ -136,8 +136,9 @@ static bool prepare_leaf(struct search_match *match, struct search_clause *claus
     const struct search_term *term =
         search_terms_seek(leaf->terms, match->resume.len ? buf_bytes(&match->resume) : prefix, &iter);
     match->resume.len = 0;
-    for (size_t count = 0; term != NULL && has_prefix(term, prefix); term = search_terms_next(&iter)) {
-        if (count++ >= STEP_TERMS_MIN && *work_left <= 0) {
+    for (int64_t work_before = *work_left; term != NULL && has_prefix(term, prefix);
+         term = search_terms_next(&iter)) {
+        if (work_before - *work_left >= PATTERN_WORK_MIN && *work_left <= 0) {
             buf_put_bytes(&match->resume, search_term_text(term));
             return false;
         }

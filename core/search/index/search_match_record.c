@@ -120,6 +120,15 @@ static inline bool is_active(const struct search_match *match, const struct sear
     return match->active[clause->id / 64] >> clause->id % 64 & 1;
 }
 
+/* A query that repeats a word multiplies its occurrences, so their memory needs a limit. */
+static void put_occurrence(struct search_match *match, struct search_occurrence occurrence) {
+    enum { BYTES_MIN = 4 << 20, PER_SIGHTING = 4 };
+    if (match->occurrences.len < BYTES_MIN + PER_SIGHTING * match->sightings.len)
+        buf_put(&match->occurrences, &occurrence, sizeof occurrence);
+    else
+        match->has_failed = true;
+}
+
 /* As in RediSearch, a word's frequency counts all fields, and a pattern is scored by one of its terms: the least
  * that is in one of the clause's fields. */
 static inline void note(struct search_match *match, struct search_clause *clause,
@@ -141,8 +150,7 @@ static inline void note(struct search_match *match, struct search_clause *clause
     if (!has_field)
         return;
     if (match->wants_positions && clause->kind == SEARCH_NODE_WORD)
-        buf_put(&match->occurrences, &(struct search_occurrence){clause, seen->amount},
-                sizeof(struct search_occurrence));
+        put_occurrence(match, (struct search_occurrence){clause, seen->amount});
     for (; clause != NULL && !is_active(match, clause); clause = clause->parent)
         match->active[clause->id / 64] |= UINT64_C(1) << clause->id % 64;
 }

@@ -23,6 +23,8 @@ struct search_reader {
     float score;
     int64_t due_ms; /* when the key, or a field that was read, expires; INT64_MAX: never */
     int64_t work;
+    uint64_t path_steps, path_steps_max; /* as in search_loader */
+    bool is_over_limit;
 };
 
 enum search_reading { SEARCH_READ, SEARCH_READ_FILTERED, SEARCH_READ_FAILED };

@@ -14,6 +14,7 @@
  *       Otherwise it is the point. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/search/index/search_memory.h"
 #include "core/search/index/search_vectors_internal.h"
 
 #include <math.h>
@@ -23,16 +24,6 @@ enum {
     PRESSURE_WORK = 4000,     /* at most, for each point beyond it */
     POINT_WORK = 150,
 };
-
-static void *gain(struct search_vectors *vectors, void *block) {
-    vectors->block_bytes += mem_usable(block);
-    return block;
-}
-
-static void lose(struct search_vectors *vectors, void *block) {
-    vectors->block_bytes -= block != NULL ? mem_usable(block) : 0;
-    mem_free(block);
-}
 
 static void report_bytes(struct search_vectors *vectors) {
     size_t bytes = sizeof *vectors + vectors->block_bytes + vectors->space.graph.bytes + vectors->pages.cap +
@@ -61,7 +52,8 @@ static struct search_point *find_or_add_point(struct search_vectors *vectors, co
             return known;
         }
     }
-    struct search_point *point = search_vectors__point(vectors, gain(vectors, vector));
+    struct search_point *point =
+        search_vectors__point(vectors, search_memory_count(&vectors->block_bytes, vector));
     point->by_content.hash = hash;
     link_init_head(&point->uses);
     hashtable_add(&vectors->points, &point->by_content);
@@ -70,7 +62,7 @@ static struct search_point *find_or_add_point(struct search_vectors *vectors, co
 
 static void free_point(struct search_vectors *vectors, struct search_point *point) {
     hashtable_remove(&vectors->points, &point->by_content);
-    lose(vectors, search_vectors__vector(vectors, point));
+    search_memory_free(&vectors->block_bytes, search_vectors__vector(vectors, point));
 }
 
 /* Restores I1 and I3. */
@@ -200,7 +192,7 @@ static struct search_vector_slot *edit_slot(struct search_vectors *vectors, uint
         buf_put(&vectors->pages, &(void *){NULL}, sizeof(void *));
     struct search_vector_page **pages = (void *)vectors->pages.ptr;
     if (pages[nth] == NULL)
-        pages[nth] = gain(vectors, mem_zalloc(sizeof **pages));
+        pages[nth] = search_memory_count(&vectors->block_bytes, mem_zalloc(sizeof **pages));
     pages[nth]->version = ++vectors->version;
     return &pages[nth]->slots[number % SEARCH_VECTOR_PAGE_SLOTS];
 }
@@ -211,7 +203,8 @@ static struct search_vector_slot add_uses(struct search_vectors *vectors, uint32
     uint32_t count = (uint32_t)(blobs.len / blob_bytes);
     if (count == 0)
         return (struct search_vector_slot){0};
-    struct search_point_use *uses = gain(vectors, mem_alloc(count * sizeof *uses));
+    struct search_point_use *uses =
+        search_memory_count(&vectors->block_bytes, mem_alloc(count * sizeof *uses));
     for (uint32_t i = 0; i < count; i++) {
         struct search_point *point = find_or_add_point(vectors, blobs.ptr + i * blob_bytes);
         uses[i] = (struct search_point_use){
@@ -233,7 +226,7 @@ static int64_t remove_uses(struct search_vectors *vectors, struct search_vector_
         settle(vectors, search_vectors__point(vectors, slot.uses[i].vector));
     }
     vectors->document_count -= count != 0;
-    lose(vectors, slot.uses);
+    search_memory_free(&vectors->block_bytes, slot.uses);
     return (int64_t)count * POINT_WORK;
 }
 
@@ -278,7 +271,7 @@ static bool free_next(struct search_vectors *vectors, int64_t *work_left) {
     struct search_vector_page *page = search_vectors__page(vectors, search_vectors__page_count(vectors) - 1);
     for (size_t i = 0; page != NULL && i < SEARCH_VECTOR_PAGE_SLOTS; i++)
         *work_left -= remove_uses(vectors, page->slots[i]);
-    lose(vectors, page);
+    search_memory_free(&vectors->block_bytes, page);
     vectors->pages.len -= sizeof(void *);
     return true;
 }

@@ -39,7 +39,7 @@ struct search_part {
     double score_min; /* a hit with a lower score is beyond the limit */
     /* Of the current hit: */
     struct search_hit hit;
-    struct search_document document; /* a NULL entry until it is needed */
+    struct search_loader loader; /* a NULL entry until it is needed */
     struct arena scratch;
     struct buf list; /* its content or its tags */
 };
@@ -107,24 +107,29 @@ static void spend(struct search_part *part, int64_t work) {
 }
 
 static void forget_document(struct search_part *part) {
-    part->document.entry = NULL;
+    part->loader.document.entry = NULL;
     if (part->scratch.bytes != 0)
         arena_clear(&part->scratch);
 }
 
-static struct search_document document_of(struct search_part *part) {
-    if (part->document.entry == NULL) {
-        part->document =
+static struct search_loader *open_document(struct search_part *part) {
+    if (part->loader.document.entry == NULL) {
+        part->loader.document =
             part->options.find(part->options.ctx, search_index_key(part->options.index, part->hit.number));
-        must(part->document.entry != NULL);
+        must(part->loader.document.entry != NULL);
+        part->loader.path_steps = 0;
         spend(part, FIND_WORK);
     }
-    return part->document;
+    return &part->loader;
+}
+
+static bool check_paths(const struct search_part *part, struct buf *why) {
+    return !part->loader.is_over_limit || search_fail(why, SEARCH_PATHS_ERROR);
 }
 
 static struct search_value read_field(struct search_part *part, const struct search_source *source) {
     double number;
-    struct search_value value = search_document_get(document_of(part), source->identifier, source->path,
+    struct search_value value = search_document_get(open_document(part), source->identifier, source->path,
                                                     &part->scratch, part->rows->pool.work_left);
     bool is_number = source->kind == SEARCH_SOURCE_NUMBER && search_value_to_number(value, &number);
     return is_number ? search_value_of_number(number) : value;
@@ -139,7 +144,7 @@ static bool is_shown(const struct search_plan *plan, struct bytes name) {
 
 /* Stops at the memory limit, which the caller checks. */
 static struct search_value read_content(struct search_part *part) {
-    struct search_document document = document_of(part);
+    struct search_document document = open_document(part)->document;
     struct resp_out out;
     struct hash_item item;
     uint32_t count = 0;
@@ -304,7 +309,7 @@ ATTR_NOINLINE static bool add_hit(struct search_part *part, struct buf *why) {
         if (UNLIKELY(bytes > rows->limits.bytes_max))
             return search_rows__check_bytes(rows, bytes, why);
     }
-    if (!search_rows__push(rows, &part->scratch, why, &kept))
+    if (!check_paths(part, why) || !search_rows__push(rows, &part->scratch, why, &kept))
         return false;
     if (kept != NULL)
         raise_score_min(part);
@@ -366,7 +371,7 @@ enum search_progress search_part_step(struct search_part *part, int64_t *work_le
         progress = add_all_tags(part, work_left);
     else if (part->is_prepared)
         progress = add_hits(part, work_left, why);
-    bool is_ok = progress != SEARCH_FAILED && load_pending(part, work_left, why) &&
+    bool is_ok = progress != SEARCH_FAILED && load_pending(part, work_left, why) && check_paths(part, why) &&
                  search_rows__check_bytes(part->rows, search_part_bytes(part), why);
     return is_ok ? progress : SEARCH_FAILED;
 }

@@ -395,9 +395,6 @@ static bool build_distances(struct builder *b, const struct search_query *query)
         bool is_knn = query->has_knn && i == query->vector_count - 1;
         if (name.len == 0 && !is_knn)
             continue;
-        if (search_schema_find_field(b->schema, name) != NULL)
-            return search_fail(b->why, "SEARCH_INDEX_EXISTS Property `%.*s` already exists in schema",
-                               SEARCH_SHOWN(name));
         unsigned column =
             add_column(b, (struct search_source){.kind = SEARCH_SOURCE_DISTANCE, .nth = i, .is_early = true});
         if (!add_property(b, name, column) || !check_width(b))

@@ -111,10 +111,13 @@ void search_rows__join_group(struct search_rows *rows) {
         }
     }
     struct search_row *group = open_group(rows, &stage->layout, keys);
-    for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
+    for (unsigned i; (i = rows->reduction_at) < stage->reduction_count;) {
         if (!search_reducer_add_step(stage->reductions[i].reducer, state_of(group, stage, i), rows->values,
                                      &rows->pool))
             return;
+        if (++rows->reduction_at < stage->reduction_count && *rows->pool.work_left <= 0)
+            return; /* each may copy a large value */
+    }
     rows->reduction_at = 0;
     rows->groups_left--;
 }
@@ -125,6 +128,7 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
     struct search_expr_context context = {
         .row = rows->values, .arena = arena, .work_left = rows->pool.work_left, .why = why};
     int64_t work_before = *context.work_left;
+    size_t bytes = 0; /* that a copy of the results takes, although they may all be views of one value */
     *context.work_left -= ROW_WORK;
     *kept_out = NULL;
     for (const struct search_stage *stage = &rows->plan.stages[rows->first]; stage < sink; stage++) {
@@ -135,6 +139,9 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
             return false;
         if (stage->kind == SEARCH_STAGE_APPLY) {
             rows->values[stage->column] = result;
+            bytes += rows->pool.is_sharing ? 0 : search_value_bytes(result);
+            if (!search_rows__check_bytes(rows, bytes, why))
+                return false;
         } else if (!search_value_is_true(result)) {
             rows->total--;
             return true;

@@ -1,0 +1,67 @@
+"""Short commands that ask for much work or memory on a single document get an error, and never a part of the result."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from support.data_types import run
+from support.search_catalog import index_info
+
+DEEP = "[" + "[" * 40 + "]" * 40 + ',[[[[[[{"z":"x"}]]]]]]]'
+COSTLY_PATH = "$..*..*..*..*..*..z"
+AFFORDABLE_PATH = "$..*..*..z"
+
+
+@pytest.fixture
+def patient(new_server):
+    return new_server(shards=1, args={"search-timeout": 0, "search-max-query-memory": "16mb"}).client()
+
+
+def repeat(text, count):
+    return " ".join(text.format(n) for n in range(count))
+
+
+def test_paths_of_a_query_share_a_limit(patient):
+    run(patient, ["FT.CREATE i ON JSON SCHEMA $.t TAG", *(f"JSON.SET {n} $ {DEEP}" for n in range(40))])
+    assert patient(*f"FT.AGGREGATE i * LOAD 3 {AFFORDABLE_PATH} AS z".split())[1:] == [[b"z", b"x"]] * 40
+    for command in [f"FT.SEARCH i * RETURN 1 {COSTLY_PATH}", f"FT.AGGREGATE i * LOAD 3 {COSTLY_PATH} AS z FILTER @z",
+                    "FT.SEARCH i * RETURN 300 " + repeat(AFFORDABLE_PATH + " AS z{}", 100)]:
+        assert patient(*command.split()).code == "SEARCH_LIMIT_OVER"
+
+
+@pytest.mark.parametrize("definition, document", [
+    ("SCHEMA " + repeat(AFFORDABLE_PATH + " AS z{} TAG", 100), DEEP),
+    (f"FILTER @z=='x' SCHEMA {COSTLY_PATH} AS z TAG", DEEP),
+    (f"SCORE_FIELD {COSTLY_PATH} SCHEMA $.t TAG", DEEP),
+    (f"SCHEMA $[{'0,' * 100}0] TEXT", json.dumps(["x " * 5000])),
+], ids=["fields", "filter", "score", "repeated"])
+def test_paths_of_a_schema_share_a_limit(client, definition, document):
+    run(client, [f"FT.CREATE i ON JSON {definition}", ("JSON.SET", "a", "$", document)])
+    assert client("FT.SEARCH", "i", "*", "NOCONTENT") == [0]
+    assert int(index_info(client, "i")["hash_indexing_failures"]) > 0
+
+
+@pytest.mark.parametrize("steps", [repeat("APPLY @t AS t{}", 250), "GROUPBY 0 " + repeat("REDUCE TOLIST 1 t AS t{}", 250)], ids=["apply", "reduce"])
+def test_copies_of_a_value_stop_at_the_memory_limit(patient, steps):
+    status = Path(f"/proc/{patient.info()['process_id']}/status")
+
+    def peak_mb():
+        return int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1]) >> 10
+
+    run(patient, ["FT.CREATE i SCHEMA n NUMERIC", ("HSET", "a", "t", "x" * (2 << 20))])
+    before = peak_mb()
+    assert patient(*f"FT.AGGREGATE i * LOAD 1 t {steps}".split()).code == "SEARCH_OOM"
+    assert peak_mb() - before < 300
+
+
+def test_a_phrase_cannot_multiply_the_words_of_a_document(patient):
+    run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", "t", "x " * 100000)])
+    assert patient("FT.SEARCH", "i", '"x x"', "NOCONTENT") == [1, b"a"]
+    assert patient("FT.SEARCH", "i", f'"{"x " * 300}"', "NOCONTENT").code == "SEARCH_LIMIT_OVER"
+
+
+def test_parsing_long_numbers_counts_as_work(patient):
+    run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", "n", "1." + "3" * 5000)])
+    assert patient("FT.AGGREGATE", "i", "*", "LOAD", 1, "n", *["FILTER", "@n" + "+@n" * 2000] * 8).code == "SEARCH_LIMIT_OVER"
