@@ -13,11 +13,11 @@ enum {
     DIGESTED_BYTES_MIN = 64,
     SCRATCH_BYTES_MAX = 8192,
     ERROR_KEY_BYTES_MAX = 1024,
-    UPDATE_WORK = 200,
-    LOOKUP_WORK = 60,
-    APPEND_WORK = 60,
-    POSTING_WORK = 400,
-    TERM_WORK = 1000,
+    UPDATE_WORK = 1000,
+    LOOKUP_WORK = 250,
+    APPEND_WORK = 200,
+    POSTING_WORK = 1100,
+    TERM_WORK = 2500,
 };
 
 /* ---- terms ---- */

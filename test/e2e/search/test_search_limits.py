@@ -15,8 +15,13 @@ AFFORDABLE_PATH = "$..*..*..z"
 
 
 @pytest.fixture
-def patient(new_server):
-    return new_server(shards=1, args={"search-timeout": 0, "search-max-query-memory": "16mb"}).client()
+def small_server(new_server):
+    return new_server(shards=1, args={"search-timeout": 0, "search-max-query-memory": "16mb"})
+
+
+@pytest.fixture
+def patient(small_server):
+    return small_server.client()
 
 
 def repeat(text, count):
@@ -24,7 +29,7 @@ def repeat(text, count):
 
 
 def test_paths_of_a_query_share_a_limit(patient):
-    run(patient, ["FT.CREATE i ON JSON SCHEMA $.t TAG", *(f"JSON.SET {n} $ {DEEP}" for n in range(40))])
+    run(patient, ["FT.CREATE i ON JSON SCHEMA $.t TAG", *(("JSON.SET", n, "$", DEEP) for n in range(40))])
     assert patient(*f"FT.AGGREGATE i * LOAD 3 {AFFORDABLE_PATH} AS z".split())[1:] == [[b"z", b"x"]] * 40
     for command in [f"FT.SEARCH i * RETURN 1 {COSTLY_PATH}", f"FT.AGGREGATE i * LOAD 3 {COSTLY_PATH} AS z FILTER @z",
                     "FT.SEARCH i * RETURN 300 " + repeat(AFFORDABLE_PATH + " AS z{}", 100)]:
@@ -33,19 +38,19 @@ def test_paths_of_a_query_share_a_limit(patient):
 
 @pytest.mark.parametrize("definition, document", [
     ("SCHEMA " + repeat(AFFORDABLE_PATH + " AS z{} TAG", 100), DEEP),
-    (f"FILTER @z=='x' SCHEMA {COSTLY_PATH} AS z TAG", DEEP),
+    (f"FILTER @z SCHEMA {COSTLY_PATH} AS z TAG", DEEP),
     (f"SCORE_FIELD {COSTLY_PATH} SCHEMA $.t TAG", DEEP),
     (f"SCHEMA $[{'0,' * 100}0] TEXT", json.dumps(["x " * 5000])),
 ], ids=["fields", "filter", "score", "repeated"])
-def test_paths_of_a_schema_share_a_limit(client, definition, document):
-    run(client, [f"FT.CREATE i ON JSON {definition}", ("JSON.SET", "a", "$", document)])
-    assert client("FT.SEARCH", "i", "*", "NOCONTENT") == [0]
-    assert int(index_info(client, "i")["hash_indexing_failures"]) > 0
+def test_paths_of_a_schema_share_a_limit(patient, definition, document):
+    run(patient, [f"FT.CREATE i ON JSON {definition}", ("JSON.SET", "a", "$", document)])
+    assert patient("FT.SEARCH", "i", "*", "NOCONTENT") == [0]
+    assert int(index_info(patient, "i")["hash_indexing_failures"]) > 0
 
 
 @pytest.mark.parametrize("steps", [repeat("APPLY @t AS t{}", 250), "GROUPBY 0 " + repeat("REDUCE TOLIST 1 t AS t{}", 250)], ids=["apply", "reduce"])
-def test_copies_of_a_value_stop_at_the_memory_limit(patient, steps):
-    status = Path(f"/proc/{patient.info()['process_id']}/status")
+def test_copies_of_a_value_stop_at_the_memory_limit(small_server, patient, steps):
+    status = Path(f"/proc/{small_server.process.pid}/status")
 
     def peak_mb():
         return int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1]) >> 10

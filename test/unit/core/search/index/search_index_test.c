@@ -252,8 +252,8 @@ Test(search_index, json) {
     expect(&f, "*=>[KNN 5 @v $v]", "10");
     expect(&f, "*=>[KNN 5 @w $v]", "01");
     expect(&f, "@g:{true}=>[KNN 1 @v $v]", "0");
-    expect_text(search_document_get((struct search_document){entry, 0}, BYTES_NONE, f.schema->fields[2].path,
-                                    &f.arena, &(int64_t){0}),
+    expect_text(search_document_get(&(struct search_loader){.document.entry = entry}, BYTES_NONE,
+                                    f.schema->fields[2].path, &f.arena, &(int64_t){0}),
                 "[7,1.5,7]");
     entry_free(entry);
     static const char *const bad[] = {"{\"t\":1}",        "{\"t\":[[\"a\"]]}", "{\"g\":{}}",
@@ -660,6 +660,17 @@ static void run_model(unsigned key_count, unsigned rounds) {
     close_index(&m->f);
     buf_deinit(&text);
     mem_free(m);
+}
+
+Test(search_index, a_pattern_pauses_after_a_costly_term) {
+    struct fixture f = open_index("i SCHEMA g TAG");
+    for (unsigned id = 0; id < 16; id++) {
+        char text[512];
+        snprintf(text, sizeof text, "g|%0400u", id);
+        put(&f, id, text);
+    }
+    expect(&f, "@g:{w'*0?0?15*'}", "5"); /* prepare checks the work of each step */
+    close_index(&f);
 }
 
 Test(search_index, model_with_few_documents) {
