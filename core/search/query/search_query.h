@@ -67,7 +67,7 @@ struct search_node {
             bool is_in_order;
         } phrase; /* AND */
         struct {
-            struct bytes text; /* empty only with INDEXEMPTY */
+            struct bytes text; /* may be empty */
             enum search_pattern pattern;
             struct search_text_fields fields; /* WORD */
         } term;                               /* WORD, TAG */

@@ -153,12 +153,13 @@ static struct clause *parse_tag(struct search_parser *p, const struct search_fie
     unsigned flags = field != NULL ? field->flags : 0;
     if (is_at_pattern(p))
         return parse_pattern(p, clause, flags & SEARCH_CASESENSITIVE);
+    bool is_parameter = query__is_at(p, TOKEN_PARAMETER);
     struct bytes tag = query__unescape(p, query__value(p));
     while (query__is_at_value(p)) {
         buf_put_char(&p->unescaped, ' ');
         tag = query__append_unescaped(p, query__value(p));
     }
-    if (tag.len == 0 && !(flags & SEARCH_INDEXEMPTY))
+    if (tag.len == 0 && !is_parameter && !(flags & SEARCH_INDEXEMPTY))
         fail_empty(p);
     clause->node.term.text = arena_copy(p->arena, fold(p, tag, flags & SEARCH_CASESENSITIVE));
     return clause;

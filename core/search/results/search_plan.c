@@ -133,12 +133,9 @@ static int resolve_operand(void *ctx, struct bytes name, struct buf *why) {
 static struct json_path *compile_path(struct builder *b, struct bytes text) {
     if (text.len == 0 || text.ptr[0] != '$')
         return NULL;
-    struct buf reason = {0};
     struct json_path *path = arena_zalloc(&b->input->arena, sizeof *path);
     buf_put(&b->input->paths, &path, sizeof(struct json_path *));
-    bool is_valid = json_path_init(path, text, &reason);
-    buf_deinit(&reason);
-    return is_valid ? path : NULL;
+    return search_schema_init_path(path, text) ? path : NULL;
 }
 
 static unsigned load_column(struct builder *b, struct bytes identifier) {

@@ -169,14 +169,20 @@ static bool parse_option(struct search_schema *schema, struct search_args *args)
 
 /* ---- fields ---- */
 
+bool search_schema_init_path(struct json_path *path, struct bytes text) {
+    if (text.len > 1 && text.ptr[0] == '$' && search_text_is_letter(text.ptr[1]))
+        text = bytes_of(text.ptr + 1, text.len - 1);
+    struct buf reason = {0};
+    bool is_valid = json_path_init(path, text, &reason);
+    buf_deinit(&reason);
+    return is_valid;
+}
+
 static bool compile_path(struct search_schema *schema, struct search_field *field, struct buf *why) {
     if (!schema->is_json)
         return true;
-    struct buf reason = {0};
     field->path = arena_zalloc(&schema->arena, sizeof *field->path);
-    bool is_valid = json_path_init(field->path, field->identifier, &reason);
-    buf_deinit(&reason);
-    return is_valid ||
+    return search_schema_init_path(field->path, field->identifier) ||
            search_fail(why, "SEARCH_PATH_BAD Invalid JSONPath '%.*s' in attribute '%.*s' in index '%.*s'",
                        SEARCH_SHOWN(field->identifier), SEARCH_SHOWN(field->name),
                        SEARCH_SHOWN(schema->name));

@@ -109,6 +109,9 @@ struct search_schema *search_schema_extend(const struct search_schema *schema, c
 struct search_schema *search_schema_copy(const struct search_schema *schema);
 void search_schema_free(struct search_schema *schema);
 
+/* As json_path_init, but "$name" means "$.name", as in all FT.* commands. */
+bool search_schema_init_path(struct json_path *path, struct bytes text);
+
 /* NULL if no field has that name. */
 const struct search_field *search_schema_find_field(const struct search_schema *schema, struct bytes name);
 

@@ -1,12 +1,11 @@
 """Short commands that ask for much work or memory on a single document get an error, and never a part of the result."""
 
 import json
-import re
-from pathlib import Path
 
 import pytest
 
 from support.data_types import run
+from support.memory import growth_below
 from support.search_catalog import index_info
 
 DEEP = "[" + "[" * 40 + "]" * 40 + ',[[[[[[{"z":"x"}]]]]]]]'
@@ -50,15 +49,9 @@ def test_paths_of_a_schema_share_a_limit(patient, definition, document):
 
 @pytest.mark.parametrize("steps", [repeat("APPLY @t AS t{}", 250), "GROUPBY 0 " + repeat("REDUCE TOLIST 1 t AS t{}", 250)], ids=["apply", "reduce"])
 def test_copies_of_a_value_stop_at_the_memory_limit(small_server, patient, steps):
-    status = Path(f"/proc/{small_server.process.pid}/status")
-
-    def peak_mb():
-        return int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1]) >> 10
-
     run(patient, ["FT.CREATE i SCHEMA n NUMERIC", ("HSET", "a", "t", "x" * (2 << 20))])
-    before = peak_mb()
-    assert patient(*f"FT.AGGREGATE i * LOAD 1 t {steps}".split()).code == "SEARCH_OOM"
-    assert peak_mb() - before < 300
+    with growth_below(small_server, 200 << 20):
+        assert patient(*f"FT.AGGREGATE i * LOAD 1 t {steps}".split()).code == "SEARCH_OOM"
 
 
 def test_a_phrase_cannot_multiply_the_words_of_a_document(patient):

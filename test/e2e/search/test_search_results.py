@@ -39,6 +39,15 @@ def test_a_json_path_gives_its_first_match(people):
     assert people("FT.TAGVALS i tags") == [b"a", b"b"]
 
 
+def test_a_json_path_may_omit_its_first_dot(people):
+    assert people("FT.CREATE j ON JSON SCHEMA $tags[*] AS tags TAG") == "OK"
+    assert people("FT.SEARCH j @tags:{a} RETURN 1 $home.city") == [1, b"a", [b"$home.city", b"Oslo"]]
+
+
+def test_an_empty_parameter_is_a_tag_that_matches_nothing(client, people):
+    assert client("FT.SEARCH", "i", "@tags:{$p|a}", "NOCONTENT", "PARAMS", 2, "p", "", "DIALECT", 2) == [1, b"a"]
+
+
 def test_unsupported_options_are_named(people):
     for option in ["HIGHLIGHT", "SUMMARIZE", "WITHPAYLOADS", "EXPLAINSCORE", "SCORER HAMMING", "FORMAT EXPAND"]:
         assert people(f"FT.SEARCH i * {option}") == f"SEARCH_UNSUPPORTED {option} is not supported"
