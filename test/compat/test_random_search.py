@@ -95,7 +95,7 @@ def test_random_queries_match_redis(server, live_reference, seed, long):
     clients = [server.client(), live_reference.server().client()]
     changes = [["FLUSHALL"], CREATE, *(generator.write(f"d:{i}") for i in range(50))]
     found = []
-    for turn in range(10 if long else 3):
+    for turn in range(10 if long > 1 else 3):
         for change in changes:
             assert clients[0](*change) == clients[1](*change)
         for _ in range(500):

@@ -15,6 +15,7 @@ SECOND = b'{"name":"Al","age":7,"tags":["b"],"sizes":[2]}'
 
 @pytest.fixture
 def people(client):
+    client("HELLO", 2)
     run(client, ["FT.CREATE i ON JSON SCHEMA $.name AS name TEXT SORTABLE $.age AS age NUMERIC $.tags[*] AS tags TAG $.sizes AS sizes NUMERIC",
                  ("JSON.SET", "a", "$", FIRST), ("JSON.SET", "b", "$", SECOND)])
     return lambda command: client(*command.split())
@@ -78,6 +79,7 @@ def test_rows_and_memory_are_limited(new_server):
 
 
 def test_reducers_are_exact(client, seed):
+    client("HELLO", 2)
     generator = random.Random(seed)
     times = [1.7e12 + generator.random() for _ in range(200)]
     amounts = [1e20, -1e20] + [generator.uniform(-1, 1) for _ in times[2:]]
@@ -107,7 +109,7 @@ def test_any_pipeline_gives_the_same_reply_with_any_number_of_shards(new_server,
     documents = [expand(f"HSET {n} a #.# b x#,# c #").split() for n in range(40)]
     for client in clients:
         run(client, ["FT.CREATE i SCHEMA a NUMERIC b TAG SORTABLE c TEXT", *documents])
-    for _ in range(20000 if long else 500):
+    for _ in range(int(500 * long)):
         words = expand(" ".join(generator.choices(STEPS, k=generator.randint(1, 5)))).split()
         if generator.random() < 0.2:
             words.pop(generator.randrange(len(words)))
