@@ -16,7 +16,7 @@
 /* Jobs are counted in whole units, so that most never write the shared line. */
 enum { COUNTED_UNIT_BYTES = 256 * 1024 };
 
-/* Queries and cursors may have this fraction of maxmemory at the cost of keys. Beyond it they need free memory: a result
+/* Queries and cursors may have this fraction of maxmemory at the cost of keys. More must be free memory: a result
  * is a copy, and could otherwise evict all that it has read. */
 enum { MAXMEMORY_DIVISOR = 16 };
 
