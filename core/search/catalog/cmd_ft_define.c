@@ -3,7 +3,7 @@
  *   I1  Whether a command succeeds depends only on what all shards have in common.
  *   I2  A command from an AOF or the primary never fails, because that would stop the data too. An index that it cannot
  *       reproduce is dropped and reported, and later commands on that index do nothing.
- *   I3  A client changes an index or its aliases only if it may read all keys with its prefixes; to delete documents, it
+ *   I3  A client changes an index or its aliases only if it may read all keys with its prefixes; to delete them, it
  *       needs write access. Otherwise a FILTER and the counts of FT.INFO would reveal any value.
  *
  * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
