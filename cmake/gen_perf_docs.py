@@ -195,7 +195,9 @@ def block_machine():
     machine = data("memtier")["machine"]
     commits = sorted({data(path.stem)["machine"]["commit"][:8] for path in report.DIRECTORY.glob("*.json")})
     source = f"one run of commit {commits[0]}" if len(commits) == 1 else "runs of several commits, named in the data"
-    return f"The figures are from {source}, on {machine['cores']} cores of an {machine['CPU']}, over loopback."
+    has_one_cpu = all(data(path.stem)["machine"]["CPU"] == machine["CPU"] for path in report.DIRECTORY.glob("*.json"))
+    cpu = f"an {machine['CPU']}" if has_one_cpu else "the machines named there"
+    return f"The figures are from {source}, on {machine['cores']} cores of {cpu}, over loopback."
 
 
 BLOCKS = {name.removeprefix("block_"): function for name, function in list(globals().items()) if name.startswith("block_")}

@@ -58,6 +58,9 @@ SMOKE_TEST = [
     (("MSET", "a", "1", "b", "x" * 1000), "OK"),
     (("EVAL", "return cjson.encode({redis.call('INCR', KEYS[1])}) .. 6 / 2", 1, "a"), b"[2]3"),
     (("SCRIPT", "LOAD", "return 1"), b"e0e1f9fabfc9d4800c877a703b823ac0578ff8db"),
+    (("FT.CREATE", "index", "ON", "JSON", "SCHEMA", "$.title", "AS", "title", "TEXT"), "OK"),
+    (("JSON.SET", "c", "$", '{"title": "CAFÉ tables"}'), "OK"),
+    (("FT.SEARCH", "index", "café table", "NOCONTENT"), [1, b"c"]),
     (("SAVE",), "OK"),
     (("MGET", "a", "b"), [b"2", b"x" * 1000]),
 ]
