@@ -67,6 +67,14 @@ static void begin_scan(const struct exec *x, struct search_handle *handle) {
         (void)search_catalog_catch_up(handle, &(int64_t){x->engine->step_work});
 }
 
+/* Takes a schema, or NULL, and gives it back if there is room for it. Fails with NULL. */
+static struct search_schema *admit(const struct exec *x, struct search_schema *schema, struct buf *why) {
+    if (schema == NULL || search_definitions_check_size(x->engine, schema, why))
+        return schema;
+    search_schema_free(schema);
+    return NULL;
+}
+
 static bool create(struct exec *x, struct buf *why) {
     struct engine *engine = x->engine;
     struct search_definition *old = search_definitions_find(engine, x->argv[1]);
@@ -75,7 +83,7 @@ static bool create(struct exec *x, struct buf *why) {
     if (!exec_is_replay(x) && engine->indexes.count >= SEARCH_INDEXES_MAX)
         return search_fail(why, "SEARCH_LIMIT_OVER Maximum number of indexes (%d) reached",
                            SEARCH_INDEXES_MAX);
-    struct search_schema *schema = search_schema_new(x->argv + 1, x->argc - 1, why);
+    struct search_schema *schema = admit(x, search_schema_new(x->argv + 1, x->argc - 1, why), why);
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
     bool is_allowed = may_use(x, schema, false) && (schema->idle_ms_max == 0 || may_use(x, schema, true));
@@ -115,7 +123,8 @@ static bool alter(struct exec *x, struct buf *why) {
         return search_fail(why, "No fields provided");
     if (exec_is_replay(x) && has_field(definition->handle->schema, args))
         return true; /* Redis propagates an FT._ALTERIFNX that has done nothing */
-    struct search_schema *schema = search_schema_extend(definition->handle->schema, args.at, args.count, why);
+    struct search_schema *schema =
+        admit(x, search_schema_extend(definition->handle->schema, args.at, args.count, why), why);
     if (schema == NULL)
         return skip_if_replayed(x, definition, why);
     search_definitions_alter(definition, schema);

@@ -36,6 +36,7 @@ struct search_catalog {
     /* search_definitions.c */
     struct link definitions; /* oldest first */
     struct hashtable by_name, by_id, aliases;
+    size_t saved_bytes; /* of all definitions */
     uint64_t last_id;
     uint64_t version; /* grows with each change of a definition or an alias */
 };

@@ -11,6 +11,7 @@
 #include "core/exec/key_links.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/schema/search_args.h"
+#include "core/search/schema/search_rdb.h"
 
 /* ---- finding ---- */
 
@@ -124,6 +125,7 @@ static struct search_handle *take_handle(struct search_definition *definition) {
     hashtable_remove(&catalog->by_name, &definition->name_node); /* I1 */
     hashtable_remove(&catalog->by_id, &definition->id_node);
     link_remove(&definition->link);
+    catalog->saved_bytes -= definition->saved_bytes;
     mem_free(definition);
     catalog->engine->indexes.count--;
     catalog->version++;
@@ -166,10 +168,39 @@ static void free_catalog(struct search_catalog *catalog) {
 
 /* ---- adding and replacing ---- */
 
+static size_t saved_bytes_of(const struct search_schema *schema) {
+    struct buf record = {0};
+    struct rdb_writer w;
+    rdb_writer_init(&w, &record, false);
+    search_rdb_write(&w, &(struct search_rdb_index){.schema = schema}, 1);
+    size_t bytes = record.len;
+    buf_deinit(&record);
+    return bytes;
+}
+
+bool search_definitions_check_size(const struct engine *engine, const struct search_schema *schema,
+                                   struct buf *why) {
+    const struct search_definition *old = search_definitions_find(engine, schema->name);
+    size_t bytes = engine->indexes.count != 0 ? engine->indexes.catalog->saved_bytes : 0;
+    bytes += saved_bytes_of(schema) - (old != NULL ? old->saved_bytes : 0);
+    return bytes <= SEARCH_DEFINITIONS_BYTES_MAX ||
+           search_fail(
+               why, "SEARCH_LIMIT_OVER All index definitions together have at most %d bytes; drop an index",
+               SEARCH_DEFINITIONS_BYTES_MAX);
+}
+
+static void open_handle(struct search_catalog *catalog, struct search_definition *definition,
+                        struct search_schema *schema) {
+    catalog->saved_bytes -= definition->saved_bytes;
+    definition->saved_bytes = saved_bytes_of(schema);
+    catalog->saved_bytes += definition->saved_bytes;
+    definition->handle = search_catalog__open(catalog, schema, definition->id_node.hash);
+}
+
 static void replace_handle(struct search_definition *definition, struct search_schema *schema) {
     struct search_handle *old = definition->handle;
     old->catalog->version++;
-    definition->handle = search_catalog__open(old->catalog, schema, old->id);
+    open_handle(old->catalog, definition, schema);
     search_catalog__retire(old, SEARCH_CATALOG_REPLACED);
 }
 
@@ -217,7 +248,7 @@ struct search_definition *search_definitions_put(struct engine *engine, struct s
     definition = mem_zalloc(sizeof *definition);
     definition->name_node.hash = keyhash_hash(schema->name, engine->hash_seed);
     definition->id_node.hash = ++catalog->last_id;
-    definition->handle = search_catalog__open(catalog, schema, catalog->last_id);
+    open_handle(catalog, definition, schema);
     definition->aged_use_count = UINT64_MAX;
     link_init_head(&definition->aliases);
     hashtable_add(&catalog->by_name, &definition->name_node); /* I1 */

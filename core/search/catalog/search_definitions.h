@@ -1,6 +1,6 @@
 /* search_definitions.h: the names and aliases of an engine's indexes.
  *
- * Every engine of a server must get the same changes, while none of its keys is lent. Nothing here checks a limit.
+ * Every engine of a server must get the same changes, while none of its keys is lent. The caller checks the limits.
  * Thread: the engine's. */
 #pragma once
 
@@ -10,12 +10,16 @@
 
 enum { SEARCH_INDEXES_MAX = 10000, SEARCH_ALIASES_MAX = 10000, SEARCH_ALIAS_BYTES_MAX = 1024 };
 
+/* Of all schemas in an RDB file. With the aliases, it must stay below what core/rdb keeps of a module's record. */
+enum { SEARCH_DEFINITIONS_BYTES_MAX = 64 << 20 };
+
 /* Read-only for other modules. */
 struct search_definition {
     struct link link;
     struct hashtable_node name_node, id_node;
     struct search_handle *handle;
     struct link aliases; /* struct search_alias */
+    size_t saved_bytes;  /* of its schema in an RDB file */
     uint64_t use_count;
     uint64_t aged_use_count; /* at the last search_definitions_age */
     int64_t idle_ms;
@@ -36,6 +40,10 @@ struct search_definition *search_definitions_resolve(const struct engine *engine
 /* Iterates from the oldest. Pass NULL to start; returns NULL at the end. */
 struct search_definition *search_definitions_next(const struct engine *engine,
                                                   const struct search_definition *previous);
+
+/* Fails if the schema, in place of any of its name, would exceed SEARCH_DEFINITIONS_BYTES_MAX. */
+bool search_definitions_check_size(const struct engine *engine, const struct search_schema *schema,
+                                   struct buf *why);
 
 /* Takes the schema, and replaces any index of its name. The scan has not begun. */
 struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema);

@@ -180,6 +180,17 @@ def test_limits(new_server):
         assert set(replies) == {"OK"} and "(10000) reached" in last
 
 
+def test_no_more_definitions_are_accepted_than_a_restart_loads(new_server):
+    client = new_server(shards=1, args=DEBUG).client()
+    prefixes = ["PREFIX", 64, *(f"{n}:".ljust(64_000) for n in range(64))]
+    *replies, last = [client("FT.CREATE", n, *prefixes, "SCHEMA", "t", "TAG") for n in range(17)]
+    assert set(replies) == {"OK"} and "together" in last
+    alter = ("FT.ALTER", 0, "SCHEMA", "ADD", *(word for name in prefixes[2:32] for word in (name, "TAG")))
+    assert "together" in client(*alter)
+    run(client, "FT.DROPINDEX 1", alter, "SAVE", "DEBUG RELOAD NOSAVE")
+    assert len(client("FT._LIST")) == 15
+
+
 def test_every_kind_of_change_reaches_the_index(new_server):
     client = new_server(shards=4, args=DEBUG | {"appendonly": "yes"}).client()
     run(client, CREATE, "HSET source t a")
