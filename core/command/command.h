@@ -98,8 +98,7 @@ enum command_trait {
         1 << 16,                 /* it may use the keys that its keys are linked to (core/exec/key_links.h) */
     TRAIT_MAKES_LINKS = 1 << 17, /* with the previous one: it links its keys to each other */
     TRAIT_MOVES_LINKS = 1 << 18, /* likewise: it gives the links of argv[1] to argv[2] */
-    TRAIT_FINDS_KEYS =
-        1 << 19, /* it has no keys, but reads those that the indexes of all shards name */
+    TRAIT_FINDS_KEYS = 1 << 19,  /* it has no keys, but reads those that the indexes of all shards name */
     TRAIT_WAITS_UNORDERED = 1 << 20, /* it may wait for a long command, or be one, and restart (ADR 181) */
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* from argv[2] on it has pairs of a directive and its value */
 };

@@ -45,14 +45,10 @@ static uint32_t group_bits(const struct command *c) {
 #define TYPE(id, ...)                                   [GROUP_##id] = 1U << CATEGORY_##id,
 #define MODULE_TYPE(id, prefix, name, module, category) category([GROUP_##id] = 1U << CATEGORY_##id, )
 #include "core/types/types.def"
-        [GROUP_BITMAP] = CATEGORY(BITMAP),
-        [GROUP_GENERIC] = CATEGORY(KEYSPACE),
-        [GROUP_CONNECTION] = CATEGORY(CONNECTION),
-        [GROUP_GEO] = CATEGORY(GEO),
-        [GROUP_HYPERLOGLOG] = CATEGORY(HYPERLOGLOG),
-        [GROUP_SCRIPTING] = CATEGORY(SCRIPTING),
-        [GROUP_SEARCH] = CATEGORY(SEARCH),
-        [GROUP_TRANSACTIONS] = CATEGORY(TRANSACTION),
+        [GROUP_BITMAP] = CATEGORY(BITMAP),           [GROUP_GENERIC] = CATEGORY(KEYSPACE),
+        [GROUP_CONNECTION] = CATEGORY(CONNECTION),   [GROUP_GEO] = CATEGORY(GEO),
+        [GROUP_HYPERLOGLOG] = CATEGORY(HYPERLOGLOG), [GROUP_SCRIPTING] = CATEGORY(SCRIPTING),
+        [GROUP_SEARCH] = CATEGORY(SEARCH),           [GROUP_TRANSACTIONS] = CATEGORY(TRANSACTION),
     };
     return command_is_container(c) ? 0 : table[c->group];
 }
