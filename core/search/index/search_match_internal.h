@@ -21,6 +21,7 @@ struct search_leaf {
     const struct search_terms *terms; /* words, stems or tags */
     struct bytes text;
     enum search_pattern pattern; /* never SEARCH_STEMMED */
+    uint8_t edits;               /* SEARCH_FUZZY */
     bool skips_nostem;
     size_t first, count; /* its words or tags, in search_match.expansions */
     double idf;          /* NaN until it is needed */

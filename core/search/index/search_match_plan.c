@@ -13,6 +13,7 @@ enum {
     TERM_WORK = 50,
     PATTERN_WORK_MIN = 4000, /* in a step, so that it overtakes terms that are added meanwhile */
     GLOB_STEP_WORK = 3,
+    EDIT_WORK = 5,
     GRAPH_DISTANCES = 2000, /* that a search of the graph computes, roughly */
 };
 
@@ -43,6 +44,7 @@ static void init_leaf(struct search_match *match, struct search_clause *clause,
         .terms = terms,
         .text = text,
         .pattern = pattern == SEARCH_STEMMED ? SEARCH_EXACT : pattern,
+        .edits = (uint8_t)clause->node->term.edits,
         .first = match->term_count,
         .idf = NAN,
     };
@@ -109,6 +111,9 @@ bool search_match__is_expansion(struct search_match *match, const struct search_
         return false;
     if (leaf->pattern == SEARCH_PREFIX)
         return has_prefix(term, leaf->text);
+    if (leaf->pattern == SEARCH_FUZZY)
+        return search_match__spend(match, (EDIT_WORK + (int64_t)leaf->text.len / 2) << 2 * leaf->edits) &&
+               search_text_is_near(leaf->text, search_term_text(term), leaf->edits);
     uint64_t steps = (uint64_t)(match->work_max - match->work) / GLOB_STEP_WORK + 1;
     uint64_t steps_left = steps;
     bool is_match = glob_match_within(leaf->text, search_term_text(term), GLOB_CASE, &steps_left);
@@ -118,7 +123,8 @@ bool search_match__is_expansion(struct search_match *match, const struct search_
 /* What all terms of a pattern begin with. */
 static struct bytes prefix_of(const struct search_leaf *leaf) {
     size_t len = leaf->pattern == SEARCH_PREFIX ? leaf->text.len : 0;
-    while (len < leaf->text.len && glob_is_literal(bytes_of(leaf->text.ptr + len, 1)))
+    while (leaf->pattern == SEARCH_GLOB && len < leaf->text.len &&
+           glob_is_literal(bytes_of(leaf->text.ptr + len, 1)))
         len++;
     return bytes_of(leaf->text.ptr, len);
 }

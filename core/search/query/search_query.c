@@ -105,8 +105,6 @@ static struct clause *parse_operand(struct search_parser *p) {
                            parse_clauses(p, strength_of(p, kind)));
     if (kind == TOKEN_FIELD)
         return parse_field(p);
-    if (kind == '%')
-        query__fail_unsupported(p, "Fuzzy matching (%word%)");
     if (kind == TOKEN_WORD && p->lexer.dialect != 1 && !p->is_in_field &&
         bytes_is_word(p->lexer.token.text, "ismissing") && query__peek(p) == '(')
         return parse_missing(p);

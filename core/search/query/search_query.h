@@ -12,7 +12,7 @@ enum {
     SEARCH_QUERY_DEPTH_MAX = 128,
     SEARCH_QUERY_NODES_MAX = 1 << 16,
     SEARCH_QUERY_BYTES_MAX = 4 << 20, /* of its text, and of the values in its tree together */
-    SEARCH_QUERY_GLOB_BYTES_MAX = 1000,
+    SEARCH_QUERY_PATTERN_BYTES_MAX = 1000,
     SEARCH_QUERY_VECTORS_MAX = 64,
     SEARCH_QUERY_FILTERS_MAX = 32, /* FILTER and GEOFILTER */
 };
@@ -37,7 +37,8 @@ enum search_pattern {
     SEARCH_EXACT,
     SEARCH_STEMMED, /* also the words with the same stem */
     SEARCH_PREFIX,
-    SEARCH_GLOB, /* of core/ds/glob.h: a suffix, an infix or w'...' */
+    SEARCH_GLOB,  /* of core/ds/glob.h: a suffix, an infix or w'...' */
+    SEARCH_FUZZY, /* %word% */
 };
 
 /* One bit for each search_field.text_number. */
@@ -69,6 +70,7 @@ struct search_node {
         struct {
             struct bytes text; /* may be empty */
             enum search_pattern pattern;
+            unsigned edits;                   /* SEARCH_FUZZY: 1 to 3 */
             struct search_text_fields fields; /* WORD */
         } term;                               /* WORD, TAG */
         struct {

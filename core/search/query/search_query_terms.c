@@ -1,10 +1,11 @@
 /* search_query_terms.c: words, phrases, tags and their patterns.
  *
- * A term is resolved, unescaped and folded, in this order, so the value of a parameter may hold escapes too. Every
- * pattern but a prefix becomes a glob. */
+ * A term is resolved, unescaped and folded, in this order, so the value of a parameter may hold escapes too. A suffix,
+ * an infix and w'...' become globs. */
 #include "core/search/query/search_parser.h"
 
 enum { AFFIX_BYTES_MIN = 2 }; /* a shorter one matches nothing, as with Redis's default MINPREFIX */
+enum { EDITS_MAX = 3 };
 
 void query__add_text_field(struct search_text_fields *set, const struct search_field *field) {
     if (field != NULL && field->kind == SEARCH_TEXT && !(field->flags & SEARCH_NOINDEX))
@@ -60,7 +61,7 @@ static struct clause *parse_pattern(struct search_parser *p, struct clause *clau
     clause->node.term.pattern = SEARCH_PREFIX;
     if (token.kind == TOKEN_WILDCARD || token.has_star_before) {
         clause->node.term.pattern = SEARCH_GLOB;
-        query__check_limit(p, text.len, SEARCH_QUERY_GLOB_BYTES_MAX, "bytes in a pattern");
+        query__check_limit(p, text.len, SEARCH_QUERY_PATTERN_BYTES_MAX, "bytes in a pattern");
         text = to_glob(&token, value, &p->unescaped);
     }
     clause->node.term.text = arena_copy(p->arena, fold(p, text, keeps_case));
@@ -137,7 +138,23 @@ static struct clause *parse_phrase(struct search_parser *p) {
     return words;
 }
 
+static struct clause *parse_fuzzy(struct search_parser *p) {
+    unsigned edits = 0;
+    while (edits < EDITS_MAX && query__accept(p, '%'))
+        edits++;
+    struct bytes word = fold(p, query__unescape(p, query__value(p)), false);
+    query__check_limit(p, word.len, SEARCH_QUERY_PATTERN_BYTES_MAX, "bytes in a pattern");
+    struct clause *clause = new_word(p, word);
+    clause->node.term.pattern = SEARCH_FUZZY;
+    clause->node.term.edits = edits;
+    for (; edits > 0; edits--)
+        query__expect(p, '%');
+    return clause;
+}
+
 struct clause *query__text(struct search_parser *p) {
+    if (query__is_at(p, '%'))
+        return parse_fuzzy(p);
     if (is_at_pattern(p))
         return parse_pattern(p, new_word(p, BYTES_NONE), false);
     if (query__is_at(p, '"') || (query__is_at(p, TOKEN_QUOTED) && p->lexer.token.text.len != 0))

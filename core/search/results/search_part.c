@@ -271,9 +271,10 @@ static bool is_beyond_limit(struct search_part *part) {
         if (order != 0)
             return order > 0;
     }
-    return search_tree__compare_texts(search_index_key(part->options.index, part->hit.number),
-                                      bytes_of(last[SEARCH_KEY_COLUMN].text, last[SEARCH_KEY_COLUMN].len)) >=
-           0;
+    int order =
+        search_tree__compare_texts(search_index_key(part->options.index, part->hit.number),
+                                   bytes_of(last[SEARCH_KEY_COLUMN].text, last[SEARCH_KEY_COLUMN].len));
+    return layout->keys[layout->key_count - 1].is_descending ? order <= 0 : order >= 0;
 }
 
 /* False if the work is spent first. */

@@ -212,11 +212,14 @@ static struct search_stage *add_stage(struct builder *b, enum search_stage_kind 
     return &plan->stages[plan->stage_count++];
 }
 
-static void set_order(struct builder *b, const struct search_sort_key *keys, unsigned count) {
+/* Ties follow the direction of the last property of SORTBY. Keys that grow with time then sort as in Redis, which
+ * orders ties by the time of indexing. */
+static void set_order(struct builder *b, const struct search_sort_key *keys, unsigned count,
+                      bool has_descending_ties) {
     b->order_count = count + b->identity_count; /* I1 */
     struct search_sort_key *order = arena_alloc(b->arena, b->order_count * sizeof *order);
     for (unsigned i = 0; i < b->order_count; i++)
-        order[i] = i < count ? keys[i] : (struct search_sort_key){i - count, false};
+        order[i] = i < count ? keys[i] : (struct search_sort_key){i - count, has_descending_ties};
     b->order = order;
 }
 
@@ -247,7 +250,7 @@ static struct search_stage *add_group(struct builder *b, const unsigned *inputs,
     b->width = b->identity_count = count;
     b->first_stage = b->plan->stage_count;
     b->plan->score_column = b->plan->sort_column = -1;
-    set_order(b, NULL, 0);
+    set_order(b, NULL, 0, false);
     stage->inputs = inputs;
     stage->sets_total = true;
     stage->layout =
@@ -274,12 +277,12 @@ static bool build_sort(struct builder *b, const struct search_clause *clause) {
         bool is_descending = !search_args_accept(&list, "ASC") && search_args_accept(&list, "DESC");
         keys[count++] = (struct search_sort_key){(unsigned)column, is_descending};
     }
-    if (count != 0)
+    if (count != 0) {
         b->plan->sort_column = (int)keys[0].column;
-    else if (is_search && clause->count != 0)
-        keys[count++] = (struct search_sort_key){score_column(b), true};
-    if (count != 0)
-        set_order(b, keys, count);
+        set_order(b, keys, count, keys[count - 1].is_descending);
+    } else if (is_search && clause->count != 0) {
+        set_order(b, &(struct search_sort_key){score_column(b), true}, 1, false);
+    }
     add_sort(b, clause->offset, clause->count);
     return true;
 }
@@ -397,7 +400,7 @@ static bool build_distances(struct builder *b, const struct search_query *query)
         if (!add_property(b, name, column) || !check_width(b))
             return false;
         if (is_knn) {
-            set_order(b, &(struct search_sort_key){column, false}, 1);
+            set_order(b, &(struct search_sort_key){column, false}, 1, false);
             add_sort(b, 0, query->vectors[i].count)->sets_total = true;
         }
     }
@@ -487,7 +490,7 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
                         .why = why,
                         .identity_count = 1};
     add_column(&b, (struct search_source){.kind = SEARCH_SOURCE_KEY, .is_early = true});
-    set_order(&b, NULL, 0);
+    set_order(&b, NULL, 0, false);
     bool is_built = is_tag_values ? build_tag_values(&b, options->argv[2]) : build_query(&b, &request);
     if (is_built)
         finish(&b);

@@ -1,4 +1,4 @@
-/* search_text.c: words and their case.
+/* search_text.c: words, their case and their edit distance.
  *
  * One table classifies bytes. A word is found in one pass that also collects the classes of its bytes, so the usual
  * word, in lower-case ASCII, is returned without a copy. Only ASCII bytes separate words. */
@@ -84,4 +84,31 @@ struct bytes search_text_next_word(struct bytes *rest, struct buf *scratch) {
     *rest = bytes_of(at, (size_t)(end - at));
     struct bytes word = bytes_of(start, (size_t)(at - start));
     return seen == 0 ? word : fold_into(word, true, scratch);
+}
+
+/* Without its first character or invalid byte, if any. */
+static struct bytes tail_of(struct bytes text) {
+    if (text.len == 0)
+        return text;
+    utf8proc_int32_t code;
+    utf8proc_ssize_t len = 1;
+    if ((uint8_t)text.ptr[0] >= 128)
+        len = utf8proc_iterate((const uint8_t *)text.ptr, (utf8proc_ssize_t)text.len, &code);
+    size_t skipped = len < 0 ? 1 : (size_t)len;
+    return bytes_of(text.ptr + skipped, text.len - skipped);
+}
+
+/* Equal first characters never need an edit, so only the first difference has three choices. */
+bool search_text_is_near(struct bytes a, struct bytes b, unsigned edits) {
+    if (edits == 0)
+        return bytes_equal(a, b);
+    while (a.len != 0 || b.len != 0) {
+        struct bytes a_tail = tail_of(a), b_tail = tail_of(b);
+        if (!bytes_equal(bytes_of(a.ptr, a.len - a_tail.len), bytes_of(b.ptr, b.len - b_tail.len)))
+            return search_text_is_near(a_tail, b_tail, edits - 1) ||
+                   search_text_is_near(a, b_tail, edits - 1) || search_text_is_near(a_tail, b, edits - 1);
+        a = a_tail;
+        b = b_tail;
+    }
+    return true;
 }

@@ -15,6 +15,10 @@ struct bytes search_text_fold(struct bytes text, struct buf *scratch);
  * empty word at the end. */
 struct bytes search_text_next_word(struct bytes *rest, struct buf *scratch);
 
+/* True if at most `edits` insertions, deletions or replacements of a character turn one word into the other. Reads
+ * the words up to 3^edits times. */
+bool search_text_is_near(struct bytes a, struct bytes b, unsigned edits);
+
 /* ---- stems ---- */
 
 struct search_language {

@@ -134,8 +134,8 @@ def paged(rng, index, text):
     offset, sign = rng.randrange(10), rng.choice([1, -1])
 
     def check(reply, matches):
-        page = sorted((d.get("n") for d in matches.values()), key=lambda n: math.inf if n is None else sign * n)[offset:offset + 7]
-        assert reply[0] == len(matches) and [matches[key].get("n") for key in reply[1::2]] == page
+        page = sorted(list(matches)[::sign], key=lambda key: sign * matches[key].get("n", sign * math.inf))[offset:offset + 7]
+        assert reply[0] == len(matches) and reply[1::2] == page
         assert reply[2::2] == [[b"body", matches[key]["body"].encode()] if "body" in matches[key] else [] for key in reply[1::2]]
     return ("FT.SEARCH", index, text, "RETURN", 1, "body", "SORTBY", "n", "ASC" if sign > 0 else "DESC", "LIMIT", offset, 7, "DIALECT", 2), check
 

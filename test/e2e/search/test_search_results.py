@@ -91,6 +91,24 @@ def test_reducers_are_exact(client, seed):
     assert len(set(sample)) == 20 and sample != client(*command)[1][-1]
 
 
+def edit_distance(a, b):
+    row = range(len(b) + 1)
+    for x in a:
+        above, row = row, [row[0] + 1]
+        for i, y in enumerate(b):
+            row.append(min(above[i] + (x != y), above[i + 1] + 1, row[i] + 1))
+    return row[-1]
+
+
+def test_a_fuzzy_word_finds_all_words_within_its_edit_distance(client, seed):
+    generator = random.Random(seed)
+    words = ["".join(generator.choices("xyéè語", k=generator.randint(1, 6))) for _ in range(150)]
+    run(client, ["HELLO 2", "FT.CREATE i SCHEMA t TEXT"] + [("HSET", word, "t", word) for word in words[10:]])
+    for word, marks in zip(words, ["%", "%%", "%%%"] * 7):
+        found = client("FT.SEARCH", "i", marks + word.upper() + marks, "NOCONTENT", "LIMIT", 0, len(words))
+        assert set(found[1:]) == {other.encode() for other in words[10:] if edit_distance(word, other) <= len(marks)}, word
+
+
 STEPS = ["LOAD *", "LOAD 2 @? __key", "LOAD 3 @? AS ?", "APPLY @? AS ?", "APPLY split(to_str(@?)) AS ?", "APPLY sqrt(@?) AS ?", "FILTER @?!=1",
          "SORTBY 1 @?", "SORTBY 3 @? DESC @? MAX #", "LIMIT # #", "GROUPBY 0 % %", "GROUPBY 1 @? %", "GROUPBY 2 @? @? %", "ADDSCORES",
          "WITHSCORES", "WITHSORTKEYS", "NOCONTENT"]

@@ -258,7 +258,7 @@ Test(search_rdb, agrees_with_a_record_of_redis) {
 /* ---- queries ---- */
 
 static void show_term(const struct search_node *node, struct buf *out) {
-    static const char *const patterns[] = {"", "+", "prefix:", "glob:"};
+    static const char *const patterns[] = {"", "+", "prefix:", "glob:", "fuzzy:"};
     buf_printf(out, "%s%.*s", patterns[node->term.pattern], SEARCH_SHOWN(node->term.text));
 }
 
@@ -383,7 +383,7 @@ Test(search_query, refuses_mistakes) {
         {"(foo", "Syntax error at offset 1 near foo"},
         {"@g:{a-b}", "Syntax error at offset 5 near a"},
         {"* x", "Syntax error at offset 2 near x"},
-        {"%x%", "SEARCH_UNSUPPORTED Fuzzy"},
+        {"%%x%", "Syntax error"},
         {"@l:[WITHIN $p]", "SEARCH_UNSUPPORTED GEOSHAPE"},
         {"x", "SEARCH_UNSUPPORTED DIALECT 3", "DIALECT 3"},
         {"x", "DIALECT requires", "DIALECT 0"},
@@ -407,7 +407,7 @@ Test(search_query, refuses_mistakes) {
         {repeat("", "(", 100000), "levels of nesting"},
         {repeat(repeat("", "-", SEARCH_QUERY_DEPTH_MAX), "x", 1), "levels of operators"},
         {repeat("", "1 ", SEARCH_QUERY_NODES_MAX), "terms and operators"},
-        {repeat("*", "x", SEARCH_QUERY_GLOB_BYTES_MAX + 1), "bytes in a pattern"},
+        {repeat("*", "x", SEARCH_QUERY_PATTERN_BYTES_MAX + 1), "bytes in a pattern"},
         {repeat("", "@v:[VECTOR_RANGE 1 $b]", SEARCH_QUERY_VECTORS_MAX + 1), "64 vectors"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
