@@ -15,7 +15,7 @@ from support import sample_data, sentinel
 from support.cluster import create_cluster
 from support.resp import info_dict
 from support.server import Server, free_port, tool
-from support.wait import wait_until
+from support.wait import wait_for_info, wait_until
 
 GOLDEN = Path(__file__).with_name("golden")
 SETS = pytest.mark.parametrize("files", sorted(GOLDEN.glob("[0-9]*")), ids=lambda path: path.name)
@@ -37,6 +37,11 @@ def describe_data(client):
             text = repr([sorted(part.items()) for part in value])
         lines.append(f"{db} {key.decode()} {kind} {deadline_ms} {text if len(text) < 200 else hashlib.sha256(text.encode()).hexdigest()}")
     return [*lines, repr(functions)]
+
+
+def describe_search(client):
+    """Queries each index by its alias."""
+    return [repr(client("FT.SEARCH", f"alias:{name}", "runs @g:{X} @n:[1 3]", "SORTBY", "n", "TIMEOUT", 0)) for name in sorted(client("FT._LIST"))]
 
 
 def describe_cluster(client):
@@ -80,6 +85,14 @@ def test_the_aof_loads_and_can_be_continued(new_server, files, shards):
     client = server.start().client()
     assert client("DEL", "new:a", "new:b") == 2
     assert describe_data(client) == expected(files / "appendonlydir")
+
+
+@SETS
+@SHARDS
+def test_search_indexes_load(new_server, files, shards):
+    server = new_server(start=False, shards=shards, args={"appendonly": "yes", "appenddirname": "search", "aof-load-truncated": "no"})
+    shutil.copytree(files / "search", server.data_dir / "search")
+    assert describe_search(server.start().client()) == expected(files / "search")
 
 
 @SETS
@@ -162,6 +175,25 @@ def write_data(start, files):
     keep(server.data_dir / "appendonlydir", files, description)
 
 
+def write_search(start, files):
+    """An AOF with one index in its base, and one in its segments."""
+    server = start(shards=2, args={"appendonly": "yes", "appenddirname": "search"})
+    run = sample_data.Filler(client := server.client())
+    for name in ("saved", "logged", "dropped"):
+        run(*f"FT.CREATE {name} PREFIX 1 {name}: FILTER @n!=2 SCHEMA t TEXT n NUMERIC SORTABLE p GEO".split())
+        run(*f"FT.ALTER {name} SCHEMA ADD tags AS g TAG SEPARATOR ; v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2".split())
+        run("FT.ALIASADD", f"alias:{name}", name)
+        for n in range(5):
+            run("HSET", f"{name}:{n}", "t", "running", "n", n, "tags", "x;y")
+        if name == "saved":
+            run("BGREWRITEAOF")
+            wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
+    run("FT.DROPINDEX", "dropped", "DD")
+    description = describe_search(client)
+    assert server.terminate() == 0
+    keep(server.data_dir / "search", files, description)
+
+
 def write_cluster(start, files):
     """The node is migrating one slot and importing another."""
     first, second, *_ = nodes = create_cluster(start, primaries=3, replicas=1)
@@ -198,6 +230,7 @@ def main():
 
     try:
         write_data(start, files)
+        write_search(start, files)
         write_cluster(start, files)
         write_sentinel(files)
     finally:
