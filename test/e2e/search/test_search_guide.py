@@ -1,0 +1,17 @@
+"""The examples of docs/guides/SEARCH.md give the replies that it shows."""
+
+import json
+import re
+
+from support.resp import split_line
+from support.server import ROOT
+
+
+def test_the_examples(new_server):
+    examples = re.findall(r"```console\n(.*?)```", (ROOT / "docs/guides/SEARCH.md").read_text(), re.DOTALL)
+    assert len(examples) == 3
+    client = new_server(shards=4, args={"search-timeout": 0}).client()
+    lines = "".join(examples).splitlines()
+    for command, shown in zip(lines[::2], lines[1::2], strict=True):
+        reply = client(*split_line(command.removeprefix("> ")))
+        assert json.dumps(reply, default=bytes.decode, separators=(",", ":")) == shown, command
