@@ -186,6 +186,11 @@ void cmd_ft_info(struct exec *x) {
     put_cursors(put_name(&map, "cursor_stats"), x->engine, handle->id);
     map.pairs += search_describe_stop_words(handle->schema, x->out);
     put_megabytes(&map, "total_index_memory_sz_mb", t.bytes);
+    put_megabytes(&map, "tag_overhead_sz_mb", 0);
+    put_megabytes(&map, "text_overhead_sz_mb", 0);
+    put_megabytes(&map, "geoshapes_sz_mb", 0);
+    resp_double(put_name(&map, "total_indexing_time"), 0);
+    put_count(&map, "cleaning", 0);
     put_count(&map, "number_of_uses", definition->use_count);
     put_count(&map, "unlinked_vectors", t.sum.unlinked_vectors);
     put_errors(put_name(&map, "Index Errors"), x, &t);

@@ -35,5 +35,5 @@ struct search_cursor_options search_rows_cursor_options(const struct search_rows
 bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct resp_out *out,
                             int64_t *work_left);
 
-/* True if rows are left for another reply. */
+/* True if the latest reply was full. As in Redis, the next may then be empty, with a total of 0. */
 bool search_rows_has_more(const struct search_rows *rows);

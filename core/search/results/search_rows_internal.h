@@ -30,6 +30,7 @@ struct search_rows {
 
     struct {
         bool is_begun;
+        bool is_full; /* the latest reply has as many rows as were asked for */
         uint64_t rows_left;
         unsigned property_at;
         uint32_t item_at;

@@ -160,7 +160,10 @@ bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct
     rows->pool.work_left = work_left;
     if (!rows->reply.is_begun) {
         rows->reply.is_begun = true;
-        rows->reply.rows_left = rows->output.count < count_max ? rows->output.count : count_max;
+        if (rows->reply.is_full && rows->output.count == 0)
+            rows->total = 0;
+        rows->reply.is_full = rows->output.count >= count_max;
+        rows->reply.rows_left = rows->reply.is_full ? count_max : rows->output.count;
         begin_reply(rows, out);
     }
     while (rows->reply.rows_left != 0) {
@@ -176,5 +179,5 @@ bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct
 }
 
 bool search_rows_has_more(const struct search_rows *rows) {
-    return rows->output.count != 0;
+    return rows->reply.is_full;
 }

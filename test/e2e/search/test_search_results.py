@@ -100,10 +100,10 @@ def edit_distance(a, b):
     return row[-1]
 
 
-def test_a_fuzzy_word_finds_all_words_within_its_edit_distance(client, seed):
-    generator = random.Random(seed)
+def test_a_fuzzy_word_finds_all_words_within_its_edit_distance(server, seed):
+    client, generator = server.client(), random.Random(seed)
     words = ["".join(generator.choices("xyéè語", k=generator.randint(1, 6))) for _ in range(150)]
-    run(client, ["HELLO 2", "FT.CREATE i SCHEMA t TEXT"] + [("HSET", word, "t", word) for word in words[10:]])
+    run(client, ["FT.CREATE i SCHEMA t TEXT"] + [("HSET", word, "t", word) for word in words[10:]])
     for word, marks in zip(words, ["%", "%%", "%%%"] * 7):
         found = client("FT.SEARCH", "i", marks + word.upper() + marks, "NOCONTENT", "LIMIT", 0, len(words))
         assert set(found[1:]) == {other.encode() for other in words[10:] if edit_distance(word, other) <= len(marks)}, word

@@ -244,6 +244,7 @@ def test_a_cursor_can_be_read_from_any_connection(node, admin):
     assert [[int(row[1]) for row in rows[1:]] for rows, _ in replies] == [[2, 3], [4], [5], [6, 7, 8, 9]]
     assert [reply[1] for reply in replies] == [cursor] * 3 + [0]
     assert admin("FT.CURSOR", "READ", "i", cursor) == f"Cursor not found, id: {cursor}"
+    assert admin("FT.CURSOR", "READ", "i", admin(*CURSOR[:-1], 9)[1]) == [[0], 0]  # a full reply is never the last
     cursor = admin(*CURSOR)[1]
     assert admin.pipeline("FT.CURSOR READ i x", f"FT.CURSOR READ i {cursor} COUNT x", f"FT.CURSOR READ i {cursor} x 1") == [
         "Bad cursor ID", "Bad value for COUNT: `x`", "Unknown argument `x`"]
