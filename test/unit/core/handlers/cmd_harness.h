@@ -45,6 +45,16 @@
 #pragma weak cmd_evalsha_ro
 #pragma weak cmd_fcall
 #pragma weak cmd_fcall_ro
+#pragma weak cmd_ft_aliasadd
+#pragma weak cmd_ft_aliasdel
+#pragma weak cmd_ft_aliasupdate
+#pragma weak cmd_ft_alter
+#pragma weak cmd_ft_create
+#pragma weak cmd_ft_drop
+#pragma weak cmd_ft_dropindex
+#pragma weak cmd_ft_info
+#pragma weak cmd_ft_list
+#pragma weak cmd_ft_synupdate
 #define COMMAND(id, name, handler, arity, flags, scope, ...)            HARNESS_##scope exec_handler handler;
 #define SUBCOMMAND(parent, id, name, handler, arity, flags, scope, ...) HARNESS_##scope exec_handler handler;
 #include "core/command/commands.def"
