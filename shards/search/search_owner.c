@@ -49,7 +49,8 @@ static bool check_node(const struct shard *shard, struct buf *why) {
         buf_put_bytes(why, reply_err_text(REPLY_ERR_LOADING));
     else if (!slot_check_has_all_keys(shard))
         BUF_PUT_LIT(why,
-                    "SEARCH_UNSUPPORTED A query is not supported in cluster mode with several primaries");
+                    "SEARCH_UNSUPPORTED A query is not supported in cluster mode with several primaries, "
+                    "or while a slot migrates");
     else if (shard->slots != NULL && !slots_view(shard)->is_ok &&
              !shard->engine.config->cluster_allow_reads_when_down)
         buf_put_bytes(why, reply_err_text(REPLY_ERR_CLUSTERDOWN));

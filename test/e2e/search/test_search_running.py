@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from support.cluster import create_cluster
+from support.cluster import Node, create_cluster, meet
 from support.data_types import run
 from support.replication import DEBUG, RawReplica, info, start_replica
 from support.resp import Error, encode, info_dict
@@ -223,6 +223,26 @@ def test_key_patterns_filter_every_kind_of_result(node, admin):
     assert isinstance(admin.pipeline("SELECT 1", COUNT)[1], Error)
 
 
+def test_read_and_write_deny_the_commands_on_definitions_but_do_not_grant_them(new_server):
+    client = new_server().client()
+    reads = {"FT.INFO i", "FT._LIST"}
+    writes = {CREATE, "FT.ALTER i SCHEMA ADD f TAG", "FT.ALIASADD a i", "FT.ALIASUPDATE a i", "FT.ALIASDEL a", "FT.SYNUPDATE i g w"}
+    query, drop = {"FT.SEARCH i *"}, {"FT.DROPINDEX i", "FT.DROP i"}
+    every = reads | writes | query | drop
+
+    def allowed(rules):
+        assert client("ACL", "SETUSER", "u", "reset", "~*", *rules.split()) == "OK"
+        return {command for command in every if client("ACL", "DRYRUN", "u", *command.split()) == "OK"}
+
+    for rules, expected in {"+@read": query, "+@write": drop, "+@search +@read +@write": every,
+                            "+@all -@write": reads | query, "+@all -@read": writes | drop,
+                            "+@all -@write +@write": every, "+@search -@read +@READ": every,
+                            "+@all -@search +@write": drop, "+ft.create|i +@write": drop | {CREATE}}.items():
+        assert allowed(rules) == expected, rules
+        user = client("ACL", "GETUSER", "u")
+        assert allowed(user[user.index(b"commands") + 1]) == expected, f"{rules}, as saved"
+
+
 def test_a_running_query_follows_the_changes_of_its_user(node, admin):
     user = start_slow(admin, log_in(node, admin, "u", "+@all", "~*", "&*"))
     admin("ACL", "SETUSER", "u", "resetkeys", "~a:*", "~slow:*")
@@ -285,6 +305,14 @@ def test_the_memory_of_queries_and_cursors_is_limited_and_counted(admin):
     wait_until(lambda: used_memory(admin) < before + (3 << 20))
 
 
+def test_the_memory_of_all_running_queries_is_limited(new_server):
+    """The part of each shard is within the limit, and their sum is over four times that."""
+    client = fill(new_server(shards=8, args=ARGS | {"search-max-query-memory": "4mb"}).client())
+    client("EVAL", "local data = ('x'):rep(5000) for i = 1, 4000 do redis.call('HSET', 'a:' .. i, 'n', i, 'data', data) end", 0)
+    assert "Running queries use too much memory" in client("FT.AGGREGATE", "i", "*", "LOAD", 1, "@data")
+    wait_until(lambda: client("FT.AGGREGATE", "i", "@n:[101 300]", "LOAD", 1, "@data")[0] == 200)
+
+
 def test_a_shard_port_gives_the_whole_result(new_server):
     server, ports = start_with_shard_ports(new_server, args=ARGS)
     fill(server.client())
@@ -304,3 +332,17 @@ def test_a_cluster_node_gives_the_whole_result_or_none(new_server):
     for member in create_cluster(new_server, primaries=2):
         member(*CREATE.split())
         assert "not supported in cluster mode with several primaries" in member(*COUNT)
+
+
+def test_queries_are_refused_while_a_slot_migrates(new_server):
+    source, target = *create_cluster(new_server, primaries=1), Node(new_server)
+    fill(source.server.client())
+    meet([source, target])
+    assert source(*COUNT) == [10]
+    slot = source("CLUSTER", "KEYSLOT", "a:0")
+    assert source("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id) == "OK"
+    for query in (COUNT, CURSOR, ("FT.TAGVALS", "i", "tag")):
+        assert "while a slot migrates" in source(*query)
+    assert "while a slot migrates" in source.client.pipeline("MULTI", COUNT, "EXEC")[-1][0]
+    assert source("CLUSTER", "SETSLOT", slot, "STABLE") == "OK"
+    assert source(*COUNT) == [10]
