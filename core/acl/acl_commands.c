@@ -24,16 +24,6 @@ struct acl_commands acl_commands_all(bool is_in) {
     return set;
 }
 
-/* Redis has these commands in neither @read nor @write, and its rules must not grant more here. */
-static void withhold_index_commands(struct acl_commands *set) {
-    static const enum command_id ids[] = {
-        COMMAND_FT_LIST,  COMMAND_FT_ALIASADD, COMMAND_FT_ALIASDEL, COMMAND_FT_ALIASUPDATE,
-        COMMAND_FT_ALTER, COMMAND_FT_CREATE,   COMMAND_FT_INFO,     COMMAND_FT_SYNUPDATE,
-    };
-    for (size_t i = 0; i < COUNT_OF(ids); i++)
-        put_bit(set, ids[i], false);
-}
-
 void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel) {
     memset(catalog, 0, sizeof *catalog);
     for (unsigned id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
@@ -48,9 +38,6 @@ void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel) {
             acl_commands_change(&catalog->expanded[k], c, true);
         }
     }
-    memcpy(catalog->granted, catalog->expanded, sizeof catalog->granted);
-    withhold_index_commands(&catalog->granted[CATEGORY_READ]);
-    withhold_index_commands(&catalog->granted[CATEGORY_WRITE]);
 }
 
 const struct command *acl_command_find(struct bytes name) {

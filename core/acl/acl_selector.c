@@ -5,7 +5,7 @@
  *
  *   I1  A rule that allows or denies a command also removes that command's first-argument rules.
  *   I2  Applying command_rules in order gives `commands` and `first_args`. A rule is dropped only when a later one
- *       decides about all the same commands, or else the rest are applied again. */
+ *       decides about all the same commands. */
 #include "core/acl/acl_selector.h"
 
 #include "core/base/mem.h"
@@ -168,14 +168,14 @@ static enum acl_error change_category(struct acl_selector *selector, const struc
     enum command_category category = command_category_find(name);
     if (category == CATEGORY_COUNT)
         return ACL_ERROR_COMMAND;
-    const struct acl_commands *changed = is_in ? &catalog->granted[category] : &catalog->expanded[category];
+    const struct acl_commands *expanded = &catalog->expanded[category];
     for (size_t i = 0; i < ACL_WORDS; i++) {
         if (is_in)
-            selector->commands.words[i] |= changed->words[i];
+            selector->commands.words[i] |= expanded->words[i];
         else
-            selector->commands.words[i] &= ~changed->words[i];
+            selector->commands.words[i] &= ~expanded->words[i];
     }
-    remove_first_args(selector, changed);
+    remove_first_args(selector, expanded);
     return ACL_ERROR_NONE;
 }
 
@@ -246,27 +246,15 @@ static void record_rule(struct acl_patterns *rules, struct bytes name, char sign
         *at = (char)tolower((unsigned char)*at);
 }
 
-/* I2. `+@write` replaces the rule `-@write`, but does not by itself grant all that it denied. */
-static void replay_rules(struct acl_selector *selector, const struct acl_catalog *catalog) {
-    selector->commands = acl_commands_all(acl_commands_has(&selector->commands, COMMAND_NONE));
-    for (size_t i = 0; i < selector->command_rules.count; i++) {
-        const struct acl_pattern *rule = &selector->command_rules.items[i];
-        (void)change_named(selector, catalog, acl_pattern_text(rule), rule->tag == '+');
-    }
-}
-
 static enum acl_error apply_commands(struct acl_selector *selector, const struct acl_catalog *catalog,
                                      struct bytes rule) {
     struct bytes name = bytes_of(rule.ptr + 1, rule.len - 1);
     enum acl_error error = change_named(selector, catalog, name, rule.ptr[0] == '+');
     if (error == ACL_ERROR_COMMAND && command_absent_has(name))
         error = ACL_ERROR_NONE;
-    if (error != ACL_ERROR_NONE)
-        return error;
-    record_rule(&selector->command_rules, name, rule.ptr[0]);
-    if (bytes_is_word(rule, "+@read") || bytes_is_word(rule, "+@write"))
-        replay_rules(selector, catalog);
-    return ACL_ERROR_NONE;
+    if (error == ACL_ERROR_NONE)
+        record_rule(&selector->command_rules, name, rule.ptr[0]);
+    return error;
 }
 
 /* ---- databases ---- */

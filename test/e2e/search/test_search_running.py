@@ -223,7 +223,8 @@ def test_key_patterns_filter_every_kind_of_result(node, admin):
     assert isinstance(admin.pipeline("SELECT 1", COUNT)[1], Error)
 
 
-def test_read_and_write_deny_the_commands_on_definitions_but_do_not_grant_them(new_server):
+def test_every_command_is_in_read_or_write(new_server):
+    """Otherwise `+@all -@write` would allow FT.CREATE (ADR 171)."""
     client = new_server().client()
     reads = {"FT.INFO i", "FT._LIST"}
     writes = {CREATE, "FT.ALTER i SCHEMA ADD f TAG", "FT.ALIASADD a i", "FT.ALIASUPDATE a i", "FT.ALIASDEL a", "FT.SYNUPDATE i g w"}
@@ -234,10 +235,8 @@ def test_read_and_write_deny_the_commands_on_definitions_but_do_not_grant_them(n
         assert client("ACL", "SETUSER", "u", "reset", "~*", *rules.split()) == "OK"
         return {command for command in every if client("ACL", "DRYRUN", "u", *command.split()) == "OK"}
 
-    for rules, expected in {"+@read": query, "+@write": drop, "+@search +@read +@write": every,
-                            "+@all -@write": reads | query, "+@all -@read": writes | drop,
-                            "+@all -@write +@write": every, "+@search -@read +@READ": every,
-                            "+@all -@search +@write": drop, "+ft.create|i +@write": drop | {CREATE}}.items():
+    for rules, expected in {"+@read": reads | query, "+@write": writes | drop, "+@search +@read +@write": every,
+                            "+@all -@write": reads | query, "+@all -@read": writes | drop, "+@all -@search": set()}.items():
         assert allowed(rules) == expected, rules
         user = client("ACL", "GETUSER", "u")
         assert allowed(user[user.index(b"commands") + 1]) == expected, f"{rules}, as saved"
