@@ -5,6 +5,9 @@
  * (search_match_record.c). Nothing is locked or pinned, and nothing restarts after a write. The index only tells the
  * matcher which documents have changed.
  *
+ * Collecting a wide filter of KNN costs more than searching the graph. Such a query first *post-filters*: it tests the
+ * nearest of all documents by their records, and collects the filter only if too few of them pass.
+ *
  *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a term
  *       is freed or created meanwhile, only changed documents have its number.
  *   I2  A changed document is a candidate whatever `found` says, and is tested by the text of its terms when its turn
@@ -16,6 +19,9 @@
 #include <math.h>
 
 enum { HIT_WORK = 20, FILTER_WORK = 50, PAGE_WORK = 150 };
+
+/* Post-filtering needs so many expected matches, in all and for each result, and one in so many documents. */
+enum { POST_FILTER_MATCHES_MIN = 2000, POST_FILTER_MATCHES_PER_HIT_MIN = 200, OVERSAMPLING_MAX = 4 };
 
 struct search_match *search_match_new(struct search_index *index,
                                       const struct search_match_options *options) {
@@ -109,6 +115,35 @@ static void begin(struct search_match *match) {
     }
 }
 
+static struct bytes key_of(const void *index, uint32_t number) {
+    return search_index_key(index, number);
+}
+
+static uint64_t begin_knn(struct search_match *match, double oversampling) {
+    struct search_knn_options options = {
+        .filter = match->knn_filter,
+        .number_end = match->watch.end,
+        .filter_count = match->found.count,
+        .oversampling = oversampling,
+        .key_of = key_of,
+        .ctx = match->index,
+    };
+    return search_probe_begin_knn(match->probes[match->options.query->vector_count - 1], &options);
+}
+
+static void try_post_filter(struct search_match *match) {
+    const struct search_query *query = match->options.query;
+    const struct search_vector_query *knn = &query->vectors[query->vector_count - 1];
+    uint64_t matches = match->root.estimate, documents = match->index->documents.by_hash.count;
+    if (knn->is_exact || !match->index->schema->fields[knn->field].vector.is_hnsw ||
+        matches < POST_FILTER_MATCHES_MIN || matches / POST_FILTER_MATCHES_PER_HIT_MIN < knn->count ||
+        matches < documents / OVERSAMPLING_MAX)
+        return;
+    /* The estimate may be too high, even above the number of documents. */
+    match->post_filter_left = begin_knn(match, fmax((double)documents / (double)matches, 1.25));
+    match->phase = SEARCH_YIELDING;
+}
+
 bool search_match_prepare(struct search_match *match, int64_t *work_left) {
     if (match->phase != SEARCH_PREPARING)
         return true;
@@ -122,6 +157,8 @@ bool search_match_prepare(struct search_match *match, int64_t *work_left) {
         match->frames[i] =
             (struct search_frame){.current.bytes = &match->bitmap_bytes, .next.bytes = &match->bitmap_bytes};
     match->phase = is_plain_knn(match) ? SEARCH_FILTERING : SEARCH_COLLECTING;
+    if (match->options.query->has_knn && !is_plain_knn(match))
+        try_post_filter(match);
     return true;
 }
 
@@ -148,7 +185,7 @@ ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, int64
     const struct search_key_filter *filter = &match->options.filter;
     const struct search_record *record = search_index__record(match->index, number);
     *work_left -= HIT_WORK + (filter->accepts ? FILTER_WORK : 0);
-    if (UNLIKELY(search_bitmap_has(&match->watch.changed, number)) &&
+    if (UNLIKELY(match->post_filter_left != 0 || search_bitmap_has(&match->watch.changed, number)) &&
         (record == NULL || search_bitmap_has(&match->watch.added, number) || /* I3 */
          !search_match__test(match, &match->root, record, work_left)))       /* I2 */
         return false;
@@ -204,7 +241,8 @@ static enum search_match_result next_by_number(struct search_match *match, int64
 static enum search_match_result next_by_distance(struct search_match *match, int64_t *work_left,
                                                  struct search_hit *hit_out) {
     unsigned knn = match->options.query->vector_count - 1;
-    if (match->hit_count == match->options.query->vectors[knn].count)
+    uint64_t count = match->options.query->vectors[knn].count;
+    if (match->hit_count == count)
         return SEARCH_MATCH_END;
     do {
         struct search_neighbor neighbor;
@@ -212,11 +250,13 @@ static enum search_match_result next_by_distance(struct search_match *match, int
         if (result != SEARCH_KNN_FOUND)
             return result == SEARCH_KNN_END ? SEARCH_MATCH_END : SEARCH_MATCH_PAUSED;
         match->distances[knn] = neighbor.distance;
-        if (make_hit(match, neighbor.number, work_left, hit_out)) {
-            match->hit_count++;
+        bool is_hit = make_hit(match, neighbor.number, work_left, hit_out);
+        match->hit_count += is_hit;
+        if (match->post_filter_left != 0 && match->hit_count < count && --match->post_filter_left == 0)
+            match->phase = SEARCH_COLLECTING;
+        if (is_hit)
             return SEARCH_MATCH_HIT;
-        }
-    } while (*work_left > 0);
+    } while (*work_left > 0 && match->phase == SEARCH_YIELDING);
     return SEARCH_MATCH_PAUSED;
 }
 
@@ -242,10 +282,6 @@ static bool complete_candidates(struct search_match *match, int64_t *work_left) 
     return true;
 }
 
-static struct bytes key_of(const void *index, uint32_t number) {
-    return search_index_key(index, number);
-}
-
 ATTR_NOINLINE static bool find_candidates(struct search_match *match, int64_t *work_left) {
     const struct search_query *query = match->options.query;
     must(match->phase != SEARCH_PREPARING);
@@ -255,17 +291,8 @@ ATTR_NOINLINE static bool find_candidates(struct search_match *match, int64_t *w
     match->phase = SEARCH_FILTERING;
     if (!is_plain_knn(match) && !complete_candidates(match, work_left))
         return false;
-    if (query->has_knn) {
-        struct search_knn_options options = {
-            .filter = match->knn_filter,
-            .number_end = match->watch.end,
-            .filter_count =
-                match->knn_filter ? match->found.count : (uint32_t)match->index->documents.by_hash.count,
-            .key_of = key_of,
-            .ctx = match->index,
-        };
-        search_probe_begin_knn(match->probes[query->vector_count - 1], &options);
-    }
+    if (query->has_knn)
+        (void)begin_knn(match, 1);
     match->phase = SEARCH_YIELDING;
     return true;
 }

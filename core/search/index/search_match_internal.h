@@ -150,6 +150,7 @@ struct search_match {
     uint32_t batch[SEARCH_BATCH_MIN + 64]; /* taken from the words of `found` before the cursor */
     unsigned batch_count, batch_at;
     uint64_t *knn_filter;
+    uint64_t post_filter_left; /* neighbors to test before the filter is collected after all */
     uint64_t hit_count;
     double *distances;
 };

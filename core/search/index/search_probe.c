@@ -226,8 +226,8 @@ static enum hnsw_verdict accepts(void *ctx, const void *item, int64_t *work_left
 }
 
 static size_t breadth_of(const struct search_probe *probe) {
-    return probe->is_range || probe->wanted > probe->query->ef_runtime ? probe->wanted
-                                                                       : probe->query->ef_runtime;
+    size_t least = (size_t)(probe->query->ef_runtime * fmax(probe->options.oversampling, 1));
+    return probe->is_range || probe->wanted > least ? probe->wanted : least;
 }
 
 static void leave_queue(struct search_probe *probe, enum phase phase) {
@@ -327,10 +327,17 @@ void search_probe__advance(struct search_vectors *vectors, int64_t *work_left) {
 
 /* ---- rounds ---- */
 
+/* With oversampling it has a margin, so that chance seldom leaves too few. */
+static uint64_t first_count(const struct search_probe *probe) {
+    uint64_t count = probe->query->count + (probe->query->count == 0);
+    double factor = probe->options.oversampling;
+    return factor > 1 ? (uint64_t)(((double)count + 3 * sqrt((double)count)) * factor) : count;
+}
+
 /* Costs are in distances. To find one node that passes the filter, a search follows the links of 1 / share nodes. */
 static void plan(struct search_probe *probe) {
     struct search_vectors *vectors = probe->vectors;
-    uint64_t first = probe->is_range ? RANGE_BREADTH : probe->query->count + (probe->query->count == 0);
+    uint64_t first = probe->is_range ? RANGE_BREADTH : first_count(probe);
     probe->wanted = probe->wanted == 0 ? first : GROWTH * probe->wanted;
     probe->next = probe->heap_count = probe->best.len = 0;
     probe->horizon = INFINITY;
@@ -391,10 +398,14 @@ size_t search_probe_bytes(const struct search_probe *probe) {
            bitmaps * bitmap_bytes(probe) + hnsw_search_bytes(&probe->search);
 }
 
-void search_probe_begin_knn(struct search_probe *probe, const struct search_knn_options *options) {
+uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_knn_options *options) {
     probe->options = *options;
     probe->is_range = false;
-    probe->yielded = mem_zalloc(bitmap_bytes(probe));
+    probe->phase = PLANNING;
+    probe->wanted = 0;
+    if (probe->yielded == NULL)
+        probe->yielded = mem_zalloc(bitmap_bytes(probe));
+    return first_count(probe);
 }
 
 enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,

@@ -58,6 +58,7 @@ struct search_knn_options {
     uint32_t number_end;
     uint32_t
         filter_count; /* with a filter: of its set bits, roughly; it decides between the graph and a scan */
+    double oversampling; /* if above 1, the caller expects to keep one in so many of the documents */
     /* Orders equal distances. It is called from any function of this header, but only for documents with a vector. */
     struct bytes (*key_of)(const void *ctx, uint32_t number);
     const void *ctx;
@@ -70,8 +71,9 @@ struct search_neighbor {
 
 enum search_knn_result { SEARCH_KNN_FOUND, SEARCH_KNN_PAUSED, SEARCH_KNN_END };
 
-/* Call it once, before search_probe_next. */
-void search_probe_begin_knn(struct search_probe *probe, const struct search_knn_options *options);
+/* Call it before search_probe_next. Returns how many documents the first search is for. After SEARCH_KNN_FOUND it
+ * may be called again with the same number_end; what has been yielded is then left out. */
+uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_knn_options *options);
 
 /* Yields documents of the filter, nearest first, each number at most once. The caller skips those that no longer match,
  * and stops when it has the query's count. Asking for more than that count searches again, each time for four times as

@@ -4,6 +4,7 @@ import json
 import math
 import random
 import statistics
+import struct
 
 import pytest
 
@@ -132,3 +133,19 @@ def test_any_pipeline_gives_the_same_reply_with_any_number_of_shards(new_server,
         if generator.random() < 0.2:
             words.pop(generator.randrange(len(words)))
         assert clients[0]("FT.AGGREGATE", "i", "*", *words) == clients[1]("FT.AGGREGATE", "i", "*", *words), words
+
+
+def test_knn_with_a_wide_filter_finds_the_nearest_whether_or_not_they_are_near(new_server):
+    """Such a filter is first applied to the nearest of all documents. Points on a line make HNSW exact."""
+    client = new_server(shards=1, args={"search-timeout": 0}).client()
+    vector = "v VECTOR HNSW 10 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 8"
+    assert client(*f"FT.CREATE line SCHEMA parity TAG n NUMERIC word TEXT {vector}".split()) == "OK"
+    client.pipeline(*(("HSET", n, "parity", n % 2, "n", n, "word", "low" if n < 2500 else "high", "v", struct.pack("<f", n)) for n in range(5000)))
+    filters = {"@parity:{1}": lambda n: n % 2 == 1, "@n:[2500 +inf]": lambda n: n >= 2500, "-low": lambda n: n >= 2500,
+               "high @parity:{0}": lambda n: n >= 2500 and n % 2 == 0, "high low": lambda n: False}
+    for query, accepts in filters.items():
+        for point in (0.25, 4000.25, *(2480.25 + n for n in range(20))):  # none, all and some of the nearest pass
+            total, *keys = client("FT.SEARCH", "line", f"({query})=>[KNN 10 @v $q AS d]", "SORTBY", "d", "NOCONTENT", "WITHSCORES",
+                                  "DIALECT", 2, "PARAMS", 2, "q", struct.pack("<f", point))
+            nearest = sorted(filter(accepts, range(5000)), key=lambda n: abs(n - point))[:10]
+            assert (total, [int(key) for key in keys[::2]]) == (len(nearest), nearest), (query, point)
