@@ -9,7 +9,6 @@ the same keys and no index. Queries return their first ten documents, and KNN it
 
 For KNN, the first server gets the smallest EF_RUNTIME that has a recall of 0.95, and the others the smallest that equals its recall."""
 
-import concurrent.futures
 import contextlib
 import itertools
 import os
@@ -164,18 +163,19 @@ def waits_ms(server, options):
     """Returns the CPU time of a slow query, and the longest wait of a GET during one: the median of all queries, and the worst.
     A wait is the CPU time between an INFO before the GET and one after it, so it is an upper bound."""
     share, seconds, longest = 0.05, SLOW_QUERY_SECONDS, []
-    with Client(server.port) as client, concurrent.futures.ThreadPoolExecutor(1) as pool:
+    with Client(server.port) as client, Client(server.port) as searcher:
+        def get():
+            client.call("GET", "plain")
+            clocks.append(own_cpu_seconds(client))
+
         client.call("SET", "plain", "value")
         for _ in range(5):
             share, before = min(1, share * SLOW_QUERY_SECONDS / seconds), own_cpu_seconds(client)
             client.call(*slow_query(share))
             seconds = own_cpu_seconds(client) - before
         for _ in range(3 * options.rounds):
-            clocks, query = [own_cpu_seconds(client)], pool.submit(server.call, *slow_query(share))
-            while len(clocks) == 1 or not query.done():
-                client.call("GET", "plain")
-                clocks.append(own_cpu_seconds(client))
-            query.result()
+            clocks = [own_cpu_seconds(client)]
+            searcher.call_and_repeat(slow_query(share), get)
             longest.append(max(b - a for a, b in itertools.pairwise(clocks)))
     return [1000 * figure for figure in (seconds, statistics.median(longest), max(longest))]
 

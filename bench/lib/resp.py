@@ -1,5 +1,6 @@
 """A minimal blocking RESP client for setup and INFO commands."""
 
+import select
 import socket
 
 
@@ -25,6 +26,14 @@ class Client:
 
     def call(self, *args):
         self.socket.sendall(self._request(args))
+        return self._reply()
+
+    def call_and_repeat(self, args, action):
+        """Like call, but calls `action` until the reply begins, and at least once."""
+        self.socket.sendall(self._request(args))
+        action()
+        while not select.select([self.socket], [], [], 0)[0]:
+            action()
         return self._reply()
 
     def pipeline(self, commands):
