@@ -137,7 +137,8 @@ static void begin(struct fixture *f, struct run *run) {
         run->query.radius = fmin(run->query.radius, model_distance(f, run->vector, below(f, DOCUMENTS)));
     run->probe = search_probe_new(f->vectors, &run->query);
     unsigned kind = below(f, 5);
-    struct search_knn_options options = {kind == 0 ? NULL : run->filter, DOCUMENTS, 0, key_of, f};
+    struct search_knn_options options = {
+        .filter = kind == 0 ? NULL : run->filter, .number_end = DOCUMENTS, .key_of = key_of, .ctx = f};
     for (uint32_t i = 0; i < DOCUMENTS; i++) {
         bool is_far = f->documents[i].vectors[0][0] * run->vector[0] < 0;
         bool choices[] = {true, i % 5 != 0, i % 2 == 0, i % 199 == 0, is_far};
