@@ -99,7 +99,7 @@ void search_match__prefetch(const struct search_match *match, const uint32_t *ba
         prefetch_line(record + offsetof(struct search_record, number));
         prefetch_line(record + (reads_slots ? CACHE_LINE_BYTES : sizeof(struct search_record) + 8));
         if (reads_slots)
-            prefetch_line(record + 2 * CACHE_LINE_BYTES);
+            prefetch_line(record + (size_t)2 * CACHE_LINE_BYTES);
     }
 }
 

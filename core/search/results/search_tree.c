@@ -17,7 +17,7 @@ enum { COMPARE_WORK = 20, TAKE_WORK = 80, VALUE_WORK = 8, BYTES_PER_WORK = 4 };
 static void **free_list(struct search_pool *pool, size_t *bytes) {
     size_t last = *bytes != 0 ? *bytes - 1 : 0;
     unsigned shift = 61 - (unsigned)__builtin_clzll(last | 32);
-    size_t size_class = 4 * (shift - 3) + (last >> shift);
+    size_t size_class = 4 * (size_t)(shift - 3) + (last >> shift);
     must(size_class < SEARCH_POOL_CLASSES);
     *bytes = ((last >> shift) + 1) << shift;
     return &pool->released[size_class];
