@@ -17,6 +17,7 @@ struct run {
     atomic_bool is_done;
     atomic_bool has_failed;
     atomic_uint commands;
+    atomic_ullong cursor_id; /* the last that any client has received; relaxed, so that it hides no race */
 };
 
 struct client {
@@ -147,8 +148,13 @@ static void client_search_command(struct client *c) {
     case 0: client_command(c, a == 0 ? "FT.DROPINDEX ft" : "FT.CREATE ft PREFIX 1 ft SCHEMA t TEXT"); return;
     case 1: client_command(c, "RENAME ft%u ft%u", a, b); return;
     case 2: client_command(c, "FT.SEARCH ft all|w%u", a); return;
-    case 3: client_command(c, "FT.AGGREGATE ft * LOAD 1 @t WITHCURSOR COUNT 1 MAXIDLE 1"); return;
-    case 4: client_command(c, "FT.CURSOR READ ft %u", a); return;
+    case 3:
+        client_command(c, "FT.AGGREGATE ft * LOAD 1 @t WITHCURSOR COUNT 1 MAXIDLE %u", 1 + 20 * a);
+        return;
+    case 4:
+        client_command(c, "FT.CURSOR READ ft %llu",
+                       atomic_load_explicit(&c->run->cursor_id, memory_order_relaxed));
+        return;
     default: client_command(c, "HSET ft%u t all,w%u", a, b);
     }
 }
@@ -205,6 +211,15 @@ static bool are_values_equal(struct bytes reply) {
     return true;
 }
 
+/* A cursor's reply is its total with one row, and then its ID. */
+static void note_cursor(struct run *run, struct bytes reply) {
+    struct bytes start = BYTES_LIT("*2\r\n*2\r\n:");
+    if (reply.len <= start.len || memcmp(reply.ptr, start.ptr, start.len) != 0)
+        return;
+    const char *colon = memrchr(reply.ptr, ':', reply.len);
+    atomic_store_explicit(&run->cursor_id, strtoull(colon + 1, NULL, 10), memory_order_relaxed);
+}
+
 /* Sends the operation and reads all its replies. False: the connection has ended. */
 static bool client_exchange(struct client *c) {
     size_t sent = 0, at = 0;
@@ -226,6 +241,7 @@ static bool client_exchange(struct client *c) {
             if (c->is_checking ? !are_values_equal(bytes_of(c->in.ptr + at, len))
                                : memmem(c->in.ptr + at, len, "-TRYAGAIN", 9) != NULL)
                 atomic_store(&c->run->has_failed, true);
+            note_cursor(c->run, bytes_of(c->in.ptr + at, len));
             at += len;
             atomic_fetch_add_explicit(&c->run->commands, 1, memory_order_relaxed);
         }

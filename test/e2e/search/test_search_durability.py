@@ -43,6 +43,7 @@ def crash_and_compare(server, client, **changes):
     return client
 
 
+@pytest.mark.smoke
 def test_the_aof_through_crashes_rewrites_and_shard_counts(new_server, tmp_path):
     server = new_server(shards=3, args=AOF)
     client = server.client()

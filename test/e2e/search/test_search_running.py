@@ -84,6 +84,7 @@ def test_a_query_sees_the_earlier_writes_of_its_pipeline_and_no_later_ones(admin
     assert admin.pipeline(*commands)[1::2] == [reply for i in range(30) for reply in ([1, b"a:x%d" % i], [1, b"b:y%d" % i], [0])]
 
 
+@pytest.mark.smoke
 def test_transactions_and_retried_scripts_see_their_own_writes_once(admin):
     assert admin.pipeline("MULTI", "HSET a:new n 1", COUNT, "DEL a:new a:0", COUNT, "EXEC")[-1] == [1, [11], 2, [9]]
     assert admin.pipeline("MULTI", "FT.CREATE j SCHEMA text TEXT", "FT.SEARCH j word LIMIT 0 0", "FT.DROPINDEX j", "EXEC")[-1][1] == [9]
@@ -132,6 +133,7 @@ def test_a_client_that_has_stopped_sending_gets_a_short_result(node, admin):
     wait_until(lambda: ask() == b"*1\r\n:10\r\n")
 
 
+@pytest.mark.smoke
 def test_a_query_outlives_a_new_schema_but_not_its_index(node, admin):
     slow = start_slow(admin, node.client())
     run(admin, ["FT.ALTER i SCHEMA ADD more TAG", "MULTI", "SWAPDB 0 1", "SWAPDB 0 1", "EXEC"])
@@ -209,6 +211,7 @@ def test_a_reply_waits_until_the_writes_that_it_shows_are_acknowledged(node, adm
     assert reader.reply().code == "UNCONFIRMED"
 
 
+@pytest.mark.smoke
 def test_key_patterns_filter_every_kind_of_result(node, admin):
     user = log_in(node, admin, "u", "+@all", "%R~a:*", "%W~b:*", "(+get ~*)", "(+ft.tagvals ~b:5)")
     assert user.do("FT.SEARCH i word NOCONTENT SORTBY n DESC LIMIT 0 1") == [5, b"a:4"]
@@ -255,6 +258,7 @@ def test_a_running_query_follows_the_changes_of_its_user(node, admin):
     wait_until(lambda: "failed_calls=2" in command_stats(admin, "ft.aggregate"))
 
 
+@pytest.mark.smoke
 def test_a_cursor_can_be_read_from_any_connection(node, admin):
     rows, cursor = admin(*CURSOR)
     assert 0 < cursor < 2 ** 53
