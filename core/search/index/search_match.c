@@ -131,16 +131,33 @@ static uint64_t begin_knn(struct search_match *match, double oversampling) {
     return search_probe_begin_knn(match->probes[match->options.query->vector_count - 1], &options);
 }
 
+/* The fraction of the documents that a clause matches, if its parts are independent. Its estimate is more of an upper
+ * bound, and would deny a narrow filter its exact scan. */
+static double share_of(const struct search_clause *clause, double documents) {
+    bool is_and = clause->kind == SEARCH_NODE_AND, is_not = clause->kind == SEARCH_NODE_NOT;
+    if (!is_and && !is_not && clause->kind != SEARCH_NODE_OR)
+        return fmin((double)clause->estimate / documents, 1);
+    double product = 1;
+    for (uint32_t i = 0; i < clause->child_count; i++) {
+        double share = share_of(&clause->children[i], documents);
+        product *= is_and ? share : 1 - share;
+    }
+    return is_and || is_not ? product : 1 - product;
+}
+
+/* The share of a phrase or a vector range is unknown, and testing them may be slow. */
 static void try_post_filter(struct search_match *match) {
     const struct search_query *query = match->options.query;
     const struct search_vector_query *knn = &query->vectors[query->vector_count - 1];
-    uint64_t matches = match->root.estimate, documents = match->index->documents.by_hash.count;
-    if (knn->is_exact || !match->index->schema->fields[knn->field].vector.is_hnsw ||
-        matches < POST_FILTER_MATCHES_MIN || matches / POST_FILTER_MATCHES_PER_HIT_MIN < knn->count ||
-        matches < documents / OVERSAMPLING_MAX)
+    if (match->has_failed || match->root.has_phrase || query->vector_count > 1 || knn->is_exact ||
+        !match->index->schema->fields[knn->field].vector.is_hnsw)
         return;
-    /* The estimate may be too high, even above the number of documents. */
-    match->post_filter_left = begin_knn(match, fmax((double)documents / (double)matches, 1.25));
+    double documents = fmax((double)match->index->documents.by_hash.count, 1);
+    double share = share_of(&match->root, documents);
+    double matches_min = fmax(POST_FILTER_MATCHES_MIN, POST_FILTER_MATCHES_PER_HIT_MIN * (double)knn->count);
+    if (share * documents < matches_min || share * OVERSAMPLING_MAX < 1)
+        return;
+    match->post_filter_left = begin_knn(match, fmax(1 / share, 1.25)); /* a margin even for a share of 1 */
     match->phase = SEARCH_YIELDING;
 }
 

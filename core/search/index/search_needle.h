@@ -39,7 +39,7 @@ static inline uint32_t search_needle__count_at(const struct search_needle *needl
     return (uint32_t)((halves[0] + halves[1]) * UINT64_C(0x0101010101010101) >> 56);
 }
 
-/* The needle must not be empty. */
+/* Neither the needle nor the slot may be empty. */
 static inline uint32_t search_needle_count(const struct search_needle *needle, struct bytes slot) {
     const search_lanes from_end = {15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1, 0};
     const search_lanes ones = (search_lanes){0} + 1;

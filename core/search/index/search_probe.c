@@ -19,7 +19,7 @@
 enum {
     GROWTH = 4,
     RANGE_BREADTH = 64,
-    SCANNED_COUNT = 500,  /* so few documents are always scanned, for an exact result */
+    SCANNED_COUNT = 500,  /* a filter of so few documents is scanned, for an exact result */
     DESCENT_BREADTH = 10, /* the upper levels cost as much as following the links of so many nodes */
     USES_TESTED_MAX = 32, /* a point with more is assumed to pass the filter */
     BATCH = 64,           /* documents of a scan whose slots are read together */

@@ -149,3 +149,22 @@ def test_knn_with_a_wide_filter_finds_the_nearest_whether_or_not_they_are_near(n
                                   "DIALECT", 2, "PARAMS", 2, "q", struct.pack("<f", point))
             nearest = sorted(filter(accepts, range(5000)), key=lambda n: abs(n - point))[:10]
             assert (total, [int(key) for key in keys[::2]]) == (len(nearest), nearest), (query, point)
+
+
+def test_knn_does_not_take_a_narrow_filter_for_a_wide_one(new_server, seed):
+    """Its few documents are scanned, so a poor graph costs no result, and the other documents are not tested."""
+    client, rng = new_server(shards=1, args={"search-timeout": 0}).client(), random.Random(seed)
+
+    def point():
+        return struct.pack("<16f", *(rng.random() for _ in range(16)))
+
+    def nearest(query, target, policy=""):
+        return run(client, [("FT.SEARCH", "i", f"({query})=>[KNN 1 @v $q {policy}]", "NOCONTENT", "DIALECT", 2, "PARAMS", 2, "q", target)])[0]
+
+    run(client, ["FT.CREATE i SCHEMA g TAG t TEXT v VECTOR HNSW 10 TYPE FLOAT32 DIM 16 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 4"])
+    run(client, [("HSET", n, "g", "many" if n % 7 else "few", "t", "hello world", "v", point()) for n in range(2800)])
+    for target in (point() for _ in range(100)):
+        assert nearest("-@g:{many}", target) == nearest("@g:{few}", target, "HYBRID_POLICY ADHOC_BF")
+    client("HSET", "long", "g", "few", "t", "hello " * 100_000, "v", target)
+    phrases = "|".join(f'"hello {word}"' for word in ["world", *range(6)])
+    assert nearest(f"@g:{{many}} ({phrases})", target)[0] == 1
