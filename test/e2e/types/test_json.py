@@ -279,3 +279,9 @@ def test_a_change_to_a_large_document_takes_little_time_and_memory(new_server):
             ("JSON.STRAPPEND", "k", "text", '"y"'), ("EVAL", script, 1, "k", "map.m49999.n"))))
     assert replies[-6:] == [50_001, member, "OK", 1, 20_003_000, b"3001"]
     assert float(info(client, "used_cpu_user")) - started < 6 and client("MEMORY", "USAGE", "k") < 1.25 * before
+
+
+def test_the_memory_of_a_member_includes_its_long_strings(client):
+    client("JSON.SET", "k", "$", '{"small":1,"large":{"a":"%s","b":["%s"]}}' % ("x" * 5000, "y" * 3000))
+    small, large = client("JSON.DEBUG", "MEMORY", "k", "$.*")
+    assert 0 < small < 16 and 8000 < large < min(8200, client("JSON.DEBUG", "MEMORY", "k"))

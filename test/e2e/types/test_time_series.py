@@ -473,3 +473,11 @@ def test_a_shard_port_answers_label_queries_in_full(new_server):
     server, ports = start_with_shard_ports(new_server)
     run(server.client(), [("TS.CREATE", f"k{i}", "LABELS", "kind", "a") for i in range(20)])
     assert [len(port.do("TS.QUERYINDEX kind=a")) for port in ports] == [20] * 3
+
+
+def test_a_late_sample_is_weighted_with_the_numbers_around_its_bucket(client):
+    """Interpolated, the value is 10 at both edges of the bucket and 20 from 12 to 18, so its mean is 18."""
+    client.pipeline("TS.CREATE source", "TS.CREATE mean", "TS.CREATERULE source mean AGGREGATION twa 10")
+    for sample in (8, 0), (9, "nan"), (12, 20), (21, "nan"), (22, 0), (18, 20):
+        assert client("TS.ADD", "source", *sample) == sample[0]
+    assert [(start, float(value)) for start, value in client("TS.RANGE", "mean", 10, 10)] == [(10, 18)]
