@@ -269,7 +269,11 @@ VECTOR_INLINE void add_terms(enum simd_format format, bool is_distance, vector_f
 /* The end of the arrays is padded with zeros, which change no sum. */
 VECTOR_INLINE float sum_terms(enum simd_format format, bool is_distance, const uint8_t *a, const uint8_t *b,
                               size_t count) {
-    vector_f32 sums[SIMD_FLOAT_SUMS / WORDS] = {0};
+    vector_f32 sums[SIMD_FLOAT_SUMS / WORDS];
+#pragma GCC unroll 8
+    for (size_t i = 0; i < COUNT_OF(sums);
+         i++) /* with an initializer, gcc 12 also clears a copy on the stack */
+        sums[i] = (vector_f32){0};
     for (; count >= SIMD_FLOAT_SUMS; count -= SIMD_FLOAT_SUMS, a += sizeof sums, b += sizeof sums)
         add_terms(format, is_distance, sums, a, b);
     if (count != 0) {
