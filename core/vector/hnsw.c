@@ -82,7 +82,7 @@ static void lose_node(struct hnsw *graph, uint32_t id) {
 }
 
 void hnsw_init(struct hnsw *graph, struct vector_space space, uint32_t degree) {
-    *graph = (struct hnsw){.space = space, .degree = degree};
+    *graph = (struct hnsw){.space = space, .degree = degree, .choices_max = HNSW_LINKS_MAX};
 }
 
 bool hnsw_free_step(struct hnsw *graph, size_t nodes_max) {
@@ -99,6 +99,7 @@ static void *copy_block(const void *block) {
 
 void hnsw_init_copy(struct hnsw *graph, const struct hnsw *from) {
     hnsw_init(graph, from->space, from->degree);
+    graph->choices_max = from->choices_max;
     graph->entry = from->entry;
     for (uint32_t id = 0; id < from->count; id++) {
         const struct hnsw_slot *slot = hnsw_get(from, id);

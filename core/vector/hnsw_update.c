@@ -217,7 +217,8 @@ static void consider(struct hnsw_update *update, const struct pass *pass, struct
 static bool select_next(struct hnsw_update *update) {
     const struct pass *pass = &passes[update->pass];
     const struct hnsw_links *own = list(update, update->id);
-    if (update->next < hnsw_search_count(&update->search) && own->count * 8 < own->capacity * pass->eighths) {
+    if (update->next < hnsw_search_count(&update->search) && own->count < update->graph->choices_max &&
+        own->count * 8 < own->capacity * pass->eighths) {
         consider(update, pass, hnsw_search_get(&update->search, update->next++));
         return true;
     }

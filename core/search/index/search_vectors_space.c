@@ -121,6 +121,7 @@ void search_vectors__init_space(struct search_space *space, const struct search_
     struct vector_space inner = {
         .distance = distance_in_graph, .kernels = simd(), .data_bytes = (options->blob_bytes + 7) / 8 * 8};
     hnsw_init(&space->graph, inner, options->degree > HNSW_DEGREE_MIN ? options->degree : HNSW_DEGREE_MIN);
+    space->graph.choices_max = space->graph.degree;
     space->options = options;
 }
 

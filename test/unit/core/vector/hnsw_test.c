@@ -146,6 +146,20 @@ Test(hnsw, insertions_keep_tight_clusters_and_duplicates_connected) {
     }
 }
 
+Test(hnsw, a_node_that_chooses_fewer_links_is_still_found) {
+    struct fixture f = fixture_of(VECTOR_FLOATS, 3, 2);
+    f.graph.choices_max = f.graph.degree;
+    for (uint32_t id = 0; id < 1000; id++) {
+        add(&f, 1);
+        cr_assert_leq(hnsw_get_links(&f.graph, id, 0)->count, f.graph.degree + 1); /* a split gives two */
+    }
+    cr_expect_eq(count_reachable(&f.graph), 1000);
+    expect_recall(&f, "new");
+    change(&f, 500, true);
+    expect_recall(&f, "half removed");
+    cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
+}
+
 static enum hnsw_verdict is_rare(ATTR_UNUSED void *ctx, const void *item, int64_t *work_left) {
     *work_left -= STEP_WORK;
     return (uintptr_t)item % 20 == 0 ? HNSW_ACCEPTED : HNSW_REJECTED;
