@@ -61,6 +61,7 @@ SMOKE_TEST = [
     (("FT.CREATE", "index", "ON", "JSON", "SCHEMA", "$.title", "AS", "title", "TEXT"), "OK"),
     (("JSON.SET", "c", "$", '{"title": "CAFÉ tables"}'), "OK"),
     (("FT.SEARCH", "index", "café table", "NOCONTENT"), [1, b"c"]),
+    (("JSON.GET", "c", '$[?(@ =~ "tab.es")]'), '["CAFÉ tables"]'.encode()),
     (("SAVE",), "OK"),
     (("MGET", "a", "b"), [b"2", b"x" * 1000]),
 ]

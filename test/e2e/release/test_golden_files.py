@@ -22,6 +22,20 @@ SETS = pytest.mark.parametrize("files", sorted(GOLDEN.glob("[0-9]*")), ids=lambd
 SHARDS = pytest.mark.parametrize("shards", [1, 4, 16])
 DEBUG = {"enable-debug-command": "yes"}
 
+# For each type of Redis's modules: the commands that write the key %k, and those that read it.
+MODULE_TYPES = {
+    "json": (['JSON.SET %k $ {"a":[1,-2.5,null,true],"b":{"c":"é"}}', "JSON.ARRAPPEND %k $.a {}", "JSON.NUMINCRBY %k $.a[0] 2"], ["JSON.GET %k"]),
+    "bloom": (["BF.RESERVE %k 0.001 2", "BF.MADD %k a b c d e"], ["BF.MEXISTS %k a e z", "BF.CARD %k"]),
+    "cuckoo": (["CF.INSERT %k CAPACITY 16 ITEMS a a b c", "CF.DEL %k b"], ["CF.MEXISTS %k a b c", "CF.COUNT %k a"]),
+    "cms": (["CMS.INITBYDIM %k 16 3", "CMS.INCRBY %k a 5 b 7"], ["CMS.QUERY %k a b z"]),
+    "topk": (["TOPK.RESERVE %k 2", "TOPK.ADD %k a a a b b c"], ["TOPK.LIST %k WITHCOUNT"]),
+    "tdigest": (["TDIGEST.CREATE %k", "TDIGEST.ADD %k 1 2.5 4 8 16"], ["TDIGEST.QUANTILE %k 0 0.5 1"]),
+    "timeseries": (["TS.CREATE %k LABELS name %k", "TS.CREATE %k:sum", "TS.CREATERULE %k %k:sum AGGREGATION sum 10",
+                    "TS.MADD %k 1 1.5 %k 12 2 %k 3 4"], ["TS.MRANGE - + FILTER name=%k", "TS.RANGE %k:sum - + LATEST"]),
+    "vectorset": (['VADD %k VALUES 2 1 0 a SETATTR {"n":1}', "VADD %k VALUES 2 0 1 b", "VADD %k VALUES 2 1 1 c", "VREM %k b"],
+                  ["VSIM %k ELE c", "VGETATTR %k a"]),
+}
+
 
 def version():
     return re.search(r"basalt_version=(\S+)", tool("--version"))[1]
@@ -42,6 +56,12 @@ def describe_data(client):
 def describe_search(client):
     """Queries each index by its alias."""
     return [repr(client("FT.SEARCH", f"alias:{name}", "runs @g:{X} @n:[1 3]", "SORTBY", "n", "TIMEOUT", 0)) for name in sorted(client("FT._LIST"))]
+
+
+def describe_types(client):
+    run = sample_data.Filler(client)
+    commands = [read.replace("%k", f"{name}:{kind}") for name in ("saved", "logged") for kind, (_, reads) in MODULE_TYPES.items() for read in reads]
+    return [f"{command} {run(*command.split())!r}" for command in commands]
 
 
 def describe_cluster(client):
@@ -89,10 +109,11 @@ def test_the_aof_loads_and_can_be_continued(new_server, files, shards):
 
 @SETS
 @SHARDS
-def test_search_indexes_load(new_server, files, shards):
-    server = new_server(start=False, shards=shards, args={"appendonly": "yes", "appenddirname": "search", "aof-load-truncated": "no"})
-    shutil.copytree(files / "search", server.data_dir / "search")
-    assert describe_search(server.start().client()) == expected(files / "search")
+@pytest.mark.parametrize("name, describe", [("search", describe_search), ("types", describe_types)])
+def test_search_indexes_and_module_types_load(new_server, files, shards, name, describe):
+    server = new_server(start=False, shards=shards, args={"appendonly": "yes", "appenddirname": name, "aof-load-truncated": "no"})
+    shutil.copytree(files / name, server.data_dir / name)
+    assert describe(server.start().client()) == expected(files / name)
 
 
 @SETS
@@ -194,6 +215,22 @@ def write_search(start, files):
     keep(server.data_dir / "search", files, description)
 
 
+def write_types(start, files):
+    """An AOF with each of MODULE_TYPES in its base, and in its segments."""
+    server = start(shards=2, args={"appendonly": "yes", "appenddirname": "types"})
+    run = sample_data.Filler(client := server.client())
+    for name in ("saved", "logged"):
+        for kind, (writes, _) in MODULE_TYPES.items():
+            for write in writes:
+                run(*write.replace("%k", f"{name}:{kind}").split())
+        if name == "saved":
+            run("BGREWRITEAOF")
+            wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
+    description = describe_types(client)
+    assert server.terminate() == 0
+    keep(server.data_dir / "types", files, description)
+
+
 def write_cluster(start, files):
     """The node is migrating one slot and importing another."""
     first, second, *_ = nodes = create_cluster(start, primaries=3, replicas=1)
@@ -231,6 +268,7 @@ def main():
     try:
         write_data(start, files)
         write_search(start, files)
+        write_types(start, files)
         write_cluster(start, files)
         write_sentinel(files)
     finally:
