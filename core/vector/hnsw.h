@@ -45,8 +45,8 @@ struct hnsw {
     size_t bytes;             /* of all its blocks, without the items */
     uint32_t count;
     uint32_t degree; /* a list has room for this many links, and on level 0 for twice as many */
-    /* A node chooses at most so many links; others may choose it. Initially all that fit, as in Redis's vector sets. The
-     * owner may lower it to `degree`, as in the paper, for cheaper insertions and less recall at the same breadth. */
+    /* A node chooses at most so many links; others may choose it. Initially all that fit, as in Redis's vector sets.
+     * The owner may lower it to `degree`, as in the paper: insertions cost less, and searches need more breadth. */
     uint32_t choices_max;
     uint32_t entry; /* where searches begin, if there are nodes: one with a high level */
 };
