@@ -94,6 +94,11 @@ struct search_occurrence {
     int64_t position;
 };
 
+struct search_score_cache {
+    struct search_cached_score *slots; /* 2^bits; NULL until the first use */
+    unsigned bits;
+};
+
 enum search_phase { SEARCH_PREPARING, SEARCH_COLLECTING, SEARCH_FILTERING, SEARCH_YIELDING };
 
 enum { SEARCH_BATCH_MIN = 24 };
@@ -131,8 +136,7 @@ struct search_match {
     struct search_statistics *own;
     const struct search_statistics *statistics;
     double average_length;
-    struct search_cached_score *score_cache, *idf_cache;
-    unsigned cache_bits;
+    struct search_score_cache score_cache, idf_cache;
 
     /* the current document */
     const struct search_record *record;

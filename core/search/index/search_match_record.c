@@ -29,14 +29,14 @@ struct search_cached_score {
 
 /* The key is a hash. */
 static inline struct search_cached_score *cache_slot(struct search_match *match,
-                                                     struct search_cached_score **cache, uint64_t key) {
-    if (UNLIKELY(*cache == NULL)) {
-        match->cache_bits = CACHE_BITS_MIN;
-        while (match->cache_bits < CACHE_BITS_MAX && match->found.count >> match->cache_bits > 1)
-            match->cache_bits++;
-        *cache = arena_zalloc(&match->arena, sizeof **cache << match->cache_bits);
+                                                     struct search_score_cache *cache, uint64_t key) {
+    if (UNLIKELY(cache->slots == NULL)) {
+        cache->bits = CACHE_BITS_MIN;
+        while (cache->bits < CACHE_BITS_MAX && match->found.count >> cache->bits > 1)
+            cache->bits++;
+        cache->slots = arena_zalloc(&match->arena, sizeof *cache->slots << cache->bits);
     }
-    return &(*cache)[key >> (64 - match->cache_bits)];
+    return &cache->slots[key >> (64 - cache->bits)];
 }
 
 /* ---- scanning ---- */

@@ -168,3 +168,19 @@ def test_knn_does_not_take_a_narrow_filter_for_a_wide_one(new_server, seed):
     client("HSET", "long", "g", "few", "t", "hello " * 100_000, "v", target)
     phrases = "|".join(f'"hello {word}"' for word in ["world", *range(6)])
     assert nearest(f"@g:{{many}} ({phrases})", target)[0] == 1
+
+
+def test_knn_scores_a_pattern_that_it_meets_only_after_post_filtering(new_server):
+    """One cache of the scorer then exists before the filter is collected. The names of clients surround it, and would show an overrun."""
+    server = new_server(shards=1, args={"search-timeout": 0})
+    client = server.client()
+    run(client, ["FT.CREATE i SCHEMA t TEXT v VECTOR HNSW 10 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 8"])
+    texts = ["near", *["other"] * 99, *(f"far{n % 200}" for n in range(2300))]
+    run(client, [("HSET", n, "t", text, "v", struct.pack("<f", n)) for n, text in enumerate(texts)])
+    named = [(server.client(), b"x" * size) for size in range(16000, 22000, 50)]
+    for other, name in named + [(other, b"") for other, _ in named[::2]]:
+        other("CLIENT", "SETNAME", name)
+    for first in range(100, 200, 10):
+        assert client("FT.SEARCH", "i", "(near|far*)=>[KNN 10 @v $q]", "DIALECT", 2, "PARAMS", 2, "q", bytes(4))[0] == 10
+        client("DEL", *range(first, first + 10))
+    assert all(other("CLIENT", "GETNAME") == name for other, name in named[1::2])
