@@ -33,6 +33,7 @@ struct search_parser {
     struct arena *arena;
     struct buf *why;
     bool has_failed;
+    bool has_reached_knn;            /* "=>[" ends all levels; only the first looks ahead for it */
     bool is_in_field;                /* after "@name:" */
     struct search_text_fields scope; /* where words are searched */
     struct search_text_fields stemmed_fields, empty_fields;

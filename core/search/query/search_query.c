@@ -132,7 +132,8 @@ static struct clause *parse_clauses(struct search_parser *p, unsigned strength) 
     unsigned field_count = p->field_count, bar_count = 0;
     struct clause *left = parse_operand(p);
     while (strength_of(p, p->lexer.token.kind) > strength) {
-        if (query__is_at(p, TOKEN_ARROW) && query__peek(p) == '[')
+        p->has_reached_knn = p->has_reached_knn || (query__is_at(p, TOKEN_ARROW) && query__peek(p) == '[');
+        if (p->has_reached_knn)
             break;
         if (query__accept(p, TOKEN_ARROW)) {
             query__attributes(p, left);

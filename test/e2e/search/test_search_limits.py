@@ -1,6 +1,7 @@
 """Short commands that ask for much work or memory on a single document get an error, and never a part of the result."""
 
 import json
+import time
 
 import pytest
 
@@ -63,3 +64,13 @@ def test_a_phrase_cannot_multiply_the_words_of_a_document(patient):
 def test_parsing_long_numbers_counts_as_work(patient):
     run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", "n", "1." + "3" * 5000)])
     assert patient("FT.AGGREGATE", "i", "*", "LOAD", 1, "n", *["FILTER", "@n" + "+@n" * 2000] * 8).code == "SEARCH_LIMIT_OVER"
+
+
+def test_nesting_does_not_multiply_the_time_of_parsing(patient):
+    def seconds(depth):
+        start = time.monotonic()
+        assert patient("FT.SEARCH", "i", "-" * depth + "x=>" + "," * 100_000 + "[", "DIALECT", 2).code == "SEARCH_SYNTAX"
+        return time.monotonic() - start
+
+    run(patient, ["FT.CREATE i SCHEMA t TEXT"])
+    assert any(seconds(120) < 10 * seconds(0) for _ in range(3))
