@@ -47,6 +47,17 @@ static bool may_change(const struct exec *x, const struct search_definition *def
     return may_use(x, definition->handle->schema, false);
 }
 
+/* The schema of a TEMPORARY index chooses the keys that it will delete. */
+static bool may_define(const struct exec *x, const struct search_schema *schema) {
+    return may_use(x, schema, false) && (schema->idle_ms_max == 0 || may_use(x, schema, true));
+}
+
+/* A new index or alias takes the queries of an alias with its name. */
+static bool may_take_name(const struct exec *x, struct bytes name) {
+    const struct search_alias *alias = search_definitions_find_alias(x->engine, name);
+    return alias == NULL || may_change(x, alias->definition);
+}
+
 /* I1 and I3. At most once per command. */
 static bool check_access(const struct exec *x, bool is_allowed_here, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
@@ -86,7 +97,7 @@ static bool create(struct exec *x, struct buf *why) {
     struct search_schema *schema = admit(x, search_schema_new(x->argv + 1, x->argc - 1, why), why);
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
-    bool is_allowed = may_use(x, schema, false) && (schema->idle_ms_max == 0 || may_use(x, schema, true));
+    bool is_allowed = may_define(x, schema) && may_take_name(x, x->argv[1]);
     if (!check_access(x, is_allowed, why) || !search_definitions_check_node(x, why)) {
         search_schema_free(schema);
         return false;
@@ -112,7 +123,7 @@ static bool has_field(const struct search_schema *schema, struct search_args fie
 static bool alter(struct exec *x, struct buf *why) {
     struct search_args args = {x->argv + 2, x->argc - 2, why};
     struct search_definition *definition = resolve(x, x->argv[1], why);
-    if (definition == NULL || !check_access(x, may_change(x, definition), why))
+    if (definition == NULL || !check_access(x, may_define(x, definition->handle->schema), why))
         return false;
     (void)search_args_accept(&args, "skipinitialscan");
     if (!search_args_accept(&args, "schema"))
@@ -228,8 +239,7 @@ static bool put_alias(struct exec *x, struct buf *why) {
         return search_fail(why, "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)");
     if (!exec_is_replay(x) && !check_alias(x, x->argv[1], why))
         return false;
-    const struct search_alias *old = search_definitions_find_alias(x->engine, x->argv[1]);
-    if (!check_access(x, may_change(x, definition) && (old == NULL || may_change(x, old->definition)), why))
+    if (!check_access(x, may_change(x, definition) && may_take_name(x, x->argv[1]), why))
         return false;
     search_definitions_put_alias(definition, x->argv[1]);
     effect_put_global(x, x->argc, x->argv);

@@ -107,10 +107,19 @@ def test_changing_a_definition_needs_read_access_to_the_prefixes(new_server, sha
         "FT.CREATE own PREFIX 1 own: SCHEMA t TAG", "FT.ALTER own SCHEMA ADD x TAG", "FT.ALIASADD a own", "FT.ALIASUPDATE a own")
     for command in ("FT.CREATE guess PREFIX 2 own: doc: FILTER @n>5 SCHEMA n NUMERIC", "FT.CREATE t TEMPORARY 9 PREFIX 1 doc: SCHEMA t TAG",
                     "FT.CREATE all SCHEMA t TAG", "FT.ALTER alias SCHEMA ADD x TAG", "FT.ALIASADD b idx", "FT.ALIASUPDATE a idx",
-                    "FT.ALIASUPDATE alias own", "FT.ALIASDEL alias", "FT.DROPINDEX idx"):
+                    "FT.ALIASUPDATE alias own", "FT.ALIASDEL alias", "FT.DROPINDEX idx", "FT.CREATE alias PREFIX 1 own: SCHEMA t TAG"):
         replies = client.pipeline(command, ("EVAL", "return redis.pcall(unpack(ARGV))", 0, *command.split()))
         assert [reply[:6] for reply in replies] == ["NOPERM"] * 2, command
     run(client, "FT.ALIASDEL a", "FT.DROPINDEX own")
+
+
+def test_altering_a_temporary_index_needs_write_access(new_server):
+    """It may add keys to those that the index will delete."""
+    client = new_server(shards=2).client()
+    run(client, "HSET old t a", "FT.CREATE idx TEMPORARY 9000 SKIPINITIALSCAN SCHEMA t TAG", "ACL SETUSER u on nopass +@all %R~*", "AUTH u x")
+    reply = client.do("FT.ALTER idx SCHEMA ADD x TAG")
+    run(client, "ACL SETUSER u ~*", "FT.DROPINDEX idx")
+    assert (reply[:6], client("DBSIZE")) == ("NOPERM", 1)
 
 
 def test_alter_keeps_the_count_of_documents(client):
