@@ -1,30 +1,36 @@
-/* command_absent.c: a list of names, and the prefix of search commands. */
+/* command_absent.c: lists of names. */
 #include "core/command/command_absent.h"
 
 #include "core/base/attr.h"
-
-#include <ctype.h>
 
 /* clang-format off */
 static const char *const names[] = {
     "clusterscan", "cluster|flushslot",
     "cluster|migrateslots", "cluster|getslotmigrations", "cluster|cancelslotmigrations",
 };
+
+static const char *const search_names[] = {
+    "ft.hybrid", "ft.explain", "ft.explaincli", "ft.profile", "ft.spellcheck", "ft.debug",
+    "ft.config", "ft.config|get", "ft.config|set", "ft.config|help", "ft.cursor|gc", "ft.cursor|profile",
+    "ft.dictadd", "ft.dictdel", "ft.dictdump", "ft.synadd", "ft.syndump",
+    "ft.sugadd", "ft.sugdel", "ft.sugget", "ft.suglen",
+    "ft.add", "ft.safeadd", "ft.del", "ft.get", "ft.mget",
+    "ft._createifnx", "ft._alterifnx", "ft._restoreifnx", "ft._dropifx", "ft._dropindexifx",
+    "ft._aliasaddifnx", "ft._aliasdelifx",
+};
 /* clang-format on */
 
+static bool is_listed(struct bytes name, const char *const *list, size_t count) {
+    for (size_t i = 0; i < count; i++)
+        if (bytes_is_word(name, list[i]))
+            return true;
+    return false;
+}
+
 bool command_absent_is_search(struct bytes name) {
-    struct bytes prefix = BYTES_LIT("ft.");
-    if (name.len <= prefix.len || !bytes_equal_nocase(bytes_of(name.ptr, prefix.len), prefix))
-        return false;
-    for (size_t i = prefix.len; i < name.len; i++)
-        if (!isalnum((unsigned char)name.ptr[i]) && name.ptr[i] != '_' && name.ptr[i] != '|')
-            return false;
-    return true;
+    return is_listed(name, search_names, COUNT_OF(search_names));
 }
 
 bool command_absent_has(struct bytes name) {
-    for (size_t i = 0; i < COUNT_OF(names); i++)
-        if (bytes_is_word(name, names[i]))
-            return true;
-    return command_absent_is_search(name);
+    return is_listed(name, names, COUNT_OF(names)) || command_absent_is_search(name);
 }

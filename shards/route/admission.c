@@ -37,8 +37,7 @@ static void admission_unknown(const struct shard *shard, const struct conn_reque
         admission_unknown_subcommand(container, argv[1], error);
         return;
     }
-    if (argv[0].len < ADMISSION_QUOTE_MAX && command_absent_is_search(argv[0]) &&
-        command_find_name(argv[0]) == NULL) {
+    if (command_absent_is_search(argv[0])) {
         buf_printf(error, "SEARCH_UNSUPPORTED %.*s is not supported", (int)argv[0].len, argv[0].ptr);
         return;
     }

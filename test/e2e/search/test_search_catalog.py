@@ -122,6 +122,13 @@ def test_altering_a_temporary_index_needs_write_access(new_server):
     assert (reply[:6], client("DBSIZE")) == ("NOPERM", 1)
 
 
+def test_a_misspelled_command_is_unknown(new_server):
+    client = new_server().client()
+    assert client.do("FT.SERCH idx").startswith("ERR unknown command 'FT.SERCH'")
+    assert "Unknown command" in client.do("ACL SETUSER u -ft.dropidnex")
+    run(client, "ACL SETUSER u +ft.explain -FT.CONFIG|SET -ft.cursor|gc -ft._dropifx")
+
+
 def test_alter_keeps_the_count_of_documents(client):
     run(client, CREATE)
     add_documents(client, 2000)
