@@ -1,8 +1,22 @@
 /* arena.c: a stack of blocks that grow with the arena. A large allocation gets a block of its own below the newest, so
- * that the room in that one is not lost. */
+ * that the room in that one is not lost. For ASan, all but the allocations is poisoned, and a gap follows each. */
 #include "core/base/arena.h"
 
 #include "core/base/mem.h"
+
+#ifdef __has_feature
+#if __has_feature(address_sanitizer)
+#define ARENA_CLANG_ASAN
+#endif
+#endif
+#if defined(__SANITIZE_ADDRESS__) || defined(ARENA_CLANG_ASAN)
+#include <sanitizer/asan_interface.h>
+enum { ARENA_GAP_BYTES = 1 };
+#else
+#define ASAN_POISON_MEMORY_REGION(from, len)   (void)0
+#define ASAN_UNPOISON_MEMORY_REGION(from, len) (void)0
+enum { ARENA_GAP_BYTES = 0 };
+#endif
 
 enum { ARENA_ALIGNMENT = 8, ARENA_BLOCK_BYTES_MIN = 1008, ARENA_BLOCK_BYTES_MAX = 64 << 10 };
 
@@ -33,6 +47,7 @@ void arena_clear(struct arena *arena) {
     }
     free_blocks(kept->older);
     kept->older = NULL;
+    ASAN_POISON_MEMORY_REGION(kept->data, kept->capacity);
     *arena = (struct arena){.bytes = sizeof *kept + kept->capacity, .newest = kept};
 }
 
@@ -41,12 +56,11 @@ static void *push_block(struct arena *arena, struct arena_block **stack, size_t 
     *block = (struct arena_block){*stack, capacity};
     *stack = block;
     arena->bytes += sizeof *block + capacity;
+    ASAN_POISON_MEMORY_REGION(block->data, capacity);
     return block->data;
 }
 
-void *arena_alloc(struct arena *arena, size_t bytes) {
-    must(bytes <= SIZE_MAX / 2);
-    bytes = (bytes + ARENA_ALIGNMENT - 1) / ARENA_ALIGNMENT * ARENA_ALIGNMENT;
+static void *take(struct arena *arena, size_t bytes) {
     struct arena_block *newest = arena->newest;
     if (LIKELY(newest != NULL && newest->capacity - arena->used_bytes >= bytes)) {
         arena->used_bytes += bytes;
@@ -59,6 +73,14 @@ void *arena_alloc(struct arena *arena, size_t bytes) {
         return push_block(arena, &newest->older, bytes);
     arena->used_bytes = bytes;
     return push_block(arena, &arena->newest, bytes > capacity ? bytes : capacity);
+}
+
+void *arena_alloc(struct arena *arena, size_t bytes) {
+    must(bytes <= SIZE_MAX / 2);
+    void *room =
+        take(arena, (bytes + ARENA_GAP_BYTES + ARENA_ALIGNMENT - 1) / ARENA_ALIGNMENT * ARENA_ALIGNMENT);
+    ASAN_UNPOISON_MEMORY_REGION(room, bytes);
+    return room;
 }
 
 void *arena_zalloc(struct arena *arena, size_t bytes) {
