@@ -408,18 +408,31 @@ uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_
     return first_count(probe);
 }
 
+/* Yields the next of the sorted documents, unless it has moved behind others since. It then gets its new place. */
+static bool try_yield(struct search_probe *probe, int64_t *work_left, struct search_neighbor *neighbor_out) {
+    struct search_neighbor *best = best_of(probe), neighbor = best[probe->next];
+    size_t at = probe->next;
+    neighbor.distance = search_probe_distance(probe, neighbor.number, work_left);
+    bool is_within = neighbor.distance <= probe->horizon; /* I1 */
+    for (; is_within && at + 1 < best_count(probe) && best[at + 1].distance < neighbor.distance; at++)
+        best[at] = best[at + 1];
+    *neighbor_out = best[at] = neighbor;
+    *work_left -= STEP_WORK + (int64_t)(at - probe->next);
+    if (at != probe->next)
+        return false;
+    probe->next++;
+    if (is_within)
+        set_bit(probe->yielded, neighbor.number);
+    return is_within;
+}
+
 enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,
                                          struct search_neighbor *neighbor_out) {
     *neighbor_out = (struct search_neighbor){0};
     do {
         if (probe->phase == YIELDING && probe->next < best_count(probe)) {
-            uint32_t number = best_of(probe)[probe->next++].number;
-            *work_left -= STEP_WORK;
-            *neighbor_out = (struct search_neighbor){number, search_probe_distance(probe, number, work_left)};
-            if (neighbor_out->distance <= probe->horizon) { /* I1: it may have changed */
-                set_bit(probe->yielded, number);
+            if (try_yield(probe, work_left, neighbor_out))
                 return SEARCH_KNN_FOUND;
-            }
         } else if (probe->phase == YIELDING && probe->is_exact && best_count(probe) < probe->wanted) {
             return SEARCH_KNN_END;
         } else {

@@ -78,7 +78,7 @@ uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_
 /* Yields documents of the filter, nearest first, each number at most once. The caller skips those that no longer match,
  * and stops when it has the query's count. Asking for more than that count searches again, each time for four times as
  * many, and the end comes only after every document that had its bit and a vector throughout. The order is approximate
- * on the graph, and for a document whose vectors change meanwhile. */
+ * on the graph, and a document that moves nearer meanwhile may come late. */
 enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,
                                          struct search_neighbor *neighbor_out);
 

@@ -662,6 +662,20 @@ static void run_model(unsigned key_count, unsigned rounds) {
     mem_free(m);
 }
 
+Test(search_index, a_vector_that_moves_away_during_knn_waits_for_its_turn) {
+    struct fixture f = open_index("i SCHEMA v " VECTOR);
+    put(&f, 1, "v|aa");
+    put(&f, 2, "v|bb");
+    put(&f, 3, "v|cc");
+    put(&f, 4, "v|ee");
+    struct search_match *match = prepare(&f, parse(&f, BYTES_LIT("*=>[KNN 4 @v $v]"), ""), "BM25STD");
+    cr_assert_eq(search_match_next(match, &(int64_t){INT32_MAX}, &(struct search_hit){0}), SEARCH_MATCH_HIT);
+    put(&f, 2, "v|dd");
+    struct outcome rest = run(&f, match, NULL);
+    cr_expect_str_eq(rest.ids, "324");
+    close_index(&f);
+}
+
 Test(search_index, a_pattern_pauses_after_a_costly_term) {
     struct fixture f = open_index("i SCHEMA g TAG");
     for (unsigned id = 0; id < 16; id++) {
