@@ -22,8 +22,8 @@ void slot_export_put_counts(const size_t *key_counts, struct buf *out);
  * holds the end of the file, and SNAPSHOT-EOF follows them. */
 void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete, struct buf *out);
 
-/* Consumes the complete commands of `stream` and appends the writes to `slots`. MULTI and EXEC are left out, since the
- * destination serves nothing before the end of the stream. */
+/* Consumes the complete commands of `stream` and appends the writes to `slots` and to search indexes. MULTI and EXEC
+ * are left out, since the destination serves nothing before the end of the stream. */
 void slot_export_filter(const struct engine *engine, struct repl_stream *stream, const struct slot_set *slots,
                         struct buf *out);
 

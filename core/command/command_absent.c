@@ -15,7 +15,7 @@ static const char *const search_names[] = {
     "ft.dictadd", "ft.dictdel", "ft.dictdump", "ft.synadd", "ft.syndump",
     "ft.sugadd", "ft.sugdel", "ft.sugget", "ft.suglen",
     "ft.add", "ft.safeadd", "ft.del", "ft.get", "ft.mget",
-    "ft._createifnx", "ft._alterifnx", "ft._restoreifnx", "ft._dropifx", "ft._dropindexifx",
+    "ft._createifnx", "ft._alterifnx", "ft._dropifx", "ft._dropindexifx",
     "ft._aliasaddifnx", "ft._aliasdelifx",
 };
 /* clang-format on */

@@ -60,6 +60,8 @@ struct health health_check(const struct server *server) {
                        bit(HEALTH_SUPERSEDED, atomic_load(&server->is_superseded)) |
                        bit(HEALTH_DISK_STUCK, disk_ms >= HEALTH_STUCK_MS) |
                        bit(HEALTH_SCRIPT_STUCK, script_ms >= HEALTH_STUCK_MS);
+    /* Read last, because it begins just before loading or a sync ends. */
+    reasons |= bit(HEALTH_INDEXING, atomic_load(&server->health->indexing_count) != 0);
     /* After `appendonly no`, an error still refuses writes until a running rewrite has been canceled. */
     reasons = (reasons & ~ignored) | bit(HEALTH_AOF_ERROR, has_aof_error);
     struct health health = rows[reasons ? __builtin_ctz(reasons) : HEALTH_OK];
@@ -87,6 +89,17 @@ void health_set(struct server *server, enum health_reason reason, bool is_presen
         atomic_fetch_or(reported, mask);
     else
         atomic_fetch_and(reported, ~mask);
+}
+
+void health_set_indexing(struct shard *shard, bool is_indexing) {
+    struct health_shared *shared = shard->server->health;
+    if (shared->is_indexing[shard->index] == is_indexing)
+        return;
+    shared->is_indexing[shard->index] = is_indexing;
+    if (is_indexing)
+        atomic_fetch_add(&shared->indexing_count, 1);
+    else
+        atomic_fetch_sub(&shared->indexing_count, 1);
 }
 
 void health_pause_writes(struct server *server) {

@@ -49,6 +49,8 @@ struct health_shared {
     _Atomic int64_t
         script_since_ms[SHARDS_MAX];    /* monotonic start of a shard's delay; its baton holder writes */
     bool is_pausing_writes[SHARDS_MAX]; /* that delay does; only for that baton holder */
+    atomic_uint indexing_count;         /* of true is_indexing */
+    bool is_indexing[SHARDS_MAX];       /* only for the shard's baton holder */
 };
 
 struct health health_check(const struct server *server);
@@ -60,6 +62,9 @@ void health_configure(struct server *server, const struct config *config);
 
 /* Begins or ends a reason that only its owner can see, such as DIVERGED. */
 void health_set(struct server *server, enum health_reason reason, bool is_present);
+
+/* Begins or ends one shard's part of INDEXING. The caller holds its baton. */
+void health_set_indexing(struct shard *shard, bool is_indexing);
 
 /* Call while a script runs, and when one that has made this call ends. The caller holds the shard's baton. A delay
  * holds back the replication stream, so writes on all shards then wait: a failover would lose them. */

@@ -293,6 +293,7 @@ const DETAILS = {
   'shard-stuck': view => `${stuckShards(view)}If a command is the cause, SLOWLOG GET names it once it has ended.`,
   'syncing': view => view.lines.master_host ? `This replica does not have its primary's data yet. ${linkAdvice(view)}` : '',
   'link-down': view => `Commands get MASTERDOWN. ${view.lines.master_host ? linkAdvice(view) : ''}`,
+  'indexing': () => 'Queries wait or get LOADING; other commands work. FT.INFO gives the percentage.',
   'stale': linkAdvice,
   'cluster-down': ({lines}) => (lines.cluster_slots_ok < SLOTS ? `${lines.cluster_slots_ok} of ${SLOTS} slots are served. ` : '') +
     'Commands get CLUSTERDOWN; see CLUSTER NODES.',

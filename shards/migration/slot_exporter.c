@@ -9,7 +9,9 @@
 #include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/command/command_names.h"
 #include "core/exec/hidden_slots.h"
+#include "core/search/catalog/search_definitions.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/replication/repl_tap.h"
 #include "shards/request/scatter_gather.h"
@@ -43,6 +45,7 @@ struct slot_exporter {
     struct repl_stream stream;
     int64_t sent_bytes, acked_bytes; /* on the main channel; -1: no acknowledgement yet */
     bool has_new_ack;
+    bool has_sent_indexes;
     bool is_to_basalt;
     int64_t state_ms; /* when the current wait began */
     int64_t ack_ms;
@@ -186,6 +189,24 @@ static bool check_commands(const struct shard *shard, struct slot_exporter *expo
     return false;
 }
 
+static void put_definition(void *out, const struct command *command, int argc, const struct bytes *argv) {
+    resp_array(out, (size_t)argc);
+    for (int i = 0; i < argc; i++)
+        resp_bulk(out, i == 0 ? command_names_propagated(command) : argv[i]);
+}
+
+/* Inserts the search indexes before the snapshot's first commands, which begin at `offset`. The snapshot point has
+ * passed, so the stream has all later changes. It may repeat some, which does no harm. */
+static void insert_indexes(const struct shard *shard, struct buf *commands, size_t offset) {
+    struct buf all = {0};
+    buf_put(&all, commands->ptr, offset);
+    for (const struct search_definition *d = NULL; (d = search_definitions_next(&shard->engine, d)) != NULL;)
+        search_definitions_describe(d, put_definition, &(struct resp_out){.buf = &all, .proto = 2});
+    buf_put(&all, commands->ptr + offset, commands->len - offset);
+    buf_deinit(commands);
+    *commands = all;
+}
+
 static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     struct buf out = {0};
     if (exporter->key_counts != NULL)
@@ -193,7 +214,12 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     mem_free(exporter->key_counts);
     exporter->key_counts = NULL;
     bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
+    size_t counts_bytes = out.len;
     slot_export_convert(&exporter->converter, is_complete, &out);
+    if (!exporter->has_sent_indexes && out.len != counts_bytes) {
+        insert_indexes(shard, &out, counts_bytes);
+        exporter->has_sent_indexes = true;
+    }
     if (!check_commands(shard, exporter, &out))
         return;
     exporter->ack_ms = migration__now_ms(shard); /* the destination is not late */

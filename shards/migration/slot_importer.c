@@ -126,7 +126,7 @@ static struct repl_stream *routable_input(struct shard *shard, struct slot_impor
 
 /* Returns false if the rest of the window must wait. */
 static bool route_one(struct shard *shard, struct slot_importer *importer, struct conn_request *request) {
-    if (UNLIKELY(shard->engine.names != NULL))
+    if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
         repl_names_resolve(&shard->engine, false, request);
     bool must_run = slot_import_must_run(&importer->import, request);
     if (!must_run) {

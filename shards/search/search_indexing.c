@@ -12,10 +12,12 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/write_check.h"
+#include "shards/health/health.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/fanout.h"
 #include "shards/runtime/server.h"
 #include "shards/search/search_shared.h"
+#include "shards/slots/slot_check.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/client_pause.h"
 
@@ -45,6 +47,7 @@ struct search_indexing {
 static void observe(void *ctx) {
     struct shard *shard = ctx;
     shard_observe_changes(shard, &shard->indexing->is_observing, shard->engine.indexes.count != 0);
+    health_set_indexing(shard, search_catalog_is_rebuilding(shard->engine.indexes.catalog));
 }
 
 static bool may_be_lent(void *ctx, uint64_t hash) {
@@ -79,8 +82,10 @@ static bool is_serving(const struct shard *shard) {
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
+/* key-load-delay lets tests prolong this part of loading too. */
 static bool has_work(const struct shard *shard) {
-    return search_catalog_has_work(shard->engine.indexes.catalog) && is_serving(shard);
+    return search_catalog_has_work(shard->engine.indexes.catalog) && is_serving(shard) &&
+           shard->engine.config->key_load_delay == 0;
 }
 
 static bool run_slice(struct shard *shard, ATTR_UNUSED struct task_scan *task, int64_t deadline_ns) {
@@ -176,15 +181,15 @@ static void send_drop(struct shard *shard, const struct search_handle *handle) {
 static void drop_expired(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
     int64_t now_ms = io_now_ns(shard->io) / NS_PER_MS, elapsed_ms = now_ms - indexing->aged_at_ms;
-    bool is_primary = !shard->engine.is_replica && is_serving(shard);
+    bool sees_queries = !shard->engine.is_replica && is_serving(shard) && slot_check_has_all_keys(shard);
     bool is_idle = indexing->conn == NULL || collect_replies(indexing->conn);
     unsigned count = 0;
     indexing->aged_at_ms = now_ms;
     for (struct search_definition *d = search_definitions_next(&shard->engine, NULL), *next; d != NULL;
          d = next) {
         next = search_definitions_next(&shard->engine, d);
-        /* A replica does not see its primary's queries, so the idle time starts with its promotion. */
-        if (search_definitions_age(d, is_primary ? elapsed_ms : -d->idle_ms) && is_idle &&
+        /* On a replica or an importing node, the idle time starts when it takes over. */
+        if (search_definitions_age(d, sees_queries ? elapsed_ms : -d->idle_ms) && is_idle &&
             count++ < DROPS_MAX && may_write(shard))
             send_drop(shard, d->handle);
     }

@@ -11,6 +11,7 @@
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
 #include "core/search/schema/search_args.h"
+#include "core/search/schema/search_rdb.h"
 
 static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why)) {
     struct buf why = {0};
@@ -102,7 +103,7 @@ static bool create(struct exec *x, struct buf *why) {
         search_schema_free(schema);
         return false;
     }
-    struct search_handle *handle = search_definitions_put(engine, schema)->handle;
+    struct search_handle *handle = search_definitions_put(engine, schema, engine->is_replaying)->handle;
     if ((schema->flags & SEARCH_SKIPINITIALSCAN) && !engine->is_replaying)
         search_catalog__skip_scan(handle);
     begin_scan(x, handle);
@@ -113,6 +114,54 @@ static bool create(struct exec *x, struct buf *why) {
 /* FT.CREATE index [option ...] SCHEMA field ... */
 void cmd_ft_create(struct exec *x) {
     run(x, create);
+}
+
+static void propagate(void *x, ATTR_UNUSED const struct command *command, int argc,
+                      const struct bytes *argv) {
+    effect_put_global(x, argc, argv);
+}
+
+static void skip_restored(void *ctx, struct bytes name, struct bytes why) {
+    const struct exec *x = ctx;
+    search_definitions_report_skipped(x->engine, name, why);
+}
+
+static void put_restored(void *ctx, const struct search_rdb_index *index) {
+    struct exec *x = ctx;
+    struct buf why = {0};
+    if (search_definitions_find(x->engine, index->schema->name) != NULL)
+        return;
+    if (search_definitions_check_size(x->engine, index->schema, &why)) {
+        struct search_definition *definition =
+            search_definitions_put(x->engine, search_schema_copy(index->schema), x->engine->is_replaying);
+        for (size_t i = 0; i < index->alias_count; i++)
+            search_definitions_put_alias(definition, index->aliases[i]);
+        search_definitions_describe(definition, propagate, x);
+    } else {
+        skip_restored(x, index->schema->name, buf_bytes(&why));
+    }
+    buf_deinit(&why);
+}
+
+static bool restore(struct exec *x, struct buf *why) {
+    struct rdb_reader r;
+    uint64_t version;
+    if (!exec_is_replay(x))
+        return search_fail_unsupported(why, "FT._RESTOREIFNX from a client");
+    rdb_reader_init(&r, x->argv[3]);
+    if (bytes_is_word(x->argv[1], "schema") && num_parse_uint(x->argv[2], &version) && version <= UINT32_MAX)
+        search_rdb_read_index(&r, (unsigned)version,
+                              (struct search_rdb_visitor){put_restored, skip_restored, x});
+    else
+        rdb_reader_fail(&r);
+    if (rdb_reader_has_failed(&r))
+        skip_restored(x, BYTES_LIT("?"), BYTES_LIT("the definition is damaged or has an unknown format"));
+    return true;
+}
+
+/* FT._RESTOREIFNX SCHEMA version payload, with which Redis 8.4 and later copy an index in a slot migration. */
+void cmd_ft_restoreifnx(struct exec *x) {
+    run(x, restore);
 }
 
 static bool has_field(const struct search_schema *schema, struct search_args field) {

@@ -300,6 +300,15 @@ bool search_catalog_has_work(const struct search_catalog *catalog) {
     return !link_is_empty(&catalog->working);
 }
 
+bool search_catalog_is_rebuilding(const struct search_catalog *catalog) {
+    for (const struct link *node = catalog->working.prev; node != &catalog->working; node = node->prev) {
+        const struct search_handle *handle = CONTAINER_OF(node, const struct search_handle, link);
+        if (handle->is_loaded && is_scanning(handle))
+            return true;
+    }
+    return false;
+}
+
 void search_catalog_work_step(struct search_catalog *catalog, int64_t *work_left) {
     struct search_handle *handle =
         CONTAINER_OF(link_pop_front(&catalog->working), struct search_handle, link);

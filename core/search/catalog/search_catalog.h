@@ -82,5 +82,8 @@ void search_catalog_read_changes(struct search_catalog *catalog);
 bool search_catalog_has_work(const struct search_catalog *catalog);
 void search_catalog_work_step(struct search_catalog *catalog, int64_t *work_left);
 
+/* True while an index from a file or a full sync is being scanned, unless that waits for memory. */
+bool search_catalog_is_rebuilding(const struct search_catalog *catalog);
+
 /* Tries again the work that could not be done, e.g. for lack of memory. Call it regularly. */
 void search_catalog_resume(struct search_catalog *catalog);

@@ -11,6 +11,7 @@
 #include "core/exec/key_links.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/schema/search_args.h"
+#include "core/search/schema/search_describe.h"
 #include "core/search/schema/search_rdb.h"
 
 /* ---- finding ---- */
@@ -240,7 +241,8 @@ static struct search_catalog *get_catalog(struct engine *engine) {
     return catalog;
 }
 
-struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema) {
+struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema,
+                                                 bool is_loaded) {
     struct search_catalog *catalog = get_catalog(engine);
     struct search_definition *definition = search_definitions_find(engine, schema->name);
     if (definition != NULL)
@@ -249,6 +251,7 @@ struct search_definition *search_definitions_put(struct engine *engine, struct s
     definition->name_node.hash = keyhash_hash(schema->name, engine->hash_seed);
     definition->id_node.hash = ++catalog->last_id;
     open_handle(catalog, definition, schema);
+    definition->handle->is_loaded = is_loaded;
     definition->aged_use_count = UINT64_MAX;
     link_init_head(&definition->aliases);
     hashtable_add(&catalog->by_name, &definition->name_node); /* I1 */
@@ -259,6 +262,26 @@ struct search_definition *search_definitions_put(struct engine *engine, struct s
     if (engine->ops.search != NULL)
         engine->ops.search->on_defined(engine->ops.ctx);
     return definition;
+}
+
+void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
+                                 void *ctx) {
+    struct search_schema schema = *definition->handle->schema;
+    struct arena arena = {0};
+    int count;
+    schema.flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN;
+    const struct bytes *arguments = search_describe_arguments(&schema, &arena, &count);
+    struct bytes *argv = arena_alloc(&arena, (1 + (size_t)count) * sizeof *argv);
+    argv[0] = BYTES_LIT("FT.CREATE");
+    memcpy(argv + 1, arguments, (size_t)count * sizeof *argv);
+    sink(ctx, command_get(COMMAND_FT_CREATE), 1 + count, argv);
+    for (const struct link *node = definition->aliases.next; node != &definition->aliases;
+         node = node->next) {
+        struct bytes alias = CONTAINER_OF(node, const struct search_alias, link)->name;
+        sink(ctx, command_get(COMMAND_FT_ALIASUPDATE), 3,
+             (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), alias, schema.name});
+    }
+    arena_deinit(&arena);
 }
 
 void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why) {

@@ -45,8 +45,10 @@ struct search_definition *search_definitions_next(const struct engine *engine,
 bool search_definitions_check_size(const struct engine *engine, const struct search_schema *schema,
                                    struct buf *why);
 
-/* Takes the schema, and replaces any index of its name. The scan has not begun. */
-struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema);
+/* Takes the schema, and replaces any index of its name. The scan has not begun. `is_loaded`: it is from a file or a
+ * full sync. */
+struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema,
+                                                 bool is_loaded);
 
 /* Takes a schema with the same name, and starts a new index with it. */
 void search_definitions_alter(struct search_definition *definition, struct search_schema *schema);
@@ -60,6 +62,14 @@ void search_definitions_clear(struct engine *engine);
 /* Copies the name, and replaces any alias that has it. */
 void search_definitions_put_alias(struct search_definition *definition, struct bytes name);
 void search_definitions_remove_alias(struct search_alias *alias);
+
+/* Borrows `argv`, which begins with the command's name. */
+typedef void search_command_sink(void *ctx, const struct command *command, int argc,
+                                 const struct bytes *argv);
+
+/* Passes on the commands that define the index and its aliases elsewhere, and index all existing keys there. */
+void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
+                                 void *ctx);
 
 /* Reports an index that a file or the primary has, but this server cannot. Only the first shard's report counts. */
 void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why);

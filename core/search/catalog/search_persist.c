@@ -54,8 +54,8 @@ bool search_persist_take_item(enum rdb_item item, const struct rdb_file_reader *
 }
 
 static void on_found(void *engine, const struct search_rdb_index *index) {
-    struct search_definition *definition = search_definitions_put(engine, search_schema_copy(index->schema));
-    definition->handle->is_loaded = true;
+    struct search_definition *definition =
+        search_definitions_put(engine, search_schema_copy(index->schema), true);
     for (size_t i = 0; i < index->alias_count; i++)
         search_definitions_put_alias(definition, index->aliases[i]);
 }

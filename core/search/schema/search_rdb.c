@@ -409,20 +409,24 @@ static void report(struct draft *d, struct search_rdb_index index, struct search
     buf_deinit(&why);
 }
 
-void search_rdb_read(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor) {
-    if (version < SEARCH_RDB_VERSION_MIN || version > SEARCH_RDB_VERSION_MAX ||
-        rdb_module_get_uint(r, BEFORE_KEYS) != BEFORE_KEYS)
+void search_rdb_read_index(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor) {
+    struct draft d = {.r = r, .version = version};
+    struct search_rdb_index index = {0};
+    if (version < SEARCH_RDB_VERSION_MIN || version > SEARCH_RDB_VERSION_MAX)
         rdb_reader_fail(r);
-    for (uint64_t left = rdb_module_get_uint(r, LIST_MAX); left > 0 && !rdb_reader_has_failed(r); left--) {
-        struct draft d = {.r = r, .version = version};
-        struct search_rdb_index index = {0};
-        get_schema(&d);
-        index.aliases = get_list(&d, get_name, &index.alias_count);
-        if (!rdb_reader_has_failed(r))
-            report(&d, index, visitor);
-        search_stop_words_free(d.schema.stop_words);
-        arena_deinit(&d.schema.arena);
-    }
+    get_schema(&d);
+    index.aliases = get_list(&d, get_name, &index.alias_count);
+    if (!rdb_reader_has_failed(r))
+        report(&d, index, visitor);
+    search_stop_words_free(d.schema.stop_words);
+    arena_deinit(&d.schema.arena);
+}
+
+void search_rdb_read(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor) {
+    if (rdb_module_get_uint(r, BEFORE_KEYS) != BEFORE_KEYS)
+        rdb_reader_fail(r);
+    for (uint64_t left = rdb_module_get_uint(r, LIST_MAX); left > 0 && !rdb_reader_has_failed(r); left--)
+        search_rdb_read_index(r, version, visitor);
     if (rdb_reader_length(r) != RDB_MODULE_END)
         rdb_reader_fail(r);
 }

@@ -33,3 +33,6 @@ struct search_rdb_visitor {
 /* Reads all of the record that follows its ID; `version` is rdb_module_version of that. Fails the reader if the record
  * is damaged or its version is not supported, possibly after some callbacks. */
 void search_rdb_read(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor);
+
+/* The same for one index of such a record, which is what Redis 8.4 and later send in a slot migration. */
+void search_rdb_read_index(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor);

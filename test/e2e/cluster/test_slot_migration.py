@@ -28,8 +28,8 @@ def status(node):
     return {name.decode(): value.decode() if isinstance(value, bytes) else value for name, value in pairs(tasks[0] if tasks else []).items()}
 
 
-def start(node):
-    assert isinstance(reply := node("CLUSTER", "MIGRATION", "IMPORT", *SLOTS), bytes), reply
+def start(node, slots=SLOTS):
+    assert isinstance(reply := node("CLUSTER", "MIGRATION", "IMPORT", *slots), bytes), reply
     return reply.decode()
 
 
@@ -81,12 +81,12 @@ def start_until():
     """Writes KEYS, starts their migration, and returns its Gate once the marker has been reached."""
     gates = []
 
-    def run(source, dest, marker):
+    def run(source, dest, marker, slots=SLOTS):
         gates.append(gate := Gate(source, marker))
         assert set(source.client.pipeline(*[("SET", key, 1) for key in KEYS])) == {"OK"}
         source("CONFIG", "SET", "cluster-announce-port", gate.port)
         wait_until(lambda: f":{gate.port}@" in dest.nodes()[source.id].address)
-        start(dest)
+        start(dest, slots)
         wait_until(gate.reached.is_set)
         return gate
 
@@ -387,3 +387,35 @@ def test_a_replica_follows_the_migrations_of_valkey(new_server, peer):
     wait_for_agreement(nodes)
     assert b.client.pipeline("CLUSTER FLUSHSLOT 3300", "SET {b} new", "WAIT 1 25000") == ["OK", "OK", 1]
     assert replica_b("DBSIZE") == len(KEYS) // 2 + 1
+
+
+@pytest.mark.smoke
+def test_search_indexes_and_their_changes_move_with_the_slots(new_server, start_until):
+    """RediSearch 8.8 also sends its indexes."""
+    source, dest = *create_cluster(new_server, 1), Node(new_server, shards=3, args={"appendonly": "yes"})
+    meet([source, dest])
+    wait_for_agreement([source, dest])
+    before = ["FT.CREATE kept SKIPINITIALSCAN SCHEMA t TAG", "FT.ALIASADD alias kept", "FT.CREATE dropped SCHEMA t TAG", "HMSET doc t a n 1"]
+    during = ["FT.ALTER kept SCHEMA ADD n NUMERIC", "FT.DROPINDEX dropped", "FT.CREATE new SCHEMA t TAG"]
+    assert set(source.client.pipeline(*before)) == {"OK"}
+    gate = start_until(source, dest, "SNAPSHOT-EOF", (0, 16383))
+    assert set(source.client.pipeline(*during)) == {"OK"}
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    for _ in range(2):
+        wait_until(lambda: dest("FT.SEARCH", "alias", "@t:{a} @n:[1 1]", "NOCONTENT") == [1, b"doc"])
+        assert sorted(dest("FT._LIST")) == ["kept", "new"]
+        dest.server.kill()
+        dest.start()
+
+
+def test_a_temporary_index_does_not_expire_where_queries_are_refused(new_server):
+    """It would delete the imported keys while the source still uses the index."""
+    node, clock = create_cluster(new_server, 1)[0], new_server().client()
+    other = Node(new_server)
+    meet([node, other])
+    create = "FT.CREATE brief TEMPORARY {} SCHEMA t TAG".format
+    assert node.client.pipeline(create(1), f"CLUSTER SETSLOT 0 MIGRATING {other.id}") == ["OK", "OK"] and clock.do(create(2)) == "OK"
+    wait_until(lambda: clock("FT._LIST") == [])
+    assert node("FT._LIST") == ["brief"] and node("CLUSTER", "SETSLOT", 0, "STABLE") == "OK"
+    wait_until(lambda: node("FT._LIST") == [])

@@ -117,6 +117,13 @@ def loading(new_server):
     return server, None
 
 
+def indexing(new_server):
+    server = start_sampled(new_server, {"key-load-delay": 1})
+    client = server.client()
+    assert client.pipeline("FT.CREATE i SCHEMA t TAG", "SAVE", "DEBUG RELOAD NOSAVE") == ["OK"] * 3
+    return server, lambda: client("CONFIG", "SET", "key-load-delay", 0)
+
+
 def script_stuck(new_server):
     server = start_sampled(new_server, {"busy-reply-threshold": 100})
     client = server.client()
@@ -252,6 +259,7 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
     "shutting-down": (shutting_down, "Shutting down\nWrites wait"),
     "disk-stuck": (disk_stuck, "Writes are waiting for the disk"),
     "loading": (loading, "Commands get LOADING"),
+    "indexing": (indexing, "Search indexes are being rebuilt\nQueries wait"),
     "script-stuck": (script_stuck, "not responded for"),
     "shard-stuck": (shard_stuck, "not responded for"),
     "syncing": (syncing, "does not have its primary's data yet. The primary is 127.0.0.1:"),

@@ -33,6 +33,7 @@ def test_errors(client):
         "FT.ALIASUPDATE alias alias": "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)",
         f"FT.ALIASADD {'a' * 1025} idx": "SEARCH_LIMIT_OVER An alias has at most 1024 bytes",
         "FT.ALIASDEL idx": "Alias does not exist",
+        "FT._RESTOREIFNX SCHEMA 24 x": "SEARCH_UNSUPPORTED FT._RESTOREIFNX from a client is not supported",
         "FT.SYNUPDATE idx g a b": "SEARCH_UNSUPPORTED FT.SYNUPDATE is not supported",
         "FT.SUGADD k a 1": "SEARCH_UNSUPPORTED FT.SUGADD is not supported",
         "FT._DROPINDEXIFX idx": "SEARCH_UNSUPPORTED FT._DROPINDEXIFX is not supported",
@@ -181,7 +182,7 @@ def test_trimmed_and_imported_slots_reach_the_index(new_server):
     client = home.server.client()
     run(client, CREATE, "HSET doc:{b}1 t a", "HSET doc:{b}2 t a")
     move(other, slot, slot, "b")
-    assert (other("DEL", "doc:{b}1"), other("HSET", "doc:{b}3", "t", "a"), other("FT._LIST")) == (1, 1, [])
+    assert (other("DEL", "doc:{b}1"), other("HSET", "doc:{b}3", "t", "a"), other("FT._LIST")) == (1, 1, ["idx"])
     wait_until(lambda: "several primaries" in client("FT.INFO", "idx"))
     assert "several primaries" in client.do("FT.DROPINDEX idx DD")
     move(home, slot, slot, "b")

@@ -240,3 +240,52 @@ def test_commands_of_redis(new_server, tmp_path, source):
     assert (client("FT._LIST"), len(figures["attributes"]), figures["num_docs"], info(client, "search_skipped_indexes")) == (["idx"], 2, 1, "3")
     assert "GEOSHAPE is not supported (index 'shapes')" in server.log()
     crash_and_compare(server, client)
+
+
+# `FT.CREATE copied PREFIX 1 doc: SCHEMA t TAG` with the alias `other`, cut from a dump of RediSearch 8.0.2.
+SERIALIZED = bytes.fromhex("0507636f70696564000280000800530201050274000200020802000281ffffffffffffffff020605012c0505484153480002"
+                           "010505646f633a00020002000200020004000000000000f03f020002000281fffffffffffffc18020105066f7468657200")
+
+
+def test_an_index_that_a_redis_primary_has_imported_with_slots(new_server):
+    """The command is that of RediSearch 8.8's source; no server was at hand."""
+    server = new_server(shards=3, args=REPLICATION | AOF)
+    client, restore = server.client(), ("_FT._RESTOREIFNX", "SCHEMA", 24, SERIALIZED)
+    damaged = [(*restore[:3], SERIALIZED[:end]) for end in range(len(SERIALIZED))] + [(*restore[:2], n, SERIALIZED) for n in (99, "x")]
+    with closing(FakePrimary()) as fake:
+        run(client, f"REPLICAOF 127.0.0.1 {fake.port}")
+        fake.accept()
+        fake.send_rdb()
+        fake.apply()
+        wait_until(lambda: info(client, "aof_rewrites") != "0" and info(client, "aof_rewrite_in_progress") == "0")
+        fake.apply(*damaged, "HSET doc:1 t a", restore, "_FT._ALTERIFNX copied SCHEMA ADD n NUMERIC", restore, "HSET doc:2 t a")
+        run(client, "REPLICAOF NO ONE")
+    assert info(client, "search_skipped_indexes") == str(len(damaged))
+    for _ in range(2):
+        figures = index_info(client, "other")
+        assert (len(figures["attributes"]), figures["num_docs"]) == (2, 2)
+        server.kill()
+        client = server.start().client()
+
+
+@pytest.mark.parametrize("source", ["aof", "rdb", "primary"])
+def test_a_server_is_not_ready_until_it_has_rebuilt_its_indexes(new_server, source):
+    """Redis indexes while it loads. A rolling upgrade waits for readiness, and must not promote a node that cannot search."""
+    args = {"key-load-delay": 1, "hz": 1} | (AOF if source == "aof" else {})
+    server = new_server(shards=2, args=args)
+    client = server.client()
+    add_documents(client, 1000)
+    run(client, CREATE, "SAVE")
+    assert info(client, "health_status") == "ok"
+    if source == "primary":
+        client = new_server(shards=3, args=args).client()
+        run(client, f"REPLICAOF 127.0.0.1 {server.port}")
+        wait_for_info(client, "replication", "master_link_status", "up")
+        wait_until(lambda: info(client, "health_status") != "syncing")
+    else:
+        server.kill()
+        client = server.start().client()
+    assert (info(client, "health_status"), client("PING"), client("DBSIZE")) == ("indexing", "PONG", 1000)
+    run(client, "CONFIG SET key-load-delay 0 hz 100")
+    wait_until(lambda: info(client, "health_status") == "ok")
+    assert client("FT.INFO", "idx")[9] == 1000

@@ -230,7 +230,8 @@ def test_every_command_is_in_read_or_write(new_server):
     """Otherwise `+@all -@write` would allow FT.CREATE (ADR 171)."""
     client = new_server().client()
     reads = {"FT.INFO i", "FT._LIST"}
-    writes = {CREATE, "FT.ALTER i SCHEMA ADD f TAG", "FT.ALIASADD a i", "FT.ALIASUPDATE a i", "FT.ALIASDEL a", "FT.SYNUPDATE i g w"}
+    writes = {CREATE, "FT.ALTER i SCHEMA ADD f TAG", "FT.ALIASADD a i", "FT.ALIASUPDATE a i", "FT.ALIASDEL a", "FT.SYNUPDATE i g w",
+              "FT._RESTOREIFNX SCHEMA 24 x"}
     query, drop = {"FT.SEARCH i *"}, {"FT.DROPINDEX i", "FT.DROP i"}
     every = reads | writes | query | drop
 

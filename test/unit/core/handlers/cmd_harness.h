@@ -54,6 +54,7 @@
 #pragma weak cmd_ft_dropindex
 #pragma weak cmd_ft_info
 #pragma weak cmd_ft_list
+#pragma weak cmd_ft_restoreifnx
 #pragma weak cmd_ft_synupdate
 #define COMMAND(id, name, handler, arity, flags, scope, ...)            HARNESS_##scope exec_handler handler;
 #define SUBCOMMAND(parent, id, name, handler, arity, flags, scope, ...) HARNESS_##scope exec_handler handler;
