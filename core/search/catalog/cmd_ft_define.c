@@ -5,8 +5,10 @@
  *       reproduce is dropped and reported, and later commands on that index do nothing.
  *   I3  A client changes an index or its aliases only if it may read all keys with its prefixes; to delete them, it
  *       needs write access. Otherwise a FILTER and the counts of FT.INFO would reveal any value.
+ *   I4  While another primary has slots, a client can only drop an index. That node's copy would undo other changes.
  *
  * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
+#include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
@@ -66,6 +68,10 @@ static bool check_access(const struct exec *x, bool is_allowed_here, struct buf 
            search_fail(why, "NOPERM No permissions to access every key with the prefixes of this index");
 }
 
+static bool check_change(struct exec *x, bool is_allowed_here, struct buf *why) {
+    return check_access(x, is_allowed_here, why) && search_definitions_check_node(x, why); /* I4 */
+}
+
 static struct search_definition *resolve(const struct exec *x, struct bytes name, struct buf *why) {
     return search_catalog_find(x->engine, 0, name, why) != NULL ? search_definitions_resolve(x->engine, name)
                                                                 : NULL;
@@ -99,7 +105,7 @@ static bool create(struct exec *x, struct buf *why) {
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
     bool is_allowed = may_define(x, schema) && may_take_name(x, x->argv[1]);
-    if (!check_access(x, is_allowed, why) || !search_definitions_check_node(x, why)) {
+    if (!check_change(x, is_allowed, why)) {
         search_schema_free(schema);
         return false;
     }
@@ -169,10 +175,19 @@ static bool has_field(const struct search_schema *schema, struct search_args fie
     return field.count != 0 && search_schema_find_field(schema, field.at[has_name ? 2 : 0]) != NULL;
 }
 
+/* A slot migration may repeat the command when an alias already names another index. */
+static void propagate_with_name(struct exec *x, struct bytes name) {
+    struct bytes *argv = mem_alloc((size_t)x->argc * sizeof *argv);
+    memcpy(argv, x->argv, (size_t)x->argc * sizeof *argv);
+    argv[1] = name;
+    effect_put_global(x, x->argc, argv);
+    mem_free(argv);
+}
+
 static bool alter(struct exec *x, struct buf *why) {
     struct search_args args = {x->argv + 2, x->argc - 2, why};
     struct search_definition *definition = resolve(x, x->argv[1], why);
-    if (definition == NULL || !check_access(x, may_define(x, definition->handle->schema), why))
+    if (definition == NULL || !check_change(x, may_define(x, definition->handle->schema), why))
         return false;
     (void)search_args_accept(&args, "skipinitialscan");
     if (!search_args_accept(&args, "schema"))
@@ -189,7 +204,7 @@ static bool alter(struct exec *x, struct buf *why) {
         return skip_if_replayed(x, definition, why);
     search_definitions_alter(definition, schema);
     begin_scan(x, definition->handle);
-    effect_put_global(x, x->argc, x->argv);
+    propagate_with_name(x, schema->name);
     return true;
 }
 
@@ -256,7 +271,7 @@ static bool delete_alias(struct exec *x, struct buf *why) {
     struct search_alias *alias = search_definitions_find_alias(x->engine, x->argv[1]);
     if (alias == NULL)
         return search_fail(why, "Alias does not exist");
-    if (!check_access(x, may_change(x, alias->definition), why))
+    if (!check_change(x, may_change(x, alias->definition), why))
         return false;
     search_definitions_remove_alias(alias);
     effect_put_global(x, 2, (struct bytes[]){BYTES_LIT("FT.ALIASDEL"), x->argv[1]});
@@ -288,7 +303,7 @@ static bool put_alias(struct exec *x, struct buf *why) {
         return search_fail(why, "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)");
     if (!exec_is_replay(x) && !check_alias(x, x->argv[1], why))
         return false;
-    if (!check_access(x, may_change(x, definition) && may_take_name(x, x->argv[1]), why))
+    if (!check_change(x, may_change(x, definition) && may_take_name(x, x->argv[1]), why))
         return false;
     search_definitions_put_alias(definition, x->argv[1]);
     effect_put_global(x, x->argc, x->argv);

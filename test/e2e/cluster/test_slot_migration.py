@@ -419,3 +419,70 @@ def test_a_temporary_index_does_not_expire_where_queries_are_refused(new_server)
     wait_until(lambda: clock("FT._LIST") == [])
     assert node("FT._LIST") == ["brief"] and node("CLUSTER", "SETSLOT", 0, "STABLE") == "OK"
     wait_until(lambda: node("FT._LIST") == [])
+
+
+def move(source, dest, slots):
+    task = start(dest, slots)
+    for node in dest, source:
+        wait_until(lambda: (status(node).get("id"), status(node).get("state")) == (task, "completed"))
+
+
+def with_empty_node(new_server, **options):
+    nodes = *create_cluster(new_server, 1), Node(new_server, **options)
+    meet(nodes)
+    wait_for_agreement(nodes)
+    return nodes
+
+
+def test_definitions_cannot_change_while_another_primary_has_copies(new_server):
+    """The copies would undo the changes when the slots return."""
+    home, other = with_empty_node(new_server)
+    assert set(home.client.pipeline("FT.CREATE i SCHEMA t TAG", "FT.CREATE j SCHEMA t TAG", "FT.ALIASADD a i")) == {"OK"}
+    changes = ["FT.ALTER i SCHEMA ADD n NUMERIC", "FT.ALIASADD b i", "FT.ALIASUPDATE a j", "FT.ALIASDEL a"]
+    move(home, other, (0, 0))
+    assert all("several primaries" in reply for reply in home.client.pipeline(*changes))
+    move(other, home, (0, 0))
+    assert set(home.client.pipeline(*changes)) == {"OK"}
+
+
+@pytest.mark.parametrize("shard_streams", ["yes", "no"])
+def test_an_import_drops_the_indexes_that_an_earlier_one_has_left(new_server, start_until, shard_streams):
+    """A TEMPORARY one would delete keys that were written after its end."""
+    options = {"shards": 3, "args": {"appendonly": "yes", "repl-shard-streams": shard_streams}}
+    nodes = source, dest, replica = *with_empty_node(new_server, **options), Node(new_server, **options)
+    meet(nodes)
+    replicate(replica, dest)
+    assert set(source.client.pipeline("FT.CREATE old TEMPORARY 1000 SCHEMA t TAG", "FT.CREATE kept SCHEMA t TAG")) == {"OK"}
+    gate = start_until(source, dest, "SNAPSHOT-EOF", (0, 16383))
+    wait_until(lambda: len(replica("FT._LIST")) == 2)
+    assert dest("CLUSTER", "MIGRATION", "CANCEL", "ALL") == 1
+    gate.opened.set()
+    assert source.client.pipeline("FT.DROPINDEX old", "HSET doc t a") == ["OK", 1]
+    move(source, dest, (0, 16383))
+    assert dest("FT._LIST") == ["kept"]
+    wait_until(lambda: replica("FT.SEARCH", "kept", "*", "NOCONTENT") == [1, b"doc"])
+    dest.server.kill()
+    dest.start()
+    assert dest("FT._LIST") == replica("FT._LIST") == ["kept"]
+
+
+@pytest.mark.parametrize("peer", REDIS_8)
+def test_indexes_do_not_move_to_a_redis_that_lacks_only_search(new_server, peer):
+    source, dest = with_empty_node(new_server, program=peer)
+    modules = [pairs(module)[b"name"] for module in source("MODULE", "LIST")]
+    assert source("CONFIG", "SET", "repl-redis-modules", b" ".join({*modules, b"toys"} - {b"search"})) == "OK"
+    assert source.client.do("FT.CREATE i SCHEMA t TAG") == "OK"
+    start(dest, (0, 16383))
+    wait_until(lambda: "not in repl-redis-modules" in source.server.log() or status(dest)["state"] == "completed")
+    assert status(dest)["state"] != "completed"
+
+
+def test_an_alter_that_the_stream_repeats_does_not_follow_a_moved_alias(new_server):
+    source, dest = with_empty_node(new_server)
+    source.client.pipeline("FT.CREATE i SCHEMA t TAG", "FT.CREATE j SCHEMA t TAG", "FT.ALIASADD a i", *[("SET", key, 1) for key in KEYS])
+    source("CONFIG", "SET", "rdb-key-save-delay", 100000)
+    start(dest, (0, 16383))
+    wait_for_state(source, "send-bulk-and-stream")
+    assert set(source.client.pipeline("FT.ALTER a SCHEMA ADD n NUMERIC", "FT.ALIASUPDATE a j", "CONFIG SET rdb-key-save-delay 0")) == {"OK"}
+    wait_for_state(dest, "completed")
+    assert [len(pairs(dest("FT.INFO", name))["attributes"]) for name in "ij"] == [2, 1]
