@@ -337,10 +337,12 @@ static void part_begin(struct shard *shard, void *ctx) {
     snapshot_writer_init(&part->writer, &options);
     snapshot_budget_begin_share(shard, &part->share);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
-    if (shard->index == 0)
+    if (shard->index == 0) {
+        s->has_begun = true;
         part_put_functions(part);
-    if (shard->index == 0 && s->slots == NULL)
-        part_check_indexes(part);
+        if (s->slots == NULL)
+            part_check_indexes(part);
+    }
     part_put_resizedb(part);
     part->dirty = shard->engine.stats.dirty;
     atomic_fetch_add_explicit(&s->keys, part->scan.key_count, memory_order_relaxed);

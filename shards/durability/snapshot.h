@@ -90,7 +90,8 @@ struct snapshot {
     atomic_uint_fast64_t end; /* file offset of the next block */
     atomic_int fault;         /* enum err: the first error */
     atomic_uint refused_types_found;
-    bool has_refused_indexes; /* this and the next: owned by shard 0 */
+    bool has_begun; /* on shard 0, which owns this and the next two */
+    bool has_refused_indexes;
     uint64_t indexes_version; /* of those in the header */
     atomic_uint_fast64_t keys, keys_done;
     atomic_bool has_throttled;       /* and has logged it */

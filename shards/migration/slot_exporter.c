@@ -196,16 +196,13 @@ static void put_definition(void *out, const struct command *command, int argc, c
         resp_bulk(out, i == 0 ? command_names_propagated(command) : argv[i]);
 }
 
-/* Inserts the search indexes before the snapshot's first commands, which begin at `offset`. The snapshot point has
- * passed, so the stream has all later changes. It may repeat some, which does no harm. */
-static void insert_indexes(const struct shard *shard, struct buf *commands, size_t offset) {
-    struct buf all = {0};
-    buf_put(&all, commands->ptr, offset);
+/* The stream has all later changes to the search indexes. It may repeat some earlier ones, which does no harm. */
+static void put_indexes(const struct shard *shard, struct slot_exporter *exporter, struct buf *out) {
+    if (exporter->has_sent_indexes || !repl_tap_has_begun(exporter->tap))
+        return;
+    exporter->has_sent_indexes = true;
     for (const struct search_definition *d = NULL; (d = search_definitions_next(&shard->engine, d)) != NULL;)
-        search_definitions_describe(d, put_definition, &(struct resp_out){.buf = &all, .proto = 2});
-    buf_put(&all, commands->ptr + offset, commands->len - offset);
-    buf_deinit(commands);
-    *commands = all;
+        search_definitions_describe(d, put_definition, &(struct resp_out){.buf = out, .proto = 2});
 }
 
 static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
@@ -215,12 +212,8 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     mem_free(exporter->key_counts);
     exporter->key_counts = NULL;
     bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
-    size_t counts_bytes = out.len;
+    put_indexes(shard, exporter, &out);
     slot_export_convert(&exporter->converter, is_complete, &out);
-    if (!exporter->has_sent_indexes && out.len != counts_bytes) {
-        insert_indexes(shard, &out, counts_bytes);
-        exporter->has_sent_indexes = true;
-    }
     if (!check_commands(shard, exporter, &out))
         return;
     exporter->ack_ms = migration__now_ms(shard); /* the destination is not late */

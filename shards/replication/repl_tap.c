@@ -95,6 +95,10 @@ bool repl_tap_read_snapshot(struct shard *shard, struct repl_tap *tap, struct bu
     return tap->pipe.is_complete;
 }
 
+bool repl_tap_has_begun(const struct repl_tap *tap) {
+    return tap->pipe.snapshot.has_begun;
+}
+
 bool repl_tap_read_stream(struct shard *shard, struct buf *out) {
     struct repl_primary *primary = shard->server->primary;
     if (primary->tap_offset < primary->backlog.end)

@@ -21,6 +21,9 @@ const char *repl_tap_find_fault(const struct shard *shard, const struct repl_tap
 /* Appends the next piece of the RDB file, if one is ready. Returns true if that was its end. */
 bool repl_tap_read_snapshot(struct shard *shard, struct repl_tap *tap, struct buf *out);
 
+/* True once shard 0 has run all commands that precede the stream. That is before the end of the RDB file. */
+bool repl_tap_has_begun(const struct repl_tap *tap);
+
 /* Appends the next piece of the stream, which covers all slots. Returns true if no merged bytes are left. */
 bool repl_tap_read_stream(struct shard *shard, struct buf *out);
 

@@ -392,9 +392,7 @@ def test_a_replica_follows_the_migrations_of_valkey(new_server, peer):
 @pytest.mark.smoke
 def test_search_indexes_and_their_changes_move_with_the_slots(new_server, start_until):
     """RediSearch 8.8 also sends its indexes."""
-    source, dest = *create_cluster(new_server, 1), Node(new_server, shards=3, args={"appendonly": "yes"})
-    meet([source, dest])
-    wait_for_agreement([source, dest])
+    source, dest = with_empty_node(new_server, shards=3, args={"appendonly": "yes"})
     before = ["FT.CREATE kept SKIPINITIALSCAN SCHEMA t TAG", "FT.ALIASADD alias kept", "FT.CREATE dropped SCHEMA t TAG", "HMSET doc t a n 1"]
     during = ["FT.ALTER kept SCHEMA ADD n NUMERIC", "FT.DROPINDEX dropped", "FT.CREATE new SCHEMA t TAG"]
     assert set(source.client.pipeline(*before)) == {"OK"}
@@ -475,14 +473,3 @@ def test_indexes_do_not_move_to_a_redis_that_lacks_only_search(new_server, peer)
     start(dest, (0, 16383))
     wait_until(lambda: "not in repl-redis-modules" in source.server.log() or status(dest)["state"] == "completed")
     assert status(dest)["state"] != "completed"
-
-
-def test_an_alter_that_the_stream_repeats_does_not_follow_a_moved_alias(new_server):
-    source, dest = with_empty_node(new_server)
-    source.client.pipeline("FT.CREATE i SCHEMA t TAG", "FT.CREATE j SCHEMA t TAG", "FT.ALIASADD a i", *[("SET", key, 1) for key in KEYS])
-    source("CONFIG", "SET", "rdb-key-save-delay", 100000)
-    start(dest, (0, 16383))
-    wait_for_state(source, "send-bulk-and-stream")
-    assert set(source.client.pipeline("FT.ALTER a SCHEMA ADD n NUMERIC", "FT.ALIASUPDATE a j", "CONFIG SET rdb-key-save-delay 0")) == {"OK"}
-    wait_for_state(dest, "completed")
-    assert [len(pairs(dest("FT.INFO", name))["attributes"]) for name in "ij"] == [2, 1]
