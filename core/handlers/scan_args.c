@@ -87,7 +87,9 @@ bool scan_args_match(const struct scan_args *args, struct bytes text) {
 
 void scan_args_reply(struct exec *x, uint64_t cursor, size_t count) {
     char text[NUM_INT_TEXT_MAX];
+    size_t len = num_from_uint(text, cursor);
+    dcheck(len <= sizeof text); /* gcc 14 warns without it */
     resp_array(x->out, 2);
-    resp_bulk(x->out, bytes_of(text, num_from_uint(text, cursor)));
+    resp_bulk(x->out, bytes_of(text, len));
     resp_array(x->out, count);
 }

@@ -105,7 +105,9 @@ static inline void resp_bulk_cstr(struct resp_out *o, const char *text) {
 /* A bulk string that holds the decimal text of `value`. */
 static inline void resp_bulk_int(struct resp_out *o, int64_t value) {
     char text[NUM_INT_TEXT_MAX];
-    resp_bulk(o, bytes_of(text, num_from_int(text, value)));
+    size_t len = num_from_int(text, value);
+    dcheck(len <= sizeof text); /* gcc 14 warns without it */
+    resp_bulk(o, bytes_of(text, len));
 }
 
 /* A bulk string that holds `value` as num_from_longdouble prints it (INCRBYFLOAT, HINCRBYFLOAT). */
