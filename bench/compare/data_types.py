@@ -3,7 +3,8 @@
 
     BASALT_PEER_MODULES=redisbloom.so bench/compare/data_types.py probabilistic --server redis=PATH --server basalt
 
-The rows are in families/. Servers other than Basalt load the files in BASALT_PEER_MODULES, which colons separate.
+The rows are in families/. Servers other than Basalt load the family's module from BASALT_PEER_MODULES: files with their usual names,
+separated by colons.
 Memory is the growth of used_memory, so it includes the keys. In each round the servers take turns."""
 
 import contextlib
@@ -90,11 +91,14 @@ def instruction_count(server, commands, seed, options):
     return instructions.count_during(server, options.profiles, server.name, lambda: run(server, commands, seed, options))
 
 
-def programs_with_modules(specs):
+def programs_with_module(specs, module):
+    """Only that module is loaded: others would add their keyspace hooks to its cost."""
+    part_of_name = {"bf": "bloom", "ReJSON": "json"}.get(module, module)
     programs = launch.parse(specs)
     for program in programs.values():
         for path in filter(None, os.environ.get("BASALT_PEER_MODULES", "").split(":")):
-            program.extra += [] if program.is_basalt else ["--loadmodule", os.path.abspath(path)]
+            if module and not program.is_basalt and part_of_name in os.path.basename(path):
+                program.extra += ["--loadmodule", os.path.abspath(path)]
     return programs
 
 
@@ -163,7 +167,7 @@ def main():
     family = importlib.import_module(f"families.{options.family}")
     is_counting = options.only == "instructions"
     options.count, options.rounds = options.count or family.COUNT, options.rounds or (1 if is_counting else 3)
-    programs = programs_with_modules(options.server)
+    programs = programs_with_module(options.server, getattr(family, "MODULE", None))
     columns = [*programs, f"{list(programs)[-1]} / {list(programs)[0]}"]
 
     def publish(name, title, rows):

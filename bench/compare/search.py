@@ -23,7 +23,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from lib import launch, report  # noqa: E402
 from lib.resp import Client, info  # noqa: E402
 
-from data_types import PIPELINE, TIMEOUT_SECONDS, programs_with_modules, row, send, started, used_bytes  # noqa: E402
+from data_types import PIPELINE, TIMEOUT_SECONDS, programs_with_module, row, send, started, used_bytes  # noqa: E402
 from families.vectorset import vector  # noqa: E402
 
 TURNS = 10  # while loading
@@ -236,7 +236,7 @@ def main():
     parser.add_argument("--dimension", type=launch.count, default=128)
     parser.add_argument("--ef-construction", type=launch.count, default=64)
     options = parser.parse_args()
-    programs = programs_with_modules(options.server)
+    programs = programs_with_module(options.server, "search")
     os.sched_setaffinity(0, os.sched_getaffinity(0) - {0} or {0})
     for part in [options.only] if options.only else PARTS:
         rows = []
