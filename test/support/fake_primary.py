@@ -46,7 +46,7 @@ class FakePrimary:
         self.sock.sendall(f"\n+FULLRESYNC {REPLID} {self.offset}\r\n\n${size or len(rdb)}\r\n".encode() + rdb)
 
     def send(self, *lines):
-        data = b"".join(encode(*(line.split() if isinstance(line, str) else line)) for line in lines)
+        data = b"".join(encode(*(line if isinstance(line, tuple) else line.split())) for line in lines)
         self.offset += len(data)
         self.sock.sendall(data)
 
