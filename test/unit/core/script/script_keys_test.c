@@ -113,8 +113,8 @@ static const char *const statement_forms[] = {
     "KEYS[1], b = @E, @E",
     "b, KEYS[1] = @E, @E",
     "do @S end",
-    "for _, a in ipairs(@E) do @S end",
-    "for a, b in pairs(KEYS) do @S end",
+    "for i, a in ipairs(@E) do @S if i == 4 then break end end", /* @S may extend the table */
+    "for a, b in pairs(KEYS) do if a == 4 then break end @S end",
     "for a, b in @E do @S break end",
     "local function f(@V, ...) @S return @E end f(@E, @E, @E)",
     "function a() return 'x' end",
