@@ -207,7 +207,7 @@ static uint32_t parse_literal(struct parser *p) {
     struct buf word = {0};
     while (is_digit(peek(p)) || (peek(p) | 0x20u) - 'a' < 26 || is_next(p, ".+-"))
         buf_put_char(&word, *p->at++);
-    if (json_parse(buf_bytes(&word), add_literal, literals, NULL) != JSON_PARSED)
+    if (word.len == 0 || json_parse(buf_bytes(&word), add_literal, literals, NULL) != JSON_PARSED)
         fail(p, "expected a value");
     else if (is_digit((unsigned char)word.ptr[word.len - 1])) /* a number; Redis knows no exponent */
         note(p, ONLY_RFC, memchr(word.ptr, 'e', word.len) != NULL || memchr(word.ptr, 'E', word.len) != NULL);

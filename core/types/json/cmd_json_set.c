@@ -83,6 +83,7 @@ static void merge(struct json_change *change, struct json_place *place, const st
         json_change_put(change, place, json_value_empty(JSON_OBJECT));
     place->depth++;
     for (json_iter_init(&it, patch, 0, NULL); json_iter_next(&it);) {
+        dcheck(it.name != NULL);
         place->steps[place->depth - 1] = (struct json_step){json_value_string(it.name), 0};
         if (json_value_kind(it.value) != JSON_NULL)
             merge(change, place, it.value);
@@ -98,6 +99,7 @@ static void measure_merge(struct json_change *change, const struct json_value *p
     if (json_value_kind(patch) != JSON_OBJECT)
         return;
     for (json_iter_init(&it, patch, 0, NULL); json_iter_next(&it); change->visits++) {
+        dcheck(it.name != NULL);
         uint64_t deeper = steps + json_value_find_steps(patch, json_value_string(it.name).len);
         change->inner_steps += deeper;
         measure_merge(change, it.value, deeper);
