@@ -19,8 +19,7 @@ COMMAND_ROW = re.compile(r'^(?:SUB)?COMMAND\([^"]*"([^"]+)"', re.MULTILINE)
 DIRECTIVE_STATUS = {"yes": "implemented", "none": "accepted, no effect", "refused": "only the default"}
 
 # Redis's public search commands that have no row in the command table.
-SEARCH_MISSING = [f"ft.{name}" for name in """add config cursor|gc del dictadd dictdel dictdump explain explaincli get hybrid mget profile
-                                              spellcheck sugadd sugdel sugget suglen synadd syndump""".split()]
+SEARCH_MISSING = re.findall(r'"(ft\.[^"]+)"', (ROOT / "core/command/command_absent.c").read_text().partition("/* not listed")[0])
 
 # Commands that are not simply implemented, by a pattern of their names. A missing command must have a row.
 COMMAND_NOTES = {

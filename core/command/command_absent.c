@@ -10,11 +10,12 @@ static const char *const names[] = {
 };
 
 static const char *const search_names[] = {
-    "ft.hybrid", "ft.explain", "ft.explaincli", "ft.profile", "ft.spellcheck", "ft.debug",
-    "ft.config", "ft.config|get", "ft.config|set", "ft.config|help", "ft.cursor|gc", "ft.cursor|profile",
+    "ft.hybrid", "ft.explain", "ft.explaincli", "ft.profile", "ft.spellcheck", "ft.config", "ft.cursor|gc",
     "ft.dictadd", "ft.dictdel", "ft.dictdump", "ft.synadd", "ft.syndump",
     "ft.sugadd", "ft.sugdel", "ft.sugget", "ft.suglen",
-    "ft.add", "ft.safeadd", "ft.del", "ft.get", "ft.mget",
+    "ft.add", "ft.del", "ft.get", "ft.mget",
+    /* not listed in SUPPORT.md by cmake/gen_peer_docs.py */
+    "ft.config|get", "ft.config|set", "ft.config|help", "ft.cursor|profile", "ft.debug", "ft.safeadd",
     "ft._createifnx", "ft._alterifnx", "ft._dropifx", "ft._dropindexifx",
     "ft._aliasaddifnx", "ft._aliasdelifx",
 };
