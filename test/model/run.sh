@@ -9,7 +9,8 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 jobs=${MODEL_JOBS:-2}
 
-# explore NAME EXPECT FLAGS...: EXPECT is "holds" or "found".  Writes pass or fail to $work/NAME.verdict.
+# explore NAME EXPECT FLAGS...: writes pass or fail to $work/NAME.verdict.  EXPECT is "holds", "found", or "bitstate":
+# it holds in a search that stores three bits per state, and so may miss some states.
 explore() {
     name=$1
     expect=$2
@@ -20,11 +21,13 @@ explore() {
     verdict=fail
     level=-O0 # a bug is found early, so compiling takes longer than searching
     [ "$expect" = found ] || level=-O1
+    storage=-DCOLLAPSE table=-w24
+    [ "$expect" != bitstate ] || storage=-DBITSTATE table=-w${MODEL_BITS:-30}
     detail=
-    if (cd "$dir" && spin -a "$@" "$model" && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY -DCOLLAPSE -o pan pan.c) >"$dir/build" 2>&1; then
-        (cd "$dir" && ./pan -E -m100000 -w24) >"$dir/out" 2>&1 || true
+    if (cd "$dir" && spin -a "$@" "$model" && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY "$storage" -o pan pan.c) >"$dir/build" 2>&1; then
+        (cd "$dir" && ./pan -E -m100000 "$table") >"$dir/out" 2>&1 || true
         detail=$(awk '/errors: /{e=$NF} /states, stored/{s=$1} /elapsed/{t=$4} END{print "errors " e ", " s " states, " t " s"}' "$dir/out")
-        if [ "$expect" = holds ] && grep -q 'errors: 0' "$dir/out" && ! grep -q 'Search not completed' "$dir/out" &&
+        if [ "$expect" != found ] && grep -q 'errors: 0' "$dir/out" && ! grep -q 'Search not completed' "$dir/out" &&
             ! grep -Eq 'max search depth too small|out of memory' "$dir/out"; then
             verdict=pass
         elif [ "$expect" = found ] && grep -q 'errors: 1' "$dir/out" && grep -q 'assertion violated' "$dir/out"; then
@@ -96,7 +99,10 @@ NO_CLEAR_WAKING found 000032 -DSLEEPS
 END
 
 if [ "$tier" = long ]; then
-    for shards in 211230 121212 122112 212112 301212 302112 301230; do
+    for shards in 211230 301212 301230; do # their states do not fit in memory
+        start "pipelines_$shards" bitstate $(commands $shards)
+    done
+    for shards in 121212 122112 212112 302112; do
         start "pipelines_$shards" holds $(commands $shards)
     done
     start keys_in_a_pipeline holds $(commands 210030) -DKEYS
