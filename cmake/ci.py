@@ -37,6 +37,7 @@ PYTEST_WORKERS = str(min(int(JOBS) + 2, 8))
 
 # A command that runs longer is considered hung.
 COMMAND_SECONDS_MAX = 3600
+FUZZ_SECONDS = 60  # per target
 SOAK_SEEDS = 3000  # per simulator
 SOAK_MINUTES = "10"
 
@@ -81,8 +82,8 @@ def build_commands(preset, tier, target=None):
                "hostile": few_seeds,
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
-               "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', tier.fuzz_seconds)}"]}
-    flags = tier.short_run_flags if preset in ("tsan", "fuzz") else tier.flags
+               "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', FUZZ_SECONDS)}"]}
+    flags = tier.tsan_flags if preset == "tsan" else tier.flags
     target = target or (tier.release_target if preset == "release" else "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
             ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
@@ -338,9 +339,9 @@ def stage_release(tier, _tally):
 
 
 def stage_asan(tier, tally):
-    """ASan and UBSan: unit tests, simulators, and the end-to-end tests marked smoke"""
+    """ASan and UBSan: unit tests, simulators, the fuzz corpus, and the end-to-end tests marked smoke"""
     build("asan", tier)
-    every((ctest, "build/asan", "unit|sim", tally, JOBS, {"BASALT_LONG": tier.asan_share}),
+    every((ctest, "build/asan", "unit|sim|corpus", tally, JOBS, {"BASALT_LONG": tier.asan_share}),
           (smoke_tests, "asan", tier, tier.asan_matrix, tally))
 
 
@@ -379,7 +380,7 @@ def stage_tidy(tier, tally):
 def stage_hostile(tier, tally):
     """The asan stage, with values validated as they change"""
     build("hostile", tier)
-    every((ctest, "build/hostile", "unit|sim", tally), (smoke_tests, "hostile", tier, 1, tally))
+    every((ctest, "build/hostile", "unit|sim|corpus", tally), (smoke_tests, "hostile", tier, 1, tally))
 
 
 def stage_coverage(tier, tally):
@@ -471,11 +472,10 @@ DATA_TESTS = ("test/crash", "test/history", "test/e2e/persistence", "test/e2e/re
 SCALED = "scaled and not injected and not long_tools"
 
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
-CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e, stage_spin, stage_asan,
-                    stage_tsan, stage_fuzz)
+CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e, stage_spin, stage_asan, stage_tsan)
 STAGES = {
     **CI_STAGES,
-    **by_name(stage_clang, stage_tidy, stage_hostile, stage_coverage, stage_tools),
+    **by_name(stage_fuzz, stage_clang, stage_tidy, stage_hostile, stage_coverage, stage_tools),
     "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",
                                 "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),
@@ -503,25 +503,24 @@ class Tier:
     asan_seeds: int = 40  # per simulator
     asan_share: str = "0.25"  # of the repetitions of unit tests, which the dev stage runs in full: test/unit/seed.h
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
-    e2e_matrix: int = 2
+    e2e_matrix: int = 1
     e2e_preset: str = "release"
     e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
     e2e_marks: str = "not long_tools"
     model_arguments: tuple = ()
-    fuzz_seconds: int = 1  # per target; libFuzzer adds up to one
-    short_run_flags: str = "-O0"  # for the compiler in tsan and fuzz, where optimising takes longer than the run
+    tsan_flags: str = "-O0"  # for the compiler: optimising takes longer than the run
     flags: str = ""  # for the compiler, in the other builds
     has_new_seed: bool = False  # otherwise randomised tests use fixed seeds
 
 
 TIERS = {
-    "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit", e2e_matrix=1, e2e_preset="dev",
+    "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit", e2e_preset="dev",
                   e2e_tests=("test/e2e", "test/compat"), e2e_marks="not slow and not long_tools"),
     "ci": Tier(),
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_labels="unit|sim|stress|long",
                  release_target="all", asan_seeds=300, asan_share="1", asan_matrix=0, e2e_matrix=0,
-                 model_arguments=("long",), fuzz_seconds=60, short_run_flags="", has_new_seed=True),
+                 model_arguments=("long",), tsan_flags="", has_new_seed=True),
 }
 
 

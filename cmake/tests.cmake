@@ -1,7 +1,8 @@
 # Tests. The path of a file determines how it is built:
 #   test/unit/<source path>/<stem>_test.c   a Criterion program, label unit, linked with its layer and what that uses
 #   test/stress|sim/*.c                     plain programs, label stress or sim, linked with every layer
-#   test/fuzz/<name>_fuzz.c                 libFuzzer programs (BASALT_FUZZ), label fuzz, corpus in test/fuzz/corpus/<name>
+#   test/fuzz/<name>_fuzz.c                 libFuzzer programs (BASALT_FUZZ), label fuzz, corpus in test/fuzz/corpus/<name>;
+#                                           other ASan builds only replay the corpus, label corpus
 #   test/support/*.c                        helpers for all of them
 # Tests may include any header of the tree.
 get_property(layers GLOBAL PROPERTY BASALT_LAYERS)
@@ -60,6 +61,9 @@ function(test_program source label seconds)
     set(arguments "")
     if(label STREQUAL sim)
         set(arguments ${BASALT_SIM_SEEDS})
+    elseif(label STREQUAL corpus)
+        string(REGEX REPLACE "([a-z_]+)_fuzz\\.c$" "corpus/\\1/*" pattern ${source})
+        file(GLOB arguments CONFIGURE_DEPENDS ${pattern})
     endif()
     if(NOT label STREQUAL fuzz)
         add_test(NAME ${name} COMMAND ${launcher} $<TARGET_FILE:${target}> ${arguments}
@@ -94,6 +98,16 @@ if(BASALT_FUZZ)
         set_tests_properties(fuzz/${name} PROPERTIES LABELS fuzz TIMEOUT ${limit})
     endforeach()
     return()
+endif()
+
+if(BASALT_SANITIZE MATCHES address)
+    add_library(fuzz_replay OBJECT ${CMAKE_SOURCE_DIR}/test/fuzz/replay.c)
+    target_include_directories(fuzz_replay PRIVATE ${CMAKE_SOURCE_DIR})
+    target_link_libraries(fuzz_replay PRIVATE basalt_flags)
+    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/fuzz/*_fuzz.c)
+    foreach(source ${sources})
+        test_program(${source} corpus 300 fuzz_replay ${layers})
+    endforeach()
 endif()
 
 # Criterion aborts under TSan, so that build has the plain programs only.
