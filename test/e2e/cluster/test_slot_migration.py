@@ -13,6 +13,7 @@ from support.cluster import Node, create_cluster, meet, replicate, wait_for_agre
 from support.replication import NEWER_PEERS, info
 from support.resp import Error, info_dict
 from support.sample_data import describe, fill, pairs
+from support.search_catalog import run
 from support.wait import wait_until
 
 REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
@@ -473,3 +474,23 @@ def test_indexes_do_not_move_to_a_redis_that_lacks_only_search(new_server, peer)
     start(dest, (0, 16383))
     wait_until(lambda: "not in repl-redis-modules" in source.server.log() or status(dest)["state"] == "completed")
     assert status(dest)["state"] != "completed"
+
+
+@pytest.mark.parametrize("cause", ["canceled", "restarted", "emptied"])
+def test_a_primary_without_slots_drops_its_indexes(new_server, start_until, cause):
+    """It misses their end. A TEMPORARY one would delete the keys that MIGRATE brings later."""
+    home, other = with_empty_node(new_server, args={"appendonly": "yes", "cluster-allow-replica-migration": "no"})
+    run(home.client, "FT.CREATE old TEMPORARY 1000 SCHEMA t TAG", "HSET {b} t a")
+    if cause == "emptied":
+        move(home, other, SLOTS)
+        move(other, home, SLOTS)
+    else:
+        start_until(home, other, "SNAPSHOT-EOF")
+        wait_until(lambda: other("FT._LIST") == ["old"])
+    if cause == "canceled":
+        assert other("CLUSTER", "MIGRATION", "CANCEL", "ALL") == 1
+    elif cause == "restarted":
+        other.server.terminate()
+        other.start()
+    wait_until(lambda: other("FT._LIST") == [])
+    assert home("FT.SEARCH", "old", "*", "NOCONTENT") == [1, b"{b}"]
