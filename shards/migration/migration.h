@@ -91,5 +91,9 @@ void migration_follow_task(struct shard *shard, struct bytes text);
 /* On shard 0 in cluster mode: true if the slot is part of the current task. */
 bool migration_is_moving(const struct shard *shard, unsigned slot);
 
+/* On shard 0: true if this primary has search indexes, but only others have slots and no import brings any. It then
+ * misses the changes to them, and a TEMPORARY one that has ended would delete the keys that arrive later. */
+bool migration_has_stale_indexes(const struct shard *shard);
+
 /* Appends the lines for CLUSTER INFO. Any thread, in cluster mode. */
 void migration_describe(const struct server *server, struct buf *text);

@@ -3,21 +3,19 @@
  * They are ordinary writes for this node's AOF and replicas. Their replies follow the AOF write, so the slots are
  * claimed only when a restart would find the keys.
  *
- *   I1  the slots are empty and hidden on all shards before the first command is routed.
+ *   I1  the slots are empty and hidden on all shards, and stale indexes are gone, before the first command is routed.
  *   I2  after a failure they are trimmed once no command is in flight, but never after a claim.
  *   I3  while `is_presizing`, all shards read `expected_keys` and no command is consumed. */
 #include "cluster/migration/slot_import.h"
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
-#include "core/search/catalog/search_definitions.h"
 #include "net/outbound.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
-#include "shards/slots/slots.h"
 #include "shards/suspend/client_pause.h"
 
 #include <stdio.h>
@@ -153,37 +151,10 @@ static bool has_memory(struct shard *shard, struct slot_importer *importer) {
     return false;
 }
 
-/* A node without slots has missed the changes to its search indexes. A TEMPORARY one that has since ended would delete
- * the imported keys. */
-static bool has_stale_index(const struct shard *shard, const struct slot_importer *importer) {
-    bool is_stale = !importer->is_prepared && shard->engine.indexes.count != 0;
-    for (unsigned slot = 0; is_stale && slot < KEYHASH_SLOT_COUNT; slot++)
-        is_stale = !cluster_view_holds(slots_view(shard), slot);
-    return is_stale;
-}
-
-static bool can_drop_index(const struct shard *shard, const struct slot_importer *importer) {
-    return reply_order_is_idle(&importer->conn->order) && !are_writes_paused(shard) &&
-           !slot_task_has_ended(importer->import.task) && has_stale_index(shard, importer);
-}
-
-static void drop_index(struct shard *shard, struct slot_importer *importer) {
-    const struct search_handle *handle = search_definitions_next(&shard->engine, NULL)->handle;
-    struct buf name = {0}; /* the drop may run at once */
-    buf_put_bytes(&name, search_index_schema(search_catalog_index(handle))->name);
-    struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name), BYTES_LIT("_FORCEKEEPDOCS")};
-    struct conn_request drop = {
-        .command = command_get(COMMAND_FT_DROPINDEX), .argc = COUNT_OF(argv), .argv = argv};
-    (void)shard->server->hooks->route_replicated(importer->conn, &drop);
-    buf_deinit(&name);
-}
-
 void migration_apply(struct shard *shard) {
     struct slot_importer *importer = shard->migration->tasks->importer;
     if (LIKELY(importer == NULL))
         return;
-    if (can_drop_index(shard, importer))
-        drop_index(shard, importer);
     struct conn_window *window = &importer->conn_host.window;
     struct repl_stream *input;
     for (int count = 0; count < ITERATION_COMMANDS_MAX && (input = routable_input(shard, importer)) &&
@@ -265,6 +236,8 @@ static bool try_end(struct shard *shard, struct slot_importer *importer, bool is
         slot_trim__update(shard, NULL, &importer->import.task->slots);
     if (importer->has_claimed || importer->import.is_permanent)
         shard->migration->tasks->retry_at_ms = 0;
+    shard->migration->tasks->expects_slots =
+        importer->has_claimed && importer->import.task->state != SLOT_TASK_COMPLETED;
     conn_free(importer->conn);
     slot_import_deinit(&importer->import);
     mem_free(importer);
@@ -272,7 +245,7 @@ static bool try_end(struct shard *shard, struct slot_importer *importer, bool is
 }
 
 bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
-    const struct slot_tasks *tasks = shard->migration->tasks;
+    struct slot_tasks *tasks = shard->migration->tasks;
     struct slot_import *import = &importer->import;
     bool is_idle = collect_replies(importer);
     if (import->has_everything && is_idle && import->task->state < SLOT_TASK_TAKEOVER &&
@@ -280,7 +253,8 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
         claim(shard, importer);
     import->has_progress |= !importer->is_prepared;
     importer->is_prepared |=
-        is_idle && tasks->pending_updates == 0 && !tasks->is_trimming && !has_stale_index(shard, importer);
+        tasks->pending_updates == 0 && !tasks->is_trimming && !migration_has_stale_indexes(shard);
+    tasks->expects_slots = importer->is_prepared;
     if (importer->is_prepared)
         slot_import_poll(import, shard->engine.config, migration__now_ms(shard));
     if (slot_task_has_ended(import->task))
@@ -289,8 +263,7 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
     run_socket(importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
     run_socket(importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);
     outbound_flush(&importer->set);
-    if ((routable_input(shard, importer) != NULL && !eviction_is_behind(shard)) ||
-        can_drop_index(shard, importer))
+    if (routable_input(shard, importer) != NULL && !eviction_is_behind(shard))
         migration__wake(shard);
     return false;
 }

@@ -16,6 +16,7 @@ struct slot_tasks {
     int64_t retry_at_ms; /* of an import between attempts; 0: it ends with this attempt */
     struct buf archive;  /* array of struct slot_task, oldest first */
     bool has_new_view;
+    bool expects_slots;      /* an import is receiving them, or its claim is not yet in the view */
     struct link replies;     /* struct deferred, held until the attempt has been cleaned up */
     atomic_bool has_current; /* the atomics are for CLUSTER INFO, on any shard */
 

@@ -6,6 +6,7 @@
 #include "shards/migration/slot_internal.h"
 #include "shards/replication/repl_tap.h"
 #include "shards/request/deferred.h"
+#include "shards/slots/slot_check.h"
 
 #include <stdio.h>
 
@@ -126,12 +127,21 @@ void migration_note_flush(struct shard *shard) {
 
 /* ---- each event loop iteration ---- */
 
+static bool holds_any_slot(const struct cluster_view *view) {
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (cluster_view_holds(view, slot))
+            return true;
+    return false;
+}
+
 static void check_view(struct shard *shard, struct slot_tasks *tasks) {
     const struct cluster_view *view = slots_view(shard);
     struct slot_task *task = tasks->current;
     char error[SLOT_TASK_ERROR_SIZE];
     if (tasks->primary_task != NULL && view->primary == CLUSTER_VIEW_NONE)
         stop_following(shard, tasks, true);
+    if (tasks->expects_slots && holds_any_slot(view))
+        tasks->expects_slots = false;
     if (task == NULL || slot_task_has_ended(task))
         return;
     unsigned owner = slot_task_find_owner(&task->slots, view, error);
@@ -229,6 +239,14 @@ void slot_tasks__free(struct slot_tasks *tasks) {
 bool migration_is_moving(const struct shard *shard, unsigned slot) {
     const struct slot_task *task = shard->migration->tasks->current;
     return task != NULL && slot_set_has(&task->slots, slot);
+}
+
+bool migration_has_stale_indexes(const struct shard *shard) {
+    if (shard->engine.indexes.count == 0 || slot_check_has_all_keys(shard))
+        return false;
+    const struct cluster_view *view = slots_view(shard);
+    return view->primary == CLUSTER_VIEW_NONE && !shard->migration->tasks->expects_slots &&
+           !holds_any_slot(view);
 }
 
 void migration_describe(const struct server *server, struct buf *text) {

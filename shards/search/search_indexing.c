@@ -3,7 +3,8 @@
  * take milliseconds.
  *
  * Shard 0 of a primary decides that an index has expired, since every query passes there. It sends FT.DROPINDEX through
- * a connection of its own, so that the drop is ordered, logged and replicated like a client's. */
+ * a connection of its own, so that the drop is ordered, logged and replicated like a client's. Stale indexes
+ * (migration.h) go the same way, without their keys. */
 #include "shards/search/search_indexing.h"
 
 #include "core/base/mem.h"
@@ -38,7 +39,7 @@ struct search_indexing {
 
     /* Shard 0. */
     int64_t aged_at_ms;
-    struct conn_host *conn_host; /* this and the next: NULL until an index expires */
+    struct conn_host *conn_host; /* this and the next: NULL until the first drop */
     struct conn *conn;
 };
 
@@ -121,7 +122,7 @@ void search_indexing__run(struct shard *shard) {
     task_add(shard, &indexing->task.task);
 }
 
-/* ---- TEMPORARY indexes ---- */
+/* ---- TEMPORARY and stale indexes ---- */
 
 struct use_report {
     struct message message;
@@ -150,16 +151,19 @@ static bool collect_replies(struct conn *conn) {
 }
 
 static bool may_write(struct shard *shard) {
+    return shard->pause->until_ms == 0 && shard->pause->hold_count == 0 && !shard->is_cron_paused &&
+           !busy_is_any(shard->server) && !aof_is_full(shard);
+}
+
+static bool may_delete_keys(struct shard *shard) {
     struct buf error = {0};
-    bool is_allowed = shard->pause->until_ms == 0 && shard->pause->hold_count == 0 &&
-                      !shard->is_cron_paused && !busy_is_any(shard->server) && !aof_is_full(shard) &&
-                      write_check_disk(shard, CMD_WRITE, &error) &&
-                      write_check_replicas(shard, CMD_WRITE, &error);
+    bool is_allowed =
+        write_check_disk(shard, CMD_WRITE, &error) && write_check_replicas(shard, CMD_WRITE, &error);
     buf_deinit(&error);
     return is_allowed;
 }
 
-static void send_drop(struct shard *shard, const struct search_handle *handle) {
+static void send_drop(struct shard *shard, const struct search_handle *handle, bool keeps_keys) {
     struct search_indexing *indexing = shard->indexing;
     if (indexing->conn == NULL) {
         indexing->conn_host = mem_alloc(sizeof *indexing->conn_host);
@@ -169,11 +173,12 @@ static void send_drop(struct shard *shard, const struct search_handle *handle) {
     struct buf name = {0}; /* the drop may run at once */
     char id[NUM_INT_TEXT_MAX];
     buf_put_bytes(&name, search_index_schema(search_catalog_index(handle))->name);
-    struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name), BYTES_LIT("_EXPIRED"),
+    struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name),
+                           keeps_keys ? BYTES_LIT("_FORCEKEEPDOCS") : BYTES_LIT("_EXPIRED"),
                            bytes_of(id, num_from_uint(id, search_catalog_id(handle)))};
     shard->server->hooks->route_streamed(indexing->conn,
                                          &(struct conn_request){.command = command_get(COMMAND_FT_DROPINDEX),
-                                                                .argc = COUNT_OF(argv),
+                                                                .argc = keeps_keys ? 3 : 4,
                                                                 .argv = argv});
     buf_deinit(&name);
 }
@@ -181,7 +186,9 @@ static void send_drop(struct shard *shard, const struct search_handle *handle) {
 static void drop_expired(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
     int64_t now_ms = io_now_ns(shard->io) / NS_PER_MS, elapsed_ms = now_ms - indexing->aged_at_ms;
-    bool sees_queries = !shard->engine.is_replica && is_serving(shard) && slot_check_has_all_keys(shard);
+    bool is_primary = !shard->engine.is_replica && is_serving(shard);
+    bool sees_queries = is_primary && slot_check_has_all_keys(shard);
+    bool is_stale = is_primary && shard->server->hooks->has_stale_indexes(shard);
     bool is_idle = indexing->conn == NULL || collect_replies(indexing->conn);
     unsigned count = 0;
     indexing->aged_at_ms = now_ms;
@@ -189,9 +196,10 @@ static void drop_expired(struct shard *shard) {
          d = next) {
         next = search_definitions_next(&shard->engine, d);
         /* On a replica or an importing node, the idle time starts when it takes over. */
-        if (search_definitions_age(d, sees_queries ? elapsed_ms : -d->idle_ms) && is_idle &&
-            count++ < DROPS_MAX && may_write(shard))
-            send_drop(shard, d->handle);
+        bool has_expired = search_definitions_age(d, sees_queries ? elapsed_ms : -d->idle_ms);
+        if ((is_stale || (has_expired && may_delete_keys(shard))) && is_idle && count++ < DROPS_MAX &&
+            may_write(shard))
+            send_drop(shard, d->handle, is_stale);
     }
     if (count != 0)
         outbox_push(shard);
