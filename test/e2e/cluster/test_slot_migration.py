@@ -494,3 +494,17 @@ def test_a_primary_without_slots_drops_its_indexes(new_server, start_until, caus
         other.start()
     wait_until(lambda: other("FT._LIST") == [])
     assert home("FT.SEARCH", "old", "*", "NOCONTENT") == [1, b"{b}"]
+
+
+def test_a_temporary_index_does_not_expire_during_the_hand_over(new_server, start_until):
+    """The destination would miss that, and keep the index and a part of its keys."""
+    source, dest = with_empty_node(new_server)
+    clock, create = new_server().client(), "FT.CREATE brief TEMPORARY {} SCHEMA t TAG".format
+    run(source.client, "CONFIG SET cluster-slot-migration-write-pause-timeout 600000", "HSET {b} t a", create(1))
+    run(clock, create(2))
+    start_until(source, dest, "STREAM-EOF")
+    before = source.client.pipeline("FT._LIST", "EXISTS {b}")  # gone only if this test has stalled for a second
+    wait_until(lambda: clock("FT._LIST") == [])
+    assert source.client.pipeline("FT._LIST", "EXISTS {b}") == before
+    run(source.client, "CONFIG SET cluster-slot-migration-write-pause-timeout 0")
+    wait_until(lambda: source.client.pipeline("FT._LIST", "EXISTS {b}") == [[], 0])
