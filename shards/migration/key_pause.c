@@ -82,9 +82,13 @@ static bool is_command_paused(struct shard *shard, const struct command *command
     return is_paused;
 }
 
+bool migration_has_pause(const struct shard *shard) {
+    return shard->migration->pauses.len != 0;
+}
+
 bool migration_is_paused(struct shard *shard, const struct multi_batch *queue, const struct command *command,
                          int argc, const struct bytes *argv) {
-    if (shard->migration->pauses.len == 0)
+    if (!migration_has_pause(shard))
         return false;
     bool is_paused = queue == NULL && is_command_paused(shard, command, argc, argv);
     for (unsigned i = 0; queue != NULL && i < queue->count && !is_paused; i++)

@@ -38,6 +38,9 @@ unsigned migration_cached_sockets(const struct server *server);
 
 struct multi_batch;
 
+/* True if writes to some keys must wait, because these are being moved. */
+bool migration_has_pause(const struct shard *shard);
+
 /* True if the command, or else the transaction `queue` if that is not NULL, may change keys that are being moved. */
 bool migration_is_paused(struct shard *shard, const struct multi_batch *queue, const struct command *command,
                          int argc, const struct bytes *argv);

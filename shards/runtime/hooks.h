@@ -31,7 +31,8 @@ struct hooks {
     bool (*claim_slots)(struct server *server, const struct slot_set *slots);
     /* See migration_follow_task. */
     void (*follow_slot_task)(struct shard *shard, struct bytes text);
-    /* See migration_has_stale_indexes. */
+    /* See migration_has_pause and migration_has_stale_indexes. */
+    bool (*has_key_pause)(const struct shard *shard);
     bool (*has_stale_indexes)(const struct shard *shard);
     /* See route_replicated and route_streamed. */
     void (*route_streamed)(struct conn *conn, const struct conn_request *request);

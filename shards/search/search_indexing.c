@@ -157,8 +157,9 @@ static bool may_write(struct shard *shard) {
 
 static bool may_delete_keys(struct shard *shard) {
     struct buf error = {0};
-    bool is_allowed =
-        write_check_disk(shard, CMD_WRITE, &error) && write_check_replicas(shard, CMD_WRITE, &error);
+    bool is_allowed = !shard->server->hooks->has_key_pause(shard) &&
+                      write_check_disk(shard, CMD_WRITE, &error) &&
+                      write_check_replicas(shard, CMD_WRITE, &error);
     buf_deinit(&error);
     return is_allowed;
 }

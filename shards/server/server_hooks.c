@@ -72,6 +72,7 @@ const struct hooks *server_hooks(void) {
         .run_loop_once = event_loop_run_once,
         .get_cluster_secret = gossip_host_secret,
         .follow_slot_task = migration_follow_task,
+        .has_key_pause = migration_has_pause,
         .has_stale_indexes = migration_has_stale_indexes,
         .claim_slots = gossip_host_claim_slots,
         .route_replicated = route_replicated,
