@@ -508,3 +508,30 @@ def test_a_temporary_index_does_not_expire_during_the_hand_over(new_server, star
     assert source.client.pipeline("FT._LIST", "EXISTS {b}") == before
     run(source.client, "CONFIG SET cluster-slot-migration-write-pause-timeout 0")
     wait_until(lambda: source.client.pipeline("FT._LIST", "EXISTS {b}") == [[], 0])
+
+
+def test_a_migration_repeats_no_change_of_an_index(new_server, start_until):
+    """A repeated drop would follow the alias that has taken the name. The sleeps put a drop into most iterations."""
+    source, dest = create_cluster(new_server, 1, shards=1)[0], Node(new_server)
+    meet([source, dest])
+    wait_for_agreement([source, dest])
+    create, done = "FT.CREATE {} SCHEMA t TAG".format, threading.Event()
+    run(source.client, *map(create, ["kept", "a0", "b0", "c0"]))
+
+    def replace_with_aliases(client, prefix):
+        for n in range(3000):
+            run(client, "MULTI", f"FT.DROPINDEX {prefix}{n}", f"FT.ALIASADD {prefix}{n} kept", create(f"{prefix}{n + 1}"), "EXEC", "DEBUG SLEEP 0.002")
+            if done.is_set():
+                break
+
+    with ThreadPoolExecutor() as threads:
+        writers = [threads.submit(replace_with_aliases, source.server.client(), prefix) for prefix in "abc"]
+        try:
+            gate = start_until(source, dest, "SNAPSHOT-EOF")
+        finally:
+            done.set()
+    for writer in writers:
+        writer.result()
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    assert sorted(dest("FT._LIST")) == sorted(source("FT._LIST"))
