@@ -338,7 +338,8 @@ static void part_begin(struct shard *shard, void *ctx) {
     snapshot_budget_begin_share(shard, &part->share);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
     if (shard->index == 0) {
-        s->has_begun = true;
+        if (s->on_begin != NULL)
+            s->on_begin(shard, s);
         part_put_functions(part);
         if (s->slots == NULL)
             part_check_indexes(part);

@@ -73,6 +73,8 @@ struct snapshot {
     const char *repl_id;  /* likewise; read by snapshot_begin */
     /* Optional; called on each shard at the snapshot point, in arrival order. */
     void (*on_snapshot_point)(struct shard *shard, struct snapshot *snapshot);
+    /* Optional; called on shard 0 when it has run exactly the requests that precede that point. */
+    void (*on_begin)(struct shard *shard, struct snapshot *snapshot);
     /* Called on shard 0 when all blocks are written or the snapshot has failed (`fault`). The user then calls
      * snapshot_frame_write, on success, and snapshot_frame_deinit. */
     void (*on_end)(struct shard *shard, struct snapshot *snapshot);
@@ -90,8 +92,7 @@ struct snapshot {
     atomic_uint_fast64_t end; /* file offset of the next block */
     atomic_int fault;         /* enum err: the first error */
     atomic_uint refused_types_found;
-    bool has_begun; /* on shard 0, which owns this and the next two */
-    bool has_refused_indexes;
+    bool has_refused_indexes; /* this and the next: owned by shard 0 */
     uint64_t indexes_version; /* of those in the header */
     atomic_uint_fast64_t keys, keys_done;
     atomic_bool has_throttled;       /* and has logged it */

@@ -41,11 +41,11 @@ struct slot_exporter {
     struct export_channel main, snapshot;
     struct repl_tap *tap;
     size_t *key_counts; /* by slot; NULL once sent */
+    struct buf indexes; /* commands that define those of the snapshot point; empty once sent */
     struct slot_export_snapshot converter;
     struct repl_stream stream;
     int64_t sent_bytes, acked_bytes; /* on the main channel; -1: no acknowledgement yet */
     bool has_new_ack;
-    bool has_sent_indexes;
     bool is_to_basalt;
     int64_t state_ms; /* when the current wait began */
     int64_t ack_ms;
@@ -166,9 +166,21 @@ static void on_counted(struct shard *shard, struct scatter_gather *gather, ATTR_
     migration__wake(shard);
 }
 
+static void put_definition(void *out, const struct command *command, int argc, const struct bytes *argv) {
+    resp_array(out, (size_t)argc);
+    for (int i = 0; i < argc; i++)
+        resp_bulk(out, i == 0 ? command_names_propagated(command) : argv[i]);
+}
+
+/* The stream must not repeat a change to these: a name may have become an alias of another index. */
+static void describe_indexes(struct shard *shard, void *commands) {
+    for (const struct search_definition *d = NULL; (d = search_definitions_next(&shard->engine, d)) != NULL;)
+        search_definitions_describe(d, put_definition, &(struct resp_out){.buf = commands, .proto = 2});
+}
+
 static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     static const struct scatter_gather_ops ops = {.collect = count_keys, .finish = on_counted};
-    exporter->tap = repl_tap_open(shard, &exporter->task->slots);
+    exporter->tap = repl_tap_open(shard, &exporter->task->slots, describe_indexes, &exporter->indexes);
     exporter->key_counts = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *exporter->key_counts);
     exporter->snapshot.pending++;
     scatter_gather_start_silent(shard, &ops, exporter);
@@ -190,21 +202,6 @@ static bool check_commands(const struct shard *shard, struct slot_exporter *expo
     return false;
 }
 
-static void put_definition(void *out, const struct command *command, int argc, const struct bytes *argv) {
-    resp_array(out, (size_t)argc);
-    for (int i = 0; i < argc; i++)
-        resp_bulk(out, i == 0 ? command_names_propagated(command) : argv[i]);
-}
-
-/* The stream has all later changes to the search indexes. It may repeat some earlier ones, which does no harm. */
-static void put_indexes(const struct shard *shard, struct slot_exporter *exporter, struct buf *out) {
-    if (exporter->has_sent_indexes || !repl_tap_has_begun(exporter->tap))
-        return;
-    exporter->has_sent_indexes = true;
-    for (const struct search_definition *d = NULL; (d = search_definitions_next(&shard->engine, d)) != NULL;)
-        search_definitions_describe(d, put_definition, &(struct resp_out){.buf = out, .proto = 2});
-}
-
 static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     struct buf out = {0};
     if (exporter->key_counts != NULL)
@@ -212,7 +209,8 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     mem_free(exporter->key_counts);
     exporter->key_counts = NULL;
     bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
-    put_indexes(shard, exporter, &out);
+    buf_put_bytes(&out, buf_bytes(&exporter->indexes));
+    buf_deinit(&exporter->indexes);
     slot_export_convert(&exporter->converter, is_complete, &out);
     if (!check_commands(shard, exporter, &out))
         return;
@@ -292,6 +290,7 @@ static bool try_end(struct shard *shard, struct slot_exporter *exporter) {
     }
     if (!is_closed || exporter->pause.is_changing || exporter->tap != NULL)
         return false;
+    buf_deinit(&exporter->indexes);
     buf_deinit(&exporter->converter.input);
     repl_stream_deinit(&exporter->stream);
     mem_free(exporter->key_counts);

@@ -16,6 +16,8 @@ struct repl_tap {
     bool is_started;
     uint64_t first_round; /* identifies the stream */
     uint64_t collected_round;
+    void (*on_begin)(struct shard *shard, void *ctx);
+    void *ctx;
 };
 
 static size_t limit_bytes(const struct shard *shard) {
@@ -24,6 +26,11 @@ static size_t limit_bytes(const struct shard *shard) {
 
 static void on_snapshot_point(struct shard *shard, struct snapshot *snapshot) {
     repl_round__seal(shard, CONTAINER_OF(snapshot, struct repl_tap, pipe.snapshot)->round);
+}
+
+static void on_snapshot_begin(struct shard *shard, struct snapshot *snapshot) {
+    struct repl_tap *tap = CONTAINER_OF(snapshot, struct repl_tap, pipe.snapshot);
+    tap->on_begin(shard, tap->ctx);
 }
 
 static void on_merged(struct shard *shard) {
@@ -36,7 +43,8 @@ static void on_snapshot_end(struct shard *shard, ATTR_UNUSED struct snapshot *sn
     repl_wake(shard);
 }
 
-struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots) {
+struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots,
+                               void (*on_begin)(struct shard *shard, void *ctx), void *ctx) {
     struct repl_primary *primary = shard->server->primary;
     struct repl_tap *tap = mem_zalloc(sizeof *tap);
     must(!primary->has_tap);
@@ -45,6 +53,8 @@ struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots
     primary->has_tap = true;
     primary->tap_offset = INT64_MAX;
     tap->first_round = primary->first_round;
+    tap->on_begin = on_begin;
+    tap->ctx = ctx;
     tap->pipe.snapshot = (struct snapshot){
         .server = shard->server,
         .fd = -1,
@@ -52,6 +62,7 @@ struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots
         .slots = slots,
         .is_uncompressed = true,
         .on_snapshot_point = on_snapshot_point,
+        .on_begin = on_snapshot_begin,
         .on_end = on_snapshot_end,
     };
     return tap;
@@ -93,10 +104,6 @@ bool repl_tap_read_snapshot(struct shard *shard, struct repl_tap *tap, struct bu
     if (tap->is_started && snapshot_pipe_read(shard, &tap->pipe, out))
         repl_wake(shard);
     return tap->pipe.is_complete;
-}
-
-bool repl_tap_has_begun(const struct repl_tap *tap) {
-    return tap->pipe.snapshot.has_begun;
 }
 
 bool repl_tap_read_stream(struct shard *shard, struct buf *out) {

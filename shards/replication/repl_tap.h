@@ -9,8 +9,10 @@ struct repl_tap;
 struct shard;
 struct slot_set;
 
-/* Gives a tap. Its snapshot starts when no other is running. Borrows `slots`. */
-struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots);
+/* Gives a tap. Its snapshot starts when no other is running. Borrows `slots`. Calls `on_begin`, possibly during a
+ * visit, when shard 0 has run exactly the commands that precede the stream. That is before the end of the RDB file. */
+struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots,
+                               void (*on_begin)(struct shard *shard, void *ctx), void *ctx);
 
 /* Takes the tap if it returns true. Otherwise its snapshot is still stopping: call again in each iteration. */
 bool repl_tap_close(struct shard *shard, struct repl_tap *tap);
@@ -20,9 +22,6 @@ const char *repl_tap_find_fault(const struct shard *shard, const struct repl_tap
 
 /* Appends the next piece of the RDB file, if one is ready. Returns true if that was its end. */
 bool repl_tap_read_snapshot(struct shard *shard, struct repl_tap *tap, struct buf *out);
-
-/* True once shard 0 has run all commands that precede the stream. That is before the end of the RDB file. */
-bool repl_tap_has_begun(const struct repl_tap *tap);
 
 /* Appends the next piece of the stream, which covers all slots. Returns true if no merged bytes are left. */
 bool repl_tap_read_stream(struct shard *shard, struct buf *out);

@@ -8,7 +8,6 @@
  *   I4  While another primary has slots, a client can only drop an index. That node's copy would undo other changes.
  *
  * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
-#include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
@@ -175,15 +174,6 @@ static bool has_field(const struct search_schema *schema, struct search_args fie
     return field.count != 0 && search_schema_find_field(schema, field.at[has_name ? 2 : 0]) != NULL;
 }
 
-/* A slot migration may repeat the command when an alias already names another index. */
-static void propagate_with_name(struct exec *x, struct bytes name) {
-    struct bytes *argv = mem_alloc((size_t)x->argc * sizeof *argv);
-    memcpy(argv, x->argv, (size_t)x->argc * sizeof *argv);
-    argv[1] = name;
-    effect_put_global(x, x->argc, argv);
-    mem_free(argv);
-}
-
 static bool alter(struct exec *x, struct buf *why) {
     struct search_args args = {x->argv + 2, x->argc - 2, why};
     struct search_definition *definition = resolve(x, x->argv[1], why);
@@ -204,7 +194,7 @@ static bool alter(struct exec *x, struct buf *why) {
         return skip_if_replayed(x, definition, why);
     search_definitions_alter(definition, schema);
     begin_scan(x, definition->handle);
-    propagate_with_name(x, schema->name);
+    effect_put_global(x, x->argc, x->argv);
     return true;
 }
 

@@ -200,8 +200,6 @@ def test_redis_gets_indexes_only_if_the_module_is_listed(new_server):
     run(client, CREATE, "FT.ALIASADD alias idx", "HSET doc:1 t a")
     redis = RawReplica(server, options=REDIS_8)
     assert redis.rdb.index(b"alias") < redis.rdb.index(b"doc:1")
-    run(client, "FT.ALTER alias SCHEMA ADD u TAG")  # a slot migration may repeat it after the alias has moved
-    assert "_FT._ALTERIFNX idx SCHEMA ADD u TAG" in redis.writes(client)
     run(client, "FT.DROP alias")
     assert [write for write in redis.writes(client) if write != "SELECT 0"] == ["MULTI", "_FT._DROPINDEXIFX idx _FORCEKEEPDOCS", "DEL doc:1", "EXEC"]
     define(client, 0)
