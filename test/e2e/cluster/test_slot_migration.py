@@ -10,10 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
+from support.failpoints import failpoint_program
 from support.replication import NEWER_PEERS, info
 from support.resp import Error, info_dict
 from support.sample_data import describe, fill, pairs
 from support.search_catalog import run
+from support.stall import ARGS as STALL_ARGS, stalled
 from support.wait import wait_until
 
 REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
@@ -535,3 +537,66 @@ def test_a_migration_repeats_no_change_of_an_index(new_server, start_until):
     gate.opened.set()
     wait_for_state(dest, "completed")
     assert sorted(dest("FT._LIST")) == sorted(source("FT._LIST"))
+
+
+INDEXED = ["FT.CREATE old PREFIX 1 {b}old SCHEMA t TAG", "HSET {b}old t a", "HSET {b}new t a"]
+REPLACEMENT = ["MULTI", "FT.DROPINDEX old DD", "FT.CREATE new SCHEMA t TAG", "FT.ALIASADD old new", "EXEC"]
+
+
+def wait_for_replacement(node):
+    wait_until(lambda: node.client.pipeline("FT._LIST", "FT.SEARCH old * NOCONTENT") == [["new"], [1, b"{b}new"]])
+
+
+def test_a_transaction_on_indexes_reaches_a_destination_with_a_slow_shard(new_server, start_until):
+    """The keys that it has deleted stay deleted."""
+    source, dest = with_empty_node(new_server, args=STALL_ARGS)
+    run(source.client, *INDEXED)
+    gate = start_until(source, dest, "SNAPSHOT-EOF", (0, 16383))
+    with stalled(dest.server, 1):
+        run(source.client, *REPLACEMENT)
+        gate.opened.set()
+        wait_until(lambda: status(source)["state"] != "send-bulk-and-stream")
+    wait_for_replacement(dest)
+
+
+def test_indexes_move_once_a_full_disk_has_room(new_server, start_until):
+    """The task may have to be started again."""
+    source, dest = with_empty_node(new_server, program=failpoint_program(), args={"appendonly": "yes", "hz": 100})
+    run(source.client, *INDEXED)
+    gate = start_until(source, dest, "SNAPSHOT-EOF", (0, 16383))
+    run(dest.client, "DEBUG FAILPOINT aof_write enospc")
+    run(source.client, *REPLACEMENT)
+    gate.opened.set()
+    wait_until(lambda: info(dest, "aof_last_write_status") == "err")
+    wait_for_replacement(source)
+    run(dest.client, "DEBUG FAILPOINT aof_write off")
+    wait_until(lambda: info(dest, "aof_last_write_status") == "ok")
+    wait_until(lambda: "already the owner" in str(dest("CLUSTER", "MIGRATION", "IMPORT", 0, 16383)))
+    dest.server.kill()
+    dest.start()
+    wait_for_replacement(dest)
+
+
+def test_an_import_that_exceeds_maxmemory_leaves_no_index(new_server, start_until):
+    """The source keeps its own."""
+    source, dest = with_empty_node(new_server)
+    run(source.client, *INDEXED, *REPLACEMENT)
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    wait_until(lambda: dest("FT._LIST") == ["new"])
+    run(dest.client, "CONFIG SET maxmemory 1")
+    gate.opened.set()
+    wait_until(lambda: "maxmemory" in status(dest)["last_error"] and (stored_keys(dest), dest("FT._LIST")) == (0, []))
+    wait_for_replacement(source)
+
+
+def test_a_replica_of_the_source_searches_the_slots_that_return(new_server):
+    """It keeps the aliases, and forgets a key that was deleted elsewhere."""
+    nodes = home, replica, other = *create_cluster(new_server, 1, 1), Node(new_server, args={"cluster-allow-replica-migration": "no"})
+    meet(nodes)
+    wait_for_agreement(nodes)
+    run(home.client, *INDEXED, *REPLACEMENT, "HSET {b}gone t a")
+    move(home, other, SLOTS)
+    wait_until(lambda: "several primaries" in replica("FT.SEARCH", "new", "*"))
+    assert other("DEL", "{b}gone") == 1
+    move(other, home, SLOTS)
+    wait_for_replacement(replica)
