@@ -3,8 +3,8 @@
 
     bench/publish.py --redis PATH --valkey PATH --suite FOLDER
 
-It takes about 90 minutes on two idle cores. It needs root, for network namespaces, and memtier_benchmark with TLS on PATH. FOLDER
-is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
+It takes about 90 minutes on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS on PATH,
+python3-matplotlib and python3-yaml. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
 import argparse
