@@ -123,6 +123,14 @@ def test_altering_a_temporary_index_needs_write_access(new_server):
     assert (reply[:6], client("DBSIZE")) == ("NOPERM", 1)
 
 
+def test_keys_that_were_skipped_twice_are_not_deleted(client):
+    """Redis 8.8 leaves them out of the altered index. Basalt cannot, and so refuses the change."""
+    run(client, "HSET old t a", "FT.CREATE idx SKIPINITIALSCAN SCHEMA t TAG")
+    reply = client.do("FT.ALTER idx SKIPINITIALSCAN SCHEMA ADD x TAG")
+    run(client, "FT.DROPINDEX idx DD")
+    assert client("DBSIZE") == 1 and reply.startswith("SEARCH_UNSUPPORTED SKIPINITIALSCAN")
+
+
 def test_a_misspelled_command_is_unknown(new_server):
     client = new_server().client()
     assert client.do("FT.SERCH idx").startswith("ERR unknown command 'FT.SERCH'")
