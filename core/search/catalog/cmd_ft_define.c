@@ -179,7 +179,10 @@ static bool alter(struct exec *x, struct buf *why) {
     struct search_definition *definition = resolve(x, x->argv[1], why);
     if (definition == NULL || !check_change(x, may_define(x, definition->handle->schema), why))
         return false;
-    (void)search_args_accept(&args, "skipinitialscan");
+    /* The new index covers all keys, so DD would delete those that the user has twice asked to leave out. */
+    if (search_args_accept(&args, "skipinitialscan") && !exec_is_replay(x) &&
+        (definition->handle->schema->flags & SEARCH_SKIPINITIALSCAN))
+        return search_fail_unsupported(why, "SKIPINITIALSCAN in both FT.CREATE and FT.ALTER");
     if (!search_args_accept(&args, "schema"))
         return search_fail(why, "ALTER must be followed by SCHEMA");
     if (!search_args_accept(&args, "add"))
