@@ -92,6 +92,23 @@ def test_reducers_are_exact(client, seed):
     assert len(set(sample)) == 20 and sample != client(*command)[1][-1]
 
 
+def kilometres(a, b):
+    lon_a, lat_a, lon_b, lat_b = map(math.radians, (*a, *b))
+    haversine = math.sin((lat_b - lat_a) / 2) ** 2 + math.cos(lat_a) * math.cos(lat_b) * math.sin((lon_b - lon_a) / 2) ** 2
+    return 2 * 6372.797560856 * math.asin(min(math.sqrt(haversine), 1))
+
+
+@pytest.mark.parametrize("centre", [(179.99, 0), (180, 0), (-180, 0), (1, 85), (1, 80), (-1, -80), (90, 40)], ids=str)
+def test_a_circle_finds_all_its_points(server, centre):
+    """That includes points and centres on the edges of the map, and circles that contain a pole."""
+    client = server.client()
+    points = [(lon, lat) for lon in (-180, -179.99, -90, -1, 1, 90, 179.99, 180) for lat in (-85.05112878, -80, 0, 40, 80, 85.05112878)]
+    run(client, ["FT.CREATE i SCHEMA g GEO"] + [("HSET", n, "g", f"{lon},{lat}") for n, (lon, lat) in enumerate(points)])
+    for radius in (0.1, 10, 600, 1200, 5000, 30000):
+        _, *keys = client("FT.SEARCH", "i", f"@g:[{centre[0]} {centre[1]} {radius} km]", "NOCONTENT", "LIMIT", 0, len(points))
+        assert {points[int(key)] for key in keys} == {point for point in points if kilometres(centre, point) <= radius}, radius
+
+
 def edit_distance(a, b):
     row = range(len(b) + 1)
     for x in a:
