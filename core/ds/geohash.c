@@ -71,6 +71,16 @@ uint64_t geohash_encode(struct geohash_point point) {
                       stripe(point.lat, GEOHASH_LAT_MAX, GEOHASH_STEP_MAX));
 }
 
+/* The nearest of the finest stripes. */
+static uint32_t stripe_in_grid(double value, double max) {
+    uint32_t number = stripe(fmin(fmax(value, -max), max), max, GEOHASH_STEP_MAX);
+    return number - (number >> GEOHASH_STEP_MAX);
+}
+
+uint64_t geohash_encode_in_grid(struct geohash_point point) {
+    return interleave(stripe_in_grid(point.lon, GEOHASH_LON_MAX), stripe_in_grid(point.lat, GEOHASH_LAT_MAX));
+}
+
 static double middle(uint32_t number, double max) {
     double value = (stripe_edge(number, max, GEOHASH_STEP_MAX) +
                     stripe_edge((uint64_t)number + 1, max, GEOHASH_STEP_MAX)) /
@@ -301,6 +311,29 @@ unsigned geohash_cover(const struct geohash_shape *shape,
 #if BASALT_HOSTILE
     geohash_check(shape, ranges_out, count);
 #endif
+    return count;
+}
+
+unsigned geohash_cover_circle(const struct geohash_shape *circle,
+                              struct geohash_range ranges_out[GEOHASH_CELLS_MAX]) {
+    double lon = circle->centre.lon + 2 * GEOHASH_LON_MAX; /* a turn further, so no column is negative */
+    double lat = circle->centre.lat;
+    double angle = circle->radius / EARTH_RADIUS;
+    bool has_pole = fabs(lat) + degrees(angle) >= 90;
+    double lon_delta = has_pole ? GEOHASH_LON_MAX : degrees(asin(fmin(sin(angle) / cos(radians(lat)), 1)));
+    struct cell low = {stripe(lon - lon_delta, GEOHASH_LON_MAX, GEOHASH_STEP_MAX),
+                       stripe_in_grid(lat - degrees(angle), GEOHASH_LAT_MAX), GEOHASH_STEP_MAX};
+    struct cell high = {stripe(lon + lon_delta, GEOHASH_LON_MAX, GEOHASH_STEP_MAX),
+                        stripe_in_grid(lat + degrees(angle), GEOHASH_LAT_MAX), GEOHASH_STEP_MAX};
+    while ((uint64_t)(high.column - low.column + 1) * (high.row - low.row + 1) > GEOHASH_CELLS_MAX) {
+        low = (struct cell){low.column / 2, low.row / 2, low.step - 1};
+        high = (struct cell){high.column / 2, high.row / 2, high.step - 1};
+    }
+    uint32_t mask = ((uint32_t)1 << low.step) - 1;
+    unsigned count = 0;
+    for (uint32_t column = low.column; column <= high.column && column - low.column <= mask; column++)
+        for (uint32_t row = low.row; row <= high.row; row++)
+            ranges_out[count++] = cell_range((struct cell){column & mask, row, low.step});
     return count;
 }
 

@@ -50,6 +50,9 @@ bool geohash_parse_unit(struct bytes name, double *metres_out);
 /* The geohash of a valid point. */
 uint64_t geohash_encode(struct geohash_point point);
 
+/* The same, but a point on an upper edge gets the last cell of the grid, and not the one beyond it. */
+uint64_t geohash_encode_in_grid(struct geohash_point point);
+
 /* The middle of a geohash's cell. */
 struct geohash_point geohash_decode(uint64_t hash);
 
@@ -70,6 +73,11 @@ bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point p
 /* Computes up to GEOHASH_CELLS_MAX ranges that cover the shape and returns their number. They may include points
  * outside it. Order: centre, north, south, east, west, corners. */
 unsigned geohash_cover(const struct geohash_shape *shape, struct geohash_range ranges_out[GEOHASH_CELLS_MAX]);
+
+/* The same for a circle and the hashes of geohash_encode_in_grid, in any order. Unlike Redis's choice of cells, it
+ * misses no point near a pole or the antimeridian. */
+unsigned geohash_cover_circle(const struct geohash_shape *circle,
+                              struct geohash_range ranges_out[GEOHASH_CELLS_MAX]);
 
 /* Asserts that the ranges are distinct cells of one size and that the first contains the centre. */
 void geohash_check(const struct geohash_shape *shape, const struct geohash_range *ranges, unsigned count);

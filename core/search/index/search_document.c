@@ -137,7 +137,7 @@ static bool put_point(struct search_reader *reader, struct bytes text) {
     if (!geohash_is_valid_point(point))
         return fail(reader, "SEARCH_GEO_COORDINATES_INVALID Invalid geo coordinates: %f, %f", point.lon,
                     point.lat);
-    return put_code(reader, geohash_encode(point));
+    return put_code(reader, geohash_encode_in_grid(point));
 }
 
 static bool fail_paths(struct search_reader *reader) {

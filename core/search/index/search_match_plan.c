@@ -165,7 +165,7 @@ static void prepare_ranges(struct search_match *match, struct search_clause *cla
     clause->postings = node->kind == SEARCH_NODE_MISSING ? &field->missing : &field->values;
     clause->ranges = arena_alloc(&match->arena, (is_geo ? GEOHASH_CELLS_MAX : 1) * sizeof *clause->ranges);
     clause->ranges[0] = (struct geohash_range){0, 1};
-    clause->range_count = is_geo ? geohash_cover(&node->circle, clause->ranges) : 1;
+    clause->range_count = is_geo ? geohash_cover_circle(&node->circle, clause->ranges) : 1;
     if (node->kind == SEARCH_NODE_RANGE)
         clause->ranges[0] = (struct geohash_range){search_reader_encode(node->range.min),
                                                    search_reader_encode(node->range.max) + 1};
