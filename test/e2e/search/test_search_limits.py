@@ -61,6 +61,14 @@ def test_a_phrase_cannot_multiply_the_words_of_a_document(patient):
     assert patient("FT.SEARCH", "i", f'"{"x " * 300}"', "NOCONTENT").code == "SEARCH_LIMIT_OVER"
 
 
+@pytest.mark.parametrize("term, count", [("xx*", 1000), ("x" * 8000 + "b", 480)], ids=["prefix", "word"])
+def test_comparing_long_words_counts_as_work(patient, term, count):
+    """Each term of the query is compared at each occurrence, and a document cannot pause."""
+    run(patient, ["FT.CREATE i SCHEMA t TEXT NOSTEM", ("HSET", "a", "t", " ".join("x" * 8000 + end for end in "a" + "b" * 250))])
+    assert patient("FT.SEARCH", "i", "|".join([term] * 10), "NOCONTENT") == [1, b"a"]
+    assert patient("FT.SEARCH", "i", "|".join([term] * count), "NOCONTENT").code == "SEARCH_LIMIT_OVER"
+
+
 def test_parsing_long_numbers_counts_as_work(patient):
     run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", "n", "1." + "3" * 5000)])
     assert patient("FT.AGGREGATE", "i", "*", "LOAD", 1, "n", *["FILTER", "@n" + "+@n" * 2000] * 8).code == "SEARCH_LIMIT_OVER"
