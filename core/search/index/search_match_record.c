@@ -20,6 +20,7 @@ enum {
     CACHE_BITS_MAX = 12,
     LOOKUP_WORK = 30,
     BYTE_WORK = 2,
+    COMPARED_BYTES_PER_WORK = 32,
 };
 
 struct search_cached_score {
@@ -129,6 +130,13 @@ static void put_occurrence(struct search_match *match, struct search_occurrence 
         match->has_failed = true;
 }
 
+static bool is_less(struct search_match *match, const struct search_term *a, const struct search_term *b) {
+    if (a == b)
+        return false;
+    match->work += (a->len < b->len ? a->len : b->len) / COMPARED_BYTES_PER_WORK;
+    return bytes_compare(search_term_text(a), search_term_text(b)) < 0;
+}
+
 /* As in RediSearch, a word's frequency counts all fields, and a pattern is scored by one of its terms: the least
  * that is in one of the clause's fields. */
 static inline void note(struct search_match *match, struct search_clause *clause,
@@ -139,8 +147,7 @@ static inline void note(struct search_match *match, struct search_clause *clause
     bool is_pattern = leaf->pattern != SEARCH_EXACT;
     if (is_pattern && !has_field)
         return;
-    if (leaf->visit != match->visit ||
-        (is_pattern && bytes_compare(search_term_text(term), search_term_text(leaf->term)) < 0)) {
+    if (leaf->visit != match->visit || (is_pattern && is_less(match, term, leaf->term))) {
         leaf->visit = match->visit;
         leaf->term = term;
         leaf->frequency = 0;
@@ -160,6 +167,7 @@ static void note_equal(struct search_match *match, const struct search_terms *te
     struct hashtable_node *node = hashtable_find(&match->leaves, term->node.hash);
     for (; search_match__spend(match, LOOKUP_WORK) && node != NULL; node = hashtable_find_next(node)) {
         struct search_clause *clause = CONTAINER_OF(node, struct search_clause, leaf.node);
+        match->work += term->len / COMPARED_BYTES_PER_WORK;
         if (clause->leaf.terms == terms && bytes_equal(clause->leaf.text, search_term_text(term)))
             note(match, clause, term, seen);
     }
