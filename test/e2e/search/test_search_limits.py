@@ -82,3 +82,17 @@ def test_nesting_does_not_multiply_the_time_of_parsing(patient):
 
     run(patient, ["FT.CREATE i SCHEMA t TEXT"])
     assert any(seconds(120) < 10 * seconds(0) for _ in range(3))
+
+
+@pytest.mark.parametrize("steps", [["LOAD", 20000, *["p00000"] * 20000], ["FILTER", "0&&" + "+".join(["@p00000"] * 1000)] * 20, ["LOAD", "*"]],
+                         ids=["load", "filter", "content"])
+def test_properties_do_not_multiply_the_time_of_a_name(patient, steps):
+    """Neither planning nor reading a hash can pause, and both look up any number of names."""
+    def seconds(count):
+        start = time.monotonic()
+        run(patient, [("FT.AGGREGATE", "i", "*", "LOAD", count, *(f"p{n:05}" for n in reversed(range(count))), *steps,
+                       "LIMIT", 1, 1)])
+        return time.monotonic() - start
+
+    run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", *repeat("p{:05} 1", 20000).split())])
+    assert any(seconds(2000) < 3 * seconds(200) for _ in range(3))
