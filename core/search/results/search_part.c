@@ -136,10 +136,7 @@ static struct search_value read_field(struct search_part *part, const struct sea
 }
 
 static bool is_shown(const struct search_plan *plan, struct bytes name) {
-    for (unsigned i = 0; i < plan->shown_count; i++)
-        if (bytes_equal(plan->shown[i].name, name))
-            return true;
-    return false;
+    return search_plan_find_name(plan->shown_names, plan->shown_count, name, &(size_t){0});
 }
 
 /* Stops at the memory limit, which the caller checks. */
@@ -153,7 +150,7 @@ static struct search_value read_content(struct search_part *part) {
     resp_out_init(&out, &part->list, 2);
     for (struct hash_iter iter = hash_iter_begin(document.entry);
          part->list.len <= part->options.limits.bytes_max && hash_iter_next(&iter, &item);) {
-        spend(part, FIELD_WORK + part->rows->plan.shown_count);
+        spend(part, FIELD_WORK);
         bool is_expired = item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= document.now_ms;
         if (is_expired || is_shown(&part->rows->plan, item.field))
             continue;

@@ -23,6 +23,7 @@ struct builder {
     bool has_blocking, has_group, loads_all;
     /* Of the rows since the last GROUP: */
     struct buf properties;
+    struct buf names; /* struct search_name, for each property */
     unsigned width;
     unsigned first_stage;
     const struct search_sort_key *order;
@@ -69,20 +70,28 @@ static struct search_property *property_at(const struct builder *b, size_t nth) 
     return (struct search_property *)(void *)b->properties.ptr + nth;
 }
 
+static struct search_name *names_of(const struct builder *b) {
+    return (void *)b->names.ptr;
+}
+
 static struct search_property *find_property(const struct builder *b, struct bytes name) {
-    for (size_t i = 0; i < property_count(b); i++)
-        if (bytes_equal(property_at(b, i)->name, name))
-            return property_at(b, i);
-    return NULL;
+    size_t at;
+    bool is_found = search_plan_find_name(names_of(b), property_count(b), name, &at);
+    return is_found ? property_at(b, names_of(b)[at].nth) : NULL;
 }
 
 static unsigned put_property(struct builder *b, struct bytes name, unsigned column) {
-    struct search_property property = {arena_copy(b->arena, name), column, true},
-                           *old = find_property(b, name);
-    if (old != NULL)
-        *old = property;
-    else
-        buf_put(&b->properties, &property, sizeof property);
+    struct search_property property = {arena_copy(b->arena, name), column, true};
+    size_t count = property_count(b), at;
+    if (search_plan_find_name(names_of(b), count, name, &at)) {
+        *property_at(b, names_of(b)[at].nth) = property;
+        return column;
+    }
+    struct search_name added = {property.name, count};
+    buf_put(&b->properties, &property, sizeof property);
+    buf_put(&b->names, &added, sizeof added);
+    memmove(names_of(b) + at + 1, names_of(b) + at, (count - at) * sizeof added);
+    names_of(b)[at] = added;
     return column;
 }
 
@@ -246,7 +255,7 @@ static struct search_stage *add_group(struct builder *b, const unsigned *inputs,
     struct search_stage *stage = add_stage(b, SEARCH_STAGE_GROUP);
     b->has_group = true;
     b->loads_all = false;
-    b->properties.len = 0;
+    b->properties.len = b->names.len = 0;
     b->width = b->identity_count = count;
     b->first_stage = b->plan->stage_count;
     b->plan->score_column = b->plan->sort_column = -1;
@@ -460,6 +469,11 @@ static void finish(struct builder *b) {
         if (property_at(b, i)->is_shown)
             shown[plan->shown_count++] = *property_at(b, i);
     plan->shown = shown;
+    struct search_name *names = arena_alloc(b->arena, plan->shown_count * sizeof *names);
+    plan->shown_names = names;
+    for (size_t i = 0; i < property_count(b); i++)
+        if (property_at(b, names_of(b)[i].nth)->is_shown)
+            *names++ = (struct search_name){.text = names_of(b)[i].text};
 }
 
 bool search_plan_build(const struct search_part_options *options, struct arena *arena, struct buf *why,
@@ -495,6 +509,7 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
     if (is_built)
         finish(&b);
     buf_deinit(&b.properties);
+    buf_deinit(&b.names);
     return is_built;
 }
 

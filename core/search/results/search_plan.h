@@ -59,6 +59,30 @@ struct search_property {
     bool is_shown;
 };
 
+/* An item of an array that is sorted by text. A command or a hash may have any number of names to look up. */
+struct search_name {
+    struct bytes text;
+    size_t nth; /* of its property */
+};
+
+/* *at_out is its position, or else where it belongs. */
+static inline bool search_plan_find_name(const struct search_name *names, size_t count, struct bytes text,
+                                         size_t *at_out) {
+    size_t low = 0;
+    for (size_t high = count; low < high;) {
+        *at_out = low + (high - low) / 2;
+        int order = search_tree__compare_texts(names[*at_out].text, text);
+        if (order == 0)
+            return true;
+        if (order < 0)
+            low = *at_out + 1;
+        else
+            high = *at_out;
+    }
+    *at_out = low;
+    return false;
+}
+
 /* It points only into its arena. */
 struct search_plan {
     enum search_command command;
@@ -69,6 +93,7 @@ struct search_plan {
     unsigned first_blocking;
     unsigned width_max;
     const struct search_property *shown;
+    const struct search_name *shown_names; /* only their texts are set */
     unsigned shown_count;
     int score_column, sort_column, content_column; /* of the final rows; -1: none */
 };
