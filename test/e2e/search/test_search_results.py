@@ -50,6 +50,15 @@ def test_an_empty_parameter_is_a_tag_that_matches_nothing(client, people):
     assert client("FT.SEARCH", "i", "@tags:{$p|a}", "NOCONTENT", "PARAMS", 2, "p", "", "DIALECT", 2) == [1, b"a"]
 
 
+def test_an_alias_keeps_its_meaning_when_it_is_loaded_again(server):
+    """That holds whether its value comes from the index, as a number does, or from the hash."""
+    client = server.client()
+    run(client, ["FT.CREATE i SCHEMA n NUMERIC t TAG", "HSET a n 5 t 5"])
+    for field in "tn":
+        assert client(*f"FT.AGGREGATE i * LOAD 3 @{field} AS x LOAD 1 @x".split()) == [1, [b"x", b"5"]]
+        assert client(*f"FT.SEARCH i * RETURN 4 {field} AS x x".split()) == [1, b"a", [b"x", b"5"]]
+
+
 def test_unsupported_options_are_named(people):
     for option in ["HIGHLIGHT", "SUMMARIZE", "WITHPAYLOADS", "EXPLAINSCORE", "SCORER HAMMING", "FORMAT EXPAND"]:
         assert people(f"FT.SEARCH i * {option}") == f"SEARCH_UNSUPPORTED {option} is not supported"
