@@ -162,11 +162,17 @@ static unsigned load_column(struct builder *b, struct bytes identifier) {
     return add_column(b, source);
 }
 
+/* True if the property holds the index's value for the field of its own name. */
+static bool is_from_index(const struct builder *b, const struct search_property *property) {
+    const struct search_source *source = source_of(b, property->column);
+    return source->kind == SEARCH_SOURCE_SORT_VALUE &&
+           bytes_equal(b->schema->fields[source->nth].name, property->name);
+}
+
 /* A name keeps its first meaning, but a value from the index gives way to the document's. */
 static void load(struct builder *b, struct bytes identifier, struct bytes name) {
     struct search_property *property = find_property(b, name);
-    if (property == NULL ||
-        (source_of(b, property->column)->kind == SEARCH_SOURCE_SORT_VALUE && bytes_equal(identifier, name)))
+    if (property == NULL || (is_from_index(b, property) && bytes_equal(identifier, name)))
         put_property(b, name, load_column(b, identifier));
     else
         property->is_shown = true;
