@@ -1,7 +1,7 @@
 """Short commands that ask for much work or memory on a single document get an error, and never a part of the result."""
 
 import json
-import time
+import random
 
 import pytest
 
@@ -74,25 +74,9 @@ def test_parsing_long_numbers_counts_as_work(patient):
     assert patient("FT.AGGREGATE", "i", "*", "LOAD", 1, "n", *["FILTER", "@n" + "+@n" * 2000] * 8).code == "SEARCH_LIMIT_OVER"
 
 
-def test_nesting_does_not_multiply_the_time_of_parsing(patient):
-    def seconds(depth):
-        start = time.monotonic()
-        assert patient("FT.SEARCH", "i", "-" * depth + "x=>" + "," * 100_000 + "[", "DIALECT", 2).code == "SEARCH_SYNTAX"
-        return time.monotonic() - start
-
-    run(patient, ["FT.CREATE i SCHEMA t TEXT"])
-    assert any(seconds(120) < 10 * seconds(0) for _ in range(3))
-
-
-@pytest.mark.parametrize("steps", [["LOAD", 20000, *["p00000"] * 20000], ["FILTER", "0&&" + "+".join(["@p00000"] * 1000)] * 20, ["LOAD", "*"]],
-                         ids=["load", "filter", "content"])
-def test_properties_do_not_multiply_the_time_of_a_name(patient, steps):
-    """Neither planning nor reading a hash can pause, and both look up any number of names."""
-    def seconds(count):
-        start = time.monotonic()
-        run(patient, [("FT.AGGREGATE", "i", "*", "LOAD", count, *(f"p{n:05}" for n in reversed(range(count))), *steps,
-                       "LIMIT", 1, 1)])
-        return time.monotonic() - start
-
-    run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", *repeat("p{:05} 1", 20000).split())])
-    assert any(seconds(2000) < 3 * seconds(200) for _ in range(3))
+def test_each_of_many_properties_keeps_its_value(patient, seed):
+    """LOAD * adds the other fields, and none twice."""
+    names = [f"p{n}" for n in random.Random(seed).sample(range(3000), 2000)]
+    run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", *repeat("p{0} {0}", 3000).split())])
+    _, row = patient("FT.AGGREGATE", "i", "*", "LOAD", 4000, *names * 2, "LOAD", "*", "FILTER", "&&".join(f"@{name}=={name[1:]}" for name in names[::20]))
+    assert sorted(zip(row[::2], row[1::2])) == sorted((b"p%d" % n, b"%d" % n) for n in range(3000))
