@@ -111,8 +111,8 @@ static void fuzz_close(struct fuzz_server *server) {
 
 /* Runs a function, which must produce one reply and must not request a retry. */
 static void fuzz_run(struct fuzz_server *server, int function, bool is_function, struct buf *reply) {
-    static const struct bytes keys[] = {BYTES_LIT("key"), BYTES_LIT("other")};
-    static const struct bytes args[] = {BYTES_LIT("1"), BYTES_LIT("field"), BYTES_LIT("-2.5")};
+    const struct bytes keys[] = {BYTES_LIT("key"), BYTES_LIT("other")};
+    const struct bytes args[] = {BYTES_LIT("1"), BYTES_LIT("field"), BYTES_LIT("-2.5")};
     struct resp_out out;
     buf_clear(reply, SIZE_MAX);
     resp_out_init(&out, reply, 2 + is_function);
