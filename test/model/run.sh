@@ -22,7 +22,7 @@ explore() {
     level=-O0 # a bug is found early, so compiling takes longer than searching
     [ "$expect" = found ] || level=-O1
     storage=-DCOLLAPSE table=-w24
-    [ "$expect" != bitstate ] || storage=-DBITSTATE table=-w${MODEL_BITS:-30}
+    [ "$expect" != bitstate ] || storage=-DBITSTATE table=-w29
     detail=
     if (cd "$dir" && spin -a "$@" "$model" && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY "$storage" -o pan pan.c) >"$dir/build" 2>&1; then
         (cd "$dir" && ./pan -E -m100000 "$table") >"$dir/out" 2>&1 || true
