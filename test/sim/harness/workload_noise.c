@@ -75,13 +75,19 @@ static void noise_request(struct client *c) {
     }
 }
 
+/* Also if the PING before it got MISCONF: the next command would continue the truncated one. */
+static void noise_leave_if_truncated(struct client *c) {
+    const struct noise_client *own = c->own;
+    if (own->op == NOISE_HALF)
+        c->steps_to_disconnect = 1;
+}
+
 static void noise_check(struct client *c) {
     struct noise *shared = c->shared;
     const struct noise_client *own = c->own;
     if (own->op == NOISE_ID)
         shared->victim = client_number(c, client_reply(c, 0));
-    if (own->op == NOISE_HALF)
-        c->steps_to_disconnect = 1;
+    noise_leave_if_truncated(c);
     if (own->op == NOISE_MONITOR)
         c->steps_to_monitor = 1 + client_pick(c, NOISE_LISTEN_STEPS);
 }
@@ -101,5 +107,6 @@ const struct workload workload_noise = {
     .may_disconnect = true,
     .request = noise_request,
     .check = noise_check,
+    .on_indeterminate = noise_leave_if_truncated,
     .check_recovery = noise_crashed,
 };
