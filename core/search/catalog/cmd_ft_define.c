@@ -78,7 +78,7 @@ static struct search_definition *resolve(const struct exec *x, struct bytes name
 
 /* ---- indexes ---- */
 
-/* A small database is indexed before the reply. Loading must leave the scan at its start. */
+/* A small database is indexed before the reply. While loading, the scan waits for the final values. */
 static void begin_scan(const struct exec *x, struct search_handle *handle) {
     if (!x->engine->is_replaying)
         (void)search_catalog_catch_up(handle, &(int64_t){x->engine->step_work});
@@ -109,7 +109,7 @@ static bool create(struct exec *x, struct buf *why) {
         return false;
     }
     struct search_handle *handle = search_definitions_put(engine, schema, engine->is_replaying)->handle;
-    if ((schema->flags & SEARCH_SKIPINITIALSCAN) && !engine->is_replaying)
+    if (schema->flags & SEARCH_SKIPINITIALSCAN)
         search_catalog__skip_scan(handle);
     begin_scan(x, handle);
     effect_put_global(x, x->argc, x->argv);

@@ -5,7 +5,8 @@
  * distinct length of a prefix, however many indexes there are.
  *
  *   I1  If an index disagrees with a key, the key is among the changes, is due, or lies at or after the position of the
- *       scan. Loading bypasses the hook, so every position is 0 meanwhile.
+ *       scan, unless SKIPINITIALSCAN has left it out. Snapshots and resharding bypass the hook, so the definitions are
+ *       loaded after their keys.
  *   I2  A handle that is not retired and has background work is `working` or `paused`. One that nothing holds is
  *       `dropped`.
  *   I3  engine_indexes.bytes is the sum of the handles' bytes. */

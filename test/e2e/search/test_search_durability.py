@@ -65,6 +65,21 @@ def test_the_aof_through_crashes_rewrites_and_shard_counts(new_server, tmp_path)
         copy.kill()
 
 
+@pytest.mark.smoke
+@pytest.mark.parametrize("shards", [1, 3])
+def test_replaying_the_aof_does_not_index_skipped_keys(new_server, shards):
+    """As with RediSearch 8.0.2. Otherwise DD would delete them."""
+    server = new_server(shards=shards, args=DEBUG | AOF)
+    client = server.client()
+    add_documents(client, 50, "old:")
+    run(client, "FT.CREATE idx SKIPINITIALSCAN SCHEMA t TAG", "FT.ALIASADD moved idx")
+    add_documents(client, 3000, "new:")
+    run(client, "HSET old:1 t b", "RENAME new:1 renamed", "COPY old:2 copied", "DEL new:2", "SET new:3 text")
+    client = crash_and_compare(server, client)
+    run(client, "DEBUG LOADAOF", "FT.DROPINDEX idx DD")
+    assert set(map(bytes.decode, client("KEYS", "*"))) == {f"old:{n}" for n in range(50) if n != 1} | {"new:3"}
+
+
 def test_snapshots(new_server):
     server = new_server(shards=3, args=DEBUG)
     client, dump = server.client(), server.data_dir / "dump.rdb"
