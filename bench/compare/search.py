@@ -161,7 +161,8 @@ def slow_query(share):
 
 def waits_ms(server, options):
     """Returns the CPU time of a slow query, and the longest wait of a GET during one: the median of all queries, and the worst.
-    A wait is the CPU time between an INFO before the GET and one after it, so it is an upper bound."""
+    A wait is the CPU time between an INFO before the GET and one after it, so it is an upper bound: it covers two round
+    trips, and any time in which the query runs while this client is descheduled."""
     share, seconds, longest = 0.05, SLOW_QUERY_SECONDS, []
     with Client(server.port) as client, Client(server.port) as searcher:
         def get():
