@@ -139,7 +139,7 @@ def test_out_of_memory(new_server):
     assert {client("SET", i, MEGABYTE) for i in range(20)} == {"OK"} and client("SET", "largest", MEGABYTE * 10) == "OK"
     for remedy in ("CONFIG SET maxmemory 1gb", "CONFIG SET maxmemory-policy allkeys-lru"):
         configure(client, "maxmemory", "28mb", "maxmemory-policy", "volatile-lru")
-        assert shows(client("SET", "k", "v"), "OOM") and "largest" in redis_cli("-p", server.port, "--memkeys").split("summary")[1]
+        assert shows(client("SET", "k", "v"), "OOM command") and "largest" in redis_cli("-p", server.port, "--memkeys").split("summary")[1]
         assert client.do(remedy) == client("SET", "k", "v") == "OK"
     configure(client, "maxmemory", "10mb", "maxmemory-policy", "noeviction")
     assert client("DEL", "largest", *range(20)) and client("SET", "k", "v") == "OK"
