@@ -11,29 +11,35 @@ enum { SEARCH_NEEDLE_BYTES_MAX = 10, SEARCH_NEEDLE_LANES = 16 };
 _Static_assert(offsetof(struct search_record, data) >= SEARCH_NEEDLE_LANES + SEARCH_NEEDLE_BYTES_MAX,
                "reads stay in the record");
 
-typedef int8_t search_lanes __attribute__((vector_size(SEARCH_NEEDLE_LANES), aligned(1), may_alias));
+typedef int8_t search_lanes __attribute__((vector_size(SEARCH_NEEDLE_LANES)));
 
 /* A zeroed needle is empty. */
 struct search_needle {
     size_t len;
-    search_lanes code[SEARCH_NEEDLE_BYTES_MAX]; /* each byte in all lanes */
+    char code[SEARCH_NEEDLE_BYTES_MAX][SEARCH_NEEDLE_LANES]; /* each byte in all lanes */
 };
 
 static inline void search_needle_append(struct search_needle *needle, uint32_t term_number) {
     uint8_t code[SEARCH_VARINT_BYTES_MAX];
     for (const uint8_t *at = code, *end = search_varint_write(code, term_number + 1); at < end; at++)
-        memset(&needle->code[needle->len++], *at, SEARCH_NEEDLE_LANES);
+        memset(needle->code[needle->len++], *at, SEARCH_NEEDLE_LANES);
+}
+
+static inline search_lanes search_needle__load(const char *at) {
+    search_lanes lanes;
+    memcpy(&lanes, at, sizeof lanes);
+    return lanes;
 }
 
 /* Counts the lanes of `ones` at whose position after `at` the needle begins. Most needles have one or two bytes. */
 static inline uint32_t search_needle__count_at(const struct search_needle *needle, const char *at,
                                                search_lanes ones) {
     size_t last = needle->len - 1;
-    ones &= (search_lanes)(*(const search_lanes *)(at - 1) >= 0); /* after a whole varint */
-    ones &= (search_lanes)(*(const search_lanes *)at == needle->code[0]);
-    ones &= (search_lanes)(*(const search_lanes *)(at + last) == needle->code[last]);
+    ones &= (search_lanes)(search_needle__load(at - 1) >= 0); /* after a whole varint */
+    ones &= (search_lanes)(search_needle__load(at) == search_needle__load(needle->code[0]));
+    ones &= (search_lanes)(search_needle__load(at + last) == search_needle__load(needle->code[last]));
     for (size_t i = 1; UNLIKELY(i < last); i++)
-        ones &= (search_lanes)(*(const search_lanes *)(at + i) == needle->code[i]);
+        ones &= (search_lanes)(search_needle__load(at + i) == search_needle__load(needle->code[i]));
     uint64_t halves[2];
     memcpy(halves, &ones, sizeof halves);
     return (uint32_t)((halves[0] + halves[1]) * UINT64_C(0x0101010101010101) >> 56);
