@@ -420,10 +420,13 @@ def test_groupby_does_not_hold_the_samples(new_server, command):
     assert peak_kib(status) - before < 10000
 
 
-def test_a_file_of_redis(new_server, tmp_path):
+@pytest.mark.parametrize("is_saved_again", [False, True])
+def test_a_file_of_redis(new_server, tmp_path, is_saved_again):
     """RedisTimeSeries 8.8.0 saved it after: a rule of each aggregator from s, with buckets of 100; TS.MADD s 50 1 s 110 3 s 120 7."""
     (tmp_path / "dump.rdb").write_bytes((ROOT / "test/e2e/fixtures/redis-8.8-timeseries.rdb").read_bytes())
-    client = new_server(shards=SHARDS, data_dir=tmp_path).client()
+    client = new_server(shards=SHARDS, data_dir=tmp_path, args=DEBUG).client()
+    if is_saved_again:
+        run(client, ["DEBUG RELOAD"])
     run(client, ["TS.ADD s 150 5", "TS.ADD s 250 5"])
     assert {key.decode(): float(sample[1]) for key, _, sample in client.do("TS.MGET FILTER kind=dest")} == pytest.approx(
         {"min": 3, "max": 7, "sum": 15, "avg": 5, "count": 3, "first": 3, "last": 5, "range": 4, "std.p": (8 / 3) ** 0.5, "var.s": 4,
