@@ -153,7 +153,7 @@ def test_activedefrag_keeps_maxmemory_below_its_thresholds(new_server):
 
 
 def test_activedefrag_compacts_large_values_of_all_types(new_server):
-    node = Node(new_server, 4)
+    node = Node(new_server, 4, slowlog_log_slower_than=-1)  # on a busy machine its entries, which cannot move, would pin slabs
     node.client("CONFIG", "SET", "list-max-listpack-size", 2, "stream-node-max-entries", 2)
     script = """for i = 1, 3000 do for _, tag in ipairs({'{a}keep', '{a}drop'}) do
         local v = i .. string.rep('v', 300)
