@@ -93,11 +93,11 @@ static void client_forget(struct client *c) {
     client_end_operation(c);
 }
 
-/* True if a reply received for this operation is a MISCONF error. */
+/* True if a reply received for this operation is a MISCONF error, or an EXECABORT that quotes one. */
 static bool client_is_refused(struct client *c) {
     for (unsigned n = 0; n < c->got && !c->is_refused; n++) {
         struct bytes reply = client_reply(c, n);
-        c->is_refused = reply.len > 8 && memcmp(reply.ptr, "-MISCONF", 8) == 0;
+        c->is_refused = reply.ptr[0] == '-' && memmem(reply.ptr, reply.len, "MISCONF", 7) != NULL;
         c->was_executed = c->is_refused && memmem(reply.ptr, reply.len, "executed", 8) != NULL;
     }
     return c->is_refused;
