@@ -526,14 +526,15 @@ static const char *find_fault(const struct server *server, int64_t now_ms, char 
     if (replica->handshake.state != REPL_HANDSHAKE_STREAMS &&
         (!replica->stream.is_starved || replica->rounds != NULL))
         return NULL;
+    /* A primary that loses a stream closes the link, so the stream's error is the cause. */
+    if ((replica->state == REPLICA_LINK_UP || replica->is_input_ended) && replica->streams != NULL &&
+        replica_streams__find_error(replica->streams, text))
+        return text;
     if (replica->is_input_ended)
         return replica->handshake.state != REPL_HANDSHAKE_PING ? "connection lost"
                : outbound_was_connected(replica->socket)
                    ? "closed without a reply; check the port and tls-replication"
                    : "cannot connect";
-    if (replica->state == REPLICA_LINK_UP && replica->streams != NULL &&
-        replica_streams__find_error(replica->streams, text))
-        return text;
     return (now_ms - replica->last_input_ms) / MS_PER_S > server->config->repl_timeout
                ? "no data within repl-timeout"
                : NULL;

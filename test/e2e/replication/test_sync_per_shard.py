@@ -277,3 +277,21 @@ def test_blocks_that_do_not_fill_their_range_leave_the_old_data(node, change, re
         replica("REPLICAOF", "127.0.0.1", proxy.port)
         wait_until(lambda: reason in replica.server.log())
         assert_old_data(replica)
+
+
+def test_a_damaged_block_is_reported_although_the_primary_then_closes_the_link(node):
+    """Blocks can overtake the reply to PSYNC, which the proxy withholds here."""
+    primary, replica = new_primary(node), new_replica(node)
+    link = bytearray()
+
+    def change(number, data):
+        if number != 0:
+            return data.replace(b"key:1", b"key:2") if number <= 4 else None
+        link.extend(data)
+        return b"" if b"+FULLRESYNC" in link else data
+
+    with contextlib.closing(Proxy(primary.server.port, change)) as proxy:
+        replica("REPLICAOF", "127.0.0.1", proxy.port)
+        wait_until(lambda: "is down" in replica.server.log())
+        assert "a frame is damaged" in replica.server.log()
+        assert_old_data(replica)
