@@ -75,8 +75,17 @@ def random_change(rng, dumps):
     ])
 
 
+def delete_expired_fields(client):
+    """As in Redis 8.8, a hash exists until its last field is deleted, and active expiry does that at no fixed time."""
+    for db in 1, 0:
+        client.pipeline(("SELECT", db), *[("HMGET", key, *FIELDS) for key in KEYS])
+
+
 def change(rng, clients, count):
     """Makes the same changes on each server, and waits until the short TTLs have passed."""
+    if len(clients) > 1:
+        for client in clients:
+            delete_expired_fields(client)
     dumps = [dump or b"" for dump in clients[0].pipeline(*[("DUMP", key) for key in rng.sample(KEYS, 5)])]
     commands = [command for _ in range(count) for command in random_change(rng, dumps)]
     commands.append(("DEBUG", "SET-ACTIVE-EXPIRE", rng.randrange(2)))
