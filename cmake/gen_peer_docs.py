@@ -59,7 +59,7 @@ def section(title, rows):
     """Each row is (name, peers, status)."""
     implemented = sum(status == "implemented" for _, _, status in rows)
     lines = [f"| `{name}` | {peers} | {status} |\n" for name, peers, status in rows]
-    return f"\n## {title}\n\n{implemented} of {len(rows)} are implemented.\n\n| Name | Peers | Basalt |\n|---|---|---|\n" + "".join(lines)
+    return f"\n## {title}\n\n{implemented} of {len(rows)} are fully implemented.\n\n| Name | Peers | Basalt |\n|---|---|---|\n" + "".join(lines)
 
 
 def page():

@@ -152,7 +152,7 @@ def block_types():
 def block_search():
     cpu = {"HSET, µs": "Indexed HSET"} | {f"{kind}, µs": kind.capitalize() for kind in ("tag", "range", "word", "phrase", "prefix")}
     knn = {"HSET, µs": "HSET of a vector"} | {f"KNN among {share}%, µs": f"KNN among {share}%" for share in (50, 10, 1)}
-    others = {"index, allocated B per document": "Index, B per document", "longest wait of a GET, worst, ms": "GET during a 50 ms query, ms"}
+    others = {"index, allocated B per document": "Index, B per document", "longest wait of a GET, worst, ms": "Worst GET during a 50 ms query, ms"}
     return comparison("CPU per command, µs", by_column("search_text", cpu) | by_column("search_knn", knn) | by_column("search_text", others))
 
 
