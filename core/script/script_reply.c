@@ -260,8 +260,8 @@ static void write_fields(struct reply_writer *writer, bool is_map) {
         count++;
     }
     if (writer->is_too_large)
-        return;
-    if (is_map)
+        lua_pop(L, 1); /* the key at which the traversal stopped */
+    else if (is_map)
         resp_defer_map(writer->out, mark, count);
     else
         resp_defer_set(writer->out, mark, count);
@@ -270,6 +270,7 @@ static void write_fields(struct reply_writer *writer, bool is_map) {
 /* Writes a table with a special field; returns false for a plain array. */
 static bool write_special(struct reply_writer *writer) {
     lua_State *L = writer->L;
+    int top = lua_gettop(L);
     bool is_special = true;
     if (get_field(L, "err", LUA_TSTRING))
         write_error_field(writer);
@@ -283,10 +284,9 @@ static bool write_special(struct reply_writer *writer) {
         is_special = write_verbatim(writer);
     else
         is_special = false;
-    if (is_special) {
-        lua_pop(L, 1);
+    lua_settop(L, top);
+    if (is_special)
         return true;
-    }
     if (get_field(L, "map", LUA_TTABLE))
         write_fields(writer, true);
     else if (get_field(L, "set", LUA_TTABLE))

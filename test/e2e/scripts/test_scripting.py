@@ -231,3 +231,12 @@ def test_a_script_never_runs_another(new_server):
     client = new_server(args={"enable-debug-command": "yes"}).client()
     assert client("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 1) == "OK"
     assert "not allowed from script" in client("EVAL", "return redis.call('EVAL', 'return 1', 0)", 0)
+
+
+@pytest.mark.parametrize("fields", ["", "format = 'txt'", "string = 'x'", "format = 1, string = 'x'"])
+def test_an_incomplete_verbatim_string_is_ignored(client, fields):
+    """As in Redis 8.8, the rest of its table is the reply."""
+    client("HELLO", 2)
+    field = "verbatim_string = {%s}" % fields
+    for table, reply in [("{7, %s}", [7]), ("{{%s}, 2}", [[], 2]), ("{set = {a = 1}, %s}", [b"a"]), ("{map = {a = {%s}}}", [b"a", []])]:
+        assert client("EVAL", "return " + table % field, 0) == reply
