@@ -148,6 +148,9 @@ if(BASALT_YIELD)
             test_program(${source} sim 600 sim_seeds ${layers})
         endif()
     endforeach()
+    # Two failovers rename the shard of a node that is down.
+    add_test(NAME sim/cluster_renamed_shard COMMAND sim_cluster_sim 1 4144676997)
+    set_tests_properties(sim/cluster_renamed_shard PROPERTIES LABELS sim TIMEOUT 600)
 endif()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
