@@ -140,8 +140,8 @@ def is_valid(pipelines):
     """False for what has no single right result, or a documented difference. Removing commands can lead to that too."""
     commands = {command.args for pipeline in pipelines for command in pipeline.commands}
     if ((b"CONFIG", b"SET", b"maxmemory", b"1") in commands and any(args[:2] == (b"CLIENT", b"PAUSE") for args in commands)
-            and any(args[0].endswith(b"SUBSCRIBE") for args in commands)):
-        return False  # SUBSCRIBE gets OOM only once the pause has ended, and does not wait for that
+            and any(args[0].endswith(b"SUBSCRIBE") or {b"min-replicas-to-write", b"REPLICAOF"} & set(args) for args in commands)):
+        return False  # OOM comes only once the pause has ended; SUBSCRIBE and a write that is refused anyway do not wait for that
     listeners = {pipeline.connection for pipeline in pipelines for command in pipeline.commands
                  if command.args[0].endswith(b"SUBSCRIBE") and any(arg.startswith(b"__key") for arg in command.args)}
     for pipeline, following in zip(pipelines, [*pipelines[1:], None]):
