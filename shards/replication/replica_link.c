@@ -526,7 +526,7 @@ static const char *find_fault(const struct server *server, int64_t now_ms, char 
     if (replica->handshake.state != REPL_HANDSHAKE_STREAMS &&
         (!replica->stream.is_starved || replica->rounds != NULL))
         return NULL;
-    /* A primary that loses a stream closes the link, so the stream's error is the cause. */
+    /* A primary that loses a stream closes the link, so the stream's error may be the cause. */
     if ((replica->state == REPLICA_LINK_UP || replica->is_input_ended) && replica->streams != NULL &&
         replica_streams__find_error(replica->streams, text))
         return text;
