@@ -7,6 +7,7 @@
 static const char *const names[] = {
     "clusterscan", "cluster|flushslot",
     "cluster|migrateslots", "cluster|getslotmigrations", "cluster|cancelslotmigrations",
+    "timeseries.clusterset", "timeseries.refreshcluster",
 };
 
 static const char *const search_names[] = {

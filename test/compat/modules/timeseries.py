@@ -25,7 +25,7 @@ def adjust_metadata(name, info, doc):
     for spec in info[7]:
         spec["flags"] = []
     info[1] = sorted(set(info[1]) - {"fast"})
-    doc.pop("arguments")
+    doc.pop("arguments", None)
 
 
 def times(start, end):
