@@ -85,8 +85,8 @@ static bool belongs_to(const struct gossip_node *node, const struct gossip_node 
     return primary->slot_count != 0 && top->slot_count == 0 && gossip_node_shares_shard(node, primary);
 }
 
-/* A replica has its primary's shard ID, whatever it says. It invents that ID until the primary has sent one, which Redis
- * 7.0 never does, so a failover may rename the shard. */
+/* A replica has its primary's shard ID, whatever it says. It invents that ID until the primary has sent one, which
+ * Redis 7.0 never does, so a failover may rename the shard. */
 static void on_shard_id(struct gossip *g, struct gossip_node *sender, struct bytes id) {
     if (sender->primary || bytes_equal(id, bytes_cstr(sender->shard_id)))
         return;
