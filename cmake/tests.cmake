@@ -149,7 +149,7 @@ if(BASALT_YIELD)
         endif()
     endforeach()
     # Two failovers rename the shard of a node that is down.
-    add_test(NAME sim/cluster_renamed_shard COMMAND sim_cluster_sim 1 156)
+    add_test(NAME sim/cluster_renamed_shard COMMAND sim_cluster_sim 1 4144676997)
     set_tests_properties(sim/cluster_renamed_shard PROPERTIES LABELS sim TIMEOUT 600)
 endif()
 

@@ -77,24 +77,14 @@ static void on_forgotten(struct gossip *g, const struct gossip_node *sender, str
     gossip_node_remove(g, node);
 }
 
-/* True for a replica of `primary`, and for a member of its shard that we have not yet seen follow it. */
-static bool belongs_to(const struct gossip_node *node, const struct gossip_node *primary) {
-    const struct gossip_node *top = gossip_primary_of(node);
-    if (top == primary || ((top->flags & NODE_MYSELF) && !gossip_is_replica(top)))
-        return node->primary == primary;
-    return primary->slot_count != 0 && top->slot_count == 0 && gossip_node_shares_shard(node, primary);
-}
-
-/* A replica has its primary's shard ID, whatever it says. It invents that ID until the primary has sent one, which
- * Redis 7.0 never does, so a failover may rename the shard. */
+/* A replica has its primary's shard ID, whatever it says: those of a Redis 7.0 primary each invent one. */
 static void on_shard_id(struct gossip *g, struct gossip_node *sender, struct bytes id) {
     if (sender->primary || bytes_equal(id, bytes_cstr(sender->shard_id)))
         return;
-    GOSSIP_EACH_NODE(node, g) {
-        if (belongs_to(node, sender))
-            memcpy(node->shard_id, id.ptr, id.len);
-    }
     memcpy(sender->shard_id, id.ptr, id.len);
+    GOSSIP_EACH_REPLICA(node, sender) {
+        memcpy(node->shard_id, id.ptr, id.len);
+    }
     g->version++;
 }
 

@@ -109,9 +109,17 @@ void witness_lead(struct witness *w, uint64_t term) {
         begin_term(w, term);
 }
 
+static void leave_group(struct witness *w) {
+    if (w->self.promised != 0) {
+        w->former_id = w->self.id;
+        w->former_promised = w->self.promised;
+    }
+    forget(w);
+}
+
 void witness_obey(struct witness *w, const struct witness_orders *done, const struct witness_orders *orders) {
     if (orders->group != done->group)
-        forget(w);
+        leave_group(w);
     if (orders->fence != done->fence)
         witness_fence(w, orders->fence);
     if (orders->lead != done->lead)
@@ -337,6 +345,16 @@ struct witness_record witness_call(struct witness *w) {
     return witness_publish(w);
 }
 
+/* A node that has missed some gossip may take its primary's successor for another group's. By I4, the roster might
+ * never admit its new ID. So it resumes the old one with its promise but no term, as after a crash. */
+static bool rejoin_group(struct witness *w, const struct witness_record *answer) {
+    if (w->former_id == 0 || w->self.term != 0 || witness_record_find(answer, w->former_id) < 0)
+        return false;
+    w->self = (struct witness_record){.id = w->former_id, .promised = w->former_promised};
+    w->former_id = 0;
+    return true;
+}
+
 const char *witness_accept(struct witness *w, const struct witness_record *answer, bool is_from_primary) {
     bool is_bidding = is_from_primary && answer->term != 0 && answer->promised != answer->term;
     uint64_t term = is_from_primary ? answer->term : answer->promised;
@@ -344,6 +362,8 @@ const char *witness_accept(struct witness *w, const struct witness_record *answe
         return "an election has begun";
     if (w->link_id == 0)
         return NULL;
+    if (rejoin_group(w, answer))
+        return "its roster has this node's former ID; reconnecting with that";
     if (is_bidding && w->self.promised != 0 && witness_term_is_allowed(answer->promised, w->self.promised))
         w->self.promised = answer->promised;
     if (is_bidding)
@@ -387,6 +407,8 @@ void witness_update(struct witness *w, const struct witness_facts *facts) {
         w->fenced_until_ms = 0;
     w->facts = *facts;
     w->is_async &= !is_primary(w);
+    if (is_turned_off)
+        w->former_id = 0;
     if (is_turned_off && (!is_primary(w) || is_promoted || w->self.term == 0))
         forget(w);
     if (is_promoted && w->self.promised != 0)

@@ -53,9 +53,10 @@ struct witness {
     int64_t fenced_until_ms; /* it leaves the elector this long to finish */
 
     /* A replica. */
-    uint64_t link_id, link_promised; /* under which the link was opened */
-    struct witness_record offer;     /* the primary's record, until the data has caught up with it */
-    bool is_async;                   /* the primary has said that it waits for no replica */
+    uint64_t link_id, link_promised;     /* under which the link was opened */
+    struct witness_record offer;         /* the primary's record, until the data has caught up with it */
+    bool is_async;                       /* the primary has said that it waits for no replica */
+    uint64_t former_id, former_promised; /* in the group that it was last told to leave; not saved */
 
     /* A primary. */
     uint64_t bid;    /* the term with which it tries to succeed itself */
@@ -93,7 +94,7 @@ void witness_lead(struct witness *w, uint64_t term);
 
 /* What a cluster's elections have decided so far. A field that has changed takes effect. */
 struct witness_orders {
-    uint64_t group; /* changes when the node has joined another primary's group */
+    uint64_t group; /* changes when the node seems to have joined another primary's group */
     uint64_t fence; /* the term to promise */
     uint64_t lead;  /* the term that it has won; it applies before the role changes */
 };

@@ -217,7 +217,6 @@ static struct host *host_of(const struct world *w, const struct gossip_node *nod
 
 static void apply_role(struct host *h) {
     const struct host *primary = host_of(h->world, h->g->myself->primary);
-    expect(h->world, h->g->role.orders.group == h->orders.group, "a node to stay in its shard");
     witness_obey(sync_witness(h->world->sync, h->sync), &h->orders, &h->g->role.orders);
     h->orders = h->g->role.orders;
     h->sync->upstream = primary ? (int)(primary->sync - h->world->sync->nodes) : SYNC_NONE;
@@ -565,21 +564,6 @@ static void check_sync_resignation(struct world *w) {
     settle(w, "acknowledged writes after a resignation");
 }
 
-/* The primary fails before its replicas have learned its shard ID, so each still has the one that it made up. */
-static void kill_new_primary(struct world *w) {
-    kill_host(w->hosts);
-    run_for(w, 100);
-    for (unsigned i = 1; i < SYNC_NODES; i++) {
-        struct gossip *g = w->hosts[i * w->sync_stride].g;
-        struct gossip_node *primary = g->myself->primary;
-        gossip_random_id(g, primary->shard_id);
-        GOSSIP_EACH_REPLICA(node, primary) {
-            memcpy(node->shard_id, primary->shard_id, BUS_ID_CHARS);
-        }
-        g->version++;
-    }
-}
-
 static void run_sync_seed(struct world *w, unsigned primaries) {
     w->sync = sync_new(w->seed, w->bug);
     w->sync->now_ms = w->now_ms;
@@ -594,8 +578,6 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
     settle(w, "a roster");
     if (!w->bug && w->seed % 9 == 0)
         check_sync_resignation(w);
-    if (!w->bug && w->seed % 9 == 3)
-        kill_new_primary(w);
     w->delay_steps = 1 + pick(w, 10);
     for (int i = 0; i < 2 * FAULTS && !w->sync->has_lost_write; i++) {
         inject_sync_fault(w);

@@ -327,3 +327,29 @@ def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_serve
     assert old("CLUSTER", "FAILOVER", "FORCE") == "OK"
     wait_until(old.is_primary)
     assert not any("extension" in node.server.log() for node in voters)
+
+
+def test_a_cluster_replica_stays_a_member_under_a_successor_that_it_has_never_seen(new_server):
+    """It cannot tell that the successor is of its own shard. With both replicas needed, a new ID would never be admitted."""
+    args = {"min-replicas-to-ack": 1, "cluster-node-timeout": 60000}
+    old, deaf = create_cluster(new_server, 1, 1, args=args)
+    wait_for_roster(old, deaf)
+    assert deaf("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -2) == "OK"
+    new = Node(new_server, args=args)
+    assert new("CLUSTER", "MEET", "127.0.0.1", old.port, old.bus_port) == "OK"
+    wait_until(lambda: old.id in new.nodes() and new.id in old.nodes())
+    replicate(new, old)
+    wait_until(lambda: old.nodes()[new.id].primary == old.id)
+    nodes = old, deaf, new
+    wait_for_roster(*nodes)
+    for node in nodes:
+        assert node("CONFIG", "SET", "min-replicas-to-ack", 2) == "OK"
+    wait_until(lambda: all(state(node)["witness"].split("-")[5:7] == ["2", "3"] for node in nodes))  # needed, settled
+    assert new("CLUSTER", "FAILOVER") == "OK"
+    wait_until(lambda: old.follows(new))
+
+    assert deaf("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == "OK"
+    for node in nodes:  # the dropped pings would be awaited for half the node timeout
+        assert node("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL") == "OK"
+    wait_until(lambda: deaf.follows(new))
+    wait_until(lambda: new("SET", "a", 1) == "OK")
