@@ -371,6 +371,7 @@ void script_lua_reply(struct script_vm *vm, lua_State *L, struct resp_out *out) 
     };
     int top = lua_gettop(L);
     write_value(&writer);
+    dcheck(lua_gettop(L) == top - 1);
     lua_settop(L, top - 1);
     if (writer.is_too_large) {
         resp_undo(out, writer.begin);
