@@ -271,13 +271,8 @@ bool acl_keeps_channels(const struct acl_user *before, const struct acl_user *af
     for (size_t i = 0; i < after->selector_count; i++)
         if (after->selectors[i].has_all_channels)
             return true;
-    for (const struct acl_selector *s = before->selectors; s < before->selectors + before->selector_count;
-         s++) {
-        if (s->has_all_channels)
+    for (size_t i = 0; i < before->selector_count; i++)
+        if (before->selectors[i].has_all_channels || before->selectors[i].channels.count != 0)
             return false;
-        for (size_t i = 0; i < s->channels.count; i++)
-            if (!acl_may_subscribe(after, acl_pattern_text(&s->channels.items[i]), true))
-                return false;
-    }
     return true;
 }

@@ -44,5 +44,5 @@ bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *call
 /* True if the user may subscribe to this channel or pattern. */
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) ATTR_MUST_USE;
 
-/* True if `after` has all channels, or every channel pattern of `before`. */
+/* True if `after` has all channels, or `before` had none. After any other change Redis 8.8 checks the subscriptions. */
 bool acl_keeps_channels(const struct acl_user *before, const struct acl_user *after) ATTR_MUST_USE;

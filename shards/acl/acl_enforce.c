@@ -237,8 +237,8 @@ void acl_enforce_on_secured(struct conn *conn) {
 
 /* ---- installing a user table ---- */
 
-/* False if the connection's user, formerly `before`, has lost a channel and is not allowed all its subscriptions. As in
- * Redis, those made before AUTH last until then. */
+/* False if the connection's user, formerly `before`, may have lost a channel and is not allowed all its subscriptions.
+ * As in Redis, those made before AUTH last until then. */
 static bool acl_enforce_allows_subscriptions(const struct conn *conn, const struct acl_user *before) {
     static const enum conn_topic_kind kinds[] = {CONN_CHANNELS, CONN_PATTERNS, CONN_SHARD_CHANNELS};
     if (before == conn->user || acl_keeps_channels(before, conn->user))

@@ -107,15 +107,15 @@ def test_concurrent_acl_changes_are_not_lost(new_server, shards):
     assert users_of(clients[1])[1:] == [f"user u{n} off sanitize-payload {keys} resetchannels -@all" for n in range(len(clients))]
 
 
-def test_only_a_lost_channel_closes_a_subscriber(new_server):
-    """As in Redis 8.8, a subscription from before AUTH survives changes of other users and of other rules."""
+def test_subscriptions_are_checked_when_a_user_with_channels_changes(new_server):
+    """As in Redis 8.8, also if the user loses none of them."""
     server = new_server(shards=SHARDS)
     admin, subscriber = server.client(), server.client()
-    assert admin("ACL", "SETUSER", "u", "on", ">pw", "+@all", "&a", "&b") == "OK"
+    assert admin("ACL", "SETUSER", "u", "on", ">pw", "+@all") == "OK"
     subscriber("HELLO", 3)
     subscriber.send("SUBSCRIBE", "news")
     assert list(subscriber.read())[0] == b"subscribe" and subscriber("AUTH", "u", "pw") == "OK"
-    for change, receivers in (("other on", 1), ("u -get &c", 1), ("u resetchannels &a", 0)):
+    for change, receivers in (("u &a", 1), ("other on", 1), ("u -get", 0)):
         assert admin.do(f"ACL SETUSER {change}") == "OK"
         assert admin("PUBLISH", "news", "m") == receivers, change
 
