@@ -136,20 +136,6 @@ def concurrent_rounds(seed, connections, rounds):
     return [[generator.pipeline(connection, number == 0) for connection in range(connections)] for number in range(rounds)]
 
 
-def may_lose_replies(pipelines):
-    """Redis 8.8 sends a client that revokes its own user or channels only about 64 KiB of its outstanding replies."""
-    logins, has_large_value = set(), False
-    for pipeline in pipelines:
-        for position, args in enumerate(command.args for command in pipeline.commands):
-            has_large_value |= any(len(arg) > 10000 for arg in args)
-            if b"AUTH" in args:
-                logins.add((pipeline.connection, args[-2]))
-            is_revoking = args[:2] == (b"ACL", b"DELUSER") or b"resetchannels" in args
-            if is_revoking and position and has_large_value and (pipeline.connection, args[2]) in logins:
-                return True
-    return False
-
-
 def is_valid(pipelines):
     """False for what has no single right result, or a documented difference. Removing commands can lead to that too."""
     commands = {command.args for pipeline in pipelines for command in pipeline.commands}
@@ -172,7 +158,7 @@ def is_valid(pipelines):
             is_queuing = args[0] == b"MULTI" or (is_queuing and args[0] not in (b"EXEC", b"DISCARD"))
         if is_queuing:
             return False
-    return not may_lose_replies(pipelines)
+    return True
 
 
 def smaller_episodes(pipelines):

@@ -215,6 +215,8 @@ class RedisRunner(Runner):
         fields = self.client_fields(connection)
         if fields and "c" in fields["flags"] and fields["obl"] == fields["oll"] == "0":  # it would close after a reply, but replies are off
             self.control("CLIENT", "KILL", "ID", connection.id)
+        if not fields:  # more input would cause a TCP reset, which discards replies on their way
+            connection.can_send = False
         return not fields or (int(fields["tot-net-in"]) == connection.sent_bytes and fields["qbuf"] == "0" and "b" not in fields["flags"])
 
     def send(self, pipeline):
