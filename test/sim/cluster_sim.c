@@ -11,6 +11,7 @@
  * agree on one owner per slot; a minority stops serving; the best replica is promoted; spare replicas migrate.
  * In every third seed the first shard has min-replicas-to-ack (sync_group.h), and must lose no acknowledged write. */
 #include "cluster/gossip/node.h"
+#include "cluster/gossip/ownership.h"
 #include "core/base/mem.h"
 #include "test/sim/sync_group.h"
 
@@ -62,6 +63,7 @@ struct host {
     struct gossip *g; /* NULL: dead */
     struct link input, output;
     struct buf disk;
+    struct buf votes; /* their epochs, as uint64_t */
     uint64_t saved_version, voted_epoch;
     int64_t ticked_ms, paused_until_ms, offset;
     unsigned side; /* of a partition */
@@ -163,6 +165,17 @@ static void env_log(void *ctx, ATTR_UNUSED enum loglevel level, const char *text
         printf("%7" PRId64 " node %u: %s\n", h->world->now_ms - START_MS, h->index + 1, text);
 }
 
+/* Votes on different links leave in any order. */
+static void note_vote(struct host *h, uint64_t epoch) {
+    const uint64_t *epochs = (const void *)h->votes.ptr;
+    for (size_t i = 0; i < h->votes.len / sizeof epoch; i++)
+        expect(h->world, epochs[i] != epoch, "at most one vote per epoch");
+    buf_put(&h->votes, &epoch, sizeof epoch);
+    if (epoch > h->voted_epoch)
+        h->voted_epoch = epoch;
+    h->world->votes++;
+}
+
 static void inspect(struct host *h, const struct segment *s) {
     struct world *w = h->world;
     struct bus_packet packet;
@@ -172,9 +185,7 @@ static void inspect(struct host *h, const struct segment *s) {
         if (len != BUS_HEADER_BYTES || bus_decode(bytes_of(s->data + at, len), &packet) ||
             packet.type != BUS_VOTE)
             continue;
-        expect(w, packet.current_epoch > h->voted_epoch, "at most one vote per epoch");
-        h->voted_epoch = packet.current_epoch;
-        w->votes++;
+        note_vote(h, packet.current_epoch);
     }
 }
 
@@ -444,6 +455,7 @@ static void destroy(struct world *w) {
         drop_segments(&h->input);
         drop_segments(&h->output);
         buf_deinit(&h->disk);
+        buf_deinit(&h->votes);
     }
     for (size_t i = 0; i < WHEEL_STEPS; i++)
         drop_segments(&w->wheel[i]);
@@ -533,6 +545,8 @@ static void check_failover(struct world *w, unsigned primaries) {
 /* Replication has its own partitions, so that a primary may work although the cluster has lost it. */
 static void inject_sync_fault(struct world *w) {
     struct host *h = &w->hosts[pick(w, SYNC_NODES) * w->sync_stride];
+    if (w->sync->is_harsh && !w->bug && sync_is_steady(w->sync) && h->g->myself->primary && pick(w, 3) == 0)
+        gossip_ownership_leave_shard(h->g); /* as if it took its primary for another shard's */
     switch (pick(w, 11)) {
     case 0: kill_host(h); break;
     case 1:

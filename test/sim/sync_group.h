@@ -317,9 +317,6 @@ static inline void sync_step(struct sync_group *g, int64_t now_ms) {
         if (!n->is_alive || !n->is_running)
             continue;
         struct witness *w = sync_witness(g, n);
-        if (g->is_harsh && g->bug == SYNC_NO_BUG && n->upstream != SYNC_NONE && sync_is_steady(g) &&
-            sync_chance(g, 1000)) /* it takes its primary for another group's */
-            witness_obey(w, &(struct witness_orders){0}, &(struct witness_orders){.group = 1});
         if (!witness_is_saved(w) && sync_chance(g, 3)) {
             n->file = (struct witness_record){.id = w->self.id, .promised = w->self.promised};
             witness_note_saved(w, &n->file);
