@@ -111,8 +111,8 @@ void witness_lead(struct witness *w, uint64_t term) {
 
 static void leave_group(struct witness *w) {
     if (w->self.promised != 0) {
-        w->former_id = w->self.id;
-        w->former_promised = w->self.promised;
+        memmove(w->former + 1, w->former, sizeof w->former - sizeof *w->former);
+        w->former[0] = (struct witness_identity){w->self.id, w->self.promised};
     }
     forget(w);
 }
@@ -345,14 +345,22 @@ struct witness_record witness_call(struct witness *w) {
     return witness_publish(w);
 }
 
-/* A node that has missed some gossip may take its primary's successor for another group's. By I4, the roster might
- * never admit its new ID. So it resumes the old one with its promise but no term, as after a crash. */
+/* A node may return to a group, or have missed some gossip and taken its primary's successor for another group's. By
+ * I4, the roster might never admit its new ID. So it resumes the old one without a term, as after a crash, unless that
+ * one's promise would force the primary into a bid for which this node could not vouch. */
 static bool rejoin_group(struct witness *w, const struct witness_record *answer) {
-    if (w->former_id == 0 || w->self.term != 0 || witness_record_find(answer, w->former_id) < 0)
+    if (w->self.term != 0 || witness_record_find(answer, w->self.id) >= 0)
         return false;
-    w->self = (struct witness_record){.id = w->former_id, .promised = w->former_promised};
-    w->former_id = 0;
-    return true;
+    for (size_t i = 0; i < COUNT_OF(w->former); i++) {
+        struct witness_identity former = w->former[i];
+        if (former.id == 0 || witness_record_find(answer, former.id) < 0 ||
+            !witness_term_is_allowed(answer->promised, former.promised))
+            continue;
+        w->former[i] = (struct witness_identity){w->self.id, w->self.promised};
+        w->self = (struct witness_record){.id = former.id, .promised = former.promised};
+        return true;
+    }
+    return false;
 }
 
 const char *witness_accept(struct witness *w, const struct witness_record *answer, bool is_from_primary) {
@@ -408,7 +416,7 @@ void witness_update(struct witness *w, const struct witness_facts *facts) {
     w->facts = *facts;
     w->is_async &= !is_primary(w);
     if (is_turned_off)
-        w->former_id = 0;
+        memset(w->former, 0, sizeof w->former);
     if (is_turned_off && (!is_primary(w) || is_promoted || w->self.term == 0))
         forget(w);
     if (is_promoted && w->self.promised != 0)

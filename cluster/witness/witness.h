@@ -44,6 +44,11 @@ struct witness_presence {
     struct witness_record call;
 };
 
+/* What a node keeps through a crash. */
+struct witness_identity {
+    uint64_t id, promised;
+};
+
 /* Private. */
 struct witness {
     struct witness_record self;
@@ -53,10 +58,10 @@ struct witness {
     int64_t fenced_until_ms; /* it leaves the elector this long to finish */
 
     /* A replica. */
-    uint64_t link_id, link_promised;     /* under which the link was opened */
-    struct witness_record offer;         /* the primary's record, until the data has caught up with it */
-    bool is_async;                       /* the primary has said that it waits for no replica */
-    uint64_t former_id, former_promised; /* in the group that it was last told to leave; not saved */
+    uint64_t link_id, link_promised;   /* under which the link was opened */
+    struct witness_record offer;       /* the primary's record, until the data has caught up with it */
+    bool is_async;                     /* the primary has said that it waits for no replica */
+    struct witness_identity former[4]; /* in the groups that it has left, the latest first; not saved */
 
     /* A primary. */
     uint64_t bid;    /* the term with which it tries to succeed itself */

@@ -353,3 +353,25 @@ def test_a_cluster_replica_stays_a_member_under_a_successor_that_it_has_never_se
         assert node("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL") == "OK"
     wait_until(lambda: deaf.follows(new))
     wait_until(lambda: new("SET", "a", 1) == "OK")
+
+
+def test_the_only_replica_counts_again_after_a_stay_in_another_shard(new_server):
+    home, other, traveller, resident = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1})
+    wait_for_roster(home, traveller)
+    replicate(traveller, other)
+    wait_for_roster(other, traveller, resident)
+    replicate(traveller, home)
+    wait_until(lambda: home("SET", "b", 1) == "OK")
+
+
+def test_a_reset_replica_returns_without_its_promise_from_a_failed_election(new_server):
+    """It would make the primary renew its term, for which too few nodes can vouch."""
+    primary, healthy, reset, dead = nodes = create_cluster(new_server, 1, 3, args={"min-replicas-to-ack": 1})
+    wait_for_roster(*nodes)
+    dead.server.kill()
+    promised = int(state(reset)["witness"].split("-")[1])
+    assert reset("REPLCONF", "fence", promised + (1 << 32)) == reset("CLUSTER", "RESET") == "OK"
+    assert reset("CLUSTER", "MEET", "127.0.0.1", primary.port, primary.bus_port) == "OK"
+    wait_until(lambda: primary.id in reset.nodes())
+    replicate(reset, primary)
+    wait_until(lambda: healthy.follows(primary) and primary("SET", "b", 1) == "OK")
