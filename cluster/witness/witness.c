@@ -379,7 +379,8 @@ const char *witness_accept(struct witness *w, const struct witness_record *answe
     if (!witness_term_is_allowed(term, w->self.promised)) /* I1 */
         return "it may lack acknowledged writes; setting min-replicas-to-ack to 0 here overrides this";
     w->is_async = answer->needed == 0;
-    if (!is_from_primary || w->is_async)
+    w->is_chained = !is_from_primary;
+    if (w->is_async)
         drop_term(w);
     w->link_promised = w->self.promised = w->is_async ? 0 : term;
     if (is_from_primary && !w->is_async)
@@ -398,7 +399,9 @@ bool witness_may_ack(const struct witness *w) {
 
 static void update_replica(struct witness *w) {
     const struct witness_facts *facts = &w->facts;
-    if (facts->data == WITNESS_DATA_LOST)
+    bool is_receiving =
+        facts->is_link_up || facts->data == WITNESS_DATA_SYNCING || facts->offset != w->self.offset;
+    if (facts->data == WITNESS_DATA_LOST || (w->is_chained && is_receiving)) /* I2 */
         drop_term(w);
     if (w->offer.term == 0 || !witness_may_keep_link(w) || !facts->is_link_up ||
         facts->data != WITNESS_DATA_INTACT || facts->offset < w->offer.offset) /* I2 */
@@ -415,6 +418,7 @@ void witness_update(struct witness *w, const struct witness_facts *facts) {
         w->fenced_until_ms = 0;
     w->facts = *facts;
     w->is_async &= !is_primary(w);
+    w->is_chained &= !is_primary(w);
     if (is_turned_off)
         memset(w->former, 0, sizeof w->former);
     if (is_turned_off && (!is_primary(w) || is_promoted || w->self.term == 0))

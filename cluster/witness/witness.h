@@ -61,6 +61,7 @@ struct witness {
     uint64_t link_id, link_promised;   /* under which the link was opened */
     struct witness_record offer;       /* the primary's record, until the data has caught up with it */
     bool is_async;                     /* the primary has said that it waits for no replica */
+    bool is_chained;                   /* the link is to a replica, whose data may be of any term */
     struct witness_identity former[4]; /* in the groups that it has left, the latest first; not saved */
 
     /* A primary. */
