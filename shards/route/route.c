@@ -312,7 +312,8 @@ static void route_reply_rejected(struct shard *shard, struct conn *conn, const s
 
 void route_reject(struct shard *shard, struct conn *conn, const struct command *command, struct buf *error) {
     if (command && command->id == COMMAND_EXEC) {
-        (void)multi_discard(conn);
+        if (!multi_discard(conn))
+            multi_unwatch(conn);
         struct bytes why = buf_bytes(error);
         if (why.len > 4 && memcmp(why.ptr, "ERR ", 4) == 0)
             why = bytes_of(why.ptr + 4, why.len - 4);

@@ -47,6 +47,7 @@ CASES = {
     "CONFIG RESETSTAT does not hide a flush from tracking":
         "HELLO 3; CLIENT TRACKING ON; MULTI; CONFIG RESETSTAT; FLUSHALL ASYNC; CONFIG RESETSTAT; FLUSHALL ASYNC; EXEC",
     "a subscriber's write is refused as a write first": "CONFIG SET min-replicas-to-write 9; SUBSCRIBE ch1; SET a 1; GET a",
+    "a refused EXEC unwatches also without MULTI": "WATCH a b; EXEC now; SET a 1; MULTI; EXEC; WATCH a b; EXEC; SET b 1; MULTI; EXEC",
 }
 
 
