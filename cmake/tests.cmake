@@ -148,9 +148,14 @@ if(BASALT_YIELD)
             test_program(${source} sim 600 sim_seeds ${layers})
         endif()
     endforeach()
-    # Two failovers rename the shard of a node that is down.
-    add_test(NAME sim/cluster_renamed_shard COMMAND sim_cluster_sim 1 4144676997)
-    set_tests_properties(sim/cluster_renamed_shard PROPERTIES LABELS sim TIMEOUT 600)
+    # Seeds that have found rare faults.
+    foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
+                "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
+                "shards_sim;1;3885049095") # a serial round uses a link that the round before made on lent keys
+        string(REPLACE ";1;" "_" name "${run}")
+        add_test(NAME sim/${name} COMMAND sim_${run})
+        set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600)
+    endforeach()
 endif()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.

@@ -103,16 +103,21 @@ void linked_keys_note(void *ctx, struct bytes key, struct bytes other) {
     (void)mark_link(((struct shard *)ctx)->server, key, other);
 }
 
-/* ---- removing marks ---- */
-
-static void mark_entry(void *server, struct entry *e, ATTR_UNUSED uint64_t hash) {
+bool linked_keys_note_entry(struct server *server, const struct entry *e) {
     const struct value_link_ops *ops =
         entry_payload(e) == ENTRY_OBJECT ? value_ops(entry_type(e))->links : NULL;
     struct bytes other;
-    for (size_t i = 0; ops != NULL && ops->get(entry_object(e), i, &other); i++) {
-        ATTR_UNUSED bool was_marked = mark_link(server, entry_key(e), other);
-        dcheck(was_marked); /* I1 */
-    }
+    bool were_marked = true;
+    for (size_t i = 0; ops != NULL && ops->get(entry_object(e), i, &other); i++)
+        were_marked &= mark_link(server, entry_key(e), other);
+    return were_marked;
+}
+
+/* ---- removing marks ---- */
+
+static void mark_entry(void *server, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    ATTR_UNUSED bool was_marked = linked_keys_note_entry(server, e);
+    dcheck(was_marked); /* I1 */
 }
 
 static void replace_marks(struct marks *marks) {

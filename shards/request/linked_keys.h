@@ -25,6 +25,9 @@ enum linked {
 /* engine_ops.on_link. */
 void linked_keys_note(void *ctx, struct bytes key, struct bytes other);
 
+/* Marks the links of an entry, which need not be in a table. Returns true if all were marked before. */
+bool linked_keys_note_entry(struct server *server, const struct entry *e);
+
 /* Frees server->linked_keys, which may be NULL. */
 void linked_keys_free(struct linked_keys *table);
 

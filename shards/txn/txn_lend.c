@@ -28,6 +28,7 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/request/key_list.h"
+#include "shards/request/linked_keys.h"
 #include "shards/request/multi_batch.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/callback.h"
@@ -251,12 +252,16 @@ static void txn_return_keys(struct shard *shard, struct txn_lend *txn, struct le
                             bool wants_done) {
     unsigned at = 0;
     uint8_t effects = txn->lends[0]->reservation.effects;
+    /* Only a shard stream links lent keys. The next command may be routed before their owners have marked them. */
+    bool may_link = txn->request.flags & REQUEST_HAS_LINK_EFFECTS;
     for (unsigned i = 0; i < txn->lend_count; i++) {
         struct lend *lend = txn->lends[i];
         for (unsigned k = 0; k < lend->key_count; k++) {
             struct bytes name = lend->keys[k].key;
             lend->keys[k] = set->keys[at];
             lend->keys[k].key = name;
+            if (UNLIKELY(may_link) && lend->keys[k].entry != NULL)
+                (void)linked_keys_note_entry(shard->server, lend->keys[k].entry);
             set->keys[at++].entry = NULL; /* I2 */
         }
         lend->effects = set->effects[i].text;
