@@ -545,8 +545,10 @@ static void check_failover(struct world *w, unsigned primaries) {
 /* Replication has its own partitions, so that a primary may work although the cluster has lost it. */
 static void inject_sync_fault(struct world *w) {
     struct host *h = &w->hosts[pick(w, SYNC_NODES) * w->sync_stride];
-    if (w->sync->is_harsh && !w->bug && sync_is_steady(w->sync) && h->g->myself->primary && pick(w, 3) == 0)
+    if (w->sync->is_harsh && !w->bug && sync_is_steady(w->sync) && h->g->myself->primary && pick(w, 3) == 0) {
         gossip_ownership_leave_shard(h->g); /* as if it took its primary for another shard's */
+        apply_role(h);                      /* at once, or a second node could lose its promises too */
+    }
     switch (pick(w, 11)) {
     case 0: kill_host(h); break;
     case 1:
