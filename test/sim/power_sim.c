@@ -5,7 +5,8 @@
  *   registers  Keys written by one cross-shard MSET are equal. With appendfsync always, no acknowledged MSET is
  *              lost.
  *   counter    With always, no increment that was acknowledged or read is lost.
- *   causal     A pipeline sets a, then b. With everysec, b is never ahead of a.
+ *   causal     A pipeline sets a, then b. With everysec, b is not ahead of a, unless the pipeline was
+ *              unacknowledged and the segments were complete, as after a process crash (ADR 40).
  *   ring       A token moved by RENAME is never duplicated, and with always never lost.
  *
  * Other clients make random writes with TTLs, and some runs keep changing appendfsync. If the server was idle for
@@ -67,6 +68,7 @@ struct power_model {
     int64_t register_sent, register_answered;
     int64_t count_sent, count_answered; /* acknowledged by INCR or observed by a read */
     int64_t causal_sent, causal_answered;
+    int64_t causal_loose; /* the last pipeline of which either command may have survived alone */
     bool has_token;
     bool has_digits;
 };
@@ -76,7 +78,8 @@ struct power_run {
     struct rng rng;
     struct io_sim *sim;
     bool is_always;
-    bool is_mixed; /* appendfsync keeps changing: check only the common guarantees */
+    bool is_mixed;     /* appendfsync keeps changing: check only the common guarantees */
+    bool was_complete; /* the last recovery found all that had been written */
     struct config *config;
     struct server *server;
     struct listener *listener;
@@ -123,6 +126,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
     }
     struct recovery *recovery = recovery_new(run->server);
     bool ok = recovery_run_single_thread(recovery);
+    run->was_complete = recovery->cause == AOF_CUT_CRASH;
     recovery_free(recovery);
     if (!ok) {
         power_fail(run, "the AOF could not be loaded", 0, 0);
@@ -369,7 +373,9 @@ static void power_check(struct power_run *run) {
     snprintf(a, sizeof a, "c%s", run->keys[0]);
     snprintf(b, sizeof b, "c%s", run->keys[1]);
     int64_t cause = power_value(run, a), effect = power_value(run, b);
-    if (!run->is_always && !run->is_mixed && cause < effect)
+    if (run->was_complete && effect > f->causal_answered)
+        f->causal_loose = effect;
+    if (!run->is_always && !run->is_mixed && cause < effect && effect > f->causal_loose)
         power_fail(run, "an effect without its cause", cause, effect);
     if (run->is_always && (cause < f->causal_answered || effect < f->causal_answered))
         power_fail(run, "causes", cause, f->causal_answered);
