@@ -26,6 +26,7 @@ REDIS = shutil.which(str(ROOT / "build/redis-7.0/usr/bin/redis-server")) or shut
 NEWER_PEERS = [path for path in os.environ.get("BASALT_PEERS", "").split(":") if path] or [
     str(path) for name in ("redis-server", "valkey-server") if (path := ROOT / "build/peers" / name / "bin" / name).exists()]
 
+CLUSTER_PORT_OFFSET = 10000
 START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
 
@@ -67,11 +68,14 @@ PORTS = port_cycle()
 
 def free_port():
     """Returns a port that is free now. It is not returned again soon, because a test may bind it later or restart a server on
-    it. Another process may bind it first, so callers must handle that."""
+    it. Another process may bind it first, so callers must handle that.
+
+    Its default cluster bus port is free too. That one may be in the ephemeral range, which closed connections occupy for a minute."""
     for port in PORTS:
-        with socket.socket() as probe:
+        with socket.socket() as probe, socket.socket() as bus_probe:
             try:
                 probe.bind(("127.0.0.1", port))
+                bus_probe.bind(("127.0.0.1", port + CLUSTER_PORT_OFFSET))
                 return port
             except OSError:
                 continue
