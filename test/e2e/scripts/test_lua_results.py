@@ -56,7 +56,8 @@ def test_errors_are_those_of_lua_5_1(client):
 
 
 def test_the_rewrite_of_a_script_is_limited(new_server):
-    reply = new_server(shards=1).client()("EVAL", "return select(2, loadstring(('x=#x '):rep(2^19+1)))", 0)
+    client = new_server(shards=1).client(timeout=300)  # instrumented builds need seconds of CPU time
+    reply = client("EVAL", "return select(2, loadstring(('x=#x '):rep(2^19+1)))", 0)
     assert b"too many operators" in reply
 
 
