@@ -434,6 +434,14 @@ def test_a_file_of_redis(new_server, tmp_path, is_saved_again):
     assert client.do("TS.RANGE plain - +") == [[time, str(time)] for time in range(1, 6)]
 
 
+def test_twa_fills_a_bucket_that_begins_before_time_0(new_server):
+    """RedisTimeSeries 8.8.0 returns only the last of these buckets, although it fills them all where no start is negative."""
+    client = new_server().client()
+    run(client, ["TS.ADD a 0 0", "TS.ADD a 16 16"])
+    query, buckets = "a 1 + ALIGN 3 AGGREGATION twa 7 EMPTY", [[0, "2"], [3, "6.5"], [10, "13"]]
+    assert client.pipeline(f"TS.RANGE {query}", f"TS.REVRANGE {query}") == [buckets, buckets[::-1]]
+
+
 def test_damaged_payloads_are_refused_or_valid(new_server, seed):
     client, rng = new_server(args=DEBUG | {"rdbcompression": "no"}).client(), random.Random(seed)
     for encoding in "COMPRESSED", "UNCOMPRESSED":
