@@ -223,6 +223,7 @@ static bool debug_make_dense(struct key_view *kv, struct bytes hll) {
     bool is_valid = hll_make_dense(&dense);
     if (!is_valid)
         resp_err(kv->x->out, REPLY_ERR_HLL_CORRUPT);
+    kv->is_metadata_only = true; /* the registers stay the same */
     bool ok = is_valid && cmd_str_store(kv, buf_bytes(&dense), cmd_expire_ms(kv));
     if (ok)
         cmd_effect_set_keepttl(kv, buf_bytes(&dense));
