@@ -98,6 +98,7 @@ struct aof_rewrite_run {
     bool is_rotated;
     bool is_manifest_replaced;  /* writing the closing manifest failed, but it is in place */
     bool is_manifest_uncertain; /* either manifest may be on disk, so recovery may miss later frames */
+    bool has_found_displaced;   /* the AOF that it was to continue is displaced: an initial rewrite follows */
     bool is_snapshot_done;
     int64_t begun_s;
     enum err fault;
@@ -285,7 +286,8 @@ static void run_rotate(struct shard *shard, struct aof_rewrite_run *run) {
 }
 
 /* Closes the old generation in the manifest. If the write fails but the manifest is in place, I2 applies anyway. It
- * must be durable before writes to the new segments are acknowledged, so it is written once more. */
+ * must be durable before writes to the new segments are acknowledged, so it is written once more. If files have
+ * been deleted, no manifest is of any use, and the server has to stay up to write the AOF again. */
 static void run_close(struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
     struct manifest_generation *old = &run->manifest.generations[run->manifest.count - 2];
@@ -304,6 +306,9 @@ static void run_close(struct background_io *bg_io) {
     run->is_manifest_uncertain = read != ERR_OK || (run->is_manifest_replaced &&
                                                     manifest_write(&run->location, &run->manifest) != ERR_OK);
     manifest_deinit(&found);
+    run->has_found_displaced =
+        run->dir_fd >= 0 && aof_dir_is_displaced(&run->location, run->dir_fd, 0, run->why, sizeof run->why);
+    run->is_manifest_uncertain &= !run->has_found_displaced;
 }
 
 static void run_close_segments(struct aof_rewrite_run *run) {
@@ -322,6 +327,8 @@ static void run_closed(struct shard *shard, struct background_io *bg_io) {
         shard->server->rewrite->closed_bytes += run->parts[i].rotation.end_bytes;
     if (!must_rotate)
         run_close_segments(run);
+    if (run->has_found_displaced)
+        aof_rewrite_note_displaced(shard->server, run->why);
     if (run->fault != ERR_OK)
         snapshot_fail(&run->snapshot, run->fault);
     run_rotate(shard, run);
@@ -421,7 +428,7 @@ enum err aof_rewrite_resolve(const struct server *server, const char *dir, char 
 }
 
 /* Sets run->location. An initial rewrite creates and locks the directory if it is not the locked one (I3). Any other
- * stops with ERR_STALE and sets is_displaced if the AOF is not there. */
+ * stops with ERR_STALE and sets has_found_displaced if the AOF is not there. */
 static enum err run_open_dir(struct aof_rewrite_run *run) {
     const struct server *server = run->server;
     int lock = server->aof->lock;
@@ -429,7 +436,7 @@ static enum err run_open_dir(struct aof_rewrite_run *run) {
     enum err e = aof_rewrite_resolve(server, run->dir, run->path, location);
     if (lock >= 0 && !run->is_initial &&
         aof_dir_is_displaced(location, lock, server->aof->fingerprint, run->why, sizeof run->why)) {
-        run->is_displaced = true;
+        run->has_found_displaced = true;
         return ERR_STALE;
     }
     if (e != ERR_OK)
@@ -540,9 +547,8 @@ static void run_on_fenced(struct shard *shard, void *ctx) {
 
 static void run_prepared(struct shard *shard, struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
-    if (run->is_displaced && !run->is_initial) { /* an initial rewrite follows */
+    if (run->has_found_displaced) {
         aof_rewrite_note_displaced(shard->server, run->why);
-        run->is_displaced = false;
         run_complete(shard, run);
     } else if (run->fault != ERR_OK) {
         run_close_segments(run);

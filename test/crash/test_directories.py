@@ -446,6 +446,21 @@ def test_random_changes_under_load_lose_no_write(start, tmp_path, seed, long):
     assert server.start(args={"dir": directories[-1]}).client()("MGET", *keys) == values
 
 
+@pytest.mark.parametrize("failpoint", ["aof_open", "base_open", "manifest_open", "manifest_rename", "base_fsync", "base_rename"])
+def test_a_deletion_at_any_step_of_a_rewrite_is_repaired(start, tmp_path, failpoint):
+    """A failing disk ends the server under `always`. A deletion must not, because memory then holds the only copy."""
+    server, client = start(program=failpoint_program(), appendfsync="always")
+    assert client("DEBUG", "FAILPOINT", failpoint, "hang") == "OK"
+    before = dict(client("DEBUG", "FAILPOINT"))[failpoint.encode()]
+    assert client("BGREWRITEAOF") == STARTED
+    wait_until(lambda: dict(client("DEBUG", "FAILPOINT"))[failpoint.encode()] > before)
+    shutil.rmtree(tmp_path / "data/appendonlydir")
+    assert client("DEBUG", "FAILPOINT", failpoint, "off") == "OK"
+    wait_for_rewrite(client)
+    fill(client, KEYS)
+    assert keys_after_kill(server) == 2 * KEYS
+
+
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_a_shutdown_follows_a_change_during_the_repair(start, tmp_path, is_deleted):
     server, client = start(program=failpoint_program())
