@@ -66,13 +66,18 @@ class FakePrimary:
 
 
 class CuttingProxy:
-    """While `is_cutting`, closes each connection inside some of the pieces that the primary sends."""
+    """While `is_cutting`, closes each connection inside some of the pieces that the primary sends.
+
+    A replica applies only whole rounds, which can be of any size, so the cuts come later and later."""
 
     def __init__(self, port, rng):
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port, self.target, self.rng = self.listener.getsockname()[1], port, rng
-        self.is_cutting = False
+        self.set_cutting(False)
         threading.Thread(target=self._serve, daemon=True).start()
+
+    def set_cutting(self, is_cutting):
+        self.is_cutting, self.cuts = is_cutting, 0
 
     def _serve(self):
         with contextlib.suppress(OSError):
@@ -84,7 +89,7 @@ class CuttingProxy:
             self._forward(replica, primary)
 
     def _forward(self, replica, primary):
-        budget = self.rng.randrange(500, 12000)  # more than a handshake, after which a replica would wait a second
+        budget = self.rng.randrange(500, 12000 << self.cuts // 20)  # more than a handshake, after which a replica would wait a second
         for sock in (replica, primary):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while budget > 0:
@@ -94,6 +99,7 @@ class CuttingProxy:
                 return
             budget -= len(data) * is_counted
             (replica if source is primary else primary).sendall(data)
+        self.cuts += 1
 
     def close(self):
         self.listener.shutdown(socket.SHUT_RDWR)

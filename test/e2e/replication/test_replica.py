@@ -109,7 +109,7 @@ def test_random_writes_with_links_cut_at_random_bytes(node, peer, setup, seed, l
         replica("REPLICAOF", "localhost", proxy.port)
         wait_for_link(replica)
         for turn in range(int(3 * long)):
-            proxy.is_cutting = turn % 3 != 0
+            proxy.set_cutting(turn % 3 != 0)
             running = threads.map(lambda writer: [writer[0].run_pipeline(writer[1]) for _ in range(12)], writers)
             if not proxy.is_cutting:
                 chained("REPLICAOF", "NO", "ONE")
