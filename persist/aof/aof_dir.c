@@ -52,24 +52,41 @@ static enum err dir_find_base(const struct manifest_location *location, uint64_t
     return e == ERR_NOTFOUND ? dir_find(location, temporary) : e;
 }
 
+enum err aof_dir_add_to_fingerprint(uint64_t *fingerprint, uint64_t id, int fd) {
+    struct stat status;
+    if (fstat(fd, &status) != 0)
+        return err_from_errno(errno);
+    uint64_t identity[] = {id, status.st_dev, status.st_ino};
+    *fingerprint = crc64_feed(*fingerprint, identity, sizeof identity);
+    return ERR_OK;
+}
+
+enum err aof_dir_check_name(int dir_fd, const char *path, int fd, char *why, size_t why_size) {
+    struct stat named, opened;
+    if (fstatat(dir_fd, path, &named, 0) != 0 || fstat(fd, &opened) != 0)
+        return dir_explain(err_from_errno(errno), path, why, why_size);
+    if (named.st_dev == opened.st_dev && named.st_ino == opened.st_ino)
+        return ERR_OK;
+    snprintf(why, why_size, "another program has replaced %s", path);
+    return ERR_NOTFOUND;
+}
+
 /* Verifies the header, which is gone if the file was emptied, and adds the file's identity to *hash. */
 static enum err dir_hash_segment(const struct manifest_location *location, const char *path, uint64_t id,
                                  uint64_t *hash) {
     char head[SEGMENT_HEADER_MAX];
     size_t got = 0, line_bytes;
     struct segment_header header;
-    struct stat status;
     int fd;
     enum err e = io_fs_open(location->fs, path, O_RDONLY | O_NONBLOCK, 0, &fd);
     if (e != ERR_OK)
         return e;
-    e = fstat(fd, &status) == 0 ? io_fs_read(location->fs, fd, head, sizeof head, 0, &got)
-                                : err_from_errno(errno);
+    e = aof_dir_add_to_fingerprint(hash, id, fd);
+    if (e == ERR_OK)
+        e = io_fs_read(location->fs, fd, head, sizeof head, 0, &got);
     io_fs_close(location->fs, fd);
     if (e != ERR_OK)
         return e;
-    uint64_t identity[] = {id, status.st_dev, status.st_ino};
-    *hash = crc64_feed(*hash, identity, sizeof identity);
     return segment_parse_header(bytes_of(head, got), &header, &line_bytes) && header.id == id ? ERR_OK
                                                                                               : ERR_CORRUPT;
 }

@@ -13,6 +13,12 @@ enum err aof_dir_open(const struct manifest_location *location, int lock, int *f
 /* Identifies the files that hold the newest generation. Returns 0 if they cannot be read. */
 uint64_t aof_dir_fingerprint(const struct manifest_location *location);
 
+/* Computes the same from open files: begin with 0, and add the segments with their ids in shard order. */
+enum err aof_dir_add_to_fingerprint(uint64_t *fingerprint, uint64_t id, int fd) ATTR_MUST_USE;
+
+/* Checks that `path`, relative to `dir_fd`, names the open file `fd`. ERR_NOTFOUND: it was deleted or replaced. */
+enum err aof_dir_check_name(int dir_fd, const char *path, int fd, char *why, size_t why_size) ATTR_MUST_USE;
+
 /* True if a start from this location is certain not to find what the server appends: the directory is not that of
  * `lock`, a listed file is missing or emptied, or the newest segments are not those of `fingerprint` (0: unknown).
  * An error that proves nothing, such as too many open files, gives false. */

@@ -191,15 +191,26 @@ static void run_remove_unlisted_segments(struct aof_rewrite_run *run) {
         aof_files_remove_segments(&run->location, &run->manifest.generations[0]);
 }
 
-/* Call when the manifest may list other segments than before. */
+/* Call when the manifest may list the new segments. It goes by their descriptors, which no shard closes during a
+ * rewrite, because the paths may already name copies. */
 static void run_update_fingerprint(const struct aof_rewrite_run *run) {
-    if (run->dir_fd >= 0)
-        run->server->aof->fingerprint = aof_dir_fingerprint(&run->location);
+    uint64_t fingerprint = 0;
+    bool is_known = run->dir_fd >= 0 && run->is_aof_enabled;
+    for (unsigned i = 0; i < run->server->shard_count && is_known; i++)
+        is_known = aof_dir_add_to_fingerprint(&fingerprint, run->parts[i].id, run->parts[i].fd) == ERR_OK;
+    run->server->aof->fingerprint = is_known ? fingerprint : 0;
+}
+
+/* Fails the rewrite if `path` no longer names the file that it has opened. Call before a manifest lists that file. */
+static void run_check_name(struct aof_rewrite_run *run, const char *path, int fd) {
+    if (run->fault == ERR_OK && run->dir_fd >= 0)
+        run->fault = aof_dir_check_name(run->dir_fd, path, fd, run->why, sizeof run->why);
 }
 
 static void run_publish(struct aof_rewrite_run *run) {
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->location.fs, run->snapshot.fd);
+    run_check_name(run, run->base_path, run->snapshot.fd);
     enum err closed = io_fs_close(run->location.fs, run->snapshot.fd);
     if (run->fault == ERR_OK)
         run->fault = closed;
@@ -292,20 +303,30 @@ static void run_close(struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
     struct manifest_generation *old = &run->manifest.generations[run->manifest.count - 2];
     struct manifest found;
+    char path[MANIFEST_PATH_MAX];
+    for (unsigned i = 0; i < run->server->shard_count; i++) {
+        manifest_segment_path(&run->location, &run->manifest.generations[run->manifest.count - 1], i, path);
+        run_check_name(run, path, run->parts[i].fd);
+    }
+    if (run->fault != ERR_OK)
+        return;
     for (unsigned i = 0; i < old->shard_count; i++) {
         old->segments[i].is_closed = true;
         old->segments[i].end_bytes = run->parts[i].rotation.end_bytes;
         old->segments[i].end_frames = run->parts[i].rotation.end_frames;
     }
     run->fault = manifest_write(&run->location, &run->manifest);
-    run_update_fingerprint(run);
-    if (run->fault == ERR_OK)
+    if (run->fault == ERR_OK) {
+        run_update_fingerprint(run);
         return;
+    }
     enum err read = manifest_read(&run->location, &found, run->why, sizeof run->why);
     run->is_manifest_replaced = read == ERR_OK && found.count == run->manifest.count;
     run->is_manifest_uncertain = read != ERR_OK || (run->is_manifest_replaced &&
                                                     manifest_write(&run->location, &run->manifest) != ERR_OK);
     manifest_deinit(&found);
+    if (run->is_manifest_replaced)
+        run_update_fingerprint(run);
     run->has_found_displaced =
         run->dir_fd >= 0 && aof_dir_is_displaced(&run->location, run->dir_fd, 0, run->why, sizeof run->why);
     run->is_manifest_uncertain &= !run->has_found_displaced;

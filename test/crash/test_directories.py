@@ -10,6 +10,7 @@ import signal
 import subprocess
 import threading
 import time
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -446,16 +447,45 @@ def test_random_changes_under_load_lose_no_write(start, tmp_path, seed, long):
     assert server.start(args={"dir": directories[-1]}).client()("MGET", *keys) == values
 
 
-@pytest.mark.parametrize("failpoint", ["aof_open", "base_open", "manifest_open", "manifest_rename", "base_fsync", "base_rename"])
-def test_a_deletion_at_any_step_of_a_rewrite_is_repaired(start, tmp_path, failpoint):
-    """A failing disk ends the server under `always`. A deletion must not, because memory then holds the only copy."""
-    server, client = start(program=failpoint_program(), appendfsync="always")
+@contextmanager
+def held_rewrite(client, failpoint):
     assert client("DEBUG", "FAILPOINT", failpoint, "hang") == "OK"
     before = dict(client("DEBUG", "FAILPOINT"))[failpoint.encode()]
     assert client("BGREWRITEAOF") == STARTED
     wait_until(lambda: dict(client("DEBUG", "FAILPOINT"))[failpoint.encode()] > before)
-    shutil.rmtree(tmp_path / "data/appendonlydir")
+    yield
     assert client("DEBUG", "FAILPOINT", failpoint, "off") == "OK"
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", "0")
+
+
+@pytest.mark.parametrize("change", [replace_by_copy, Path.unlink])
+@pytest.mark.parametrize("failpoint, pattern", [("base_open", "*.seg"), ("manifest_rename", "*base*")])
+def test_a_rewrite_does_not_list_a_file_that_was_taken_from_it(start, tmp_path, failpoint, pattern, change):
+    server, client = start(program=failpoint_program(), appendfsync="always")
+    old = set((directory := tmp_path / "data/appendonlydir").iterdir())
+    with held_rewrite(client, failpoint):
+        change(min(set(directory.glob(pattern)) - old))
+    assert persistence(client)["aof_last_bgrewrite_status"] == "err"
+    fill(client, KEYS)
+    assert keys_after_kill(server) == 2 * KEYS
+
+
+def test_a_segment_that_is_replaced_while_a_rewrite_lists_it_is_noticed(start, tmp_path):
+    server, client = start(program=failpoint_program(), appendfsync="always")
+    old = set((directory := tmp_path / "data/appendonlydir").iterdir())
+    with held_rewrite(client, "manifest_rename"):
+        replace_by_copy(min(set(directory.glob("*.seg")) - old))
+    fill(client, KEYS)
+    assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == 2 * KEYS
+
+
+@pytest.mark.parametrize("failpoint", ["aof_open", "base_open", "manifest_open", "manifest_rename", "base_fsync", "base_rename"])
+def test_a_deletion_at_any_step_of_a_rewrite_is_repaired(start, tmp_path, failpoint):
+    """A failing disk ends the server under `always`. A deletion must not, because memory then holds the only copy."""
+    server, client = start(program=failpoint_program(), appendfsync="always")
+    with held_rewrite(client, failpoint):
+        shutil.rmtree(tmp_path / "data/appendonlydir")
     wait_for_rewrite(client)
     fill(client, KEYS)
     assert keys_after_kill(server) == 2 * KEYS
