@@ -18,7 +18,7 @@
 #include <unistd.h>
 
 #define BASE_TEMPORARY    ".base.rdb.tmp"
-#define SEGMENT_TEMPORARY ".seg.tmp"
+#define SEGMENT_TEMPORARY ".seg" AOF_FILES_HIDDEN
 
 struct files_search {
     const struct manifest_location *location;
@@ -233,7 +233,7 @@ enum err aof_files_hide_segments(const struct manifest_location *location,
     enum err e = ERR_OK;
     for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
         manifest_segment_path(location, g, k, path);
-        snprintf(hidden, sizeof hidden, "%s.tmp", path);
+        snprintf(hidden, sizeof hidden, "%s" AOF_FILES_HIDDEN, path);
         e = io_fs_rename(location->fs, path, hidden);
     }
     return e;
@@ -246,7 +246,7 @@ enum err aof_files_publish_segments(const struct manifest_location *location,
     bool is_changed = false;
     for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
         manifest_segment_path(location, g, k, path);
-        snprintf(hidden, sizeof hidden, "%s.tmp", path);
+        snprintf(hidden, sizeof hidden, "%s" AOF_FILES_HIDDEN, path);
         if (files_exist(location, path) || !files_exist(location, hidden))
             continue;
         e = io_fs_rename(location->fs, hidden, path);
@@ -260,7 +260,7 @@ void aof_files_remove_segments(const struct manifest_location *location,
     char path[MANIFEST_PATH_MAX], hidden[MANIFEST_PATH_MAX + 8];
     for (unsigned k = 0; k < g->shard_count; k++) {
         manifest_segment_path(location, g, k, path);
-        snprintf(hidden, sizeof hidden, "%s.tmp", path);
+        snprintf(hidden, sizeof hidden, "%s" AOF_FILES_HIDDEN, path);
         enum err e = io_fs_unlink(location->fs, hidden);
         if (e == ERR_NOTFOUND)
             e = io_fs_unlink(location->fs, path);

@@ -39,6 +39,9 @@ void aof_files_remove_old(const struct manifest_location *location, uint64_t fir
 /* Returns the highest generation number of any file in the directory, or 0. */
 uint64_t aof_files_highest(const struct manifest_location *location);
 
+/* What aof_files_hide_segments appends to a name. */
+#define AOF_FILES_HIDDEN ".tmp"
+
 /* An AOF enabled at run time is unusable until its base is complete, so its segments have temporary names until the
  * manifest lists them. aof_files_publish_segments restores the final names and is idempotent. */
 enum err aof_files_hide_segments(const struct manifest_location *location,

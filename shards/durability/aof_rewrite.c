@@ -207,10 +207,33 @@ static void run_check_name(struct aof_rewrite_run *run, const char *path, int fd
         run->fault = aof_dir_check_name(run->dir_fd, path, fd, run->why, sizeof run->why);
 }
 
+static void run_check_segment_names(struct aof_rewrite_run *run) {
+    const struct manifest_generation *g = &run->manifest.generations[run->manifest.count - 1];
+    char path[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX + sizeof AOF_FILES_HIDDEN];
+    for (unsigned i = 0; i < g->shard_count; i++) {
+        manifest_segment_path(&run->location, g, i, path);
+        snprintf(name, sizeof name, "%s%s", path, run->is_initial ? AOF_FILES_HIDDEN : "");
+        run_check_name(run, name, run->parts[i].fd);
+    }
+}
+
+static void run_close_segments(struct aof_rewrite_run *run) {
+    for (unsigned i = 0; i < run->server->shard_count; i++) {
+        if (run->parts[i].fd >= 0)
+            io_fs_close(run->location.fs, run->parts[i].fd);
+        tail_entry_close(&run->parts[i].tail);
+        run->parts[i].fd = -1;
+    }
+}
+
 static void run_publish(struct aof_rewrite_run *run) {
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->location.fs, run->snapshot.fd);
     run_check_name(run, run->base_path, run->snapshot.fd);
+    if (run->is_initial)
+        run_check_segment_names(run);
+    if (!run->is_aof_enabled)
+        run_close_segments(run);
     enum err closed = io_fs_close(run->location.fs, run->snapshot.fd);
     if (run->fault == ERR_OK)
         run->fault = closed;
@@ -297,19 +320,10 @@ static void run_rotate(struct shard *shard, struct aof_rewrite_run *run) {
 }
 
 /* Closes the old generation in the manifest. If the write fails but the manifest is in place, I2 applies anyway. It
- * must be durable before writes to the new segments are acknowledged, so it is written once more. If files have
- * been deleted, no manifest is of any use, and the server has to stay up to write the AOF again. */
-static void run_close(struct background_io *bg_io) {
-    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
+ * must be durable before writes to the new segments are acknowledged, so it is written once more. */
+static void run_write_closing_manifest(struct aof_rewrite_run *run) {
     struct manifest_generation *old = &run->manifest.generations[run->manifest.count - 2];
     struct manifest found;
-    char path[MANIFEST_PATH_MAX];
-    for (unsigned i = 0; i < run->server->shard_count; i++) {
-        manifest_segment_path(&run->location, &run->manifest.generations[run->manifest.count - 1], i, path);
-        run_check_name(run, path, run->parts[i].fd);
-    }
-    if (run->fault != ERR_OK)
-        return;
     for (unsigned i = 0; i < old->shard_count; i++) {
         old->segments[i].is_closed = true;
         old->segments[i].end_bytes = run->parts[i].rotation.end_bytes;
@@ -327,18 +341,18 @@ static void run_close(struct background_io *bg_io) {
     manifest_deinit(&found);
     if (run->is_manifest_replaced)
         run_update_fingerprint(run);
-    run->has_found_displaced =
-        run->dir_fd >= 0 && aof_dir_is_displaced(&run->location, run->dir_fd, 0, run->why, sizeof run->why);
-    run->is_manifest_uncertain &= !run->has_found_displaced;
 }
 
-static void run_close_segments(struct aof_rewrite_run *run) {
-    for (unsigned i = 0; i < run->server->shard_count; i++) {
-        if (run->parts[i].fd >= 0)
-            io_fs_close(run->location.fs, run->parts[i].fd);
-        tail_entry_close(&run->parts[i].tail);
-        run->parts[i].fd = -1;
-    }
+/* If listed files have been deleted, no manifest is of any use, and the server must stay up to write the AOF again. */
+static void run_close(struct background_io *bg_io) {
+    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
+    run_check_segment_names(run);
+    if (run->fault == ERR_OK)
+        run_write_closing_manifest(run);
+    run->has_found_displaced =
+        run->fault != ERR_OK && run->dir_fd >= 0 &&
+        aof_dir_is_displaced(&run->location, run->dir_fd, 0, run->why, sizeof run->why);
+    run->is_manifest_uncertain &= !run->has_found_displaced;
 }
 
 static void run_closed(struct shard *shard, struct background_io *bg_io) {
@@ -530,8 +544,6 @@ static void run_begin_snapshot(struct shard *shard, struct aof_rewrite_run *run)
     struct server *server = shard->server;
     if (run->is_aof_enabled)
         server->aof->first_epoch = run->epoch = ++server->aof->epoch;
-    else
-        run_close_segments(run);
     if (run->is_initial) {
         run->sync = aof_epoch_policy(server->config);
         server->aof->always_epoch = run->sync == AOF_SYNC_ALWAYS ? run->epoch : UINT64_MAX;

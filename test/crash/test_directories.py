@@ -470,6 +470,23 @@ def test_a_rewrite_does_not_list_a_file_that_was_taken_from_it(start, tmp_path, 
     assert keys_after_kill(server) == 2 * KEYS
 
 
+def test_a_rewrite_without_appendonly_keeps_the_old_files_if_a_new_one_is_deleted(start, tmp_path):
+    server, client = start(program=failpoint_program())
+    assert client("CONFIG", "SET", "appendonly", "no") == "OK"
+    with held_rewrite(client, "base_fsync"):
+        min(tmp_path.glob("data/appendonlydir/*.seg.tmp")).unlink()
+    assert persistence(client)["aof_last_bgrewrite_status"] == "err" and keys_after_kill(server) == KEYS
+
+
+def test_a_rewrite_that_finds_the_directory_deleted_starts_the_repair_itself(start, tmp_path):
+    server, client = start(program=failpoint_program(), appendfsync="always")
+    with held_rewrite(client, "base_open"):
+        for path in (tmp_path / "data/appendonlydir").iterdir():
+            path.unlink()
+    wait_for_rewrite(client)
+    assert "could not be rewritten" not in server.log() and keys_after_kill(server) == KEYS
+
+
 def test_a_segment_that_is_replaced_while_a_rewrite_lists_it_is_noticed(start, tmp_path):
     server, client = start(program=failpoint_program(), appendfsync="always")
     old = set((directory := tmp_path / "data/appendonlydir").iterdir())
