@@ -36,20 +36,29 @@ enum err aof_dir_open(const struct manifest_location *location, int lock, int *f
 
 /* ---- inspection ---- */
 
-static enum err dir_find(const struct manifest_location *location, const char *path) {
+/* A base that has been emptied is too short or, if it was still being written, begins with a hole. */
+static enum err dir_check_base(const struct manifest_location *location, const char *path, uint64_t bytes) {
+    uint64_t size = 0;
+    size_t got;
+    char first = '\0';
     int fd;
     enum err e = io_fs_open(location->fs, path, O_RDONLY | O_NONBLOCK, 0, &fd);
+    if (e != ERR_OK)
+        return e;
+    e = io_fs_size(location->fs, fd, &size);
     if (e == ERR_OK)
-        io_fs_close(location->fs, fd);
-    return e;
+        e = io_fs_read(location->fs, fd, &first, 1, 0, &got);
+    io_fs_close(location->fs, fd);
+    return e == ERR_OK && (size < bytes || first == '\0') ? ERR_CORRUPT : e;
 }
 
 /* The rename of the base may have failed; recovery completes it. */
-static enum err dir_find_base(const struct manifest_location *location, uint64_t number, char *path_out) {
+static enum err dir_find_base(const struct manifest_location *location, const struct manifest_base *base,
+                              char *path_out) {
     char temporary[MANIFEST_PATH_MAX];
-    aof_files_base_paths(location, number, path_out, temporary);
-    enum err e = dir_find(location, path_out);
-    return e == ERR_NOTFOUND ? dir_find(location, temporary) : e;
+    aof_files_base_paths(location, base->number, path_out, temporary);
+    enum err e = dir_check_base(location, path_out, base->bytes);
+    return e == ERR_NOTFOUND ? dir_check_base(location, temporary, base->bytes) : e;
 }
 
 enum err aof_dir_add_to_fingerprint(uint64_t *fingerprint, uint64_t id, int fd) {
@@ -98,7 +107,7 @@ static enum err dir_inspect(const struct manifest_location *location, uint64_t *
     *fingerprint_out = 0;
     enum err e = manifest_read(location, &manifest, why, why_size);
     if (e == ERR_OK && manifest.base.number != 0)
-        e = dir_explain(dir_find_base(location, manifest.base.number, path), path, why, why_size);
+        e = dir_explain(dir_find_base(location, &manifest.base, path), path, why, why_size);
     for (size_t i = 0; i < manifest.count && e == ERR_OK; i++) {
         const struct manifest_generation *g = &manifest.generations[i];
         *fingerprint_out = 0;

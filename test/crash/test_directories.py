@@ -123,6 +123,8 @@ CHANGES = {
     "segment emptied": lambda aof: max(aof.glob("*.seg")).write_bytes(b""),
     "segment replaced": lambda aof: replace_by_copy(max(aof.glob("*.seg"))),
     "base deleted": lambda aof: max(aof.glob("*.base.rdb")).unlink(),
+    "base truncated": lambda aof: os.truncate(max(aof.glob("*.base.rdb")), 100),
+    "base zeroed": lambda aof: (base := max(aof.glob("*.base.rdb"))).write_bytes(bytes(base.stat().st_size)),
 }
 
 
