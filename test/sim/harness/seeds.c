@@ -61,8 +61,13 @@ int seeds_main(int argc, char **argv, const struct seeds_options *options) {
     uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     uint64_t failed = 0;
     uint64_t end = first + seeds;
-    if (seeds == 1)
-        return seeds_end(1, !options->one(first), must_fail);
+    if (seeds == 1) {
+        int status = seeds_end(1, !options->one(first), must_fail);
+        fflush(stdout);
+        if (options->leaks)
+            _exit(status);
+        return status;
+    }
     struct seeds_progress *progress =
         mmap(NULL, sizeof *progress, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     must(progress != MAP_FAILED);
