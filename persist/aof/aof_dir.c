@@ -36,7 +36,7 @@ enum err aof_dir_open(const struct manifest_location *location, int lock, int *f
 
 /* ---- inspection ---- */
 
-/* A base that has been emptied is too short or, if it was still being written, begins with a hole. */
+/* Detects a base that has been truncated or filled with zeros. */
 static enum err dir_check_base(const struct manifest_location *location, const char *path, uint64_t bytes) {
     uint64_t size = 0;
     size_t got;

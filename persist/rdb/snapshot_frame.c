@@ -53,6 +53,17 @@ void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out) {
     frame->bytes = frame->end + out->len - start;
 }
 
+/* Emptying a large file is a common way to free a disk. Later writes restore its size and leave a hole before them. */
+static enum err check_first_block(const struct snapshot_frame *frame, struct io_fs *fs, int fd) {
+    uint64_t offset = RDB_FILE_MAGIC_BYTES + frame->info.len;
+    uint8_t opcode = 0;
+    size_t got;
+    if (offset == frame->end)
+        return ERR_OK;
+    enum err e = io_fs_read(fs, fd, &opcode, 1, offset, &got);
+    return e == ERR_OK && opcode != RDB_OP_SELECT_DB ? ERR_TRUNCATED : e;
+}
+
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) {
     struct buf text = {0};
     snapshot_frame_put_header(frame, &text);
@@ -64,5 +75,5 @@ enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, in
     buf_deinit(&text);
     if (e == ERR_OK)
         e = io_fs_fsync(fs, fd);
-    return e;
+    return e == ERR_OK ? check_first_block(frame, fs, fd) : e;
 }

@@ -35,5 +35,6 @@ void snapshot_frame_add_writer(struct snapshot_frame *frame, const struct snapsh
 void snapshot_frame_put_header(struct snapshot_frame *frame, struct buf *out);
 void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out);
 
-/* Writes header and trailer and fsyncs the file. Blocks. */
+/* Writes header and trailer and fsyncs the file, which must be open for reading too. Blocks. ERR_TRUNCATED: another
+ * program has emptied the file since its first block was written. */
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) ATTR_MUST_USE;

@@ -433,8 +433,7 @@ static enum err run_open_segments(struct aof_rewrite_run *run) {
     }
     aof_files_base_paths(&run->location, run->number, path, run->base_path);
     if (e == ERR_OK)
-        e = io_fs_open(run->location.fs, run->base_path, O_WRONLY | O_CREAT | O_TRUNC, 0644,
-                       &run->snapshot.fd);
+        e = io_fs_open(run->location.fs, run->base_path, O_RDWR | O_CREAT | O_TRUNC, 0644, &run->snapshot.fd);
     return e;
 }
 

@@ -472,6 +472,25 @@ def test_a_rewrite_does_not_list_a_file_that_was_taken_from_it(start, tmp_path, 
     assert keys_after_kill(server) == 2 * KEYS
 
 
+@pytest.mark.parametrize("command, appendonly, running, status", [
+    ("BGREWRITEAOF", "yes", "aof_rewrite_in_progress", "aof_last_bgrewrite_status"),
+    ("BGSAVE", "no", "rdb_bgsave_in_progress", "rdb_last_bgsave_status")])
+def test_a_snapshot_that_is_emptied_while_it_is_written_does_not_replace_the_old_files(start, tmp_path, command, appendonly,
+                                                                                       running, status):
+    server, client = start(appendonly=appendonly)
+    for i in range(KEYS):
+        assert client("SET", f"key:{i}", os.urandom(16_000)) == "OK"
+    assert client("SAVE") == client("CONFIG", "SET", "rdb-key-save-delay", 50_000) == "OK"
+    assert not isinstance(client(command), Error)
+    path = wait_until(lambda: next(tmp_path.glob("data/**/*.rdb*.tmp"), None))
+    wait_until(lambda: any(path.read_bytes()[:4096]))
+    os.truncate(path, 0)
+    assert client("CONFIG", "SET", "rdb-key-save-delay", 0) == "OK"
+    wait_for_info(client, "persistence", running, "0")
+    assert persistence(client)[status] == "err"
+    assert keys_after_kill(server) == KEYS
+
+
 def test_a_rewrite_without_appendonly_keeps_the_old_files_if_a_new_one_is_deleted(start, tmp_path):
     server, client = start(program=failpoint_program())
     assert client("CONFIG", "SET", "appendonly", "no") == "OK"
