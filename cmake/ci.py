@@ -238,7 +238,7 @@ def pytest(tally, *arguments, marks="not long_tools", env=None, may_skip=skips.i
     with tempfile.TemporaryDirectory() as directory:
         report = Path(directory) / "pytest.xml"
         status = call(PYTHON, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "-n", PYTEST_WORKERS, "--dist", "loadfile",
-                      "-o", "faulthandler_timeout=120", "--durations=10", f"--junitxml={report}", "-m", marks,
+                      "--durations=10", f"--junitxml={report}", "-m", marks,
                       *arguments, env=env, check=False)
         if report.exists():
             for suite in ElementTree.parse(report).getroot().iter("testsuite"):

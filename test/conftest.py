@@ -5,11 +5,13 @@ test. A test that needs its own options, restarts or kills uses `new_server`. Bo
 if the server crashed or reported an internal error. docs/internals/TESTING.md lists the environment variables.
 """
 
+import faulthandler
 import fcntl
 import gc
 import itertools
 import os
 import random
+import threading
 import zlib
 from pathlib import Path
 
@@ -23,6 +25,7 @@ from support.server import REDIS, Server, program_under_test, redis_server
 
 SHARDS = (1, 2, 7)
 RESPS = (2, 3)
+STACK_DUMP_SECONDS = 120
 
 
 def pytest_addoption(parser):
@@ -34,6 +37,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    config.uncaptured_stderr = os.dup(2)
     config.long = float(os.environ.get("BASALT_LONG", "1"))
     config.redis_8 = None if config.getoption("replay") else find_peer("Redis server v=8.8.")
     if config.getoption("record") and (not config.redis_8 or config.getoption("numprocesses", None)):
@@ -47,6 +51,16 @@ def pytest_collection():
     yield
     gc.freeze()
     gc.enable()
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_protocol(item):
+    """Shows where a slow test is. Unlike pytest's faulthandler_timeout, this holds the interpreter lock while it reads the stacks."""
+    timer = threading.Timer(STACK_DUMP_SECONDS, faulthandler.dump_traceback, [item.config.uncaptured_stderr])
+    timer.daemon = True
+    timer.start()
+    yield
+    timer.cancel()
 
 
 def pytest_report_header(config):
