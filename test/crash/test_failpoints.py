@@ -209,12 +209,13 @@ def test_appendfsync_always_never_exposes_unsynced_writes(failpoint_server, shar
 def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
     server = failpoint_server()
     client, others = server.client(), [server.client() for _ in range(8)]
-    client("DEBUG", "FAILPOINT", "aof_fsync", "delay=1000", 1)
     before = dict(client("DEBUG", "FAILPOINT"))
+    client("DEBUG", "FAILPOINT", "aof_fsync", "hang")
     client.send("SET", "a", 1)
-    wait_until(lambda: dict(others[0]("DEBUG", "FAILPOINT"))[b"aof_write"] > before[b"aof_write"])
+    wait_until(lambda: dict(others[0]("DEBUG", "FAILPOINT"))[b"aof_fsync"] > before[b"aof_fsync"])
     assert [other("PING") for other in others] == ["PONG"] * 8
     assert client.is_silent(0.1)
+    others[0]("DEBUG", "FAILPOINT", "aof_fsync", "off")
     assert client.reply() == "OK"
 
 
@@ -357,10 +358,11 @@ def test_shutdown_is_refused_if_saving_fails(failpoint_server, failpoint, action
 def test_shutdown_is_refused_while_the_new_aof_is_incomplete(failpoint_server):
     """The next start would load only that incomplete AOF."""
     server, client = start_with_rounds(failpoint_server, 10, appendonly="no")
-    client("DEBUG", "FAILPOINT", "base_fsync", "delay=1000", 1)
+    client("DEBUG", "FAILPOINT", "base_fsync", "hang")
     assert client("CONFIG", "SET", "appendonly", "yes") == "OK"
     assert client("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
     assert "Writing initial AOF, can't exit." in server.log()
+    client("DEBUG", "FAILPOINT", "base_fsync", "off")
     wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
     assert server.terminate() == 0
     server.start(args={"appendonly": "yes"})

@@ -89,7 +89,7 @@ def test_a_sentinel_refuses_while_a_replica_is_missing_and_can_be_forced(site):
     missing.kill()
     wait_until(lambda: state(old)["connected_slaves"] == "1")
     assert sentinel("SENTINEL", "RESET", "m") == 1
-    wait_until(lambda: [replica["master-link-status"] for replica in sentinel.members("REPLICAS")] == ["ok"])
+    wait_until(lambda: [(r["flags"], r["master-link-status"]) for r in sentinel.members("REPLICAS")] == [("slave", "ok")])
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
     assert "2 of the 3 nodes in the roster must vouch for the candidate but only 1 can" in refusal(sentinel)
     assert "-failover-abort-no-proof" in sentinel.log_since_start()
