@@ -11,6 +11,12 @@ SCRIPTS = 2500
 CHUNK = 50
 # Addresses, and the type names in one message, where Lua 5.1 confuses strings and threads.
 IGNORED = re.compile(r"0x[0-9a-f]{6,}|\(nil\)|two (string|thread) values|string with thread|thread with string")
+# Lua 5.1 and 5.4 shorten the source text in a message at different lengths, all above 40 bytes.
+LONG_CHUNK_NAME = re.compile(r'(\[string "(?:(?!"\]).){40}).*?"\]')
+
+
+def comparable(result):
+    return LONG_CHUNK_NAME.sub(r"\1", result)
 
 
 def results(server, resp, scripts):
@@ -31,6 +37,7 @@ def test_random_scripts_give_the_results_of_redis(random_server, reference, fres
     else:
         theirs = results(reference.server(), resp, scripts)
     differences = [f"{body}\n  Redis:  {right}\n  Basalt: {got}"
-                   for (_, body), got, right in zip(scripts, results(random_server, resp, scripts), theirs) if got != right]
+                   for (_, body), got, right in zip(scripts, results(random_server, resp, scripts), theirs)
+                   if comparable(got) != comparable(right)]
     if differences:
         pytest.fail(f"{len(differences)} scripts differ:\n" + "\n".join(sorted(differences, key=len)[:60]), pytrace=False)
