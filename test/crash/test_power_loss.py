@@ -13,33 +13,20 @@ import fcntl
 import os
 import random
 import shutil
-import signal
 import struct
 import subprocess
 import threading
 import time
-from pathlib import Path
 
 import pytest
 
 from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
 from support.resp import Status
+from support.wait import suspend
 
 SHUTDOWN = 0x8004587D  # EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32)
 NO_LOG_FLUSH = 2
 DISK_BYTES = 256 << 20
-
-
-def stop_threads(process):
-    """Sends SIGSTOP and waits until every thread has stopped; kernel workers finish their current request."""
-    process.send_signal(signal.SIGSTOP)
-    deadline = time.monotonic() + 10
-    tasks = Path(f"/proc/{process.pid}/task")
-    while True:
-        stats = [(task / "stat").read_text() for task in tasks.iterdir()]
-        if all("(iou-" in stat or stat.rsplit(")", 1)[1].split()[0] in "TtZX" for stat in stats):
-            return
-        assert time.monotonic() < deadline, stats
 
 
 class Disk:
@@ -73,7 +60,7 @@ class Disk:
     def cut(self, process):
         """Cuts the power and kills the process, if one is given."""
         if process is not None and process.poll() is None:
-            stop_threads(process)
+            suspend(process)
         handle = os.open(self.data_dir, os.O_RDONLY)
         try:
             fcntl.ioctl(handle, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from support.resp import Client, Closed, Error, info_dict
 from support.sentinel import FAST, fields
+from support.wait import suspend
 
 DATA, SENTINEL = 6379, 26379
 REGISTERS, UNANSWERED, WAIT_SECONDS_MAX = 4, 2**63 - 1, 180
@@ -172,7 +173,7 @@ class Group:
                 return lambda: self.start(host)
             self.start(host)
         elif fault == "pause":
-            self.processes[host].send_signal(signal.SIGSTOP)
+            suspend(self.processes[host])
             return lambda: self.processes[host].send_signal(signal.SIGCONT)
         elif fault == "partition":
             self.network.isolate(host)

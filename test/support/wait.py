@@ -1,6 +1,8 @@
 """Waiting for conditions. A time limit here only turns a hang into a failure; it is never the behaviour under test."""
 
+import signal
 import time
+from pathlib import Path
 
 from support.resp import info_dict
 
@@ -20,3 +22,20 @@ def wait_until(condition, seconds=WAIT_SECONDS_MAX):
 def wait_for_info(client, section, field, value):
     """Waits until a field of INFO has the given value."""
     wait_until(lambda: info_dict(client("INFO", section))[field] == str(value))
+
+
+def is_stopped(thread):
+    """Whether a thread, given by its directory in /proc, runs no more user code. io_uring's workers never run any."""
+    try:
+        name, _, fields = (thread / "stat").read_text().rpartition(")")
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    return "(iou-" in name or fields.split()[0] in "TtZX"
+
+
+def suspend(process):
+    """Sends SIGSTOP and waits until every thread has stopped. SIGCONT resumes the process.
+
+    Linux delivers the signal to one thread, and the others keep serving until that one is scheduled."""
+    process.send_signal(signal.SIGSTOP)
+    wait_until(lambda: all(map(is_stopped, Path(f"/proc/{process.pid}/task").iterdir())))

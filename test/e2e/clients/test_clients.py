@@ -7,8 +7,7 @@ import time
 import pytest
 
 from support.resp import Closed, Error, encode
-from support.wait import wait_until
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -217,7 +216,7 @@ def test_large_replies_to_many_concurrent_clients(server):
     crowd = [server.client(timeout=30) for _ in range(30)]
     values = [b"%d " % i * (200, 2000, 20)[i % 3] for i in range(60)]
     crowd[0].pipeline(*(("SET", f"k{i}", value) for i, value in enumerate(values)))
-    server.process.send_signal(signal.SIGSTOP)  # makes all requests arrive in one event loop iteration
+    suspend(server.process)  # makes all requests arrive in one event loop iteration
     try:
         for number, client in enumerate(crowd):
             client.send_raw(b"".join(encode("GET", f"k{(number + 3 * i) % 60}") for i in range(40)))

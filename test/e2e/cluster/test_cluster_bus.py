@@ -15,7 +15,7 @@ import pytest
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
 from support.resp import Error, info_dict
 from support.server import NEWER_PEERS, REDIS, Server, ServerDied, free_port
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 PEERS = [REDIS, *NEWER_PEERS]
 BASALT_AND_REDIS_8 = [None, *(path for path in NEWER_PEERS if Path(path).name == "redis-server")]
@@ -290,7 +290,7 @@ def test_messages_reach_other_nodes_once_and_in_order(new_server):
 
 def test_a_link_over_the_send_buffer_limit_is_closed(new_server):
     a, b = create_cluster(new_server, 2, args={"cluster-link-sendbuf-limit": "1mb"})
-    b.server.process.send_signal(signal.SIGSTOP)
+    suspend(b.server.process)
     wait_until(lambda: a("PUBLISH", "c", "x" * 1_000_000) == 0 and a.info("total_cluster_links_buffer_limit_exceeded") != "0")
     b.server.kill()
 
@@ -322,7 +322,7 @@ def test_a_heartbeat_from_during_an_election_does_not_undo_it(new_server):
     wait_until(lambda: old.follows(new))
     late = struct.pack(">4sIHHHHQQ8x40s2048s40s80xHH4x", b"RCmb", 2256, 1, new.server.port, PING, 0, new.nodes()[new.id].epoch,
                        old_epoch, new.id.encode(), b"\xff" * 2048, b"a" * 40, new.bus_port, REPLICA_FLAG)
-    os.kill(new.server.process.pid, signal.SIGSTOP)  # its next heartbeat would repair the damage
+    suspend(new.server.process)  # its next heartbeat would repair the damage
     try:
         with socket.create_connection(("127.0.0.1", old.bus_port), timeout=30) as link:
             link.sendall(late)

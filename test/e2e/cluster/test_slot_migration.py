@@ -16,7 +16,7 @@ from support.resp import Error, info_dict
 from support.sample_data import describe, fill, pairs
 from support.search_catalog import run
 from support.stall import ARGS as STALL_ARGS, stalled
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
 VALKEY = [peer for peer in NEWER_PEERS if peer.endswith("valkey-server")][:1]
@@ -207,7 +207,7 @@ def test_a_replica_that_syncs_during_an_import_hides_and_deletes_its_keys(new_se
 def test_under_min_replicas_to_ack_slots_move_once_a_replica_has_their_keys(new_server):
     source, dest, _, replica = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000})
     wait_until(lambda: source("SET", "{b}", 1) == dest("SET", "{a}", 1) == "OK")
-    replica.server.process.send_signal(signal.SIGSTOP)
+    suspend(replica.server.process)
     try:
         start(dest)
         wait_until(lambda: info(dest, "held_replies") != "0")

@@ -7,7 +7,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import socket
 import threading
 from pathlib import Path
@@ -21,7 +20,7 @@ from support.metrics import get, start_with_metrics
 from support.placement import keys_of
 from support.resp import Closed
 from support.server import ROOT, ServerDied, free_port
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
 SLOW_SCRIPT = "local start = os.clock() repeat for i = 1, 1e5 do end until os.clock() - start > 0.3"
@@ -155,7 +154,7 @@ def lagging_replica(new_server, args=None):
     primary = start_sampled(new_server, args)
     client, replica = primary.client(), new_server(args={"replicaof": ["127.0.0.1", primary.port]})
     assert client("SET", "a", 0) == "OK" and client("WAIT", 1, 25000) == 1
-    replica.process.send_signal(signal.SIGSTOP)
+    suspend(replica.process)
     assert client("SET", "a", 1) == "OK"
     return primary, client, replica
 

@@ -17,7 +17,7 @@ from support.placement import keys_of
 from support.resp import Closed, info_dict
 from support.sentinel import Deployment
 from support.server import ROOT, free_port, tool
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 QUOTES = re.findall(r'"([^"\n]+)"', (ROOT / "docs/guides/TROUBLESHOOTING.md").read_text())
 MEGABYTE = "x" * (1 << 20)
@@ -249,12 +249,12 @@ def test_a_replica_falls_behind(new_server):
     primary = new_server(args={"min-replicas-to-ack": 1})
     replica, client = new_server(args={"replicaof": ["127.0.0.1", primary.port]}), primary.client()
     wait_until(lambda: client("SET", "k", "v") == "OK")
-    replica.process.send_signal(signal.SIGSTOP)
+    suspend(replica.process)
     wait_until(lambda: shows(client("SET", "k", "v"), "UNCONFIRMED"))
     configure(client, "min-replicas-to-ack", 0)
     for limit in ("1gb", "1mb"):
         configure(client, "client-output-buffer-limit", f"replica {limit} 0 0")
-        replica.process.send_signal(signal.SIGSTOP)
+        suspend(replica.process)
         assert {client("SET", "k", MEGABYTE) for _ in range(40)} == {"OK"}
         if limit == "1mb":
             assert logs(primary, "Disconnecting replica") and logs(primary, "client-output-buffer-limit")

@@ -1,7 +1,6 @@
 """Basalt as a replica. Replies and wire behaviour are those of Redis 7.0.15 and 8.8.0, except that a failed command ends the link."""
 
 import hashlib
-import os
 import random
 import re
 import signal
@@ -21,7 +20,7 @@ from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRI
 from support.resp import Error, info_dict
 from support.sample_data import commands_of, fill
 from support.server import REDIS
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb",
                 "repl-diskless-sync": "no", "hz": 100}
@@ -588,8 +587,7 @@ def test_a_forced_failover_steps_down_before_the_target_answers(node):
     replica = follow(node(), primary)
     catch_up(primary, replica)
     wait_until(lambda: primary("ROLE")[2])
-    replica.server.process.send_signal(signal.SIGSTOP)
-    os.waitpid(replica.server.process.pid, os.WUNTRACED)
+    suspend(replica.server.process)
     assert primary("FAILOVER", "TO", "127.0.0.1", replica.server.port, "TIMEOUT", 1, "FORCE") == "OK"
     wait_for_info(primary, "replication", "master_failover_state", "failover-in-progress")
     assert primary("ROLE")[0] == b"slave"

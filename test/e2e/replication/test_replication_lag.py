@@ -9,7 +9,7 @@ import pytest
 from support.placement import client_on, keys_of, shard_of
 from support.replication import DEBUG, RawReplica, info, wait_for_replicas
 from support.server import REDIS
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "save": ""}
 WINDOW_SECONDS = 0.005  # twice this is the promised bound
@@ -73,7 +73,7 @@ def test_a_replica_that_does_not_read_stalls_no_writes(new_server, shards):
     server, replica = start_pair(new_server, shards)
     client = server.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "replica 0 0 0")
-    replica.process.send_signal(signal.SIGSTOP)
+    suspend(replica.process)
     try:
         for i in range(48):
             assert client("SET", f"key{i % 8}", b"x" * (1 << 20)) == "OK"

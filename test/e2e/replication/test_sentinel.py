@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -17,7 +16,7 @@ from support.guides import code_blocks
 from support.resp import info_dict
 from support.sentinel import PEER, Deployment, fields
 from support.server import ROOT, ServerDied, can_listen_on, free_port, program_under_test
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 NODE = Path(__file__).parents[1] / "node"
 A, B = b"a" * 40, b"b" * 40
@@ -94,7 +93,7 @@ def test_mixed_quorum(site, leader, voter):
     elected = site.add_sentinel(program=leader)
     site.add_sentinel(program=voter, quorum=9)
     site.wait_for_discovery()
-    old.process.send_signal(signal.SIGSTOP)
+    suspend(old.process)
     site.detect_quickly()
     site.wait_for_primary(new)
     assert "+elected-leader" in elected.log_since_start()

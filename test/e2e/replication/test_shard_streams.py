@@ -19,7 +19,7 @@ from support.resp import Error, encode
 from support.sentinel import Deployment
 from support.server import program_under_test
 from support.stream_proxy import LINK, StreamProxy, edit_reference
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb", "hz": 100}
 LAYOUTS = [(1, 4), (4, 1), (16, 3)]  # shards of the primary and of the replica
@@ -237,7 +237,7 @@ def test_a_stopped_replica_stalls_nothing_and_is_dropped_at_its_limit(node):
     """What waits for it is shown as its output, and evicts no keys."""
     primary = node(client_output_buffer_limit="replica 64mb 0 0", repl_backlog_size="1mb", maxmemory="30mb", maxmemory_policy="allkeys-lru")
     replica = follow(node(2), primary)
-    replica.server.process.send_signal(signal.SIGSTOP)
+    suspend(replica.server.process)
     for _ in range(40):
         assert primary("SET", KEYS[0], b"x" * (1 << 20)) == "OK"
     link = dict(field.split("=") for field in info(primary, "repl_link0").split(","))
@@ -457,7 +457,7 @@ def test_tls_with_a_client_certificate(node, seed):
     assert primary.do("ACL SETUSER alice on +psync +replconf +ping") == primary.do("ACL SETUSER default -psync -replconf") == "OK"
     alice = tls.identity("alice")
     replica = follow(node(2, tls=True, tls_replication="yes", tls_client_cert_file=alice.cert, tls_client_key_file=alice.key), primary)
-    replica.server.process.send_signal(signal.SIGSTOP)
+    suspend(replica.server.process)
     assert primary("SET", "large", "v" * (20 << 20)) == "OK"
     write(primary, seed)
     replica.server.process.send_signal(signal.SIGCONT)

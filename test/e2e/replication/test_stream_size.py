@@ -13,7 +13,7 @@ from support.reference import find_peer
 from support.replication import DEBUG, PEERS, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
 from support.resp import Error, encode, split_line
 from support.server import NEWER_PEERS
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 REDIS_8 = find_peer("Redis server v=8.8.")
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-diskless-sync-delay": 0}
@@ -184,7 +184,7 @@ def test_hpersist_sends_no_value_and_works_on_a_replica_that_is_late(new_server,
     client("HSET", "h", "f", "x" * LARGE)
     wait_for_replicas(client)
     process = new_server.made[-1].process
-    process.send_signal(signal.SIGSTOP)
+    suspend(process)
     before = int(info(client, "master_repl_offset"))
     assert client.pipeline("MULTI", "HPEXPIRE h 50 FIELDS 1 f", "HPERSIST h FIELDS 1 f", "EXEC")[-1] == [[1], [1]]
     assert int(info(client, "master_repl_offset")) - before < 300

@@ -12,7 +12,7 @@ from support.resp import Closed, Error, info_dict
 from support.sentinel import PEER, Deployment
 from support.server import program_under_test
 from support.sync_failover import GROUPS, Setup
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 SYNC = {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 60000}
 SYNC_LINES = [f"{name} {value}" for name, value in SYNC.items()]
@@ -164,7 +164,7 @@ def test_a_change_of_the_roster_causes_no_full_sync_however_small_the_backlog(si
     with primary.client() as client:
         wait_until(lambda: client("SET", "a", 1) == "OK")
         assert client("WAIT", 2, 0) == 2
-    slow.process.send_signal(signal.SIGSTOP)
+    suspend(slow.process)
     try:
         wait_for_roster(primary, site.add_data(*SYNC_LINES, program=None), replicas=3)
         wait_until(lambda: state(primary)["connected_slaves"] == "2")

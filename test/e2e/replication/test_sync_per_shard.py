@@ -14,7 +14,7 @@ from test_replica_sync import files, restart, wait_for_failures
 from support.failpoints import failpoint_program
 from support.memory import growth_below
 from support.replication import DEBUG, info
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 PER_SHARD = "each shard sends its part"
 KEYS = 3000
@@ -159,7 +159,7 @@ def test_a_replica_that_hangs_does_not_hold_up_the_one_that_shares_its_file(node
     for replica in victim, survivor:
         replica("REPLICAOF", "127.0.0.1", primary.server.port)
     wait_for_info(primary, "replication", "connected_slaves", 2)
-    victim.server.process.send_signal(signal.SIGSTOP)
+    suspend(victim.server.process)
     finish_sync(primary, survivor)
     assert "state=send_bulk" in primary("INFO", "replication").decode() and per_shard_syncs(primary) == 1
     assert primary.server.terminate() == 0
@@ -208,13 +208,13 @@ def test_the_death_of_the_primary_leaves_the_old_data(node, mode):
     assert_old_data(replica)
 
 
-@pytest.mark.parametrize("ending, reason", [(signal.SIGKILL, "lost"), (signal.SIGSTOP, "has not read its snapshot")], ids=["dies", "hangs"])
+@pytest.mark.parametrize("ending, reason", [(lambda process: process.kill(), "lost"), (suspend, "has not read its snapshot")], ids=["dies", "hangs"])
 def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot(node, ending, reason):
     primary = new_primary(node, shards=2, keys=60000, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
     victim, survivor = node(), node()
     victim("REPLICAOF", "127.0.0.1", primary.server.port)
     begin_slow_sync(primary, survivor)
-    victim.server.process.send_signal(ending)
+    ending(victim.server.process)
     primary("CONFIG", "SET", "rdb-key-save-delay", 0, "repl-timeout", 2)
     wait_until(lambda: reason in primary.server.log())
     primary("CONFIG", "SET", "repl-timeout", 60, "repl-diskless-sync-delay", 0)
@@ -225,7 +225,7 @@ def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snap
 def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(node):
     primary, replica = new_primary(node, shards=1, keys=40000, snapshot_buffer_limit="4mb"), node()
     begin_slow_sync(primary, replica)
-    replica.server.process.send_signal(signal.SIGSTOP)
+    suspend(replica.server.process)
     assert primary("EVAL", "for i = 0, 39999 do redis.call('SET', 'key:' .. i, i) end", 0) is None
     wait_until(lambda: "the next attempt uses a file" in primary.server.log())
     replica.server.process.send_signal(signal.SIGCONT)

@@ -2,7 +2,6 @@
 
 import signal
 import statistics
-from pathlib import Path
 
 import pytest
 
@@ -10,7 +9,7 @@ from support.counts import counting
 from support.placement import client_on, keys_of, shard_of
 from support.resp import encode
 from support.server import Server
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 ARGS = {"move-clients": "no"}
 REPEATS = 9
@@ -92,8 +91,7 @@ def test_subscriptions_of_one_iteration_share_a_round(sharded, first):
     clients = [sharded.client() for _ in range(per_shard * sharded.shards)]
     clients = [client for client in clients if shard_of(client) == 1]
     with counting(first) as counted:
-        sharded.process.send_signal(signal.SIGSTOP)
-        wait_until(lambda: is_stopped(sharded.process.pid))
+        suspend(sharded.process)
         for i, client in enumerate(clients):
             client.send("SUBSCRIBE", f"channel{i}")
         sharded.process.send_signal(signal.SIGCONT)
@@ -101,10 +99,6 @@ def test_subscriptions_of_one_iteration_share_a_round(sharded, first):
             assert client.read()[2] == 1
     # One round for the first and one for all others; for each, its reply and a message to the channel's home.
     assert len(clients) >= per_shard and counted.messages <= 2 * 2 * sharded.shards + 2 * len(clients)
-
-
-def is_stopped(pid):
-    return all(stat.read_text().rpartition(")")[2].split()[0] == "T" for stat in Path(f"/proc/{pid}/task").glob("*/stat"))
 
 
 def test_keyspace_events_of_a_batch_share_a_message(sharded, first):
