@@ -15,8 +15,8 @@ IGNORED = re.compile(r"0x[0-9a-f]{6,}|\(nil\)|two (string|thread) values|string 
 LONG_CHUNK_NAME = re.compile(r'(\[string "(?:(?!"\]).){40}).*?"\]')
 
 
-def comparable(result):
-    return LONG_CHUNK_NAME.sub(r"\1", result)
+def comparable(reply):
+    return LONG_CHUNK_NAME.sub(r"\1", IGNORED.sub("...", str(reply)))
 
 
 def results(server, resp, scripts):
@@ -24,7 +24,7 @@ def results(server, resp, scripts):
     for first in range(0, len(scripts), CHUNK):
         chunk = scripts[first:first + CHUNK]
         client.sock.sendall(b"".join(encode("EVAL", script, 0, 4) for script, _ in chunk))
-        found += [IGNORED.sub("...", str(client.read())) for _ in chunk]
+        found += [comparable(client.read()) for _ in chunk]
         client("SCRIPT", "FLUSH")
     return found
 
@@ -37,7 +37,6 @@ def test_random_scripts_give_the_results_of_redis(random_server, reference, fres
     else:
         theirs = results(reference.server(), resp, scripts)
     differences = [f"{body}\n  Redis:  {right}\n  Basalt: {got}"
-                   for (_, body), got, right in zip(scripts, results(random_server, resp, scripts), theirs)
-                   if comparable(got) != comparable(right)]
+                   for (_, body), got, right in zip(scripts, results(random_server, resp, scripts), theirs) if got != right]
     if differences:
         pytest.fail(f"{len(differences)} scripts differ:\n" + "\n".join(sorted(differences, key=len)[:60]), pytrace=False)
