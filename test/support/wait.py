@@ -36,6 +36,9 @@ def is_stopped(thread):
 def suspend(process):
     """Sends SIGSTOP and waits until every thread has stopped. SIGCONT resumes the process.
 
-    Linux delivers the signal to one thread, and the others keep serving until that one is scheduled."""
+    Linux delivers the signal to one thread, and the others keep serving until that one is scheduled.
+    Polls without sleeping, so that a simulated power cut can still interrupt an fsync in progress."""
     process.send_signal(signal.SIGSTOP)
-    wait_until(lambda: all(map(is_stopped, Path(f"/proc/{process.pid}/task").iterdir())))
+    deadline = time.monotonic() + WAIT_SECONDS_MAX
+    while process.poll() is None and not all(map(is_stopped, Path(f"/proc/{process.pid}/task").iterdir())):
+        assert time.monotonic() < deadline, "a thread still runs after SIGSTOP"

@@ -151,7 +151,7 @@ def syncing(new_server):
 
 
 def lagging_replica(new_server, args=None):
-    primary = start_sampled(new_server, args)
+    primary = start_sampled(new_server, {"repl-timeout": 600, **(args or {})})
     client, replica = primary.client(), new_server(args={"replicaof": ["127.0.0.1", primary.port]})
     assert client("SET", "a", 0) == "OK" and client("WAIT", 1, 25000) == 1
     suspend(replica.process)
