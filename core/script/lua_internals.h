@@ -1,6 +1,6 @@
 /* lua_internals.h: the private layouts and functions of Lua 5.4 that the link-time wrappers use.
  *
- * Debian does not install Lua's private headers, so they are declared here. They are the same from 5.4.0 to 5.4.8.
+ * Debian does not install Lua's private headers, so they are declared here. They are the same from 5.4.4 to 5.4.8.
  * lua_numbers_check and lua_operators_check verify them against the linked library. */
 #pragma once
 
@@ -28,6 +28,17 @@ struct lua_string_head {
     uint8_t reserved_word; /* 0: an ordinary name */
 };
 
+/* The start of lua_State, which the tests of lua_stack verify. */
+struct lua_state_head {
+    void *next;
+    uint8_t flags[4];
+    uint16_t call_count;
+    struct lua_value *top; /* the first free slot */
+};
+
+/* A stack's block has this many slots beyond its size. */
+enum { STACK_RESERVED_SLOTS = 5 };
+
 /* The start of CallInfo, which script_lua_sees_discarded_results verifies. */
 struct lua_call_head {
     void *function, *top, *previous, *next;
@@ -49,6 +60,10 @@ int luaV_tonumber_(const struct lua_value *value, lua_Number *number_out);
 int luaV_equalobj(lua_State *L, const struct lua_value *a, const struct lua_value *b);
 /* The value's metamethod, or a nil value. */
 const struct lua_value *luaT_gettmbyobj(lua_State *L, const struct lua_value *value, enum lua_event event);
+/* Returns the status of an error or a yield without unwinding Lua's call frames; luaD_throw passes it on. */
+int luaD_rawrunprotected(lua_State *L, void (*function)(lua_State *L, void *ctx), void *ctx);
+_Noreturn void luaD_throw(lua_State *L, int status);
+int luaD_reallocstack(lua_State *L, int slots, int may_raise);
 _Noreturn void luaG_typeerror(lua_State *L, const struct lua_value *value, const char *operation);
 _Noreturn void luaG_ordererror(lua_State *L, const struct lua_value *a, const struct lua_value *b);
 

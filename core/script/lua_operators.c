@@ -5,6 +5,7 @@
 
 #include "core/base/attr.h"
 #include "core/script/lua_internals.h"
+#include "core/script/lua_stack.h"
 
 #include <lauxlib.h>
 #include <math.h>
@@ -16,6 +17,7 @@ LUA_WRAP(luaT_trybinTM, void, lua_operators_binary, lua_State *, VALUE, VALUE, s
          enum lua_event);
 LUA_WRAP(luaT_trybinassocTM, void, lua_operators_with_constant, lua_State *, VALUE, VALUE, int,
          struct lua_value *, enum lua_event);
+LUA_WRAP(luaT_tryconcatTM, void, lua_operators_concat, lua_State *);
 LUA_WRAP(luaT_callorderTM, int, lua_operators_order, lua_State *, VALUE, VALUE, enum lua_event);
 LUA_WRAP(luaT_callorderiTM, int, lua_operators_order_with_constant, lua_State *, VALUE, int, int, int,
          enum lua_event);
@@ -81,6 +83,13 @@ int lua_operators_modulo(lua_State *L) {
         return luaL_error(L, "attempt to perform arithmetic on %s (a %s value)", origin,
                           luaL_typename(L, operand));
     return luaL_error(L, "attempt to perform arithmetic on a %s value", luaL_typename(L, operand));
+}
+
+/* ---- concatenation ---- */
+
+/* Debian 12's build of Lua (5.4.4-3) requires this guard for memory safety. */
+ATTR_USED void lua_operators_concat(lua_State *L) {
+    lua_stack_call_pinned(L, lua_operators_concat_real);
 }
 
 /* ---- comparison and length ---- */

@@ -44,9 +44,7 @@ struct script_vm {
 
 /* The interpreter that L belongs to. */
 static inline struct script_vm *script_lua_vm(lua_State *L) {
-    void *vm;
-    lua_getallocf(L, &vm);
-    return vm;
+    return *(struct script_vm **)lua_getextraspace(L);
 }
 
 /* Pushes {err = text}; `text` starts with the error code. */

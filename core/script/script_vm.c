@@ -96,6 +96,7 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     vm->max_bytes = memory_max_bytes;
     vm->L = lua_newstate(vm_allocate, vm); /* Lua aborts on an error outside of a protected call */
     must(vm->L);
+    *(struct script_vm **)lua_getextraspace(vm->L) = vm; /* coroutines inherit it */
     lua_readonly_check(vm->L);
     lua_numbers_check(vm->L);
     lua_operators_check(vm->L);
