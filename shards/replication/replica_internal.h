@@ -6,6 +6,7 @@
 #include "cluster/replication/repl_stream.h"
 #include "net/outbound.h"
 #include "shards/replication/repl_internal.h"
+#include "shards/request/drain.h"
 #include "shards/runtime/resolver.h"
 
 enum replica_link_state {
@@ -25,6 +26,7 @@ struct replica {
     char host[RESOLVER_HOST_SIZE]; /* of the wanted primary or FAILOVER target; empty: none */
     int port;
     bool is_changing;       /* a promotion or demotion waits for the shards */
+    struct drain drain;     /* before the demotion of a failover */
     bool is_holding_writes; /* until the wanted role is reached */
     bool is_paused;         /* see replication_set_role */
     struct link callers;    /* struct deferred: REPLICAOF commands to answer then */

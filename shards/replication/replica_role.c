@@ -9,7 +9,8 @@
  *
  *   I1  the backlog has one source at a time: the shards' logs or, while primary->is_following, the link.
  *   I2  client writes wait from the command until the role is reached, so none falls between the two sources.
- *   I3  reads wait too if there may be a tail, so a server that reports the primary role shows all that it has. */
+ *   I3  reads wait too if there may be a tail, so a server that reports the primary role shows all that it has.
+ *   I4  a failover drains before the demotion. Clients still see a primary then, so no write may get READONLY. */
 #include "core/base/mem.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"
@@ -146,6 +147,23 @@ static void demote(struct shard *shard) {
         .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
     shard->server->replica->is_changing = true;
     shard->server->replica->down_since_ms = 0;
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+static void on_drained(struct shard *shard, ATTR_UNUSED struct drain *drain) {
+    demote(shard);
+}
+
+static void on_writes_held(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                           ATTR_UNUSED struct resp_out *out) {
+    shard->server->replica->drain.on_done = on_drained;
+    drain_start(shard, &shard->server->replica->drain);
+}
+
+/* I4. A shard that has answered the gather admits no more writes. */
+static void drain_then_demote(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {.finish = on_writes_held};
+    shard->server->replica->is_changing = true;
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
@@ -327,12 +345,14 @@ void replica_role__run(struct shard *shard) {
     if (!replica->is_holding_writes || replica->is_obsolete ||
         (replica->has_own_id && replica->state != REPLICA_LINK_DOWN))
         return;
-    bool must_follow =
-        replica->host[0] != '\0' || replica->is_paused || replica->failover != REPLICA_FAILOVER_NONE;
-    if (must_follow && !primary->is_following)
+    bool is_failover = replica->is_paused || replica->failover != REPLICA_FAILOVER_NONE;
+    bool must_follow = replica->host[0] != '\0' || is_failover;
+    if (is_failover && !primary->is_following)
+        drain_then_demote(shard);
+    else if (must_follow && !primary->is_following)
         demote(shard);
     else if (!must_follow && primary->is_following)
         promote(shard);
-    else if (replica->failover == REPLICA_FAILOVER_NONE && !replica->is_paused)
+    else if (!is_failover)
         release_writes(shard);
 }

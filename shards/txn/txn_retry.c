@@ -16,6 +16,7 @@
 #include "shards/request/deferred.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/slot_check.h"
 #include "shards/stats/monitor.h"
 #include "shards/suspend/client_pause.h"
 #include "shards/txn/escalations.h"
@@ -147,13 +148,22 @@ static const char *find_refusal(struct shard *shard, const struct request *r) {
     return is_write ? write_check_find_late_refusal(shard) : NULL;
 }
 
+/* As for a new command, a redirection comes before READONLY. */
+static void refuse(struct shard *shard, const struct request *r, const char *refusal) {
+    struct buf error = {0};
+    if (slot_check_is_served(shard, r, 0, &error))
+        buf_put_bytes(&error, bytes_cstr(refusal));
+    lock_wait_refuse(shard, r, buf_bytes(&error));
+    buf_deinit(&error);
+}
+
 /* Returns false after replying with an error. */
 static bool admit(struct shard *shard, struct request *r) {
     if (!admit_user(shard, r))
         return false;
     const char *refusal = find_refusal(shard, r);
     if (refusal) {
-        lock_wait_refuse(shard, r, bytes_cstr(refusal));
+        refuse(shard, r, refusal);
         return false;
     }
     if (!(r->flags & REQUEST_ONE_KEY))

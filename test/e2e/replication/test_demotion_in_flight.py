@@ -4,8 +4,11 @@ In Redis 8.8 a write either runs and is replicated, or gets an error. No writer 
 
 import pytest
 
+from support.cluster import create_cluster
 from support.placement import client_on, keys_of
 from support.resp import Error, encode
+from support.stall import ARGS, stalled
+from support.wait import wait_until
 
 SHARDS = 12
 SLOW = "for i = 1, 4e6 do end return redis.call('del', KEYS[1], KEYS[2])"
@@ -53,3 +56,23 @@ def test_a_retried_write_is_replicated_or_refused(new_server, primary, commands)
     is_refused = isinstance(run_during_demotion(primary, *commands), Error)
     assert admin.pipeline("REPLICAOF NO ONE", "SET last 1", "WAIT 1 0") == ["OK", "OK", 1]
     assert admin("LLEN", OTHER) == replica("LLEN", OTHER) == 1 + is_refused
+
+
+@pytest.mark.parametrize("queued, last, expected", [
+    ([], ("BLPOP", "key", 0), "UNBLOCKED"),
+    (["MULTI", "INCR key", ("EVAL", "return redis.call('incr', KEYS[1])", 1, "key"), "DBSIZE"], ("EXEC",), [1, 2, 1]),
+    (["MULTI", "INCR key", "CONFIG RESETSTAT"], ("EXEC",), [1, "OK"]),
+], ids=["pop", "exec with a script", "exec with an admin command"])
+def test_a_manual_cluster_failover_gives_no_write_readonly(new_server, queued, last, expected):
+    """Cluster clients pass that error to the application. In Redis 8.8 the write runs, or gets MOVED or UNBLOCKED."""
+    primary, replica = create_cluster(new_server, 1, 1, shards=2, args=ARGS)
+    assert primary("CLUSTER", "KEYSLOT", "key") % 2 == 1
+    client = client_on(primary.server, 0)
+    client.pipeline(*queued)
+    with stalled(primary.server, 1):
+        client.send(*last)
+        assert replica("CLUSTER", "FAILOVER") == "OK"
+        wait_until(lambda: "Role changed" in primary.server.log())
+    reply = client.reply()
+    assert (reply.code if isinstance(reply, Error) else reply) in (expected, "MOVED"), reply
+    wait_until(lambda: primary.follows(replica))

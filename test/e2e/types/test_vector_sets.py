@@ -242,6 +242,20 @@ def test_a_write_that_waits_for_a_search_is_not_lost_in_a_failover(new_server):
     assert replica("VISMEMBER", "{v}", "new") == client("VISMEMBER", "{v}", "new") == (reply == 1)
 
 
+def test_a_write_that_waits_for_a_search_is_redirected_in_a_cluster_failover(new_server):
+    """Cluster clients follow MOVED, but pass READONLY to the application. Redis 8.8 never sends them that."""
+    primary, replica = create_cluster(new_server, 1, 1)
+    begin_slow_search(primary.server, primary.client, 3000)
+    restart_search(primary.client)
+    restart_search(primary.client)  # now it keeps its lock
+    writer = begin(primary.server, primary.client, "marker", ("VADD", "{v}", "VALUES", 1, 1, "new"))
+    assert (writer.reply(), replica("CLUSTER", "FAILOVER")) == ("OK", "OK")
+    reply = writer.reply()
+    wait_until(replica.is_primary)
+    assert reply == 1 or reply.code == "MOVED"
+    assert replica("VISMEMBER", "{v}", "new") == (reply == 1)
+
+
 @pytest.mark.parametrize("has_waited", [False, True])
 def test_a_long_write_is_not_acknowledged_if_the_aof_fails(new_server, seed, has_waited):
     rng = random.Random(seed)
