@@ -28,6 +28,7 @@ class Proxy:
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port, self.target, self.change = self.listener.getsockname()[1], port, change
         self.bytes = []
+        self.ended = []
         threading.Thread(target=self._serve, daemon=True).start()
 
     def _serve(self):
@@ -45,8 +46,9 @@ class Proxy:
                     continue
                 self.bytes[number] += len(data)
                 if (data := self.change(number, data)) is None:
-                    return
+                    break
                 replica.sendall(data)
+        self.ended.append(number)
 
     def close(self):
         self.listener.shutdown(socket.SHUT_RDWR)
@@ -292,6 +294,8 @@ def test_a_damaged_block_is_reported_although_the_primary_then_closes_the_link(n
 
     with contextlib.closing(Proxy(primary.server.port, change)) as proxy:
         replica("REPLICAOF", "127.0.0.1", proxy.port)
+        wait_until(lambda: proxy.ended)  # the replica has closed a damaged stream
+        primary("CLIENT", "KILL", "TYPE", "replica")  # a primary that had already sent all blocks keeps the link
         wait_until(lambda: "is down" in replica.server.log())
         assert "a frame is damaged" in replica.server.log()
         assert_old_data(replica)
