@@ -94,6 +94,17 @@ def test_a_reply_stops_growing_at_the_hard_limit(fresh):
     assert control("GET", "done") == b"1"
 
 
+def test_a_dropped_reply_closes_the_client_although_the_limit_is_then_lifted(fresh):
+    control, client = fresh.client(), fresh.client()
+    control("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
+    control("SADD", "set", "x" * 10_000)
+    lift_limit = ("CONFIG", "SET", "client-output-buffer-limit", "normal 0 0 0")
+    assert client.pipeline("MULTI", "SRANDMEMBER set -1000", lift_limit, "SET done 1") == ["OK"] + ["QUEUED"] * 3
+    client.send_raw(encode("EXEC") + encode("PING"))
+    assert client.is_closed() and client.buffer == b""
+    assert control("GET", "done") == b"1"
+
+
 def test_readers_of_one_value_evict_nothing(fresh):
     control = fresh.client()
     control.pipeline(*[("SET", i, "x" * 1000) for i in range(3000)])
