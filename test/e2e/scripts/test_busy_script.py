@@ -116,6 +116,18 @@ def test_busy_replies_match_redis(new_server, reference, backend, line):
     assert replies_while_busy(new_server(shards=1, backend=backend, args=THRESHOLD), line, lines, is_pipelined=True) == expected
 
 
+def test_input_that_the_busy_shard_reads_from_the_caller_runs_after_the_script(new_server):
+    server = new_server(shards=1, args=THRESHOLD)
+    runner, killer = server.client(), server.client()
+    runner.send("EVAL", FOREVER, 1, "key")
+    await_busy(killer, "GET", "key")
+    runner.send("INCR", "key")
+    assert killer("GET", "key") == BUSY  # the shard has polled its sockets again
+    assert killer("SCRIPT", "KILL") == Status("OK")
+    assert "Script killed" in runner.reply()
+    assert runner.reply() == 1
+
+
 def test_input_received_while_busy_stays_in_order(new_server, kind):
     """Covers partial commands, the caller's pipeline, connects and disconnects, and input that exceeds the buffers."""
     server = new_server(**kind)
