@@ -30,8 +30,8 @@ class CrashCheck:
     kills the checker.
     """
 
-    def __init__(self, program, server, load, seed):
-        self.arguments = f"--load {load} --seed {seed}"
+    def __init__(self, program, server, load, seed, clients=8):
+        self.arguments = f"--load {load} --seed {seed} --threads {clients}"
         self.server = server
         self.process = subprocess.Popen([program, "--crash", "--port", str(server.port), *self.arguments.split()],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

@@ -15,6 +15,12 @@ from write_model import PipelineWriter, Model, contents, prefix_length
 from support.resp import Client, Closed, encode
 from support.server import ServerDied
 
+# By fsync policy: the workloads, client count and seconds before the kill that best expose the injected bugs.
+# Bug 6 needs a read while only some parts of a transaction are written, hence many clients. Bug 8 needs an epoch marker under load.
+TARGETED_KILLS = {"always": (("lists-multi", "lists-script"), 60, (0.02, 0.1)),
+                  "everysec": (("lists-multi", "registers", "bank", "causal"), 8, (0.5, 1.2))}
+TARGETED_KILLS_MAX = 400  # about one kill in five exposes bug 6, the rarest; at one in twenty, a miss has a probability of 1e-9
+
 
 def start(new_server, policy, rng):
     """Starts a server; half of the servers rewrite their AOF continuously."""
@@ -33,9 +39,9 @@ def remove_tail_tables(server):
         path.unlink()
 
 
-def run_kill_cycle(program, server, load, rng, seconds, loses_cache=False):
+def run_kill_cycle(program, server, load, rng, seconds, loses_cache=False, clients=8):
     """Runs a workload, kills and restarts the server; returns any violation."""
-    with CrashCheck(program, server, load, rng.getrandbits(30)) as crash_check:
+    with CrashCheck(program, server, load, rng.getrandbits(30), clients) as crash_check:
         time.sleep(seconds)
         killed_at = time.monotonic()
         server.kill()
@@ -72,20 +78,39 @@ def test_data_loss_is_detected(history_program, new_server, seed):
         assert "BROKEN" in crash_check.verify()
 
 
+def run_targeted_kill(history_program, new_server, policy, rng, program=None):
+    """Runs one kill cycle of TARGETED_KILLS on a new server; returns any violation."""
+    loads, clients, seconds = TARGETED_KILLS[policy]
+    server = new_server(program=program, shards=rng.choice((4, 8, 16)), backend=rng.choice(BACKENDS),
+                        args={"appendonly": "yes", "appendfsync": policy})
+    try:
+        violation = run_kill_cycle(history_program, server, rng.choice(loads), rng, rng.uniform(*seconds), policy != "always", clients)
+    except ServerDied as rejection:
+        return str(rejection)
+    assert not violation or "BROKEN" in violation, f"the checker gave no verdict: {violation}"
+    server.kill()
+    return violation
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("policy, kills", [("always", 4), ("everysec", 1)], ids=["always", "everysec"])
+def test_a_correct_server_passes_the_targeted_kills(history_program, new_server, seed, long, policy, kills):
+    """The control for test_an_injected_bug_is_detected."""
+    rng = random.Random(seed)
+    for number in range(int(os.environ.get("BASALT_KILLS", kills * long))):
+        violation = run_targeted_kill(history_program, new_server, policy, rng)
+        assert not violation, f"after {number} kills: {violation}"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("bug, policy", [(6, "always"), (7, "always"), (8, "everysec")],
                          ids=["answered-before-all-parts-are-safe", "reads-wait-for-nothing", "marks-do-not-fit-together"])
 def test_an_injected_bug_is_detected(history_program, new_server, buggy_server, seed, bug, policy):
     """Either the checker or startup reports that acknowledged writes are missing."""
     rng = random.Random(seed)
-    server = new_server(program=buggy_server(bug), shards=4, args={"appendonly": "yes", "appendfsync": policy})
-    for load in pick_workloads(rng, 100):
-        try:
-            violation = run_kill_cycle(history_program, server, load, rng, rng.uniform(0.05, 0.7), policy != "always")
-        except ServerDied as rejection:
-            violation = str(rejection)
-        if violation:
-            print(violation)
+    for number in range(TARGETED_KILLS_MAX):
+        if violation := run_targeted_kill(history_program, new_server, policy, rng, buggy_server(bug)):
+            print(f"kill {number + 1}: {violation}")
             return
     pytest.fail("the injected bug was not detected")
 
