@@ -92,14 +92,13 @@ def test_checker_accepts_redis(history_program, redis_7, seed, long):
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", INJECTED, ids=lambda bug: INJECTED[bug].replace(" ", "-"))
 def test_injected_bug_is_detected(history_program, new_server, buggy_server, bug):
-    server = new_server(program=buggy_server(bug), shards=4 if bug == 2 else 2)  # bug 2 needs two shards besides the sender
-    found = []
+    """Each run gets a new server, because bugs 1 and 2 can also make it hang."""
     for round_number in range(10):
         for load in ("queues", "queue-order") if bug in BLOCKING_BUGS else ("registers", "registers-calls", "lists-multi", "ring"):
+            server = new_server(program=buggy_server(bug), shards=4 if bug == 2 else 2)  # bug 2 needs two shards besides the sender
             result = run_load(history_program, server, load, 3, round_number + 1, threads=8)
+            server.kill()
             if result.returncode == 1:
-                found.append(f"{load}, round {round_number}")
-                print(result.stdout)
-        if found:
-            break
-    assert found, f"injected bug not detected: {INJECTED[bug]}"
+                print(f"{load}, round {round_number}: {result.stdout}")
+                return
+    pytest.fail(f"injected bug not detected: {INJECTED[bug]}")
