@@ -125,10 +125,9 @@ def test_reaching_min_idle_time_unblocks_a_claiming_reader(server, client):
     for among in (("s",), keys):
         client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
         client("XCLAIM", "s", "g", "c", "0", "1-0")
-        reader = start_blocked(
-            server, "XREADGROUP", "GROUP", "g", "d", "BLOCK", "0", "CLAIM", "400", "STREAMS", *among, *">" * len(among)
-        )
-        assert ids(reader.reply()) == {b"s": [b"1-0"]}
+        reply = server.client(2)("XREADGROUP", "GROUP", "g", "d", "BLOCK", "0", "CLAIM", "400", "STREAMS", *among, *">" * len(among))
+        [[key, [[entry_id, _, idle_ms, _]]]] = reply
+        assert (key, entry_id) == (b"s", b"1-0") and idle_ms >= 400
         assert client("XPENDING", "s", "g", "-", "+", "9")[0][1] == b"d"
 
 

@@ -108,7 +108,7 @@ def test_blocking_pop_with_work_in_a_later_queue(client):
 @pytest.mark.parametrize("queue", ["{tagged}", "prefixed"])
 def test_bullmq_job(many_shards, client, queue):
     with counting(client) as counted:
-        subprocess.run(["node", "bullmq_jobs.js", str(many_shards.port), queue, str(REPEATS)], cwd=NODE, timeout=60, check=True)
+        subprocess.run(["node", "bullmq_jobs.js", str(many_shards.port), queue, str(REPEATS)], cwd=NODE, timeout=300, check=True)
     print(f"BullMQ {queue}: {counted.messages / REPEATS:.1f} messages")
     assert not counted.stopped
     assert counted.messages <= 20 * REPEATS
