@@ -55,7 +55,7 @@ static void on_marker(struct shard *shard, struct message *message) {
     mem_free(marker);
 }
 
-/* A marker must keep its place among the effects, so it overtakes no message. */
+/* A marker must keep its place among the effects, so it overtakes no message from a shard. */
 static bool on_marker_while_busy(struct shard *shard, struct message *message,
                                  const struct message_busy *busy) {
     const struct aof_epoch_marker *marker = CONTAINER_OF(message, struct aof_epoch_marker, message);

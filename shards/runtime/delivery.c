@@ -35,7 +35,17 @@ void delivery_reply(struct shard *from, unsigned to, struct message *message) {
     push(from, to, message);
 }
 
+static bool postpone_posted(struct shard *shard ATTR_UNUSED, struct message *message ATTR_UNUSED,
+                            const struct message_busy *busy ATTR_UNUSED) {
+    return false;
+}
+
+bool delivery_is_posted(const struct message *message) {
+    return message->run_while_busy == postpone_posted;
+}
+
 void delivery_post(struct shard *to, struct message *message) {
+    message->run_while_busy = postpone_posted;
     message->stamp = NULL;
     message->number = stamp_clock_read(&to->server->stamp_clock);
     inbox_push(to->inbox, message);

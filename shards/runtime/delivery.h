@@ -12,6 +12,8 @@
  * the destinations. */
 #pragma once
 
+#include <stdbool.h>
+
 struct message;
 struct shard;
 struct shard_set;
@@ -39,3 +41,7 @@ void delivery_reply(struct shard *from, unsigned to, struct message *message);
 
 /* Sends a message from a thread that is not a shard, and wakes `to`, whose event loop must be open. */
 void delivery_post(struct shard *to, struct message *message);
+
+/* True if a message that has not run yet came from delivery_post. It waits for a busy script, but could as well have
+ * been posted later, so the messages of shards may overtake it. */
+bool delivery_is_posted(const struct message *message);

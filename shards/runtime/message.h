@@ -15,7 +15,7 @@ struct stamp;
 /* What run_while_busy is told. */
 struct message_busy {
     struct bytes error; /* the -BUSY error, for the requests that it rejects */
-    bool is_next;       /* no earlier message is postponed or partly run */
+    bool is_next;       /* no earlier message from a shard is postponed or partly run */
 };
 
 typedef bool message_busy_fn(struct shard *shard, struct message *message, const struct message_busy *busy);

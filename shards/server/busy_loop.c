@@ -18,6 +18,7 @@
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
 #include "shards/route/route.h"
+#include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_wait.h"
 #include "shards/stats/monitor.h"
@@ -122,12 +123,13 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
     while (message) {
         struct message *next = message->next;
         struct message_busy busy = {.error = error,
-                                    .is_next = loop->is_message_drained && loop->postponed == NULL};
+                                    .is_next = loop->is_message_drained && !loop->has_postponed_ordered};
         message_busy_fn *run_while_busy = message->run_while_busy;
         message->run_while_busy = NULL;
         if (run_while_busy == NULL || !run_while_busy(shard, message, &busy)) { /* I4 */
             message->run_while_busy = run_while_busy;
             message->next = NULL;
+            loop->has_postponed_ordered |= !delivery_is_posted(message);
             if (loop->postponed)
                 loop->postponed_last->next = message;
             else
@@ -301,7 +303,7 @@ static void serve_end(struct shard *shard) {
         link_push_back(&shard->host.with_output, node);
     if (loop->postponed)
         sequencer_requeue(&shard->sequencer, loop->postponed);
-    loop->is_on = false;
+    loop->is_on = loop->has_postponed_ordered = false;
     loop->postponed = loop->postponed_last = NULL;
 }
 

@@ -32,8 +32,9 @@ struct busy_loop {
     struct link held;          /* connections whose output must not leave yet (conn->output_link) */
     struct message *postponed; /* messages that wait, oldest first */
     struct message *postponed_last;
-    bool is_message_drained; /* the script's message has no other request left to run */
-    int64_t next_marker_ns;  /* when the next epoch marker is due */
+    bool has_postponed_ordered; /* one of them is from a shard, and epoch markers must not overtake it */
+    bool is_message_drained;    /* the script's message has no other request left to run */
+    int64_t next_marker_ns;     /* when the next epoch marker is due */
 };
 
 /* Call when a script on `actor` becomes busy. Returns the calling thread's own shard (the host), or NULL in the

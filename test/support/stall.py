@@ -15,11 +15,16 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 ARGS = {"visiting": "no"}  # the server needs these, or another thread does the stopped one's work
 
 
-@contextlib.contextmanager
 def stalled(server, shard):
     """A context in which the shard does nothing. Open connections first: shard 0 accepts them for all shards."""
+    return thread_stalled(server, f"shard-{shard}")
+
+
+@contextlib.contextmanager
+def thread_stalled(server, name):
+    """A context in which the thread of that name does nothing."""
     tasks = Path(f"/proc/{server.process.pid}/task").iterdir()
-    task = next(task for task in tasks if (task / "comm").read_text().strip() == f"shard-{shard}")
+    task = next(task for task in tasks if (task / "comm").read_text().strip() == name)
     thread = int(task.name)
     wait_until(lambda: (task / "stat").read_text().split()[2] == "S")  # asleep, so it holds nothing that others need
     if LIBC.ptrace(PTRACE_SEIZE, thread, None, None) != 0:

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support import stall
+from support.metrics import start_with_metrics
 from support.placement import client_on, keys_of
 from support.resp import Closed, Error, Status, encode
 from support.wait import wait_until
@@ -288,6 +289,12 @@ def client_on_free_thread(server, key):
     raise AssertionError("no client is served")
 
 
+def assert_writes_continue(client, key):
+    until = time.monotonic() + 1.5
+    while time.monotonic() < until:  # a stalled AOF would be detected after one second
+        wait_until(lambda: client("SET", key, "1") == Status("OK"))  # BUSY while a shard is starved of CPU
+
+
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 @pytest.mark.parametrize("text", ["", "redis.call('set', KEYS[1], 1) "], ids=["reads", "writes"])
 @pytest.mark.parametrize("before", [0, 100], ids=["new", "known"])  # another shard's thread runs a script only if it was fast before
@@ -307,9 +314,8 @@ def test_writes_concurrent_with_a_busy_script_survive_a_crash(new_server, fsync,
     other = next(client for client in others if b"0" in [client("GET", key) for key in ("k0", "k2")])  # its thread is not running the script
     written = [key for key in keys if other("SET", key, "1") == Status("OK")]
     assert len(written) > 5
-    until = time.monotonic() + (1.5 if fsync == "everysec" else 0)
-    while time.monotonic() < until:  # a stalled AOF would be detected after one second
-        wait_until(lambda: other("SET", written[0], "1") == Status("OK"))  # BUSY while a shard is starved of CPU
+    if fsync == "everysec":
+        assert_writes_continue(other, written[0])
     runner.close()
     server.kill()
     client = server.start().client()
@@ -317,6 +323,26 @@ def test_writes_concurrent_with_a_busy_script_survive_a_crash(new_server, fsync,
         assert client("GET", key) == (b"1" if key in written else b"0"), key
     assert client("GET", "{key}last") in ({b"0"} if fsync == "everysec" else {b"0", None})  # it was not acknowledged
     assert client("GET", "key") is None
+
+
+@pytest.mark.parametrize("cause", ["metrics", "BGREWRITEAOF"])
+def test_background_threads_do_not_stop_writes_during_a_busy_script(new_server, cause):
+    """Their messages, a latency probe or the completion of a file operation, wait for the script. Epoch markers do not."""
+    options = {"shards": 2, "args": {**THRESHOLD, "appendonly": "yes"}}
+    server = start_with_metrics(new_server, **options) if cause == "metrics" else new_server(**options)
+    runner, other = client_on(server, 0), client_on(server, 1)
+    [busy_key], [key] = keys_of(0, 2), keys_of(1, 2)
+    with stall.thread_stalled(server, "basalt-files"):
+        assert cause == "metrics" or isinstance(runner(cause), Status)
+        runner.send("EVAL", FOREVER, 1, busy_key)
+        await_busy(other, "GET", busy_key)
+    assert_writes_continue(other, key)
+    assert other("SCRIPT", "KILL") == Status("OK")
+    assert isinstance(runner.reply(), Error)
+    wait_until(lambda: b"_in_progress:1" not in other("INFO", "persistence"))
+    assert b"_status:err" not in other("INFO", "persistence")
+    server.kill()
+    assert server.start(args={"metrics-port": 0}).client()("GET", key) == b"1"
 
 
 def test_a_crash_loses_at_most_one_second_of_acknowledged_writes(new_server):
