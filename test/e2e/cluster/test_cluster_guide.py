@@ -5,6 +5,7 @@ import signal
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
@@ -36,6 +37,27 @@ def test_the_commands_that_create_grow_and_shrink_a_cluster(tmp_path):
     with network.Network() as hosts, hosts.router.entered():
         assert run_beside_local_cluster(tmp_path, commands).count(b"world\n") == 2
         assert run_beside_local_cluster(tmp_path, "redis-cli -c -p 7002 GET hello") == b"world\n"
+
+
+def test_waiting_for_agreement_outlasts_news_that_arrives_between_two_queries():
+    """A primary ignores CLUSTER FAILOVER until it knows its new replica, and Redis 7.0 does not broadcast that role."""
+    class Learner:
+        def __init__(self, stale_replies):
+            self.stale_replies = stale_replies
+
+        def __call__(self, *args):
+            return 0
+
+        def info(self, field):
+            return "ok"
+
+        def nodes(self):
+            self.stale_replies -= 1
+            return {"new": SimpleNamespace(primary="old" if self.stale_replies < 0 else "-", slots=[])}
+
+    for stale_replies in range(5):
+        wait_for_agreement([Learner(stale_replies), old := Learner(6), Learner(0)])
+        assert old.nodes()["new"].primary == "old"
 
 
 def count_up(port, key, counts, done):
