@@ -213,7 +213,7 @@ def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
     client("DEBUG", "FAILPOINT", "aof_fsync", "hang")
     client.send("SET", "a", 1)
     wait_until(lambda: dict(others[0]("DEBUG", "FAILPOINT"))[b"aof_fsync"] > before[b"aof_fsync"])
-    assert [other("PING") for other in others] == ["PONG"] * 8
+    assert [other("ECHO", "x") for other in others] == [b"x"] * 8  # PING soon waits for a hung disk (health.h)
     assert client.is_silent(0.1)
     others[0]("DEBUG", "FAILPOINT", "aof_fsync", "off")
     assert client.reply() == "OK"
