@@ -3,7 +3,7 @@
  *   I1  Only CMD_ALLOW_BUSY handlers run, and they access no keys.
  *   I2  The state that the outer command uses (struct saved_state) is restored before returning to it.
  *   I3  Earlier output of the connection being read is not sent: the outer command may be writing to it.
- *   I4  Postponed messages keep their order and run before later ones. */
+ *   I4  Postponed messages keep their order. Only a message that its run_while_busy takes overtakes them. */
 #include "shards/server/busy_loop.h"
 
 #include "core/base/time_units.h"

@@ -326,7 +326,7 @@ def test_writes_concurrent_with_a_busy_script_survive_a_crash(new_server, fsync,
 
 
 @pytest.mark.parametrize("cause", ["metrics", "BGREWRITEAOF"])
-def test_background_threads_do_not_stop_writes_during_a_busy_script(new_server, cause):
+def test_background_messages_do_not_hold_back_markers_during_a_busy_script(new_server, cause):
     """Their messages, a latency probe or the completion of a file operation, wait for the script. Epoch markers do not."""
     options = {"shards": 2, "args": {**THRESHOLD, "appendonly": "yes"}}
     server = start_with_metrics(new_server, **options) if cause == "metrics" else new_server(**options)
