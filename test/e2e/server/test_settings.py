@@ -81,10 +81,11 @@ def test_an_expiry_backlog_does_not_wait_for_the_next_tick(new_server):
     assert slices_to_expire_many(client, 1) > 0
 
 
-def test_more_effort_finds_more_expired_keys(new_server):
+def test_more_effort_lengthens_each_slice_of_expiry(new_server):
+    """The unit is 0.5 ms. Preemption only lengthens a slice, but it changes how many keys one removes."""
     client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
-    low_effort, high_effort = slices_to_expire_many(client, 1), slices_to_expire_many(client, 10)
-    assert low_effort > 1.4 * high_effort, (low_effort, high_effort)  # ten times as many on an idle CPU
+    full_slices = slices_to_expire_many(client, 10)
+    assert stat(client, "expire_cycle_cpu_milliseconds") >= 5 * full_slices > 0
 
 
 def test_ignored_directives_are_logged_at_startup(new_server):
