@@ -19,7 +19,7 @@ import pytest
 
 from support import history
 from support.matrix import BACKENDS, select
-from support.pool import Pool, reset_server
+from support.pool import Pool
 from support.reference import Reference, find_peer
 from support.server import REDIS, Server, program_under_test, redis_server
 
@@ -127,12 +127,7 @@ def matrix(shards=SHARDS, backends=BACKENDS):
 @pytest.fixture(params=matrix())
 def server(request, pool):
     """An empty shared server, parametrised over shard counts and backends."""
-    server = pool.get(*request.param)
-    reset_server(server)
-    yield server
-    server.close_clients()
-    server.check()
-    assert server.is_alive(), f"the server exited unexpectedly:\n{server.log()}"
+    yield from pool.lend(*request.param)
 
 
 @pytest.fixture(params=RESPS, ids=("resp2", "resp3"))

@@ -6,19 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from support.pool import reset_server
-
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 
 @pytest.fixture(params=[(1, "io_uring"), (4, "epoll"), (16, "io_uring")], ids=lambda p: f"{p[0]}-{p[1]}")
 def random_server(request, pool):
     """Like `server`, with the shard counts of the random tests."""
-    server = pool.get(*request.param)
-    reset_server(server)
-    yield server
-    server.close_clients()
-    server.check()
+    yield from pool.lend(*request.param)
 
 
 @pytest.fixture

@@ -30,6 +30,17 @@ class Pool:
                 server.defaults = config_of(client)
         return server
 
+    def lend(self, shards, backend):
+        """Yields an empty server for one test. Settings are undone at once: a high `hz` costs CPU even while nobody uses it."""
+        server = self.get(shards, backend)
+        reset_server(server)
+        yield server
+        server.close_clients()
+        server.check()
+        assert server.is_alive(), f"the server exited unexpectedly:\n{server.log()}"
+        with server.client() as client:
+            restore_config(server, client)
+
     def stop(self):
         for server in self.servers.values():
             server.stop()
@@ -43,6 +54,12 @@ def config_of(client):
     return dict(zip(pairs[::2], pairs[1::2]))
 
 
+def restore_config(server, client):
+    changed = {name: value for name, value in config_of(client).items() if server.defaults.get(name) != value}
+    for name in changed:
+        client("CONFIG", "SET", name, server.defaults[name])
+
+
 def reset_server(server):
     """Flushes the server and restores its initial configuration."""
     with server.client() as client:
@@ -50,6 +67,4 @@ def reset_server(server):
         client("FLUSHALL")
         client("FUNCTION", "FLUSH")
         wait_for_info(client, "memory", "lazyfree_pending_objects", 0)
-        changed = {name: value for name, value in config_of(client).items() if server.defaults.get(name) != value}
-        for name in changed:
-            client("CONFIG", "SET", name, server.defaults[name])
+        restore_config(server, client)
