@@ -1,6 +1,7 @@
 """Servers that several tests share, one for each combination of shards and backend."""
 
 import os
+from contextlib import ExitStack
 
 from support.resp import Error
 from support.server import Server
@@ -19,7 +20,7 @@ class Pool:
         key = (shards, backend)
         server = self.servers.get(key)
         if server is not None and not server.is_alive():
-            server.stop()
+            retire(server)
             server = None
         if server is None:
             server = Server(shards=shards, backend=backend, args={"enable-debug-command": "yes"}, unix=True,
@@ -42,8 +43,18 @@ class Pool:
             restore_config(server, client)
 
     def stop(self):
-        for server in self.servers.values():
-            server.stop()
+        with ExitStack() as stack:
+            for server in self.servers.values():
+                stack.callback(retire, server)
+
+
+def retire(server):
+    """Stops a shared server. Fails if it crashed after its last test, for example while its settings were undone."""
+    try:
+        if server.process is not None:
+            server.check()
+    finally:
+        server.stop()
 
 
 def config_of(client):
