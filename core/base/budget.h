@@ -1,0 +1,83 @@
+/* budget.h: the one way in which a long loop learns that it must stop.
+ *
+ * Work is counted in estimated nanoseconds of CPU time. The loop reports what it has done, and is told whether to go on:
+ *
+ *     while (has_more(job)) {
+ *         do_one(job);
+ *         if (!budget_spend(budget, ITEM_WORK))
+ *             return false;
+ *     }
+ *
+ * Spending only subtracts from a small *allowance*. When that is used up, the budget's owner decides in a callback
+ * whether there is another one. The callback may read a clock, so an estimate only has to be right within a factor of
+ * a few, and the loop needs no clock of its own. A budget without a callback is a fixed amount of work.
+ *
+ * What stopping means is part of each function's contract: a step pauses and is called again with a new budget, and
+ * work that cannot pause gives up. A step does some work before it asks, so it advances with any budget.
+ *
+ * A budget belongs to one thread at a time. An owner that needs more state embeds it, and uses CONTAINER_OF. */
+#pragma once
+
+#include "core/base/attr.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum {
+    BUDGET_ALLOWANCE = 25000
+}; /* the usual allowance: about a thousand times the cost of reading a clock */
+
+struct budget;
+
+/* Returns the next allowance, or 0 to end the budget, after which it is not called again. It runs in the middle of the
+ * loop, so it must not touch the data that the loop uses. */
+typedef int64_t budget_renewal(struct budget *budget);
+
+/* Fields are private. */
+struct budget {
+    int64_t left;    /* of the current allowance; negative when the last piece of work was larger */
+    int64_t granted; /* `left` plus all work spent */
+    budget_renewal *renew;
+};
+
+/* A budget that begins with `allowance` and then asks `renew`. */
+static inline struct budget budget_renewable(int64_t allowance, budget_renewal *renew) {
+    return (struct budget){.left = allowance, .granted = allowance, .renew = renew};
+}
+
+/* A budget that ends after `work`. The macros give a pointer that is valid until the end of the enclosing block. */
+static inline struct budget budget_fixed(int64_t work) {
+    return (struct budget){.left = work, .granted = work};
+}
+#define BUDGET_FIXED(work) ((struct budget[]){budget_fixed(work)})
+#define BUDGET_UNLIMITED   BUDGET_FIXED(INT64_MAX)
+
+bool budget__renew(struct budget *budget);
+
+/* Records work, which is not negative, at a place where the caller cannot stop. Never calls the owner. */
+static inline void budget_charge(struct budget *budget, int64_t work) {
+    budget->left -= work;
+}
+
+/* True if the caller may go on. Asks the owner if the allowance is used up. Once false, it stays false. */
+static inline bool budget_has_left(struct budget *budget) {
+    return LIKELY(budget->left > 0) || budget__renew(budget);
+}
+
+/* budget_charge, and then budget_has_left. For a piece of work whose cost is unknown, spend BUDGET_ALLOWANCE: the
+ * owner is then asked after each piece. */
+static inline bool budget_spend(struct budget *budget, int64_t work) {
+    budget_charge(budget, work);
+    return budget_has_left(budget);
+}
+
+/* True if the budget has ended. Never calls the owner, so a caller can learn why a function has returned early. */
+static inline bool budget_has_ended(const struct budget *budget) {
+    return budget->left <= 0 && budget->renew == NULL;
+}
+
+/* All work recorded so far, including any beyond the end. */
+static inline int64_t budget_spent(const struct budget *budget) {
+    return budget->granted - budget->left;
+}
