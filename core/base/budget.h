@@ -1,6 +1,6 @@
 /* budget.h: the one way in which a long loop learns that it must stop.
  *
- * Work is counted in estimated nanoseconds of CPU time. The loop reports what it has done, and is told whether to go on:
+ * Work is counted in estimated nanoseconds of CPU time. The loop reports what it has done and learns whether to go on:
  *
  *     while (has_more(job)) {
  *         do_one(job);

@@ -165,7 +165,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
         slot_index_add(ks->slot_index, keyhash_slot(entry_key(e)), slot_index_prefix(hash));
 }
 
-void keyspace_reserve(struct keyspace *ks, size_t count, struct pace *pace) {
+void keyspace_reserve(struct keyspace *ks, size_t count, struct budget *budget) {
     uint32_t depth = 0;
     while (count >> depth > KEYSPACE_EXPECTED_MAX && depth < KEYSPACE_EXPECTED_DEPTH_MAX)
         depth++;
@@ -180,7 +180,8 @@ void keyspace_reserve(struct keyspace *ks, size_t count, struct pace *pace) {
         segment_rebuild(&handle.segment, segment_size_for((uint32_t)(count >> depth) + 1), &ks->env);
         directory_close(&ks->directory, &handle);
         hash = directory_next_hash(&handle, hash);
-        if (hash == 0 || !pace_step(pace, (count >> depth) * sizeof(struct entry *), 0))
+        if (hash == 0 ||
+            (budget != NULL && !budget_spend(budget, (int64_t)((count >> depth) * sizeof(struct entry *)))))
             return;
     }
 }

@@ -14,7 +14,7 @@
  * keyspace_edit_end, which keep the accounting right. Thread: the owning shard. */
 #pragma once
 
-#include "core/base/pace.h"
+#include "core/base/budget.h"
 #include "core/base/rng.h"
 #include "core/value/entry.h"
 
@@ -133,8 +133,9 @@ void keyspace_reindex(struct keyspace *ks, const struct entry *e, uint64_t hash)
 /* Borrows the index of terms until the keyspace changes. NULL if no entry has any. */
 const struct term_index *keyspace_terms(const struct keyspace *ks);
 
-/* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. `pace` may be NULL. */
-void keyspace_reserve(struct keyspace *ks, size_t count, struct pace *pace);
+/* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. `budget` may be NULL. If it
+ * ends, the table stays smaller. */
+void keyspace_reserve(struct keyspace *ks, size_t count, struct budget *budget);
 
 /* ---- all keys ---- */
 

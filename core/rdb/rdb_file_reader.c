@@ -283,9 +283,9 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
     *result_out = RDB_LOAD_UNKNOWN;
     if (!file_is_value_supported(f))
         return NULL;
-    f->window.reader.pace = f->pace;
+    f->window.reader.meter = f->meter;
     struct entry *e = rdb_load_value(&f->window.reader, f->type, &how, result_out);
-    f->window.reader.pace = NULL;
+    f->window.reader.meter = NULL;
     if (*result_out == RDB_LOADED || *result_out == RDB_LOAD_EMPTY)
         f->has_value = false;
     else

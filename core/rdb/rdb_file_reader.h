@@ -28,11 +28,11 @@ enum { RDB_FILE_WHY_MAX = 512 };
 
 struct rdb_file_reader {
     struct rdb_window window;
-    bool is_strict;    /* set by the caller: an unknown version is an error */
-    struct pace *pace; /* optional, set by the caller: for decoding values */
-    unsigned version;  /* of the file */
-    uint64_t db;       /* of the last entry */
-    uint64_t db_keys;  /* untrusted key count of that database; 0: unknown */
+    bool is_strict;          /* set by the caller: an unknown version is an error */
+    struct rdb_meter *meter; /* optional, set by the caller: for decoding values */
+    unsigned version;        /* of the file */
+    uint64_t db;             /* of the last entry */
+    uint64_t db_keys;        /* untrusted key count of that database; 0: unknown */
     unsigned type;
     int64_t expire_ms; /* unix time, or ENTRY_NO_EXPIRE */
     struct rdb_access access;

@@ -34,7 +34,7 @@ void rdb_reader_fail(struct rdb_reader *r) {
 /* The next `len` bytes, or NULL after failing the reader (I1). Whoever copies a long string reports its bytes. */
 static const unsigned char *take(struct rdb_reader *r, size_t len) {
     if (UNLIKELY(!rdb_reader_ensure(r, len) || r->has_failed ||
-                 !pace_step(r->pace, len, len <= PACE_COPY_BYTES ? len : 0))) {
+                 !rdb_meter_spend(r->meter, len, len <= RDB_PIECE_BYTES ? len : 0))) {
         rdb_reader_fail(r);
         return NULL;
     }
@@ -140,7 +140,7 @@ static bool copy_pieces(struct rdb_reader *r, char *to, size_t len) {
         if (!rdb_reader_ensure(r, 1))
             return false;
         piece = rdb_reader_left(r) < len - done ? rdb_reader_left(r) : len - done;
-        piece = piece < PACE_COPY_BYTES ? piece : PACE_COPY_BYTES;
+        piece = piece < RDB_PIECE_BYTES ? piece : RDB_PIECE_BYTES;
         const unsigned char *at = take(r, piece);
         if (at == NULL)
             return false;
@@ -168,17 +168,17 @@ static void read_plain(struct rdb_reader *r, uint64_t len, struct rdb_string *te
 }
 
 static bool unpack(struct rdb_reader *r, size_t packed_len, char *to, size_t len) {
-    if (LIKELY(packed_len <= RDB_READER_REFILL_BYTES_MAX && len <= PACE_COPY_BYTES)) {
+    if (LIKELY(packed_len <= RDB_READER_REFILL_BYTES_MAX && len <= RDB_PIECE_BYTES)) {
         const unsigned char *packed = take(r, packed_len);
         return packed != NULL && compress_unpack(bytes_of(packed, packed_len), to, len) &&
-               pace_step(r->pace, len, 0);
+               rdb_meter_spend(r->meter, len, 0);
     }
     size_t done = 0;
     while (packed_len != 0) {
         size_t piece = packed_len < PACKED_PIECE_BYTES ? packed_len : PACKED_PIECE_BYTES, before = done;
         size_t used =
             rdb_reader_ensure(r, piece) ? compress_unpack_piece(bytes_of(r->at, piece), to, len, &done) : 0;
-        if (used == 0 || take(r, used) == NULL || !pace_step(r->pace, done - before, 0))
+        if (used == 0 || take(r, used) == NULL || !rdb_meter_spend(r->meter, done - before, 0))
             return false;
         packed_len -= used;
     }
@@ -224,7 +224,7 @@ void *rdb_reader_block(struct rdb_reader *r, size_t offset, uint64_t len) {
     if (!r->has_failed && target.block == NULL) { /* the text is borrowed */
         char *to = alloc_block(r, text.bytes.len, &text, &target);
         if (to != NULL)
-            pace_copy(r->pace, to, text.bytes.ptr, text.bytes.len, false);
+            rdb_meter_copy(r->meter, to, text.bytes.ptr, text.bytes.len, false);
         else
             rdb_reader_fail(r);
     }

@@ -6,12 +6,41 @@
  * input size, if that is known. Thread: the owner's. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
-#include "core/base/pace.h"
 #include "core/rdb/rdb_format.h"
 
-enum { RDB_READER_REFILL_BYTES_MAX = PACE_COPY_BYTES }; /* a longer string is read in pieces */
+enum {
+    RDB_PIECE_BYTES = 64 << 10,                    /* a longer copy is made in pieces */
+    RDB_READER_REFILL_BYTES_MAX = RDB_PIECE_BYTES, /* a longer string is read in pieces */
+    RDB_READ_WORK = 32,                            /* of a read of any size; each byte adds 1 */
+    RDB_METER_ALLOWANCE = 16 << 10,
+};
+
+/* Lets a loader serve clients, report progress and give up in the middle of one huge value. */
+struct rdb_meter {
+    struct budget budget;
+    uint64_t input_bytes; /* consumed of the current record; the loader resets it */
+};
+
+/* Records work on `bytes` bytes, of which `input_bytes` are progress. False: give up. `meter` may be NULL. */
+static inline bool rdb_meter_spend(struct rdb_meter *meter, size_t bytes, size_t input_bytes) {
+    if (LIKELY(meter == NULL))
+        return true;
+    meter->input_bytes += input_bytes;
+    return budget_spend(&meter->budget, (int64_t)bytes + RDB_READ_WORK);
+}
+
+/* memcpy in pieces; always completes. With `is_input` the bytes count as progress. `meter` may be NULL. */
+static inline void rdb_meter_copy(struct rdb_meter *meter, void *to, const void *from, size_t len,
+                                  bool is_input) {
+    for (size_t at = 0, piece; at < len; at += piece) {
+        piece = len - at < RDB_PIECE_BYTES ? len - at : RDB_PIECE_BYTES;
+        memcpy((char *)to + at, (const char *)from + at, piece);
+        (void)rdb_meter_spend(meter, piece, is_input ? piece : 0);
+    }
+}
 
 struct blob;
 
@@ -30,7 +59,7 @@ static inline void rdb_chunk_release(struct rdb_chunk *chunk) {
 struct rdb_reader {
     const unsigned char *at;
     const unsigned char *end;
-    struct pace *pace; /* optional; set it after init. Every read is a step, and giving up fails the reader */
+    struct rdb_meter *meter; /* optional; set it after init. The reader fails when its budget ends */
     bool has_failed;
     bool is_out_of_memory; /* the reason of the failure */
 

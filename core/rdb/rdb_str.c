@@ -6,7 +6,7 @@
 #include "core/rdb/rdb_types.h"
 #include "core/value/str.h"
 
-_Static_assert((size_t)PACE_COPY_BYTES >= ENTRY_INLINE_MAX, "a string that is copied in pieces is a blob");
+_Static_assert((size_t)RDB_PIECE_BYTES >= ENTRY_INLINE_MAX, "a string that is copied in pieces is a blob");
 
 static enum rdb_type str_type_of(const struct entry *e, enum rdb_target target) {
     (void)e;
@@ -22,13 +22,13 @@ static bool str_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t 
 
 static struct entry *str_new(struct rdb_reader *r, const struct rdb_load *how,
                              const struct rdb_string *text) {
-    if (LIKELY(text->bytes.len <= PACE_COPY_BYTES))
+    if (LIKELY(text->bytes.len <= RDB_PIECE_BYTES))
         return entry_new_str(how->key, text->bytes, how->expire_ms);
     struct blob *blob = text->block != NULL ? blob_retain(text->block) : blob_try_new(text->bytes.len);
     if (blob == NULL)
         return NULL;
     if (text->block == NULL)
-        pace_copy(r->pace, blob->data, text->bytes.ptr, text->bytes.len, true);
+        rdb_meter_copy(r->meter, blob->data, text->bytes.ptr, text->bytes.len, true);
     return entry_new_big(how->key, blob, text->bytes.len, how->expire_ms);
 }
 

@@ -6,7 +6,7 @@
 #include "core/base/mem.h"
 #include "core/value/hash.h"
 
-enum { MOVE_SCAN_KEYS = 256, MOVE_KEY_WORK = 64 };
+enum { MOVE_SCAN_KEYS = 256, MOVE_KEY_WORK = 100 };
 
 struct move_item {
     struct entry *entry;
@@ -68,7 +68,7 @@ static void move_visit(void *ctx, struct entry *e, uint64_t hash) {
 
 /* A table must not change during a scan, so entries are listed first and removed afterwards. */
 static void move_take_db(struct reshard *move, unsigned thread, struct engine *engine, int db,
-                         struct pace *pace) {
+                         struct budget *budget) {
     struct keyspace *ks = engine_find_db(engine, db);
     if (!ks)
         return;
@@ -79,25 +79,25 @@ static void move_take_db(struct reshard *move, unsigned thread, struct engine *e
     struct move_walk walk = {move, thread, db};
     for (uint64_t at = 0; at != KEYSPACE_POSITION_END;) {
         at = keyspace_scan(ks, at, MOVE_SCAN_KEYS, (struct keyspace_visitor){move_visit, &walk});
-        (void)pace_step(pace, MOVE_SCAN_KEYS * MOVE_KEY_WORK, 0);
+        (void)budget_spend(budget, MOVE_SCAN_KEYS * MOVE_KEY_WORK);
     }
     for (unsigned to = 0; to < move->to_count; to++)
         for (size_t i = before[to]; i < lists[to].count; i++) {
             struct move_item *item = &lists[to].items[i];
             struct entry *taken = keyspace_take(ks, entry_key(item->entry), item->hash);
             must(taken == item->entry); /* I1 */
-            (void)pace_step(pace, MOVE_KEY_WORK, 0);
+            (void)budget_spend(budget, MOVE_KEY_WORK);
         }
     mem_free(before);
 }
 
-void reshard_take(struct reshard *move, unsigned thread, struct pace *pace) {
+void reshard_take(struct reshard *move, unsigned thread, struct budget *budget) {
     for (unsigned k = thread; k < move->from_count; k += move->threads)
         for (int db = 0; db < move->from[k]->db_count; db++)
-            move_take_db(move, thread, move->from[k], db, pace);
+            move_take_db(move, thread, move->from[k], db, budget);
 }
 
-void reshard_put(struct reshard *move, unsigned thread, struct pace *pace) {
+void reshard_put(struct reshard *move, unsigned thread, struct budget *budget) {
     for (unsigned k = thread; k < move->to_count; k += move->threads)
         for (unsigned t = 0; t < move->threads; t++) {
             struct move_list *list = &move->lists[(size_t)t * move->to_count + k];
@@ -105,7 +105,7 @@ void reshard_put(struct reshard *move, unsigned thread, struct pace *pace) {
                 hash_adopt(list->items[i].entry, move->to[k]->hash_names);
                 keyspace_put(engine_get_db(move->to[k], list->items[i].db), list->items[i].hash,
                              list->items[i].entry);
-                (void)pace_step(pace, MOVE_KEY_WORK, 0);
+                (void)budget_spend(budget, MOVE_KEY_WORK);
             }
         }
 }

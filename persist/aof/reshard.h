@@ -14,7 +14,7 @@ struct reshard *reshard_new(struct engine **from, unsigned from_count, struct en
 void reshard_free(struct reshard *move);
 
 /* Step 1: removes the entries from this thread's source engines. Both steps ignore a request to give up. */
-void reshard_take(struct reshard *move, unsigned thread, struct pace *pace);
+void reshard_take(struct reshard *move, unsigned thread, struct budget *budget);
 
 /* Step 2: inserts the entries into this thread's target engines. */
-void reshard_put(struct reshard *move, unsigned thread, struct pace *pace);
+void reshard_put(struct reshard *move, unsigned thread, struct budget *budget);

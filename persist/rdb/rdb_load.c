@@ -102,7 +102,7 @@ struct worker {
     const struct rdb_load_options *options;
     unsigned thread;
     struct rdb_rules rules;
-    struct pace pace;        /* input_bytes: of the current record */
+    struct rdb_meter meter;
     uint64_t done_bytes;     /* of the records that this thread has finished */
     uint64_t reported_bytes; /* passed to on_progress */
     uint64_t keys, expired, kept_expired, empty;
@@ -221,7 +221,7 @@ static bool fail(struct worker *w, enum err error, const char *why) {
 }
 
 static void report_progress(struct worker *w) {
-    uint64_t bytes = w->done_bytes + w->pace.input_bytes;
+    uint64_t bytes = w->done_bytes + w->meter.input_bytes;
     if (bytes <= w->reported_bytes || w->options->on_progress == NULL)
         return;
     w->options->on_progress(w->options->ctx, (int64_t)(bytes - w->reported_bytes));
@@ -230,7 +230,7 @@ static void report_progress(struct worker *w) {
 
 static void finish_bytes(struct worker *w, uint64_t bytes) {
     w->done_bytes += bytes;
-    w->pace.input_bytes = 0;
+    w->meter.input_bytes = 0;
 }
 
 static bool poll_host(struct worker *w, bool may_sleep) {
@@ -240,8 +240,8 @@ static bool poll_host(struct worker *w, bool may_sleep) {
     return is_going(w);
 }
 
-static bool on_turn(struct pace *pace) {
-    return poll_host(CONTAINER_OF(pace, struct worker, pace), false);
+static int64_t renew_budget(struct budget *budget) {
+    return poll_host(CONTAINER_OF(budget, struct worker, meter.budget), false) ? RDB_METER_ALLOWANCE : 0;
 }
 
 static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
@@ -325,7 +325,7 @@ static bool insert(struct worker *w, const struct record *record, struct entry *
     if (UNLIKELY(ks == NULL)) {
         ks = engine_get_db(engine, record->db);
         keyspace_reserve(ks, (size_t)(w->loader->db_keys[record->db] - 1) / w->options->engine_count,
-                         &w->pace);
+                         &w->meter.budget);
     }
     hash_share(e, engine->hash_names);
     uint64_t hash = keyspace_hash(ks, entry_key(e));
@@ -347,9 +347,9 @@ static bool skip_empty(struct worker *w, struct bytes key) {
 static bool decode(struct worker *w, const struct record *record, struct bytes key, struct rdb_reader *r) {
     struct rdb_load how = {.key = key, .expire_ms = record->expire_ms, .rules = &w->rules};
     enum rdb_loaded result;
-    r->pace = &w->pace;
+    r->meter = &w->meter;
     struct entry *e = rdb_load_value(r, record->type, &how, &result);
-    finish_bytes(w, w->pace.input_bytes);
+    finish_bytes(w, w->meter.input_bytes);
     if (e != NULL)
         return insert(w, record, e);
     enum err fault = r->chunk != NULL ? CONTAINER_OF(r, struct rdb_window, reader)->fault : ERR_OK;
@@ -474,7 +474,7 @@ static bool add_to_batch(struct worker *w, unsigned thread, struct record *recor
     }
     record->value_bytes = value.len;
     char *to = mempcpy(mempcpy(batch->data + batch->len, record, sizeof *record), key.ptr, key.len);
-    pace_copy(&w->pace, to, value.ptr, value.len, false);
+    rdb_meter_copy(&w->meter, to, value.ptr, value.len, false);
     batch->len += bytes;
     return true;
 }
@@ -588,7 +588,7 @@ static enum rdb_item read_entries(struct worker *w) {
         count_input(w);
         if (item != RDB_ITEM_ENTRY)
             return item;
-        if (!read_entry(w) || !pace_step(&w->pace, 0, 0))
+        if (!read_entry(w) || !rdb_meter_spend(&w->meter, 0, 0))
             return RDB_ITEM_BAD;
     }
 }
@@ -734,13 +734,16 @@ static void read_tail(struct worker *w) {
 /* Returns the progress that it has reported. */
 static uint64_t run_attempt(struct rdb_loader *l, unsigned thread) {
     const struct rdb_load_options *options = &l->options;
-    struct worker w = {.loader = l, .options = options, .thread = thread, .pace = {.on_turn = on_turn}};
+    struct worker w = {.loader = l,
+                       .options = options,
+                       .thread = thread,
+                       .meter.budget = budget_renewable(RDB_METER_ALLOWANCE, renew_budget)};
     if (options->engines != NULL)
         w.rules = cmd_dump_rules(options->engines[thread]);
     w.filling = mem_zalloc(options->thread_count * sizeof(struct batch *));
     rdb_file_open(&w.file, (struct rdb_source){read_source, &w});
     w.file.is_strict = options->config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
-    w.file.pace = &w.pace;
+    w.file.meter = &w.meter;
     if (thread == 0)
         read_index(&w);
     if (load_until(&w, STAGE_BLOCKS)) {

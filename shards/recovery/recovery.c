@@ -536,20 +536,20 @@ static void (*const SEGMENT_STEPS[STEP_DONE])(struct recovery *r, unsigned k) = 
     [STEP_TRUNCATE] = recovery__truncate,
 };
 
-struct recovery_pace {
-    struct pace pace;
+struct recovery_budget {
+    struct budget budget;
     struct recovery *recovery;
     unsigned thread;
 };
 
-static bool recovery_on_turn(struct pace *pace) {
-    const struct recovery_pace *p = CONTAINER_OF(pace, struct recovery_pace, pace);
-    return recovery__yield(p->recovery, p->thread) == ERR_OK;
+static int64_t recovery_renew(struct budget *budget) {
+    const struct recovery_budget *p = CONTAINER_OF(budget, struct recovery_budget, budget);
+    return recovery__yield(p->recovery, p->thread) == ERR_OK ? BUDGET_ALLOWANCE : 0;
 }
 
 static void recovery_run_step(struct recovery *r, struct shard *shard) {
     unsigned thread = shard->index;
-    struct recovery_pace p = {{.on_turn = recovery_on_turn}, r, thread};
+    struct recovery_budget p = {budget_renewable(BUDGET_ALLOWANCE, recovery_renew), r, thread};
     if (thread == 0)
         recovery_step_global(r);
     for (unsigned k = thread; SEGMENT_STEPS[r->step] && k < r->generation->shard_count; k += r->threads)
@@ -559,9 +559,9 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     if (r->step == STEP_REDIS_WRITE)
         recovery__redis_write(r, thread);
     if (r->step == STEP_RESHARD_TAKE && r->reshard)
-        reshard_take(r->reshard, thread, &p.pace);
+        reshard_take(r->reshard, thread, &p.budget);
     if (r->step == STEP_RESHARD_PUT && r->reshard)
-        reshard_put(r->reshard, thread, &p.pace);
+        reshard_put(r->reshard, thread, &p.budget);
     if (r->step == STEP_RDB_VERIFY || r->step == STEP_RESHARD_PUT)
         for (unsigned k = thread; k < r->engine_count; k += r->threads)
             search_persist_load(r->engines[k], buf_bytes(&r->indexes));

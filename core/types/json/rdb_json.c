@@ -48,12 +48,12 @@ static bool json_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 
 struct loader {
     struct json_build build;
-    struct pace *pace;
+    struct rdb_meter *meter;
 };
 
 static bool load_token(void *ctx, const struct json_token *token) {
     struct loader *loader = ctx;
-    return json_build_add(&loader->build, token) && pace_step(loader->pace, 0, 0);
+    return json_build_add(&loader->build, token) && rdb_meter_spend(loader->meter, 0, 0);
 }
 
 static struct entry *json_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
@@ -63,7 +63,7 @@ static struct entry *json_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type t
     struct entry *e = NULL;
     rdb_module_get_string(r, &text);
     json_build_init(&loader.build, how->rules->hash.seed, text.bytes.len);
-    loader.pace = r->pace;
+    loader.meter = r->meter;
     if (!rdb_reader_has_failed(r) && text.bytes.len <= JSON_DOC_TEXT_MAX &&
         (how->module_version == VERSION_CBOR
              ? json_cbor_parse(text.bytes, load_token, &loader)

@@ -254,9 +254,9 @@ static void read_element(struct loader *loader) {
 }
 
 /* Gives the loader's caller a turn, in which it may give up. */
-static bool pace_node(const struct loader *loader, uint32_t id) {
-    return pace_step(loader->r->pace,
-                     (size_t)hnsw_get_links(&loader->set->graph, id, 0)->count * CACHE_LINE_BYTES, 0);
+static bool meter_node(const struct loader *loader, uint32_t id) {
+    return rdb_meter_spend(loader->r->meter,
+                           (size_t)hnsw_get_links(&loader->set->graph, id, 0)->count * CACHE_LINE_BYTES, 0);
 }
 
 /* Replaces the file's IDs by the graph's. An unknown one becomes a number that is out of range. */
@@ -267,7 +267,7 @@ static bool resolve_links(struct loader *loader) {
     must(ids != NULL || graph->count == 0);
     bool is_valid = true;
     for (uint32_t id = 0; id < graph->count && is_valid; id++) {
-        is_valid = hashtable_find(&table, ids[id].hash) == NULL && pace_step(loader->r->pace, 0, 0);
+        is_valid = hashtable_find(&table, ids[id].hash) == NULL && rdb_meter_spend(loader->r->meter, 0, 0);
         hashtable_add(&table, &ids[id]);
     }
     size_t next = 0;
@@ -282,11 +282,11 @@ static bool resolve_links(struct loader *loader) {
             }
         }
         hnsw_sort_links(graph, id);
-        is_valid = pace_node(loader, id);
+        is_valid = meter_node(loader, id);
     }
     hashtable_deinit(&table);
     for (uint32_t id = 0; id < graph->count && is_valid; id++)
-        is_valid = hnsw_has_valid_links(graph, id) && pace_node(loader, id);
+        is_valid = hnsw_has_valid_links(graph, id) && meter_node(loader, id);
     return is_valid;
 }
 
