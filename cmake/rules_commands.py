@@ -35,4 +35,16 @@ def rule_one_call(tree):
                 yield source.path, source.line_of(match.start()), "exec_run: use call_run"
 
 
-RULES = [rule_one_call, rule_command_ids, rule_handler_clock]
+COPIED_ARGUMENTS = re.compile(r"\bmemcpy\s*\([^;]*?,\s*(?:\w+->)*argv\s*,|\]\s*=\s*(?:\w+->)*x->argv\[")
+
+
+def rule_effects_from_results(tree):
+    """No effect is an edited copy of the client's arguments: replay could take one of them for an option."""
+    for source in tree:
+        if source.is_c and source.path.startswith(("core/handlers/", "core/types/", "core/search/")):
+            for match in COPIED_ARGUMENTS.finditer(source.code):
+                if "effect_put" in source.code[match.end():].partition("\n}")[0]:  # the rest of the function
+                    yield source.path, source.line_of(match.start()), "a copy of argv: build the effect from the result"
+
+
+RULES = [rule_effects_from_results, rule_one_call, rule_command_ids, rule_handler_clock]

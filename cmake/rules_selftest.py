@@ -120,6 +120,10 @@ CASES += [
     (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x);", 0),
     (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x); exec_run(&y);", 1),
     (rules_commands.rule_one_call, "persist/aof/a.c", "exec_run(&x);", 0),
+    (rules_commands.rule_effects_from_results, "core/types/a.c", "memcpy(mem_alloc(n), x->argv, n); effect_put(kv, n, a);", 1),
+    (rules_commands.rule_effects_from_results, "core/types/a.c", "plain[i] = x->argv[i + skipped]; effect_put(kv, n, plain);", 1),
+    (rules_commands.rule_effects_from_results, "core/types/a.c", "memcpy(argv + n, x->argv + values_at, n); effect_put(kv);", 0),
+    (rules_commands.rule_effects_from_results, "core/types/a.c", "memcpy(a, x->argv, n);\n}\neffect_put(kv);", 0),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = x->engine->now_ms;", 1),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = exec_now_ms(x);", 0),
 ]

@@ -40,7 +40,6 @@ enum { FREQ_MAX = 255 };
 struct restore {
     bool is_replace;
     bool is_absolute;
-    int access_at;        /* argv index of IDLETIME or FREQ; 0: none */
     int64_t idle_seconds; /* -1: not given */
     int64_t frequency;    /* -1: not given */
     int64_t expire_ms;
@@ -66,11 +65,9 @@ static bool parse_options(struct exec *x, struct restore *args) {
         } else if (bytes_is_word(x->argv[i], "absttl")) {
             args->is_absolute = true;
         } else if (has_value && args->frequency < 0 && bytes_is_word(x->argv[i], "idletime")) {
-            args->access_at = i;
             ok = parse_bounded(x, ++i, INT64_MAX, "ERR Invalid IDLETIME value, must be >= 0",
                                &args->idle_seconds);
         } else if (has_value && args->idle_seconds < 0 && bytes_is_word(x->argv[i], "freq")) {
-            args->access_at = i;
             ok = parse_bounded(x, ++i, FREQ_MAX, "ERR Invalid FREQ value, must be >= 0 and <= 255",
                                &args->frequency);
         } else {
@@ -187,7 +184,7 @@ void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t i
 /* RESTORE key 0|ms payload ABSTTL REPLACE [IDLETIME s | FREQ n] */
 static void put_effect(struct key_view *kv, const struct restore *args) {
     struct exec *x = kv->x;
-    char time[NUM_INT_TEXT_MAX];
+    char time[NUM_INT_TEXT_MAX], access[NUM_INT_TEXT_MAX];
     int64_t expire_ms = args->expire_ms == ENTRY_NO_EXPIRE ? 0 : args->expire_ms;
     struct bytes argv[8] = {BYTES_LIT("RESTORE"),
                             kv->key,
@@ -196,9 +193,10 @@ static void put_effect(struct key_view *kv, const struct restore *args) {
                             BYTES_LIT("ABSTTL"),
                             BYTES_LIT("REPLACE")};
     int argc = 6;
-    if (args->access_at != 0) {
-        argv[argc++] = x->argv[args->access_at];
-        argv[argc++] = x->argv[args->access_at + 1];
+    if (args->idle_seconds >= 0 || args->frequency >= 0) {
+        bool is_idle = args->idle_seconds >= 0;
+        argv[argc++] = is_idle ? BYTES_LIT("IDLETIME") : BYTES_LIT("FREQ");
+        argv[argc++] = bytes_of(access, num_from_int(access, is_idle ? args->idle_seconds : args->frequency));
     }
     effect_put(kv, argc, argv);
 }
@@ -240,7 +238,7 @@ void cmd_restore(struct exec *x) {
     bool is_unlinked = drop_links(x, e);
     enum key_overwrite overwrite = key_put_as_new(&kv, e);
     cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);
-    if (is_unlinked)
+    if (is_unlinked || x->engine->is_checksum_skipped) /* a replay would check the checksum */
         cmd_effect_full_value(&kv);
     else
         put_effect(&kv, &args);

@@ -99,17 +99,19 @@ bool json_call_reply_fits(struct json_call *call, size_t mark) ATTR_MUST_USE;
 /* The matches that a command changes, in an order in which no change moves a later one. */
 struct json_change {
     struct json_call call;
-    int path_at;       /* in argv; 0 if there is none */
-    int skipped;       /* arguments after the key that are not propagated; then at most two that follow are */
-    struct bytes name; /* if set, the places are this member of each match */
-    bool is_new;       /* it creates the key, and has no matches */
-    bool is_by_value;  /* it is propagated as JSON.SET of the results */
-    uint64_t added;    /* bytes of input that the command adds, so far */
-    uint64_t repeated; /* those for several matches, with their places */
-    uint64_t visits;   /* how often it goes to each place after the first time */
+    int path_at;          /* in argv; 0 if there is none */
+    struct bytes name;    /* if set, the places are this member of each match */
+    bool is_new;          /* it creates the key, and has no matches */
+    bool is_by_value;     /* it is propagated as JSON.SET of the results */
+    uint64_t added;       /* bytes of input that the command adds, so far */
+    uint64_t repeated;    /* those for several matches, with their places */
+    uint64_t visits;      /* how often it goes to each place after the first time */
     uint64_t inner_steps; /* its work below each place */
     uint32_t *order;      /* numbers of matches */
     size_t count;
+    /* Borrowed: what follows the path in the effect for one place. At first, the arguments after the client's path. */
+    const struct bytes *operands;
+    size_t operand_count;
 };
 
 enum json_change_flag {
@@ -150,9 +152,9 @@ void json_change_replace(struct json_change *change, struct json_doc doc);
 /* Commits the document, creating the key if needed. */
 void json_change_store(struct json_change *change);
 
-/* Propagates the command once for the place, in place of argv[path_at]. */
-void json_change_effect(struct json_change *change, int argc, const struct bytes *argv, int path_at,
-                        const struct json_place *place);
+/* Propagates `name key place operands...`. The path of a place begins with $, so no command takes it for an option. */
+void json_change_effect(struct json_change *change, struct bytes name, const struct json_place *place,
+                        const struct bytes *operands, size_t operand_count);
 
 /* Propagates the command for all chosen places, and publishes the event. */
 void json_change_publish(struct json_change *change, const char *event);

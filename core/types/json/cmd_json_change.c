@@ -3,8 +3,8 @@
  * Matches are changed from the inside out, and from the end of each array. Members are taken in the order of their
  * names, as in Redis; it shows in the order of those that remain after a deletion.
  *
- * A plain path (json_path.h) is propagated as it is. Any other becomes one command for each place, since a Redis
- * replica would refuse it or find other matches. */
+ * A command with a plain path (json_path.h) is propagated unchanged. For any other path, a new command is built for
+ * each place, since a Redis replica would refuse the path or find other matches. */
 #include "core/handlers/cmd_memory.h"
 #include "core/types/json/cmd_json.h"
 
@@ -13,7 +13,8 @@
 bool json_change_open(struct json_change *change, struct exec *x, struct bytes key, int path_at) {
     change->path_at = path_at < x->argc ? path_at : 0;
     change->name = BYTES_NONE;
-    change->skipped = 0;
+    change->operand_count = change->path_at != 0 ? (size_t)(x->argc - path_at - 1) : 0;
+    change->operands = x->argv + x->argc - change->operand_count;
     change->is_new = change->is_by_value = false;
     change->order = NULL;
     change->count = 0;
@@ -164,16 +165,17 @@ void json_change_store(struct json_change *change) {
     key_swap(kv, kv->entry);
 }
 
-void json_change_effect(struct json_change *change, int argc, const struct bytes *argv, int path_at,
-                        const struct json_place *place) {
-    struct buf path = {0};
+void json_change_effect(struct json_change *change, struct bytes name, const struct json_place *place,
+                        const struct bytes *operands, size_t operand_count) {
+    struct buf path = {0}, argv = {0};
     if (effect_try_count(&change->call.kv))
         return;
-    struct bytes *copy = memcpy(mem_alloc((size_t)argc * sizeof *argv), argv, (size_t)argc * sizeof *argv);
     json_path_put_place(&path, place);
-    copy[path_at] = buf_bytes(&path);
-    effect_put(&change->call.kv, argc, copy);
-    mem_free(copy);
+    const struct bytes head[] = {name, change->call.kv.key, buf_bytes(&path)};
+    buf_put(&argv, head, sizeof head);
+    buf_put(&argv, operands, operand_count * sizeof *operands);
+    effect_put(&change->call.kv, (int)(COUNT_OF(head) + operand_count), (const void *)argv.ptr);
+    buf_deinit(&argv);
     buf_deinit(&path);
 }
 
@@ -181,34 +183,24 @@ static void put_value_effect(struct json_change *change, const struct json_place
     struct buf text = {0};
     (void)json_write(&(struct json_writer){.out = &text, .len_max = SIZE_MAX},
                      json_doc_find(change->call.doc, place));
-    struct bytes argv[] = {BYTES_LIT("JSON.SET"), change->call.kv.key, BYTES_NONE, buf_bytes(&text)};
-    json_change_effect(change, COUNT_OF(argv), argv, 2, place);
+    json_change_effect(change, BYTES_LIT("JSON.SET"), place, (struct bytes[]){buf_bytes(&text)}, 1);
     buf_deinit(&text);
 }
 
 void json_change_publish(struct json_change *change, const char *event) {
     struct key_view *kv = &change->call.kv;
     struct json_place place;
-    struct exec *x = kv->x;
-    struct bytes plain[4];
-    const struct bytes *argv = x->argv;
-    int argc = x->argc;
-    if (change->skipped != 0) {
-        for (argc = 0; argc < (int)COUNT_OF(plain) && argc + change->skipped < x->argc; argc++)
-            plain[argc] = x->argv[argc < 2 ? argc : argc + change->skipped];
-        argv = plain;
-    }
     if (change->is_by_value)
         keep_outermost(change);
     if (change->call.path.is_plain) {
-        effect_put(kv, argc, argv);
+        effect_put_verbatim(kv);
     } else {
         for (size_t i = 0; i < change->count; i++) {
             json_change_place(change, i, &place);
             if (change->is_by_value)
                 put_value_effect(change, &place);
             else
-                json_change_effect(change, argc, argv, change->path_at - change->skipped, &place);
+                json_change_effect(change, kv->x->argv[0], &place, change->operands, change->operand_count);
         }
         *effect_dirty_counter(kv) -= change->count - 1;
     }

@@ -27,6 +27,8 @@ struct edit {
     unsigned depth;          /* of the deepest value */
     struct json_doc *values; /* argv[values_at] and on */
     size_t value_count;
+    /* If set, the command is never propagated unchanged, but for each place with this one argument after the path. */
+    struct bytes effect_operand;
 
     struct json_change change;
     struct json_doc *results; /* for each match; the block may be NULL */
@@ -145,8 +147,11 @@ static void run(struct exec *x, struct edit *e, bool is_ok) {
     if (is_ok && json_change_open(&e->change, x, x->argv[1], e->path_at) && json_change_find(&e->change)) {
         size_t count = e->change.call.matches.count;
         e->results = mem_zalloc((count + 1) * sizeof *e->results);
-        e->change.skipped =
-            e->path_at > 2 ? e->path_at - 2 : 0; /* Redis would refuse FORMAT from a RESP2 stream */
+        if (e->effect_operand.ptr != NULL) {
+            e->change.call.path.is_plain = false;
+            e->change.operands = &e->effect_operand;
+            e->change.operand_count = 1;
+        }
         edit_matches(e);
         free_docs(e->results, count);
     }
@@ -234,14 +239,21 @@ static bool read_pop_format(struct exec *x, struct edit *e) {
            json_reply_error(x, REPLY_ERR_JSON_FORMAT_LEGACY);
 }
 
-/* JSON.ARRPOP key [FORMAT STRINGS | EXPAND1 | EXPAND] [path [index]]. As in Redis, a bad index means the last. */
+/* JSON.ARRPOP key [FORMAT STRINGS | EXPAND1 | EXPAND] [path [index]]. As in Redis, a bad index means the last.
+ *
+ * FORMAT is not propagated, because Redis would refuse it from a RESP2 stream. In Basalt's own AOF that word is
+ * therefore a path; files of version 0.1.0 can have it. */
 void cmd_json_arrpop(struct exec *x) {
     struct edit e = array_edit("json.arrpop", apply_pop);
     e.as = JSON_AS_TEXT;
     e.index = -1;
-    bool is_ok = x->argc < 4 || !bytes_is_word(x->argv[2], "format") || read_pop_format(x, &e);
+    char index[NUM_INT_TEXT_MAX];
+    bool has_format = x->argc >= 4 && bytes_is_word(x->argv[2], "format") && !x->is_own_effect;
+    bool is_ok = !has_format || read_pop_format(x, &e);
     if (e.path_at + 1 < x->argc)
         (void)num_parse_int(x->argv[e.path_at + 1], &e.index);
+    if (has_format)
+        e.effect_operand = bytes_of(index, num_from_int(index, e.index));
     run(x, &e, is_ok);
 }
 

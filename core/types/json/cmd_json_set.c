@@ -232,7 +232,7 @@ static void apply_triple(struct exec *x, struct triple *t) {
         effect_put(&call->kv, COUNT_OF(argv), argv);
     for (size_t i = 0; i < kept; i++) {
         json_change_place(change, i, &place);
-        json_change_effect(change, COUNT_OF(argv), argv, 2, &place);
+        json_change_effect(change, argv[0], &place, change->operands, 1);
     }
     *effect_dirty_counter(&call->kv) = dirty + (change->path_at == 2);
     if (call->path.is_root || kept != 0)

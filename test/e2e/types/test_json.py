@@ -235,7 +235,7 @@ def test_paths_that_redis_may_misread_are_propagated_as_places(new_server):
         "JSON.DEL k $.a[?!(@>3)]": ['JSON.DEL k $["a"][1]', 'JSON.DEL k $["a"][0]'],
         "JSON.TOGGLE k $..[-1]": ['JSON.TOGGLE k $["q\\""][0]'],
         "JSON.SET k $.é 1 NX": ['JSON.SET k $["é"] 1 NX'],
-        "JSON.ARRPOP k FORMAT EXPAND $.a 0": ["JSON.ARRPOP k $.a 0"],
+        "JSON.ARRPOP k FORMAT EXPAND $.a 0": ['JSON.ARRPOP k $["a"] 0'],
         "JSON.MSET j . 1 k $.b 2 k $.no.c 3": ["JSON.MSET j $ 1", 'JSON.MSET k $["b"] 2'],
         "JSON.SET k $.no.c 3": [],
         "JSON.SET k $.a [1,2]": None,
