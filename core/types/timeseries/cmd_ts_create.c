@@ -158,7 +158,7 @@ void cmd_ts_alter(struct exec *x) {
     if (!parse_settings(x, 2, &s) || (series = cmd_ts_series(&kv)) == NULL)
         return;
     s.options.is_uncompressed = series->options.is_uncompressed;
-    series->options = s.options;
+    ts_series_set_options(series, &s.options);
     if (s.labels != NULL)
         ts_series_set_labels(series, ts_labels_new(s.labels, s.label_count));
     key_swap(&kv, kv.entry);

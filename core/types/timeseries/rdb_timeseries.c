@@ -11,8 +11,8 @@
  *   compressed    U size, U count, U bits, U first value, U first time, U last time, U last delta, U last value,
  *                 U leading zeros, U trailing zeros, S of that size: the codes (ts_chunk.h)
  *
- * Loading trusts no summary: it decodes every sample and encodes it again. A value that is loaded under another key
- * than its own loses its links. */
+ * Loading trusts no summary: it decodes every sample and encodes it again. A chunk that is larger than a series allows
+ * is cut into pieces. A value that is loaded under another key than its own loses its links. */
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/timeseries/ts_rule.h"
@@ -22,8 +22,10 @@
 enum { VERSION_OLDEST = 7, VERSION_IGNORE = 8, VERSION_NAN = 9 };
 enum { ENCODING_UNCOMPRESSED = 1, ENCODING_COMPRESSED = 2 };
 
-/* No chunk that is loaded or written exceeds the first. Longer ones are split at the second. */
-enum { LOADED_SIZE_MAX = 4 * TS_CHUNK_SIZE_MAX, SPLIT_BITS = 2 * 8 * TS_CHUNK_SIZE_MAX };
+enum {
+    STORED_SIZE_MAX = UINT32_MAX / 16, /* only so that the bits of a chunk can be counted in 32 bits */
+    PIECE_SIZE_MAX = TS_CHUNK_GROWN_MAX - TS_CODE_WORDS * 8, /* leaves room for one more sample */
+};
 
 /* The fields of a rule's state. D: v value, o other, n count, p the point's value. U: c count, m is_mean, e no samples,
  * t the point's time, s since, f not has_before; and, ignored on loading, [ and ] the bucket's edges, l the last time,
@@ -270,7 +272,7 @@ static void load_labels(const struct loader *l) {
 static void end_chunk(struct loader *l) {
     if (l->chunk == NULL)
         return;
-    l->chunk->size = l->size;
+    l->chunk->size = l->size < TS_CHUNK_GROWN_MAX ? l->size + -l->size % 8 : TS_CHUNK_GROWN_MAX;
     ts_series_push_chunk(l->series, l->chunk);
     l->chunk = NULL;
 }
@@ -281,7 +283,7 @@ static void add_sample(struct loader *l, struct ts_sample sample) {
         return;
     l->last_time = sample.time;
     l->chunk = ts_chunk_append(l->chunk, sample);
-    if (l->chunk->last.bits > SPLIT_BITS)
+    if (ts_series_filled_size(l->series, l->chunk) > PIECE_SIZE_MAX)
         end_chunk(l);
 }
 
@@ -294,7 +296,7 @@ static void load_plain_chunk(struct loader *l) {
     struct rdb_string data;
     (void)get_any(l);
     uint64_t count = get_any(l);
-    l->size = (uint32_t)rdb_module_get_uint(l->r, LOADED_SIZE_MAX);
+    l->size = (uint32_t)rdb_module_get_uint(l->r, STORED_SIZE_MAX);
     get_data(l, &data);
     require(l, count <= l->size / sizeof(struct ts_sample));
     for (size_t i = 0; i < count && !rdb_reader_has_failed(l->r); i++) {
@@ -308,7 +310,7 @@ static void load_plain_chunk(struct loader *l) {
 static void load_coded_chunk(struct loader *l) {
     enum { SUMMARY_FIELDS = 5 };
     struct rdb_string data;
-    l->size = (uint32_t)rdb_module_get_uint(l->r, LOADED_SIZE_MAX);
+    l->size = (uint32_t)rdb_module_get_uint(l->r, STORED_SIZE_MAX);
     uint64_t count = get_any(l), bits = rdb_module_get_uint(l->r, 8 * (uint64_t)l->size);
     struct ts_coder coder = ts_chunk_first_coder((struct ts_sample){0});
     coder.value = get_any(l);
@@ -368,7 +370,6 @@ static struct entry *timeseries_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_
             load_plain_chunk(&l);
         else
             load_coded_chunk(&l);
-        l.size += -l.size % 8;
         end_chunk(&l);
     }
     return entry_set_expire(e, how->expire_ms);

@@ -101,6 +101,7 @@ static void ops_check(const void *object, uint8_t encoding) {
          mem_usable(series) + label_bytes + count_bytes(&series->chunks) + count_bytes(&series->links));
     for (size_t i = 0; i < series->chunks.count; i++) {
         ts_chunk_check(ts_series_chunk(series, i));
+        must(ts_series_chunk(series, i)->size <= TS_CHUNK_GROWN_MAX);
         must(i == 0 || ts_series_chunk(series, i - 1)->last.time < ts_series_chunk(series, i)->first.time);
     }
 }

@@ -3,9 +3,14 @@
  *
  *   I1  No chunk is empty, and each is newer than the one before.
  *   I2  `bytes` is the sum of all blocks. They enter through gain and leave through lose.
- *   I3  The layout of the chunks follows from the changes alone, because it decides when hidden samples are dropped.
- *       So has_before_last, which is not saved, only spares work. */
+ *   I3  The layout of the chunks follows from the changes alone, so that TS.INFO and DUMP agree on a replica.
+ *       So has_before_last, which is not saved, only spares work.
+ *   I4  The layout decides which hidden samples are still stored, so these must never show. They are removed before
+ *       a change that can lower ts_series_kept_from: a new retention, or the deletion of the newest sample.
+ *   I5  No chunk has a size above TS_CHUNK_GROWN_MAX. */
 #include "core/types/timeseries/ts_series.h"
+
+#include <math.h>
 
 #define SAMPLE_BYTES ((uint32_t)sizeof(struct ts_sample))
 
@@ -95,7 +100,7 @@ size_t ts_series_find_chunk(const struct ts_series *series, int64_t time) {
 
 bool ts_series_find(const struct ts_series *series, int64_t time, double *value_out) {
     struct ts_sample sample = ts_series_last(series);
-    if (time < sample.time) {
+    if (time < sample.time && time >= ts_series_kept_from(series)) {
         struct ts_chunk_reader reader = {.chunk =
                                              ts_series_chunk(series, ts_series_find_chunk(series, time))};
         while (ts_chunk_read(&reader, &sample) && sample.time < time)
@@ -107,8 +112,7 @@ bool ts_series_find(const struct ts_series *series, int64_t time, double *value_
 
 /* ---- writing whole chunks ---- */
 
-/* The size that the chunk's samples need. */
-static uint32_t filled_size(const struct ts_series *series, const struct ts_chunk *chunk) {
+uint32_t ts_series_filled_size(const struct ts_series *series, const struct ts_chunk *chunk) {
     return series->options.is_uncompressed ? chunk->count * SAMPLE_BYTES
                                            : (uint32_t)ts_chunk_word_bytes(chunk->last.bits);
 }
@@ -117,11 +121,12 @@ static uint32_t filled_size(const struct ts_series *series, const struct ts_chun
 static void replace_chunks(struct ts_series *series, size_t at, size_t count, struct ts_chunk *chunk,
                            uint32_t size) {
     if (chunk != NULL) {
-        uint32_t filled = filled_size(series, chunk);
+        uint32_t filled = ts_series_filled_size(series, chunk);
         size_t bytes = sizeof *chunk + ts_chunk_word_bytes(chunk->last.bits);
         struct ts_chunk *loose = chunk;
         chunk = memcpy(mem_alloc(bytes), loose, bytes);
         chunk->size = filled > size ? filled : size;
+        must(chunk->size <= TS_CHUNK_GROWN_MAX); /* I5 */
         mem_free(loose);
     }
     splice(series, &series->chunks, at, count, chunk);
@@ -132,15 +137,23 @@ void ts_series_push_chunk(struct ts_series *series, struct ts_chunk *chunk) {
     replace_chunks(series, series->chunks.count, 0, chunk, chunk->size);
 }
 
-static void split(struct ts_series *series, size_t at) {
-    struct ts_chunk_reader reader = {.chunk = ts_series_chunk(series, at)};
-    struct ts_chunk *halves[2] = {NULL, NULL};
+/* Takes an overfull chunk, and puts its samples in place of the old one at `at`, usually in two halves. It is cut by
+ * bytes and may give more pieces, because one late sample can multiply the length of all later codes (I5). */
+static void replace_by_pieces(struct ts_series *series, size_t at, struct ts_chunk *whole) {
+    uint32_t half = ts_series_filled_size(series, whole) / 2;
+    uint32_t piece_bytes = half < TS_CHUNK_SIZE_MAX ? half : TS_CHUNK_SIZE_MAX;
+    struct ts_chunk_reader reader = {.chunk = whole};
+    struct ts_chunk *piece = NULL;
+    size_t pieces = 0;
     for (struct ts_sample sample; ts_chunk_read(&reader, &sample);) {
-        bool is_second = reader.done > reader.chunk->count / 2;
-        halves[is_second] = ts_chunk_append(halves[is_second], sample);
+        piece = ts_chunk_append(piece, sample);
+        if (ts_series_filled_size(series, piece) > piece_bytes || reader.done == whole->count) {
+            replace_chunks(series, at + pieces, pieces == 0, piece, series->options.chunk_size);
+            piece = NULL;
+            pieces++;
+        }
     }
-    replace_chunks(series, at, 1, halves[0], series->options.chunk_size);
-    replace_chunks(series, at + 1, 0, halves[1], series->options.chunk_size);
+    mem_free(whole);
 }
 
 /* Writes a chunk again without the samples from `from` to `to`, and with `added` in their place unless that is NULL.
@@ -166,14 +179,16 @@ static uint32_t rewrite(struct ts_series *series, size_t at, int64_t from, int64
         return 0;
     }
     uint32_t limit = series->options.chunk_size + series->options.chunk_size / 5;
-    uint32_t filled = chunk != NULL ? filled_size(series, chunk) : 0;
-    replace_chunks(series, at, 1, chunk, size);
+    uint32_t filled = chunk != NULL ? ts_series_filled_size(series, chunk) : 0;
     if (filled > size && filled > limit)
-        split(series, at);
+        replace_by_pieces(series, at, chunk);
+    else
+        replace_chunks(series, at, 1, chunk, size);
     return removed;
 }
 
-uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to) {
+/* Removes stored samples, hidden or not, and returns their number. */
+static uint64_t remove_range(struct ts_series *series, int64_t from, int64_t to) {
     if (from > to)
         return 0;
     uint64_t removed = 0;
@@ -190,6 +205,23 @@ uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to) {
         ts_series_chunk(series, at)->first.time <= to)
         removed += rewrite(series, at, from, to, NULL);
     return removed;
+}
+
+static void remove_hidden(struct ts_series *series) {
+    (void)remove_range(series, 0, ts_series_kept_from(series) - 1);
+}
+
+uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to) {
+    int64_t kept_from = ts_series_kept_from(series), last = ts_series_last(series).time;
+    if (from <= last && last <= to)
+        remove_hidden(series); /* I4 */
+    return remove_range(series, from > kept_from ? from : kept_from, to);
+}
+
+void ts_series_set_options(struct ts_series *series, const struct ts_options *options) {
+    if (options->retention_ms != series->options.retention_ms)
+        remove_hidden(series); /* I4 */
+    series->options = *options;
 }
 
 /* ---- writing the newest sample ---- */
@@ -226,6 +258,8 @@ static bool put_last(struct ts_series *series, struct ts_sample sample, bool is_
 
 void ts_series_put(struct ts_series *series, struct ts_sample sample) {
     int64_t last = ts_series_last(series).time;
+    if (UNLIKELY(isnan(sample.value)))
+        sample.value = NAN; /* an effect is text, which keeps neither the sign nor the payload of a NaN */
     if (LIKELY(sample.time > last)) {
         if (last < 0 || !put_last(series, sample, false))
             begin_chunk(series, sample);

@@ -1,7 +1,8 @@
 /* ts_series.h: a time series: samples in order of time, options, labels and the ends of compaction rules.
  *
- * Samples older than the retention stay stored, but hidden, until a new chunk begins. Every function that changes a
- * series reports its blocks for copy-on-write (core/ds/cow.h). Thread: the owner's. */
+ * A sample that is older than the retention is hidden for good: no function finds, counts or brings it back. Its
+ * memory is freed later, usually when a new chunk begins. Every function that changes a series reports its blocks for
+ * copy-on-write (core/ds/cow.h). Thread: the owner's. */
 #pragma once
 
 #include "core/config/config.h"
@@ -13,6 +14,8 @@
 enum {
     TS_CHUNK_SIZE_MIN = 48,
     TS_CHUNK_SIZE_MAX = 1 << 20,
+    TS_CHUNK_GROWN_MAX =
+        2 * TS_CHUNK_SIZE_MAX, /* the size of any chunk, also after late samples and loading */
     TS_RULES_MAX = 1024,
     TS_DUPLICATES_DEFAULT = -1, /* follows ts-duplicate-policy; only Redis's files have it */
 };
@@ -65,6 +68,9 @@ struct ts_series {
 /* Gives an entry with an empty series, which takes `labels`. */
 struct entry *ts_series_new(struct bytes key, const struct ts_options *options, struct ts_labels *labels);
 
+/* Copies the options. A longer retention does not bring back the samples that the old one has hidden. */
+void ts_series_set_options(struct ts_series *series, const struct ts_options *options);
+
 /* Takes `labels`. */
 void ts_series_set_labels(struct ts_series *series, struct ts_labels *labels);
 
@@ -116,14 +122,19 @@ int64_t ts_series_kept_from(const struct ts_series *series);
 /* The first chunk that ends at or after `time`, or their number. */
 size_t ts_series_find_chunk(const struct ts_series *series, int64_t time);
 
-/* Finds the value at a time, even a hidden one. */
+/* Finds the value at a time. */
 bool ts_series_find(const struct ts_series *series, int64_t time, double *value_out);
 
-/* Adds a sample, or replaces the one with its time. O(1) for the newest; otherwise its chunk is encoded again. */
+/* Adds a sample, or replaces the one with its time. Every NaN is stored as the one that the text "nan" stands for.
+ * O(1) for the newest sample; otherwise its chunk is encoded again. */
 void ts_series_put(struct ts_series *series, struct ts_sample sample);
 
 /* Deletes the samples from `from` to `to`, inclusive, and returns their number. */
 uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to);
 
-/* Takes a chunk whose samples are newer than all others, and raises its size to what it holds. */
+/* The size in bytes that the samples of a chunk need in this series. */
+uint32_t ts_series_filled_size(const struct ts_series *series, const struct ts_chunk *chunk);
+
+/* Takes a chunk whose samples are newer than all others, and raises its size to what it holds. Neither may exceed
+ * TS_CHUNK_GROWN_MAX. */
 void ts_series_push_chunk(struct ts_series *series, struct ts_chunk *chunk);

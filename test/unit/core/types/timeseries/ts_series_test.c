@@ -61,6 +61,8 @@ static void run_model(uint64_t seed) {
             m.values[at] = rng_next(&rng) >> rng_below(&rng, 64) << rng_below(&rng, 64);
             m.is_present[at] = true;
             ts_series_put(series, (struct ts_sample){m.times[at], double_of(m.values[at])});
+            if (isnan(double_of(m.values[at])))
+                m.values[at] = ts_chunk_first_coder((struct ts_sample){.value = NAN}).value;
         }
         entry_check(e);
         expect_range(&m, series, at / 2, to, step % 2);
@@ -80,6 +82,27 @@ Test(ts_series, the_retention_bounds_the_memory) {
     for (int64_t time = 0; time < 100000; time++)
         ts_series_put(entry_object(e), (struct ts_sample){time, (double)(time % 7)});
     cr_expect_lt(entry_bytes(e), 2000);
+    entry_free(e);
+}
+
+/* One late sample widens the code of all later ones from 4 to 14 bits, and they are all in the second half. */
+Test(ts_series, a_late_sample_cannot_grow_a_chunk_beyond_its_limit) {
+    enum { HALF = 1100000 };
+    struct entry *e =
+        ts_series_new(BYTES_LIT("k"), &(struct ts_options){.chunk_size = TS_CHUNK_SIZE_MAX}, NULL);
+    struct ts_series *series = entry_object(e);
+    int64_t time = 0;
+    for (int64_t count = HALF; count <= 2 * HALF; count += HALF) {
+        int64_t begin = time;
+        for (; time < begin + 2 * count; time++)
+            ts_series_put(series, (struct ts_sample){time, time > begin + count && time % 2 ? 1.5 : 1});
+        ts_series_put(series, (struct ts_sample){begin + count + 1, 1.50048828125});
+        for (size_t i = 0; i < series->chunks.count; i++)
+            cr_assert_leq(ts_series_chunk(series, i)->size, TS_CHUNK_SIZE_MAX + TS_CHUNK_SIZE_MAX / 5);
+        time = begin + count;
+        cr_assert_eq(ts_series_delete(series, time, INT64_MAX), (uint64_t)count);
+    }
+    entry_check(e);
     entry_free(e);
 }
 
