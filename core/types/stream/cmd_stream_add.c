@@ -515,6 +515,7 @@ void cmd_xsetid(struct exec *x) {
     if (!key_check_type(&kv, VALUE_STREAM) || !check_setid(x, cmd_stream(&kv), &args))
         return;
     struct stream *s = cmd_stream(&kv);
+    stream_drop_tombstones_after(s, args.id);
     s->last_id = args.id;
     if (args.added != -1)
         s->entries_added = (uint64_t)args.added;

@@ -25,6 +25,7 @@
 #include "core/rdb/rdb_types.h"
 #include "core/types/stream/stream_group.h"
 #include "core/types/stream/stream_idmp.h"
+#include "core/types/stream/stream_node.h"
 
 #include <endian.h>
 
@@ -311,21 +312,35 @@ static int64_t read_number(struct rdb_reader *r) {
     return rdb_reader_has_failed(r) ? 0 : (int64_t)n;
 }
 
-/* Reads and appends a node; its IDs must follow `last`. */
+/* For entries_added and entries_read, which Basalt 0.1.0 could increment beyond their limit. */
+static uint64_t saturate(uint64_t counter) {
+    return counter < STREAM_COUNTER_MAX ? counter : STREAM_COUNTER_MAX;
+}
+
+/* Reads and appends a node. Its IDs must follow *last, the last live ID so far, which it updates.
+ *
+ * Tombstones may be out of order: XSETID can lower the last ID below them, and Basalt 0.1.0 then left them in place. */
 static void load_node(struct rdb_reader *r, struct stream *s, struct stream_id *last) {
     struct rdb_string id;
     struct rdb_string lp;
-    uint64_t live;
+    struct stream_node_summary node;
     rdb_reader_string(r, &id);
     rdb_reader_string(r, &lp);
     struct stream_id first =
         id.bytes.len == ID_BYTES ? id_from_raw((const unsigned char *)id.bytes.ptr) : STREAM_ID_MIN;
+    const unsigned char *stored = (const unsigned char *)lp.bytes.ptr;
     bool is_behind = s->log.count == 0 || stream_id_compare(first, *last) > 0;
     if (rdb_reader_has_failed(r) || id.bytes.len != ID_BYTES || !is_behind ||
-        !stream_node_is_valid((const unsigned char *)lp.bytes.ptr, lp.bytes.len, first, &live, last))
+        !stream_node_is_valid(stored, lp.bytes.len, first, &node)) {
         rdb_reader_fail(r);
-    else
-        stream_put_node(s, first, listpack_dup((const unsigned char *)lp.bytes.ptr), live);
+    } else {
+        struct stream_id before = first;
+        (void)stream_id_decrement(&before);
+        stream_drop_tombstones_after(s, before);
+        stream_put_node(s, first, node.is_ordered ? listpack_dup(stored) : stream_node_compact(stored),
+                        node.live);
+        *last = node.last_live;
+    }
     rdb_string_deinit(&id);
     rdb_string_deinit(&lp);
 }
@@ -337,13 +352,15 @@ static void load_counts(struct rdb_reader *r, struct stream *s, enum rdb_type ty
     if (type != RDB_STREAM_LISTPACKS) {
         (void)read_id(r); /* the first ID is recomputed */
         s->max_deleted_id = read_id(r);
-        s->entries_added = (uint64_t)read_number(r);
+        s->entries_added = saturate(rdb_reader_length(r));
     }
     if (length != s->length || s->entries_added < s->length || stream_id_compare(s->last_id, last) < 0 ||
-        stream_id_compare(s->max_deleted_id, s->last_id) > 0)
+        stream_id_compare(s->max_deleted_id, s->last_id) > 0) {
         rdb_reader_fail(r);
-    else
-        stream_update_first_id(s);
+        return;
+    }
+    stream_drop_tombstones_after(s, s->last_id);
+    stream_update_first_id(s);
 }
 
 struct pending {
@@ -425,11 +442,7 @@ static struct pending_list load_pending(struct rdb_reader *r) {
 /* -1 for unknown is written as the largest length. */
 static int64_t read_entries_read(struct rdb_reader *r) {
     uint64_t n = rdb_reader_length(r);
-    if (n == UINT64_MAX)
-        return STREAM_ENTRIES_READ_UNKNOWN;
-    if (n > INT64_MAX)
-        rdb_reader_fail(r);
-    return rdb_reader_has_failed(r) ? 0 : (int64_t)n;
+    return n == UINT64_MAX ? STREAM_ENTRIES_READ_UNKNOWN : (int64_t)saturate(n);
 }
 
 static void load_group(struct rdb_reader *r, struct stream *s, enum rdb_type type) {

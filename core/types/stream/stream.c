@@ -4,7 +4,7 @@
  * touches only the last node, and trimming frees whole nodes.
  *
  *   I1  s->length is the number of live entries. Every node has at least one.
- *   I2  IDs are strictly ascending and at most last_id.
+ *   I2  IDs are strictly ascending and at most last_id. That includes the IDs of tombstones.
  *   I3  first_id is the first live ID, or 0-0.
  *   I4  s->bytes is the allocated size of the stream with its nodes, indexes, groups and producers.
  *
@@ -126,7 +126,7 @@ enum stream_append stream_append(struct stream *s, struct stream_id id, const st
     size_t before = node_edit(s, node);
     node_put(s, node, stream_node_append(node->lp, node->first, id, pairs, pair_count), before);
     s->length++; /* I1 */
-    s->entries_added++;
+    s->entries_added += s->entries_added < STREAM_COUNTER_MAX;
     s->last_id = id;
     if (s->length == 1)
         s->first_id = id; /* I3 */
@@ -259,6 +259,16 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
     if (deleted != 0)
         stream_update_first_id(s); /* I3 */
     return deleted;
+}
+
+void stream_drop_tombstones_after(struct stream *s, struct stream_id id) {
+    struct stream_node *node = ordset_last(&s->log);
+    if (node == NULL || stream_id_compare(node_last_id(node), id) <= 0)
+        return;
+    size_t before = node_edit(s, node);
+    unsigned char *old = node->lp;
+    node_put(s, node, stream_node_compact(old), before);
+    listpack_free(old);
 }
 
 /* ---- reading ---- */

@@ -38,6 +38,9 @@ struct stream {
     struct cow *cow; /* a reader gets everything except `idmp` and the indexes by time */
 };
 
+/* entries_added and the entries_read of a group stop here, because commands and RDB files take no larger number. */
+#define STREAM_COUNTER_MAX INT64_MAX
+
 /* Creates an empty stream. */
 struct stream *stream_new(void);
 
@@ -91,6 +94,10 @@ struct stream_trim {
 /* Deletes entries from the front; returns how many. */
 uint64_t stream_trim(struct stream *s, const struct stream_trim *how);
 
+/* Removes what is left of deleted entries after `id`, so that last_id can be lowered to it and their IDs used again.
+ * No live entry may follow `id`. */
+void stream_drop_tombstones_after(struct stream *s, struct stream_id id);
+
 /* ---- reading ---- */
 
 bool stream_has(const struct stream *s, struct stream_id id);
@@ -106,10 +113,17 @@ int64_t stream_count_until(const struct stream *s, struct stream_id id);
 
 /* ---- loading ---- */
 
-/* Validates `size` untrusted bytes as a node that starts at `first` and has ascending IDs. Outputs the number of live
- * entries (at least one) and the last ID, deleted or not. */
-bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first, uint64_t *live_out,
-                          struct stream_id *last_out);
+/* What stream_node_is_valid finds. */
+struct stream_node_summary {
+    uint64_t live; /* entries; at least one */
+    struct stream_id last_live;
+    struct stream_id last; /* deleted or not */
+    bool is_ordered; /* the IDs of the tombstones are ascending too; else it needs stream_node_compact */
+};
+
+/* Validates `size` untrusted bytes as a node that starts at `first` and whose live entries have ascending IDs. */
+bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first,
+                          struct stream_node_summary *summary_out);
 
 /* Takes ownership of a valid node with `live` live entries and appends it. Afterwards the caller sets the stream's
  * metadata and calls stream_update_first_id. */

@@ -128,7 +128,7 @@ bool stream_group_deliver(const struct stream *s, struct stream_group *g, struct
     bool may_have_skipped =
         stream_id_compare(g->last_id, s->first_id) < 0 || stream_has_tombstones_from(s, g->last_id);
     if (g->entries_read != STREAM_ENTRIES_READ_UNKNOWN && !may_have_skipped)
-        g->entries_read++;
+        g->entries_read += g->entries_read < STREAM_COUNTER_MAX;
     else if (s->entries_added != 0)
         g->entries_read = stream_count_until(s, id);
     g->last_id = id;

@@ -153,6 +153,33 @@ unsigned char *stream_node_set_counts(unsigned char *lp, size_t live, size_t del
     return listpack_replace_int(lp, &at, (int64_t)deleted);
 }
 
+/* Appends the elements from `at` up to `end`, which may be NULL. */
+static unsigned char *copy_elements(unsigned char *to, const unsigned char *lp, const unsigned char *at,
+                                    const unsigned char *end) {
+    char scratch[NUM_INT_TEXT_MAX];
+    for (; at != end; at = listpack_next(lp, at))
+        to = listpack_append(to, listpack_get(at, scratch));
+    return to;
+}
+
+unsigned char *stream_node_compact(const unsigned char *lp) {
+    struct stream_node_head head;
+    struct stream_node_entry entry;
+    size_t deleted = 0;
+    stream_node_head(lp, &head);
+    const unsigned char *first = stream_node_first(lp, &head);
+    unsigned char *copy = copy_elements(listpack_new(listpack_bytes(lp)), lp, listpack_first(lp), first);
+    for (const unsigned char *at = first, *next; at != NULL; at = next) {
+        stream_node_entry(lp, &head, STREAM_ID_MIN, at, &entry);
+        next = stream_node_next(lp, &entry);
+        if (entry.is_deleted && at != first)
+            continue;
+        copy = copy_elements(copy, lp, at, next);
+        deleted += entry.is_deleted;
+    }
+    return stream_node_set_counts(copy, head.live, deleted);
+}
+
 /* ---- validation and debugging ---- */
 
 /* A cursor over an untrusted node. The take_* functions fail at the end or on an unexpected element. */
@@ -204,34 +231,33 @@ static bool take_entry(struct validator *s, size_t field_count, struct stream_id
            count == ENTRY_FIXED + pairs + (shared ? 0 : pairs + 1); /* I3 */
 }
 
-bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first, uint64_t *live_out,
-                          struct stream_id *last_out) {
+bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first,
+                          struct stream_node_summary *summary) {
     size_t live;
     size_t deleted;
     size_t field_count;
     int64_t zero;
-    *live_out = 0;
-    *last_out = first;
+    *summary = (struct stream_node_summary){.last_live = first, .last = first, .is_ordered = true};
     if (!listpack_is_valid(lp, size))
         return false;
     struct validator s = {lp, listpack_first(lp), listpack_count(lp)};
     if (!take_count(&s, &live) || !take_count(&s, &deleted) || !take_count(&s, &field_count) ||
         !take_any(&s, field_count) || !take_int(&s, &zero) || zero != 0 || live == 0)
         return false;
-    struct stream_id before = first;
     size_t seen_deleted = 0;
     for (size_t i = 0; i < live + deleted; i++) {
         struct stream_id id;
         bool is_deleted;
         if (!take_entry(&s, field_count, first, &id, &is_deleted))
             return false;
-        int order = stream_id_compare(id, before);
+        int order = stream_id_compare(id, summary->last_live);
         if (i == 0 ? order != 0 : order <= 0) /* I2 */
             return false;
-        before = id;
+        summary->is_ordered &= i == 0 || stream_id_compare(id, summary->last) > 0;
+        summary->last = id;
+        summary->last_live = is_deleted ? summary->last_live : id;
         seen_deleted += is_deleted ? 1 : 0;
     }
-    *live_out = live;
-    *last_out = before;
+    summary->live = live;
     return s.at == NULL && seen_deleted == deleted; /* I1 */
 }

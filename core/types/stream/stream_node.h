@@ -54,4 +54,7 @@ unsigned char *stream_node_mark_deleted(unsigned char *lp, unsigned char **flags
 /* Writes the counters of the master entry. */
 unsigned char *stream_node_set_counts(unsigned char *lp, size_t live, size_t deleted) ATTR_MUST_USE;
 
+/* Gives a copy without tombstones. Only the first entry stays in any case, because its ID is the node's. */
+unsigned char *stream_node_compact(const unsigned char *lp) ATTR_MUST_USE;
+
 /* stream_node.c also defines stream_node_is_valid (stream.h). */

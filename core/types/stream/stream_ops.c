@@ -122,14 +122,14 @@ void stream_check(const struct stream *s) {
     bool is_first = true;
     for (struct stream_node *node = ordset_seek_first(&s->log, &pos); node != NULL;
          node = ordset_next(&pos)) {
-        uint64_t live;
-        struct stream_id last;
-        must(stream_node_is_valid(node->lp, listpack_bytes(node->lp), node->first, &live, &last));
-        must(live > 0);                                               /* I1 */
+        struct stream_node_summary found;
+        must(stream_node_is_valid(node->lp, listpack_bytes(node->lp), node->first, &found));
+        must(found.live > 0);                                         /* I1 */
+        must(found.is_ordered);                                       /* I2 */
         must(is_first || stream_id_compare(before, node->first) < 0); /* I2 */
         bytes += mem_usable(node->lp);
-        length += live;
-        before = last;
+        length += found.live;
+        before = found.last;
         is_first = false;
     }
     must(stream_id_compare(before, s->last_id) <= 0); /* I2 */

@@ -237,9 +237,8 @@ Test(stream, append_fails_when_out_of_memory) {
 /* ---- untrusted nodes ---- */
 
 static bool is_valid(const unsigned char *lp) {
-    uint64_t live;
-    struct stream_id last;
-    return stream_node_is_valid(lp, listpack_bytes(lp), (struct stream_id){1, 0}, &live, &last);
+    struct stream_node_summary found;
+    return stream_node_is_valid(lp, listpack_bytes(lp), (struct stream_id){1, 0}, &found);
 }
 
 Test(stream, validates_untrusted_nodes) {
