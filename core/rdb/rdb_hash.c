@@ -21,8 +21,6 @@
 
 enum { PAIR_BYTES_MIN = 2 };
 
-#define EXPIRE_MS_MAX INT64_C(0xffffffffffff) /* the latest time that a field can have in Redis */
-
 /* ---- saving ---- */
 
 /* The earliest field expiry; 0 if no field has one. */
@@ -123,8 +121,8 @@ static int64_t read_time(struct rdb_reader *r, int64_t earliest_ms) {
     uint64_t left = rdb_reader_length(r);
     if (left == 0)
         return HASH_NO_EXPIRE;
-    if (earliest_ms < 0 || earliest_ms > EXPIRE_MS_MAX || left - 1 > (uint64_t)EXPIRE_MS_MAX ||
-        (int64_t)left - 1 > EXPIRE_MS_MAX - earliest_ms) {
+    if (earliest_ms < 0 || earliest_ms > HASH_EXPIRE_MS_MAX || left - 1 > (uint64_t)HASH_EXPIRE_MS_MAX ||
+        (int64_t)left - 1 > HASH_EXPIRE_MS_MAX - earliest_ms) {
         rdb_reader_fail(r);
         return HASH_NO_EXPIRE;
     }
@@ -135,7 +133,7 @@ static int64_t read_absolute_time(struct rdb_reader *r) {
     int64_t ms = rdb_reader_time(r);
     if (ms == -1)
         return HASH_NO_EXPIRE;
-    if (ms < 0 || ms > EXPIRE_MS_MAX)
+    if (ms < 0 || ms > HASH_EXPIRE_MS_MAX)
         rdb_reader_fail(r);
     return ms;
 }
@@ -190,7 +188,7 @@ static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
 /* Decodes a listpack element as an expiry. */
 static int64_t time_of(struct rdb_reader *r, const unsigned char *at) {
     int64_t ms;
-    if (!listpack_get_int(at, &ms) || ms < 0 || ms > EXPIRE_MS_MAX) {
+    if (!listpack_get_int(at, &ms) || ms < 0 || ms > HASH_EXPIRE_MS_MAX) {
         rdb_reader_fail(r);
         return HASH_NO_EXPIRE;
     }

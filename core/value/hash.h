@@ -20,8 +20,9 @@
 #include "core/base/rng.h"
 #include "core/value/entry.h"
 
-#define HASH_NO_EXPIRE   ENTRY_NO_EXPIRE
-#define HASH_KEEP_EXPIRE INT64_C(-2) /* hash_put: keep the current expiry */
+#define HASH_EXPIRE_MS_MAX INT64_C(0xffffffffffff) /* the latest time that a field can have, as in Redis */
+#define HASH_NO_EXPIRE     ENTRY_NO_EXPIRE
+#define HASH_KEEP_EXPIRE   INT64_C(-2) /* hash_put: keep the current expiry */
 
 enum hash_encoding {
     HASH_LISTPACK,

@@ -9,8 +9,9 @@
 enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
 enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
 
-/* Maximum expire time of a field. Redis stores 48 bits and reserves two of them. */
-#define HASH_EXPIRE_MAX_MS ((INT64_C(1) << 46) - 1)
+/* The latest time that a client may give a field: Redis reserves two of its 48 bits. RESTORE and RDB files may use all
+ * of them, and such a time is then repeated in effects. */
+#define CLIENT_EXPIRE_MS_MAX (HASH_EXPIRE_MS_MAX >> 2)
 
 /* ---- arguments ---- */
 
@@ -41,6 +42,7 @@ bool cmd_hash_fields(struct exec *x, int at, struct value_elements *fields_out) 
 bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) {
     bool is_seconds = bit == OPT_EX || bit == OPT_EXAT;
     int64_t base_ms = bit == OPT_EX || bit == OPT_PX ? exec_now_ms(x) : 0;
+    int64_t max_ms = exec_is_replay(x) ? HASH_EXPIRE_MS_MAX : CLIENT_EXPIRE_MS_MAX;
     int64_t time;
     *expire_ms_out = HASH_NO_EXPIRE;
     if (!cmd_arg_int(x, i, &time))
@@ -49,7 +51,7 @@ bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_
         resp_error(x->out, BYTES_LIT("ERR invalid expire time, must be >= 0"));
         return false;
     }
-    if ((is_seconds && !num_mul(time, 1000, &time)) || time > HASH_EXPIRE_MAX_MS - base_ms) {
+    if ((is_seconds && !num_mul(time, 1000, &time)) || time > max_ms - base_ms) {
         opts_reply_expire_error(x);
         return false;
     }

@@ -4,7 +4,6 @@
 NAME-writes.txt the data which that server held."""
 
 import ast
-import ctypes
 import shutil
 import struct
 import sys
@@ -18,6 +17,7 @@ if __name__ == "__main__":
 from support import peer_writes  # noqa: E402
 from support.sample_data import describe  # noqa: E402
 from support.resp import encode, split_line  # noqa: E402
+from support.segments import replace_effect, replace_in_segment  # noqa: E402
 from support.server import Server, free_port, tool  # noqa: E402
 
 RECORDED = Path(__file__).parents[1] / "fixtures"
@@ -132,19 +132,6 @@ def test_too_few_databases_stop_the_start(new_server):
     assert_refused(server, path, "SELECT 16", remedy="'databases'")
 
 
-def replace_in_segment(data, old, new):
-    """Replaces bytes of equal length in one frame and corrects its checksum (docs/internals/FORMATS.md)."""
-    xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
-    xxh3.argtypes, xxh3.restype = (ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64), ctypes.c_uint64
-    assert len(old) == len(new)
-    start = data.rindex(b"#", 0, data.index(old))
-    end = data.index(b"\r\n", start)
-    data = data.replace(old, new)
-    header = data[start:end - 16]
-    seed = xxh3(data[end + 2:], int(header.split()[2], 16), int(data.split()[2], 16))
-    return data[:end - 16] + b"%016x" % xxh3(header, len(header), seed) + data[end:]
-
-
 def test_an_unsupported_command_in_a_segment_stops_the_start(stopped):
     """As after a downgrade. Not even the torn tail is truncated."""
     original = commands("RPUSH list a b")
@@ -162,8 +149,7 @@ def test_acked_trimming_by_an_earlier_build_continues_in_later_nodes(new_server)
     server.client().pipeline(*["XADD s 0-* f v"] * 5, "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XACK s g 0-2 0-5",
                              placeholder)
     assert server.terminate() == 0
-    (path, data), = ((path, data) for path, data in aof_files(server).items() if commands(placeholder) in data)
-    path.write_bytes(replace_in_segment(data, commands(placeholder), commands("XTRIM s MAXLEN = 3 ACKED")))
+    replace_effect(server, placeholder, "XTRIM s MAXLEN = 3 ACKED")
     assert [entry[0] for entry in server.start().client().do("XRANGE s - +")] == [b"0-1", b"0-3", b"0-4"]
 
 
