@@ -124,7 +124,7 @@ static void measure(size_t count) {
     bool is_gone;
     do {
         uint64_t step = thread_cpu_ns();
-        is_gone = zset_index_free_step(r, 1000);
+        is_gone = zset_index_free_step(r, BUDGET_FIXED(1000 * BUDGET_BLOCK_WORK));
         uint64_t took = thread_cpu_ns() - step;
         longest = took > longest ? took : longest;
     } while (!is_gone);

@@ -13,7 +13,7 @@
  * a few, and the loop needs no clock of its own. A budget without a callback is a fixed amount of work.
  *
  * What stopping means is part of each function's contract: a step pauses and is called again with a new budget, and
- * work that cannot pause gives up. A step does some work before it asks, so it advances with any budget.
+ * work that cannot pause gives up. A step advances with any budget that has not ended, however small.
  *
  * A budget belongs to one thread at a time. An owner that needs more state embeds it, and uses CONTAINER_OF. */
 #pragma once
@@ -25,8 +25,9 @@
 #include <stdint.h>
 
 enum {
-    BUDGET_ALLOWANCE = 25000
-}; /* the usual allowance: about a thousand times the cost of reading a clock */
+    BUDGET_ALLOWANCE = 25000, /* the usual allowance: about a thousand times the cost of reading a clock */
+    BUDGET_BLOCK_WORK = 50,   /* of freeing or examining one allocation */
+};
 
 struct budget;
 
@@ -75,6 +76,17 @@ static inline bool budget_spend(struct budget *budget, int64_t work) {
 /* True if the budget has ended. Never calls the owner, so a caller can learn why a function has returned early. */
 static inline bool budget_has_ended(const struct budget *budget) {
     return budget->left <= 0 && budget->renew == NULL;
+}
+
+/* The work that may be spent before the owner is asked; 0 or less if there is none. */
+static inline int64_t budget_allowance(const struct budget *budget) {
+    return budget->left;
+}
+
+/* A fixed budget for a part of the work: at most `work_max`, and no more than `budget` allows without asking its
+ * owner. Afterwards, charge `budget` with what the part has spent. */
+static inline struct budget budget_part(const struct budget *budget, int64_t work_max) {
+    return budget_fixed(budget->left < work_max ? budget->left : work_max);
 }
 
 /* All work recorded so far, including any beyond the end. */

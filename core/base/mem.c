@@ -48,7 +48,7 @@ enum {
     MEM_COARSE_MIN = 256, /* between these sizes, mem_alloc uses only 8 classes per doubling */
     MEM_COARSE_MAX = 4096,
     MEM_COARSE_STEP_BITS = 3,
-    MEM_DEFRAG_BYTES_PER_EFFORT = 256,
+    MEM_DEFRAG_BYTES_PER_WORK = 256 / BUDGET_BLOCK_WORK,
     MEM_LAZY_ZERO_BYTES_MIN = 1 << 20,
 };
 
@@ -298,7 +298,7 @@ static bool mem_should_move(enum mem_defrag_mode mode, const void *block) {
 }
 
 void *mem_defrag(struct mem_defrag *defrag, void *block) {
-    defrag->effort_left--;
+    budget_charge(defrag->budget, BUDGET_BLOCK_WORK);
     if (!block)
         return NULL;
     size_t bytes = mem_usable(block);
@@ -312,7 +312,7 @@ void *mem_defrag(struct mem_defrag *defrag, void *block) {
     memcpy(moved, block, bytes);
     mem_free(block);
     defrag->hits++;
-    defrag->effort_left -= (int64_t)(bytes / MEM_DEFRAG_BYTES_PER_EFFORT);
+    budget_charge(defrag->budget, (int64_t)(bytes / MEM_DEFRAG_BYTES_PER_WORK));
     return moved;
 }
 

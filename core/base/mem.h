@@ -11,6 +11,7 @@
 #pragma once
 
 #include "core/base/attr.h"
+#include "core/base/budget.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -77,9 +78,9 @@ enum mem_defrag_mode {
 /* The budget and results of a defragmentation step. */
 struct mem_defrag {
     enum mem_defrag_mode mode;
-    int64_t effort_left; /* one unit per block examined and per 256 bytes copied; a step ends soon after 0 */
-    uint64_t hits;       /* blocks moved */
-    uint64_t misses;     /* blocks left in place */
+    struct budget *budget; /* BUDGET_BLOCK_WORK for each block examined, and for each 256 bytes copied */
+    uint64_t hits;         /* blocks moved */
+    uint64_t misses;       /* blocks left in place */
 };
 
 /* Moves `block` (may be NULL) to a new block of the current heap if the mode calls for it, and returns its address.

@@ -244,14 +244,15 @@ bool cow_finish(struct cow *cow) {
     return cow->is_abandoned;
 }
 
-bool cow_free_step(struct cow *cow, size_t effort_max) {
-    for (; cow->newest != NULL; effort_max--) {
-        if (effort_max == 0)
+bool cow_free_step(struct cow *cow, struct budget *budget) {
+    while (cow->newest != NULL) {
+        if (!budget_has_left(budget))
             return false;
         struct cow_record *record = cow->newest;
         cow->newest = record->older;
         mem_free(record->contents);
         mem_free(record);
+        budget_charge(budget, BUDGET_BLOCK_WORK);
     }
     release(cow);
     return true;

@@ -106,5 +106,5 @@ struct bytes cow_read_page(const struct cow *cow, struct bytes area, size_t offs
 /* Ends reading and refunds the account. Returns true if the structure was abandoned: the caller must free it. */
 bool cow_finish(struct cow *cow) ATTR_MUST_USE;
 
-/* Frees up to `effort_max` copies. Returns true when done; `cow` is invalid then. */
-bool cow_free_step(struct cow *cow, size_t effort_max);
+/* Frees copies until the budget ends. Returns true when done; `cow` is invalid then. */
+bool cow_free_step(struct cow *cow, struct budget *budget);

@@ -665,7 +665,7 @@ static bool node_defrag(const struct defrag_walk *w, struct ordset_node **ref, s
     uint64_t first = *path >> shift;
     uint64_t below = *path - (first << shift);
     for (uint64_t i = first; i < node->count && (level > 0 || w->visit); i++) {
-        bool is_done = i == first || w->defrag->effort_left > 0;
+        bool is_done = i == first || budget_has_left(w->defrag->budget);
         if (is_done && level == 0) {
             is_done = w->visit(w->ctx, leaf_item(w->set, node, i));
         } else if (is_done) {

@@ -100,7 +100,7 @@ bool ordset_remove(struct ordset *set, const void *wanted, void *item_out);
 /* Removes the greatest item, the cheapest one to remove; false when the set is empty. */
 bool ordset_pop_last(struct ordset *set, void *item_out);
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
  * `visit` (may be NULL) gets each item and may move the object that its key points to. If it returns false, the next
  * call resumes at that item. */
 bool ordset_defrag(struct ordset *set, uint64_t *cursor, struct mem_defrag *defrag,

@@ -255,14 +255,14 @@ static size_t free_long_items(const struct packed_table *t, struct packed_node *
     return freed;
 }
 
-bool packed_table_free_step(struct packed_table *t, size_t effort_max) {
+bool packed_table_free_step(struct packed_table *t, struct budget *budget) {
     if (cow_abandon(&t->cow))
         return true;
-    for (size_t effort = 0; t->node_count > 0; effort++) {
-        if (effort >= effort_max)
+    while (t->node_count > 0) {
+        if (!budget_has_left(budget))
             return false;
         struct packed_node *n = *node_ref(t, t->node_count - 1);
-        effort += free_long_items(t, n);
+        budget_charge(budget, (int64_t)(1 + free_long_items(t, n)) * BUDGET_BLOCK_WORK);
         mem_free(n);
         directory_pop(t);
     }
@@ -275,7 +275,7 @@ bool packed_table_free_step(struct packed_table *t, size_t effort_max) {
 
 void packed_table_free(struct packed_table *t) {
     if (t != NULL)
-        must(packed_table_free_step(t, SIZE_MAX));
+        must(packed_table_free_step(t, BUDGET_UNLIMITED));
 }
 
 /* Deep-copies the long items of a copied node. */
@@ -313,7 +313,7 @@ struct packed_table *packed_table_dup(const struct packed_table *t) {
 
 bool packed_table_defrag(struct packed_table *t, uint64_t *cursor, struct mem_defrag *defrag) {
     for (; *cursor < t->node_count; ++*cursor) {
-        if (defrag->effort_left <= 0)
+        if (!budget_has_left(defrag->budget))
             return false;
         if (*cursor % CHUNK == 0)
             t->chunks[*cursor / CHUNK] = mem_defrag(defrag, t->chunks[*cursor / CHUNK]);

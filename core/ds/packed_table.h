@@ -61,8 +61,8 @@ struct packed_table *packed_table_new(bool has_values, uint64_t seed);
 /* Frees the table; NULL is allowed. */
 void packed_table_free(struct packed_table *t);
 
-/* Frees about `effort_max` allocations. Returns true when done; until then no other operation is allowed. */
-bool packed_table_free_step(struct packed_table *t, size_t effort_max);
+/* Frees allocations until the budget ends. Returns true when done; until then no other operation is allowed. */
+bool packed_table_free_step(struct packed_table *t, struct budget *budget);
 
 /* Returns a deep copy, same seed. */
 struct packed_table *packed_table_dup(const struct packed_table *t);
@@ -124,7 +124,7 @@ bool packed_table_next(const struct packed_table *t, struct packed_at *at);
  * with 0; any cursor is safe. An item present throughout the scan is visited at least once. */
 uint64_t packed_table_scan(const struct packed_table *t, uint64_t cursor, struct packed_visitor visitor);
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
  * The caller may move the table itself. */
 bool packed_table_defrag(struct packed_table *t, uint64_t *cursor, struct mem_defrag *defrag);
 

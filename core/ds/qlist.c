@@ -127,7 +127,7 @@ bool qlist_defrag(struct qlist *q, uint64_t *cursor, struct mem_defrag *defrag) 
         return true;
     size_t offset;
     struct qlist_pos at = qlist__find(q, *cursor, &offset);
-    for (*cursor -= offset; at.span != NULL && defrag->effort_left > 0; at = qlist__next(at)) {
+    for (*cursor -= offset; at.span != NULL && budget_has_left(defrag->budget); at = qlist__next(at)) {
         if (at.slot == at.span->first) {
             at.span = mem_defrag(defrag, at.span);
             span_link(q, at.span, at.span->prev, at.span->next);
@@ -319,13 +319,14 @@ unsigned char *qlist_into_listpack(struct qlist *q) {
 
 /* ---- lifetime ---- */
 
-bool qlist_free_step(struct qlist *q, size_t effort_max) {
+bool qlist_free_step(struct qlist *q, struct budget *budget) {
     if (cow_abandon(&q->memory.cow))
         return true;
-    for (size_t freed = 0; q->head != NULL; freed++) {
-        if (freed >= effort_max)
+    while (q->head != NULL) {
+        if (!budget_has_left(budget))
             return false;
         qlist__drop_node(q, qlist__last(q));
+        budget_charge(budget, BUDGET_BLOCK_WORK);
     }
     mem_free(q);
     return true;
@@ -333,7 +334,7 @@ bool qlist_free_step(struct qlist *q, size_t effort_max) {
 
 void qlist_free(struct qlist *q) {
     if (q != NULL)
-        qlist_free_step(q, SIZE_MAX);
+        qlist_free_step(q, BUDGET_UNLIMITED);
 }
 
 struct qlist *qlist_dup(const struct qlist *q) {

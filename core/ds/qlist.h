@@ -18,8 +18,8 @@ struct qlist *qlist_new(const struct qlist_limits *limits);
 /* Frees the list; NULL is allowed. */
 void qlist_free(struct qlist *q);
 
-/* Frees about `effort_max` nodes. Returns true when done; until then no other operation is allowed. */
-bool qlist_free_step(struct qlist *q, size_t effort_max);
+/* Frees nodes until the budget ends. Returns true when done; until then no other operation is allowed. */
+bool qlist_free_step(struct qlist *q, struct budget *budget);
 
 /* Returns a deep copy, which the caller owns. */
 struct qlist *qlist_dup(const struct qlist *q);
@@ -119,7 +119,7 @@ struct qlist_raw_node qlist_reader_next(struct qlist_reader *reader, const struc
 
 /* ---- validation ---- */
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
  * The caller may move the list itself. */
 bool qlist_defrag(struct qlist *q, uint64_t *cursor, struct mem_defrag *defrag);
 

@@ -135,11 +135,11 @@ void rank_tree_rescore(struct rank_tree *t, struct zset_member *e, double score)
 void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
                             void (*drop)(void *ctx, struct zset_member *e), void *ctx);
 
-/* Frees about `elements_max` members and their nodes. Returns true when done; until then no other operation is
+/* Frees members and their nodes until the budget ends. Returns true when done; until then no other operation is
  * allowed. */
-bool rank_tree_free_step(struct rank_tree *t, size_t elements_max);
+bool rank_tree_free_step(struct rank_tree *t, struct budget *budget);
 
-/* Passes to mem_defrag the members from `rank` (in range) to the end of their leaf, or until the effort is spent, and
+/* Passes to mem_defrag the members from `rank` (in range) to the end of their leaf, or until the budget ends, and
  * the nodes that start there. Returns the next rank. `from` is already freed when it is reported. */
 size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag *defrag,
                              void (*on_moved)(void *ctx, const struct zset_member *from,

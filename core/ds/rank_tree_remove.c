@@ -206,12 +206,12 @@ static void drop_last_leaf(struct rank_tree *t) {
     t->root = NULL;
 }
 
-bool rank_tree_free_step(struct rank_tree *t, size_t elements_max) {
-    for (size_t done = 0; t->root != NULL && done < elements_max;) {
+bool rank_tree_free_step(struct rank_tree *t, struct budget *budget) {
+    while (t->root != NULL && budget_has_left(budget)) {
         struct rank_leaf *leaf = t->last;
         for (unsigned i = 0; i < leaf->count; i++)
             mem_free(zset_member_of_word(leaf->words[i]));
-        done += leaf->count + 1u;
+        budget_charge(budget, (int64_t)(leaf->count + 1u) * BUDGET_BLOCK_WORK);
         t->count -= leaf->count;
         drop_last_leaf(t);
     }
@@ -252,7 +252,7 @@ size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag
             on_moved(ctx, from, to);
         }
         rank++;
-    } while (++path.at < path.leaf->count && defrag->effort_left > 0);
+    } while (++path.at < path.leaf->count && budget_has_left(defrag->budget));
     rank_tree__fix_first(t, &path);
     return rank;
 }

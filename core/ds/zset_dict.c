@@ -36,8 +36,8 @@ enum {
     HEADER_BYTES = 8,
     RESERVED_MAX = 400, /* members expected in a segment; the largest holds 447 */
     PREFETCH_AHEAD = 8,
-    PREFETCH_PROBES = 8,  /* slots probed when prefetching a member */
-    DIRECTORY_SHARE = 16, /* directory slots that count as one segment of free effort */
+    PREFETCH_PROBES = 8,     /* slots probed when prefetching a member */
+    DIRECTORY_SLOT_WORK = 3, /* of freeing */
 };
 
 struct zset_dict_segment {
@@ -157,20 +157,18 @@ void zset_dict_init(struct zset_dict *dict, uint64_t seed) {
 }
 
 void zset_dict_deinit(struct zset_dict *dict) {
-    while (!zset_dict_free_step(dict, SIZE_MAX))
+    while (!zset_dict_free_step(dict, BUDGET_UNLIMITED))
         continue;
 }
 
-bool zset_dict_free_step(struct zset_dict *dict, size_t segments_max) {
-    size_t slots = 0;
-    while (dict->directory_len > 0 && segments_max > 0) {
+bool zset_dict_free_step(struct zset_dict *dict, struct budget *budget) {
+    while (dict->directory_len > 0 && budget_has_left(budget)) {
         struct zset_dict_segment *s = dict->directory[--dict->directory_len];
         if (dict->directory_len == 0 || dict->directory[dict->directory_len - 1] != s) {
             segment_free(dict, s);
-            segments_max--;
-        } else if (++slots % DIRECTORY_SHARE == 0) {
-            segments_max--;
+            budget_charge(budget, BUDGET_BLOCK_WORK);
         }
+        budget_charge(budget, DIRECTORY_SLOT_WORK);
     }
     if (dict->directory_len > 0)
         return false;
@@ -381,7 +379,7 @@ void zset_dict_replace(struct zset_dict *dict, const struct zset_member *from, s
 /* The cursor is a directory index. */
 bool zset_dict_defrag(struct zset_dict *dict, uint64_t *cursor, struct mem_defrag *defrag) {
     while (*cursor < dict->directory_len) {
-        if (defrag->effort_left <= 0)
+        if (!budget_has_left(defrag->budget))
             return false;
         struct zset_dict_segment *s = mem_defrag(defrag, dict->directory[*cursor]);
         size_t len = (size_t)1 << (dict->depth - s->depth); /* I4 */

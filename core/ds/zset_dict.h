@@ -56,13 +56,13 @@ void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint6
 uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t count,
                         struct zset_dict_visitor visitor);
 
-/* Frees about `segments_max` segments. Returns true when done; until then no other operation is allowed. */
-bool zset_dict_free_step(struct zset_dict *dict, size_t segments_max);
+/* Frees segments until the budget ends. Returns true when done; until then no other operation is allowed. */
+bool zset_dict_free_step(struct zset_dict *dict, struct budget *budget);
 
 /* Records that a member has moved. Does not read `from`. */
 void zset_dict_replace(struct zset_dict *dict, const struct zset_member *from, struct zset_member *to);
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
  * Does not move the members. */
 bool zset_dict_defrag(struct zset_dict *dict, uint64_t *cursor, struct mem_defrag *defrag);
 

@@ -16,16 +16,16 @@ struct zset_index *zset_index_new(uint64_t seed) {
 }
 
 void zset_index_free(struct zset_index *r) {
-    while (!zset_index_free_step(r, SIZE_MAX))
+    while (!zset_index_free_step(r, BUDGET_UNLIMITED))
         continue;
 }
 
-bool zset_index_free_step(struct zset_index *r, size_t effort_max) {
+bool zset_index_free_step(struct zset_index *r, struct budget *budget) {
     if (cow_abandon(&r->tree.cow))
         return true;
-    if (!rank_tree_free_step(&r->tree, effort_max))
+    if (!rank_tree_free_step(&r->tree, budget))
         return false;
-    if (r->index.directory != NULL && !zset_dict_free_step(&r->index, effort_max))
+    if (r->index.directory != NULL && !zset_dict_free_step(&r->index, budget))
         return false;
     mem_free(r);
     return true;
@@ -118,7 +118,7 @@ static void on_member_moved(void *ctx, const struct zset_member *from, struct zs
 }
 
 bool zset_index_defrag(struct zset_index *r, uint64_t cursor[2], struct mem_defrag *defrag) {
-    while (cursor[0] < r->tree.count && defrag->effort_left > 0)
+    while (cursor[0] < r->tree.count && budget_has_left(defrag->budget))
         cursor[0] = rank_tree_defrag_leaf(&r->tree, cursor[0], defrag, on_member_moved, &r->index);
     return cursor[0] >= r->tree.count && zset_dict_defrag(&r->index, &cursor[1], defrag);
 }

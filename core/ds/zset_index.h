@@ -21,8 +21,8 @@ struct zset_index *zset_index_new(uint64_t seed);
 /* Frees the index and its members. */
 void zset_index_free(struct zset_index *r);
 
-/* Frees about `effort_max` allocations. Returns true when done; until then no other operation is allowed. */
-bool zset_index_free_step(struct zset_index *r, size_t effort_max);
+/* Frees allocations until the budget ends. Returns true when done; until then no other operation is allowed. */
+bool zset_index_free_step(struct zset_index *r, struct budget *budget);
 
 /* Returns a deep copy, which the caller owns. */
 struct zset_index *zset_index_dup(const struct zset_index *r);
@@ -55,7 +55,7 @@ void zset_index_remove(struct zset_index *r, struct zset_member *e);
 /* Removes and frees ranks from .. from + count - 1. */
 void zset_index_remove_range(struct zset_index *r, size_t from, size_t count);
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with a zero cursor; any value is safe.
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with a zero cursor; any value is safe.
  * The caller may move the index itself. */
 bool zset_index_defrag(struct zset_index *r, uint64_t cursor[2], struct mem_defrag *defrag);
 

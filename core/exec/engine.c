@@ -32,7 +32,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->evict.model = mem_zalloc(sizeof *e->evict.model);
     rng_init(&e->rng, hash_seed ^ (0x9e3779b97f4a7c15u * (shard_index + 1)));
     e->replay_string_bytes_max = UINT32_MAX;
-    e->step_work = 25 * NS_PER_US;
+    e->allowance = BUDGET_ALLOWANCE;
 }
 
 void engine_deinit(struct engine *e) {
@@ -127,29 +127,29 @@ void engine_swap_dbs(struct engine *e, int a, int b) {
     notify_db_replaced(e, b);
 }
 
-bool engine_free_step(struct engine *e, size_t effort_max) {
-    size_t waiting = e->lazyfree.count;
-    bool is_empty = lazyfree_step(&e->lazyfree, effort_max);
-    e->stats.lazyfreed += waiting - e->lazyfree.count;
-    if (!is_empty)
-        return false;
-    if (UNLIKELY(e->indexes.dropped_count != 0)) {
-        e->indexes.ops->free_step(e->indexes.catalog, effort_max);
-        return !engine_has_garbage(e);
-    }
-    if (LIKELY(e->dropped_count == 0))
-        return true;
+static void free_dropped_step(struct engine *e, struct budget *budget) {
     struct keyspace *last = e->dropped[e->dropped_count - 1];
     size_t keys = keyspace_unfreed_count(last);
     e->dropped_bytes -= db_bytes(last);
-    bool is_clear = keyspace_clear_step(last, effort_max);
+    bool is_clear = keyspace_clear_step(last, budget);
     e->dropped_bytes += is_clear ? 0 : db_bytes(last);
     e->stats.lazyfreed += keys - keyspace_unfreed_count(last);
     if (is_clear) {
+        budget_charge(budget, 4 * BUDGET_BLOCK_WORK);
         keyspace_free(last);
         e->dropped_count--;
     }
-    return e->dropped_count == 0;
+}
+
+bool engine_free_step(struct engine *e, struct budget *budget) {
+    size_t waiting = e->lazyfree.count;
+    (void)lazyfree_step(&e->lazyfree, budget);
+    e->stats.lazyfreed += waiting - e->lazyfree.count;
+    while (e->indexes.dropped_count != 0 && budget_has_left(budget))
+        e->indexes.ops->free_step(e->indexes.catalog, budget);
+    while (e->dropped_count != 0 && budget_has_left(budget))
+        free_dropped_step(e, budget);
+    return !engine_has_garbage(e);
 }
 
 size_t engine_used_bytes(const struct engine *e) {

@@ -55,11 +55,11 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
 
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps) {
     bool can_defer = exec_can_defer(x) && !x->engine->is_replaying && !(task->keeps_key && x->lent != NULL);
-    for (unsigned steps = 1; !task->step(x->engine, task, x->out); steps++) {
-        if (can_defer && steps >= first_steps) {
-            x->engine->ops.defer(x->engine->ops.ctx, x, task);
-            return;
-        }
+    struct budget budget = budget_fixed(can_defer ? first_steps * x->engine->allowance : INT64_MAX);
+    if (!task->step(x->engine, task, x->out, &budget)) {
+        must(can_defer);
+        x->engine->ops.defer(x->engine->ops.ctx, x, task);
+        return;
     }
     if (x->part != NULL) {
         *x->part = task->part;

@@ -72,8 +72,8 @@ void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t
  * A read that also has `resume`, and TRAIT_WAITS_UNORDERED in its row, lets others use its key between steps. It is
  * freed without a reply if its client leaves, or if it cannot resume: then the command starts again. */
 struct exec_task {
-    /* Runs for a few tens of microseconds. Returns true when done, with the reply written to `out`. */
-    bool (*step)(struct engine *engine, struct exec_task *task, struct resp_out *out);
+    /* Advances until the budget ends. Returns true when done, with the reply written to `out`. */
+    bool (*step)(struct engine *engine, struct exec_task *task, struct resp_out *out, struct budget *budget);
     void (*free)(struct exec_task *task);
     /* Given what the key now holds, which may be NULL. Returns false if that is no longer what the task has read. */
     bool (*resume)(struct exec_task *task, const struct entry *e);
@@ -180,7 +180,7 @@ struct engine_index_ops {
     void (*on_db_replaced)(struct search_catalog *catalog); /* database 0 */
     void (*on_evicted)(struct search_catalog *catalog);     /* frees what they hold for evicted keys */
     void (*drop_all)(struct exec *x);                       /* with effects; every shard must call it */
-    void (*free_step)(struct search_catalog *catalog, size_t effort_max);
+    void (*free_step)(struct search_catalog *catalog, struct budget *budget);
     void (*free)(struct search_catalog *catalog);
 };
 
@@ -223,8 +223,8 @@ struct engine {
     const struct command_names *names; /* rename-command mapping; NULL if nothing is renamed */
     /* The server-wide function libraries, for the FUNCTION handlers. Borrowed. */
     struct function_store *functions;
-    /* For tasks that count their work: the estimated nanoseconds of one step. The simulator lowers it. */
-    int64_t step_work;
+    /* For the budgets of tasks: BUDGET_ALLOWANCE. The simulator lowers it, so that small commands take many steps. */
+    int64_t allowance;
     uint64_t version_count; /* given to values so far; a rollback does not lower it */
     struct engine_indexes indexes;
 };
@@ -264,8 +264,8 @@ static inline bool engine_has_garbage(const struct engine *e) {
     return e->dropped_count != 0 || e->lazyfree.count != 0 || e->indexes.dropped_count != 0;
 }
 
-/* Does about `effort_max` units of lazy free work (see entry_free_effort). Returns true when none is left. */
-bool engine_free_step(struct engine *e, size_t effort_max);
+/* Does lazy free work until the budget ends. Returns true when none is left. */
+bool engine_free_step(struct engine *e, struct budget *budget);
 
 /* Returns the bytes used by all databases, by search indexes and by large values awaiting lazy free. */
 size_t engine_used_bytes(const struct engine *e);
@@ -374,7 +374,8 @@ static inline bool exec_can_defer(const struct exec *x) {
     return x->engine->ops.defer != NULL && !x->is_nested;
 }
 
-/* Takes the task and runs it. If it needs more than `first_steps` and the command can be deferred, the rest is. */
+/* Takes the task and runs it. If the command can be deferred, only `first_steps` times engine.allowance of its work
+ * is done now. */
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps);
 
 struct key_view;

@@ -118,19 +118,22 @@ static bool free_step(struct json_pool *pool, const struct json_value *value, si
     return true;
 }
 
-bool json_doc_free_step(struct json_doc doc, size_t effort_max) {
-    if (doc.is_large) {
-        struct json_large *large = doc.block;
-        size_t blocks = large->pool.blocks;
-        if (!free_step(&large->pool, large->root, blocks > effort_max ? blocks - effort_max : 0))
+bool json_doc_free_step(struct json_doc doc, struct budget *budget) {
+    struct json_large *large = doc.block;
+    for (bool is_done = !doc.is_large; !is_done;) {
+        if (!budget_has_left(budget))
             return false;
+        size_t blocks = large->pool.blocks,
+               step = (size_t)(budget_allowance(budget) - 1) / BUDGET_BLOCK_WORK + 1;
+        is_done = free_step(&large->pool, large->root, blocks > step ? blocks - step : 0);
+        budget_charge(budget, (int64_t)(1 + blocks - large->pool.blocks) * BUDGET_BLOCK_WORK);
     }
     mem_free(doc.block);
     return true;
 }
 
 void json_doc_free(struct json_doc doc) {
-    bool is_freed = json_doc_free_step(doc, SIZE_MAX);
+    bool is_freed = json_doc_free_step(doc, BUDGET_UNLIMITED);
     must(is_freed);
 }
 
@@ -159,7 +162,7 @@ static bool defrag_value(const struct json_value *value, uint64_t *positions, si
             for (int part = tree->is_object; part >= 0; part--, item = json_value_after(item))
                 if (!defrag_value(item, at + 1, deeper_count, defrag))
                     return false;
-        if (position_count != 0 && defrag->effort_left <= 0 && *at < tree->count)
+        if (position_count != 0 && !budget_has_left(defrag->budget) && *at < tree->count)
             return false;
     }
     memset(at, 0, position_count * sizeof *at);

@@ -7,6 +7,7 @@
  * The caller keeps the depth within JSON_DEPTH_MAX and the text within JSON_DOC_TEXT_MAX. Thread: one at a time. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/json/json_value.h"
 
 struct mem_defrag;
@@ -24,8 +25,8 @@ struct json_doc {
 struct json_doc json_doc_new(const struct json_value *value, uint64_t seed);
 struct json_doc json_doc_dup(struct json_doc doc);
 
-/* Frees about `effort_max` blocks. Returns true when done; until then no other operation is allowed. */
-bool json_doc_free_step(struct json_doc doc, size_t effort_max);
+/* Frees blocks until the budget ends. Returns true when done; until then no other operation is allowed. */
+bool json_doc_free_step(struct json_doc doc, struct budget *budget);
 
 /* The block may be NULL. */
 void json_doc_free(struct json_doc doc);

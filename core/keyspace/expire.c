@@ -32,9 +32,9 @@ struct expire_visit {
 };
 
 static bool visit_is_over(struct expire_visit *v) {
-    if (!v->is_over && v->job->is_over && v->examined >= EXPIRE_POLL_INTERVAL) {
+    if (!v->is_over && v->job->budget && v->examined >= EXPIRE_POLL_INTERVAL) {
         v->examined = 0;
-        v->is_over = v->job->is_over(v->job->ctx);
+        v->is_over = !budget_spend(v->job->budget, BUDGET_ALLOWANCE); /* the callbacks' cost is unknown */
     }
     return v->is_over;
 }

@@ -22,9 +22,8 @@ struct expire_job {
     bool (*expire_fields)(void *ctx, struct entry *e, uint64_t hash);
     /* Optional. Called first; false defers the entry to a later step. */
     bool (*may_remove)(void *ctx, const struct entry *e, uint64_t hash);
-    /* Optional time budget, polled every few dozen entries; true ends the step. */
-    bool (*is_over)(void *ctx);
     void *ctx;
+    struct budget *budget; /* optional; asked every few dozen entries */
 };
 
 /* Removes expired keys until none is due or the budget runs out, and returns how many. The next step resumes where this

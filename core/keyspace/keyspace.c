@@ -47,7 +47,7 @@ void keyspace_free(struct keyspace *ks) {
     if (!ks)
         return;
     keyspace_snapshot_end(ks);
-    while (!keyspace_clear_step(ks, SIZE_MAX))
+    while (!keyspace_clear_step(ks, BUDGET_UNLIMITED))
         ;
     directory_deinit(&ks->directory, &ks->env);
     mem_free(ks->slot_bytes);
@@ -348,43 +348,38 @@ size_t keyspace_table_bytes(const struct keyspace *ks) {
            (ks->slot_index ? ks->slot_index->bytes : 0) + term_index_bytes(ks->terms);
 }
 
-/* Frees a removed entry, leaving the rest of a large one for the next step. Returns the effort spent. */
-static size_t keyspace_free_entry(struct keyspace *ks, struct entry *e, size_t effort_max) {
-    size_t effort = entry_free_effort(e);
+/* Frees a removed entry, leaving the rest of a large one for the next step. */
+static void keyspace_free_entry(struct keyspace *ks, struct entry *e, struct budget *budget) {
     size_t bytes = entry_bytes(e);
-    if (!entry_free_step(e, effort_max)) {
+    if (!entry_free_step(e, budget)) {
         ks->partly_freed = e;
         ks->partly_freed_bytes = bytes;
         ks->bytes += bytes;
     }
-    return effort < effort_max ? effort : effort_max;
 }
 
-bool keyspace_clear_step(struct keyspace *ks, size_t count_max) {
-    if (ks->slot_index && !slot_index_free_step(ks->slot_index, count_max))
+bool keyspace_clear_step(struct keyspace *ks, struct budget *budget) {
+    if (ks->slot_index && !slot_index_free_step(ks->slot_index, budget))
         return false;
     ks->slot_index = NULL;
-    size_t freed = 0;
     if (ks->partly_freed) {
-        if (!entry_free_step(ks->partly_freed, count_max))
+        if (!entry_free_step(ks->partly_freed, budget))
             return false;
         ks->partly_freed = NULL;
         ks->bytes -= ks->partly_freed_bytes;
-        freed = 1;
     }
-    while (ks->count > 0 && freed < count_max) {
+    while (ks->count > 0 && budget_has_left(budget)) {
         uint64_t hash = ks->clear_hash;
         struct directory_handle handle = directory_open(&ks->directory, hash);
         struct segment *s = &handle.segment;
-        if (count_max - freed >= s->info->used)
+        if (budget_allowance(budget) / BUDGET_BLOCK_WORK >= s->info->used / 2)
             segment_prefetch(s, false);
         /* A removal may refill this slot from the end of the stash, so examine it again. */
-        for (uint32_t i = 0; i < segment_slot_count(s) && freed < count_max && !ks->partly_freed;) {
+        for (uint32_t i = 0; i < segment_slot_count(s) && budget_has_left(budget) && !ks->partly_freed;) {
             if (segment_slot_word(s, i) == 0)
                 i++;
             else
-                freed += keyspace_free_entry(ks, keyspace__remove(ks, &handle, segment_pos_of_slot(s, i)),
-                                             count_max - freed);
+                keyspace_free_entry(ks, keyspace__remove(ks, &handle, segment_pos_of_slot(s, i)), budget);
         }
         if (s->info->used == 0) {
             ks->clear_hash = directory_next_hash(&handle, hash);

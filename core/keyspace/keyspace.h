@@ -177,9 +177,9 @@ struct keyspace_visitor {
 uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
                        struct keyspace_visitor visitor);
 
-/* Removes and frees about `count_max` entries; true when the table is empty and small again. A keyspace
+/* Removes and frees entries until the budget ends; true when the table is empty and small again. A keyspace
  * with a slot index can only be cleared further or freed afterwards. */
-bool keyspace_clear_step(struct keyspace *ks, size_t count_max);
+bool keyspace_clear_step(struct keyspace *ks, struct budget *budget);
 
 /* The entries that keyspace_clear_step has yet to free, including one that it has begun. */
 size_t keyspace_unfreed_count(const struct keyspace *ks);

@@ -35,7 +35,7 @@ static void defrag_segment(struct keyspace *ks, struct keyspace_defrag *pass, st
     }
     uint64_t next_hash = directory_next_hash(&handle, first_hash);
     pass->position = next_hash == 0 ? KEYSPACE_POSITION_END : keyspace_position(next_hash);
-    defrag->effort_left--;
+    budget_charge(defrag->budget, BUDGET_BLOCK_WORK);
 }
 
 /* Returns true when the key is finished. */
@@ -59,7 +59,7 @@ static bool defrag_key(struct keyspace *ks, struct keyspace_defrag *pass, uint64
 }
 
 bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag) {
-    while (defrag->effort_left > 0) {
+    while (budget_has_left(defrag->budget)) {
         if (pass->hashes.len != 0) {
             uint64_t hash;
             memcpy(&hash, pass->hashes.ptr + pass->hashes.len - sizeof hash, sizeof hash);

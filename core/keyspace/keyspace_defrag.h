@@ -23,7 +23,7 @@ struct keyspace_defrag {
     uint64_t index_cursor;
 };
 
-/* Continues the pass until the effort is spent. Returns true, after a reset, when it is complete. Invalidates all
+/* Continues the pass until the budget ends. Returns true, after a reset, when it is complete. Invalidates all
  * entry pointers except those of pinned keys. A snapshot may be in progress. */
 bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag);
 

@@ -100,13 +100,14 @@ struct slot_index *slot_index_new(void) {
     return index;
 }
 
-bool slot_index_free_step(struct slot_index *index, size_t chunk_count_max) {
+bool slot_index_free_step(struct slot_index *index, struct budget *budget) {
     for (; index->freed_slots < KEYHASH_SLOT_COUNT; index->freed_slots++) {
         struct slot_keys *keys = index->slots[index->freed_slots];
         while (keys && keys->chunk_count > 0) {
-            if (chunk_count_max-- == 0)
+            if (!budget_has_left(budget))
                 return false;
             mem_free(keys->chunks[--keys->chunk_count].prefixes);
+            budget_charge(budget, BUDGET_BLOCK_WORK);
         }
         mem_free(keys);
     }
@@ -204,7 +205,7 @@ uint32_t slot_index_lower_bound(struct slot_keys *keys) {
 /* The cursor holds the slot in its upper half and the chunk in its lower half. */
 bool slot_index_defrag(struct slot_index *index, uint64_t *cursor, struct mem_defrag *defrag) {
     while (*cursor >> 32 < KEYHASH_SLOT_COUNT) {
-        if (defrag->effort_left <= 0)
+        if (!budget_has_left(defrag->budget))
             return false;
         struct slot_keys **keys = &index->slots[*cursor >> 32];
         uint32_t chunk = (uint32_t)*cursor;

@@ -44,8 +44,8 @@ static inline uint32_t slot_index_prefix(uint64_t hash) {
 
 struct slot_index *slot_index_new(void);
 
-/* Frees up to `chunk_count_max` chunks. Returns true when it has freed the index. No other call may follow. */
-bool slot_index_free_step(struct slot_index *index, size_t chunk_count_max);
+/* Frees chunks until the budget ends. Returns true when it has freed the index. No other call may follow. */
+bool slot_index_free_step(struct slot_index *index, struct budget *budget);
 
 void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix);
 
@@ -61,6 +61,6 @@ const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t
 /* Advances lower_bound past empty chunks and returns it. */
 uint32_t slot_index_lower_bound(struct slot_keys *keys);
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
  * Invalidates borrowed chunks. */
 bool slot_index_defrag(struct slot_index *index, uint64_t *cursor, struct mem_defrag *defrag);

@@ -183,14 +183,16 @@ void entry_free(struct entry *e) {
     mem_free_tight(e, entry_aligned_size(entry_size(e)));
 }
 
-bool entry_free_step(struct entry *e, size_t effort_max) {
+bool entry_free_step(struct entry *e, struct budget *budget) {
     const struct value_ops *ops = entry_payload(e) == ENTRY_OBJECT ? value_ops(entry_type(e)) : NULL;
     if (!ops || !ops->free_step) {
+        budget_charge(budget, (int64_t)entry_free_effort(e) * BUDGET_BLOCK_WORK);
         entry_free(e);
         return true;
     }
-    if (!ops->free_step(entry_object(e), entry_object_encoding(e), effort_max))
+    if (!ops->free_step(entry_object(e), entry_object_encoding(e), budget))
         return false;
+    budget_charge(budget, 2 * BUDGET_BLOCK_WORK);
     mem_free(e);
     return true;
 }

@@ -23,6 +23,7 @@
 #pragma once
 
 #include "core/base/blob.h"
+#include "core/base/budget.h"
 #include "core/value/value.h"
 
 enum {
@@ -97,8 +98,8 @@ struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t e
 /* Frees the entry and its value; NULL is allowed. */
 void entry_free(struct entry *e);
 
-/* Frees about `effort_max` allocations. Returns true when done; until then no other operation is allowed. */
-bool entry_free_step(struct entry *e, size_t effort_max);
+/* Frees allocations until the budget ends. Returns true when done; until then no other operation is allowed. */
+bool entry_free_step(struct entry *e, struct budget *budget);
 
 /* Approximate number of allocations to free; 1 for a short string. */
 size_t entry_free_effort(const struct entry *e);

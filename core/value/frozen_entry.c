@@ -32,9 +32,9 @@ void frozen_entry_finish(struct frozen_entry *frozen) {
     frozen->entry = NULL;
 }
 
-bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max) {
-    if (frozen->entry != NULL && !entry_free_step(frozen->entry, effort_max))
+bool frozen_entry_free_step(struct frozen_entry *frozen, struct budget *budget) {
+    if (frozen->entry != NULL && !entry_free_step(frozen->entry, budget))
         return false;
     frozen->entry = NULL;
-    return cow_free_step(frozen->cow, effort_max);
+    return cow_free_step(frozen->cow, budget);
 }

@@ -4,6 +4,7 @@
  * Thread: one at a time. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/ds/cow.h"
 #include "core/value/entry.h"
 
@@ -23,5 +24,5 @@ bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e,
 /* Ends reading. */
 void frozen_entry_finish(struct frozen_entry *frozen);
 
-/* After frozen_entry_finish: frees about `effort_max` allocations. Returns true when done. */
-bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max);
+/* After frozen_entry_finish: frees allocations until the budget ends. Returns true when done. */
+bool frozen_entry_free_step(struct frozen_entry *frozen, struct budget *budget);

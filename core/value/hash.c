@@ -308,9 +308,9 @@ static void hash_object_free(void *object, uint8_t encoding) {
         listpack_free(object);
 }
 
-static bool hash_object_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool hash_object_free_step(void *object, uint8_t encoding, struct budget *budget) {
     if (hash__is_table(encoding))
-        return packed_table_free_step(object, effort_max);
+        return packed_table_free_step(object, budget);
     hash_object_free(object, encoding);
     return true;
 }

@@ -5,7 +5,7 @@
 #include "core/value/entry_internal.h"
 
 void lazyfree_deinit(struct lazyfree *list) {
-    while (!lazyfree_step(list, SIZE_MAX))
+    while (!lazyfree_step(list, BUDGET_UNLIMITED))
         ;
     mem_free(list->items);
     *list = (struct lazyfree){0};
@@ -31,15 +31,13 @@ void lazyfree_put(struct lazyfree *list, struct entry *e) {
     list->bytes += bytes;
 }
 
-bool lazyfree_step(struct lazyfree *list, size_t effort_max) {
-    size_t freed = 0;
-    while (list->count > 0 && freed < effort_max) {
+bool lazyfree_step(struct lazyfree *list, struct budget *budget) {
+    while (list->count > 0 && budget_has_left(budget)) {
         struct lazyfree_item *last = &list->items[list->count - 1];
-        if (!entry_free_step(last->entry, effort_max - freed))
+        if (!entry_free_step(last->entry, budget))
             return false;
         list->bytes -= last->bytes;
         list->count--;
-        freed++;
     }
     return list->count == 0;
 }

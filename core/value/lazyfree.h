@@ -7,6 +7,7 @@
  * The list owns its entries. A zeroed struct is an empty list. Thread: the owning shard. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/value/entry.h"
 
 enum { LAZYFREE_THRESHOLD = 64 }; /* entries with at most this free effort are freed immediately */
@@ -29,5 +30,5 @@ void lazyfree_deinit(struct lazyfree *list);
 /* Takes ownership of e (may be NULL). If `list` is NULL, frees e immediately regardless of size. */
 void lazyfree_put(struct lazyfree *list, struct entry *e);
 
-/* Frees about `effort_max` allocations. Returns true when the list is empty. */
-bool lazyfree_step(struct lazyfree *list, size_t effort_max);
+/* Frees allocations until the budget ends. Returns true when the list is empty. */
+bool lazyfree_step(struct lazyfree *list, struct budget *budget);

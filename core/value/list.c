@@ -217,9 +217,9 @@ static void ops_free(void *object, uint8_t encoding) {
         qlist_free(object);
 }
 
-static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
     if (encoding == LIST_QUICKLIST)
-        return qlist_free_step(object, effort_max);
+        return qlist_free_step(object, budget);
     listpack_free(object);
     return true;
 }

@@ -335,9 +335,9 @@ static void op_free(void *object, uint8_t encoding) {
     set_free(as_set(object, encoding));
 }
 
-static bool op_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool op_free_step(void *object, uint8_t encoding, struct budget *budget) {
     if (encoding == SET_TABLE)
-        return packed_table_free_step(object, effort_max);
+        return packed_table_free_step(object, budget);
     op_free(object, encoding);
     return true;
 }

@@ -125,7 +125,7 @@ bool sketch_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value_cur
     while (cursor->at[0] < s->count) {
         unsigned char **slot = block_slot(s, cursor->at[0]++);
         *slot = mem_defrag(defrag, *slot);
-        if (defrag->effort_left <= 0)
+        if (!budget_has_left(defrag->budget))
             break;
     }
     return cursor->at[0] >= s->count;

@@ -6,6 +6,7 @@
  * Each row of core/types/types.def has a `const struct value_ops <prefix>_value_ops`. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/bytes.h"
 #include "core/value/data_type.h"
 
@@ -61,9 +62,9 @@ struct value_ops {
     /* Frees the object, unless cow_abandon takes it. So does free_step. */
     void (*free)(void *object, uint8_t encoding);
 
-    /* Frees about `effort_max` allocations. Returns true when done; until then no other operation is allowed. If NULL,
-     * `free` is used. */
-    bool (*free_step)(void *object, uint8_t encoding, size_t effort_max);
+    /* Frees allocations until the budget ends. Returns true when done; until then no other operation is allowed. If
+     * NULL, `free` is used. */
+    bool (*free_step)(void *object, uint8_t encoding, struct budget *budget);
 
     /* Allocated bytes. Must be O(1). */
     size_t (*bytes)(const void *object, uint8_t encoding);
@@ -79,7 +80,7 @@ struct value_ops {
      * between. */
     void (*prefetch)(const void *object, uint8_t encoding, struct value_search *search, unsigned stage);
 
-    /* Passes the object's blocks to mem_defrag until its effort is spent, and updates *object. Returns true when done.
+    /* Passes the object's blocks to mem_defrag until its budget ends, and updates *object. Returns true when done.
      * The object may change between calls; some blocks may then be missed. */
     bool (*defrag)(void **object, uint8_t encoding, struct value_cursor *cursor, struct mem_defrag *defrag);
 

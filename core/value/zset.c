@@ -553,9 +553,9 @@ void zset_check(const struct zset *z) {
 
 /* ---- value_ops ---- */
 
-static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
     if (encoding == ZSET_INDEX)
-        return zset_index_free_step(object, effort_max);
+        return zset_index_free_step(object, budget);
     listpack_free(object);
     return true;
 }

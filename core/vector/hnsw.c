@@ -234,7 +234,7 @@ bool hnsw_defrag(struct hnsw *graph, uint64_t *cursor, struct mem_defrag *defrag
             *page = mem_defrag(defrag, *page);
         struct hnsw_slot *slot = *page + (*cursor)++ % HNSW_PAGE_SLOTS;
         *slot = (struct hnsw_slot){mem_defrag(defrag, slot->vector), mem_defrag(defrag, slot->node)};
-        if (defrag->effort_left <= 0)
+        if (!budget_has_left(defrag->budget))
             break;
     }
     return *cursor >= graph->count;

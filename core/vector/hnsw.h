@@ -116,7 +116,7 @@ struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id);
 void hnsw_sort_links(struct hnsw *graph, uint32_t id);
 bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id);
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe. */
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe. */
 bool hnsw_defrag(struct hnsw *graph, uint64_t *cursor, struct mem_defrag *defrag);
 
 /* Asserts all invariants. */

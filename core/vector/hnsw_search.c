@@ -100,7 +100,7 @@ static void measure(struct hnsw_search *search, const uint32_t *ids, size_t coun
             prefetch_lines(vectors[i + AHEAD], bytes);
         keys_out[i] = key_of(space->distance(space, search->query.vector, vectors[i]), ids[i]);
     }
-    search->work_left -= (int64_t)count * hnsw_distance_work(search->graph);
+    budget_charge(search->budget, (int64_t)count * hnsw_distance_work(search->graph));
 }
 
 static bool is_full(const struct hnsw_search *search) {
@@ -113,7 +113,7 @@ static bool is_too_far(const struct hnsw_search *search, uint64_t key) {
 
 /* Adds a node that is not too far. */
 static void offer(struct hnsw_search *search, uint64_t key, bool is_accepted) {
-    search->work_left -= HEAP_WORK;
+    budget_charge(search->budget, HEAP_WORK);
     if (search->phase == HNSW_EXPANDING)
         push(&search->candidates, ~key);
     if (!is_accepted)
@@ -143,7 +143,7 @@ static void offer_unfiltered(struct hnsw_search *search) {
     uint64_t key = ~keys_of(&search->unfiltered)[0];
     if (!is_too_far(search, key)) {
         const void *item = hnsw_get(search->graph, (uint32_t)key)->node->item;
-        enum hnsw_verdict verdict = search->query.accepts(search->query.ctx, item, &search->work_left);
+        enum hnsw_verdict verdict = search->query.accepts(search->query.ctx, item, search->budget);
         if (verdict == HNSW_UNDECIDED)
             return;
         offer(search, key, verdict == HNSW_ACCEPTED);
@@ -197,7 +197,7 @@ static void follow_links(struct hnsw_search *search, uint32_t id) {
     const struct hnsw_links *links = hnsw_get_links(search->graph, id, search->query.level);
     uint64_t *visited = keys_of(&search->visited);
     uint32_t fresh[BATCH];
-    search->work_left -= HEAP_WORK + 2 * links->count;
+    budget_charge(search->budget, HEAP_WORK + 2 * links->count);
     for (size_t done = 0; done < links->count; done += BATCH) {
         size_t count = 0;
         for (size_t i = done, end = done + batch_size(done, links->count); i < end; i++) {
@@ -242,7 +242,7 @@ static void sort(struct hnsw_search *search) {
     uint64_t key = pop(&search->results);
     keys_of(&search->results)[count_of(&search->results)] = key;
     search->result_count += count_of(&search->results) < search->query.count;
-    search->work_left -= HEAP_WORK;
+    budget_charge(search->budget, HEAP_WORK);
 }
 
 void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, const struct hnsw_query *query) {
@@ -284,8 +284,9 @@ void hnsw_search_deinit(struct hnsw_search *search) {
     buf_deinit(&search->unfiltered);
 }
 
-bool hnsw_search_step(struct hnsw_search *search, int64_t *work_left) {
-    for (search->work_left = *work_left; search->work_left > 0 && search->phase != HNSW_FOUND;) {
+bool hnsw_search_step(struct hnsw_search *search, struct budget *budget) {
+    search->budget = budget;
+    while (search->phase != HNSW_FOUND) {
         if (search->unfiltered.len != 0)
             offer_unfiltered(search);
         else if (search->phase == HNSW_DESCENDING)
@@ -294,8 +295,9 @@ bool hnsw_search_step(struct hnsw_search *search, int64_t *work_left) {
             sort(search);
         else if (!(search->phase == HNSW_EXPANDING ? expand(search) : scan(search)))
             search->phase = HNSW_SORTING;
+        if (!budget_has_left(budget))
+            break;
     }
-    *work_left = search->work_left;
     return search->phase == HNSW_FOUND;
 }
 

@@ -1,12 +1,13 @@
 /* hnsw_search.h: finds the nodes nearest to a vector, in steps.
  *
- * Time is counted as *work*, an estimate in nanoseconds that does not depend on the machine. A step subtracts what it
- * does from *work_left, and returns soon after that is 0: it completes the distances to the links of one node.
+ * A step always advances, and returns soon after its budget (core/base/budget.h) has ended: it first completes the
+ * distances to the links of one node.
  *
  * The graph must not change between hnsw_search_begin and the last step, except as hnsw_search_resume allows. The
  * result depends only on the graph and the query. Not thread-safe. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/buf.h"
 #include "core/vector/hnsw.h"
 
@@ -19,9 +20,9 @@ struct hnsw_query {
     size_t breadth; /* the nearest nodes so far whose links are followed ("ef"); at least `count` is used */
     size_t expansions_max; /* it ends instead of following the links of so many nodes; 0: no limit */
     bool is_exact;         /* compare with every node */
-    /* If not NULL, only the nodes whose items it accepts are results. It subtracts its own work. After HNSW_UNDECIDED,
+    /* If not NULL, only the nodes whose items it accepts are results. It charges its own work. After HNSW_UNDECIDED,
      * the next call is for the same item. */
-    enum hnsw_verdict (*accepts)(void *ctx, const void *item, int64_t *work_left);
+    enum hnsw_verdict (*accepts)(void *ctx, const void *item, struct budget *budget);
     void *ctx;
 
     /* For hnsw_update.c, without `accepts`. */
@@ -48,7 +49,7 @@ struct hnsw_search {
     uint32_t known_count; /* when it last resumed */
     size_t expansions;
     size_t result_count;
-    int64_t work_left;
+    struct budget *budget; /* of the running step */
     struct buf visited, candidates, results, unfiltered;
 };
 
@@ -60,7 +61,7 @@ void hnsw_search_deinit(struct hnsw_search *search);
 bool hnsw_search_resume(struct hnsw_search *search, const struct hnsw *graph);
 
 /* Returns true when the results are complete. */
-bool hnsw_search_step(struct hnsw_search *search, int64_t *work_left);
+bool hnsw_search_step(struct hnsw_search *search, struct budget *budget);
 
 static inline size_t hnsw_search_count(const struct hnsw_search *search) {
     return search->result_count;

@@ -59,7 +59,7 @@ static uint32_t room(const struct hnsw_links *links) {
 }
 
 static float measure(struct hnsw_update *update, uint32_t a, uint32_t b) {
-    update->work_left -= hnsw_distance_work(update->graph);
+    budget_charge(update->budget, hnsw_distance_work(update->graph));
     return hnsw_distance(update->graph, hnsw_get(update->graph, a)->vector, b);
 }
 
@@ -203,7 +203,7 @@ static bool is_covered(struct hnsw_update *update, struct hnsw_result candidate)
 static void consider(struct hnsw_update *update, const struct pass *pass, struct hnsw_result candidate) {
     const struct hnsw_links *own = list(update, update->id), *other = list(update, candidate.id);
     float limit = pass->is_forced ? -INFINITY : candidate.distance;
-    update->work_left -= 16 + own->count;
+    budget_charge(update->budget, 16 + own->count);
     if ((room(other) == 0 && other->farthest <= limit) || has_link(own, candidate.id) ||
         (pass->is_diverse && is_covered(update, candidate)))
         return;
@@ -256,7 +256,7 @@ static void pair_orphan(struct hnsw_update *update, struct list_name orphan) {
     refresh(update, orphan.id);
     const struct hnsw_links *own = list(update, orphan.id);
     struct hnsw_result best = {orphan.id, INFINITY};
-    update->work_left -= 8 * (int64_t)count_of(&update->orphans);
+    budget_charge(update->budget, 8 * (int64_t)count_of(&update->orphans));
     toggle_marks(update, own);
     for (size_t i = 0; room(own) > 0 && i < count_of(&update->orphans); i++) {
         struct list_name other = names_of(&update->orphans)[i];
@@ -333,7 +333,7 @@ void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t
 /* Returns false if nothing is left to do. */
 static bool advance(struct hnsw_update *update) {
     if (update->phase == HNSW_SEARCHING) {
-        if (hnsw_search_step(&update->search, &update->work_left))
+        if (hnsw_search_step(&update->search, update->budget))
             update->phase = HNSW_SELECTING;
     } else if (update->phase == HNSW_SELECTING) {
         if (!select_next(update))
@@ -348,12 +348,12 @@ static bool advance(struct hnsw_update *update) {
     return true;
 }
 
-bool hnsw_update_step(struct hnsw_update *update, int64_t *work_left) {
-    bool is_done = false;
-    for (update->work_left = *work_left; update->work_left > 0 && !is_done;)
-        is_done = !advance(update);
-    *work_left = update->work_left;
-    return is_done;
+bool hnsw_update_step(struct hnsw_update *update, struct budget *budget) {
+    update->budget = budget;
+    while (advance(update))
+        if (!budget_has_left(budget))
+            return false;
+    return true;
 }
 
 void hnsw_update_deinit(struct hnsw_update *update) {

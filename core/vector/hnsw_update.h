@@ -16,11 +16,11 @@ struct hnsw_update {
     size_t breadth;
     struct buf orphans; /* the lists that have lost a link to a removed node, grouped by level */
     size_t orphans_done;
-    struct buf unlinked; /* a stack of the lists for which neighbours are to be searched */
-    uint32_t id, level;  /* the one in progress */
-    unsigned pass;       /* over its candidates */
-    size_t next;         /* candidate */
-    int64_t work_left;
+    struct buf unlinked;   /* a stack of the lists for which neighbours are to be searched */
+    uint32_t id, level;    /* the one in progress */
+    unsigned pass;         /* over its candidates */
+    size_t next;           /* candidate */
+    struct budget *budget; /* of the running step */
     struct hnsw_search search;
     struct buf marks; /* empty between uses */
     struct buf distances;
@@ -37,6 +37,6 @@ void hnsw_update_move(struct hnsw_update *update, struct hnsw *graph, uint32_t i
 void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t id);
 
 /* Returns true when done. */
-bool hnsw_update_step(struct hnsw_update *update, int64_t *work_left);
+bool hnsw_update_step(struct hnsw_update *update, struct budget *budget);
 
 void hnsw_update_deinit(struct hnsw_update *update);

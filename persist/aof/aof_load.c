@@ -15,7 +15,6 @@
 #include <stdio.h>
 
 enum {
-    AOF_FREE_EFFORT = 1024,
     AOF_REPLY_KEEP_BYTES = 64 * 1024,
     AOF_WINDOW = 16,
     AOF_WINDOW_ARGC_MAX = 8, /* effects with more arguments run alone */
@@ -73,7 +72,8 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
         .is_own_effect = true,
     };
     exec_run(&x);
-    while (UNLIKELY(engine_has_garbage(l->engine)) && !engine_free_step(l->engine, AOF_FREE_EFFORT))
+    while (UNLIKELY(engine_has_garbage(l->engine)) &&
+           !engine_free_step(l->engine, BUDGET_FIXED(BUDGET_ALLOWANCE)))
         aof_report(l, effect);
     if (out.errors == 0)
         return ERR_OK;

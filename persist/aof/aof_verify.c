@@ -58,7 +58,7 @@ static bool dry_run(struct aof_verifier *v, const struct aof_command *c, const s
     struct exec x = {.engine = &v->engine, .command = command, .argc = c->argc, .argv = c->argv, .out = &out};
     exec_run(&x);
     engine_drop_db(&v->engine, 0);
-    while (!engine_free_step(&v->engine, 1024)) {
+    while (!engine_free_step(&v->engine, BUDGET_FIXED(1024 * BUDGET_BLOCK_WORK))) {
     }
     if (out.errors == 0 || !is_syntax_error(buf_bytes(&v->reply)))
         return true;

@@ -4,7 +4,7 @@
  * succeeded; an error reply therefore means that a write would be lost, and stops the load. */
 #include "persist/aof/redis_replay.h"
 
-enum { REPLY_KEEP_BYTES = 64 * 1024, FREE_EFFORT = 1024 };
+enum { REPLY_KEEP_BYTES = 64 * 1024 };
 
 struct replay {
     struct engine *engine;
@@ -37,7 +37,8 @@ static bool replay_command(struct replay *r, const struct aof_command *c) {
 static bool replay_pause(struct redis_aof *aof, struct engine *engine) {
     do
         aof->fault = aof->on_chunk ? aof->on_chunk(aof->ctx, aof->valid) : ERR_OK;
-    while (aof->fault == ERR_OK && engine_has_garbage(engine) && !engine_free_step(engine, FREE_EFFORT));
+    while (aof->fault == ERR_OK && engine_has_garbage(engine) &&
+           !engine_free_step(engine, BUDGET_FIXED(BUDGET_ALLOWANCE)));
     return aof->fault == ERR_OK;
 }
 

@@ -39,7 +39,6 @@ enum {
     QUEUED_THREAD_BYTES = 2 * BATCH_BYTES,
     COPIED_BYTES_MAX = 256 << 10,      /* a larger value is not copied to its thread */
     COPIED_STREAM_BYTES_MAX = 2 << 20, /* higher, because the reader of a stream decodes those itself */
-    FREE_EFFORT = 1024,
 };
 
 /* In a batch it is stored unaligned, and followed by the key and `value_bytes` bytes of encoded value. */
@@ -772,7 +771,7 @@ static void empty_engines(const struct rdb_load_options *options, unsigned threa
         struct engine *engine = options->engines[k];
         for (int db = 0; db < engine->db_count; db++)
             engine_drop_db(engine, db);
-        while (!engine_free_step(engine, FREE_EFFORT) &&
+        while (!engine_free_step(engine, BUDGET_FIXED(BUDGET_ALLOWANCE)) &&
                (options->poll == NULL || options->poll(options->ctx, thread, false)))
             continue;
     }

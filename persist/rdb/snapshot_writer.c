@@ -36,7 +36,6 @@ enum {
     FREEZE_OBJECT_BYTES = 64 << 10, /* smaller values take at most about 100 microseconds to serialize */
     FREEZE_STRING_BYTES = 256 << 10,
     FREEZE_CHANGING_BYTES = 4 << 10, /* freezing itself takes about 600 bytes */
-    FREE_EFFORT = 512,               /* allocations per step */
     IN_FLIGHT_MAX = 4,
     SYNC_EVERY_BYTES = 32 << 20,
     SPARE_MAX = 4,
@@ -309,7 +308,7 @@ static void retire_first_frozen(struct snapshot_writer *w) {
 void snapshot_writer_step(struct snapshot_writer *w) {
     if (!link_is_empty(&w->garbage)) {
         struct snapshot_frozen *done = CONTAINER_OF(w->garbage.next, struct snapshot_frozen, link);
-        if (frozen_entry_free_step(&done->rdb.value, FREE_EFFORT)) {
+        if (frozen_entry_free_step(&done->rdb.value, BUDGET_FIXED(BUDGET_ALLOWANCE))) {
             link_remove(&done->link);
             mem_free(done);
         }

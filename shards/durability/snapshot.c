@@ -141,7 +141,7 @@ static bool part_must_yield(struct snapshot_part *part) {
     if (++part->entries_since_clock < CLOCK_CHECK_ENTRIES)
         return false;
     part->entries_since_clock = 0;
-    return io_fresh_ns(part->shard->io) >= part->deadline_ns || !may_scan(part);
+    return !budget_spend(part->slice, BUDGET_ALLOWANCE) || !may_scan(part);
 }
 
 static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry *e) {
@@ -241,16 +241,16 @@ static int64_t part_next_ns(const struct snapshot_part *part, int64_t now_ns) {
            (int64_t)(commands < commands_max ? commands : commands_max) * COMMAND_PAUSE_NS;
 }
 
-static bool part_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+static bool part_step(struct shard *shard, struct task *task, struct budget *budget) {
     struct snapshot_part *part = CONTAINER_OF(task, struct snapshot_part, task);
     part->is_asleep = false;
     part_check_memory(part);
-    int64_t now_ns = deadline_ns - TASK_SLICE_NS, next_ns = part_next_ns(part, now_ns);
+    int64_t now_ns = io_fresh_ns(shard->io), next_ns = part_next_ns(part, now_ns);
     if (next_ns > now_ns) {
         task_add_delayed(shard, task, next_ns);
         return false;
     }
-    part->deadline_ns = deadline_ns;
+    part->slice = budget;
     uint64_t keys = part->reported_keys;
     bool is_more = part_run_slice(part);
     part->slice_end_ns = io_fresh_ns(shard->io);

@@ -36,7 +36,7 @@ struct snapshot_part {
     struct snapshot_writer writer;
     struct snapshot_budget_share share;
     struct task task;
-    int64_t deadline_ns;          /* of the slice */
+    struct budget *slice;         /* while a slice runs */
     int64_t slice_end_ns;         /* when the last slice ended */
     int64_t delayed_ns;           /* earliest time of the next slice (rdb-key-save-delay) */
     uint64_t commands;            /* the shard's command count after the last slice */

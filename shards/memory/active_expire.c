@@ -15,15 +15,7 @@ struct cycle {
     struct shard *shard;
     struct exec x;
     int db;
-    int64_t deadline_ns;
-    bool is_over; /* the deadline was reached */
 };
-
-static bool cycle_is_over(void *ctx) {
-    struct cycle *t = ctx;
-    t->is_over = io_fresh_ns(t->shard->io) >= t->deadline_ns;
-    return t->is_over;
-}
 
 /* Counts an expired key and emits its DEL effect and keyspace event before it is removed. */
 static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
@@ -53,8 +45,8 @@ static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
            !key_locks_is_locked(&t->shard->locks, hash) && !hidden_slots_has_entry(&t->shard->engine, e);
 }
 
-bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline_ns) {
-    struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = deadline_ns};
+bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget) {
+    struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}};
     bool is_replica = shard->engine.is_replica;
     if (is_replica && shard->engine.config->replica_read_only)
         return false;
@@ -70,13 +62,14 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline
                                                        key_locks_is_empty(&shard->locks) && !is_replica
                                                    ? NULL
                                                    : cycle_may_expire,
-                                 .is_over = cycle_is_over,
+                                 .budget = budget,
                                  .ctx = &t};
         removed += expire_step(ks, &job);
     }
     int64_t end_ns = io_fresh_ns(shard->io);
     latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / NS_PER_MS);
     shard->counters.expiry_ns += (uint64_t)(end_ns - begun_ns);
-    shard->counters.expiry_overruns += t.is_over;
-    return t.is_over && (!is_replica || removed != 0); /* the primary's expired keys stay due */
+    shard->counters.expiry_overruns += budget_has_ended(budget);
+    return budget_has_ended(budget) &&
+           (!is_replica || removed != 0); /* the primary's expired keys stay due */
 }

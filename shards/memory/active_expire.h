@@ -4,8 +4,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct budget;
 struct shard;
 
-/* Deletes expired keys until `deadline_ns`; `begun_ns` is the current time, both from io_fresh_ns. Returns true if
- * the time ran out first. Only on the shard's own thread. */
-bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline_ns);
+/* Deletes expired keys until the budget ends; `begun_ns` is the current time, from io_fresh_ns. Returns true if
+ * it ended first. Only on the shard's own thread. */
+bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget);

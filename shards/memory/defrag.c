@@ -13,10 +13,9 @@
 #include "shards/runtime/server.h"
 
 enum {
-    DEFRAG_SLICE_NS = 500 * NS_PER_US,
     DEFRAG_SLICE_STEPS_MAX = 1024,
     DEFRAG_PAUSE_NS_MAX = 100 * NS_PER_MS,
-    DEFRAG_STEP_EFFORT_MAX = 256,  /* between two clock reads */
+    DEFRAG_STEP_BLOCKS_MAX = 256,  /* between two clock reads */
     DEFRAG_MAXMEMORY_DIVISOR = 40, /* this fraction of maxmemory is tolerated above it */
     DEFRAG_URGENT_DIVISOR = 25,    /* fragmentation above this fraction of maxmemory is urgent */
     DEFRAG_URGENT_PERCENT = 99,
@@ -73,9 +72,11 @@ static bool defrag_is_paused(const struct shard *shard) {
 
 static void defrag_step(struct shard *shard) {
     struct defrag *d = shard->defrag;
-    int64_t effort = shard->engine.config->active_defrag_max_scan_fields;
+    int64_t blocks = shard->engine.config->active_defrag_max_scan_fields;
     struct mem_defrag step = {
-        .mode = d->mode, .effort_left = effort < DEFRAG_STEP_EFFORT_MAX ? effort : DEFRAG_STEP_EFFORT_MAX};
+        .mode = d->mode,
+        .budget = BUDGET_FIXED((blocks < DEFRAG_STEP_BLOCKS_MAX ? blocks : DEFRAG_STEP_BLOCKS_MAX) *
+                               BUDGET_BLOCK_WORK)};
     struct keyspace *ks = engine_find_db(&shard->engine, d->db);
     if (!ks || keyspace_defrag_step(ks, &d->pass, &step)) {
         keyspace_defrag_reset(&d->pass);
@@ -97,27 +98,26 @@ static void defrag_end_pass(struct defrag *d, int64_t now_ns) {
     keyspace_defrag_reset(&d->pass);
 }
 
-/* task.step. A slice is longer than those of other tasks, to limit the wake-ups of an idle shard. */
-static bool defrag_slice(struct shard *shard, struct task *task, int64_t deadline_ns) {
+/* task.step. */
+static bool defrag_slice(struct shard *shard, struct task *task, struct budget *budget) {
     struct defrag *d = shard->defrag;
     bool is_on = shard->engine.config->activedefrag;
     bool is_paused = defrag_is_paused(shard);
     int64_t begun_ns = io_fresh_ns(shard->io);
-    int64_t now_ns = begun_ns;
-    (void)deadline_ns;
-    for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX; steps++) {
-        if (d->db >= shard->engine.db_end || now_ns - begun_ns >= DEFRAG_SLICE_NS)
-            break;
+    for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX && d->db < shard->engine.db_end;
+         steps++) {
         defrag_step(shard);
-        now_ns = io_fresh_ns(shard->io);
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
+            break;
     }
+    int64_t now_ns = io_fresh_ns(shard->io);
     d->pass_ns += now_ns - begun_ns;
     shard->counters.defrag_ns += (uint64_t)(now_ns - begun_ns);
     if (!is_on || d->db >= shard->engine.db_end) {
         defrag_end_pass(d, now_ns);
         return false;
     }
-    int64_t pause_ns = (int64_t)DEFRAG_SLICE_NS * (100 - d->cpu_percent) / d->cpu_percent;
+    int64_t pause_ns = (int64_t)TASK_LONG_SLICE_NS * (100 - d->cpu_percent) / d->cpu_percent;
     task_add_delayed(shard, task, now_ns + (is_paused ? DEFRAG_PAUSE_NS_MAX : pause_ns));
     return false;
 }
@@ -135,7 +135,7 @@ void defrag_tick(struct shard *shard) {
     if (percent == 0 || (io_now_ns(shard->io) < d->next_pass_ns && !has_grown))
         return;
     if (d->cpu_percent == 0) {
-        *d = (struct defrag){.task.step = defrag_slice,
+        *d = (struct defrag){.task = {.step = defrag_slice, .task_class = TASK_CLASS_DEFRAG},
                              .pass = {.is_pinned = defrag_is_pinned, .ctx = shard},
                              .mode = d->mode,
                              .published = d->published,
@@ -154,7 +154,8 @@ void defrag_deinit(struct defrag *defrag) {
 }
 
 struct entry *defrag_adopt(struct entry *e) {
-    struct mem_defrag step = {.mode = MEM_DEFRAG_FOREIGN, .effort_left = DEFRAG_STEP_EFFORT_MAX};
+    struct mem_defrag step = {.mode = MEM_DEFRAG_FOREIGN,
+                              .budget = BUDGET_FIXED(DEFRAG_STEP_BLOCKS_MAX * BUDGET_BLOCK_WORK)};
     struct value_cursor cursor = {0};
     if (entry_free_effort(e) <= DEFRAG_ADOPT_BLOCKS_MAX)
         (void)entry_defrag(&e, &cursor, &step);

@@ -17,8 +17,8 @@
 enum {
     VICTIM_OFFERS_MAX = 16,  /* offers compared per choice */
     VICTIM_TIE_DIVISOR = 64, /* one choice takes at most this fraction of an average tied shard */
-    VICTIM_LAZY_FREE_EFFORT = 256,
-    VICTIM_LAZY_FREE_KEYS = 16, /* the work that this effort counts as */
+    VICTIM_LAZY_FREE_WORK = 256 * BUDGET_BLOCK_WORK,
+    VICTIM_LAZY_FREE_KEYS = 16, /* the evictions that this work counts as */
 };
 
 /* A DEL must reach the AOF in execution order. Inside a request that has waited, it goes into the place reserved on
@@ -148,7 +148,7 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
 
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {
     if (victim_has_lazy_free(shard)) {
-        (void)engine_free_step(&shard->engine, VICTIM_LAZY_FREE_EFFORT);
+        (void)engine_free_step(&shard->engine, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
         return VICTIM_LAZY_FREE_KEYS;
     }
     struct evict_source source = eviction_victim_source(shard);

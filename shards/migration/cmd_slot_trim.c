@@ -4,11 +4,13 @@
 #include "core/handlers/cmd.h"
 #include "shards/migration/slot_internal.h"
 
-static bool command_step(struct engine *engine, ATTR_UNUSED struct exec_task *task, struct resp_out *out) {
-    bool is_done = hidden_slots_trim_step(engine);
-    if (is_done)
-        resp_ok(out);
-    return is_done;
+static bool command_step(struct engine *engine, ATTR_UNUSED struct exec_task *task, struct resp_out *out,
+                         struct budget *budget) {
+    while (!hidden_slots_trim_step(engine))
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
+            return false;
+    resp_ok(out);
+    return true;
 }
 
 static void command_free(struct exec_task *task) {

@@ -67,7 +67,7 @@ static bool step_key(struct shard *shard, struct dump *dump, struct transfer_key
     return is_complete;
 }
 
-static bool step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+static bool step(struct shard *shard, struct task *task, struct budget *budget) {
     struct dump *dump = CONTAINER_OF(task, struct dump, task);
     while (dump->keys.len != 0) {
         struct transfer_key *key;
@@ -75,7 +75,7 @@ static bool step(struct shard *shard, struct task *task, int64_t deadline_ns) {
         memcpy(&key, dump->keys.ptr + dump->keys.len - size, size);
         if (step_key(shard, dump, key))
             dump->keys.len -= size;
-        if (io_fresh_ns(shard->io) >= deadline_ns)
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
             return true;
     }
     key_locks_leave(&shard->locks, &dump->waiter);

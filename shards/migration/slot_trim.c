@@ -17,17 +17,17 @@ struct update {
 
 /* ---- every shard ---- */
 
-static bool trim_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+static bool trim_step(struct shard *shard, struct task *task, struct budget *budget) {
     if (atomic_load(&shard->server->is_stopping)) /* the next start completes it */
         return false;
     /* The waiters that it passes have no place in the logs, and use other slots (I1). */
     if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_SAVE) || aof_is_full(shard) ||
         shard->pause->until_ms != 0) {
-        task_add_delayed(shard, task, deadline_ns + RETRY_NS);
+        task_add_delayed(shard, task, io_now_ns(shard->io) + RETRY_NS);
         return false;
     }
     while (!hidden_slots_trim_step(&shard->engine))
-        if (io_fresh_ns(shard->io) >= deadline_ns)
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
             return true;
     return false;
 }

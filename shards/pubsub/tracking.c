@@ -357,12 +357,12 @@ void tracking_enforce_limit(struct shard *shard) {
 
 /* ---- FLUSHALL and FLUSHDB ---- */
 
-static bool tracking_free_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+static bool tracking_free_step(ATTR_UNUSED struct shard *shard, struct task *task, struct budget *budget) {
     struct tracking_dropped *d = CONTAINER_OF(task, struct tracking_dropped, task);
     while (d->table.keys.count) {
         for (int i = 0; i < TRACKING_FREE_KEYS && d->table.keys.count; i++)
             tracking_table_free_key(tracking_table_take_any(&d->table, d->table.keys.bucket_count - 1));
-        if (io_fresh_ns(shard->io) >= deadline_ns)
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
             return true;
     }
     tracking_free_dropped(d);

@@ -39,7 +39,7 @@ enum {
     BUFFER_BYTES_MAX = REPLICA_BLOCKS_SMALL_BYTES,
     TRUSTED_STREAM_BYTES = 64 << 20,
     PROGRESS_MS = 5000,
-    FREE_EFFORT = 16384
+    FREE_WORK = 32 * BUDGET_ALLOWANCE
 };
 
 enum load_step {
@@ -276,7 +276,8 @@ static bool on_loaded_item(void *ctx, enum rdb_item item, struct rdb_file_reader
 
 static void prepare_engine(struct shard *shard, struct replica_load_part *part) {
     const struct server *server = shard->server;
-    while (!engine_free_step(&shard->engine, FREE_EFFORT) && poll_shard(part->load, shard->index, false))
+    while (!engine_free_step(&shard->engine, BUDGET_FIXED(FREE_WORK)) &&
+           poll_shard(part->load, shard->index, false))
         continue;
     if (part->load->must_flush && shard->engine.heap != NULL)
         heap_purge(shard->engine.heap); /* the new data may go to other shards */

@@ -23,8 +23,6 @@
 #include "shards/suspend/client_pause.h"
 
 enum {
-    SHARE_DIVISOR = 4, /* a slice is extended by this fraction of the time that it has waited */
-    EXTENSION_NS_MAX = 5 * TASK_SLICE_NS,
     OVERDRAFT_DIVISOR = 32, /* a scan may exceed maxmemory by this fraction, which makes it evict */
     LOADED_OVERDRAFT_DIVISOR =
         4,          /* a full server is over the limit by what its last pipelines have indexed */
@@ -32,10 +30,9 @@ enum {
 };
 
 struct search_indexing {
-    struct task_scan task;
+    struct task task;
     bool is_scheduled;
     bool is_observing;
-    int64_t waiting_since_ns; /* of the task */
 
     /* Shard 0. */
     int64_t aged_at_ms;
@@ -89,14 +86,10 @@ static bool has_work(const struct shard *shard) {
            shard->engine.config->key_load_delay == 0;
 }
 
-static bool run_slice(struct shard *shard, ATTR_UNUSED struct task_scan *task, int64_t deadline_ns) {
+static bool run_slice(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
     struct search_indexing *indexing = shard->indexing;
-    int64_t now_ns = deadline_ns - TASK_SLICE_NS;
-    int64_t extension_ns = (now_ns - indexing->waiting_since_ns) / SHARE_DIVISOR;
-    deadline_ns += extension_ns < EXTENSION_NS_MAX ? extension_ns : EXTENSION_NS_MAX;
-    for (; now_ns < deadline_ns && has_work(shard); now_ns = io_fresh_ns(shard->io))
-        search_catalog_work_step(shard->engine.indexes.catalog, &(int64_t){shard->engine.step_work});
-    indexing->waiting_since_ns = now_ns;
+    while (has_work(shard) && budget_spend(budget, BUDGET_ALLOWANCE))
+        search_catalog_work_step(shard->engine.indexes.catalog, BUDGET_FIXED(shard->engine.allowance));
     indexing->is_scheduled = has_work(shard);
     return indexing->is_scheduled;
 }
@@ -118,8 +111,7 @@ void search_indexing__run(struct shard *shard) {
     if (indexing->is_scheduled || !has_work(shard))
         return;
     indexing->is_scheduled = true;
-    indexing->waiting_since_ns = io_fresh_ns(shard->io);
-    task_add(shard, &indexing->task.task);
+    task_add(shard, &indexing->task);
 }
 
 /* ---- TEMPORARY and stale indexes ---- */
@@ -219,7 +211,7 @@ void search_indexing_init(struct shard *shard) {
     };
     shard->engine.ops.search = &ops;
     shard->indexing = mem_zalloc(sizeof *shard->indexing);
-    task_scan_init(&shard->indexing->task, run_slice);
+    shard->indexing->task = (struct task){.step = run_slice, .task_class = TASK_CLASS_INDEX_SCAN};
 }
 
 void search_indexing_stop(struct shard *shard) {

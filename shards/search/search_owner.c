@@ -1,6 +1,6 @@
 /* search_owner.c: each step checks that the query may go on, brings the index up to date, and then matches.
  *
- * A job holds no lock between its steps, so anything may have happened since the last.
+ * A task holds no lock between its steps, so anything may have happened since the last.
  *
  *   I1  `handle` and `part` exist only from the first round until an outcome other than SEARCH_OUTCOME_STATISTICS, and
  *       are used only on their shard.
@@ -19,16 +19,23 @@
 /* A client that has closed only its sending side still gets the reply to a query of this length. */
 enum { ABANDONED_GRACE_NS = 100 * NS_PER_MS };
 
+enum step_result {
+    STEP_WORKED,
+    STEP_INDEXED, /* the step went into the index, which is not the query's execution time */
+    STEP_ENDED,
+};
+
 static int64_t age_ns(const struct shard *shard, const struct search_input *input) {
-    return search_jobs_now_ns(shard->search) - input->begun_ns;
+    return io_fresh_ns(shard->io) - input->begun_ns;
 }
 
 bool search_check_time(const struct shard *shard, const struct search_input *input, int64_t spent_ns,
                        int64_t timeout_ms, struct buf *why) {
     if (timeout_ms != 0 && spent_ns / NS_PER_MS >= timeout_ms)
         BUF_PUT_LIT(why, "SEARCH_TIMEOUT Timeout limit was reached");
-    else if (age_ns(shard, input) >= ABANDONED_GRACE_NS && !input->is_nested &&
-             atomic_load_explicit(&input->request->to.conn->is_abandoned, memory_order_relaxed))
+    else if (!input->is_nested &&
+             atomic_load_explicit(&input->request->to.conn->is_abandoned, memory_order_relaxed) &&
+             age_ns(shard, input) >= ABANDONED_GRACE_NS)
         BUF_PUT_LIT(why, DEFERRED_ERROR_ABANDONED);
     else
         return true;
@@ -68,7 +75,7 @@ static void note_seen_writes(struct shard *shard, struct search_owner *owner) {
 }
 
 /* I1 */
-static enum search_job_result end_with(struct search_owner *owner, enum search_outcome outcome) {
+static enum step_result end_with(struct search_owner *owner, enum search_outcome outcome) {
     owner->outcome = outcome;
     if (outcome != SEARCH_OUTCOME_ROWS)
         atomic_store_explicit(&owner->input->is_cancelled, true, memory_order_relaxed);
@@ -78,7 +85,7 @@ static enum search_job_result end_with(struct search_owner *owner, enum search_o
         search_catalog_release(owner->handle);
     owner->part = NULL;
     owner->handle = NULL;
-    return SEARCH_JOB_ENDED;
+    return STEP_ENDED;
 }
 
 static bool accepts_key(void *ctx, struct bytes key) {
@@ -111,8 +118,8 @@ static bool parse(struct shard *shard, struct search_owner *owner) {
     return owner->part != NULL;
 }
 
-/* The step of a job whose index is current. */
-static enum search_job_result match(struct shard *shard, struct search_owner *owner) {
+/* The step of a task whose index is current. */
+static enum step_result match(struct shard *shard, struct search_owner *owner) {
     if (owner->part == NULL && !parse(shard, owner))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     if (shard->engine.hidden_slots != NULL && !owner->has_filter)
@@ -121,17 +128,17 @@ static enum search_job_result match(struct shard *shard, struct search_owner *ow
         search_match_use_statistics(search_part_match(owner->part), owner->input->statistics);
         owner->outcome = SEARCH_OUTCOME_ROWS;
     }
-    int64_t work_left = shard->engine.step_work;
-    enum search_progress progress = search_part_step(owner->part, &work_left, &owner->why);
+    enum search_progress progress =
+        search_part_step(owner->part, BUDGET_FIXED(shard->engine.allowance), &owner->why);
     if (progress == SEARCH_FAILED ||
         !search_check_memory(shard, &owner->counted_bytes, search_part_bytes(owner->part), &owner->why))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     if (progress == SEARCH_PAUSED)
-        return SEARCH_JOB_WORKED;
+        return STEP_WORKED;
     if (progress == SEARCH_NEEDS_STATISTICS) {
         owner->statistics = search_match_statistics(search_part_match(owner->part));
         owner->outcome = SEARCH_OUTCOME_STATISTICS;
-        return SEARCH_JOB_ENDED;
+        return STEP_ENDED;
     }
     owner->rows = search_part_take_rows(owner->part);
     return end_with(owner, SEARCH_OUTCOME_ROWS);
@@ -141,24 +148,23 @@ static bool is_freeing_memory(const struct shard *shard) {
     return engine_has_garbage(&shard->engine) || eviction_is_possible(shard);
 }
 
-static enum search_job_result step(struct shard *shard, struct search_job *job) {
-    struct search_owner *owner = CONTAINER_OF(job, struct search_owner, job);
+static enum step_result step(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     if (atomic_load_explicit(&input->is_cancelled, memory_order_relaxed))
         return end_with(owner, SEARCH_OUTCOME_CANCELLED);
     if (!check_node(shard, &owner->why) ||
-        !search_check_time(shard, input, job->spent_ns, owner->timeout_ms, &owner->why))
+        !search_check_time(shard, input, owner->spent_ns, owner->timeout_ms, &owner->why))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     note_seen_writes(shard, owner);
-    int64_t work_left = shard->engine.step_work;
-    enum search_catalog_state state = search_catalog_catch_up(owner->handle, &work_left);
+    enum search_catalog_state state =
+        search_catalog_catch_up(owner->handle, BUDGET_FIXED(shard->engine.allowance));
     if (state == SEARCH_CATALOG_CURRENT)
         return match(shard, owner);
     if (state == SEARCH_CATALOG_REPLACED || state == SEARCH_CATALOG_DROPPED)
         return end_with(owner, SEARCH_OUTCOME_STALE);
     bool will_advance = state == SEARCH_CATALOG_SCANNING || (!input->is_nested && is_freeing_memory(shard));
     if (state == SEARCH_CATALOG_BEHIND || (will_advance && age_ns(shard, input) < input->wait_ns))
-        return SEARCH_JOB_INDEXED;
+        return STEP_INDEXED;
     buf_printf(&owner->why, "%s (%d%% done)",
                state == SEARCH_CATALOG_SCANNING ? "LOADING The existing keys are being indexed"
                                                 : "OOM Indexing of the existing keys is paused by maxmemory",
@@ -166,12 +172,30 @@ static enum search_job_result step(struct shard *shard, struct search_job *job) 
     return end_with(owner, SEARCH_OUTCOME_FAILED);
 }
 
+/* task.step. Each step has a fixed budget, so that its checks recur however long the slice is. */
+static bool run_steps(struct shard *shard, struct task *task, struct budget *budget) {
+    struct search_owner *owner = CONTAINER_OF(task, struct search_owner, task);
+    for (int64_t begun_ns = io_fresh_ns(shard->io), now_ns;; begun_ns = now_ns) {
+        enum step_result result = step(shard, owner);
+        now_ns = io_fresh_ns(shard->io);
+        if (result != STEP_INDEXED)
+            owner->spent_ns += now_ns - begun_ns;
+        if (result == STEP_ENDED)
+            break;
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
+            return true;
+    }
+    if (owner->on_ended != NULL)
+        owner->on_ended(shard, owner);
+    return false;
+}
+
 bool search_owner_begin_round(struct search_owner *owner) {
     struct shard *shard = owner->shard;
     const struct request *r = owner->input->request;
-    if (owner->job.step != NULL) /* the second round */
+    if (owner->task.step != NULL) /* the second round */
         return owner->outcome == SEARCH_OUTCOME_STATISTICS;
-    owner->job.step = step;
+    owner->task = (struct task){.step = run_steps, .task_class = TASK_CLASS_QUERY};
     note_seen_writes(shard, owner); /* definitions are writes too */
     if (check_node(shard, &owner->why))
         owner->handle = search_catalog_find(&shard->engine, r->db, r->argv[1], &owner->why);
@@ -189,7 +213,7 @@ void search_owner_reset(const struct shard *coordinator, struct search_owner *ow
     if (owner->rows != NULL)
         search_rows_free(owner->rows);
     owner->rows = NULL;
-    owner->job.step = NULL;
+    owner->task.step = NULL;
     buf_deinit(&owner->why);
     (void)search_shared_count(coordinator, &owner->counted_bytes, 0);
 }

@@ -1,16 +1,16 @@
-/* search_owner.h: the job that runs a query on the keys of one shard. The caller holds that shard's baton. */
+/* search_owner.h: the task that runs a query on the keys of one shard. The caller holds that shard's baton. */
 #pragma once
 
 #include "core/search/results/search_part.h"
 #include "shards/runtime/request.h"
-#include "shards/search/search_job.h"
+#include "shards/runtime/task.h"
 
 #include <stdatomic.h>
 
 struct acl_user;
 struct search_handle;
 
-/* What all jobs of a query read. Only the flag changes during a round. */
+/* What all tasks of a query read. Only the flag changes during a round. */
 struct search_input {
     const struct request *request;
     enum search_command command;
@@ -29,11 +29,13 @@ enum search_outcome {
     SEARCH_OUTCOME_CANCELLED,
     SEARCH_OUTCOME_STALE, /* the query must start again, for example because its index has been replaced */
     SEARCH_OUTCOME_FAILED,
-    SEARCH_OUTCOME_STATISTICS, /* the job holds its index, and needs another round even if cancelled */
+    SEARCH_OUTCOME_STATISTICS, /* the task holds its index, and needs another round even if cancelled */
 };
 
 struct search_owner {
-    struct search_job job;
+    struct task task;
+    /* If not NULL, called when the task ends a round. It may run during a visit, and may free the owner. */
+    void (*on_ended)(struct shard *shard, struct search_owner *owner);
     struct search_input *input;
     struct shard *shard;
 
@@ -45,6 +47,7 @@ struct search_owner {
     uint64_t lsn; /* that the reply must wait for */
     uint64_t index_id;
     int64_t timeout_ms;
+    int64_t spent_ns; /* execution time, without that of bringing the index up to date */
 
     /* Private. */
     struct search_handle *handle;
@@ -53,13 +56,13 @@ struct search_owner {
     size_t counted_bytes;
 };
 
-/* Begins a round, while no key is lent. Returns true if the job is then to be run; if not, the results are ready. */
+/* Begins a round, while no key is lent. Returns true if the task is then to be run; if not, the results are ready. */
 bool search_owner_begin_round(struct search_owner *owner);
 
 /* On the coordinator: frees the results, so that the next round is a first one. The LSN and the time remain. */
 void search_owner_reset(const struct shard *coordinator, struct search_owner *owner);
 
-/* For the steps of all jobs. Each fails with false. */
+/* For the steps of all tasks. Each fails with false. */
 
 /* The client must still be there, and `spent_ns` within the timeout (0: none). */
 bool search_check_time(const struct shard *shard, const struct search_input *input, int64_t spent_ns,

@@ -1,12 +1,12 @@
-/* search_run.c: the coordinator's side of a query: rounds of jobs on all shards, and then one job of its own.
+/* search_run.c: the coordinator's side of a query: rounds of tasks on all shards, and then one task of its own.
  *
- * A round is a barrier, inside which each shard runs a first slice. A job that needs more leaves the barrier all the
+ * A round is a barrier, inside which each shard runs a first slice. A task that needs more leaves the barrier all the
  * same, and reports its end by a message. So a long query delays nobody, and is not a scatter-gather, which would stop
  * connection moves. Nothing waits for it either: if its index or its user changes, it starts again. That is possible
  * because its connection waits for it.
  *
  *   I1  During a round, each shard uses its own element of `owners`. Between rounds, all belongs to the coordinator.
- *   I2  `pending` counts the barrier and the jobs that have outlasted it. A shard adds its job before it leaves the
+ *   I2  `pending` counts the barrier and the tasks that have outlasted it. A shard adds its task before it leaves the
  *       barrier, and only the coordinator subtracts, so the count reaches 0 once.
  *   I3  A reply is sent only if the user is still the one that the rows were filtered for. */
 #include "shards/search/search_run.h"
@@ -36,11 +36,13 @@ struct search_run {
     bool is_in_handler;
     unsigned restart_count;
 
-    struct search_job job;       /* merges and replies */
+    struct task task;            /* merges and replies */
+    bool is_reply_queued;        /* the task has outlasted its first slice */
+    int64_t spent_ns;            /* by the task */
     struct search_cursor result; /* also without WITHCURSOR */
     bool is_merged;
     int64_t timeout_ms;
-    int64_t longest_ns; /* of the owners' jobs */
+    int64_t longest_ns; /* of the owners' tasks */
     size_t counted_bytes;
     struct buf why; /* empty unless it has failed */
 
@@ -67,8 +69,8 @@ static void round_on_report(struct shard *shard, struct message *message) {
     round_count_down(shard, run_of(&CONTAINER_OF(message, struct run_owner, message)->owner));
 }
 
-static void round_on_job_ended(struct shard *shard, struct search_job *job) {
-    struct run_owner *own = CONTAINER_OF(job, struct run_owner, owner.job);
+static void round_on_task_ended(struct shard *shard, struct search_owner *owner) {
+    struct run_owner *own = CONTAINER_OF(owner, struct run_owner, owner);
     own->message.run = round_on_report;
     shard_send(shard, own->owner.input->request->to.coordinator, &own->message);
 }
@@ -76,8 +78,18 @@ static void round_on_job_ended(struct shard *shard, struct search_job *job) {
 static void round_on_exclusive(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     struct search_owner *owner = &run->owners[shard->index].owner; /* I1 */
-    if (search_owner_begin_round(owner) && !search_job_start(shard, &owner->job))
-        atomic_fetch_add(&run->pending, 1); /* I2 */
+    owner->on_ended = NULL;
+    if (!search_owner_begin_round(owner) || task_try_now(shard, &owner->task))
+        return;
+    owner->on_ended = round_on_task_ended;
+    task_add(shard, &owner->task);
+    atomic_fetch_add(&run->pending, 1); /* I2 */
+}
+
+/* In EXEC or a script, a task cannot pause. */
+static void run_whole(struct shard *shard, struct task *task) {
+    shard_assert_baton(shard);
+    must(!task->step(shard, task, BUDGET_UNLIMITED));
 }
 
 /* The caller holds all batons. */
@@ -86,7 +98,7 @@ static void round_run_whole(struct search_run *run) {
         struct search_owner *owner = &run->owners[i].owner;
         struct heap *outer = mem_use_heap(owner->shard->engine.heap);
         if (search_owner_begin_round(owner))
-            search_job_run_whole(owner->shard, &owner->job);
+            run_whole(owner->shard, &owner->task);
         mem_use_heap(outer);
     }
 }
@@ -179,7 +191,7 @@ static void run_take_rows(const struct shard *shard, struct search_run *run) {
         else
             search_rows_add(run->result.rows, owner->rows);
         owner->rows = NULL;
-        run->longest_ns = owner->job.spent_ns > run->longest_ns ? owner->job.spent_ns : run->longest_ns;
+        run->longest_ns = owner->spent_ns > run->longest_ns ? owner->spent_ns : run->longest_ns;
         search_owner_reset(shard, owner);
     }
     struct search_cursor_options cursor = search_rows_cursor_options(run->result.rows);
@@ -214,39 +226,52 @@ static struct resp_out run_out(struct search_run *run) {
     return out;
 }
 
-static enum search_job_result reply_step(struct shard *shard, struct search_job *job) {
-    struct search_run *run = CONTAINER_OF(job, struct search_run, job);
+/* Returns true when the reply is complete or has failed. */
+static bool reply_step(struct shard *shard, struct search_run *run) {
     struct search_rows *rows = run->result.rows;
     struct resp_out out = run_out(run);
-    int64_t work_left = shard->engine.step_work;
+    struct budget budget = budget_fixed(shard->engine.allowance);
     int64_t timeout_ms = run->is_merged ? 0 : run->timeout_ms;
-    if (!search_check_time(shard, &run->input, run->longest_ns + job->spent_ns, timeout_ms, &run->why) ||
+    if (!search_check_time(shard, &run->input, run->longest_ns + run->spent_ns, timeout_ms, &run->why) ||
         !search_check_memory(shard, &run->counted_bytes, search_rows_bytes(rows) + out.buf->len, &run->why))
-        return SEARCH_JOB_ENDED;
+        return true;
     if (!run->is_merged) {
-        enum search_progress progress = search_rows_merge_step(rows, &work_left, &run->why);
+        enum search_progress progress = search_rows_merge_step(rows, &budget, &run->why);
         if (progress != SEARCH_DONE)
-            return progress == SEARCH_FAILED ? SEARCH_JOB_ENDED : SEARCH_JOB_WORKED;
+            return progress == SEARCH_FAILED;
         run->is_merged = true;
     }
-    return search_rows_reply_step(rows, run->result.count, &out, &work_left) ? SEARCH_JOB_ENDED
-                                                                             : SEARCH_JOB_WORKED;
+    return search_rows_reply_step(rows, run->result.count, &out, &budget);
 }
 
-static void reply_on_ended(struct shard *shard, struct search_job *job) {
-    run_complete(shard, CONTAINER_OF(job, struct search_run, job));
+/* task.step */
+static bool reply_run_steps(struct shard *shard, struct task *task, struct budget *budget) {
+    struct search_run *run = CONTAINER_OF(task, struct search_run, task);
+    int64_t begun_ns = io_fresh_ns(shard->io), before_ns = run->spent_ns;
+    bool has_ended;
+    do {
+        has_ended = reply_step(shard, run);
+        run->spent_ns = before_ns + io_fresh_ns(shard->io) - begun_ns;
+    } while (!has_ended && budget_spend(budget, BUDGET_ALLOWANCE));
+    if (has_ended && run->is_reply_queued)
+        run_complete(shard, run);
+    return !has_ended;
 }
 
-/* Returns true if the job has ended already. */
+/* Returns true if the task has ended already. */
 static bool reply_start(struct shard *shard, struct search_run *run) {
     struct resp_out out = run_out(run);
     (void)buf_room(out.buf, REPLY_FIRST_BYTES);
     if (run_has_cursor(run))
         resp_array(&out, 2);
-    if (!run->input.is_nested)
-        return search_job_start(shard, &run->job);
-    search_job_run_whole(shard, &run->job);
-    return true;
+    run->is_reply_queued = false;
+    if (run->input.is_nested)
+        run_whole(shard, &run->task);
+    else if (!task_try_now(shard, &run->task))
+        run->is_reply_queued = true;
+    if (run->is_reply_queued)
+        task_add(shard, &run->task);
+    return !run->is_reply_queued;
 }
 
 /* Appends the cursor's ID, or replaces the reply by the error. */
@@ -287,10 +312,10 @@ static void run_complete(struct shard *shard, struct search_run *run) {
     }
     reply_end(shard, run);
     struct reply_source sources[SHARDS_MAX];
-    int64_t spent_ns = run->job.spent_ns;
+    int64_t spent_ns = run->spent_ns;
     for (unsigned i = 0; i < run->owner_count; i++) {
         sources[i] = (struct reply_source){i, run->owners[i].owner.lsn};
-        spent_ns += run->owners[i].owner.job.spent_ns;
+        spent_ns += run->owners[i].owner.spent_ns;
     }
     run->deferred->ticks = (uint64_t)((double)spent_ns * shard->server->ticks_per_us / NS_PER_US);
     deferred_reply_merged(shard, run->deferred, sources, run->owner_count);
@@ -306,11 +331,10 @@ static struct search_run *run_new(struct exec *x, unsigned owner_count) {
     run->input.begun_ns = io_fresh_ns(shard->io);
     run->input.is_nested = x->is_nested;
     run->is_in_handler = true;
-    run->job = (struct search_job){.step = reply_step, .on_ended = reply_on_ended};
+    run->task = (struct task){.step = reply_run_steps, .task_class = TASK_CLASS_QUERY};
     run->owner_count = owner_count;
     for (unsigned i = 0; i < owner_count; i++)
-        run->owners[i].owner = (struct search_owner){
-            .job.on_ended = round_on_job_ended, .input = &run->input, .shard = shard->server->shards[i]};
+        run->owners[i].owner = (struct search_owner){.input = &run->input, .shard = shard->server->shards[i]};
     return run;
 }
 

@@ -55,9 +55,11 @@ void cron_remove_keys(struct shard *shard) {
         atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
         return;
     int64_t begun_ns = io_fresh_ns(shard->io);
-    int64_t deadline_ns = begun_ns + (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort;
+    struct task_slice slice = task_slice_until(
+        shard, begun_ns + (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort);
     notify_begin_batch(shard);
-    bool is_behind = !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, deadline_ns);
+    bool is_behind =
+        !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, &slice.budget);
     notify_end_batch(shard);
     int64_t again_ns = io_fresh_ns(shard->io) + CRON_PAUSE_NS;
     if (is_behind && again_ns < shard->next_tick_ns)

@@ -23,7 +23,6 @@
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
 #include "shards/search/search_indexing.h"
-#include "shards/search/search_job.h"
 #include "shards/search/search_shared.h"
 #include "shards/server/busy_loop.h"
 #include "shards/slots/slots.h"

@@ -27,7 +27,6 @@
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
 #include "shards/search/search_indexing.h"
-#include "shards/search/search_job.h"
 #include "shards/server/busy_loop.h"
 #include "shards/server/event_loop.h"
 #include "shards/stats/monitor.h"
@@ -57,7 +56,7 @@ static bool server_end_visit(struct shard *shard) {
     eviction_publish_change(shard);
     if (shard->aof)
         aof_write(shard);
-    search_jobs_end_visit(shard->search);
+    task_end_visit(&shard->tasks);
     bool has_unsent = replication_flush(shard, false);
     replication_report_log(shard);
     return has_unsent || aof_needs_flush(shard) || replication_has_replies(shard) ||

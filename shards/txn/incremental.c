@@ -7,7 +7,7 @@
  * they change its value, it restarts as a new request, which is possible because its connection waits for it. After
  * INCREMENTAL_RESTARTS_MAX it keeps the lock, so that it ends even under a stream of changes.
  *
- * The other scans the keyspace while other commands change it (struct task_scan). */
+ * The other scans the keyspace while other commands change it (TASK_CLASS_QUERY). */
 #include "shards/txn/incremental.h"
 
 #include "core/base/attr.h"
@@ -20,16 +20,14 @@
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/task.h"
-#include "shards/runtime/yield.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_retry.h"
 
 enum { INCREMENTAL_RESTARTS_MAX = 2 };
 
 struct incremental {
-    struct task_scan scan; /* unless it keeps a key */
-    struct task task;      /* this and the next: if it does */
-    struct lock_waiter waiter;
+    struct task task;
+    struct lock_waiter waiter; /* if it keeps a key */
     struct deferred *deferred;
     struct exec_task *rest;
     uint64_t hash; /* of the key that it keeps */
@@ -45,27 +43,20 @@ static void incremental_free(struct shard *shard, struct incremental *p) {
     mem_free(p);
 }
 
-/* Runs until the deadline. Returns true if work remains. */
-static bool incremental_run(struct shard *shard, struct incremental *p, int64_t deadline_ns) {
+/* Runs until the budget ends. Returns true if work remains. */
+static bool incremental_run(struct shard *shard, struct incremental *p, struct budget *budget) {
     struct resp_out out;
     resp_out_init(&out, &p->deferred->reply, p->deferred->request.proto);
     deferred_resume(p->deferred);
-    while (!p->rest->step(&shard->engine, p->rest, &out)) {
-        YIELD_POINT();
-        if (io_fresh_ns(shard->io) >= deadline_ns) {
-            deferred_pause(p->deferred);
-            return true;
-        }
+    if (!p->rest->step(&shard->engine, p->rest, &out, budget)) {
+        deferred_pause(p->deferred);
+        return true;
     }
     p->deferred->part = p->rest->part;
     p->rest->part = (struct exec_part){0};
     deferred_reply(shard, p->deferred);
     incremental_free(shard, p);
     return false;
-}
-
-static bool incremental_scan(struct shard *shard, struct task_scan *scan, int64_t deadline_ns) {
-    return incremental_run(shard, CONTAINER_OF(scan, struct incremental, scan), deadline_ns);
 }
 
 static bool incremental_can_resume(const struct incremental *p) {
@@ -80,7 +71,7 @@ static bool incremental_must_give_way(struct shard *shard, const struct incremen
 }
 
 /* A slice of a read that can resume. It holds its lock. */
-static bool incremental_read(struct shard *shard, struct incremental *p, int64_t deadline_ns) {
+static bool incremental_read(struct shard *shard, struct incremental *p, struct budget *budget) {
     struct request *r = &p->deferred->request;
     const struct keyspace *ks = engine_find_db(&shard->engine, r->db);
     if (atomic_load_explicit(&r->to.conn->is_abandoned, memory_order_relaxed)) {
@@ -93,7 +84,7 @@ static bool incremental_read(struct shard *shard, struct incremental *p, int64_t
         txn_retry(shard, r);
         deferred_free(p->deferred);
         incremental_free(shard, p);
-    } else if (incremental_run(shard, p, deadline_ns)) {
+    } else if (incremental_run(shard, p, budget)) {
         if (!incremental_must_give_way(shard, p))
             return true;
         key_locks_leave(&shard->locks, &p->waiter);
@@ -103,11 +94,11 @@ static bool incremental_read(struct shard *shard, struct incremental *p, int64_t
     return false;
 }
 
-static bool incremental_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+static bool incremental_step(struct shard *shard, struct task *task, struct budget *budget) {
     struct incremental *p = CONTAINER_OF(task, struct incremental, task);
     if (incremental_can_resume(p))
-        return incremental_read(shard, p, deadline_ns);
-    return incremental_run(shard, p, deadline_ns);
+        return incremental_read(shard, p, budget);
+    return incremental_run(shard, p, budget);
 }
 
 static void incremental_on_key(struct shard *shard, struct lock_waiter *waiter) {
@@ -118,12 +109,12 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     struct shard *shard = ctx;
     struct incremental *p = mem_zalloc(sizeof *p);
     p->task.step = incremental_step;
+    p->task.task_class = rest->keeps_key ? TASK_CLASS_COMMAND : TASK_CLASS_QUERY;
     p->rest = rest;
     p->deferred = deferred_begin(x);
     deferred_pause(p->deferred);
     if (!rest->keeps_key) {
-        task_scan_init(&p->scan, incremental_scan);
-        task_add(shard, &p->scan.task);
+        task_add(shard, &p->task);
         return;
     }
     if (shard->has_lsns) /* it takes effect now; later, a failed AOF or a demotion would not hold its reply */

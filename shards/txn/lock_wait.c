@@ -142,7 +142,7 @@ static bool lock_wait_may_take_place(struct shard *shard, const struct deferred 
            write_check_find_late_refusal(shard) == NULL;
 }
 
-static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNUSED int64_t deadline_ns) {
+static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNUSED struct budget *budget) {
     struct turn *turn = CONTAINER_OF(task, struct turn, task);
     struct deferred *p = turn->deferred;
     mem_free(turn);
@@ -162,7 +162,7 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
     if (waiter->use == LOCK_USE_UNORDERED) {
         struct turn *turn = mem_alloc(sizeof *turn);
-        *turn = (struct turn){{.step = lock_wait_take_turn}, p};
+        *turn = (struct turn){{.step = lock_wait_take_turn, .task_class = TASK_CLASS_COMMAND}, p};
         task_add(shard, &turn->task);
         return;
     }

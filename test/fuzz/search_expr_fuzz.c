@@ -22,7 +22,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct buf why = {0};
     struct search_value value;
     struct search_expr_context context = {
-        .row = row, .arena = &arena, .work_left = &(int64_t){0}, .why = &why};
+        .row = row, .arena = &arena, .budget = BUDGET_FIXED(0), .why = &why};
     const struct search_expr *expr =
         search_expr_parse(bytes_of(data, size), (struct search_columns){find_column, NULL}, &arena, &why);
     bool is_ok = expr != NULL && search_expr_evaluate(expr, &context, &value);

@@ -121,7 +121,7 @@ static void set_document(struct world *world, const struct bytes *argv, int argc
         bytes_is_word(argv[0], "H") ? new_hash(key, argv + 2, argc - 2) : new_json(key, argv[2]);
     search_index_update(world->indexes[0], key, keyhash_hash(key, SEED), find_document(world, key));
     search_index_update(world->indexes[1 + nth % 2], key, keyhash_hash(key, SEED), find_document(world, key));
-    search_index_work_step(world->indexes[0], &(int64_t){LONG_STEP});
+    search_index_work_step(world->indexes[0], BUDGET_FIXED(LONG_STEP));
 }
 
 /* ---- commands ---- */
@@ -139,10 +139,10 @@ static enum search_progress advance(struct run *run, struct search_part *part, s
     while (progress == SEARCH_PAUSED) {
         if (run->spent_work > WORK_MAX)
             return SEARCH_FAILED;
-        int64_t left = run->step_work;
-        progress = part != NULL ? search_part_step(part, &left, &run->why)
-                                : search_rows_merge_step(rows, &left, &run->why);
-        run->spent_work += run->step_work - left;
+        struct budget budget = budget_fixed(run->step_work);
+        progress = part != NULL ? search_part_step(part, &budget, &run->why)
+                                : search_rows_merge_step(rows, &budget, &run->why);
+        run->spent_work += budget_spent(&budget);
     }
     must(progress != SEARCH_FAILED || run->why.len != 0);
     return progress;
@@ -192,7 +192,7 @@ static bool run_command(struct run *run, const struct search_part_options *optio
         struct resp_out out;
         resp_out_init(&out, &run->replies, (uint8_t)(2 + options->argc % 2));
         while (!search_rows_reply_step(rows, cursor.is_wanted ? cursor.count : UINT64_MAX, &out,
-                                       &(int64_t){run->step_work}))
+                                       BUDGET_FIXED(run->step_work)))
             continue;
         struct bytes reply = bytes_of(run->replies.ptr + start, run->replies.len - start);
         must(resp_reply_skip(reply) == reply.len);
@@ -255,7 +255,7 @@ static void run_lines(const struct search_schema *schema, const struct bytes *li
         run_line(&world, lines[i]);
     for (size_t i = 0; i < COUNT_OF(world.indexes); i++) {
         search_index_check(world.indexes[i]);
-        while (!search_index_free_step(world.indexes[i], &(int64_t){LONG_STEP}))
+        while (!search_index_free_step(world.indexes[i], BUDGET_FIXED(LONG_STEP)))
             continue;
     }
     for (int i = 0; i < KEY_COUNT; i++)

@@ -16,13 +16,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         must(error.near.ptr + error.near.len == text.ptr + text.len);
         return 0;
     }
-    int64_t work_left = INT64_MAX;
-    enum hnsw_verdict stepped, verdict = vectorset_filter_matches(filter, attribute, &work_left);
-    (void)vectorset_filter_matches(filter, bytes_of(attribute.ptr, attribute.len / 2), &work_left);
+    struct budget budget = budget_fixed(INT64_MAX);
+    enum hnsw_verdict stepped, verdict = vectorset_filter_matches(filter, attribute, &budget);
+    (void)vectorset_filter_matches(filter, bytes_of(attribute.ptr, attribute.len / 2), &budget);
     do {
-        work_left = 0;
-        stepped = vectorset_filter_matches(filter, attribute, &work_left);
-        must(work_left < 0);
+        budget = budget_fixed(0);
+        stepped = vectorset_filter_matches(filter, attribute, &budget);
+        must(budget_allowance(&budget) < 0);
     } while (stepped == HNSW_UNDECIDED);
     must(stepped == verdict);
     vectorset_filter_free(filter);

@@ -151,7 +151,8 @@ struct keys_task {
     struct buf keys; /* matches so far, RESP-encoded */
 };
 
-static bool keys_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
+static bool keys_step(struct engine *engine, struct exec_task *task, struct resp_out *out,
+                      struct budget *budget) {
     struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
     struct keyspace *ks = engine_find_db(engine, keys->db);
     struct resp_out keys_out;
@@ -161,12 +162,13 @@ static bool keys_step(struct engine *engine, struct exec_task *task, struct resp
                         .pattern = scan_args_pattern(buf_bytes(&keys->pattern)),
                         .part = &task->part,
                         .found = keys->found};
-    if (ks != NULL)
+    while (ks != NULL && keys->position < KEYSPACE_POSITION_END) {
         keys->position =
             keyspace_scan(ks, keys->position, KEYS_STEP, (struct keyspace_visitor){scan_visit, &scan});
-    keys->found = scan.found;
-    if (ks != NULL && keys->position < KEYSPACE_POSITION_END)
-        return false;
+        keys->found = scan.found;
+        if (keys->position < KEYSPACE_POSITION_END && !budget_spend(budget, BUDGET_ALLOWANCE))
+            return false;
+    }
     resp_array(out, keys->found);
     resp_raw(out, buf_bytes(&keys->keys));
     return true;

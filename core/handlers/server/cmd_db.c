@@ -7,7 +7,7 @@
 
 #include <limits.h>
 
-enum { FLUSH_SYNC_STEPS = 16, FLUSH_STEP_EFFORT = 1024 }; /* about a millisecond */
+enum { FLUSH_SYNC_WORK = 1000000 }; /* about a millisecond */
 
 /* DBSIZE */
 void cmd_dbsize(struct exec *x) {
@@ -81,8 +81,8 @@ static void flush(struct exec *x, int first, int last, struct bytes word) {
     engine->stats.dirty = changes;
     if (x->argc == 2 && bytes_is_word(x->argv[1], "async"))
         return;
-    for (int step = 0; step < FLUSH_SYNC_STEPS && engine->dropped_count != 0; step++)
-        (void)engine_free_step(engine, FLUSH_STEP_EFFORT);
+    if (engine->dropped_count != 0)
+        (void)engine_free_step(engine, BUDGET_FIXED(FLUSH_SYNC_WORK));
 }
 
 /* FLUSHDB [ASYNC | SYNC] */

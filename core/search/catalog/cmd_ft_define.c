@@ -81,7 +81,7 @@ static struct search_definition *resolve(const struct exec *x, struct bytes name
 /* A small database is indexed before the reply. While loading, the scan waits for the final values. */
 static void begin_scan(const struct exec *x, struct search_handle *handle) {
     if (!x->engine->is_replaying)
-        (void)search_catalog_catch_up(handle, &(int64_t){x->engine->step_work});
+        (void)search_catalog_catch_up(handle, BUDGET_FIXED(x->engine->allowance));
 }
 
 /* Takes a schema, or NULL, and gives it back if there is room for it. Fails with NULL. */

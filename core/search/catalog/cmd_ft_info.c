@@ -35,9 +35,9 @@ struct totals {
 static void add_shard(struct totals *t, struct search_handle *handle) {
     search_catalog_read_changes(handle->catalog);
     const struct engine *engine = handle->catalog->engine;
-    int64_t work_left = engine->step_work * CATCH_UP_STEPS / engine->shard_count;
+    struct budget budget = budget_fixed(engine->allowance * CATCH_UP_STEPS / engine->shard_count);
     t->is_loaded |= handle->is_loaded;
-    t->lacks_memory |= search_catalog_catch_up(handle, &work_left) == SEARCH_CATALOG_NO_MEMORY;
+    t->lacks_memory |= search_catalog_catch_up(handle, &budget) == SEARCH_CATALOG_NO_MEMORY;
     struct search_index_info info = search_index_info(handle->index);
     t->sum.documents += search_catalog__count_documents(handle);
     t->sum.terms += info.terms;

@@ -18,7 +18,6 @@
 enum {
     SCAN_KEYS = 4, /* at a time; a document may take tens of microseconds */
     KEY_WORK = 60,
-    FREE_EFFORT_WORK = 50,
 };
 
 struct prefix_length {
@@ -119,10 +118,9 @@ void search_catalog_release(struct search_handle *handle) {
     handle->catalog->engine->indexes.dropped_count++;
 }
 
-void search_catalog__free_step(struct search_catalog *catalog, size_t effort_max) {
+void search_catalog__free_step(struct search_catalog *catalog, struct budget *budget) {
     struct search_handle *handle = CONTAINER_OF(catalog->dropped.next, struct search_handle, link);
-    int64_t work_left = (int64_t)(effort_max < UINT32_MAX ? effort_max : UINT32_MAX) * FREE_EFFORT_WORK;
-    if (!search_index_free_step(handle->index, &work_left)) {
+    if (!search_index_free_step(handle->index, budget)) {
         account(handle);
         return;
     }
@@ -218,7 +216,7 @@ void search_catalog_read_changes(struct search_catalog *catalog) {
 }
 
 /* Returns false if the work was not enough. */
-static bool read_changed_and_due(struct search_handle *handle, int64_t *work_left) {
+static bool read_changed_and_due(struct search_handle *handle, struct budget *budget) {
     struct search_catalog *catalog = handle->catalog;
     for (bool is_first = true;; is_first = false) {
         struct bytes key;
@@ -227,9 +225,9 @@ static bool read_changed_and_due(struct search_handle *handle, int64_t *work_lef
                 return true;
             add_change(handle, key, keyhash_hash(key, catalog->engine->hash_seed));
         }
-        if (*work_left <= 0 && !is_first)
+        if (!budget_has_left(budget) && !is_first)
             return false;
-        *work_left -= read_change(catalog->change_queue.next, NULL);
+        budget_charge(budget, read_change(catalog->change_queue.next, NULL));
     }
 }
 
@@ -257,7 +255,7 @@ static uint64_t scan_from(struct scan *scan, uint64_t position) {
 }
 
 /* Returns false if there is no memory for it. */
-static bool scan_step(struct search_handle *handle, int64_t *work_left) {
+static bool scan_step(struct search_handle *handle, struct budget *budget) {
     const struct engine *engine = handle->catalog->engine;
     struct scan scan = {handle->index, engine, 0};
     bool has_memory;
@@ -267,8 +265,9 @@ static bool scan_step(struct search_handle *handle, int64_t *work_left) {
         if (has_memory)
             set_position(handle, scan_from(&scan, handle->position));
         account(handle);
-    } while (has_memory && is_scanning(handle) && scan.work < *work_left);
-    *work_left -= scan.work;
+        budget_charge(budget, scan.work);
+        scan.work = 0;
+    } while (has_memory && is_scanning(handle) && budget_has_left(budget));
     return has_memory;
 }
 
@@ -285,14 +284,14 @@ double search_catalog_progress(const struct search_handle *handle) {
     return (double)handle->position / (double)KEYSPACE_POSITION_END;
 }
 
-enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, int64_t *work_left) {
+enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, struct budget *budget) {
     if (handle->state != SEARCH_CATALOG_CURRENT)
         return handle->state;
-    if (is_scanning(handle) && !scan_step(handle, work_left))
+    if (is_scanning(handle) && !scan_step(handle, budget))
         return SEARCH_CATALOG_NO_MEMORY;
     if (is_scanning(handle))
         return SEARCH_CATALOG_SCANNING;
-    return read_changed_and_due(handle, work_left) ? SEARCH_CATALOG_CURRENT : SEARCH_CATALOG_BEHIND;
+    return read_changed_and_due(handle, budget) ? SEARCH_CATALOG_CURRENT : SEARCH_CATALOG_BEHIND;
 }
 
 /* ---- background work ---- */
@@ -310,11 +309,11 @@ bool search_catalog_is_rebuilding(const struct search_catalog *catalog) {
     return false;
 }
 
-void search_catalog_work_step(struct search_catalog *catalog, int64_t *work_left) {
+void search_catalog_work_step(struct search_catalog *catalog, struct budget *budget) {
     struct search_handle *handle =
         CONTAINER_OF(link_pop_front(&catalog->working), struct search_handle, link);
-    bool can_continue = is_scanning(handle) ? scan_step(handle, work_left)
-                                            : !search_index_work_step(handle->index, work_left);
+    bool can_continue =
+        is_scanning(handle) ? scan_step(handle, budget) : !search_index_work_step(handle->index, budget);
     settle(handle, can_continue ? &catalog->working : &catalog->paused);
 }
 
@@ -351,13 +350,13 @@ static void delete_unscanned(struct exec *x, const struct search_schema *schema,
         arena_clear(&names);
     }
     arena_deinit(&names);
-    while (!search_index_free_step(scan.index, &(int64_t){INT64_MAX}))
+    while (!search_index_free_step(scan.index, BUDGET_UNLIMITED))
         continue;
 }
 
 void search_catalog__delete_documents(struct exec *x, struct search_handle *handle) {
     uint64_t position = handle->position;
-    (void)read_changed_and_due(handle, &(int64_t){INT64_MAX});
+    (void)read_changed_and_due(handle, BUDGET_UNLIMITED);
     search_catalog_hold(handle);
     search_catalog__retire(handle, SEARCH_CATALOG_DROPPED); /* so that the deletions are not recorded */
     for (uint32_t number = 0; number < search_index_number_end(handle->index); number++)

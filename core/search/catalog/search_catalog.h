@@ -40,7 +40,7 @@ enum search_catalog_state {
 };
 
 /* Updates the index from the keys. No key may be lent, and no command that may be rolled back may be running. */
-enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, int64_t *work_left);
+enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, struct budget *budget);
 
 /* The share of the scan that is done, from 0 to 1. */
 double search_catalog_progress(const struct search_handle *handle);
@@ -80,7 +80,7 @@ void search_catalog_read_changes(struct search_catalog *catalog);
 
 /* Scans, and the work that indexes leave for later. The step has the conditions of search_catalog_catch_up. */
 bool search_catalog_has_work(const struct search_catalog *catalog);
-void search_catalog_work_step(struct search_catalog *catalog, int64_t *work_left);
+void search_catalog_work_step(struct search_catalog *catalog, struct budget *budget);
 
 /* True while an index from a file or a full sync is being scanned, unless that waits for memory. */
 bool search_catalog_is_rebuilding(const struct search_catalog *catalog);

@@ -58,4 +58,4 @@ uint64_t search_catalog__count_documents(const struct search_handle *handle);
 void search_catalog__delete_documents(struct exec *x, struct search_handle *handle);
 
 /* engine_index_ops.free_step */
-void search_catalog__free_step(struct search_catalog *catalog, size_t effort_max);
+void search_catalog__free_step(struct search_catalog *catalog, struct budget *budget);

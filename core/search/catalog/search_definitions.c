@@ -157,7 +157,7 @@ static void free_catalog(struct search_catalog *catalog) {
     search_definitions_clear(catalog->engine);
     search_catalog_read_changes(catalog);
     while (!link_is_empty(&catalog->dropped))
-        search_catalog__free_step(catalog, SIZE_MAX);
+        search_catalog__free_step(catalog, BUDGET_UNLIMITED);
     hashtable_deinit(&catalog->prefixes);
     hashtable_deinit(&catalog->changes);
     hashtable_deinit(&catalog->by_name);

@@ -22,7 +22,7 @@ bool search_expr__spend(struct search_evaluation *evaluation, size_t bytes) {
                                  "SEARCH_LIMIT_OVER Expression processes more than %d bytes",
                                  SEARCH_EXPR_BYTES_MAX);
     evaluation->bytes_left -= bytes;
-    *evaluation->context->work_left -= (int64_t)bytes;
+    budget_charge(evaluation->context->budget, (int64_t)bytes);
     return true;
 }
 
@@ -124,7 +124,7 @@ static bool evaluate_chain(struct search_evaluation *evaluation, const struct se
         struct search_value right = *result_out;
         bool is_decided = operand->infix->precedence ==
                           (search_value_is_true(right) ? SEARCH_PRECEDENCE_OR : SEARCH_PRECEDENCE_AND);
-        *evaluation->context->work_left -= NODE_WORK;
+        budget_charge(evaluation->context->budget, NODE_WORK);
         if ((!is_decided && !evaluate(evaluation, operand, &right)) ||
             !combine(evaluation, operand->infix, result_out, right))
             return false;
@@ -163,7 +163,7 @@ static bool evaluate_call(struct search_evaluation *evaluation, const struct sea
             argv[call.argc].kind = SEARCH_VALUE_NULL;
         call.argc++;
     }
-    *evaluation->context->work_left -= CALL_WORK;
+    budget_charge(evaluation->context->budget, CALL_WORK);
     bool is_ok = check_types(&call) && node->function->run(&call);
     *result_out = call.result;
     return is_ok;
@@ -173,14 +173,15 @@ static bool evaluate(struct search_evaluation *evaluation, const struct search_e
                      struct search_value *result_out) {
     const struct search_expr_context *context = evaluation->context;
     const struct search_expr *child = node->first_child;
-    *context->work_left -= NODE_WORK;
+    budget_charge(context->budget, NODE_WORK);
     *result_out = node->value;
     switch (node->kind) {
     case SEARCH_EXPR_LITERAL: break;
     case SEARCH_EXPR_PROPERTY:
         *result_out = context->row[node->column];
         /* Any use of a string may parse it as a number. */
-        *context->work_left -= result_out->len < NUM_DOUBLE_TEXT_MAX ? result_out->len : NUM_DOUBLE_TEXT_MAX;
+        budget_charge(context->budget,
+                      result_out->len < NUM_DOUBLE_TEXT_MAX ? result_out->len : NUM_DOUBLE_TEXT_MAX);
         return result_out->kind != SEARCH_VALUE_ABSENT || context->allows_absent ||
                search_expr__fail(context->why,
                                  "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, "

@@ -4,6 +4,7 @@
  * it builds, are limited. Thread: any. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/buf.h"
 #include "core/search/expr/search_value.h"
 
@@ -29,7 +30,7 @@ const struct search_expr *search_expr_parse(struct bytes text, struct search_col
 struct search_expr_context {
     const struct search_value *row;
     struct arena *arena; /* for new values */
-    int64_t *work_left;
+    struct budget *budget;
     struct buf *why;
     bool
         allows_absent; /* an absent property is false, and so is a comparison with it; otherwise it is an error */

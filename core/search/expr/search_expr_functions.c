@@ -43,7 +43,7 @@ static bool fail(const struct search_call *call, const char *text) {
 }
 
 static void count_library_work(const struct search_call *call) {
-    *call->evaluation->context->work_left -= LIBRARY_WORK;
+    budget_charge(call->evaluation->context->budget, LIBRARY_WORK);
 }
 
 /* ---- numbers ---- */

@@ -101,14 +101,14 @@ static struct search_value get(struct search_reader *reader, struct search_docum
 }
 
 struct search_value search_document_get(struct search_loader *loader, struct bytes identifier,
-                                        struct json_path *path, struct arena *arena, int64_t *work_left) {
+                                        struct json_path *path, struct arena *arena, struct budget *budget) {
     struct search_reader reader = {
         .work = FIELD_WORK, .path_steps = loader->path_steps, .is_over_limit = loader->is_over_limit};
     struct search_value value =
         get(&reader, loader->document, &(struct search_field){.identifier = identifier, .path = path}, arena);
     loader->path_steps = reader.path_steps;
     loader->is_over_limit = reader.is_over_limit;
-    *work_left -= reader.work + (path != NULL ? (int64_t)value.len * JSON_BYTE_WORK : 0);
+    budget_charge(budget, reader.work + (path != NULL ? (int64_t)value.len * JSON_BYTE_WORK : 0));
     return value;
 }
 
@@ -299,12 +299,12 @@ static bool passes_filter(struct search_reader *reader, struct bytes key, struct
         reader->work += FIELD_WORK;
     }
     struct buf why = {0};
-    int64_t work_left = 0;
+    struct budget counter = budget_fixed(0);
     struct search_expr_context context = {
-        .row = row, .arena = &reader->arena, .work_left = &work_left, .why = &why, .allows_absent = true};
+        .row = row, .arena = &reader->arena, .budget = &counter, .why = &why, .allows_absent = true};
     struct search_value result;
     bool passes = search_expr_evaluate(schema->filter, &context, &result) && search_value_is_true(result);
-    reader->work -= work_left;
+    reader->work += budget_spent(&counter);
     buf_deinit(&why);
     return passes;
 }

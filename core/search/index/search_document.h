@@ -23,4 +23,4 @@ struct search_loader {
 /* A field as replies show it: that of a hash, or else the first match of `path`, with a container as JSON text. The
  * value points into the entry or the arena. */
 struct search_value search_document_get(struct search_loader *loader, struct bytes identifier,
-                                        struct json_path *path, struct arena *arena, int64_t *work_left);
+                                        struct json_path *path, struct arena *arena, struct budget *budget);

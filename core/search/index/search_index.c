@@ -63,28 +63,28 @@ struct search_index *search_index_new(const struct search_schema *schema, uint64
 }
 
 static bool clear_field_step(struct search_index *index, struct search_index_field *field,
-                             int64_t *work_left) {
-    if (field->vectors != NULL && !search_vectors_free_step(field->vectors, work_left))
+                             struct budget *budget) {
+    if (field->vectors != NULL && !search_vectors_free_step(field->vectors, budget))
         return false;
     field->vectors = NULL;
-    return (field->terms == NULL || search_terms_clear_step(field->terms, work_left)) &&
-           search_postings_clear_step(&field->values, &index->posting_bytes, work_left) &&
-           search_postings_clear_step(&field->missing, &index->posting_bytes, work_left);
+    return (field->terms == NULL || search_terms_clear_step(field->terms, budget)) &&
+           search_postings_clear_step(&field->values, &index->posting_bytes, budget) &&
+           search_postings_clear_step(&field->missing, &index->posting_bytes, budget);
 }
 
-bool search_index_free_step(struct search_index *index, int64_t *work_left) {
+bool search_index_free_step(struct search_index *index, struct budget *budget) {
     must(link_is_empty(&index->watches));
     for (unsigned i = 0; i < index->schema->field_count; i++)
-        if (!clear_field_step(index, &index->fields[i], work_left))
+        if (!clear_field_step(index, &index->fields[i], budget))
             return false;
-    if (!search_terms_clear_step(&index->stems, work_left) ||
-        !search_postings_clear_step(&index->due, &index->posting_bytes, work_left))
+    if (!search_terms_clear_step(&index->stems, budget) ||
+        !search_postings_clear_step(&index->due, &index->posting_bytes, budget))
         return false;
     while (index->documents.end > 0) {
         struct search_record *record = search_index__record(index, index->documents.end - 1);
         search_table_remove(&index->documents, index->documents.end - 1);
         search_memory_free(&index->document_bytes, record);
-        if ((*work_left -= FREE_WORK) <= 0)
+        if (!budget_spend(budget, FREE_WORK))
             return false;
     }
     dcheck(index->document_bytes + index->posting_bytes == 0); /* I3 */
@@ -110,10 +110,9 @@ bool search_index_has_work(const struct search_index *index) {
     return false;
 }
 
-bool search_index_work_step(struct search_index *index, int64_t *work_left) {
+bool search_index_work_step(struct search_index *index, struct budget *budget) {
     for (unsigned i = 0; i < index->schema->field_count; i++)
-        if (index->fields[i].vectors != NULL &&
-            !search_vectors_work_step(index->fields[i].vectors, work_left))
+        if (index->fields[i].vectors != NULL && !search_vectors_work_step(index->fields[i].vectors, budget))
             return false;
     return true;
 }

@@ -12,7 +12,7 @@ struct search_index;
 struct search_index *search_index_new(const struct search_schema *schema, uint64_t hash_seed);
 
 /* Returns true when it is freed; until then only search_index_bytes is allowed. It must have no matcher. */
-bool search_index_free_step(struct search_index *index, int64_t *work_left);
+bool search_index_free_step(struct search_index *index, struct budget *budget);
 
 const struct search_schema *search_index_schema(const struct search_index *index);
 
@@ -28,7 +28,7 @@ bool search_index_find_due(const struct search_index *index, int64_t now_ms, str
 
 /* Work that updates have deferred, and that results do not depend on. The step returns true if none can be done. */
 bool search_index_has_work(const struct search_index *index);
-bool search_index_work_step(struct search_index *index, int64_t *work_left);
+bool search_index_work_step(struct search_index *index, struct budget *budget);
 
 /* All numbers are below this. */
 uint32_t search_index_number_end(const struct search_index *index);

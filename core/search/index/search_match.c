@@ -161,12 +161,12 @@ static void try_post_filter(struct search_match *match) {
     match->phase = SEARCH_YIELDING;
 }
 
-bool search_match_prepare(struct search_match *match, int64_t *work_left) {
+bool search_match_prepare(struct search_match *match, struct budget *budget) {
     if (match->phase != SEARCH_PREPARING)
         return true;
     if (!link_is_linked(&match->watch.link))
         begin(match);
-    if (!search_match__plan(match, work_left) && !match->has_failed)
+    if (!search_match__plan(match, budget) && !match->has_failed)
         return false;
     match->active = arena_alloc(&match->arena, match->always.len);
     match->frames = arena_alloc(&match->arena, match->depth * sizeof *match->frames);
@@ -196,23 +196,23 @@ void search_match_use_statistics(struct search_match *match, const struct search
 
 /* ---- hits ---- */
 
-ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, int64_t *work_left,
+ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, struct budget *budget,
                               struct search_hit *hit_out) {
     const struct search_query *query = match->options.query;
     const struct search_key_filter *filter = &match->options.filter;
     const struct search_record *record = search_index__record(match->index, number);
-    *work_left -= HIT_WORK + (filter->accepts ? FILTER_WORK : 0);
+    budget_charge(budget, HIT_WORK + (filter->accepts ? FILTER_WORK : 0));
     if (UNLIKELY(match->post_filter_left != 0 || search_bitmap_has(&match->watch.changed, number)) &&
         (record == NULL || search_bitmap_has(&match->watch.added, number) || /* I3 */
-         !search_match__test(match, &match->root, record, work_left)))       /* I2 */
+         !search_match__test(match, &match->root, record, budget)))          /* I2 */
         return false;
     if (filter->accepts != NULL && !filter->accepts(filter->ctx, search_record_key(record)))
         return false;
     for (unsigned i = 0; i < query->vector_count - query->has_knn; i++) {
-        double distance = search_probe_distance(match->probes[i], number, work_left);
+        double distance = search_probe_distance(match->probes[i], number, budget);
         match->distances[i] = distance <= query->vectors[i].radius ? distance : NAN;
     }
-    double score = match->options.scorer ? search_match__score(match, record, work_left) : 0;
+    double score = match->options.scorer ? search_match__score(match, record, budget) : 0;
     *hit_out = (struct search_hit){.number = number, .score = score, .distances = match->distances};
     return !match->has_failed;
 }
@@ -244,18 +244,18 @@ ATTR_NOINLINE static bool fill_batch(struct search_match *match) {
     return count != 0;
 }
 
-static enum search_match_result next_by_number(struct search_match *match, int64_t *work_left,
+static enum search_match_result next_by_number(struct search_match *match, struct budget *budget,
                                                struct search_hit *hit_out) {
     do {
         if (match->batch_at == match->batch_count && !fill_batch(match))
             return SEARCH_MATCH_END;
-        if (make_hit(match, match->batch[match->batch_at++], work_left, hit_out))
+        if (make_hit(match, match->batch[match->batch_at++], budget, hit_out))
             return SEARCH_MATCH_HIT;
-    } while (*work_left > 0);
+    } while (budget_has_left(budget));
     return SEARCH_MATCH_PAUSED;
 }
 
-static enum search_match_result next_by_distance(struct search_match *match, int64_t *work_left,
+static enum search_match_result next_by_distance(struct search_match *match, struct budget *budget,
                                                  struct search_hit *hit_out) {
     unsigned knn = match->options.query->vector_count - 1;
     uint64_t count = match->options.query->vectors[knn].count;
@@ -263,23 +263,23 @@ static enum search_match_result next_by_distance(struct search_match *match, int
         return SEARCH_MATCH_END;
     do {
         struct search_neighbor neighbor;
-        enum search_knn_result result = search_probe_next(match->probes[knn], work_left, &neighbor);
+        enum search_knn_result result = search_probe_next(match->probes[knn], budget, &neighbor);
         if (result != SEARCH_KNN_FOUND)
             return result == SEARCH_KNN_END ? SEARCH_MATCH_END : SEARCH_MATCH_PAUSED;
         match->distances[knn] = neighbor.distance;
-        bool is_hit = make_hit(match, neighbor.number, work_left, hit_out);
+        bool is_hit = make_hit(match, neighbor.number, budget, hit_out);
         match->hit_count += is_hit;
         if (match->post_filter_left != 0 && match->hit_count < count && --match->post_filter_left == 0)
             match->phase = SEARCH_COLLECTING;
         if (is_hit)
             return SEARCH_MATCH_HIT;
-    } while (*work_left > 0 && match->phase == SEARCH_YIELDING);
+    } while (budget_has_left(budget) && match->phase == SEARCH_YIELDING);
     return SEARCH_MATCH_PAUSED;
 }
 
 /* Adds the changed documents to `found` (I2), and for KNN copies that to one array. A document that changes only later
  * and is not in `found` has not matched throughout. */
-static bool complete_candidates(struct search_match *match, int64_t *work_left) {
+static bool complete_candidates(struct search_match *match, struct budget *budget) {
     uint32_t page_count = page_count_of(match);
     if (match->options.query->has_knn && match->knn_filter == NULL)
         match->knn_filter = arena_alloc(&match->arena, (size_t)page_count * SEARCH_BITMAP_PAGE_BITS / 8);
@@ -292,21 +292,21 @@ static bool complete_candidates(struct search_match *match, int64_t *work_left) 
         const uint64_t *found = search_bitmap_page(&match->found, page);
         for (uint32_t i = 0; match->knn_filter != NULL && i < SEARCH_BITMAP_PAGE_WORDS; i++)
             match->knn_filter[first + i] = found ? found[i] : 0;
-        if ((changed != NULL || match->knn_filter != NULL) && (*work_left -= PAGE_WORK) <= 0)
+        if ((changed != NULL || match->knn_filter != NULL) && !budget_spend(budget, PAGE_WORK))
             return false;
     }
     match->cursor = 0;
     return true;
 }
 
-ATTR_NOINLINE static bool find_candidates(struct search_match *match, int64_t *work_left) {
+ATTR_NOINLINE static bool find_candidates(struct search_match *match, struct budget *budget) {
     const struct search_query *query = match->options.query;
     must(match->phase != SEARCH_PREPARING);
     must(match->statistics != NULL || !search_match_needs_statistics(match));
-    if (match->phase == SEARCH_COLLECTING && !search_match__collect(match, work_left))
+    if (match->phase == SEARCH_COLLECTING && !search_match__collect(match, budget))
         return false;
     match->phase = SEARCH_FILTERING;
-    if (!is_plain_knn(match) && !complete_candidates(match, work_left))
+    if (!is_plain_knn(match) && !complete_candidates(match, budget))
         return false;
     if (query->has_knn)
         (void)begin_knn(match, 1);
@@ -314,14 +314,14 @@ ATTR_NOINLINE static bool find_candidates(struct search_match *match, int64_t *w
     return true;
 }
 
-enum search_match_result search_match_next(struct search_match *match, int64_t *work_left,
+enum search_match_result search_match_next(struct search_match *match, struct budget *budget,
                                            struct search_hit *hit_out) {
     if (match->has_failed)
         return SEARCH_MATCH_END;
-    if (match->phase != SEARCH_YIELDING && !find_candidates(match, work_left))
+    if (match->phase != SEARCH_YIELDING && !find_candidates(match, budget))
         return SEARCH_MATCH_PAUSED;
-    return match->options.query->has_knn ? next_by_distance(match, work_left, hit_out)
-                                         : next_by_number(match, work_left, hit_out);
+    return match->options.query->has_knn ? next_by_distance(match, budget, hit_out)
+                                         : next_by_number(match, budget, hit_out);
 }
 
 bool search_match_has_failed(const struct search_match *match, struct buf *why) {

@@ -44,7 +44,7 @@ size_t search_match_bytes(const struct search_match *match);
 
 /* Finds the query's terms. Call until it returns true, before the functions below. Documents that are added after the
  * first call are not returned. */
-bool search_match_prepare(struct search_match *match, int64_t *work_left);
+bool search_match_prepare(struct search_match *match, struct budget *budget);
 
 /* The same on every shard. */
 bool search_match_needs_statistics(const struct search_match *match);
@@ -65,7 +65,7 @@ struct search_hit {
 enum search_match_result { SEARCH_MATCH_HIT, SEARCH_MATCH_PAUSED, SEARCH_MATCH_END };
 
 /* Pauses when the work is spent. */
-enum search_match_result search_match_next(struct search_match *match, int64_t *work_left,
+enum search_match_result search_match_next(struct search_match *match, struct budget *budget,
                                            struct search_hit *hit_out);
 
 /* After SEARCH_MATCH_END: true, with an error in `why`, if hits are missing because a single document or term would

@@ -16,7 +16,7 @@ struct task {
     struct search_frame *frame;
     const struct search_bitmap *within; /* NULL: all documents */
     struct search_bitmap *into;
-    int64_t *work_left;
+    struct budget *budget;
 };
 
 static bool collect(const struct task *task);
@@ -31,8 +31,8 @@ static bool collect_postings(const struct task *task, const struct search_postin
         task->clause->kind == SEARCH_NODE_GEO ? &task->clause->node->circle : NULL;
     uint32_t number_end = task->match->watch.end;
     for (size_t count, reads = 0; (count = search_postings_read(set, &task->frame->cursor, postings)) > 0;) {
-        *task->work_left -=
-            SEARCH_LIST_WORK + (int64_t)count * (circle ? SEARCH_POINT_WORK : SEARCH_POSTING_WORK);
+        budget_charge(task->budget,
+                      SEARCH_LIST_WORK + (int64_t)count * (circle ? SEARCH_POINT_WORK : SEARCH_POSTING_WORK));
         for (size_t i = 0; i < count; i++) {
             uint32_t number = postings[i].number;
             double distance;
@@ -43,7 +43,7 @@ static bool collect_postings(const struct task *task, const struct search_postin
                 search_bitmap_put(task->into, number);
         }
         if (reads++ > 0 &&
-            *task->work_left <= 0) /* the second read sees the end of a set that keeps growing */
+            !budget_has_left(task->budget)) /* the second read sees the end of a set that keeps growing */
             return false;
     }
     return true;
@@ -69,7 +69,7 @@ static bool collect_leaf(const struct task *task) {
         }
         frame->part++;
         frame->field = frame->cursor.number = 0;
-        if ((*task->work_left -= SEARCH_LIST_WORK) <= 0)
+        if (!budget_spend(task->budget, SEARCH_LIST_WORK))
             return false;
     }
     return true;
@@ -125,10 +125,10 @@ static bool test_each(const struct task *task, const struct search_bitmap *candi
         if (number >= prefetched)
             prefetched = prefetch_from(task->match, candidates, number);
         const struct search_record *record = search_index__record(task->match->index, number);
-        if (record != NULL && search_match__test(task->match, task->clause, record, task->work_left))
+        if (record != NULL && search_match__test(task->match, task->clause, record, task->budget))
             search_bitmap_put(task->into, number);
         task->frame->number = number + 1;
-        if ((*task->work_left -= SEARCH_CLAUSE_WORK) <= 0)
+        if (!budget_spend(task->budget, SEARCH_CLAUSE_WORK))
             return false;
     }
     return true;
@@ -166,7 +166,7 @@ static bool collect_masked(const struct task *task, struct search_bitmap *into) 
                                          : search_table_used(&task->match->index->documents, word);
             search_bitmap_put_word(into, word, bits ? bits & mask_of(task, word) : 0);
         }
-        if ((*task->work_left -= PAGE_WORK) <= 0)
+        if (!budget_spend(task->budget, PAGE_WORK))
             return false;
     }
     return true;
@@ -174,7 +174,7 @@ static bool collect_masked(const struct task *task, struct search_bitmap *into) 
 
 static bool collect_vector_range(const struct task *task) {
     if (task->frame->part == 0 &&
-        !search_probe_prepare_range(task->match->probes[task->clause->node->vector], task->work_left))
+        !search_probe_prepare_range(task->match->probes[task->clause->node->vector], task->budget))
         return false;
     task->frame->part = 1;
     return collect_masked(task, &task->frame->current) && test_each(task, &task->frame->current);
@@ -185,14 +185,14 @@ static bool collect_vector_range(const struct task *task) {
 static bool collect_child(const struct task *task, size_t nth, const struct search_bitmap *within,
                           struct search_bitmap *into) {
     bool is_done = collect(&(struct task){task->match, &task->clause->children[nth], task->frame + 1, within,
-                                          into, task->work_left});
+                                          into, task->budget});
     task->frame->part += is_done;
     return is_done;
 }
 
 static bool collect_union(const struct task *task, struct search_bitmap *into) {
     while (task->frame->part < task->clause->child_count)
-        if (!collect_child(task, task->frame->part, task->within, into) || *task->work_left <= 0)
+        if (!collect_child(task, task->frame->part, task->within, into) || !budget_has_left(task->budget))
             return false;
     return true;
 }
@@ -212,7 +212,7 @@ static bool collect_intersection(const struct task *task) {
         frame->next = (struct search_bitmap){.bytes = frame->current.bytes};
         if (frame->current.count == 0)
             return true;
-        if (*task->work_left <= 0)
+        if (!budget_has_left(task->budget))
             return false;
     }
     return test_each(task, &frame->current);
@@ -242,12 +242,12 @@ static bool collect(const struct task *task) {
     struct search_frame *frame = task->frame;
     if (!(is_testing_cheaper(task) ? test_each(task, task->within) : collect_by_kind(task)))
         return false;
-    *task->work_left -= SEARCH_LIST_WORK + task->match->watch.end / SEARCH_BITMAP_PAGE_BITS;
+    budget_charge(task->budget, SEARCH_LIST_WORK + task->match->watch.end / SEARCH_BITMAP_PAGE_BITS);
     search_bitmap_clear(&frame->current);
     *frame = (struct search_frame){.current = frame->current, .next = frame->next};
     return true;
 }
 
-bool search_match__collect(struct search_match *match, int64_t *work_left) {
-    return collect(&(struct task){match, &match->root, match->frames, NULL, &match->found, work_left});
+bool search_match__collect(struct search_match *match, struct budget *budget) {
+    return collect(&(struct task){match, &match->root, match->frames, NULL, &match->found, budget});
 }

@@ -160,8 +160,8 @@ struct search_match {
 };
 
 /* Steps that return true when done. The second fills `found`. */
-bool search_match__plan(struct search_match *match, int64_t *work_left);
-bool search_match__collect(struct search_match *match, int64_t *work_left);
+bool search_match__plan(struct search_match *match, struct budget *budget);
+bool search_match__collect(struct search_match *match, struct budget *budget);
 
 /* True if a term matches the pattern of a leaf. Adds to `work`. */
 bool search_match__is_expansion(struct search_match *match, const struct search_leaf *leaf,
@@ -179,11 +179,11 @@ static inline bool search_match__has_field(const struct search_match *match,
 
 /* Tests a document against a clause. */
 bool search_match__test(struct search_match *match, struct search_clause *clause,
-                        const struct search_record *record, int64_t *work_left);
+                        const struct search_record *record, struct budget *budget);
 
 /* The score of a document that matches the query. */
 double search_match__score(struct search_match *match, const struct search_record *record,
-                           int64_t *work_left);
+                           struct budget *budget);
 
 /* For a clause whose children have been tested with positions: whether their words are as close as the phrase demands,
  * and the divisor of SEARCH_SCORER_BY_DISTANCE. */

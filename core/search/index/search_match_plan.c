@@ -86,8 +86,8 @@ static void add_expansion(struct search_match *match, struct search_clause *clau
 }
 
 static void add_term(struct search_match *match, struct search_clause *clause, const struct search_term *term,
-                     int64_t *work_left) {
-    *work_left -= 2 * TERM_WORK;
+                     struct budget *budget) {
+    budget_charge(budget, 2 * TERM_WORK);
     if (match->own != NULL)
         search_statistics_put(match->own, term->node.hash, term->document_count);
     if (clause->leaf.terms != &match->index->stems) {
@@ -97,7 +97,7 @@ static void add_term(struct search_match *match, struct search_clause *clause, c
     struct search_posting words[SEARCH_POSTINGS_READ_MAX];
     struct search_posting cursor = {0};
     for (size_t count; (count = search_postings_read(&term->list.postings, &cursor, words)) > 0;)
-        for (size_t i = 0; i < count; i++, *work_left -= TERM_WORK)
+        for (size_t i = 0; i < count; i++, budget_charge(budget, TERM_WORK))
             add_expansion(match, clause, search_terms_at(&match->index->words, words[i].number));
 }
 
@@ -129,12 +129,12 @@ static struct bytes prefix_of(const struct search_leaf *leaf) {
     return bytes_of(leaf->text.ptr, len);
 }
 
-static bool prepare_leaf(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+static bool prepare_leaf(struct search_match *match, struct search_clause *clause, struct budget *budget) {
     const struct search_leaf *leaf = &clause->leaf;
     if (leaf->pattern == SEARCH_EXACT) {
         const struct search_term *term = search_terms_find(leaf->terms, leaf->text, leaf->node.hash);
         if (term != NULL)
-            add_term(match, clause, term, work_left);
+            add_term(match, clause, term, budget);
         return true;
     }
     struct bytes prefix = prefix_of(leaf);
@@ -142,23 +142,23 @@ static bool prepare_leaf(struct search_match *match, struct search_clause *claus
     const struct search_term *term =
         search_terms_seek(leaf->terms, match->resume.len ? buf_bytes(&match->resume) : prefix, &iter);
     match->resume.len = 0;
-    for (int64_t work_before = *work_left; term != NULL && has_prefix(term, prefix);
+    for (int64_t work_before = budget_spent(budget); term != NULL && has_prefix(term, prefix);
          term = search_terms_next(&iter)) {
-        if (work_before - *work_left >= PATTERN_WORK_MIN && *work_left <= 0) {
+        if (budget_spent(budget) - work_before >= PATTERN_WORK_MIN && !budget_has_left(budget)) {
             buf_put_bytes(&match->resume, search_term_text(term));
             return false;
         }
         search_match__allow(match, term->len);
         if (search_match__is_expansion(match, leaf, term))
-            add_term(match, clause, term, work_left);
-        *work_left -= TERM_WORK + match->work;
+            add_term(match, clause, term, budget);
+        budget_charge(budget, TERM_WORK + match->work);
     }
     return true;
 }
 
 /* ---- other clauses without children ---- */
 
-static void prepare_ranges(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+static void prepare_ranges(struct search_match *match, struct search_clause *clause, struct budget *budget) {
     const struct search_node *node = clause->node;
     const struct search_index_field *field = &match->index->fields[node->field];
     bool is_geo = node->kind == SEARCH_NODE_GEO;
@@ -169,7 +169,7 @@ static void prepare_ranges(struct search_match *match, struct search_clause *cla
     if (node->kind == SEARCH_NODE_RANGE)
         clause->ranges[0] = (struct geohash_range){search_reader_encode(node->range.min),
                                                    search_reader_encode(node->range.max) + 1};
-    for (unsigned i = 0; i < clause->range_count; i++, *work_left -= RANGE_WORK)
+    for (unsigned i = 0; i < clause->range_count; i++, budget_charge(budget, RANGE_WORK))
         clause->estimate +=
             search_postings_estimate(clause->postings, clause->ranges[i].from, clause->ranges[i].to - 1);
     clause->collect_work = clause->estimate * (is_geo ? SEARCH_POINT_WORK : 2 * SEARCH_POSTING_WORK);
@@ -177,14 +177,14 @@ static void prepare_ranges(struct search_match *match, struct search_clause *cla
     read_field(match, node->field);
 }
 
-static bool prepare_keys(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+static bool prepare_keys(struct search_match *match, struct search_clause *clause, struct budget *budget) {
     while (clause->prepared < clause->node->keys.count) {
         struct bytes key = clause->node->keys.at[clause->prepared++];
         const struct search_record *record =
             search_index__find(match->index, key, keyhash_hash(key, match->index->seed));
         if (record != NULL)
             search_bitmap_put(&clause->keys, record->number);
-        if ((*work_left -= CLAUSE_WORK) <= 0)
+        if (!budget_spend(budget, CLAUSE_WORK))
             return false;
     }
     clause->estimate = clause->keys.count;
@@ -240,7 +240,7 @@ static bool has_all_fields(const struct search_schema *schema, const struct sear
     return true;
 }
 
-static void expand_stem(struct search_match *match, struct search_clause *clause, int64_t *work_left) {
+static void expand_stem(struct search_match *match, struct search_clause *clause, struct budget *budget) {
     struct search_index *index = match->index;
     const struct search_language *language = match->options.query->language;
     if (match->stemmer == NULL && language != index->schema->language)
@@ -248,7 +248,7 @@ static void expand_stem(struct search_match *match, struct search_clause *clause
     struct bytes word = clause->node->term.text;
     struct bytes stem = arena_copy(
         &match->arena, search_stemmer_stem(match->stemmer ? match->stemmer : index->stemmer, word));
-    *work_left -= STEM_WORK;
+    budget_charge(budget, STEM_WORK);
     clause->kind = SEARCH_NODE_OR;
     add_children(match, clause, bytes_equal(word, stem) ? 2 : 3);
     for (uint32_t i = 0; i < clause->child_count; i++) {
@@ -258,7 +258,7 @@ static void expand_stem(struct search_match *match, struct search_clause *clause
         init_leaf(match, child, i == 1 ? &index->stems : &index->words, i == 0 ? word : stem);
         /* As in RediSearch, the stem as a word skips NOSTEM fields only if the query leaves fields out. */
         child->leaf.skips_nostem = i == 1 || (i == 2 && !has_all_fields(index->schema, clause->node));
-        prepare_leaf(match, child, work_left);
+        prepare_leaf(match, child, budget);
         adopt(match, clause);
     }
 }
@@ -280,7 +280,7 @@ static void note_dependence(struct search_match *match, const struct search_clau
 }
 
 static void init_clause(struct search_match *match, struct search_clause *clause,
-                        const struct search_node *node, int64_t *work_left) {
+                        const struct search_node *node, struct budget *budget) {
     const struct search_clause *parent = clause->parent;
     bool has_field = node->kind == SEARCH_NODE_RANGE || node->kind == SEARCH_NODE_GEO;
     bool is_void = has_field && (match->index->schema->fields[node->field].flags & SEARCH_NOINDEX);
@@ -297,7 +297,7 @@ static void init_clause(struct search_match *match, struct search_clause *clause
         clause->kind == SEARCH_NODE_AND && (node->phrase.slop >= 0 || node->phrase.is_in_order);
     clause->has_phrase = clause->is_phrase;
     note_dependence(match, clause);
-    *work_left -= CLAUSE_WORK;
+    budget_charge(budget, CLAUSE_WORK);
     switch (clause->kind) {
     case SEARCH_NODE_NONE:
     case SEARCH_NODE_ALL:
@@ -314,7 +314,7 @@ static void init_clause(struct search_match *match, struct search_clause *clause
         break;
     case SEARCH_NODE_WORD:
         if (node->term.pattern == SEARCH_STEMMED)
-            expand_stem(match, clause, work_left);
+            expand_stem(match, clause, budget);
         else
             init_leaf(match, clause, &match->index->words, node->term.text);
         break;
@@ -323,7 +323,7 @@ static void init_clause(struct search_match *match, struct search_clause *clause
         break;
     case SEARCH_NODE_RANGE:
     case SEARCH_NODE_GEO:
-    case SEARCH_NODE_MISSING: prepare_ranges(match, clause, work_left); break;
+    case SEARCH_NODE_MISSING: prepare_ranges(match, clause, budget); break;
     case SEARCH_NODE_VECTOR_RANGE:
         clause->estimate = match->watch.end + 1u; /* so that filters come first */
         clause->test_work += SEARCH_RECORD_WORK + match->options.query->vectors[node->vector].blob.len / 16;
@@ -352,34 +352,34 @@ static void prepare_pair(struct search_match *match, struct search_clause *claus
 }
 
 static bool prepare(struct search_match *match, struct search_clause *clause, unsigned depth,
-                    int64_t *work_left) {
+                    struct budget *budget) {
     if (depth > match->depth)
         match->depth = depth;
     if (clause->kind == SEARCH_NODE_WORD || clause->kind == SEARCH_NODE_TAG)
-        return prepare_leaf(match, clause, work_left);
+        return prepare_leaf(match, clause, budget);
     if (clause->kind == SEARCH_NODE_KEYS)
-        return prepare_keys(match, clause, work_left);
+        return prepare_keys(match, clause, budget);
     while (clause->node->first_child != NULL && clause->unprepared != NULL) {
         struct search_clause *child = &clause->children[clause->prepared];
         child->parent = clause;
         if (child->node == NULL)
-            init_clause(match, child, clause->unprepared, work_left);
-        if (!prepare(match, child, depth + 1, work_left))
+            init_clause(match, child, clause->unprepared, budget);
+        if (!prepare(match, child, depth + 1, budget))
             return false;
         adopt(match, clause);
         clause->unprepared = clause->unprepared->next_sibling;
-        if (*work_left <= 0)
+        if (!budget_has_left(budget))
             return false;
     }
     prepare_pair(match, clause);
     return true;
 }
 
-bool search_match__plan(struct search_match *match, int64_t *work_left) {
+bool search_match__plan(struct search_match *match, struct budget *budget) {
     if (match->root.node == NULL) {
         match->root.id = add_ids(match, 1);
         match->is_scored_by_length = match->is_scored_by_terms = true;
-        init_clause(match, &match->root, match->options.query->root, work_left);
+        init_clause(match, &match->root, match->options.query->root, budget);
     }
-    return prepare(match, &match->root, 2, work_left); /* with a level for the parts of a stemmed word */
+    return prepare(match, &match->root, 2, budget); /* with a level for the parts of a stemmed word */
 }

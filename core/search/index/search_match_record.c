@@ -296,9 +296,9 @@ static bool has_value(struct search_match *match, const struct search_clause *cl
 }
 
 static bool is_near(struct search_match *match, unsigned vector) {
-    int64_t work_left = 0;
-    double distance = search_probe_distance(match->probes[vector], match->record->number, &work_left);
-    match->work -= work_left;
+    struct budget counter = budget_fixed(0);
+    double distance = search_probe_distance(match->probes[vector], match->record->number, &counter);
+    match->work += budget_spent(&counter);
     return distance <= match->options.query->vectors[vector].radius;
 }
 
@@ -358,7 +358,7 @@ static bool may_have_pair(struct search_match *match, const struct search_clause
 }
 
 bool search_match__test(struct search_match *match, struct search_clause *clause,
-                        const struct search_record *record, int64_t *work_left) {
+                        const struct search_record *record, struct budget *budget) {
     match->wants_score = false;
     match->wants_positions = clause->has_phrase;
     open_record(match, record);
@@ -369,7 +369,7 @@ bool search_match__test(struct search_match *match, struct search_clause *clause
         mark_active(match);
         is_match = evaluate(match, clause, &(double){0});
     }
-    *work_left -= match->work;
+    budget_charge(budget, match->work);
     return is_match;
 }
 
@@ -419,7 +419,7 @@ static double normalize(struct search_match *match, double score) {
 }
 
 double search_match__score(struct search_match *match, const struct search_record *record,
-                           int64_t *work_left) {
+                           struct budget *budget) {
     const struct search_scorer *scorer = match->options.scorer;
     double score = scorer->flags & SEARCH_SCORER_TAKES_MAX ? 1 : record->score;
     match->work = 0;
@@ -431,6 +431,6 @@ double search_match__score(struct search_match *match, const struct search_recor
     } else {
         score *= cached_sum(match, record);
     }
-    *work_left -= match->work;
+    budget_charge(budget, match->work);
     return isnan(score) ? 0 : scorer->finish ? scorer->finish(score) : score;
 }

@@ -281,10 +281,10 @@ bool search_postings_remove(struct search_postings *set, struct search_posting p
     return true;
 }
 
-bool search_postings_clear_step(struct search_postings *set, size_t *bytes, int64_t *work_left) {
+bool search_postings_clear_step(struct search_postings *set, size_t *bytes, struct budget *budget) {
     while (set->tail != NULL) {
         drop_tail(set, bytes);
-        if ((*work_left -= FREE_WORK) <= 0 && set->tail != NULL)
+        if (!budget_spend(budget, FREE_WORK) && set->tail != NULL)
             return false;
     }
     set->count = 0;

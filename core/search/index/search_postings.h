@@ -5,6 +5,8 @@
  * Operations are O(log n). Not thread-safe. */
 #pragma once
 
+#include "core/base/budget.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -28,7 +30,7 @@ struct search_postings {
 };
 
 /* Returns true when the set is empty; until then no other call is allowed. */
-bool search_postings_clear_step(struct search_postings *set, size_t *bytes, int64_t *work_left);
+bool search_postings_clear_step(struct search_postings *set, size_t *bytes, struct budget *budget);
 
 /* Each returns false if it has changed nothing. */
 bool search_postings_add(struct search_postings *set, struct search_posting posting, size_t *bytes);

@@ -57,10 +57,10 @@ struct search_probe {
 
     struct link in_queue;
     struct hnsw_search search;
-    int64_t search_work_left;
-    uint64_t *collected;        /* a bitmap of the numbers that the last search has led to */
-    struct link *backlog_at;    /* the last point read, or the head */
-    struct search_point *point; /* whose uses are being collected, or NULL */
+    struct budget search_budget; /* after it, a scan would have been faster */
+    uint64_t *collected;         /* a bitmap of the numbers that the last search has led to */
+    struct link *backlog_at;     /* the last point read, or the head */
+    struct search_point *point;  /* whose uses are being collected, or NULL */
 };
 
 static size_t bitmap_bytes(const struct search_probe *probe) {
@@ -88,18 +88,18 @@ static int64_t distance_work(const struct search_probe *probe) {
     return hnsw_distance_work(&probe->vectors->space.graph);
 }
 
-static double measure(const struct search_probe *probe, const struct vector *vector, int64_t *work_left) {
-    *work_left -= distance_work(probe);
+static double measure(const struct search_probe *probe, const struct vector *vector, struct budget *budget) {
+    budget_charge(budget, distance_work(probe));
     return search_vectors__distance(&probe->vectors->space, probe->vector, vector);
 }
 
-double search_probe_distance(const struct search_probe *probe, uint32_t number, int64_t *work_left) {
+double search_probe_distance(const struct search_probe *probe, uint32_t number, struct budget *budget) {
     struct search_vector_slot slot = search_vectors__slot(probe->vectors, number);
     if (slot.only != NULL)
-        return measure(probe, slot.only, work_left);
+        return measure(probe, slot.only, budget);
     double distance = NAN;
     for (uint32_t i = 0; slot.uses != NULL && i < slot.uses->count; i++)
-        distance = fmin(distance, measure(probe, slot.uses[i].vector, work_left));
+        distance = fmin(distance, measure(probe, slot.uses[i].vector, budget));
     return distance;
 }
 
@@ -119,45 +119,45 @@ static struct bytes key_of(const struct search_probe *probe, uint32_t number) {
 }
 
 static bool is_nearer(const struct search_probe *probe, struct search_neighbor a, struct search_neighbor b,
-                      int64_t *work_left) {
-    *work_left -= a.distance != b.distance ? STEP_WORK / 4 : 4 * STEP_WORK;
+                      struct budget *budget) {
+    budget_charge(budget, a.distance != b.distance ? STEP_WORK / 4 : 4 * STEP_WORK);
     if (a.distance != b.distance)
         return a.distance < b.distance;
     return bytes_compare(key_of(probe, a.number), key_of(probe, b.number)) < 0;
 }
 
-static void replace_top(struct search_probe *probe, struct search_neighbor neighbor, int64_t *work_left) {
+static void replace_top(struct search_probe *probe, struct search_neighbor neighbor, struct budget *budget) {
     struct search_neighbor *heap = best_of(probe);
     size_t at = 0;
     for (size_t child = 1; child < probe->heap_count; at = child, child = 2 * child + 1) {
-        child += child + 1 < probe->heap_count && is_nearer(probe, heap[child], heap[child + 1], work_left);
-        if (!is_nearer(probe, neighbor, heap[child], work_left))
+        child += child + 1 < probe->heap_count && is_nearer(probe, heap[child], heap[child + 1], budget);
+        if (!is_nearer(probe, neighbor, heap[child], budget))
             break;
         heap[at] = heap[child];
     }
     heap[at] = neighbor;
 }
 
-static void offer(struct search_probe *probe, uint32_t number, int64_t *work_left) {
-    struct search_neighbor neighbor = {number, search_probe_distance(probe, number, work_left)};
+static void offer(struct search_probe *probe, uint32_t number, struct budget *budget) {
+    struct search_neighbor neighbor = {number, search_probe_distance(probe, number, budget)};
     if (!(neighbor.distance <= probe->horizon))
         return;
     if (probe->heap_count < probe->wanted) {
         buf_put(&probe->best, &neighbor, sizeof neighbor);
         struct search_neighbor *heap = best_of(probe);
         size_t at = probe->heap_count++;
-        for (; at > 0 && is_nearer(probe, heap[(at - 1) / 2], neighbor, work_left); at = (at - 1) / 2)
+        for (; at > 0 && is_nearer(probe, heap[(at - 1) / 2], neighbor, budget); at = (at - 1) / 2)
             heap[at] = heap[(at - 1) / 2];
         heap[at] = neighbor;
-    } else if (is_nearer(probe, neighbor, best_of(probe)[0], work_left)) {
-        replace_top(probe, neighbor, work_left);
+    } else if (is_nearer(probe, neighbor, best_of(probe)[0], budget)) {
+        replace_top(probe, neighbor, budget);
     }
     if (probe->heap_count == probe->wanted)
         probe->horizon = best_of(probe)[0].distance;
 }
 
 /* One step of heapsort. */
-static void sort(struct search_probe *probe, int64_t *work_left) {
+static void sort(struct search_probe *probe, struct budget *budget) {
     if (probe->heap_count <= 1) {
         probe->next = 0;
         probe->phase = YIELDING;
@@ -165,13 +165,13 @@ static void sort(struct search_probe *probe, int64_t *work_left) {
     }
     struct search_neighbor *heap = best_of(probe), last = heap[--probe->heap_count];
     heap[probe->heap_count] = heap[0];
-    replace_top(probe, last, work_left);
+    replace_top(probe, last, budget);
 }
 
 /* ---- scanning ---- */
 
 /* Writes the next eligible numbers, and returns their count, which may be 0. */
-static size_t take_batch(struct search_probe *probe, int64_t *work_left, uint32_t numbers_out[BATCH]) {
+static size_t take_batch(struct search_probe *probe, struct budget *budget, uint32_t numbers_out[BATCH]) {
     size_t count = 0, next = probe->next, end = probe->options.number_end;
     for (int64_t work = 0; count < BATCH && next < end && work < BATCH_WORK; work++) {
         uint64_t bits = eligible_bits(probe, next / 64) >> next % 64;
@@ -181,16 +181,15 @@ static size_t take_batch(struct search_probe *probe, int64_t *work_left, uint32_
             work += distance_work(probe);
         }
     }
-    *work_left -= (int64_t)(count * STEP_WORK + (next - probe->next) / 32);
+    budget_charge(budget, (int64_t)(count * STEP_WORK + (next - probe->next) / 32));
     probe->next = next;
     return count;
 }
 
-static void scan(struct search_probe *probe, int64_t *work_left) {
+static void scan(struct search_probe *probe, struct budget *budget) {
     uint32_t numbers[BATCH];
     const struct vector *ahead[BATCH];
-    size_t count = take_batch(probe, work_left, numbers),
-           bytes = search_vectors__size(&probe->vectors->space);
+    size_t count = take_batch(probe, budget, numbers), bytes = search_vectors__size(&probe->vectors->space);
     for (size_t i = 0; i < count; i++) {
         ahead[i] = search_vectors__slot(probe->vectors, numbers[i]).only;
         prefetch_line(ahead[i]);
@@ -199,7 +198,7 @@ static void scan(struct search_probe *probe, int64_t *work_left) {
         if (i < count && ahead[i] != NULL)
             prefetch_lines(ahead[i], bytes < AHEAD_BYTES ? bytes : AHEAD_BYTES);
         if (i >= AHEAD)
-            offer(probe, numbers[i - AHEAD], work_left);
+            offer(probe, numbers[i - AHEAD], budget);
     }
     if (probe->next >= probe->options.number_end)
         probe->phase = SORTING;
@@ -211,14 +210,14 @@ static uint32_t number_of(struct link *use) {
     return CONTAINER_OF(use, struct search_point_use, in_point)->number;
 }
 
-static enum hnsw_verdict accepts(void *ctx, const void *item, int64_t *work_left) {
-    *work_left -= STEP_WORK;
+static enum hnsw_verdict accepts(void *ctx, const void *item, struct budget *budget) {
+    budget_charge(budget, STEP_WORK);
     if ((uintptr_t)item % 2 == 1)
         return is_eligible(ctx, (uint32_t)((uintptr_t)item / 2)) ? HNSW_ACCEPTED : HNSW_REJECTED;
     const struct search_point *point = item;
     unsigned tested = 0;
     for (struct link *use = point->uses.next; use != &point->uses; use = use->next) {
-        *work_left -= 2 * STEP_WORK;
+        budget_charge(budget, 2 * STEP_WORK);
         if (tested++ == USES_TESTED_MAX || is_eligible(ctx, number_of(use)))
             return HNSW_ACCEPTED;
     }
@@ -241,43 +240,43 @@ static void leave_queue(struct search_probe *probe, enum phase phase) {
     probe->phase = phase;
 }
 
-static double distance_of_result(const struct search_probe *probe, size_t nth, int64_t *work_left) {
+static double distance_of_result(const struct search_probe *probe, size_t nth, struct budget *budget) {
     if (nth >= hnsw_search_count(&probe->search))
         return INFINITY;
     uint32_t id = hnsw_search_get(&probe->search, nth).id;
-    return measure(probe, hnsw_get(&probe->vectors->space.graph, id)->vector, work_left);
+    return measure(probe, hnsw_get(&probe->vectors->space.graph, id)->vector, budget);
 }
 
-static void end_search(struct search_probe *probe, int64_t *work_left) {
+static void end_search(struct search_probe *probe, struct budget *budget) {
     const struct search_vector_query *query = probe->query;
     if (probe->is_range &&
-        distance_of_result(probe, breadth_of(probe) / 2, work_left) <= query->radius * (1 + query->epsilon)) {
+        distance_of_result(probe, breadth_of(probe) / 2, budget) <= query->radius * (1 + query->epsilon)) {
         leave_queue(probe, PLANNING);
         return;
     }
-    probe->horizon = probe->is_range ? query->radius
-                                     : distance_of_result(probe, breadth_of(probe) - 1, work_left); /* I1 */
+    probe->horizon =
+        probe->is_range ? query->radius : distance_of_result(probe, breadth_of(probe) - 1, budget); /* I1 */
     mem_free(probe->collected);
     probe->collected = mem_zalloc(bitmap_bytes(probe));
     probe->backlog_at = &probe->vectors->backlog;
     probe->phase = COLLECTING;
 }
 
-static void search(struct search_probe *probe, int64_t *work_left) {
-    int64_t share = *work_left < probe->search_work_left ? *work_left : probe->search_work_left, left = share;
-    bool is_done = hnsw_search_step(&probe->search, &left);
-    *work_left -= share - left;
-    probe->search_work_left -= share - left;
+static void search(struct search_probe *probe, struct budget *budget) {
+    struct budget part = budget_part(budget, budget_allowance(&probe->search_budget));
+    bool is_done = hnsw_search_step(&probe->search, &part);
+    budget_charge(budget, budget_spent(&part));
+    budget_charge(&probe->search_budget, budget_spent(&part));
     if (is_done) {
-        end_search(probe, work_left);
-    } else if (probe->search_work_left <= 0) {
+        end_search(probe, budget);
+    } else if (budget_has_ended(&probe->search_budget)) {
         probe->is_exact = true;
         leave_queue(probe, SCANNING);
     }
 }
 
 /* Goes to the next point of the results or the backlog. Returns NULL if it is too far, or there is none. */
-static struct search_point *take_point(struct search_probe *probe, int64_t *work_left) {
+static struct search_point *take_point(struct search_probe *probe, struct budget *budget) {
     struct search_vectors *vectors = probe->vectors;
     if (probe->next < hnsw_search_count(&probe->search)) {
         struct hnsw_result result = hnsw_search_get(&probe->search, probe->next++);
@@ -291,14 +290,14 @@ static struct search_point *take_point(struct search_probe *probe, int64_t *work
         return NULL;
     }
     struct search_point *point = CONTAINER_OF(probe->backlog_at, struct search_point, in_backlog);
-    return measure(probe, search_vectors__vector(vectors, point), work_left) <= probe->horizon ? point : NULL;
+    return measure(probe, search_vectors__vector(vectors, point), budget) <= probe->horizon ? point : NULL;
 }
 
-static void collect(struct search_probe *probe, int64_t *work_left) {
+static void collect(struct search_probe *probe, struct budget *budget) {
     struct search_vectors *vectors = probe->vectors;
-    *work_left -= 2 * STEP_WORK;
+    budget_charge(budget, 2 * STEP_WORK);
     if (probe->point == NULL || vectors->next_use == &probe->point->uses) {
-        probe->point = take_point(probe, work_left);
+        probe->point = take_point(probe, budget);
         vectors->next_use = probe->point != NULL ? probe->point->uses.next : NULL;
         return;
     }
@@ -308,10 +307,10 @@ static void collect(struct search_probe *probe, int64_t *work_left) {
         return;
     set_bit(probe->collected, number);
     if (!probe->is_range)
-        offer(probe, number, work_left);
+        offer(probe, number, budget);
 }
 
-void search_probe__advance(struct search_vectors *vectors, int64_t *work_left) {
+void search_probe__advance(struct search_vectors *vectors, struct budget *budget) {
     struct search_probe *probe = CONTAINER_OF(vectors->probes.next, struct search_probe, in_queue);
     if (probe->phase == WAITING) {
         struct hnsw_query query = {
@@ -320,9 +319,9 @@ void search_probe__advance(struct search_vectors *vectors, int64_t *work_left) {
         probe->phase = SEARCHING;
     }
     if (probe->phase == SEARCHING)
-        search(probe, work_left);
+        search(probe, budget);
     else
-        collect(probe, work_left);
+        collect(probe, budget);
 }
 
 /* ---- rounds ---- */
@@ -348,19 +347,19 @@ static void plan(struct search_probe *probe) {
     double search_cost = ((double)breadth_of(probe) / share + DESCENT_BREADTH) * vectors->space.graph.degree +
                          (double)vectors->backlog_count;
     probe->is_exact = probe->is_exact || scan_cost <= fmax(search_cost, SCANNED_COUNT);
-    probe->search_work_left = (int64_t)scan_cost * (distance_work(probe) + STEP_WORK);
+    probe->search_budget = budget_fixed((int64_t)scan_cost * (distance_work(probe) + STEP_WORK));
     probe->phase = probe->is_exact ? SCANNING : WAITING;
     if (!probe->is_exact)
         link_push_back(&vectors->probes, &probe->in_queue);
 }
 
-static void advance(struct search_probe *probe, int64_t *work_left) {
+static void advance(struct search_probe *probe, struct budget *budget) {
     if (link_is_linked(&probe->in_queue))
-        search_vectors__advance(probe->vectors, work_left);
+        search_vectors__advance(probe->vectors, budget);
     else if (probe->phase == SCANNING)
-        scan(probe, work_left);
+        scan(probe, budget);
     else if (probe->phase == SORTING)
-        sort(probe, work_left);
+        sort(probe, budget);
     else
         plan(probe);
 }
@@ -409,15 +408,16 @@ uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_
 }
 
 /* Yields the next of the sorted documents, unless it has moved behind others since. It then gets its new place. */
-static bool try_yield(struct search_probe *probe, int64_t *work_left, struct search_neighbor *neighbor_out) {
+static bool try_yield(struct search_probe *probe, struct budget *budget,
+                      struct search_neighbor *neighbor_out) {
     struct search_neighbor *best = best_of(probe), neighbor = best[probe->next];
     size_t at = probe->next;
-    neighbor.distance = search_probe_distance(probe, neighbor.number, work_left);
+    neighbor.distance = search_probe_distance(probe, neighbor.number, budget);
     bool is_within = neighbor.distance <= probe->horizon; /* I1 */
     for (; is_within && at + 1 < best_count(probe) && best[at + 1].distance < neighbor.distance; at++)
         best[at] = best[at + 1];
     *neighbor_out = best[at] = neighbor;
-    *work_left -= STEP_WORK + (int64_t)(at - probe->next);
+    budget_charge(budget, STEP_WORK + (int64_t)(at - probe->next));
     if (at != probe->next)
         return false;
     probe->next++;
@@ -426,26 +426,26 @@ static bool try_yield(struct search_probe *probe, int64_t *work_left, struct sea
     return is_within;
 }
 
-enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,
+enum search_knn_result search_probe_next(struct search_probe *probe, struct budget *budget,
                                          struct search_neighbor *neighbor_out) {
     *neighbor_out = (struct search_neighbor){0};
     do {
         if (probe->phase == YIELDING && probe->next < best_count(probe)) {
-            if (try_yield(probe, work_left, neighbor_out))
+            if (try_yield(probe, budget, neighbor_out))
                 return SEARCH_KNN_FOUND;
         } else if (probe->phase == YIELDING && probe->is_exact && best_count(probe) < probe->wanted) {
             return SEARCH_KNN_END;
         } else {
-            advance(probe, work_left);
+            advance(probe, budget);
         }
-    } while (*work_left > 0);
+    } while (budget_has_left(budget));
     return SEARCH_KNN_PAUSED;
 }
 
-bool search_probe_prepare_range(struct search_probe *probe, int64_t *work_left) {
+bool search_probe_prepare_range(struct search_probe *probe, struct budget *budget) {
     while (probe->phase < SCANNING) {
-        advance(probe, work_left);
-        if (*work_left <= 0)
+        advance(probe, budget);
+        if (!budget_has_left(budget))
             break;
     }
     return probe->phase >= SCANNING;

@@ -64,7 +64,7 @@ static void lower_end(struct search_table *table) {
     }
     if (table->end > 0)
         return;
-    search_postings_clear_step(&table->open_pages, table->bytes, &(int64_t){INT64_MAX});
+    search_postings_clear_step(&table->open_pages, table->bytes, BUDGET_UNLIMITED);
     search_memory_free(table->bytes, table->pages);
     *table = (struct search_table){.bytes = table->bytes};
 }

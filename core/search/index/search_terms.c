@@ -121,15 +121,15 @@ void search_terms_unlink(struct search_terms *terms, struct search_term *term, u
         drop_list(terms, previous, list); /* I2 */
 }
 
-bool search_terms_clear_step(struct search_terms *terms, int64_t *work_left) {
+bool search_terms_clear_step(struct search_terms *terms, struct budget *budget) {
     for (struct search_term *term; (term = term_of(ordset_last(&terms->by_text))) != NULL;) {
-        if (!search_postings_clear_step(&term->list.postings, terms->table.bytes, work_left))
+        if (!search_postings_clear_step(&term->list.postings, terms->table.bytes, budget))
             return false;
         if (term->list.next != NULL)
             drop_list(terms, NULL, &term->list);
         else
             search_terms_remove(terms, term);
-        if ((*work_left -= FREE_WORK) <= 0)
+        if (!budget_spend(budget, FREE_WORK))
             return false;
     }
     return true;

@@ -38,7 +38,7 @@ struct search_terms {
 void search_terms_init(struct search_terms *terms, uint64_t seed, size_t *bytes);
 
 /* Returns true when it is empty; until then no other call is allowed. */
-bool search_terms_clear_step(struct search_terms *terms, int64_t *work_left);
+bool search_terms_clear_step(struct search_terms *terms, struct budget *budget);
 
 static inline struct bytes search_term_text(const struct search_term *term) {
     return bytes_of(term->text, term->len);

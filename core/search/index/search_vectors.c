@@ -126,16 +126,15 @@ static void end_update(struct search_vectors *vectors) {
     vectors->is_updating = false;
 }
 
-void search_vectors__advance(struct search_vectors *vectors, int64_t *work_left) {
-    *work_left = *work_left > 0 ? *work_left : 1; /* so that the graph's steps make progress */
+void search_vectors__advance(struct search_vectors *vectors, struct budget *budget) {
     if (vectors->is_updating) {
-        if (hnsw_update_step(&vectors->update, work_left))
+        if (hnsw_update_step(&vectors->update, budget))
             end_update(vectors);
     } else if (vectors->is_update_next || link_is_empty(&vectors->probes)) { /* I2 */
         begin_update(vectors);
-        *work_left -= POINT_WORK * (int64_t)vectors->space.graph.degree;
+        budget_charge(budget, POINT_WORK * (int64_t)vectors->space.graph.degree);
     } else {
-        search_probe__advance(vectors, work_left);
+        search_probe__advance(vectors, budget);
     }
 }
 
@@ -147,26 +146,26 @@ bool search_vectors_has_work(const struct search_vectors *vectors) {
     return search_vectors_unlinked_count(vectors) != 0;
 }
 
-static bool reduce_backlog(struct search_vectors *vectors, size_t count, int64_t *work_left) {
+static bool reduce_backlog(struct search_vectors *vectors, size_t count, struct budget *budget) {
     while (search_vectors_unlinked_count(vectors) > count) {
-        search_vectors__advance(vectors, work_left);
-        if (*work_left <= 0)
+        search_vectors__advance(vectors, budget);
+        if (!budget_has_left(budget))
             break;
     }
     return search_vectors_unlinked_count(vectors) <= count;
 }
 
-bool search_vectors_work_step(struct search_vectors *vectors, int64_t *work_left) {
-    return reduce_backlog(vectors, 0, work_left);
+bool search_vectors_work_step(struct search_vectors *vectors, struct budget *budget) {
+    return reduce_backlog(vectors, 0, budget);
 }
 
 /* A writer's share grows with the backlog, until it does as many updates as it causes. Returns the work done. */
 static int64_t apply_back_pressure(struct search_vectors *vectors, size_t count_before) {
     if (count_before <= BACKLOG_FREE_COUNT)
         return 0;
-    int64_t share = (int64_t)(count_before - BACKLOG_FREE_COUNT) * PRESSURE_WORK, work_left = share;
-    (void)reduce_backlog(vectors, count_before, &work_left);
-    return share - work_left;
+    struct budget share = budget_fixed((int64_t)(count_before - BACKLOG_FREE_COUNT) * PRESSURE_WORK);
+    (void)reduce_backlog(vectors, count_before, &share);
+    return budget_spent(&share);
 }
 
 /* ---- documents ---- */
@@ -258,8 +257,8 @@ struct search_vectors *search_vectors_new(const struct search_vector_options *op
 }
 
 /* Frees a page, a point or a node. Returns false if none is left. */
-static bool free_next(struct search_vectors *vectors, int64_t *work_left) {
-    *work_left -= POINT_WORK;
+static bool free_next(struct search_vectors *vectors, struct budget *budget) {
+    budget_charge(budget, POINT_WORK);
     if (vectors->backlog_count != 0 && vectors->pages.len == 0) {
         struct search_point *point = pop_backlog(vectors);
         if (!point->is_in_graph)
@@ -270,17 +269,17 @@ static bool free_next(struct search_vectors *vectors, int64_t *work_left) {
         return !hnsw_free_step(&vectors->space.graph, 1);
     struct search_vector_page *page = search_vectors__page(vectors, search_vectors__page_count(vectors) - 1);
     for (size_t i = 0; page != NULL && i < SEARCH_VECTOR_PAGE_SLOTS; i++)
-        *work_left -= remove_uses(vectors, page->slots[i]);
+        budget_charge(budget, remove_uses(vectors, page->slots[i]));
     search_memory_free(&vectors->block_bytes, page);
     vectors->pages.len -= sizeof(void *);
     return true;
 }
 
-bool search_vectors_free_step(struct search_vectors *vectors, int64_t *work_left) {
+bool search_vectors_free_step(struct search_vectors *vectors, struct budget *budget) {
     must(link_is_empty(&vectors->probes));
-    while (free_next(vectors, work_left)) {
+    while (free_next(vectors, budget)) {
         report_bytes(vectors);
-        if (*work_left <= 0)
+        if (!budget_has_left(budget))
             return false;
     }
     dcheck(vectors->block_bytes == 0);

@@ -12,7 +12,7 @@ struct search_vectors *search_vectors_new(const struct search_vector_options *op
                                           size_t *bytes);
 
 /* Returns true when it is freed. It must have no probe. */
-bool search_vectors_free_step(struct search_vectors *vectors, int64_t *work_left);
+bool search_vectors_free_step(struct search_vectors *vectors, struct budget *budget);
 
 /* Appends a number of a JSON array to a blob. False if the component type cannot hold it. */
 bool search_vectors_put_component(const struct search_vector_options *options, double number,
@@ -27,7 +27,7 @@ size_t search_vectors_unlinked_count(const struct search_vectors *vectors);
 
 /* As search_index_has_work and search_index_work_step. */
 bool search_vectors_has_work(const struct search_vectors *vectors);
-bool search_vectors_work_step(struct search_vectors *vectors, int64_t *work_left);
+bool search_vectors_work_step(struct search_vectors *vectors, struct budget *budget);
 
 /* Asserts all invariants. */
 void search_vectors_check(const struct search_vectors *vectors);
@@ -47,7 +47,7 @@ size_t search_probe_bytes(const struct search_probe *probe);
 
 /* The distance to the nearest vector that a document has now; NaN if it has none. It is infinite if a component is not
  * finite. A vector of zeros has the cosine distance 1 to any other. */
-double search_probe_distance(const struct search_probe *probe, uint32_t number, int64_t *work_left);
+double search_probe_distance(const struct search_probe *probe, uint32_t number, struct budget *budget);
 
 /* ---- KNN ---- */
 
@@ -79,13 +79,13 @@ uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_
  * and stops when it has the query's count. Asking for more than that count searches again, each time for four times as
  * many, and the end comes only after every document that had its bit and a vector throughout. The order is approximate
  * on the graph, and a document that moves nearer meanwhile may come late. */
-enum search_knn_result search_probe_next(struct search_probe *probe, int64_t *work_left,
+enum search_knn_result search_probe_next(struct search_probe *probe, struct budget *budget,
                                          struct search_neighbor *neighbor_out);
 
 /* ---- ranges ---- */
 
 /* Searches the graph, if that is cheaper than a scan. Call until it returns true, before the next function. */
-bool search_probe_prepare_range(struct search_probe *probe, int64_t *work_left);
+bool search_probe_prepare_range(struct search_probe *probe, struct budget *budget);
 
 /* One bit for each of the 64 numbers from 64 * word on, set if it may be in range now. Such a document matches if
  * search_probe_distance is at most the radius. O(1). */

@@ -85,7 +85,7 @@ static inline struct search_vector_slot search_vectors__slot(const struct search
 }
 
 /* Advances the update or the probe whose turn it is. There must be one. */
-void search_vectors__advance(struct search_vectors *vectors, int64_t *work_left);
+void search_vectors__advance(struct search_vectors *vectors, struct budget *budget);
 
 /* Advances the first of vectors->probes, which leaves the list when it is done with the graph. */
-void search_probe__advance(struct search_vectors *vectors, int64_t *work_left);
+void search_probe__advance(struct search_vectors *vectors, struct budget *budget);

@@ -35,8 +35,7 @@ struct search_part {
     bool has_late_columns;
     struct buf pending;
     int64_t load_work; /* of a pending row, on average, in the last step that had any */
-    int64_t reserved_work;
-    double score_min; /* a hit with a lower score is beyond the limit */
+    double score_min;  /* a hit with a lower score is beyond the limit */
     /* Of the current hit: */
     struct search_hit hit;
     struct search_loader loader; /* a NULL entry until it is needed */
@@ -103,7 +102,7 @@ struct search_rows *search_part_take_rows(struct search_part *part) {
 /* ---- columns ---- */
 
 static void spend(struct search_part *part, int64_t work) {
-    *part->rows->pool.work_left -= work;
+    budget_charge(part->rows->pool.budget, work);
 }
 
 static void forget_document(struct search_part *part) {
@@ -130,7 +129,7 @@ static bool check_paths(const struct search_part *part, struct buf *why) {
 static struct search_value read_field(struct search_part *part, const struct search_source *source) {
     double number;
     struct search_value value = search_document_get(open_document(part), source->identifier, source->path,
-                                                    &part->scratch, part->rows->pool.work_left);
+                                                    &part->scratch, part->rows->pool.budget);
     bool is_number = source->kind == SEARCH_SOURCE_NUMBER && search_value_to_number(value, &number);
     return is_number ? search_value_of_number(number) : value;
 }
@@ -209,10 +208,8 @@ static void add_pending(struct search_part *part, struct search_row *row) {
     }
     buf_put(&part->pending, &pending, sizeof pending);
     row->mark = (uint32_t)(part->pending.len / sizeof pending);
-    if (row->mark > PENDING_UNRESERVED) {
-        part->reserved_work += part->load_work;
+    if (row->mark > PENDING_UNRESERVED) /* so that the step ends early enough to load them */
         spend(part, part->load_work);
-    }
 }
 
 static bool load_row(struct search_part *part, struct pending pending, struct buf *why) {
@@ -232,17 +229,15 @@ static bool load_row(struct search_part *part, struct pending pending, struct bu
     return true;
 }
 
-static bool load_pending(struct search_part *part, int64_t *work_left, struct buf *why) {
+static bool load_pending(struct search_part *part, struct budget *budget, struct buf *why) {
     const struct pending *pending = (const void *)part->pending.ptr;
     size_t count = part->pending.len / sizeof *pending;
-    int64_t work_before = *work_left;
+    int64_t work_before = budget_spent(budget);
     for (size_t i = 0; i < count; i++)
         if (!load_row(part, pending[i], why))
             return false;
     if (count != 0)
-        part->load_work = (work_before - *work_left) / (int64_t)count;
-    *work_left += part->reserved_work;
-    part->reserved_work = 0;
+        part->load_work = (budget_spent(budget) - work_before) / (int64_t)count;
     part->pending.len = 0;
     return true;
 }
@@ -278,7 +273,7 @@ static bool is_beyond_limit(struct search_part *part) {
 static bool join_groups(struct search_rows *rows) {
     while (rows->groups_left != 0) {
         search_rows__join_group(rows);
-        if (*rows->pool.work_left <= 0)
+        if (!budget_has_left(rows->pool.budget))
             break;
     }
     return rows->groups_left == 0;
@@ -319,28 +314,28 @@ ATTR_NOINLINE static bool add_hit(struct search_part *part, struct buf *why) {
     return true;
 }
 
-static enum search_progress add_hits(struct search_part *part, int64_t *work_left, struct buf *why) {
+static enum search_progress add_hits(struct search_part *part, struct budget *budget, struct buf *why) {
     if (!join_groups(part->rows))
         return SEARCH_PAUSED;
     do {
-        enum search_match_result result = search_match_next(part->match, work_left, &part->hit);
+        enum search_match_result result = search_match_next(part->match, budget, &part->hit);
         if (result == SEARCH_MATCH_PAUSED)
             break;
         if (result == SEARCH_MATCH_END)
             return search_match_has_failed(part->match, why) ? SEARCH_FAILED : SEARCH_DONE;
-        *work_left -= HIT_WORK;
+        budget_charge(budget, HIT_WORK);
         part->rows->total++;
         if (part->hit.score < part->score_min)
             continue;
         forget_document(part);
         if (!is_beyond_limit(part) && !add_hit(part, why))
             return SEARCH_FAILED;
-    } while (*work_left > 0);
+    } while (budget_has_left(budget));
     return SEARCH_PAUSED;
 }
 
 /* Without a key filter, FT.TAGVALS reads the dictionary instead of the documents. */
-static enum search_progress add_all_tags(struct search_part *part, int64_t *work_left) {
+static enum search_progress add_all_tags(struct search_part *part, struct budget *budget) {
     struct search_rows *rows = part->rows;
     const struct search_stage *group = &rows->plan.stages[0];
     do {
@@ -353,23 +348,23 @@ static enum search_progress add_all_tags(struct search_part *part, int64_t *work
         part->list.len = 0; /* the least text after it */
         buf_put_bytes(&part->list, tag);
         buf_put_char(&part->list, '\0');
-    } while ((*work_left -= 2 * FIND_WORK) > 0);
+    } while (budget_spend(budget, 2 * FIND_WORK));
     return SEARCH_PAUSED;
 }
 
-enum search_progress search_part_step(struct search_part *part, int64_t *work_left, struct buf *why) {
-    part->rows->pool.work_left = work_left;
+enum search_progress search_part_step(struct search_part *part, struct budget *budget, struct buf *why) {
+    part->rows->pool.budget = budget;
     if (!part->is_prepared) {
-        part->is_prepared = search_match_prepare(part->match, work_left);
+        part->is_prepared = search_match_prepare(part->match, budget);
         if (part->is_prepared && !part->options.is_alone && search_match_needs_statistics(part->match))
             return SEARCH_NEEDS_STATISTICS;
     }
     enum search_progress progress = SEARCH_PAUSED;
     if (part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL)
-        progress = add_all_tags(part, work_left);
+        progress = add_all_tags(part, budget);
     else if (part->is_prepared)
-        progress = add_hits(part, work_left, why);
-    bool is_ok = progress != SEARCH_FAILED && load_pending(part, work_left, why) && check_paths(part, why) &&
+        progress = add_hits(part, budget, why);
+    bool is_ok = progress != SEARCH_FAILED && load_pending(part, budget, why) && check_paths(part, why) &&
                  search_rows__check_bytes(part->rows, search_part_bytes(part), why);
     return is_ok ? progress : SEARCH_FAILED;
 }

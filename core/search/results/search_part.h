@@ -45,7 +45,7 @@ int64_t search_part_timeout_ms(const struct search_part *part);
 size_t search_part_bytes(const struct search_part *part);
 
 /* Returns SEARCH_NEEDS_STATISTICS at most once, and then on every shard, unless it is alone. */
-enum search_progress search_part_step(struct search_part *part, int64_t *work_left, struct buf *why);
+enum search_progress search_part_step(struct search_part *part, struct budget *budget, struct buf *why);
 
 /* After SEARCH_NEEDS_STATISTICS, call search_match_statistics and search_match_use_statistics with this. */
 struct search_match *search_part_match(struct search_part *part);

@@ -183,7 +183,7 @@ static bool add_items(const struct search_reducer *reducer, struct state *state,
     while (state->passed < array.len) {
         search_tree_add(&state->tree, &reducer->layout, pool, &array.items[state->passed++], 1);
         state->count++;
-        if (*pool->work_left <= 0)
+        if (!budget_has_left(pool->budget))
             return false;
     }
     state->passed = 0;
@@ -195,7 +195,7 @@ bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
     struct state *own = state;
     struct search_value values[WIDTH_MAX];
     enum kind kind = reducer->function->kind;
-    *pool->work_left -= ADD_WORK;
+    budget_charge(pool->budget, ADD_WORK);
     if (!read_value(reducer, row, &values[0]))
         return true;
     if (kind == LIST && values[0].kind == SEARCH_VALUE_ARRAY)
@@ -230,7 +230,7 @@ bool search_reducer_merge_step(const struct search_reducer *reducer, void *state
                                struct search_pool *pool) {
     struct state *own = state, *from = other;
     enum kind kind = reducer->function->kind;
-    *pool->work_left -= ADD_WORK;
+    budget_charge(pool->budget, ADD_WORK);
     if (own->count == 0) {
         memcpy(own, from, search_reducer_state_bytes(reducer));
         return true;
@@ -239,7 +239,7 @@ bool search_reducer_merge_step(const struct search_reducer *reducer, void *state
         struct search_row *row = search_tree_take_first(&from->tree, pool);
         search_tree_add(&own->tree, &reducer->layout, pool, row->values, row->count);
         search_tree_release(row, &reducer->layout, pool);
-        if (*pool->work_left <= 0)
+        if (!budget_has_left(pool->budget))
             return false;
     }
     if ((kind == MINIMUM || kind == MAXIMUM) && from->count != 0)
@@ -261,7 +261,7 @@ static bool finish_quantile(double fraction, struct state *state, struct search_
         state->passed += row->count;
         if ((double)state->passed >= fraction * (double)state->count)
             break;
-        if (*pool->work_left <= 0)
+        if (!budget_has_left(pool->budget))
             return false;
     }
     return true;
@@ -278,8 +278,7 @@ static bool finish_list(struct state *state, struct search_pool *pool, struct se
         size_t bytes = search_value_bytes(item);
         state->items[result->len++] = item;
         pool->shared_bytes += bytes;
-        *pool->work_left -= (int64_t)(bytes / 4);
-        if (*pool->work_left <= 0)
+        if (!budget_spend(pool->budget, (int64_t)(bytes / 4)))
             return false;
     }
     return true;
@@ -290,7 +289,7 @@ bool search_reducer_finish_step(const struct search_reducer *reducer, void *stat
     struct state *own = state;
     bool is_empty = own->count == 0;
     double number = (double)own->count;
-    *pool->work_left -= FINISH_WORK;
+    budget_charge(pool->budget, FINISH_WORK);
     switch (reducer->function->kind) {
     case COUNT: break;
     case MINIMUM: number = is_empty ? HUGE_VAL : own->extreme; break;

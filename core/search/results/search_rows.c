@@ -84,7 +84,7 @@ static struct search_row *open_group(struct search_rows *rows, const struct sear
     uint64_t hash = 0;
     for (unsigned i = 0; i < layout->width; i++) {
         hash = search_value_hash(keys[i], hash);
-        *pool->work_left -= HASH_WORK + (int64_t)(search_value_bytes(keys[i]) / 4);
+        budget_charge(pool->budget, HASH_WORK + (int64_t)(search_value_bytes(keys[i]) / 4));
     }
     struct search_row **recent = &rows->recent_groups[hash % RECENT_GROUPS];
     bool is_same = *recent != NULL;
@@ -115,7 +115,7 @@ void search_rows__join_group(struct search_rows *rows) {
         if (!search_reducer_add_step(stage->reductions[i].reducer, state_of(group, stage, i), rows->values,
                                      &rows->pool))
             return;
-        if (++rows->reduction_at < stage->reduction_count && *rows->pool.work_left <= 0)
+        if (++rows->reduction_at < stage->reduction_count && !budget_has_left(rows->pool.budget))
             return; /* each may copy a large value */
     }
     rows->reduction_at = 0;
@@ -126,14 +126,14 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
                        struct search_row **kept_out) {
     const struct search_stage *sink = &rows->plan.stages[rows->sink];
     struct search_expr_context context = {
-        .row = rows->values, .arena = arena, .work_left = rows->pool.work_left, .why = why};
-    int64_t work_before = *context.work_left;
+        .row = rows->values, .arena = arena, .budget = rows->pool.budget, .why = why};
+    int64_t work_before = budget_spent(context.budget);
     size_t bytes = 0; /* that a copy of the results takes, although they may all be views of one value */
-    *context.work_left -= ROW_WORK;
+    budget_charge(context.budget, ROW_WORK);
     *kept_out = NULL;
     for (const struct search_stage *stage = &rows->plan.stages[rows->first]; stage < sink; stage++) {
         struct search_value result;
-        if (work_before - *context.work_left > ROW_WORK_MAX)
+        if (budget_spent(context.budget) - work_before > ROW_WORK_MAX)
             return search_fail(why, "SEARCH_LIMIT_OVER The expressions of one row process too many bytes");
         if (!search_expr_evaluate(stage->expr, &context, &result))
             return false;
@@ -198,7 +198,7 @@ static bool read_row(struct search_rows *rows) {
         rows->taken = search_tree_take_first(&rows->input, &rows->pool);
         memcpy(rows->values, rows->taken->values, width * sizeof *rows->values);
         memset(rows->values + width, 0, (rows->plan.width_max - width) * sizeof *rows->values);
-        *rows->pool.work_left -= rows->plan.width_max;
+        budget_charge(rows->pool.budget, rows->plan.width_max);
     }
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
         if (!search_reducer_finish_step(stage->reductions[i].reducer, state_of(rows->taken, stage, i),
@@ -250,14 +250,15 @@ static enum search_progress advance(struct search_rows *rows, struct buf *why) {
     return SEARCH_PAUSED;
 }
 
-enum search_progress search_rows_merge_step(struct search_rows *rows, int64_t *work_left, struct buf *why) {
+enum search_progress search_rows_merge_step(struct search_rows *rows, struct budget *budget,
+                                            struct buf *why) {
     enum search_progress progress;
-    rows->pool.work_left = work_left;
+    rows->pool.budget = budget;
     rows->pool.is_sharing = true;
     do {
         if (!search_rows__check_bytes(rows, search_rows_bytes(rows) + rows->pool.shared_bytes, why))
             return SEARCH_FAILED;
         progress = advance(rows, why);
-    } while (progress == SEARCH_PAUSED && *work_left > 0);
+    } while (progress == SEARCH_PAUSED && budget_has_left(budget));
     return progress;
 }

@@ -19,7 +19,7 @@ size_t search_rows_bytes(const struct search_rows *rows);
 void search_rows_add(struct search_rows *rows, struct search_rows *other);
 
 /* Merges, and runs the stages that need all rows. Call it also if nothing was added. */
-enum search_progress search_rows_merge_step(struct search_rows *rows, int64_t *work_left, struct buf *why);
+enum search_progress search_rows_merge_step(struct search_rows *rows, struct budget *budget, struct buf *why);
 
 /* The options of WITHCURSOR. */
 struct search_cursor_options {
@@ -33,7 +33,7 @@ struct search_cursor_options search_rows_cursor_options(const struct search_rows
 /* After merging: writes one reply with the next `count_max` rows, without the cursor's ID. Call it with the same count
  * and buffer until it returns true. */
 bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct resp_out *out,
-                            int64_t *work_left);
+                            struct budget *budget);
 
 /* True if the latest reply was full. As in Redis, the next may then be empty, with a total of 0. */
 bool search_rows_has_more(const struct search_rows *rows);

@@ -15,9 +15,9 @@ static void write_label(struct resp_out *out, const char *label) {
         resp_simple(out, bytes_cstr(label));
 }
 
-static void write_value(struct search_value value, struct resp_out *out, int64_t *work_left) {
+static void write_value(struct search_value value, struct resp_out *out, struct budget *budget) {
     char scratch[NUM_DOUBLE_SHORT_MAX];
-    *work_left -= value.kind == SEARCH_VALUE_NUMBER ? NUMBER_WORK : VALUE_WORK;
+    budget_charge(budget, value.kind == SEARCH_VALUE_NUMBER ? NUMBER_WORK : VALUE_WORK);
     switch (value.kind) {
     case SEARCH_VALUE_ABSENT:
     case SEARCH_VALUE_NULL: resp_null(out); break;
@@ -26,7 +26,7 @@ static void write_value(struct search_value value, struct resp_out *out, int64_t
     case SEARCH_VALUE_ARRAY:
         resp_array(out, value.len);
         for (uint32_t i = 0; i < value.len; i++)
-            write_value(value.items[i], out, work_left);
+            write_value(value.items[i], out, budget);
         break;
     }
 }
@@ -54,22 +54,22 @@ static size_t elements_per_row(const struct search_plan *plan) {
 }
 
 static void begin_row(const struct search_plan *plan, const struct search_row *row, struct resp_out *out,
-                      int64_t *work_left) {
+                      struct budget *budget) {
     if (out->proto >= 3)
         resp_map(out, elements_per_row(plan) + 1);
     if (plan->command == SEARCH_COMMAND_SEARCH) {
         write_label(out, "id");
-        write_value(row->values[SEARCH_KEY_COLUMN], out, work_left);
+        write_value(row->values[SEARCH_KEY_COLUMN], out, budget);
     }
     if (plan->flags & SEARCH_WITHSCORES) {
         write_label(out, "score");
         resp_double(out, optional_column(row, plan->score_column).number);
-        *work_left -= NUMBER_WORK;
+        budget_charge(budget, NUMBER_WORK);
     }
     if (plan->flags & SEARCH_WITHSORTKEYS) {
         write_label(out, "sortkey");
         write_sort_key(optional_column(row, plan->sort_column), out);
-        *work_left -= NUMBER_WORK;
+        budget_charge(budget, NUMBER_WORK);
     }
     if (plan->flags & SEARCH_NOCONTENT)
         return;
@@ -83,7 +83,7 @@ static void begin_row(const struct search_plan *plan, const struct search_row *r
 }
 
 /* Writes the next property, or the next item of its list. */
-static void write_property(struct search_rows *rows, struct resp_out *out, int64_t *work_left) {
+static void write_property(struct search_rows *rows, struct resp_out *out, struct budget *budget) {
     const struct search_property *property = &rows->plan.shown[rows->reply.property_at];
     struct search_value value = rows->taken->values[property->column];
     if (value.kind == SEARCH_VALUE_ARRAY && value.len != 0) {
@@ -91,12 +91,12 @@ static void write_property(struct search_rows *rows, struct resp_out *out, int64
             resp_bulk(out, property->name);
             resp_array(out, value.len);
         }
-        write_value(value.items[rows->reply.item_at++], out, work_left);
+        write_value(value.items[rows->reply.item_at++], out, budget);
         if (rows->reply.item_at < value.len)
             return;
     } else if (value.kind != SEARCH_VALUE_ABSENT) {
         resp_bulk(out, property->name);
-        write_value(value, out, work_left);
+        write_value(value, out, budget);
     }
     rows->reply.item_at = 0;
     rows->reply.property_at++;
@@ -112,16 +112,16 @@ static void end_row(const struct search_plan *plan, const struct search_row *row
     }
 }
 
-static void write_next(struct search_rows *rows, struct resp_out *out, int64_t *work_left) {
+static void write_next(struct search_rows *rows, struct resp_out *out, struct budget *budget) {
     if (rows->plan.command == SEARCH_COMMAND_TAGVALS) {
-        write_value(search_tree_take_first(&rows->output, &rows->pool)->values[0], out, work_left);
+        write_value(search_tree_take_first(&rows->output, &rows->pool)->values[0], out, budget);
         rows->reply.rows_left--;
     } else if (rows->taken == NULL) {
         rows->taken = search_tree_take_first(&rows->output, &rows->pool);
         rows->reply.property_at = 0;
-        begin_row(&rows->plan, rows->taken, out, work_left);
+        begin_row(&rows->plan, rows->taken, out, budget);
     } else if (rows->reply.property_at < rows->plan.shown_count) {
-        write_property(rows, out, work_left);
+        write_property(rows, out, budget);
     } else {
         end_row(&rows->plan, rows->taken, out);
         rows->taken = NULL;
@@ -156,8 +156,8 @@ static void end_reply(const struct search_rows *rows, struct resp_out *out) {
 }
 
 bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct resp_out *out,
-                            int64_t *work_left) {
-    rows->pool.work_left = work_left;
+                            struct budget *budget) {
+    rows->pool.budget = budget;
     if (!rows->reply.is_begun) {
         rows->reply.is_begun = true;
         if (rows->reply.is_full && rows->output.count == 0)
@@ -168,9 +168,8 @@ bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct
     }
     while (rows->reply.rows_left != 0) {
         size_t len = out->buf->len;
-        write_next(rows, out, work_left);
-        *work_left -= 5 + (int64_t)((out->buf->len - len) / BYTES_PER_WORK);
-        if (*work_left <= 0)
+        write_next(rows, out, budget);
+        if (!budget_spend(budget, 5 + (int64_t)((out->buf->len - len) / BYTES_PER_WORK)))
             return false;
     }
     end_reply(rows, out);

@@ -25,7 +25,7 @@ static void **free_list(struct search_pool *pool, size_t *bytes) {
 
 static void *allocate(struct search_pool *pool, size_t bytes) {
     void **list = free_list(pool, &bytes), *block = *list;
-    *pool->work_left -= VALUE_WORK + (int64_t)(bytes / BYTES_PER_WORK);
+    budget_charge(pool->budget, VALUE_WORK + (int64_t)(bytes / BYTES_PER_WORK));
     if (block == NULL)
         return arena_alloc(&pool->arena, bytes);
     memcpy(list, block, sizeof *list);
@@ -87,9 +87,9 @@ ATTR_HOT_INLINE int compare(const struct insertion *insertion, const struct sear
     for (unsigned i = 0; order == 0 && i < insertion->layout->key_count; i++) {
         struct search_sort_key key = insertion->layout->keys[i];
         const struct search_value *value = &insertion->values[key.column];
-        *insertion->pool->work_left -=
-            COMPARE_WORK +
-            (value->kind == SEARCH_VALUE_ARRAY ? (int64_t)value->len * VALUE_WORK : value->len / 32);
+        budget_charge(insertion->pool->budget,
+                      COMPARE_WORK + (value->kind == SEARCH_VALUE_ARRAY ? (int64_t)value->len * VALUE_WORK
+                                                                        : value->len / 32));
         order = search_tree_compare(key, value, &row->values[key.column]);
     }
     return order;
@@ -161,6 +161,6 @@ struct search_row *search_tree_add(struct search_tree *tree, const struct search
 }
 
 struct search_row *search_tree_take_first(struct search_tree *tree, struct search_pool *pool) {
-    *pool->work_left -= TAKE_WORK;
+    budget_charge(pool->budget, TAKE_WORK);
     return take_end(tree, LEFT);
 }

@@ -4,6 +4,7 @@
  * pool if both are freed together. Not thread-safe. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/rng.h"
 #include "core/search/expr/search_value.h"
 
@@ -13,9 +14,9 @@ enum { SEARCH_POOL_CLASSES = 128 };
 struct search_pool {
     struct arena arena;
     struct rng rng;
-    int64_t *work_left;  /* of the current step; every operation draws on it */
-    bool is_sharing;     /* values last as long as the pool, so they are neither copied nor released */
-    size_t shared_bytes; /* that the items of lists would take if they were copies */
+    struct budget *budget; /* of the current step; every operation draws on it */
+    bool is_sharing;       /* values last as long as the pool, so they are neither copied nor released */
+    size_t shared_bytes;   /* that the items of lists would take if they were copies */
     void *released[SEARCH_POOL_CLASSES];
 };
 

@@ -75,19 +75,19 @@ struct entry *array_resize(struct entry *e, uint64_t size) {
 
 /* ---- value_ops ---- */
 
-static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
     struct array *a = object;
     (void)encoding;
     if (cow_abandon(&a->elements.pool.cow))
         return true;
-    if (!sparse_array_clear_step(&a->elements, effort_max))
+    if (!sparse_array_clear_step(&a->elements, budget))
         return false;
     mem_free(a);
     return true;
 }
 
 static void ops_free(void *object, uint8_t encoding) {
-    bool is_freed = ops_free_step(object, encoding, SIZE_MAX);
+    bool is_freed = ops_free_step(object, encoding, BUDGET_UNLIMITED);
     must(is_freed);
 }
 

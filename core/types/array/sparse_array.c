@@ -238,11 +238,12 @@ uint64_t sparse_array_remove(struct sparse_array *a, uint64_t low, uint64_t high
 
 /* ---- whole arrays ---- */
 
-bool sparse_array_clear_step(struct sparse_array *a, size_t effort_max) {
-    size_t before = a->pool.blocks;
-    while (a->root != NULL && before - a->pool.blocks < effort_max) {
+bool sparse_array_clear_step(struct sparse_array *a, struct budget *budget) {
+    while (a->root != NULL && budget_has_left(budget)) {
+        size_t before = a->pool.blocks;
         const struct array_leaf *leaf = leaf_for(a, UINT64_MAX);
         remove_in_leaf(a, array_leaf_index(leaf, array_leaf_seek(leaf, 0, false)), UINT64_MAX);
+        budget_charge(budget, (int64_t)(before - a->pool.blocks) * BUDGET_BLOCK_WORK);
     }
     return a->root == NULL;
 }
@@ -273,7 +274,7 @@ static bool defrag_below(void **ref, unsigned height, uint64_t *cursor, struct m
     struct inner *inner = *ref;
     size_t first = child_for(inner, height, *cursor);
     for (size_t at = first; at < inner->count; at++) {
-        if (at > first && defrag->effort_left <= 0) {
+        if (at > first && !budget_has_left(defrag->budget)) {
             *cursor = inner->children[at].bound;
             return false;
         }

@@ -7,6 +7,7 @@
  * a copy of the struct. Not thread-safe. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/types/array/array_leaf.h"
 
 #define SPARSE_ARRAY_INDEX_MAX (UINT64_MAX - 1)
@@ -18,8 +19,8 @@ struct sparse_array {
     struct array_cell_pool pool;
 };
 
-/* Frees about `effort_max` blocks. Returns true when the array is empty. */
-bool sparse_array_clear_step(struct sparse_array *a, size_t effort_max);
+/* Frees blocks until the budget ends. Returns true when the array is empty. */
+bool sparse_array_clear_step(struct sparse_array *a, struct budget *budget);
 
 /* Gives a deep copy. */
 struct sparse_array sparse_array_dup(const struct sparse_array *a);
@@ -92,7 +93,7 @@ static inline bool sparse_array_put(struct sparse_array *a, uint64_t index, stru
 /* Removes the elements from `low` to `high`, inclusive, and returns their number. */
 uint64_t sparse_array_remove(struct sparse_array *a, uint64_t low, uint64_t high);
 
-/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe. */
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe. */
 bool sparse_array_defrag(struct sparse_array *a, uint64_t *cursor, struct mem_defrag *defrag);
 
 /* ---- inspection ---- */

@@ -21,13 +21,13 @@ static struct cow **ops_cow(void *object, uint8_t encoding) {
     return json_doc_cow(doc_of(object, encoding));
 }
 
-static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
     struct cow **slot = ops_cow(object, encoding);
-    return (slot != NULL && cow_abandon(slot)) || json_doc_free_step(doc_of(object, encoding), effort_max);
+    return (slot != NULL && cow_abandon(slot)) || json_doc_free_step(doc_of(object, encoding), budget);
 }
 
 static void ops_free(void *object, uint8_t encoding) {
-    bool is_freed = ops_free_step(object, encoding, SIZE_MAX);
+    bool is_freed = ops_free_step(object, encoding, BUDGET_UNLIMITED);
     must(is_freed);
 }
 

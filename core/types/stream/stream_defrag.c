@@ -74,7 +74,7 @@ static bool visit_consumer(void *ctx, void *item) {
     struct ordset_iter iter;
     for (const void *id = ordset_seek_first(&c->pel, &iter); id; id = ordset_next(&iter))
         ((struct stream_pending *)ordset_find(&w->group->pel, id))->consumer = c;
-    w->defrag->effort_left -= (int64_t)c->pel.count;
+    budget_charge(w->defrag->budget, (int64_t)c->pel.count * BUDGET_BLOCK_WORK);
     return true;
 }
 

@@ -78,44 +78,45 @@ struct stream_group *stream_add_group(struct stream *s, struct bytes name, struc
     return g;
 }
 
-/* Frees part of the group, decrementing *effort. Returns true when done. */
-static bool group_free_step(struct stream *s, struct stream_group *g, size_t *effort) {
+static bool clear_step(struct ordset *set, struct budget *budget) {
+    while (set->count > 0 && budget_has_left(budget)) {
+        (void)ordset_clear_step(set, 1);
+        budget_charge(budget, BUDGET_BLOCK_WORK);
+    }
+    return set->count == 0;
+}
+
+/* Frees part of the group. Returns true when done. */
+static bool group_free_step(struct stream *s, struct stream_group *g, struct budget *budget) {
     struct stream_consumer *c;
     while (g->consumers.count > 0) {
         c = stream_consumer_at(ordset_last(&g->consumers));
         cow_preserve(g->cow, c);
-        while (*effort > 0 && !ordset_clear_step(&c->pel, 1))
-            --*effort;
-        if (c->pel.count > 0 || *effort == 0)
+        if (!clear_step(&c->pel, budget) || !budget_has_left(budget))
             return false;
         ordset_pop_last(&g->consumers, NULL);
         s->bytes -= mem_usable(c);
         cow_free(&s->cow, c);
-        --*effort;
+        budget_charge(budget, BUDGET_BLOCK_WORK);
     }
-    while (*effort > 0 && !ordset_clear_step(&g->by_time, 1))
-        --*effort;
-    while (*effort > 0 && !ordset_clear_step(&g->pel, 1))
-        --*effort;
-    if (g->pel.count > 0 || g->by_time.count > 0 || *effort == 0)
+    if (!clear_step(&g->by_time, budget) || !clear_step(&g->pel, budget) || !budget_has_left(budget))
         return false;
     s->bytes -= mem_usable(g);
     cow_free(&s->cow, g);
-    --*effort;
+    budget_charge(budget, BUDGET_BLOCK_WORK);
     return true;
 }
 
 void stream_remove_group(struct stream *s, struct stream_group *g) {
-    size_t effort = SIZE_MAX;
     bool was_present = ordset_remove(&s->groups, &g->name, NULL);
     must(was_present);
-    bool is_freed = group_free_step(s, g, &effort);
+    bool is_freed = group_free_step(s, g, BUDGET_UNLIMITED);
     must(is_freed);
 }
 
-bool stream_groups_free_step(struct stream *s, size_t effort_max) {
+bool stream_groups_free_step(struct stream *s, struct budget *budget) {
     while (s->groups.count > 0) {
-        if (!group_free_step(s, stream_group_at(ordset_last(&s->groups)), &effort_max))
+        if (!group_free_step(s, stream_group_at(ordset_last(&s->groups)), budget))
             return false;
         ordset_pop_last(&s->groups, NULL);
     }

@@ -12,6 +12,7 @@
  * milliseconds. Not thread-safe. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/types/stream/stream.h"
 
 enum {
@@ -119,8 +120,8 @@ bool stream_ack_all_groups(struct stream *s, struct stream_id id);
 /* Initialises an empty set of groups. */
 void stream_groups_init(struct stream *s);
 
-/* Frees about `effort_max` allocations. Returns true when no group is left. */
-bool stream_groups_free_step(struct stream *s, size_t effort_max);
+/* Frees allocations until the budget ends. Returns true when no group is left. */
+bool stream_groups_free_step(struct stream *s, struct budget *budget);
 
 /* Adds copies of all groups of `from` to `to`, which has none. */
 void stream_groups_dup(const struct stream *from, struct stream *to);

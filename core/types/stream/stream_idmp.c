@@ -181,11 +181,10 @@ void stream_idmp_put(struct stream *s, struct bytes producer, struct bytes name,
 }
 
 void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_size) {
-    size_t effort = SIZE_MAX;
     struct stream_idmp before = *get_idmp(s);
     if (before.duration_s == duration_s && before.max_size == max_size)
         return;
-    bool is_freed = stream_idmp_free_step(s, &effort);
+    bool is_freed = stream_idmp_free_step(s, BUDGET_UNLIMITED);
     must(is_freed);
     struct stream_idmp *idmp = get_idmp(s);
     idmp->duration_s = duration_s;
@@ -196,17 +195,18 @@ void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_si
 
 /* ---- lifecycle ---- */
 
-bool stream_idmp_free_step(struct stream *s, size_t *effort) {
+bool stream_idmp_free_step(struct stream *s, struct budget *budget) {
     if (s->idmp == NULL)
         return true;
     while (s->idmp->producers.count > 0) {
         struct stream_producer *p = stream_producer_at(ordset_last(&s->idmp->producers));
-        for (; *effort > 0 && !link_is_empty(&p->oldest); --*effort)
+        for (; budget_has_left(budget) && !link_is_empty(&p->oldest);
+             budget_charge(budget, BUDGET_BLOCK_WORK))
             remove_oldest(s, p);
-        if (*effort == 0)
+        if (!budget_has_left(budget))
             return false;
         remove_producer(s, p);
-        --*effort;
+        budget_charge(budget, BUDGET_BLOCK_WORK);
     }
     counted_free(s, s->idmp);
     s->idmp = NULL;

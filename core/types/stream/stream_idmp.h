@@ -7,6 +7,7 @@
  * Memory is accounted in the stream's bytes. Operations are O(log n). Not thread-safe. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/link.h"
 #include "core/types/stream/stream.h"
 
@@ -59,8 +60,8 @@ struct stream_iid *stream_iid_at(const void *item);
 
 /* ---- for stream_ops.c ---- */
 
-/* Frees up to about *effort allocations, decrementing it. Returns true when done. */
-bool stream_idmp_free_step(struct stream *s, size_t *effort);
+/* Frees allocations until the budget ends. Returns true when done. */
+bool stream_idmp_free_step(struct stream *s, struct budget *budget);
 
 /* Copies the IDMP state of `from` to `to`, which must have none. */
 void stream_idmp_dup(const struct stream *from, struct stream *to);

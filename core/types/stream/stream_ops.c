@@ -8,22 +8,23 @@
 #include "core/types/stream/stream_node.h"
 #include "core/value/digest.h"
 
-static bool stream_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool stream_free_step(void *object, uint8_t encoding, struct budget *budget) {
     struct stream *s = object;
     struct stream_node node;
     (void)encoding;
     if (cow_abandon(&s->cow))
         return true;
-    for (size_t i = 0; i < effort_max && ordset_pop_last(&s->log, &node); i++)
+    for (; budget_has_left(budget) && ordset_pop_last(&s->log, &node);
+         budget_charge(budget, BUDGET_BLOCK_WORK))
         listpack_free(node.lp);
-    if (s->log.count > 0 || !stream_groups_free_step(s, effort_max) || !stream_idmp_free_step(s, &effort_max))
+    if (s->log.count > 0 || !stream_groups_free_step(s, budget) || !stream_idmp_free_step(s, budget))
         return false;
     mem_free(s);
     return true;
 }
 
 void stream_free(struct stream *s) {
-    bool is_freed = stream_free_step(s, STREAM_ENCODING, SIZE_MAX);
+    bool is_freed = stream_free_step(s, STREAM_ENCODING, BUDGET_UNLIMITED);
     must(is_freed);
 }
 

@@ -2,17 +2,17 @@
 #include "core/command/command.h"
 #include "core/types/timeseries/ts_series.h"
 
-static bool free_blocks(struct ts_blocks *list, size_t *effort_left) {
-    for (; list->count != 0 && *effort_left != 0; --*effort_left)
+static bool free_blocks(struct ts_blocks *list, struct budget *budget) {
+    for (; list->count != 0 && budget_has_left(budget); budget_charge(budget, BUDGET_BLOCK_WORK))
         mem_free(list->at[--list->count]);
     return list->count == 0;
 }
 
-static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, size_t effort_max) {
+static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, struct budget *budget) {
     struct ts_series *series = object;
     if (cow_abandon(&series->cow))
         return true;
-    if (!free_blocks(&series->chunks, &effort_max) || !free_blocks(&series->links, &effort_max))
+    if (!free_blocks(&series->chunks, budget) || !free_blocks(&series->links, budget))
         return false;
     mem_free(series->chunks.at);
     mem_free(series->links.at);
@@ -22,7 +22,7 @@ static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, size_t eff
 }
 
 static void ops_free(void *object, uint8_t encoding) {
-    (void)ops_free_step(object, encoding, SIZE_MAX);
+    (void)ops_free_step(object, encoding, BUDGET_UNLIMITED);
 }
 
 static size_t ops_bytes(const void *object, ATTR_UNUSED uint8_t encoding) {
@@ -37,7 +37,7 @@ static size_t ops_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) 
 static bool defrag_blocks(struct ts_blocks *list, uint64_t *at, struct mem_defrag *defrag) {
     if (*at == 0)
         list->at = mem_defrag(defrag, list->at);
-    for (bool is_first = true; *at < list->count && (is_first || defrag->effort_left > 0);
+    for (bool is_first = true; *at < list->count && (is_first || budget_has_left(defrag->budget));
          ++*at, is_first = false)
         list->at[*at] = mem_defrag(defrag, list->at[*at]);
     return *at >= list->count;

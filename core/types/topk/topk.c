@@ -182,12 +182,12 @@ uint32_t topk_count(const struct topk *t, struct bytes item) {
 
 /* ---- value_ops: those of a sketch, and the names ---- */
 
-static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
+static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
     struct topk *t = object;
     if (cow_abandon(&t->sketch.cow))
         return true;
-    for (; t->k > 0; effort_max--) {
-        if (effort_max == 0)
+    for (; t->k > 0; budget_charge(budget, BUDGET_BLOCK_WORK)) {
+        if (!budget_has_left(budget))
             return false;
         mem_free(topk_leaders(t)[--t->k].name);
     }
@@ -196,7 +196,7 @@ static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
 }
 
 static void ops_free(void *object, uint8_t encoding) {
-    (void)ops_free_step(object, encoding, SIZE_MAX);
+    (void)ops_free_step(object, encoding, BUDGET_UNLIMITED);
 }
 
 static size_t ops_free_effort(const void *object, uint8_t encoding) {
@@ -211,7 +211,7 @@ static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cur
     while (cursor->at[1] < t->k) {
         struct topk_leader *leader = edit_leader(t, cursor->at[1]++);
         leader->name = mem_defrag(defrag, leader->name);
-        if (defrag->effort_left <= 0)
+        if (!budget_has_left(defrag->budget))
             break;
     }
     return cursor->at[1] >= t->k;

@@ -21,7 +21,6 @@ struct search_task {
     struct vectorset_filter *filter; /* may be NULL */
     struct search_args args;
     struct hnsw_search search;
-    int64_t work_left; /* negative after a step that took too long */
     size_t written;
     struct buf results; /* that are written, RESP-encoded */
 };
@@ -37,10 +36,10 @@ static void put_result(const struct search_task *t, struct hnsw_result result, s
         cmd_vectorset_reply_attribute(out, element);
 }
 
-static bool search_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
+static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out,
+                        struct budget *budget) {
     struct search_task *t = CONTAINER_OF(task, struct search_task, task);
-    t->work_left += engine->step_work;
-    bool is_found = hnsw_search_step(&t->search, &t->work_left);
+    bool is_found = hnsw_search_step(&t->search, budget);
     if (t->filter != NULL && vectorset_filter_has_failed(t->filter)) {
         resp_err(out, REPLY_ERR_OOM);
         return true;
@@ -49,15 +48,15 @@ static bool search_step(struct engine *engine, struct exec_task *task, struct re
         return false;
     struct resp_out results;
     resp_out_init(&results, &t->results, out->proto);
-    for (; t->written < hnsw_search_count(&t->search); t->written++) {
+    while (t->written < hnsw_search_count(&t->search)) {
         struct hnsw_result result = hnsw_search_get(&t->search, t->written);
         if (result.distance / 2 > (float)t->args.epsilon)
             break;
-        if (t->work_left <= 0)
-            return false;
         size_t before = t->results.len;
         put_result(t, result, &results);
-        t->work_left -= RESULT_WORK + (int64_t)(t->results.len - before) / 8;
+        t->written++;
+        if (!budget_spend(budget, RESULT_WORK + (int64_t)(t->results.len - before) / 8))
+            return false;
     }
     size_t extras = (size_t)t->args.has_scores + t->args.has_attributes;
     if (out->proto >= 3 && extras != 0)
@@ -83,10 +82,9 @@ static void search_free(struct exec_task *task) {
     mem_free(t);
 }
 
-static enum hnsw_verdict passes_filter(void *filter, const void *item, int64_t *work_left) {
+static enum hnsw_verdict passes_filter(void *filter, const void *item, struct budget *budget) {
     const struct flat *attribute = ((const struct vectorset_element *)item)->attribute;
-    return attribute != NULL ? vectorset_filter_matches(filter, flat_view(attribute), work_left)
-                             : HNSW_REJECTED;
+    return attribute != NULL ? vectorset_filter_matches(filter, flat_view(attribute), budget) : HNSW_REJECTED;
 }
 
 /* ---- arguments ---- */

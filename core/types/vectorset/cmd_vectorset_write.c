@@ -13,14 +13,13 @@ enum { DEGREE_DEFAULT = 16, BREADTH_DEFAULT = 200 };
 struct update_task {
     struct exec_task task;
     struct hnsw_update update;
-    int64_t work_left; /* negative after a step that took too long */
     bool result;
 };
 
-static bool update_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
+static bool update_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out,
+                        struct budget *budget) {
     struct update_task *t = CONTAINER_OF(task, struct update_task, task);
-    t->work_left += engine->step_work;
-    bool is_done = hnsw_update_step(&t->update, &t->work_left);
+    bool is_done = hnsw_update_step(&t->update, budget);
     if (is_done)
         resp_bool(out, t->result);
     return is_done;

@@ -154,26 +154,29 @@ void vectorset_remove(struct vectorset *set, struct vectorset_element *element, 
 
 /* ---- value_ops ---- */
 
-static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, size_t effort_max) {
+static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, struct budget *budget) {
     struct vectorset *set = object;
-    size_t count = effort_max / 4 + 1; /* an element has up to four blocks */
     if (cow_abandon(&set->graph.cow))
         return true;
-    for (size_t i = 0; i < count && i < set->graph.count; i++) {
-        struct vectorset_element *element =
-            hnsw_get(&set->graph, set->graph.count - 1 - (uint32_t)i)->node->item;
+    while (set->graph.count > 0) {
+        if (!budget_has_left(budget))
+            return false;
+        struct vectorset_element *element = hnsw_get(&set->graph, set->graph.count - 1)->node->item;
         mem_free(element->attribute);
         mem_free(element);
+        (void)hnsw_free_step(&set->graph, 1);
+        budget_charge(budget, 4 * BUDGET_BLOCK_WORK);
     }
-    if (!hnsw_free_step(&set->graph, count) || !ordset_clear_step(&set->names, effort_max))
-        return false;
+    while (!ordset_clear_step(&set->names, 1))
+        if (!budget_spend(budget, BUDGET_BLOCK_WORK))
+            return false;
     mem_free(set->projection);
     mem_free(set);
     return true;
 }
 
 void vectorset_free(struct vectorset *set) {
-    bool is_freed = ops_free_step(set, 0, SIZE_MAX);
+    bool is_freed = ops_free_step(set, 0, BUDGET_UNLIMITED);
     must(is_freed);
 }
 

@@ -481,10 +481,10 @@ static enum hnsw_verdict evaluate(struct vectorset_filter *filter, int64_t work_
 }
 
 enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute,
-                                           int64_t *work_left) {
+                                           struct budget *budget) {
     filter->work = 0;
     bool has_members = filter->next_term != 0 || read_members(filter, attribute);
-    enum hnsw_verdict verdict = has_members ? evaluate(filter, *work_left) : HNSW_REJECTED;
-    *work_left -= filter->work;
+    enum hnsw_verdict verdict = has_members ? evaluate(filter, budget_allowance(budget)) : HNSW_REJECTED;
+    budget_charge(budget, filter->work);
     return verdict;
 }

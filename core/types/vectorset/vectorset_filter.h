@@ -27,7 +27,7 @@ bool vectorset_filter_has_failed(const struct vectorset_filter *filter);
 void vectorset_filter_free(struct vectorset_filter *filter);
 
 /* Accepts the attribute, which may be any text, if it has all members that the expression names, and the expression is
- * true. Subtracts its work from *work_left. When that is spent it may return HNSW_UNDECIDED: call it again with the
+ * true. When the allowance of the budget is used up, it may return HNSW_UNDECIDED: call it again with the
  * same attribute. Parsing the attribute, and each operator, is one piece of work, linear in the size of its input. */
 enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute,
-                                           int64_t *work_left);
+                                           struct budget *budget);

@@ -92,7 +92,7 @@ static void node_open_shards(struct node *node) {
         shard_set_heap(shard, node_heap(i));
         shard->defrag->mode = MEM_DEFRAG_ALL;
         server_set_up_shard(shard);
-        shard->engine.step_work = 10; /* so that commands on a few vectors are long */
+        shard->engine.allowance = 10; /* so that commands on a few vectors are long */
         must(event_loop_open(shard, why, sizeof why));
         shard->is_open = true;
     }

@@ -173,7 +173,8 @@ static void run_model(bool has_values, int rounds) {
             struct packed_table *copy = packed_table_dup(t);
             packed_table_check(copy);
             expect_same(copy, model, has_values);
-            while (!packed_table_free_step(copy, 1 + rng_below(&rng, 20)))
+            while (!packed_table_free_step(
+                copy, BUDGET_FIXED((int64_t)(1 + rng_below(&rng, 20)) * BUDGET_BLOCK_WORK)))
                 continue;
         }
     }

@@ -130,7 +130,7 @@ Test(qlist, frees_incrementally) {
     for (int64_t i = 0; i < 100000; i++)
         push_number(q, QLIST_TAIL, i);
     size_t steps = 1, nodes = qlist_nodes(q);
-    while (!qlist_free_step(q, 10))
+    while (!qlist_free_step(q, BUDGET_FIXED(10 * BUDGET_BLOCK_WORK)))
         steps++;
     cr_assert_geq(steps, nodes / 10);
 }

@@ -239,7 +239,7 @@ Test(zset_index, an_element_takes_at_most_60_bytes) {
 Test(zset_index, incremental_free_respects_step_size) {
     struct zset_index *r = filled(50000, 1);
     size_t steps = 1;
-    while (!zset_index_free_step(r, 1000))
+    while (!zset_index_free_step(r, BUDGET_FIXED(1000 * BUDGET_BLOCK_WORK)))
         steps++;
     cr_assert_geq(steps, 40);
     cr_assert_leq(steps, 80);

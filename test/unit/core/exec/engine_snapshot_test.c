@@ -76,7 +76,7 @@ static void change(struct model *m) {
         m->now[db][id] = (int64_t)rng_below(&m->rng, 1000);
         keyspace_put(ks, hash, entry_new_int(key, m->now[db][id], ENTRY_NO_EXPIRE));
     }
-    engine_free_step(&m->engine, 20);
+    engine_free_step(&m->engine, BUDGET_FIXED(20 * BUDGET_BLOCK_WORK));
 }
 
 static void run_snapshot(struct model *m, bool is_cancelled) {

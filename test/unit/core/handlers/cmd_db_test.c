@@ -150,7 +150,7 @@ Test(cmd_db, large_keys_command_is_deferred_and_misses_no_stable_key) {
     struct resp_out out;
     resp_out_init(&out, &h.reply, 2);
     int steps = 0;
-    for (; !test.task->step(&h.engine, test.task, &out); steps++) {
+    for (; !test.task->step(&h.engine, test.task, &out, BUDGET_FIXED(1)); steps++) {
         int len = snprintf(key, sizeof(key), "k%d", steps); /* delete some keys and add others */
         if (key_open_write(&x, bytes_of(key, (size_t)len), &kv))
             key_delete(&kv);
@@ -176,7 +176,7 @@ Test(cmd_db, a_dropped_database_is_freed_in_steps) {
     harness_steps(&h, steps, COUNT_OF(steps));
     cr_assert_eq(h.engine.dropped_count, 1);
     int rounds = 0;
-    while (!engine_free_step(&h.engine, 1))
+    while (!engine_free_step(&h.engine, BUDGET_FIXED(BUDGET_BLOCK_WORK)))
         cr_assert(rounds++ < 100);
     cr_assert_eq(h.engine.dropped_count, 0);
     static const struct step after[] = {{"GET a", "$1 w", "", ""}};

@@ -112,7 +112,7 @@ Test(cmd_zset, a_large_zset_replays_and_is_freed) {
     cr_assert_str_eq(run(&h, "ZREMRANGEBYRANK z 100 -101"), ":1800");
     cr_assert_str_eq(run(&h, "ZINTERCARD 2 z copy"), ":200");
     cr_assert_str_eq(run(&h, "DEL z copy"), ":2");
-    while (!engine_free_step(&h.engine, 64))
+    while (!engine_free_step(&h.engine, BUDGET_FIXED(64 * BUDGET_BLOCK_WORK)))
         continue;
     buf_deinit(&line);
     harness_deinit(&h);

@@ -121,7 +121,7 @@ static void change_while_frozen(struct json_doc *doc, struct model *m, struct rn
         change(doc, m, rng, add_percent);
     expect_text(root, cow, &before);
     cr_assert_not(cow_finish(cow));
-    cr_assert(cow_free_step(cow, SIZE_MAX));
+    cr_assert(cow_free_step(cow, BUDGET_UNLIMITED));
     cr_assert_not(cow_is_frozen(slot));
     mem_free(account);
 }
@@ -141,14 +141,16 @@ static void grow_and_shrink(bool is_object) {
             change(&doc, &m, &rng, add_percent);
         if (round >= 30)
             change_while_frozen(&doc, &m, &rng, add_percent);
-        while (!json_doc_defrag(&doc, positions, 2,
-                                &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .effort_left = 9})) {
+        while (!json_doc_defrag(
+            &doc, positions, 2,
+            &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_FIXED(9 * BUDGET_BLOCK_WORK)})) {
         }
         json_doc_check(doc);
         expect_text(json_doc_root(doc), NULL, &m);
         struct json_doc copy = json_doc_dup(doc);
         cr_assert(json_value_equal(json_doc_root(copy), json_doc_root(doc), true, &(uint64_t){0}));
-        for (size_t steps = 0, blocks = json_doc_blocks(copy); !json_doc_free_step(copy, 1); steps++)
+        for (size_t steps = 0, blocks = json_doc_blocks(copy);
+             !json_doc_free_step(copy, BUDGET_FIXED(BUDGET_BLOCK_WORK)); steps++)
             cr_assert_lt(steps, blocks);
     }
     json_doc_free(doc);
@@ -182,7 +184,7 @@ Test(json_doc, a_change_to_a_frozen_document_copies_little_of_it) {
     json_doc_append_text(&doc, &string, BYTES_LIT("more"));
     cr_expect_lt(cow_account_bytes(account), 16 << 10);
     cr_assert_not(cow_finish(cow));
-    cr_assert(cow_free_step(cow, SIZE_MAX) && !cow_is_frozen(json_doc_cow(doc)));
+    cr_assert(cow_free_step(cow, BUDGET_UNLIMITED) && !cow_is_frozen(json_doc_cow(doc)));
     json_doc_check(doc);
     json_doc_free(doc);
     mem_free(account);

@@ -7,7 +7,7 @@
 
 struct observer {
     size_t expired;
-    size_t polls;
+    int64_t work; /* of the last step */
     size_t limit; /* budget checks until the step must end */
     int64_t now_ms;
 };
@@ -19,11 +19,6 @@ static void on_expired(void *ctx, struct entry *e, uint64_t hash) {
     w->expired++;
 }
 
-static bool is_over(void *ctx) {
-    struct observer *w = ctx;
-    return ++w->polls >= w->limit;
-}
-
 static void put(struct keyspace *ks, size_t id, int64_t expire_ms) {
     char text[24];
     struct bytes key = bytes_of(text, (size_t)snprintf(text, sizeof(text), "k%zu", id));
@@ -31,10 +26,15 @@ static void put(struct keyspace *ks, size_t id, int64_t expire_ms) {
 }
 
 static size_t step(struct keyspace *ks, struct observer *w, int64_t now_ms) {
-    struct expire_job job = {
-        .now_ms = now_ms, .on_expired = on_expired, .is_over = w->limit ? is_over : NULL, .ctx = w};
+    struct expire_job job = {.now_ms = now_ms,
+                             .on_expired = on_expired,
+                             .budget =
+                                 BUDGET_FIXED(w->limit ? (int64_t)w->limit * BUDGET_ALLOWANCE : INT64_MAX),
+                             .ctx = w};
     w->now_ms = now_ms;
-    return expire_step(ks, &job);
+    size_t removed = expire_step(ks, &job);
+    w->work = budget_spent(job.budget);
+    return removed;
 }
 
 static struct keyspace *filled(size_t count, int64_t first_ms, int64_t spread_ms) {
@@ -61,7 +61,7 @@ Test(expire, step_does_no_work_when_nothing_is_due) {
     struct observer w = {.limit = 1};
     for (int64_t now_ms = 0; now_ms < 1000000; now_ms += 50000)
         cr_assert_eq(step(ks, &w, now_ms), 0);
-    cr_assert_eq(w.polls, 0);
+    cr_assert_eq(w.work, 0);
     cr_assert_geq(expire_next_ms(ks), 1000000);
     keyspace_free(ks);
 }
@@ -72,7 +72,6 @@ Test(expire, step_respects_budget_and_resumes) {
     size_t steps = 0;
     size_t removed = 0;
     while (keyspace_expiring_count(ks) > 0) {
-        w.polls = 0;
         size_t now = step(ks, &w, 9000);
         cr_assert_leq(now, 64);
         removed += now;

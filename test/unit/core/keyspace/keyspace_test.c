@@ -158,17 +158,14 @@ static void model_expired(void *ctx, struct entry *e, uint64_t hash) {
     ref_remove(m, id);
 }
 
-static bool model_is_over(void *ctx) {
-    struct model *m = ctx;
-    return rng_below(&m->rng, 20) == 0;
-}
-
 static void step_expire(struct model *m) {
     m->now_ms += (int64_t)rng_below(&m->rng, 400);
-    struct expire_job job = {.now_ms = m->now_ms,
-                             .on_expired = model_expired,
-                             .is_over = rng_below(&m->rng, 2) ? model_is_over : NULL,
-                             .ctx = m};
+    struct expire_job job = {
+        .now_ms = m->now_ms,
+        .on_expired = model_expired,
+        .budget = BUDGET_FIXED(rng_below(&m->rng, 2) ? (int64_t)rng_below(&m->rng, 40) * BUDGET_ALLOWANCE + 1
+                                                     : INT64_MAX),
+        .ctx = m};
     size_t before = m->count;
     size_t removed = expire_step(m->ks, &job);
     cr_assert_eq(before - m->count, removed);
@@ -178,7 +175,7 @@ static void step_expire(struct model *m) {
         if (m->ref[id].present && m->ref[id].expire_ms != ENTRY_NO_EXPIRE &&
             m->ref[id].expire_ms < earliest_ms)
             earliest_ms = m->ref[id].expire_ms;
-    if (!job.is_over)
+    if (!budget_has_ended(job.budget))
         cr_assert_gt(earliest_ms, m->now_ms - EXPIRE_LATENESS_MS);
     if (m->expiring > 0)
         cr_assert_leq(expire_next_ms(m->ks), earliest_ms + EXPIRE_LATENESS_MS);
@@ -275,7 +272,7 @@ static void run_model(uint64_t (*hash)(struct bytes, uint64_t), size_t universe,
             model_check(&m);
     }
     model_check(&m);
-    while (!keyspace_clear_step(m.ks, 37))
+    while (!keyspace_clear_step(m.ks, BUDGET_FIXED(37 * BUDGET_BLOCK_WORK)))
         keyspace_check(m.ks);
     cr_assert_eq(keyspace_count(m.ks), 0);
     cr_assert_eq(keyspace_bytes(m.ks), 0);
@@ -327,7 +324,7 @@ Test(keyspace, is_small_when_empty) {
     cr_assert_null(keyspace_find(ks, BYTES_LIT("a"), keyspace_hash(ks, BYTES_LIT("a"))));
     cr_assert_not(keyspace_delete(ks, BYTES_LIT("a"), keyspace_hash(ks, BYTES_LIT("a"))));
     cr_assert_null(keyspace_random(ks, &(struct rng){{1, 2, 3, 4}}));
-    cr_assert(keyspace_clear_step(ks, 1));
+    cr_assert(keyspace_clear_step(ks, BUDGET_FIXED(BUDGET_BLOCK_WORK)));
     keyspace_free(ks);
 }
 
@@ -546,12 +543,13 @@ Test(keyspace, defragmentation_moves_the_slot_index_while_it_changes) {
     struct slot_keys *keys = slot_index_keys(m.ks->slot_index, SLOT_A);
     uintptr_t first_chunk = (uintptr_t)keys->chunks[0].prefixes, old_keys = (uintptr_t)keys;
     cr_assert(keyspace_defrag_step(m.ks, &pass,
-                                   &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .effort_left = INT32_MAX}));
+                                   &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_UNLIMITED}));
     keys = slot_index_keys(m.ks->slot_index, SLOT_A);
     cr_assert((uintptr_t)keys != old_keys && (uintptr_t)keys->chunks[0].prefixes != first_chunk);
 
     size_t next = 0;
-    while (!keyspace_defrag_step(m.ks, &pass, &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .effort_left = 1}))
+    while (!keyspace_defrag_step(
+        m.ks, &pass, &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_FIXED(BUDGET_BLOCK_WORK)}))
         for (int i = 0; pass.index_cursor >> 32 == SLOT_A && i < 1000; i++)
             slot_toggle(&m, next++ % SLOT_KEYS);
     cr_assert_geq(next, SLOT_KEYS);

@@ -56,7 +56,8 @@ static void check_type(const char *path) {
     size_t before = heap_stats(heaps[0]).allocated;
     mem_use_heap(heaps[1]);
     struct keyspace_defrag pass = {0};
-    while (!keyspace_defrag_step(ks, &pass, &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .effort_left = 1}))
+    while (!keyspace_defrag_step(
+        ks, &pass, &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_FIXED(BUDGET_BLOCK_WORK)}))
         continue;
     heap_collect(heaps[0]);
     if (before != 0) /* ASan builds bypass the heaps */

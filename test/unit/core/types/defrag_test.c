@@ -60,7 +60,7 @@ Test(defrag, a_pass_reaches_every_block_in_bounded_steps) {
     mem_use_heap(heaps[1]);
     struct keyspace_defrag pass = {0};
     for (bool is_done = false; !is_done;) {
-        struct mem_defrag step = {.mode = MEM_DEFRAG_ALL, .effort_left = 1};
+        struct mem_defrag step = {.mode = MEM_DEFRAG_ALL, .budget = BUDGET_FIXED(BUDGET_BLOCK_WORK)};
         is_done = keyspace_defrag_step(ks, &pass, &step);
         must(step.hits < 50);
     }
@@ -99,7 +99,9 @@ Test(defrag, values_may_change_between_steps) {
     fill(&h);
     struct keyspace_defrag pass = {0};
     for (int passes = 0; passes < 10;) {
-        struct mem_defrag step = {.mode = MEM_DEFRAG_ALL, .effort_left = 1 + (int64_t)rng_below(&rng, 30)};
+        struct mem_defrag step = {
+            .mode = MEM_DEFRAG_ALL,
+            .budget = BUDGET_FIXED((int64_t)(1 + (int64_t)rng_below(&rng, 30)) * BUDGET_BLOCK_WORK)};
         if (keyspace_defrag_step(h.engine.dbs[0], &pass, &step)) {
             harness_compare(&h);
             passes++;

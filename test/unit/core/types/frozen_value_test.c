@@ -76,7 +76,7 @@ static void command(struct run *r, const char *pattern) {
     BUF_PUT_LIT(&line, "\r\n");
     harness_feed(&r->h.engine, &r->h.db, 2, buf_bytes(&line), &r->h.reply, NULL);
     r->h.reply.len = 0;
-    while (!engine_free_step(&r->h.engine, 1024))
+    while (!engine_free_step(&r->h.engine, BUDGET_FIXED(1024 * BUDGET_BLOCK_WORK)))
         continue;
     buf_deinit(&line);
 }
@@ -128,7 +128,7 @@ static bool is_never_pinned(ATTR_UNUSED void *ctx, ATTR_UNUSED uint64_t hash) {
 /* Moves every block that may move. */
 static void defragment(struct run *r) {
     struct keyspace_defrag pass = {.is_pinned = is_never_pinned};
-    struct mem_defrag step = {.mode = MEM_DEFRAG_ALL, .effort_left = INT64_MAX};
+    struct mem_defrag step = {.mode = MEM_DEFRAG_ALL, .budget = BUDGET_UNLIMITED};
     while (!keyspace_defrag_step(r->h.engine.dbs[0], &pass, &step))
         continue;
     keyspace_defrag_reset(&pass);
@@ -197,7 +197,7 @@ static void run_round(struct run *r, const struct kind *kind, unsigned mask) {
     command(r, pick(r, 2) ? "DEL k" : "PEXPIRE k 1000000000");
     expect_unchanged(r, &frozen, kind, 0, buf_bytes(&wanted));
     frozen_entry_finish(&frozen.value);
-    while (!frozen_entry_free_step(&frozen.value, 100))
+    while (!frozen_entry_free_step(&frozen.value, BUDGET_FIXED(100 * BUDGET_BLOCK_WORK)))
         change(r, kind, mask, 1);
     cr_assert_eq(cow_account_bytes(account), 0);
     mem_free(account);

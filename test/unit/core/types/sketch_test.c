@@ -144,7 +144,7 @@ Test(sketch, a_reader_keeps_an_array_that_is_dropped_after_a_change_to_its_first
     sketch_pop(&c->sketch);
     cr_expect_gt(cow_account_bytes(account), LEN);
     cr_expect_eq(*(const char *)sketch_read(cow, array, 0), 0);
-    cr_assert(!cow_finish(cow) && cow_free_step(cow, SIZE_MAX));
+    cr_assert(!cow_finish(cow) && cow_free_step(cow, BUDGET_UNLIMITED));
     sketch_free(c, 0);
     mem_free(account);
 }
@@ -183,7 +183,7 @@ Test(sketch, a_frozen_array_is_compressed_in_steps_if_it_is_sparse) {
         cr_expect_arr_eq(&found, &wanted, sizeof wanted);
         entry_free(loaded);
         frozen_entry_finish(&frozen.value);
-        cr_assert(frozen_entry_free_step(&frozen.value, SIZE_MAX));
+        cr_assert(frozen_entry_free_step(&frozen.value, BUDGET_UNLIMITED));
         buf_deinit(&frozen.tail);
         buf_deinit(&body);
         mem_free(account);

@@ -40,8 +40,9 @@ Test(data_type, a_value_without_a_slot_is_neither_frozen_nor_journaled) {
     struct cow_account *account = cow_account_new();
     cr_expect_not(frozen_entry_begin(&(struct frozen_entry){0}, e, account));
     cr_expect_not(entry_undo_begin(&(struct entry_undo){0}, e));
-    cr_expect(entry_defrag(&e, &(struct value_cursor){0},
-                           &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .effort_left = 1}));
+    cr_expect(entry_defrag(
+        &e, &(struct value_cursor){0},
+        &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_FIXED(BUDGET_BLOCK_WORK)}));
     struct lazyfree lazyfree = {0};
     lazyfree_put(&lazyfree, e);
     lazyfree_deinit(&lazyfree);

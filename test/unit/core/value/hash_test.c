@@ -347,7 +347,7 @@ Test(hash, a_large_hash_is_freed_in_steps) {
     size_t free_effort = entry_free_effort(e);
     size_t steps = 1;
     cr_assert_gt(free_effort, 500);
-    while (!entry_free_step(e, 50))
+    while (!entry_free_step(e, BUDGET_FIXED(50 * BUDGET_BLOCK_WORK)))
         steps++;
     cr_assert_geq(steps, free_effort / 100);
 }

@@ -110,7 +110,8 @@ static void run_model(struct rng *rng, const struct set_rules *rules, bool has_t
             struct set copy = {set_value_ops.dup(set.object, (uint8_t)set.encoding), set.encoding};
             expect_same(copy, model, rng);
             cr_assert_geq(set_value_ops.bytes(copy.object, (uint8_t)copy.encoding), 8);
-            while (!set_value_ops.free_step(copy.object, (uint8_t)copy.encoding, 2))
+            while (!set_value_ops.free_step(copy.object, (uint8_t)copy.encoding,
+                                            BUDGET_FIXED(2 * BUDGET_BLOCK_WORK)))
                 continue;
         }
     }

@@ -30,16 +30,16 @@ static struct vector *random_vector(struct fixture *f) {
     return vector_new(&f->graph.space, components);
 }
 
-static void note_step(struct fixture *f, int64_t work_left) {
-    if (STEP_WORK - work_left > f->longest_step)
-        f->longest_step = STEP_WORK - work_left;
+static void note_step(struct fixture *f, const struct budget *budget) {
+    if (budget_spent(budget) > f->longest_step)
+        f->longest_step = budget_spent(budget);
 }
 
 static void finish(struct fixture *f, struct hnsw_update *update) {
     for (bool is_done = false; !is_done;) {
-        int64_t work_left = STEP_WORK;
-        is_done = hnsw_update_step(update, &work_left);
-        note_step(f, work_left);
+        struct budget budget = budget_fixed(STEP_WORK);
+        is_done = hnsw_update_step(update, &budget);
+        note_step(f, &budget);
     }
     hnsw_update_deinit(update);
 }
@@ -71,9 +71,9 @@ static void change(struct fixture *f, unsigned count, bool is_removal) {
 static void find(struct fixture *f, struct hnsw_search *search, struct hnsw_query query) {
     hnsw_search_begin(search, &f->graph, &query);
     for (bool is_done = false; !is_done;) {
-        int64_t work_left = STEP_WORK;
-        is_done = hnsw_search_step(search, &work_left);
-        note_step(f, work_left);
+        struct budget budget = budget_fixed(STEP_WORK);
+        is_done = hnsw_search_step(search, &budget);
+        note_step(f, &budget);
     }
 }
 
@@ -160,8 +160,8 @@ Test(hnsw, a_node_that_chooses_fewer_links_is_still_found) {
     cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
 }
 
-static enum hnsw_verdict is_rare(ATTR_UNUSED void *ctx, const void *item, int64_t *work_left) {
-    *work_left -= STEP_WORK;
+static enum hnsw_verdict is_rare(ATTR_UNUSED void *ctx, const void *item, struct budget *budget) {
+    budget_charge(budget, STEP_WORK);
     return (uintptr_t)item % 20 == 0 ? HNSW_ACCEPTED : HNSW_REJECTED;
 }
 
@@ -189,8 +189,8 @@ Test(hnsw, a_resumed_search_ignores_new_nodes) {
         hnsw_search_begin(&search, &f.graph,
                           &(struct hnsw_query){.vector = vector, .count = 600, .is_exact = is_exact});
         while (search.phase == HNSW_DESCENDING)
-            (void)hnsw_search_step(&search, &(int64_t){1});
-        while (!hnsw_search_step(&search, &(int64_t){STEP_WORK})) {
+            (void)hnsw_search_step(&search, BUDGET_FIXED(1));
+        while (!hnsw_search_step(&search, BUDGET_FIXED(STEP_WORK))) {
             add(&f, f.graph.count < 700 ? 7 : 0);
             cr_assert(hnsw_search_resume(&search, &f.graph));
         }

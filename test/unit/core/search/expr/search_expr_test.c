@@ -207,7 +207,7 @@ static void check(struct example example, bool is_valid) {
     struct search_value value = {0};
     char scratch[NUM_DOUBLE_SHORT_MAX];
     struct search_expr_context context = {
-        .row = row, .arena = &arena, .work_left = &(int64_t){0}, .why = &out};
+        .row = row, .arena = &arena, .budget = BUDGET_FIXED(0), .why = &out};
     const struct search_expr *expr =
         search_expr_parse(bytes_cstr(example.text), (struct search_columns){find_column, NULL}, &arena, &out);
     bool is_ok = expr != NULL && search_expr_evaluate(expr, &context, &value);

@@ -41,7 +41,7 @@ static struct fixture open_index(const char *definition) {
 
 static void close_index(struct fixture *f) {
     search_index_check(f->index);
-    while (!search_index_free_step(f->index, &(int64_t){1}))
+    while (!search_index_free_step(f->index, BUDGET_FIXED(1)))
         must(search_index_bytes(f->index) > 0);
     search_schema_free(f->schema);
     arena_deinit(&f->arena);
@@ -101,8 +101,9 @@ static const struct search_query *parse(struct fixture *f, struct bytes text, co
 static struct search_match *prepare(struct fixture *f, const struct search_query *query, const char *scorer) {
     struct search_match_options options = {.query = query, .scorer = search_scorer_find(bytes_cstr(scorer))};
     struct search_match *match = search_match_new(f->index, &options);
-    for (int64_t work_left = 1; !search_match_prepare(match, &work_left); work_left = 1)
-        must(work_left > -20000);
+    for (struct budget budget = budget_fixed(1); !search_match_prepare(match, &budget);
+         budget = budget_fixed(1))
+        must(budget_allowance(&budget) > -20000);
     return match;
 }
 
@@ -118,10 +119,11 @@ static struct outcome run(struct fixture *f, struct search_match *match, double 
     struct outcome outcome = {0};
     for (enum search_match_result result = SEARCH_MATCH_PAUSED; result != SEARCH_MATCH_END;) {
         struct search_hit hit;
-        int64_t work_left = 0;
-        result = search_match_next(match, &work_left, &hit);
-        outcome.work -= work_left;
-        outcome.step_work_max = -work_left > outcome.step_work_max ? -work_left : outcome.step_work_max;
+        struct budget budget = budget_fixed(0);
+        result = search_match_next(match, &budget, &hit);
+        outcome.work += budget_spent(&budget);
+        outcome.step_work_max =
+            budget_spent(&budget) > outcome.step_work_max ? budget_spent(&budget) : outcome.step_work_max;
         if (result != SEARCH_MATCH_HIT)
             continue;
         unsigned id = id_of(search_index_key(f->index, hit.number));
@@ -253,7 +255,7 @@ Test(search_index, json) {
     expect(&f, "*=>[KNN 5 @w $v]", "01");
     expect(&f, "@g:{true}=>[KNN 1 @v $v]", "0");
     expect_text(search_document_get(&(struct search_loader){.document.entry = entry}, BYTES_NONE,
-                                    f.schema->fields[2].path, &f.arena, &(int64_t){0}),
+                                    f.schema->fields[2].path, &f.arena, BUDGET_FIXED(0)),
                 "[7,1.5,7]");
     entry_free(entry);
     static const char *const bad[] = {"{\"t\":1}",        "{\"t\":[[\"a\"]]}", "{\"g\":{}}",
@@ -566,10 +568,10 @@ static void check_query(struct model *m, const struct search_query *query, struc
         m->twins[id].has_appeared = false;
     }
     for (enum search_match_result result = SEARCH_MATCH_PAUSED; result != SEARCH_MATCH_END;) {
-        int64_t work_left = below(m, 2) ? 1 : below(m, 1000);
+        struct budget budget = budget_fixed(below(m, 2) ? 1 : below(m, 1000));
         struct search_hit hit;
-        if (search_match_prepare(match, &work_left))
-            result = search_match_next(match, &work_left, &hit);
+        if (search_match_prepare(match, &budget))
+            result = search_match_next(match, &budget, &hit);
         if (result == SEARCH_MATCH_HIT) {
             unsigned id = id_of(search_index_key(m->f.index, hit.number));
             if (id == 7 || m->twins[id].has_appeared || !matches(m, query, query->root, id))
@@ -650,7 +652,7 @@ static void run_model(unsigned key_count, unsigned rounds) {
     }
     for (unsigned id = 0; id < key_count; id++)
         update(&m->f, id, NULL);
-    while (!search_index_work_step(m->f.index, &(int64_t){1000}))
+    while (!search_index_work_step(m->f.index, BUDGET_FIXED(1000)))
         continue;
     cr_assert(!search_index_has_work(m->f.index));
     struct search_index_info info = search_index_info(m->f.index);
@@ -669,7 +671,8 @@ Test(search_index, a_vector_that_moves_away_during_knn_waits_for_its_turn) {
     put(&f, 3, "v|cc");
     put(&f, 4, "v|ee");
     struct search_match *match = prepare(&f, parse(&f, BYTES_LIT("*=>[KNN 4 @v $v]"), ""), "BM25STD");
-    cr_assert_eq(search_match_next(match, &(int64_t){INT32_MAX}, &(struct search_hit){0}), SEARCH_MATCH_HIT);
+    cr_assert_eq(search_match_next(match, BUDGET_FIXED(INT32_MAX), &(struct search_hit){0}),
+                 SEARCH_MATCH_HIT);
     put(&f, 2, "v|dd");
     struct outcome rest = run(&f, match, NULL);
     cr_expect_str_eq(rest.ids, "324");

@@ -57,7 +57,7 @@ static struct fixture *new_fixture(bool is_hnsw, enum search_component component
 
 static void free_fixture(struct fixture *f) {
     search_vectors_check(f->vectors);
-    while (!search_vectors_free_step(f->vectors, &(int64_t){STEP_WORK}))
+    while (!search_vectors_free_step(f->vectors, BUDGET_FIXED(STEP_WORK)))
         cr_assert_gt(f->bytes, 0);
     cr_assert_eq(f->bytes, 0);
     mem_free(f);
@@ -191,16 +191,16 @@ static void check_knn(struct fixture *f, const struct run *run) {
 
 /* Returns true when it is done and checked. */
 static bool step(struct fixture *f, struct run *run) {
-    int64_t work_left = below(f, STEP_WORK);
+    struct budget budget = budget_fixed(below(f, STEP_WORK));
     if (run->query.count == 0) {
-        if (!search_probe_prepare_range(run->probe, &work_left))
+        if (!search_probe_prepare_range(run->probe, &budget))
             return false;
         check_range(f, run);
         return true;
     }
     struct search_neighbor hit;
-    enum search_knn_result result = search_probe_next(run->probe, &work_left, &hit);
-    must(work_left > -100000);
+    enum search_knn_result result = search_probe_next(run->probe, &budget, &hit);
+    must(budget_allowance(&budget) > -100000);
     if (result == SEARCH_KNN_FOUND) {
         must(run->filter[hit.number / 64] >> hit.number % 64 & 1);
         must(!run->is_yielded[hit.number]);
@@ -226,7 +226,7 @@ static void search(struct fixture *f, unsigned count, unsigned change_percent) {
         if (below(f, 100) < change_percent)
             change(f, below(f, DOCUMENTS));
         if (below(f, 4) == 0)
-            (void)search_vectors_work_step(f->vectors, &(int64_t){STEP_WORK});
+            (void)search_vectors_work_step(f->vectors, BUDGET_FIXED(STEP_WORK));
         must(search_vectors_unlinked_count(f->vectors) < 500);
         if (below(f, 500) == 0 || step(f, run)) {
             end(run);
@@ -277,7 +277,7 @@ Test(search_vectors, searches_do_not_starve_updates) {
     for (uint32_t i = 0; i < DOCUMENTS; i++)
         put(f, i, 0);
     while (search_vectors_has_work(f->vectors) || !step(f, &paused))
-        (void)search_vectors_work_step(f->vectors, &(int64_t){0});
+        (void)search_vectors_work_step(f->vectors, BUDGET_FIXED(0));
     cr_assert_lt(f->bytes, full_bytes / 5);
     end(&paused);
     free_fixture(f);
@@ -293,7 +293,7 @@ static double distance_between(struct fixture *f, double a, double b) {
     (void)search_vectors_put(f->vectors, 0, buf_bytes(&blobs[0]));
     struct search_vector_query query = {.blob = buf_bytes(&blobs[1])};
     struct search_probe *probe = search_probe_new(f->vectors, &query);
-    double distance = search_probe_distance(probe, 0, &(int64_t){0});
+    double distance = search_probe_distance(probe, 0, BUDGET_FIXED(0));
     search_probe_free(probe);
     buf_deinit(&blobs[0]);
     buf_deinit(&blobs[1]);
@@ -313,7 +313,7 @@ Test(search_vectors, takes_any_bytes) {
                 for (size_t i = 0; i < DIMENSION; i++)
                     blob[i] = rng_next(&f->rng);
                 (void)search_vectors_put(f->vectors, below(f, 40), bytes_of(blob, f->options.blob_bytes));
-                cr_assert(search_vectors_work_step(f->vectors, &(int64_t){INT64_MAX}));
+                cr_assert(search_vectors_work_step(f->vectors, BUDGET_FIXED(INT64_MAX)));
             }
             free_fixture(f);
         }

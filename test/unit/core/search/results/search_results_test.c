@@ -61,7 +61,7 @@ static void world_deinit(struct world *world) {
     for (unsigned id = 0; id < DOCUMENTS; id++)
         replace(world, id, false);
     for (unsigned i = 0; i < world->shard_count; i++)
-        must(search_index_free_step(world->indexes[i], &(int64_t){INT32_MAX}));
+        must(search_index_free_step(world->indexes[i], BUDGET_FIXED(INT32_MAX)));
     search_schema_free(world->schema);
 }
 
@@ -83,7 +83,7 @@ static void change(struct world *world) {
 static struct search_rows *run_part(struct world *world, const struct search_part_options *options) {
     struct buf why = {0};
     struct search_part *part = search_part_new(options, &why);
-    while (part != NULL && search_part_step(part, &(int64_t){world->step_work}, &why) == SEARCH_PAUSED)
+    while (part != NULL && search_part_step(part, BUDGET_FIXED(world->step_work), &why) == SEARCH_PAUSED)
         if (world->has_changes)
             change(world);
     cr_assert_eq(why.len, 0, "%.*s", (int)why.len, why.ptr);
@@ -115,11 +115,11 @@ static struct buf run(struct world world, enum search_command command, const cha
 
     struct buf reply = {0};
     struct resp_out out;
-    while (search_rows_merge_step(rows, &(int64_t){world.step_work}, &reply) == SEARCH_PAUSED)
+    while (search_rows_merge_step(rows, BUDGET_FIXED(world.step_work), &reply) == SEARCH_PAUSED)
         continue;
     cr_assert_eq(reply.len, 0, "%.*s", (int)reply.len, reply.ptr);
     resp_out_init(&out, &reply, 2);
-    while (!search_rows_reply_step(rows, UINT64_MAX, &out, &(int64_t){world.step_work}))
+    while (!search_rows_reply_step(rows, UINT64_MAX, &out, BUDGET_FIXED(world.step_work)))
         continue;
     search_rows_free(rows);
     buf_put_char(&reply, '\0');

@@ -141,7 +141,7 @@ static void run_model(uint64_t seed) {
         struct sparse_array copy = sparse_array_dup(&m->array);
         sparse_array_check(&m->array);
         compare_range(m, &copy, 0, SPARSE_ARRAY_INDEX_MAX);
-        while (!sparse_array_clear_step(&copy, 1))
+        while (!sparse_array_clear_step(&copy, BUDGET_FIXED(BUDGET_BLOCK_WORK)))
             sparse_array_check(&copy);
         cr_assert_eq(copy.pool.bytes, 0);
     }
@@ -202,7 +202,7 @@ Test(sparse_array, a_frozen_tree_of_three_levels_stays_as_it_was) {
         must(sparse_array_iter_next(&it) && it.index == 3 * n && holds(it.cell, n));
     cr_assert(!sparse_array_iter_next(&it));
     cr_assert_gt(cow_account_bytes(account), COUNT);
-    cr_assert(!cow_finish(cow) && cow_free_step(cow, SIZE_MAX) && !cow_is_frozen(&a.pool.cow));
+    cr_assert(!cow_finish(cow) && cow_free_step(cow, BUDGET_UNLIMITED) && !cow_is_frozen(&a.pool.cow));
     mem_free(account);
-    cr_assert(sparse_array_clear_step(&a, SIZE_MAX));
+    cr_assert(sparse_array_clear_step(&a, BUDGET_UNLIMITED));
 }

@@ -210,7 +210,7 @@ Test(stream, is_freed_in_steps) {
         stream_set_pending(g, (struct stream_id){i, 0}, c, 5, 1);
     stream_check(s);
     int steps = 1;
-    while (!stream_value_ops.free_step(s, STREAM_ENCODING, 7))
+    while (!stream_value_ops.free_step(s, STREAM_ENCODING, BUDGET_FIXED(7 * BUDGET_BLOCK_WORK)))
         steps++;
     cr_assert_gt(steps, 18);
 }
