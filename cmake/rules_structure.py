@@ -58,4 +58,15 @@ def rule_module_cycles(tree):
             yield dirname(cycle[0]), 1, f"include cycle of {len(cycle)} modules ({names}); the limit is {CYCLE_MODULES_MAX}"
 
 
-RULES = [rule_directory_size, rule_directory_cycles, rule_module_cycles]
+OTHER_UNIT = re.compile(r"\b(?:work_left|effort_left|effort_max)\b|\bstep\w*\)?\([^;{]*?\bint64_t deadline_ns\b|_step\([^;{]*?\bint64_t deadline_ns\b")
+
+
+def rule_one_budget(tree):
+    """A step is bounded by a struct budget, and not by a deadline or a counter of its own."""
+    for source in tree:
+        if source.is_c and source.path.startswith(("core/", "shards/", "persist/", "net/", "cluster/")):
+            for match in OTHER_UNIT.finditer(source.code):
+                yield source.path, source.line_of(match.start()), "bound the step with a struct budget (core/base/budget.h)"
+
+
+RULES = [rule_one_budget, rule_directory_size, rule_directory_cycles, rule_module_cycles]

@@ -145,7 +145,7 @@ bool engine_free_step(struct engine *e, struct budget *budget) {
     size_t waiting = e->lazyfree.count;
     (void)lazyfree_step(&e->lazyfree, budget);
     e->stats.lazyfreed += waiting - e->lazyfree.count;
-    while (e->indexes.dropped_count != 0 && budget_has_left(budget))
+    while (e->indexes.has_garbage && budget_has_left(budget))
         e->indexes.ops->free_step(e->indexes.catalog, budget);
     while (e->dropped_count != 0 && budget_has_left(budget))
         free_dropped_step(e, budget);

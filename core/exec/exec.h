@@ -173,13 +173,14 @@ struct engine_indexes {
     size_t bytes; /* including the dropped ones */
     unsigned count;
     unsigned scanning_count;
-    unsigned dropped_count; /* awaiting lazy free */
+    bool has_garbage; /* dropped indexes, or documents of evicted keys, await lazy free */
 };
 
 struct engine_index_ops {
     void (*on_db_replaced)(struct search_catalog *catalog); /* database 0 */
-    void (*on_evicted)(struct search_catalog *catalog);     /* frees what they hold for evicted keys */
-    void (*drop_all)(struct exec *x);                       /* with effects; every shard must call it */
+    /* A key of database 0 has been evicted. Its documents are freed now, or become garbage. */
+    void (*on_evicted)(struct search_catalog *catalog, struct bytes key, uint64_t hash);
+    void (*drop_all)(struct exec *x); /* with effects; every shard must call it */
     void (*free_step)(struct search_catalog *catalog, struct budget *budget);
     void (*free)(struct search_catalog *catalog);
 };
@@ -261,7 +262,7 @@ void engine_swap_dbs(struct engine *e, int a, int b);
 
 /* True if lazy free work is pending. */
 static inline bool engine_has_garbage(const struct engine *e) {
-    return e->dropped_count != 0 || e->lazyfree.count != 0 || e->indexes.dropped_count != 0;
+    return e->dropped_count != 0 || e->lazyfree.count != 0 || e->indexes.has_garbage;
 }
 
 /* Does lazy free work until the budget ends. Returns true when none is left. */

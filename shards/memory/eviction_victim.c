@@ -140,10 +140,10 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
         eviction_model_note_evicted(shard, victim);
     struct entry *taken = keyspace_take(engine->dbs[victim->db], kv.key, victim->hash);
     must(taken == victim->entry);
+    if (engine->indexes.count != 0 && victim->db == 0)
+        engine->indexes.ops->on_evicted(engine->indexes.catalog, entry_key(taken), victim->hash);
     lazyfree_put(&engine->lazyfree, taken);
     hash_names_pool_trim(engine->hash_names); /* or more keys would be evicted for names that nothing uses */
-    if (engine->indexes.count != 0)
-        engine->indexes.ops->on_evicted(engine->indexes.catalog);
 }
 
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {

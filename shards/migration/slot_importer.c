@@ -17,6 +17,7 @@
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/writer_hold.h"
 
 #include <stdio.h>
 
@@ -119,8 +120,8 @@ static bool are_writes_paused(const struct shard *shard) {
 }
 
 static struct repl_stream *routable_input(struct shard *shard, struct slot_importer *importer) {
-    bool can_route =
-        !importer->is_presizing && reply_has_capacity(importer->conn) && !are_writes_paused(shard);
+    bool can_route = !importer->is_presizing && reply_has_capacity(importer->conn) &&
+                     !writer_hold_has(shard, importer->conn->id) && !are_writes_paused(shard);
     return can_route ? slot_import_input(&importer->import) : NULL;
 }
 

@@ -12,6 +12,7 @@
 #include "shards/replication/replica_streams.h"
 #include "shards/request/reply.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/writer_hold.h"
 #include "shards/txn/multi.h"
 
 #include <stdio.h>
@@ -110,8 +111,9 @@ bool replica_apply__can_route(struct shard *shard) {
         return false;
     return replica->state == REPLICA_LINK_TAIL ||
            (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
-            !repl_sync__needs_fixed_offset(server->primary) && !aof_is_full(shard) &&
-            rdb_save_can_stop(server) && shard->pause->until_ms == 0 && !write_check_stops_replica(shard));
+            !writer_hold_has(shard, WRITER_HOLD_PRIMARY) && !repl_sync__needs_fixed_offset(server->primary) &&
+            !aof_is_full(shard) && rdb_save_can_stop(server) && shard->pause->until_ms == 0 &&
+            !write_check_stops_replica(shard));
 }
 
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block

@@ -39,6 +39,7 @@
 #include "shards/suspend/busy.h"
 #include "shards/suspend/client_pause.h"
 #include "shards/suspend/conn_suspend.h"
+#include "shards/suspend/writer_hold.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/himport.h"
 #include "shards/txn/lock_wait.h"
@@ -679,6 +680,8 @@ ATTR_NOINLINE static int route_fast_path(struct shard *shard, struct conn *conn,
 
 int route_commands(struct conn *conn, const struct conn_request *requests, int count) {
     struct shard *shard = conn->host->ctx;
+    if (writer_hold_has(shard, conn->id) && writer_hold_suspend(shard, conn))
+        return 0;
     if (requests->is_simple && route_allows_fast_path(shard, conn) && LIKELY(route_has_capacity(shard, conn)))
         return route_fast_path(shard, conn, requests, count);
     bool is_routed = UNLIKELY(conn->is_asking || conn->migrate_job) ? route_with_state(shard, conn, requests)

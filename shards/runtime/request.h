@@ -20,10 +20,11 @@ struct reply_to {
     uint32_t sequence;     /* in a batch: routing order within one outbox_push; equal for all parts */
 };
 
-/* The command that has caused a push message. */
+/* The command that has caused a push message, or the change of a key. */
 struct push_cause {
     uint64_t conn_id;  /* 0: none */
     uint64_t position; /* of its reply */
+    unsigned coordinator;
 };
 
 enum request_flag {

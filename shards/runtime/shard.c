@@ -107,7 +107,7 @@ struct push_cause shard_get_cause(const struct shard *shard) {
     const struct request *r = shard->current;
     if (shard->cause.conn_id != 0 || r == NULL || r->to.conn == NULL)
         return shard->cause;
-    return (struct push_cause){r->to.conn->id, r->to.position}; /* the ID is constant */
+    return (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator}; /* the ID is constant */
 }
 
 bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span message) {

@@ -24,7 +24,7 @@ static const struct task_share {
     [TASK_CLASS_COMMAND] = {TASK_SLICE_NS},
     [TASK_CLASS_QUERY] = {TASK_SLICE_NS, .lists_keys = true, .is_cut_at_random = true},
     [TASK_CLASS_INDEX_SCAN] = {TASK_SLICE_NS, TASK_LONG_SLICE_NS, .lists_keys = true},
-    [TASK_CLASS_INDEXING] = {TASK_SLICE_NS, TASK_LONG_SLICE_NS, .is_cut_at_random = true},
+    [TASK_CLASS_INDEXING] = {2 * TASK_SLICE_NS, TASK_LONG_SLICE_NS, .is_cut_at_random = true},
 };
 
 /* ---- slices ---- */

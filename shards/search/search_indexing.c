@@ -1,6 +1,6 @@
-/* search_indexing.c: changed keys are indexed in the iteration that has changed them, so writers pay for it and cannot
- * outrun it. Scans and linking are a task, whose slices grow with the time between them: under load, an iteration may
- * take milliseconds.
+/* search_indexing.c: a few changed keys are indexed in the iteration or the visit that has changed them. The rest, and
+ * the linking of vectors, is one task; the scans of existing keys are another. Writers that outrun the first are held
+ * (writer_hold.h), as the catalog decides.
  *
  * Shard 0 of a primary decides that an index has expired, since every query passes there. It sends FT.DROPINDEX through
  * a connection of its own, so that the drop is ordered, logged and replicated like a client's. Stale indexes
@@ -21,17 +21,18 @@
 #include "shards/slots/slot_check.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/client_pause.h"
+#include "shards/suspend/writer_hold.h"
 
 enum {
-    OVERDRAFT_DIVISOR = 32, /* a scan may exceed maxmemory by this fraction, which makes it evict */
+    IMMEDIATE_ALLOWANCES = 4, /* of changes that are read without a task */
+    OVERDRAFT_DIVISOR = 32,   /* a scan may exceed maxmemory by this fraction, which makes it evict */
     LOADED_OVERDRAFT_DIVISOR =
         4,          /* a full server is over the limit by what its last pipelines have indexed */
     DROPS_MAX = 64, /* per tick */
 };
 
 struct search_indexing {
-    struct task task;
-    bool is_scheduled;
+    struct task backlog, scans; /* each is linked while it is queued */
     bool is_observing;
 
     /* Shard 0. */
@@ -73,6 +74,14 @@ static bool agree(void *ctx, bool proposal) {
     return shard->stop == NULL && fanout != NULL ? fanout_agree(fanout, proposal) : proposal;
 }
 
+static void hold_writer(void *shard, struct link *writers) {
+    writer_hold_add(shard, writers);
+}
+
+static void release_writers(void *shard, struct link *writers) {
+    writer_hold_release(shard, writers);
+}
+
 /* ---- indexing ---- */
 
 static bool is_serving(const struct shard *shard) {
@@ -80,23 +89,35 @@ static bool is_serving(const struct shard *shard) {
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
+static bool has_backlog(const struct shard *shard) {
+    return search_catalog_has_backlog(shard->engine.indexes.catalog) && is_serving(shard);
+}
+
 /* key-load-delay lets tests prolong this part of loading too. */
-static bool has_work(const struct shard *shard) {
-    return search_catalog_has_work(shard->engine.indexes.catalog) && is_serving(shard) &&
+static bool has_scans(const struct shard *shard) {
+    return search_catalog_has_scans(shard->engine.indexes.catalog) && is_serving(shard) &&
            shard->engine.config->key_load_delay == 0;
 }
 
-static bool run_slice(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
-    struct search_indexing *indexing = shard->indexing;
-    while (has_work(shard) && budget_spend(budget, BUDGET_ALLOWANCE))
-        search_catalog_work_step(shard->engine.indexes.catalog, BUDGET_FIXED(shard->engine.allowance));
-    indexing->is_scheduled = has_work(shard);
-    return indexing->is_scheduled;
+static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
+    if (has_backlog(shard))
+        search_catalog_backlog_step(shard->engine.indexes.catalog, budget);
+    return has_backlog(shard);
+}
+
+/* The scans take turns of one allowance. */
+static bool run_scans(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
+    while (has_scans(shard)) {
+        search_catalog_scan_step(shard->engine.indexes.catalog, BUDGET_FIXED(shard->engine.allowance));
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
+            break;
+    }
+    return has_scans(shard);
 }
 
 void search_indexing_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
     if (shard->engine.indexes.count != 0 && db == 0)
-        search_catalog_note_changed(shard->engine.indexes.catalog, key, hash);
+        search_catalog_note_changed(shard->engine.indexes.catalog, key, hash, writer_hold_is_possible(shard));
 }
 
 void search_indexing__run(struct shard *shard) {
@@ -104,14 +125,15 @@ void search_indexing__run(struct shard *shard) {
     dcheck(shard->undo == NULL);
     /* A global transaction ends on its coordinator's heap. */
     struct heap *outer = mem_use_heap(shard->engine.heap);
-    search_catalog_read_changes(shard->engine.indexes.catalog);
+    search_catalog_read_changes(shard->engine.indexes.catalog,
+                                BUDGET_FIXED(IMMEDIATE_ALLOWANCES * shard->engine.allowance));
     if (shard->engine.indexes.count != 0)
         eviction_enforce(shard); /* admission has not seen this growth */
     mem_use_heap(outer);
-    if (indexing->is_scheduled || !has_work(shard))
-        return;
-    indexing->is_scheduled = true;
-    task_add(shard, &indexing->task);
+    if (!link_is_linked(&indexing->backlog.link) && has_backlog(shard))
+        task_add(shard, &indexing->backlog);
+    if (!link_is_linked(&indexing->scans.link) && has_scans(shard))
+        task_add(shard, &indexing->scans);
 }
 
 /* ---- TEMPORARY and stale indexes ---- */
@@ -207,11 +229,14 @@ void search_indexing_init(struct shard *shard) {
         .may_scan = may_scan,
         .may_use_prefix = may_use_prefix,
         .agree = agree,
+        .hold_writer = hold_writer,
+        .release_writers = release_writers,
         .count_cursors = search_cursor_count,
     };
     shard->engine.ops.search = &ops;
     shard->indexing = mem_zalloc(sizeof *shard->indexing);
-    shard->indexing->task = (struct task){.step = run_slice, .task_class = TASK_CLASS_INDEX_SCAN};
+    shard->indexing->backlog = (struct task){.step = run_backlog, .task_class = TASK_CLASS_INDEXING};
+    shard->indexing->scans = (struct task){.step = run_scans, .task_class = TASK_CLASS_INDEX_SCAN};
 }
 
 void search_indexing_stop(struct shard *shard) {

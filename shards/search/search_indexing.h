@@ -24,7 +24,7 @@ void search_indexing_note_changed(struct shard *shard, int db, struct bytes key,
 
 void search_indexing__run(struct shard *shard);
 
-/* Indexes the keys that have changed, and schedules background work. Call in each iteration and after each visit. */
+/* Indexes some keys that have changed, and schedules the rest. Call in each iteration and after each visit. */
 static inline void search_indexing_run(struct shard *shard) {
     if (UNLIKELY(shard->engine.indexes.catalog != NULL))
         search_indexing__run(shard);

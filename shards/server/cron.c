@@ -116,6 +116,8 @@ static void cron_clients(struct shard *shard, int hz) {
 static void cron_stalled(struct shard *shard) {
     if (busy_is_any(shard->server) || disk_stall_is_any(shard->server))
         conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
+    if (busy_is_any(shard->server))
+        conn_suspend_end(shard, SUSPEND_WRITER_HOLD);
 }
 
 /* Measures the slowly changing parts of used_memory. As in Redis, what the backlog holds beyond its size for lagging

@@ -18,6 +18,7 @@ enum suspend_reason {
     SUSPEND_MIGRATION,    /* a write to a key or slot that is being migrated (migration.h) */
     SUSPEND_MOVE,         /* the input was held for a move to another shard (conn_move.h) */
     SUSPEND_SCRIPT,       /* a script runs and is not busy yet (script_wait.h) */
+    SUSPEND_WRITER_HOLD,  /* the indexing of its earlier writes is behind (writer_hold.h) */
     SUSPEND_REASON_COUNT,
 };
 

@@ -384,7 +384,7 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_
     memset(engines, 0, shard->server->shard_count * sizeof(struct engine *));
     for (unsigned i = 0; i < txn->part_count; i++)
         engines[txn->parts[i].owner->index] = &txn->parts[i].owner->engine;
-    txn_global_set_cause(shard, txn, (struct push_cause){r->to.conn->id, r->to.position});
+    txn_global_set_cause(shard, txn, (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator});
     uint64_t begun = shard->ticks = cycles_now();
     enum call_result result = txn_global_replay(shard, txn, engines);
     must(result == CALL_DONE || (result == CALL_RETRY && txn->stop.is_partial));

@@ -126,13 +126,14 @@ static void txn_request_keys(struct shard *shard, struct txn_lend *txn, const st
     for (unsigned part = 0, owner = 0; part < txn->lend_count; part++, owner++) {
         owner = shard_set_next(&txn->participants, owner);
         struct lend *lend = txn->lends[part] = mem_alloc(sizeof *lend);
-        *lend = (struct lend){.arrival.run = txn_on_request,
-                              .txn = txn,
-                              .owner = owner,
-                              .coordinator = shard->index,
-                              .part = part,
-                              .is_write = request_may_write(&txn->request),
-                              .cause = {txn->request.to.conn->id, txn->request.to.position}};
+        *lend = (struct lend){
+            .arrival.run = txn_on_request,
+            .txn = txn,
+            .owner = owner,
+            .coordinator = shard->index,
+            .part = part,
+            .is_write = request_may_write(&txn->request),
+            .cause = {txn->request.to.conn->id, txn->request.to.position, txn->request.to.coordinator}};
         txn_add_keys(shard, lend, keys);
         outbox_add_callback(shard, owner, &lend->arrival, part, lend->is_write ? REQUEST_MAY_WRITE : 0);
     }

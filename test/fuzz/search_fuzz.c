@@ -119,9 +119,11 @@ static void set_document(struct world *world, const struct bytes *argv, int argc
         entry_free(world->entries[nth]);
     world->entries[nth] =
         bytes_is_word(argv[0], "H") ? new_hash(key, argv + 2, argc - 2) : new_json(key, argv[2]);
-    search_index_update(world->indexes[0], key, keyhash_hash(key, SEED), find_document(world, key));
-    search_index_update(world->indexes[1 + nth % 2], key, keyhash_hash(key, SEED), find_document(world, key));
-    search_index_work_step(world->indexes[0], BUDGET_FIXED(LONG_STEP));
+    search_index_update(world->indexes[0], key, keyhash_hash(key, SEED), find_document(world, key),
+                        BUDGET_UNLIMITED);
+    search_index_update(world->indexes[1 + nth % 2], key, keyhash_hash(key, SEED), find_document(world, key),
+                        BUDGET_UNLIMITED);
+    search_index_link_step(world->indexes[0], BUDGET_FIXED(LONG_STEP));
 }
 
 /* ---- commands ---- */

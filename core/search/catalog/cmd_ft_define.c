@@ -110,7 +110,7 @@ static bool create(struct exec *x, struct buf *why) {
     }
     struct search_handle *handle = search_definitions_put(engine, schema, engine->is_replaying)->handle;
     if (schema->flags & SEARCH_SKIPINITIALSCAN)
-        search_catalog__skip_scan(handle);
+        search_scan__leave(handle);
     begin_scan(x, handle);
     effect_put_global(x, x->argc, x->argv);
     return true;

@@ -22,7 +22,10 @@ void cmd_ft_list(struct exec *x) {
     }
 }
 
-enum { CATCH_UP_STEPS = 16 }; /* on all shards together */
+enum {
+    CATCH_UP_STEPS = 16,    /* on all shards together */
+    CHANGES_WORK = 1000000, /* on each shard that has a backlog */
+};
 
 struct totals {
     struct search_index_info sum;
@@ -30,10 +33,12 @@ struct totals {
     double progress; /* the mean */
     bool lacks_memory;
     bool is_loaded;
+    bool has_changes; /* that the index has not read yet */
 };
 
 static void add_shard(struct totals *t, struct search_handle *handle) {
-    search_catalog_read_changes(handle->catalog);
+    if (search_changes__are_pending(handle))
+        (void)search_changes__catch_up(handle, BUDGET_FIXED(CHANGES_WORK));
     const struct engine *engine = handle->catalog->engine;
     struct budget budget = budget_fixed(engine->allowance * CATCH_UP_STEPS / engine->shard_count);
     t->is_loaded |= handle->is_loaded;
@@ -52,6 +57,7 @@ static void add_shard(struct totals *t, struct search_handle *handle) {
         t->sum.last_error = info.last_error;
         t->sum.last_error_key = info.last_error_key;
     }
+    t->has_changes |= search_changes__are_pending(handle);
     t->numbers += search_index_number_end(handle->index);
     t->bytes += handle->bytes;
     t->progress += search_catalog_progress(handle);
@@ -180,7 +186,7 @@ void cmd_ft_info(struct exec *x) {
     map.pairs += search_describe_info(handle->schema, x->out);
     put_sizes(&map, &t);
     put_count(&map, "hash_indexing_failures", t.sum.failures);
-    put_count(&map, "indexing", t.progress < 1);
+    put_count(&map, "indexing", t.progress < 1 || t.has_changes);
     resp_double(put_name(&map, "percent_indexed"), t.progress);
     put_garbage_collection(put_name(&map, "gc_stats"));
     put_cursors(put_name(&map, "cursor_stats"), x->engine, handle->id);

@@ -4,6 +4,7 @@
  * behind its keys, until search_catalog_catch_up. Thread: the one that runs the engine. */
 #pragma once
 
+#include "core/base/link.h"
 #include "core/exec/exec.h"
 #include "core/search/index/search_index.h"
 
@@ -39,7 +40,8 @@ enum search_catalog_state {
     SEARCH_CATALOG_DROPPED,   /* final */
 };
 
-/* Updates the index from the keys. No key may be lent, and no command that may be rolled back may be running. */
+/* Updates the index from the keys. No key may be lent, and no command that may be rolled back may be running.
+ * After SEARCH_CATALOG_BEHIND, the writers of a held index wait until this has returned something else. */
 enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, struct budget *budget);
 
 /* The share of the scan that is done, from 0 to 1. */
@@ -67,23 +69,35 @@ struct search_catalog_ops {
     bool (*may_use_prefix)(void *ctx, const struct exec *x, struct bytes prefix, bool is_write);
     /* Returns on all shards the `proposal` of one of them. At most once per command. */
     bool (*agree)(void *ctx, bool proposal);
+    /* An index is behind, and the running command has added to its backlog. The callee should stop that client's later
+     * commands, and keep its record of that in the list `writers`. */
+    void (*hold_writer)(void *ctx, struct link *writers);
+    /* The writers may go on. The callee empties the list. */
+    void (*release_writers)(void *ctx, struct link *writers);
     struct search_cursor_counts (*count_cursors)(void *ctx, uint64_t id);
 };
 
 /* The following need engine->indexes.catalog. */
 
-/* Records that a key of database 0 has changed, or is about to. */
-void search_catalog_note_changed(struct search_catalog *catalog, struct bytes key, uint64_t hash);
+/* Records that a key of database 0 has changed, or is about to. `is_write`: by a command that may add documents. Other
+ * changes, such as deletions, are limited by the documents that exist, and so need no back-pressure. */
+void search_catalog_note_changed(struct search_catalog *catalog, struct bytes key, uint64_t hash,
+                                 bool is_write);
 
-/* Indexes all such keys, except those that may be lent. Not while a command that may be rolled back is running. */
-void search_catalog_read_changes(struct search_catalog *catalog);
+/* Indexes such keys until the budget ends, except those that may be lent. The indexes take turns. Not while a command
+ * that may be rolled back is running. */
+void search_catalog_read_changes(struct search_catalog *catalog, struct budget *budget);
 
-/* Scans, and the work that indexes leave for later. The step has the conditions of search_catalog_catch_up. */
-bool search_catalog_has_work(const struct search_catalog *catalog);
-void search_catalog_work_step(struct search_catalog *catalog, struct budget *budget);
+/* True while there are keys to read, or vectors to link. The step does both, under the same condition. */
+bool search_catalog_has_backlog(const struct search_catalog *catalog);
+void search_catalog_backlog_step(struct search_catalog *catalog, struct budget *budget);
+
+/* The scans of existing keys. The step has the conditions of search_catalog_catch_up. */
+bool search_catalog_has_scans(const struct search_catalog *catalog);
+void search_catalog_scan_step(struct search_catalog *catalog, struct budget *budget);
 
 /* True while an index from a file or a full sync is being scanned, unless that waits for memory. */
 bool search_catalog_is_rebuilding(const struct search_catalog *catalog);
 
-/* Tries again the work that could not be done, e.g. for lack of memory. Call it regularly. */
+/* Tries again the scans that have paused for lack of memory. Call it regularly. */
 void search_catalog_resume(struct search_catalog *catalog);

@@ -154,12 +154,11 @@ void search_definitions_clear(struct engine *engine) {
 }
 
 static void free_catalog(struct search_catalog *catalog) {
+    catalog->engine->ops.search = NULL; /* the shard is being freed too */
     search_definitions_clear(catalog->engine);
-    search_catalog_read_changes(catalog);
     while (!link_is_empty(&catalog->dropped))
         search_catalog__free_step(catalog, BUDGET_UNLIMITED);
     hashtable_deinit(&catalog->prefixes);
-    hashtable_deinit(&catalog->changes);
     hashtable_deinit(&catalog->by_name);
     hashtable_deinit(&catalog->by_id);
     hashtable_deinit(&catalog->aliases);
@@ -206,7 +205,6 @@ static void replace_handle(struct search_definition *definition, struct search_s
 }
 
 void search_definitions_alter(struct search_definition *definition, struct search_schema *schema) {
-    search_catalog_read_changes(definition->handle->catalog);
     uint64_t documents = search_catalog__count_documents(definition->handle);
     bool is_loading = definition->handle->is_loaded && search_catalog_progress(definition->handle) < 1;
     replace_handle(definition, schema);
@@ -216,14 +214,14 @@ void search_definitions_alter(struct search_definition *definition, struct searc
 
 static void on_db_replaced(struct search_catalog *catalog) {
     for (struct search_definition *d = NULL; (d = search_definitions_next(catalog->engine, d)) != NULL;)
-        if (d->handle->position != 0)
+        if (search_catalog_progress(d->handle) > 0)
             replace_handle(d, search_schema_copy(d->handle->schema));
 }
 
 static struct search_catalog *get_catalog(struct engine *engine) {
     static const struct engine_index_ops ops = {
         .on_db_replaced = on_db_replaced,
-        .on_evicted = search_catalog_read_changes,
+        .on_evicted = search_changes__on_evicted,
         .drop_all = drop_all,
         .free_step = search_catalog__free_step,
         .free = free_catalog,
@@ -232,9 +230,12 @@ static struct search_catalog *get_catalog(struct engine *engine) {
         return engine->indexes.catalog;
     struct search_catalog *catalog = mem_zalloc(sizeof *catalog);
     catalog->engine = engine;
-    link_init_head(&catalog->change_queue);
-    link_init_head(&catalog->working);
-    link_init_head(&catalog->paused);
+    link_init_head(&catalog->changed);
+    link_init_head(&catalog->stalled);
+    link_init_head(&catalog->evicted);
+    link_init_head(&catalog->scans);
+    link_init_head(&catalog->paused_scans);
+    link_init_head(&catalog->linking);
     link_init_head(&catalog->dropped);
     link_init_head(&catalog->definitions);
     engine->indexes = (struct engine_indexes){.catalog = catalog, .ops = &ops};

@@ -74,6 +74,7 @@ static bool clear_field_step(struct search_index *index, struct search_index_fie
 
 bool search_index_free_step(struct search_index *index, struct budget *budget) {
     must(link_is_empty(&index->watches));
+    search_index__abandon_update(index);
     for (unsigned i = 0; i < index->schema->field_count; i++)
         if (!clear_field_step(index, &index->fields[i], budget))
             return false;
@@ -103,14 +104,16 @@ const struct search_schema *search_index_schema(const struct search_index *index
     return index->schema;
 }
 
-bool search_index_has_work(const struct search_index *index) {
+size_t search_index_unlinked_count(const struct search_index *index) {
+    size_t count = 0;
     for (unsigned i = 0; i < index->schema->field_count; i++)
-        if (index->fields[i].vectors != NULL && search_vectors_has_work(index->fields[i].vectors))
-            return true;
-    return false;
+        if (index->fields[i].vectors != NULL)
+            count += search_vectors_unlinked_count(index->fields[i].vectors);
+    return count;
 }
 
-bool search_index_work_step(struct search_index *index, struct budget *budget) {
+bool search_index_link_step(struct search_index *index, struct budget *budget) {
+    dcheck(!index->update.is_running);
     for (unsigned i = 0; i < index->schema->field_count; i++)
         if (index->fields[i].vectors != NULL && !search_vectors_work_step(index->fields[i].vectors, budget))
             return false;
@@ -189,12 +192,10 @@ struct search_index_info search_index_info(const struct search_index *index) {
         .posting_bytes = index->posting_bytes,
         .sort_bytes = index->sort_bytes,
         .vector_bytes = index->vector_bytes,
+        .unlinked_vectors = search_index_unlinked_count(index),
         .last_error = buf_bytes(&index->reader.error),
         .last_error_key = buf_bytes(&index->error_key),
     };
-    for (unsigned i = 0; i < index->schema->field_count; i++)
-        if (index->fields[i].vectors != NULL)
-            info.unlinked_vectors += search_vectors_unlinked_count(index->fields[i].vectors);
     return info;
 }
 
@@ -227,6 +228,7 @@ static void check_slot(const struct search_index *index, const struct search_rec
 }
 
 void search_index_check(const struct search_index *index) {
+    must(!index->update.is_running);
     uint64_t postings = index->due.count;
     uint64_t length = 0;
     size_t bytes = search_postings_check(&index->due) + search_terms_check(&index->words, &postings) +

@@ -18,17 +18,28 @@ const struct search_schema *search_index_schema(const struct search_index *index
 
 /* Makes the index agree with what a key with one of its prefixes holds. The entry may be NULL, expired or of any type.
  * A document with a value that its field cannot hold is left out, and counted as a failure. Cheap if no indexed field
- * has changed. Returns the work done. */
-int64_t search_index_update(struct search_index *index, struct bytes key, uint64_t hash,
-                            struct search_document document);
+ * has changed. Returns false if the budget has ended first. The update is then *in progress*, and no longer needs the
+ * key or the entry. Until it is complete, no other may begin, matchers must not run and no vectors may be linked. */
+bool search_index_update(struct search_index *index, struct bytes key, uint64_t hash,
+                         struct search_document document, struct budget *budget);
+
+/* Continues the update in progress, and returns true when it is complete. */
+bool search_index_continue_update(struct search_index *index, struct budget *budget);
+bool search_index_is_updating(const struct search_index *index);
+
+/* True if the index has a document with this key, and if it would have one after an update with `document`. */
+bool search_index_has_key(const struct search_index *index, struct bytes key, uint64_t hash);
+bool search_index_accepts(const struct search_index *index, struct bytes key,
+                          struct search_document document);
 
 /* Finds a key that needs search_index_update because it, or one of its indexed fields, has expired since the last.
  * The key is borrowed until the index changes. */
 bool search_index_find_due(const struct search_index *index, int64_t now_ms, struct bytes *key_out);
 
-/* Work that updates have deferred, and that results do not depend on. The step returns true if none can be done. */
-bool search_index_has_work(const struct search_index *index);
-bool search_index_work_step(struct search_index *index, struct budget *budget);
+/* The vectors that wait to enter or leave a graph. Results do not depend on that work, but queries get slower as it
+ * piles up. The step returns true if none is left. */
+size_t search_index_unlinked_count(const struct search_index *index);
+bool search_index_link_step(struct search_index *index, struct budget *budget);
 
 /* All numbers are below this. */
 uint32_t search_index_number_end(const struct search_index *index);

@@ -28,6 +28,32 @@ struct search_watch {
     struct search_bitmap added;
 };
 
+struct search_word_counts {
+    uint32_t length;
+    uint32_t frequency_max; /* of a word or a stem */
+};
+
+struct search_word_counter {
+    uint64_t visit;
+    int change; /* added to the document count of each distinct word and stem */
+    struct search_word_counts counts;
+};
+
+/* The update in progress (search_index_update.c). */
+struct search_update {
+    bool is_running;
+    bool has_document; /* the key belongs in the index, and the reader has its values */
+    bool have_words_changed;
+    uint32_t number;              /* of the document, once the draft is complete */
+    uint64_t hash;                /* of the key */
+    struct search_record *old;    /* NULL for an addition */
+    struct search_record *record; /* NULL for a removal, and until the draft is complete */
+    unsigned stage, field, pass;
+    struct bytes rest; /* what the pass has yet to read; a NULL pointer before it has begun */
+    struct bytes text; /* the rest of the value that is being split; a NULL pointer between values */
+    struct search_word_counter counter;
+};
+
 struct search_index {
     const struct search_schema *schema;
     uint64_t seed;
@@ -45,6 +71,7 @@ struct search_index {
     struct buf error_key;
     struct arena arena; /* what never changes in size */
     /* used during an update */
+    struct search_update update;
     struct search_reader reader;
     struct buf draft, slot, word;
     struct bytes *old_slots, *new_slots;
@@ -58,11 +85,8 @@ static inline struct search_record *search_index__record(const struct search_ind
 /* NULL if the key has no document. */
 struct search_record *search_index__find(const struct search_index *index, struct bytes key, uint64_t hash);
 
-struct search_word_counts {
-    uint32_t length;
-    uint32_t frequency_max; /* of a word or a stem */
-};
+/* Counts the words in a document's slots. */
+struct search_word_counts search_index__count_words(struct search_index *index, const struct bytes *slots);
 
-/* Adds `change` to the document count of each distinct word and stem in a document's slots. */
-struct search_word_counts search_index__count_words(struct search_index *index, const struct bytes *slots,
-                                                    int change);
+/* Ends an update that is in progress, if there is one. Afterwards the index can only be freed. */
+void search_index__abandon_update(struct search_index *index);

@@ -2,7 +2,12 @@
  *
  * An update drafts the new record, compares it with the old one slot by slot, and changes only the postings that
  * differ. An addition and a removal are the same with no old or no new slots. A long text is split into words only if
- * its seeded 64-bit hash has changed. Unused terms are freed last, because a word may move between fields. */
+ * its seeded 64-bit hash has changed. Unused terms are freed last, because a word may move between fields.
+ *
+ * One document can take seconds, so an update can pause after any word or value. It first copies the indexed values,
+ * and does not need the key afterwards. The rest is a list of stages (STAGES). Most stages go through the fields and
+ * make passes over their slots; struct search_update holds the position in these three loops. Each function that
+ * returns bool returns true when its part is complete, and false if the budget has ended first. */
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
 
@@ -14,6 +19,8 @@ enum {
     SCRATCH_BYTES_MAX = 8192,
     ERROR_KEY_BYTES_MAX = 1024,
     UPDATE_WORK = 1000,
+    VISIT_WORK = 10, /* of a term in a pass over a slot */
+    BYTE_WORK = 4,   /* of splitting a text */
     LOOKUP_WORK = 250,
     APPEND_WORK = 200,
     POSTING_WORK = 1100,
@@ -23,10 +30,10 @@ enum {
 /* ---- terms ---- */
 
 static struct search_term *open_term(struct search_index *index, struct search_terms *terms,
-                                     struct bytes text) {
+                                     struct bytes text, struct budget *budget) {
     uint64_t hash = search_terms_hash(terms, text);
     struct search_term *term = search_terms_find(terms, text, hash);
-    index->reader.work += term ? LOOKUP_WORK : TERM_WORK;
+    budget_charge(budget, term ? LOOKUP_WORK : TERM_WORK);
     if (term != NULL) {
         prefetch_line(term->list.postings.tail);
         prefetch_line(term->list.next);
@@ -37,37 +44,33 @@ static struct search_term *open_term(struct search_index *index, struct search_t
         return term;
     struct bytes stem_text = search_stemmer_stem(index->stemmer, text);
     if (!bytes_equal(stem_text, text)) {
-        struct search_term *stem = open_term(index, &index->stems, stem_text);
+        struct search_term *stem = open_term(index, &index->stems, stem_text, budget);
         term->stem = stem->number;
         search_terms_link(&index->stems, stem, 0, term->number);
     }
     return term;
 }
 
-static void free_if_unused(struct search_index *index, struct search_terms *terms, struct search_term *term) {
+static void free_if_unused(struct search_index *index, struct search_terms *terms, struct search_term *term,
+                           struct budget *budget) {
     if (term == NULL || term->list.postings.count > 0)
         return;
     if (term->stem != SEARCH_NO_STEM) {
         struct search_term *stem = search_terms_at(&index->stems, term->stem);
         search_terms_unlink(&index->stems, stem, 0, term->number);
-        free_if_unused(index, &index->stems, stem);
+        free_if_unused(index, &index->stems, stem, budget);
     }
     dcheck(term->document_count == 0);
     search_terms_remove(terms, term);
-    index->reader.work += TERM_WORK;
+    budget_charge(budget, TERM_WORK);
 }
 
 static uint32_t saturating_add(uint32_t a, uint32_t b) {
     return a > UINT32_MAX - b ? UINT32_MAX : a + b;
 }
 
-struct word_counter {
-    uint64_t visit;
-    int change;
-    struct search_word_counts counts;
-};
-
-static inline void count_term(struct word_counter *counter, struct search_term *term, uint32_t frequency) {
+static inline void count_term(struct search_word_counter *counter, struct search_term *term,
+                              uint32_t frequency) {
     bool is_first = term->visit != counter->visit;
     term->visit = counter->visit;
     term->document_count += is_first ? (uint32_t)counter->change : 0;
@@ -76,44 +79,82 @@ static inline void count_term(struct word_counter *counter, struct search_term *
         counter->counts.frequency_max = term->frequency;
 }
 
-struct search_word_counts search_index__count_words(struct search_index *index, const struct bytes *slots,
-                                                    int change) {
-    struct word_counter counter = {.visit = ++index->visit, .change = change};
+/* Takes the words from `rest`, which is a part of the slot of a TEXT field. */
+static bool count_slot(struct search_index *index, struct search_word_counter *counter,
+                       const struct search_index_field *field, struct bytes *rest, struct budget *budget) {
+    for (uint32_t number; search_record_take_term(rest, &number);) {
+        struct search_term *word = search_terms_at(&index->words, number);
+        counter->counts.length = saturating_add(counter->counts.length, field->frequency);
+        count_term(counter, word, field->frequency);
+        if (word->stem != SEARCH_NO_STEM && field->stem_frequency > 0)
+            count_term(counter, search_terms_at(&index->stems, word->stem), field->stem_frequency);
+        if (!budget_spend(budget, VISIT_WORK))
+            return false;
+    }
+    return true;
+}
+
+struct search_word_counts search_index__count_words(struct search_index *index, const struct bytes *slots) {
+    struct search_word_counter counter = {.visit = ++index->visit};
     for (unsigned i = 0; i < index->schema->field_count; i++) {
-        const struct search_index_field *field = &index->fields[i];
-        struct bytes slot = field->terms == &index->words ? slots[i] : BYTES_NONE;
-        for (uint32_t number; search_record_take_term(&slot, &number);) {
-            struct search_term *word = search_terms_at(&index->words, number);
-            counter.counts.length = saturating_add(counter.counts.length, field->frequency);
-            count_term(&counter, word, field->frequency);
-            if (word->stem != SEARCH_NO_STEM && field->stem_frequency > 0)
-                count_term(&counter, search_terms_at(&index->stems, word->stem), field->stem_frequency);
-        }
+        struct bytes slot = slots[i];
+        if (index->fields[i].terms == &index->words)
+            (void)count_slot(index, &counter, &index->fields[i], &slot, BUDGET_UNLIMITED);
     }
     return counter.counts;
 }
 
-/* ---- the draft ---- */
+/* ---- the position ---- */
 
-static void put_words(struct search_index *index, unsigned nth, struct bytes text) {
-    if (index->slot.len > 0)
-        search_varint_put(&index->slot, 0);
-    if (text.len == 0 && (index->schema->fields[nth].flags & SEARCH_INDEXEMPTY))
-        search_varint_put(&index->slot, open_term(index, &index->words, text)->number + 1);
-    for (struct bytes word; (word = search_text_next_word(&text, &index->word)).len > 0;)
-        if (!search_stop_words_has(index->schema->stop_words, word))
-            search_varint_put(&index->slot, open_term(index, &index->words, word)->number + 1);
+/* What the current pass has yet to read of `whole`. */
+static struct bytes *rest_of(struct search_update *update, struct bytes whole) {
+    if (update->rest.ptr == NULL)
+        update->rest = whole;
+    return &update->rest;
 }
 
-static void put_tag(struct search_index *index, unsigned nth, struct bytes text) {
-    unsigned flags = index->schema->fields[nth].flags;
+static void next_pass(struct search_update *update) {
+    update->pass++;
+    update->rest = BYTES_NONE;
+}
+
+static void next_field(struct search_update *update) {
+    update->field++;
+    update->pass = 0;
+    update->rest = BYTES_NONE;
+}
+
+/* ---- the draft ---- */
+
+static void put_term(struct search_index *index, const struct search_term *term) {
+    search_varint_put(&index->slot, term->number + 1);
+}
+
+static void begin_text(struct search_index *index, struct bytes text, struct budget *budget) {
+    if (index->slot.len > 0)
+        search_varint_put(&index->slot, 0);
+    if (text.len == 0 && (index->schema->fields[index->update.field].flags & SEARCH_INDEXEMPTY))
+        put_term(index, open_term(index, &index->words, text, budget));
+}
+
+/* Takes a word from `text`, or sets that to a NULL pointer if it has none. */
+static void put_next_word(struct search_index *index, struct bytes *text, struct budget *budget) {
+    struct bytes word = search_text_next_word(text, &index->word);
+    if (word.len == 0)
+        *text = BYTES_NONE;
+    else if (!search_stop_words_has(index->schema->stop_words, word))
+        put_term(index, open_term(index, &index->words, word, budget));
+}
+
+static void put_tag(struct search_index *index, struct bytes text, struct budget *budget) {
+    unsigned nth = index->update.field, flags = index->schema->fields[nth].flags;
     if (text.len == 0 && !(flags & SEARCH_INDEXEMPTY))
         return;
     if (!(flags & SEARCH_CASESENSITIVE))
         text = search_text_fold(text, &index->word);
-    struct search_term *tag = open_term(index, index->fields[nth].terms, text);
+    struct search_term *tag = open_term(index, index->fields[nth].terms, text, budget);
     if (tag->visit != index->visit)
-        search_varint_put(&index->slot, tag->number + 1);
+        put_term(index, tag);
     tag->visit = index->visit;
 }
 
@@ -125,17 +166,41 @@ static struct bytes trim(const char *from, const char *to) {
     return bytes_of(from, (size_t)(to - from));
 }
 
-static void put_tags(struct search_index *index, unsigned nth, struct bytes text) {
-    char separator = index->schema->fields[nth].separator;
-    if (separator == 0) {
-        put_tag(index, nth, text);
-        return;
+/* Takes a tag from `text`, and sets that to a NULL pointer if it was the last. */
+static void put_next_tag(struct search_index *index, struct bytes *text, struct budget *budget) {
+    char separator = index->schema->fields[index->update.field].separator;
+    const char *end = text->ptr + text->len,
+               *next = separator ? memchr(text->ptr, separator, text->len) : NULL;
+    put_tag(index, separator ? trim(text->ptr, next ? next : end) : *text, budget);
+    *text = next ? bytes_of(next + 1, (size_t)(end - next - 1)) : BYTES_NONE;
+}
+
+static bool put_terms(struct search_index *index, struct bytes *values, struct budget *budget) {
+    struct bytes *text = &index->update.text;
+    bool is_text = index->schema->fields[index->update.field].kind == SEARCH_TEXT;
+    while (text->ptr != NULL || values->len > 0) {
+        if (text->ptr == NULL) {
+            *text = search_varint_take_text(values);
+            if (is_text)
+                begin_text(index, *text, budget);
+        }
+        size_t len_before = text->len;
+        (is_text ? put_next_word : put_next_tag)(index, text, budget);
+        if (!budget_spend(budget, (int64_t)(1 + len_before - text->len) * BYTE_WORK))
+            return false;
     }
-    const char *at = text.ptr;
-    const char *end = at + text.len;
-    for (const char *next; (next = memchr(at, separator, (size_t)(end - at))) != NULL; at = next + 1)
-        put_tag(index, nth, trim(at, next));
-    put_tag(index, nth, trim(at, end));
+    return true;
+}
+
+static bool put_numbers(struct search_index *index, struct bytes *values, struct budget *budget) {
+    for (uint64_t value; values->len > 0;) {
+        memcpy(&value, values->ptr, sizeof value);
+        *values = bytes_of(values->ptr + sizeof value, values->len - sizeof value);
+        search_varint_put(&index->slot, __builtin_bswap64(value));
+        if (!budget_spend(budget, VISIT_WORK))
+            return false;
+    }
+    return true;
 }
 
 /* Absent for a short value. */
@@ -147,28 +212,9 @@ static struct bytes digest_of(const struct search_index *index, unsigned nth, ui
     return bytes_of(scratch, sizeof *scratch);
 }
 
-static struct bytes draft_field(struct search_index *index, unsigned nth) {
-    const struct search_field *field = &index->schema->fields[nth];
-    struct bytes values = search_reader_values(&index->reader, nth);
-    uint64_t value;
-    if (!index->reader.inputs[nth].is_present)
-        return BYTES_NONE;
-    index->slot.len = 0;
-    if (field->kind == SEARCH_NUMERIC || field->kind == SEARCH_GEO) {
-        for (size_t at = 0; at < values.len; at += sizeof value) {
-            memcpy(&value, values.ptr + at, sizeof value);
-            search_varint_put(&index->slot, __builtin_bswap64(value));
-        }
-    } else if (field->kind != SEARCH_VECTOR && !(field->flags & SEARCH_NOINDEX)) {
-        struct bytes digest = index->old_slots[index->fields[nth].digest_slot];
-        if (digest.len > 0 && bytes_equal(digest, digest_of(index, nth, &value)))
-            return index->old_slots[nth];
-        index->visit++;
-        index->reader.work += 4 * (int64_t)values.len;
-        while (values.len > 0)
-            (field->kind == SEARCH_TEXT ? put_words : put_tags)(index, nth, search_varint_take_text(&values));
-    }
-    return index->slot.len ? buf_bytes(&index->slot) : BYTES_LIT("");
+static bool has_same_digest(const struct search_index *index, unsigned nth) {
+    struct bytes digest = index->old_slots[index->fields[nth].digest_slot];
+    return digest.len > 0 && bytes_equal(digest, digest_of(index, nth, &(uint64_t){0}));
 }
 
 static void put_slot(struct search_index *index, struct bytes slot) {
@@ -177,12 +223,33 @@ static void put_slot(struct search_index *index, struct bytes slot) {
         buf_put_bytes(&index->draft, slot);
 }
 
-/* Gives the record of what has been read. Its terms exist, but may lack postings. */
-static struct search_record *draft_record(struct search_index *index, struct bytes key, uint64_t hash) {
-    search_varint_put(&index->draft, key.len);
-    buf_put_bytes(&index->draft, key);
-    for (unsigned i = 0; i < index->schema->field_count; i++)
-        put_slot(index, draft_field(index, i));
+/* Appends the slot of the current field to the draft. */
+static bool draft_field(struct search_index *index, struct budget *budget) {
+    struct search_update *update = &index->update;
+    unsigned nth = update->field;
+    const struct search_field *field = &index->schema->fields[nth];
+    bool has_numbers = field->kind == SEARCH_NUMERIC || field->kind == SEARCH_GEO;
+    bool has_terms = !has_numbers && field->kind != SEARCH_VECTOR && !(field->flags & SEARCH_NOINDEX);
+    if (update->pass == 0) {
+        bool is_present = index->reader.inputs[nth].is_present;
+        if (!is_present || (has_terms && has_same_digest(index, nth))) {
+            put_slot(index, is_present ? index->old_slots[nth] : BYTES_NONE);
+            return true;
+        }
+        index->slot.len = 0;
+        index->visit++;
+        next_pass(update);
+    }
+    struct bytes *values = rest_of(update, search_reader_values(&index->reader, nth));
+    if ((has_numbers && !put_numbers(index, values, budget)) ||
+        (has_terms && !put_terms(index, values, budget)))
+        return false;
+    put_slot(index, index->slot.len ? buf_bytes(&index->slot) : BYTES_LIT(""));
+    return true;
+}
+
+/* Gives the record of the draft, which has the slots of all fields. Its terms exist, but may lack postings. */
+static struct search_record *finish_draft(struct search_index *index) {
     for (unsigned i = 0; i < index->schema->field_count; i++) {
         struct bytes first = index->reader.inputs[i].first;
         bool is_folded = first.len > 0 && !(index->schema->fields[i].flags & SEARCH_UNF);
@@ -198,69 +265,142 @@ static struct search_record *draft_record(struct search_index *index, struct byt
     size_t size = offsetof(struct search_record, data) + index->draft.len;
     struct search_record *record = search_memory_count(
         &index->document_bytes, mem_alloc_tight(size > sizeof *record ? size : sizeof *record));
-    *record = (struct search_record){.node.hash = hash, .score = index->reader.score};
+    *record = (struct search_record){.node.hash = index->update.hash, .score = index->reader.score};
     memcpy(record->data, index->draft.ptr, index->draft.len);
     return record;
 }
 
-/* ---- postings ---- */
-
-static void change_terms(struct search_index *index, unsigned nth, uint32_t document) {
-    struct search_terms *terms = index->fields[nth].terms;
-    bool is_tag = terms != &index->words;
-    uint64_t only_old = ++index->visit;
-    uint64_t done = ++index->visit;
-    uint32_t number;
-    for (struct bytes slot = index->old_slots[nth]; search_record_take_term(&slot, &number);)
-        search_terms_at(terms, number)->visit = only_old;
-    for (struct bytes slot = index->new_slots[nth]; search_record_take_term(&slot, &number);) {
-        struct search_term *term = search_terms_at(terms, number);
-        if (term->visit < only_old) {
-            search_terms_link(terms, term, nth, document);
-            term->document_count += is_tag;
-            index->posting_count++;
-            index->reader.work += document + 1 == index->documents.end ? APPEND_WORK : POSTING_WORK;
-        }
-        term->visit = done;
-    }
-    for (struct bytes slot = index->old_slots[nth]; search_record_take_term(&slot, &number);) {
-        struct search_term *term = search_terms_at(terms, number);
-        if (term->visit == only_old) {
-            search_terms_unlink(terms, term, nth, document);
-            term->document_count -= is_tag;
-            index->posting_count--;
-            index->reader.work += POSTING_WORK;
-        }
-        term->visit = done;
-    }
+static void split_record(const struct search_index *index, const struct search_record *record,
+                         struct bytes *slots_out) {
+    if (record != NULL)
+        search_record_split(record, index->due_slot + 1, slots_out);
+    else
+        memset(slots_out, 0, (index->due_slot + 1) * sizeof *slots_out);
 }
 
-static void change_values(struct search_index *index, struct search_postings *set, unsigned nth,
-                          uint32_t document) {
-    for (struct bytes slot = index->old_slots[nth]; slot.len > 0; index->reader.work += POSTING_WORK) {
-        struct search_posting posting = {search_record_take_value(&slot), document};
-        index->posting_count -= search_postings_remove(set, posting, &index->posting_bytes);
+/* A new document gets its number here, because it must have its key whenever it has a vector. */
+static bool draft_record(struct search_index *index, struct budget *budget) {
+    struct search_update *update = &index->update;
+    if (update->has_document) {
+        for (; update->field < index->schema->field_count; next_field(update))
+            if (!draft_field(index, budget))
+                return false;
+        update->record = finish_draft(index);
     }
-    for (struct bytes slot = index->new_slots[nth]; slot.len > 0; index->reader.work += POSTING_WORK) {
-        struct search_posting posting = {search_record_take_value(&slot), document};
-        index->posting_count += search_postings_add(set, posting, &index->posting_bytes);
+    update->number =
+        update->old ? update->old->number : search_table_add(&index->documents, &update->record->node);
+    if (update->record != NULL)
+        update->record->number = update->number;
+    split_record(index, update->record, index->new_slots);
+    return true;
+}
+
+/* ---- postings ---- */
+
+/* In the three passes over the terms of a field, index->visit marks those that need no further change, and the value
+ * before it those that have been met only in the old slot. */
+static bool mark_old_terms(struct search_index *index, unsigned nth, struct budget *budget) {
+    struct bytes *rest = rest_of(&index->update, index->old_slots[nth]);
+    for (uint32_t number; search_record_take_term(rest, &number);) {
+        search_terms_at(index->fields[nth].terms, number)->visit = index->visit - 1;
+        if (!budget_spend(budget, VISIT_WORK))
+            return false;
     }
+    return true;
+}
+
+static bool link_new_terms(struct search_index *index, unsigned nth, struct budget *budget) {
+    struct search_terms *terms = index->fields[nth].terms;
+    uint32_t document = index->update.number;
+    struct bytes *rest = rest_of(&index->update, index->new_slots[nth]);
+    for (uint32_t number; search_record_take_term(rest, &number);) {
+        struct search_term *term = search_terms_at(terms, number);
+        if (term->visit < index->visit - 1) {
+            search_terms_link(terms, term, nth, document);
+            term->document_count += terms != &index->words;
+            index->posting_count++;
+            budget_charge(budget, document + 1 == index->documents.end ? APPEND_WORK : POSTING_WORK);
+        }
+        term->visit = index->visit;
+        if (!budget_spend(budget, VISIT_WORK))
+            return false;
+    }
+    return true;
+}
+
+static bool unlink_old_terms(struct search_index *index, unsigned nth, struct budget *budget) {
+    struct search_terms *terms = index->fields[nth].terms;
+    struct bytes *rest = rest_of(&index->update, index->old_slots[nth]);
+    for (uint32_t number; search_record_take_term(rest, &number);) {
+        struct search_term *term = search_terms_at(terms, number);
+        if (term->visit == index->visit - 1) {
+            search_terms_unlink(terms, term, nth, index->update.number);
+            term->document_count -= terms != &index->words;
+            index->posting_count--;
+            budget_charge(budget, POSTING_WORK);
+        }
+        term->visit = index->visit;
+        if (!budget_spend(budget, VISIT_WORK))
+            return false;
+    }
+    return true;
+}
+
+static struct search_postings *values_of(struct search_index *index, unsigned slot) {
+    return slot == index->due_slot ? &index->due : &index->fields[slot].values;
+}
+
+static bool remove_old_values(struct search_index *index, unsigned slot, struct budget *budget) {
+    for (struct bytes *rest = rest_of(&index->update, index->old_slots[slot]); rest->len > 0;) {
+        struct search_posting posting = {search_record_take_value(rest), index->update.number};
+        index->posting_count -=
+            search_postings_remove(values_of(index, slot), posting, &index->posting_bytes);
+        if (!budget_spend(budget, POSTING_WORK))
+            return false;
+    }
+    return true;
+}
+
+static bool add_new_values(struct search_index *index, unsigned slot, struct budget *budget) {
+    for (struct bytes *rest = rest_of(&index->update, index->new_slots[slot]); rest->len > 0;) {
+        struct search_posting posting = {search_record_take_value(rest), index->update.number};
+        index->posting_count += search_postings_add(values_of(index, slot), posting, &index->posting_bytes);
+        if (!budget_spend(budget, POSTING_WORK))
+            return false;
+    }
+    return true;
+}
+
+/* Lists that end with NULL. */
+typedef bool slot_pass(struct search_index *index, unsigned slot, struct budget *budget);
+static slot_pass *const TERM_PASSES[] = {mark_old_terms, link_new_terms, unlink_old_terms, NULL};
+static slot_pass *const VALUE_PASSES[] = {remove_old_values, add_new_values, NULL};
+
+/* Pass 0 is the caller's own. */
+static bool run_passes(struct search_index *index, slot_pass *const *passes, unsigned slot,
+                       struct budget *budget) {
+    struct search_update *update = &index->update;
+    if (update->pass == 0)
+        next_pass(update);
+    for (; passes[update->pass - 1] != NULL; next_pass(update))
+        if (!passes[update->pass - 1](index, slot, budget))
+            return false;
+    return true;
 }
 
 static bool has_changed(const struct search_index *index, unsigned slot) {
     return !bytes_equal(index->old_slots[slot], index->new_slots[slot]);
 }
 
-/* Either record may be NULL. Returns true if words have changed. */
-static bool change_field(struct search_index *index, unsigned nth, const struct search_record *old,
-                         const struct search_record *record) {
+/* Changes all but the terms and values of a field. Returns true if those need to be changed too. */
+static bool begin_field(struct search_index *index, unsigned nth, struct budget *budget) {
+    struct search_update *update = &index->update;
     struct search_index_field *field = &index->fields[nth];
     unsigned flags = index->schema->fields[nth].flags;
-    const struct search_record *either = record ? record : old;
-    bool was_missing = old != NULL && index->old_slots[nth].ptr == NULL;
-    bool is_missing = record != NULL && index->new_slots[nth].ptr == NULL;
+    bool was_missing = update->old != NULL && index->old_slots[nth].ptr == NULL;
+    bool is_missing = update->record != NULL && index->new_slots[nth].ptr == NULL;
     if ((flags & SEARCH_INDEXMISSING) && was_missing != is_missing) {
-        struct search_posting posting = {0, either->number};
+        struct search_posting posting = {0, update->number};
         (is_missing ? search_postings_add : search_postings_remove)(&field->missing, posting,
                                                                     &index->posting_bytes);
     }
@@ -269,40 +409,76 @@ static bool change_field(struct search_index *index, unsigned nth, const struct 
     if (flags & SEARCH_NOINDEX)
         return false;
     if (field->vectors != NULL) {
-        struct bytes blobs = record ? search_reader_values(&index->reader, nth) : BYTES_NONE;
-        index->reader.work += search_vectors_put(field->vectors, either->number, blobs);
+        struct bytes blobs = update->record ? search_reader_values(&index->reader, nth) : BYTES_NONE;
+        budget_charge(budget, search_vectors_put(field->vectors, update->number, blobs));
     }
     if (!has_changed(index, nth))
         return false;
-    if (field->terms != NULL)
-        change_terms(index, nth, either->number);
-    else
-        change_values(index, &field->values, nth, either->number);
-    return field->terms == &index->words;
+    update->have_words_changed |= field->terms == &index->words;
+    index->visit += 2;
+    return true;
 }
 
-static void change_postings(struct search_index *index, const struct search_record *old,
-                            struct search_record *record) {
-    bool have_words_changed = false;
-    for (unsigned i = 0; i < index->schema->field_count; i++)
-        have_words_changed |= change_field(index, i, old, record);
-    if (has_changed(index, index->due_slot))
-        change_values(index, &index->due, index->due_slot, (record ? record : old)->number);
-    uint32_t length = old ? old->length : 0;
-    if (have_words_changed) {
-        index->length -= search_index__count_words(index, index->old_slots, -1).length;
-        length = search_index__count_words(index, index->new_slots, 1).length;
-        index->length += length;
-        index->reader.work += 10 * (int64_t)index->draft.len;
+static bool change_fields(struct search_index *index, struct budget *budget) {
+    struct search_update *update = &index->update;
+    for (; update->field < index->schema->field_count; next_field(update)) {
+        unsigned nth = update->field;
+        if ((update->pass != 0 || begin_field(index, nth, budget)) &&
+            !run_passes(index, index->fields[nth].terms ? TERM_PASSES : VALUE_PASSES, nth, budget))
+            return false;
     }
-    if (record != NULL)
-        record->length = length;
-    for (unsigned i = 0; old != NULL && i < index->schema->field_count; i++) {
-        struct search_terms *terms = index->fields[i].terms;
-        struct bytes slot = terms != NULL && has_changed(index, i) ? index->old_slots[i] : BYTES_NONE;
-        for (uint32_t number; search_record_take_term(&slot, &number);)
-            free_if_unused(index, terms, search_terms_at(terms, number));
+    return true;
+}
+
+static bool change_due_time(struct search_index *index, struct budget *budget) {
+    return !has_changed(index, index->due_slot) || run_passes(index, VALUE_PASSES, index->due_slot, budget);
+}
+
+/* Adds `change` to the document count of each distinct word and stem in the slots. */
+static bool count_words(struct search_index *index, const struct bytes *slots, int change,
+                        struct budget *budget) {
+    struct search_update *update = &index->update;
+    if (update->counter.change != change)
+        update->counter = (struct search_word_counter){.visit = ++index->visit, .change = change};
+    for (; update->field < index->schema->field_count; next_field(update)) {
+        const struct search_index_field *field = &index->fields[update->field];
+        if (field->terms == &index->words &&
+            !count_slot(index, &update->counter, field, rest_of(update, slots[update->field]), budget))
+            return false;
     }
+    return true;
+}
+
+static bool uncount_old_words(struct search_index *index, struct budget *budget) {
+    return !index->update.have_words_changed || count_words(index, index->old_slots, -1, budget);
+}
+
+static bool count_new_words(struct search_index *index, struct budget *budget) {
+    struct search_update *update = &index->update;
+    if (update->have_words_changed && !count_words(index, index->new_slots, 1, budget))
+        return false;
+    uint32_t old_length = update->old ? update->old->length : 0;
+    uint32_t length = update->have_words_changed ? update->counter.counts.length : old_length;
+    index->length = index->length - old_length + length;
+    if (update->record != NULL)
+        update->record->length = length;
+    return true;
+}
+
+static bool free_unused_terms(struct search_index *index, struct budget *budget) {
+    struct search_update *update = &index->update;
+    for (; update->old != NULL && update->field < index->schema->field_count; next_field(update)) {
+        struct search_terms *terms = index->fields[update->field].terms;
+        if (terms == NULL || (update->rest.ptr == NULL && !has_changed(index, update->field)))
+            continue;
+        struct bytes *rest = rest_of(update, index->old_slots[update->field]);
+        for (uint32_t number; search_record_take_term(rest, &number);) {
+            free_if_unused(index, terms, search_terms_at(terms, number), budget);
+            if (!budget_spend(budget, VISIT_WORK))
+                return false;
+        }
+    }
+    return true;
 }
 
 /* ---- documents ---- */
@@ -318,56 +494,99 @@ static void tell_watches(struct search_index *index, uint32_t number, bool is_ad
     }
 }
 
-static void split_record(const struct search_index *index, const struct search_record *record,
-                         struct bytes *slots_out) {
-    if (record != NULL)
-        search_record_split(record, index->due_slot + 1, slots_out);
-    else
-        memset(slots_out, 0, (index->due_slot + 1) * sizeof *slots_out);
+static bool replace_record(struct search_index *index, ATTR_UNUSED struct budget *budget) {
+    const struct search_update *update = &index->update;
+    if (update->record == NULL)
+        search_table_remove(&index->documents, update->number);
+    else if (update->old != NULL)
+        search_table_replace(&index->documents, update->number, &update->record->node);
+    tell_watches(index, update->number, update->old == NULL);
+    search_memory_free(&index->document_bytes, update->old);
+    return true;
 }
 
-/* Takes both records, of which one may be NULL. A document has its key whenever it has a vector. */
-static void replace_record(struct search_index *index, struct search_record *old,
-                           struct search_record *record) {
-    uint32_t number = old ? old->number : search_table_add(&index->documents, &record->node);
-    if (record != NULL)
-        record->number = number;
-    split_record(index, record, index->new_slots);
-    change_postings(index, old, record);
-    if (record == NULL)
-        search_table_remove(&index->documents, number);
-    else if (old != NULL)
-        search_table_replace(&index->documents, number, &record->node);
-    tell_watches(index, number, old == NULL);
-    search_memory_free(&index->document_bytes, old);
+static bool (*const STAGES[])(struct search_index *index, struct budget *budget) = {
+    draft_record,    change_fields,     change_due_time, uncount_old_words,
+    count_new_words, free_unused_terms, replace_record,
+};
+
+static void end_update(struct search_index *index) {
+    struct buf *scratch[] = {&index->reader.values, &index->draft, &index->slot, &index->word};
+    for (size_t i = 0; i < COUNT_OF(scratch); i++)
+        buf_clear(scratch[i], SCRATCH_BYTES_MAX);
+    arena_clear(&index->reader.arena);
+    index->update.is_running = false;
 }
 
-/* True if the document belongs in the index. */
-static bool read_document(struct search_index *index, struct bytes key, struct search_document document) {
+bool search_index_continue_update(struct search_index *index, struct budget *budget) {
+    struct search_update *update = &index->update;
+    dcheck(update->is_running);
+    for (; update->stage < COUNT_OF(STAGES); update->stage++) {
+        if (!STAGES[update->stage](index, budget))
+            return false;
+        next_field(update);
+        update->field = 0;
+    }
+    end_update(index);
+    return true;
+}
+
+bool search_index_is_updating(const struct search_index *index) {
+    return index->update.is_running;
+}
+
+void search_index__abandon_update(struct search_index *index) {
+    if (index->update.is_running && index->update.old != NULL) /* or else the record is in the table */
+        search_memory_free(&index->document_bytes, index->update.record);
+    index->update.is_running = false;
+}
+
+static enum search_reading read_document(struct search_reader *reader, struct bytes key,
+                                         struct search_document document) {
     if (document.entry == NULL || entry_is_expired(document.entry, document.now_ms) ||
-        entry_type(document.entry) != (index->schema->is_json ? VALUE_JSON : VALUE_HASH))
-        return false;
-    enum search_reading reading = search_reader_read(&index->reader, key, document);
+        entry_type(document.entry) != (reader->schema->is_json ? VALUE_JSON : VALUE_HASH))
+        return SEARCH_READ_FILTERED;
+    return search_reader_read(reader, key, document);
+}
+
+bool search_index_update(struct search_index *index, struct bytes key, uint64_t hash,
+                         struct search_document document, struct budget *budget) {
+    must(!index->update.is_running);
+    struct search_record *old = search_index__find(index, key, hash);
+    index->reader.work = UPDATE_WORK;
+    enum search_reading reading = read_document(&index->reader, key, document);
+    budget_charge(budget, index->reader.work);
     if (reading == SEARCH_READ_FAILED) {
         index->failures++;
         index->error_key.len = 0;
         buf_put(&index->error_key, key.ptr, key.len < ERROR_KEY_BYTES_MAX ? key.len : ERROR_KEY_BYTES_MAX);
     }
-    return reading == SEARCH_READ;
+    if (old == NULL && reading != SEARCH_READ) {
+        end_update(index);
+        return true;
+    }
+    index->update = (struct search_update){
+        .is_running = true, .has_document = reading == SEARCH_READ, .hash = hash, .old = old};
+    split_record(index, old, index->old_slots);
+    search_varint_put(&index->draft, key.len);
+    buf_put_bytes(&index->draft, key);
+    return search_index_continue_update(index, budget);
 }
 
-int64_t search_index_update(struct search_index *index, struct bytes key, uint64_t hash,
-                            struct search_document document) {
-    index->reader.work = UPDATE_WORK;
-    struct search_record *old = search_index__find(index, key, hash);
-    split_record(index, old, index->old_slots);
-    struct search_record *record =
-        read_document(index, key, document) ? draft_record(index, key, hash) : NULL;
-    if (old != NULL || record != NULL)
-        replace_record(index, old, record);
-    struct buf *scratch[] = {&index->reader.values, &index->draft, &index->slot, &index->word};
-    for (size_t i = 0; i < COUNT_OF(scratch); i++)
-        buf_clear(scratch[i], SCRATCH_BYTES_MAX);
-    arena_clear(&index->reader.arena);
-    return index->reader.work;
+bool search_index_has_key(const struct search_index *index, struct bytes key, uint64_t hash) {
+    return search_index__find(index, key, hash) != NULL;
+}
+
+/* It has a reader of its own, because an update may be using the index's. */
+bool search_index_accepts(const struct search_index *index, struct bytes key,
+                          struct search_document document) {
+    if (document.entry == NULL)
+        return false;
+    struct search_reader reader = {.schema = index->schema};
+    reader.inputs = arena_alloc(&reader.arena, index->schema->field_count * sizeof *reader.inputs);
+    bool is_accepted = read_document(&reader, key, document) == SEARCH_READ;
+    buf_deinit(&reader.values);
+    buf_deinit(&reader.error);
+    arena_deinit(&reader.arena);
+    return is_accepted;
 }

@@ -412,7 +412,7 @@ static double normalize(struct search_match *match, double score) {
     uint32_t divisor = flags & SEARCH_SCORER_BY_LENGTH ? match->record->length : 1;
     if (flags & SEARCH_SCORER_BY_FREQUENCY) {
         search_record_split(match->record, match->index->schema->field_count, match->slots);
-        divisor = search_index__count_words(match->index, match->slots, 0).frequency_max;
+        divisor = search_index__count_words(match->index, match->slots).frequency_max;
         match->work += (int64_t)mem_usable(match->record) * SEARCH_CLAUSE_WORK;
     }
     return divisor == 0 ? 0 : score / divisor / search_match__distance(match, &match->root);

@@ -19,11 +19,7 @@
 
 #include <math.h>
 
-enum {
-    BACKLOG_FREE_COUNT = 256, /* beyond it, writers help */
-    PRESSURE_WORK = 4000,     /* at most, for each point beyond it */
-    POINT_WORK = 150,
-};
+enum { POINT_WORK = 150 };
 
 static void report_bytes(struct search_vectors *vectors) {
     size_t bytes = sizeof *vectors + vectors->block_bytes + vectors->space.graph.bytes + vectors->pages.cap +
@@ -146,26 +142,13 @@ bool search_vectors_has_work(const struct search_vectors *vectors) {
     return search_vectors_unlinked_count(vectors) != 0;
 }
 
-static bool reduce_backlog(struct search_vectors *vectors, size_t count, struct budget *budget) {
-    while (search_vectors_unlinked_count(vectors) > count) {
+bool search_vectors_work_step(struct search_vectors *vectors, struct budget *budget) {
+    while (search_vectors_has_work(vectors)) {
         search_vectors__advance(vectors, budget);
         if (!budget_has_left(budget))
             break;
     }
-    return search_vectors_unlinked_count(vectors) <= count;
-}
-
-bool search_vectors_work_step(struct search_vectors *vectors, struct budget *budget) {
-    return reduce_backlog(vectors, 0, budget);
-}
-
-/* A writer's share grows with the backlog, until it does as many updates as it causes. Returns the work done. */
-static int64_t apply_back_pressure(struct search_vectors *vectors, size_t count_before) {
-    if (count_before <= BACKLOG_FREE_COUNT)
-        return 0;
-    struct budget share = budget_fixed((int64_t)(count_before - BACKLOG_FREE_COUNT) * PRESSURE_WORK);
-    (void)reduce_backlog(vectors, count_before, &share);
-    return budget_spent(&share);
+    return !search_vectors_has_work(vectors);
 }
 
 /* ---- documents ---- */
@@ -230,8 +213,7 @@ static int64_t remove_uses(struct search_vectors *vectors, struct search_vector_
 }
 
 int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, struct bytes blobs) {
-    size_t blob_bytes = vectors->space.options->blob_bytes,
-           count_before = search_vectors_unlinked_count(vectors);
+    size_t blob_bytes = vectors->space.options->blob_bytes;
     struct search_vector_slot old = search_vectors__slot(vectors, number);
     dcheck(blobs.len % blob_bytes == 0);
     if (has_blobs(old, blobs, blob_bytes))
@@ -240,7 +222,7 @@ int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, stru
     *edit_slot(vectors, number) = added;
     int64_t work = remove_uses(vectors, old) + (int64_t)(use_count(added) * (POINT_WORK + blob_bytes / 2));
     report_bytes(vectors);
-    return work + apply_back_pressure(vectors, count_before);
+    return work;
 }
 
 /* ---- the whole ---- */

@@ -18,14 +18,14 @@ bool search_vectors_free_step(struct search_vectors *vectors, struct budget *bud
 bool search_vectors_put_component(const struct search_vector_options *options, double number,
                                   struct buf *blob);
 
-/* Replaces a document's vectors with `blobs`: none, one or several, of any content. Cheap if they are the same. While
- * many vectors wait for links, it also links some. Returns the work done. */
+/* Replaces a document's vectors with `blobs`: none, one or several, of any content. Cheap if they are the same.
+ * Returns the work done. */
 int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, struct bytes blobs);
 
 /* The vectors that wait to enter or leave the graph. */
 size_t search_vectors_unlinked_count(const struct search_vectors *vectors);
 
-/* As search_index_has_work and search_index_work_step. */
+/* True while there are such vectors. The step is as search_index_link_step. */
 bool search_vectors_has_work(const struct search_vectors *vectors);
 bool search_vectors_work_step(struct search_vectors *vectors, struct budget *budget);
 

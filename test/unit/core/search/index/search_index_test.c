@@ -50,8 +50,17 @@ static void close_index(struct fixture *f) {
 static int64_t update(struct fixture *f, unsigned id, const struct entry *entry) {
     char text[NUM_INT_TEXT_MAX];
     struct bytes key = bytes_of(text, num_from_uint(text, id));
-    return search_index_update(f->index, key, keyhash_hash(key, SEED),
-                               (struct search_document){entry, f->now_ms});
+    /* The update pauses wherever it can. */
+    struct budget budget = budget_fixed(1);
+    bool is_done = search_index_update(f->index, key, keyhash_hash(key, SEED),
+                                       (struct search_document){entry, f->now_ms}, &budget);
+    while (!is_done) {
+        struct budget step = budget_fixed(1);
+        is_done = search_index_continue_update(f->index, &step);
+        must(budget_spent(&step) < 20000);
+        budget_charge(&budget, budget_spent(&step));
+    }
+    return budget_spent(&budget);
 }
 
 static unsigned id_of(struct bytes key) {
@@ -279,7 +288,8 @@ Test(search_index, filter_and_expiry) {
         cr_assert(!search_index_find_due(f.index, f.now_ms - 1, &key));
         cr_assert(search_index_find_due(f.index, f.now_ms, &key));
         search_index_check(f.index);
-        search_index_update(f.index, key, keyhash_hash(key, SEED), (struct search_document){entry, f.now_ms});
+        search_index_update(f.index, key, keyhash_hash(key, SEED), (struct search_document){entry, f.now_ms},
+                            BUDGET_UNLIMITED);
         expect(&f, "@g:{x}", "");
     }
     cr_assert(!search_index_find_due(f.index, INT64_MAX, &key));
@@ -652,9 +662,9 @@ static void run_model(unsigned key_count, unsigned rounds) {
     }
     for (unsigned id = 0; id < key_count; id++)
         update(&m->f, id, NULL);
-    while (!search_index_work_step(m->f.index, BUDGET_FIXED(1000)))
+    while (!search_index_link_step(m->f.index, BUDGET_FIXED(1000)))
         continue;
-    cr_assert(!search_index_has_work(m->f.index));
+    cr_assert(search_index_unlinked_count(m->f.index) == 0);
     struct search_index_info info = search_index_info(m->f.index);
     cr_assert_eq(info.documents + info.terms + info.postings + info.document_bytes + info.posting_bytes, 0);
     for (unsigned i = 0; i < SHARDS; i++)

@@ -86,6 +86,8 @@ static void put(struct fixture *f, uint32_t number, unsigned count) {
         random_vector(f, document->vectors[i], &blobs);
     for (int repeat = 0; repeat < 2; repeat++)
         (void)search_vectors_put(f->vectors, number, buf_bytes(&blobs));
+    while (search_vectors_unlinked_count(f->vectors) > 300) /* as a writer that is held */
+        (void)search_vectors_work_step(f->vectors, BUDGET_FIXED(STEP_WORK));
     buf_deinit(&blobs);
 }
 
@@ -227,7 +229,6 @@ static void search(struct fixture *f, unsigned count, unsigned change_percent) {
             change(f, below(f, DOCUMENTS));
         if (below(f, 4) == 0)
             (void)search_vectors_work_step(f->vectors, BUDGET_FIXED(STEP_WORK));
-        must(search_vectors_unlinked_count(f->vectors) < 500);
         if (below(f, 500) == 0 || step(f, run)) {
             end(run);
             begin(f, run);

@@ -44,7 +44,7 @@ static void replace(struct world *world, unsigned id, bool is_present) {
     for (int i = 1; is_present && i < count; i += 2)
         must(hash_put(entry, &limits, words[i], words[i + 1], HASH_NO_EXPIRE) == HASH_ADDED);
     search_index_update(world->indexes[id % world->shard_count], words[0], keyhash_hash(words[0], 1),
-                        (struct search_document){entry, 0});
+                        (struct search_document){entry, 0}, BUDGET_UNLIMITED);
 }
 
 static void world_init(struct world *world) {

@@ -1,0 +1,338 @@
+/* search_changes.c: the keys that have changed, and the back-pressure on those who change them.
+ *
+ * The change hook may run before or after a change, and inside a script that is later rolled back. So it only records
+ * the key, and the index reads what the key holds later. Recording takes a microsecond, and reading may take a
+ * thousand times as long. Reading therefore runs in slices, and a writer that outruns it must wait.
+ *
+ * The *backlog* of an index is its changes and its unlinked vectors. When a command adds to a backlog above
+ * SEARCH_BACKLOG_HIGH, the index begins to hold its writers: that client, and each further one that writes to it. All
+ * are released together once the backlog is SEARCH_BACKLOG_STEP lower than it was then. So they cannot make it grow
+ * from one round to the next. Changes that are not writes raise that level by as much as they raise the backlog: after
+ * a million keys have expired, a writer waits for one step of the work and not for all of it.
+ *
+ * A query needs a moment without any change. While one waits, writers are therefore held whatever the backlog is.
+ *
+ *   I1  A change is either in the table and in one queue, or it is `reading`.
+ *   I2  A handle that is not retired is `changed` if it has an update in progress or a change that may be read, and
+ *       otherwise `stalled` if it has changes of lent keys. */
+#include "core/search/catalog/search_catalog_internal.h"
+
+#include "core/base/mem.h"
+
+enum { COUNTED_OTHERS_MAX = 4096 };
+
+void search_changes__init(struct search_changes *changes) {
+    link_init_head(&changes->written);
+    link_init_head(&changes->other);
+    link_init_head(&changes->lent);
+    link_init_head(&changes->writers);
+}
+
+static bool is_retired(const struct search_handle *handle) {
+    return handle->state != SEARCH_CATALOG_CURRENT;
+}
+
+static bool can_advance(const struct search_handle *handle) {
+    return search_index_is_updating(handle->index) || !link_is_empty(&handle->changes.written) ||
+           !link_is_empty(&handle->changes.other);
+}
+
+bool search_changes__are_pending(const struct search_handle *handle) {
+    return search_index_is_updating(handle->index) || handle->changes.table.count != 0;
+}
+
+/* ---- back-pressure ---- */
+
+static size_t backlog_of(const struct search_handle *handle) {
+    return handle->changes.table.count + search_index_unlinked_count(handle->index);
+}
+
+static void hold_if_behind(struct search_handle *handle) {
+    struct search_changes *changes = &handle->changes;
+    const struct engine_ops *ops = &handle->catalog->engine->ops;
+    if (!changes->holds_writers) {
+        size_t backlog = backlog_of(handle);
+        if (ops->search == NULL || (backlog <= SEARCH_BACKLOG_HIGH && !changes->is_awaited))
+            return;
+        changes->holds_writers = true;
+        changes->release_level = backlog > SEARCH_BACKLOG_STEP ? backlog - SEARCH_BACKLOG_STEP : 0;
+    }
+    ops->search->hold_writer(ops->ctx, &changes->writers);
+}
+
+/* Once the last change has been read, a waiting query gets its step before the writers go on. */
+static bool may_release(const struct search_handle *handle) {
+    const struct search_changes *changes = &handle->changes;
+    size_t backlog = backlog_of(handle);
+    if (changes->is_awaited)
+        return changes->table.count != 0 && backlog <= changes->release_level;
+    return backlog <= changes->release_level || backlog <= SEARCH_BACKLOG_HIGH - SEARCH_BACKLOG_STEP;
+}
+
+void search_changes__settle(struct search_handle *handle) {
+    struct search_changes *changes = &handle->changes;
+    struct search_catalog *catalog = handle->catalog;
+    link_remove(&changes->link);
+    if (!is_retired(handle) && search_changes__are_pending(handle)) /* I2 */
+        link_push_back(can_advance(handle) ? &catalog->changed : &catalog->stalled, &changes->link);
+    if (!changes->holds_writers || !(is_retired(handle) || may_release(handle)))
+        return;
+    changes->holds_writers = false;
+    if (catalog->engine->ops.search != NULL)
+        catalog->engine->ops.search->release_writers(catalog->engine->ops.ctx, &changes->writers);
+}
+
+/* ---- recording ---- */
+
+struct search_change *search_changes__find(const struct search_handle *handle, struct bytes key,
+                                           uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&handle->changes.table, hash); n;
+         n = hashtable_find_next(n)) {
+        struct search_change *change = CONTAINER_OF(n, struct search_change, node);
+        if (bytes_equal(search_change_key(change), key))
+            return change;
+    }
+    return NULL;
+}
+
+struct search_change *search_changes__add(struct search_handle *handle, struct bytes key, uint64_t hash) {
+    struct search_changes *changes = &handle->changes;
+    struct search_change *change = search_changes__find(handle, key, hash);
+    if (change != NULL)
+        return change;
+    if (!can_advance(handle)) { /* I2 */
+        link_remove(&changes->link);
+        link_push_back(&handle->catalog->changed, &changes->link);
+    }
+    change = mem_alloc(sizeof *change + key.len);
+    *change = (struct search_change){.node.hash = hash, .handle = handle, .key_bytes = key.len};
+    if (key.len != 0)
+        memcpy(change->key, key.ptr, key.len);
+    hashtable_add(&changes->table, &change->node); /* I1 */
+    link_push_back(&changes->other, &change->in_queue);
+    changes->release_level++; /* note_write takes this back */
+    return change;
+}
+
+static void note_other(ATTR_UNUSED void *ctx, struct search_handle *handle, struct bytes key, uint64_t hash) {
+    (void)search_changes__add(handle, key, hash);
+}
+
+static void note_write(ATTR_UNUSED void *ctx, struct search_handle *handle, struct bytes key, uint64_t hash) {
+    struct search_changes *changes = &handle->changes;
+    size_t release_level = changes->release_level;
+    struct search_change *change = search_changes__add(handle, key, hash);
+    changes->release_level = release_level;
+    if (!change->is_written) {
+        link_remove(&change->in_queue);
+        link_push_back(&changes->written, &change->in_queue);
+    }
+    change->is_written = true;
+    hold_if_behind(handle);
+}
+
+void search_catalog_note_changed(struct search_catalog *catalog, struct bytes key, uint64_t hash,
+                                 bool is_write) {
+    search_catalog__visit_handles(catalog, key, hash, is_write ? note_write : note_other, NULL);
+}
+
+/* ---- reading ---- */
+
+static void take_change(struct search_change *change) {
+    hashtable_remove(&change->handle->changes.table, &change->node); /* I1 */
+    link_remove(&change->in_queue);
+}
+
+static void free_change(struct search_change *change) {
+    if (link_is_linked(&change->in_awaited)) {
+        link_remove(&change->in_awaited);
+        search_catalog__note_garbage(change->handle->catalog);
+    }
+    mem_free(change);
+}
+
+static void end_reading(struct search_changes *changes) {
+    if (changes->reading != NULL)
+        free_change(changes->reading);
+    changes->reading = NULL;
+}
+
+static void continue_update(struct search_handle *handle, struct budget *budget) {
+    if (search_index_continue_update(handle->index, budget))
+        end_reading(&handle->changes);
+}
+
+/* Begins the update of a change, unless `ops`, which may be NULL, say that its key may be lent. */
+static void read_change(struct search_change *change, const struct search_catalog_ops *ops,
+                        struct budget *budget) {
+    struct search_handle *handle = change->handle;
+    const struct engine *engine = handle->catalog->engine;
+    struct bytes key = search_change_key(change);
+    struct search_document document = search_catalog__find_document(engine, key, change->node.hash);
+    budget_charge(budget, SEARCH_KEY_WORK);
+    if (document.entry == NULL && ops != NULL && ops->may_be_lent(engine->ops.ctx, change->node.hash)) {
+        link_remove(&change->in_queue);
+        link_push_back(&handle->changes.lent, &change->in_queue);
+        change->is_written = true; /* it returns to that queue */
+        return;
+    }
+    take_change(change);
+    handle->changes.reading = change;
+    if (search_index_update(handle->index, key, change->node.hash, document, budget))
+        end_reading(&handle->changes);
+}
+
+/* One piece of work for a handle that can advance. The two queues take turns. */
+static void advance(struct search_handle *handle, const struct search_catalog_ops *ops,
+                    struct budget *budget) {
+    struct search_changes *changes = &handle->changes;
+    if (search_index_is_updating(handle->index)) {
+        continue_update(handle, budget);
+        return;
+    }
+    bool is_other =
+        link_is_empty(&changes->written) || (changes->is_other_next && !link_is_empty(&changes->other));
+    changes->is_other_next = !is_other;
+    struct link *queue = is_other ? &changes->other : &changes->written;
+    read_change(CONTAINER_OF(queue->next, struct search_change, in_queue), ops, budget);
+}
+
+void search_catalog_read_changes(struct search_catalog *catalog, struct budget *budget) {
+    link_move_all(&catalog->changed, &catalog->stalled);
+    while (!link_is_empty(&catalog->changed) && budget_has_left(budget)) {
+        struct search_handle *handle =
+            CONTAINER_OF(catalog->changed.next, struct search_handle, changes.link);
+        if (!can_advance(handle))
+            link_move_all(&handle->changes.written, &handle->changes.lent);
+        do
+            advance(handle, catalog->engine->ops.search, budget);
+        while (can_advance(handle) && budget_has_left(budget));
+        search_catalog__settle(handle);
+    }
+}
+
+static bool add_due(struct search_handle *handle) {
+    const struct engine *engine = handle->catalog->engine;
+    struct bytes key;
+    if (!search_index_find_due(handle->index, exec_local_ms(engine), &key))
+        return false;
+    (void)search_changes__add(handle, key, keyhash_hash(key, engine->hash_seed));
+    return true;
+}
+
+bool search_changes__catch_up(struct search_handle *handle, struct budget *budget) {
+    struct search_changes *changes = &handle->changes;
+    link_move_all(&changes->written, &changes->lent);
+    bool is_behind = can_advance(handle) || add_due(handle);
+    if (!is_behind && !changes->is_awaited)
+        return true;
+    while (is_behind) {
+        advance(handle, NULL, budget);
+        is_behind = can_advance(handle) || add_due(handle);
+        if (!budget_has_left(budget))
+            break;
+    }
+    changes->is_awaited = is_behind && handle->references > 1; /* only a query comes back for more */
+    search_catalog__settle(handle);
+    return !is_behind;
+}
+
+/* ---- changes that a scan or an eviction waits for ---- */
+
+/* Neither is a client that could be held, so they do the index's other work first. Returns true if there was none.
+ * Otherwise any change may have been freed. */
+static bool make_room(struct search_handle *handle, struct budget *budget) {
+    if (search_index_is_updating(handle->index))
+        continue_update(handle, budget);
+    else if (search_index_unlinked_count(handle->index) > SEARCH_BACKLOG_HIGH)
+        (void)search_index_link_step(handle->index, budget);
+    else
+        return true;
+    return false;
+}
+
+void search_changes__read_found(struct search_change *change, struct budget *budget) {
+    struct search_handle *handle = change->handle;
+    if (is_retired(handle)) {
+        link_remove(&change->in_awaited);
+        return;
+    }
+    if (make_room(handle, budget))
+        read_change(change, NULL, budget);
+    search_catalog__settle(handle);
+}
+
+/* This may run inside a script, so it removes the document without reading the key. The change stays in its queue. */
+void search_changes__evict_step(struct search_catalog *catalog, struct budget *budget) {
+    struct search_change *change = CONTAINER_OF(catalog->evicted.next, struct search_change, in_awaited);
+    struct search_handle *handle = change->handle;
+    budget_charge(budget, SEARCH_KEY_WORK);
+    if (is_retired(handle) || (make_room(handle, budget) &&
+                               search_index_update(handle->index, search_change_key(change),
+                                                   change->node.hash, (struct search_document){0}, budget)))
+        link_remove(&change->in_awaited);
+    if (!is_retired(handle))
+        search_catalog__settle(handle);
+    search_catalog__note_garbage(catalog);
+}
+
+static void note_evicted(ATTR_UNUSED void *ctx, struct search_handle *handle, struct bytes key,
+                         uint64_t hash) {
+    struct search_change *change = search_changes__add(handle, key, hash);
+    link_remove(&change->in_awaited);
+    link_push_back(&handle->catalog->evicted, &change->in_awaited);
+}
+
+/* What does not fit into one allowance becomes garbage, which eviction frees before it takes another key. */
+void search_changes__on_evicted(struct search_catalog *catalog, struct bytes key, uint64_t hash) {
+    struct budget budget = budget_fixed(catalog->engine->allowance);
+    search_catalog__visit_handles(catalog, key, hash, note_evicted, NULL);
+    while (!link_is_empty(&catalog->evicted) && budget_has_left(&budget))
+        search_changes__evict_step(catalog, &budget);
+}
+
+/* ---- counting and freeing ---- */
+
+static int count_added(const struct search_change *change) {
+    const struct search_handle *handle = change->handle;
+    struct bytes key = search_change_key(change);
+    struct search_document document =
+        search_catalog__find_document(handle->catalog->engine, key, change->node.hash);
+    return search_index_accepts(handle->index, key, document) -
+           search_index_has_key(handle->index, key, change->node.hash);
+}
+
+static int64_t count_added_in(const struct link *queue, size_t count_max) {
+    int64_t added = 0;
+    for (const struct link *at = queue->next; at != queue && count_max-- != 0; at = at->next)
+        added += count_added(CONTAINER_OF(at, const struct search_change, in_queue));
+    return added;
+}
+
+/* Back-pressure keeps the written changes few. The others can be millions. */
+int64_t search_changes__count_added(const struct search_handle *handle) {
+    const struct search_changes *changes = &handle->changes;
+    const struct search_change *reading = changes->reading;
+    int64_t added = count_added_in(&changes->written, SIZE_MAX) + count_added_in(&changes->lent, SIZE_MAX) +
+                    count_added_in(&changes->other, COUNTED_OTHERS_MAX);
+    if (reading != NULL &&
+        search_changes__find(handle, search_change_key(reading), reading->node.hash) == NULL)
+        added += count_added(reading);
+    return added;
+}
+
+bool search_changes__free_step(struct search_handle *handle, struct budget *budget) {
+    struct search_changes *changes = &handle->changes;
+    end_reading(changes);
+    link_move_all(&changes->other, &changes->written);
+    link_move_all(&changes->other, &changes->lent);
+    while (!link_is_empty(&changes->other)) {
+        struct search_change *change = CONTAINER_OF(changes->other.next, struct search_change, in_queue);
+        take_change(change);
+        free_change(change);
+        if (!budget_spend(budget, SEARCH_KEY_WORK))
+            return false;
+    }
+    hashtable_deinit(&changes->table);
+    return true;
+}

@@ -1,0 +1,135 @@
+/* search_scan.c: indexes the keys that are older than an index.
+ *
+ * Indexes that are defined together, as by loading a file, share one scan. So the cost is that of the keys, and not of
+ * the keys times the indexes. A scan takes a few keys at a time and records them as changes of the indexes that cover
+ * them. It sees those indexed before it takes more, so it needs no back-pressure.
+ *
+ *   I1  engine_indexes.scanning_count is the number of handles that have a scan. */
+#include "core/search/catalog/search_catalog_internal.h"
+
+#include "core/base/mem.h"
+
+enum { BATCH_KEYS = 4 }; /* between two checks of maxmemory */
+
+static struct search_handle *member_at(const struct link *node) {
+    return CONTAINER_OF(node, struct search_handle, in_scan);
+}
+
+/* A scan that has not begun is the last one, unless the others have taken turns since. */
+void search_scan__join(struct search_handle *handle) {
+    struct link *scans = &handle->catalog->scans;
+    struct search_scan *scan =
+        link_is_empty(scans) ? NULL : CONTAINER_OF(scans->prev, struct search_scan, link);
+    if (scan == NULL || scan->position != 0) {
+        scan = mem_zalloc(sizeof *scan);
+        link_init_head(&scan->members);
+        link_init_head(&scan->found);
+        link_push_back(scans, &scan->link);
+    }
+    link_push_back(&scan->members, &handle->in_scan);
+    handle->scan = scan;
+    handle->catalog->engine->indexes.scanning_count++; /* I1 */
+}
+
+void search_scan__leave(struct search_handle *handle) {
+    struct search_scan *scan = handle->scan;
+    if (scan == NULL)
+        return;
+    link_remove(&handle->in_scan);
+    handle->scan = NULL;
+    handle->catalog->engine->indexes.scanning_count--; /* I1 */
+    if (!link_is_empty(&scan->members))
+        return;
+    while (link_pop_front(&scan->found) != NULL)
+        continue;
+    link_remove(&scan->link);
+    mem_free(scan);
+}
+
+struct batch {
+    struct search_catalog *catalog;
+    struct search_scan *scan;
+    struct budget *budget;
+};
+
+static void note_found(void *ctx, struct search_handle *handle, struct bytes key, uint64_t hash) {
+    const struct batch *batch = ctx;
+    budget_charge(batch->budget, SEARCH_KEY_WORK);
+    if (handle->scan != batch->scan)
+        return;
+    struct search_change *change = search_changes__add(handle, key, hash);
+    if (!link_is_linked(&change->in_awaited))
+        link_push_back(&batch->scan->found, &change->in_awaited);
+}
+
+static void visit_entry(void *ctx, struct entry *e, uint64_t hash) {
+    struct batch *batch = ctx;
+    budget_charge(batch->budget, SEARCH_KEY_WORK);
+    search_catalog__visit_handles(batch->catalog, entry_key(e), hash, note_found, batch);
+}
+
+static void take_batch(struct search_catalog *catalog, struct search_scan *scan, struct budget *budget) {
+    const struct keyspace *ks = engine_find_db(catalog->engine, 0);
+    struct batch batch = {catalog, scan, budget};
+    uint64_t from = scan->position;
+    budget_charge(budget, SEARCH_KEY_WORK);
+    scan->position = KEYSPACE_POSITION_END; /* so that its members count as having reached the keys */
+    if (ks != NULL)
+        scan->position = keyspace_scan(ks, from, BATCH_KEYS, (struct keyspace_visitor){visit_entry, &batch});
+}
+
+bool search_scan__step(struct search_handle *handle, struct budget *budget) {
+    struct search_scan *scan = handle->scan;
+    const struct engine_ops *ops = &handle->catalog->engine->ops;
+    do {
+        if (!link_is_empty(&scan->found))
+            search_changes__read_found(CONTAINER_OF(scan->found.next, struct search_change, in_awaited),
+                                       budget);
+        else if (scan->position == KEYSPACE_POSITION_END)
+            break;
+        else if (ops->search == NULL || ops->search->may_scan(ops->ctx, handle->is_loaded))
+            take_batch(handle->catalog, scan, budget);
+        else
+            return false;
+    } while (budget_has_left(budget));
+    if (scan->position != KEYSPACE_POSITION_END || !link_is_empty(&scan->found))
+        return true;
+    while (scan->members.next != scan->members.prev)
+        search_scan__leave(member_at(scan->members.next));
+    search_scan__leave(member_at(scan->members.next));
+    return true;
+}
+
+double search_catalog_progress(const struct search_handle *handle) {
+    if (handle->scan == NULL)
+        return 1;
+    uint64_t position = handle->scan->position - (handle->scan->position == KEYSPACE_POSITION_END);
+    return (double)position / (double)KEYSPACE_POSITION_END;
+}
+
+bool search_catalog_has_scans(const struct search_catalog *catalog) {
+    return !link_is_empty(&catalog->scans);
+}
+
+void search_catalog_scan_step(struct search_catalog *catalog, struct budget *budget) {
+    struct search_scan *scan = CONTAINER_OF(link_pop_front(&catalog->scans), struct search_scan, link);
+    link_push_back(&catalog->scans, &scan->link);
+    if (search_scan__step(member_at(scan->members.next), budget))
+        return;
+    link_remove(&scan->link);
+    link_push_back(&catalog->paused_scans, &scan->link);
+}
+
+bool search_catalog_is_rebuilding(const struct search_catalog *catalog) {
+    for (const struct link *at = catalog->scans.next; at != &catalog->scans; at = at->next) {
+        const struct link *members = &CONTAINER_OF(at, const struct search_scan, link)->members;
+        for (const struct link *node = members->next; node != members; node = node->next)
+            if (member_at(node)->is_loaded)
+                return true;
+    }
+    return false;
+}
+
+void search_catalog_resume(struct search_catalog *catalog) {
+    link_move_all(&catalog->scans, &catalog->paused_scans);
+}

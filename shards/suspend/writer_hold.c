@@ -1,0 +1,133 @@
+/* writer_hold.c: an owner sends one message when it places a hold, and one when it ends it.
+ *
+ * The coordinator counts the holds by connection ID, so it does not matter whether the connection still exists. One
+ * that moves to another shard leaves its holds behind, and gets new ones with its next writes.
+ *
+ *   I1  A connection's count is the number of its holds that have arrived, minus the releases. None has count 0. */
+#include "shards/suspend/writer_hold.h"
+
+#include "core/base/mem.h"
+#include "shards/runtime/server.h"
+#include "shards/suspend/busy.h"
+#include "shards/suspend/conn_suspend.h"
+
+struct placed_hold {
+    struct hashtable_node node; /* with the connection's ID as its hash */
+    struct link link;
+    const struct link *writers;
+    unsigned coordinator;
+};
+
+struct held_conn {
+    struct hashtable_node node; /* likewise */
+    int count;
+};
+
+struct hold_message {
+    struct message message;
+    uint64_t conn_id;
+    int change;
+};
+
+static void free_nodes(struct hashtable *table) {
+    for (struct hashtable_node *node = hashtable_first(table), *next; node != NULL; node = next) {
+        next = hashtable_next(table, node);
+        mem_free(node);
+    }
+    hashtable_deinit(table);
+}
+
+void writer_hold_deinit(struct writer_hold *holds) {
+    free_nodes(&holds->placed);
+    free_nodes(&holds->held);
+}
+
+/* ---- on the coordinator ---- */
+
+static void count_hold(struct shard *shard, uint64_t conn_id, int change) {
+    struct hashtable *table = &shard->writer_hold->held;
+    struct held_conn *held = (struct held_conn *)hashtable_find(table, conn_id);
+    if (held == NULL) {
+        held = mem_alloc(sizeof *held);
+        *held = (struct held_conn){.node.hash = conn_id};
+        hashtable_add(table, &held->node);
+    }
+    held->count += change;
+    must(held->count >= 0); /* messages from one shard arrive in order */
+    if (held->count != 0)
+        return;
+    hashtable_remove(table, &held->node); /* I1 */
+    mem_free(held);
+    conn_suspend_end(shard, SUSPEND_WRITER_HOLD);
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* streams are polled */
+}
+
+static void on_message(struct shard *shard, struct message *message) {
+    struct hold_message *hold = CONTAINER_OF(message, struct hold_message, message);
+    count_hold(shard, hold->conn_id, hold->change);
+    mem_free(hold);
+}
+
+bool writer_hold__has(const struct shard *shard, uint64_t conn_id) {
+    return hashtable_find(&shard->writer_hold->held, conn_id) != NULL;
+}
+
+bool writer_hold_suspend(struct shard *shard, struct conn *conn) {
+    if (busy_is_any(shard->server))
+        return false;
+    conn_suspend(conn, SUSPEND_WRITER_HOLD);
+    return true;
+}
+
+/* ---- on the owner ---- */
+
+static void send_change(struct shard *shard, const struct placed_hold *hold, int change) {
+    if (hold->coordinator == shard->index) {
+        count_hold(shard, hold->node.hash, change);
+        return;
+    }
+    struct hold_message *message = mem_alloc(sizeof *message);
+    *message = (struct hold_message){{.run = on_message}, hold->node.hash, change};
+    shard_send(shard, hold->coordinator, &message->message);
+}
+
+/* A transaction changes the keys of other shards without a request there. It counts whatever its commands are. */
+bool writer_hold_is_possible(const struct shard *shard) {
+    const struct request *r = shard->current;
+    return r != NULL ? r->to.conn != NULL && (r->command->flags & CMD_DENYOOM) : shard->cause.conn_id != 0;
+}
+
+static struct push_cause writer_of(const struct shard *shard) {
+    const struct request *r = shard->current;
+    bool is_primary = shard->engine.is_replica && (r == NULL || (r->flags & REQUEST_FROM_PRIMARY));
+    return is_primary ? (struct push_cause){.conn_id = WRITER_HOLD_PRIMARY} : shard_get_cause(shard);
+}
+
+void writer_hold_add(struct shard *shard, struct link *writers) {
+    struct writer_hold *holds = shard->writer_hold;
+    struct push_cause writer = writer_of(shard);
+    for (struct hashtable_node *n = hashtable_find(&holds->placed, writer.conn_id); n;
+         n = hashtable_find_next(n)) {
+        const struct placed_hold *known = CONTAINER_OF(n, struct placed_hold, node);
+        if (known->writers == writers && known->coordinator == writer.coordinator)
+            return;
+    }
+    struct placed_hold *hold = mem_alloc(sizeof *hold);
+    *hold = (struct placed_hold){
+        .node.hash = writer.conn_id, .writers = writers, .coordinator = writer.coordinator};
+    hashtable_add(&holds->placed, &hold->node);
+    link_push_back(writers, &hold->link);
+    shard->counters.writer_holds++;
+    send_change(shard, hold, 1);
+}
+
+/* At shutdown no connection resumes, and the coordinator may no longer read its inbox. */
+void writer_hold_release(struct shard *shard, struct link *writers) {
+    for (struct link *node; (node = link_pop_front(writers)) != NULL;) {
+        struct placed_hold *hold = CONTAINER_OF(node, struct placed_hold, link);
+        if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+            send_change(shard, hold, -1);
+        hashtable_remove(&shard->writer_hold->placed, &hold->node);
+        mem_free(hold);
+    }
+}

@@ -1,0 +1,70 @@
+"""Indexing slows the client that has caused it, and no other. The correct values follow from docs/guides/SEARCH.md."""
+
+import pytest
+
+from support.replication import DEBUG, wait_for_replicas
+from support.resp import info_dict
+from support.search_catalog import as_dict, index_info, run
+from support.wait import wait_until
+
+ARGS = DEBUG | {"search-timeout": 0, "repl-diskless-sync-delay": 0, "save": ""}
+CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA t TEXT NOSTEM"
+TEXT = " ".join(f"w{i}" for i in range(150))
+
+
+def holds(client):
+    return int(info_dict(client("INFO", "stats"))["writer_holds"])
+
+
+def count(client, query="*"):
+    return client("FT.SEARCH", "idx", query, "LIMIT", 0, 0)[0]
+
+
+def copy_document(client, copies):
+    """One command that writes many documents."""
+    client("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', ARGV[2]) end", 0, copies, TEXT)
+
+
+@pytest.mark.parametrize("shards", [1, 2])
+def test_a_writer_waits_for_its_documents_and_the_count_is_exact_meanwhile(new_server, shards):
+    node = new_server(shards=shards, args=ARGS)
+    writer, neighbour = node.client(), node.client()
+    run(writer, CREATE)
+    copy_document(writer, 1500)
+    assert as_dict(neighbour("FT.INFO", "idx"))["num_docs"] == 1500
+    assert holds(neighbour) == shards
+    assert writer("PING") == "PONG"
+    assert count(neighbour, "w149") == 1500
+
+
+def test_other_clients_are_served_while_one_document_is_indexed_and_removed(new_server):
+    client = new_server(shards=1, args=ARGS).client()
+    run(client, CREATE)
+    for write, documents in [(("HSET", "doc:1", "t", " ".join(f"w{i}" for i in range(50000))), 1), (("UNLINK", "doc:1"), 0)]:
+        info = as_dict(client.pipeline(write, ("FT.INFO", "idx"))[1])
+        assert (info["indexing"], info["num_docs"]) == (1, documents)
+        assert count(client, "w49999") == documents
+        assert index_info(client)["num_records"] == 50000 * documents
+
+
+def test_a_held_writer_goes_on_when_its_index_is_dropped(new_server):
+    node = new_server(shards=2, args=ARGS)
+    writer, admin = node.client(), node.client()
+    run(writer, CREATE)
+    copy_document(writer, 3000)
+    assert admin("FT.DROPINDEX", "idx", "DD") == "OK"
+    assert writer("DBSIZE") == 0
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_a_replica_holds_its_stream_and_catches_up(new_server, streams):
+    node = new_server(shards=2, args=ARGS | {"repl-shard-streams": streams})
+    writer = node.client()
+    replica = new_server(shards=2, args=ARGS | {"repl-shard-streams": streams}).client()
+    run(replica, ("REPLICAOF", "127.0.0.1", node.port))
+    run(writer, CREATE)
+    wait_for_replicas(writer)
+    copy_document(writer, 1500)
+    wait_until(lambda: holds(replica) > 0)
+    run(writer, ("HSET", "doc:last", "t", "last"))
+    wait_until(lambda: count(replica) == 1501)
