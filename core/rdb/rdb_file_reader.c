@@ -261,7 +261,7 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
 /* ---- values ---- */
 
 /* Looks at the ID of a module value without consuming it. A damaged ID is left to whoever reads the value. */
-static bool file_is_value_supported(struct rdb_file_reader *f) {
+bool rdb_file_is_value_supported(struct rdb_file_reader *f) {
     struct rdb_reader *r = &f->window.reader;
     struct rdb_reader ahead;
     char why[RDB_MODULE_WHY_MAX];
@@ -281,7 +281,7 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
                             enum rdb_loaded *result_out) {
     struct rdb_load how = {.key = f->key.bytes, .expire_ms = f->expire_ms, .rules = rules};
     *result_out = RDB_LOAD_UNKNOWN;
-    if (!file_is_value_supported(f))
+    if (!rdb_file_is_value_supported(f))
         return NULL;
     f->window.reader.meter = f->meter;
     struct entry *e = rdb_load_value(&f->window.reader, f->type, &how, result_out);
@@ -294,7 +294,7 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
 }
 
 bool rdb_file_skip_value(struct rdb_file_reader *f) {
-    return file_is_value_supported(f) && file_skip_value(f);
+    return rdb_file_is_value_supported(f) && file_skip_value(f);
 }
 
 enum rdb_taken rdb_file_take_value(struct rdb_file_reader *f, size_t bytes_max, struct bytes *value_out) {

@@ -63,6 +63,10 @@ void rdb_file_jump(struct rdb_file_reader *f, uint64_t from, uint64_t limit);
 
 enum rdb_item rdb_file_next(struct rdb_file_reader *f);
 
+/* After RDB_ITEM_ENTRY: false, with `why` set, if the value belongs to an unknown module type or encoding version.
+ * rdb_file_next can still pass over it. */
+bool rdb_file_is_value_supported(struct rdb_file_reader *f) ATTR_MUST_USE;
+
 /* Call at most once after RDB_ITEM_ENTRY. Gives the entry with its expiry, or NULL. RDB_LOAD_EMPTY (written by
  * old Redis versions) means skip the key; any other failure sets `why`. */
 struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *rules,

@@ -3,17 +3,13 @@
  * A command is ignored only if it is known to change no data. A missing write flag does not prove that: FCALL has
  * none in the command table.
  *
- * Messages show the name and the first argument (key or subcommand), so that values stay out of the server log. */
+ * Messages show only the name, the first argument and the first key, so that values stay out of the server log. */
 #include "persist/aof/aof_command.h"
 
 #include "core/rdb/rdb_file_reader.h"
 
 #include <inttypes.h>
 #include <stdio.h>
-
-static const char REMEDY_REWRITE[] = "Load the AOF with the server version and settings that wrote it, "
-                                     "delete keys of types that Basalt lacks, "
-                                     "run BGREWRITEAOF with aof-use-rdb-preamble yes, and try again";
 
 enum resp_status aof_command_parse(struct resp_parser *parser, struct bytes input, size_t *used_out) {
     static const struct resp_limits limits = {
@@ -27,7 +23,19 @@ enum resp_status aof_command_parse(struct resp_parser *parser, struct bytes inpu
     return status == RESP_COMMAND && parser->argc == 0 ? RESP_ERROR : status;
 }
 
-static void report(const struct aof_command *c, struct bytes reason, const char *remedy, char *why,
+static void put_first_key(struct buf *text, const struct aof_command *c, const struct command *command) {
+    struct command_keys keys;
+    command_keys_init(&keys);
+    if (command_keys_find(command, c->argc, c->argv, &keys) && keys.count != 0) {
+        BUF_PUT_LIT(text, " for key '");
+        rdb_file_put_name(text, c->argv[keys.index[0]]);
+        buf_put_char(text, '\'');
+    }
+    command_keys_deinit(&keys);
+}
+
+/* `command` is NULL unless the arguments have a valid number for it. */
+static void report(const struct aof_command *c, const struct command *command, struct bytes reason, char *why,
                    size_t why_size) {
     struct buf text;
     buf_init(&text);
@@ -37,15 +45,21 @@ static void report(const struct aof_command *c, struct bytes reason, const char 
         buf_put_char(&text, ' ');
         rdb_file_put_name(&text, bytes_of(c->argv[1].ptr, c->argv[1].len < 48 ? c->argv[1].len : 48));
     }
-    BUF_PUT_LIT(&text, "): ");
+    buf_put_char(&text, ')');
+    if (command != NULL)
+        put_first_key(&text, c, command);
+    if (c->db >= 0)
+        buf_printf(&text, " in database %d", c->db);
+    BUF_PUT_LIT(&text, ": ");
     rdb_file_put_name(&text, reason);
-    snprintf(why, why_size, "%.*s. %s", (int)text.len, text.ptr, remedy);
+    snprintf(why, why_size, "%.*s", (int)text.len, text.ptr);
     buf_deinit(&text);
 }
 
-void aof_command_report_error(const struct aof_command *c, struct bytes reply, char *why, size_t why_size) {
+void aof_command_report_error(const struct aof_command *c, const struct command *command, struct bytes reply,
+                              char *why, size_t why_size) {
     must(reply.len >= 3); /* type byte, CR, LF */
-    report(c, bytes_of(reply.ptr + 1, reply.len - 3), REMEDY_REWRITE, why, why_size);
+    report(c, command, bytes_of(reply.ptr + 1, reply.len - 3), why, why_size);
 }
 
 /* True for a write whose handler needs no connection, shard or script VM. */
@@ -93,19 +107,20 @@ enum aof_action aof_command_classify(const struct aof_command *c, const struct c
     } else if (changes_no_data(c, command)) {
         return AOF_ACTION_IGNORE;
     }
-    report(c, bytes_cstr(reason), REMEDY_REWRITE, why, why_size);
+    report(c, NULL, bytes_cstr(reason), why, why_size);
     return AOF_ACTION_REFUSE;
 }
 
 bool aof_command_select(const struct aof_command *c, int db_count, int *db, char *why, size_t why_size) {
     int64_t index;
     if (!num_parse_int(c->argv[1], &index) || index < 0) {
-        report(c, BYTES_LIT("invalid database index"), REMEDY_REWRITE, why, why_size);
+        report(c, NULL, BYTES_LIT("invalid database index"), why, why_size);
         return false;
     }
     if (index >= db_count) {
-        report(c, BYTES_LIT("the AOF uses more databases than are configured"),
-               "Raise the 'databases' directive and try again", why, why_size);
+        report(c, NULL,
+               BYTES_LIT("the AOF uses more databases than are configured. Raise the 'databases' directive"),
+               why, why_size);
         return false;
     }
     *db = (int)index;

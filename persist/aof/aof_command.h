@@ -1,6 +1,6 @@
 /* aof_command.h: decides whether a command found in an AOF can be replayed, and reports one that cannot.
  *
- * Shared by the segment loader, the importer of Redis and Valkey AOFs, and --check-aof. Thread: any. */
+ * Shared by the segment loader and the importer of Redis and Valkey AOFs. Thread: any. */
 #pragma once
 
 #include "core/command/command_names.h"
@@ -11,7 +11,19 @@ struct aof_command {
     const struct bytes *argv; /* borrowed */
     int argc;                 /* at least 1 */
     uint64_t offset;          /* of its first byte in the file */
+    int db;                   /* selected for it; set by whoever replays it */
 };
+
+/* Decides about a command that is unknown or has failed. `why` names it, with its key, database and offset. `decide`
+ * returns true to go on without the command; if it is NULL, the replay stops. */
+struct aof_skipper {
+    bool (*decide)(void *ctx, const char *why);
+    void *ctx;
+};
+
+static inline bool aof_command_is_skipped(struct aof_skipper skipper, const char *why) {
+    return skipper.decide != NULL && skipper.decide(skipper.ctx, why);
+}
 
 enum aof_action {
     AOF_ACTION_RUN,    /* a write whose handler needs only an engine */
@@ -31,5 +43,6 @@ enum aof_action aof_command_classify(const struct aof_command *c, const struct c
 /* Sets *db to the argument of a SELECT. Returns false and fills `why` unless it is in [0, db_count). */
 bool aof_command_select(const struct aof_command *c, int db_count, int *db, char *why, size_t why_size);
 
-/* Fills `why` with the offset, the command, its RESP error `reply` and the remedy. */
-void aof_command_report_error(const struct aof_command *c, struct bytes reply, char *why, size_t why_size);
+/* Fills `why` with the offset, the command, its first key, the database and its RESP error `reply`. */
+void aof_command_report_error(const struct aof_command *c, const struct command *command, struct bytes reply,
+                              char *why, size_t why_size);

@@ -11,8 +11,6 @@
 
 enum { DROPPED_CHUNK_BYTES = 256 << 10 };
 
-#define DROPPED_SUFFIX ".dropped"
-
 enum err aof_dropped_copy(const struct aof_dropped_copy *c) {
     char *chunk = mem_alloc(DROPPED_CHUNK_BYTES);
     enum err e = ERR_OK;
@@ -70,11 +68,12 @@ static bool dropped_equals(const struct aof_dropped_copy *c, int fd) {
 }
 
 /* A start that fails after this step is often repeated at once. Each further copy would take more of a full disk. */
-static bool dropped_find(const struct aof_dropped_copy *c, const char *path, char *kept_out) {
+static bool dropped_find(const struct aof_dropped_copy *c, const char *path, const char *suffix,
+                         char *kept_out) {
     bool is_found = false;
     for (unsigned number = 0; !is_found; number++) {
         int fd;
-        dropped_name(path, DROPPED_SUFFIX, number, kept_out);
+        dropped_name(path, suffix, number, kept_out);
         if (io_fs_open(c->fs, kept_out, O_RDONLY | O_NONBLOCK, 0, &fd) != ERR_OK)
             return false;
         is_found = dropped_equals(c, fd);
@@ -83,29 +82,24 @@ static bool dropped_find(const struct aof_dropped_copy *c, const char *path, cha
     return true;
 }
 
-enum err aof_dropped_keep(const struct segment_reader *r, const char *path, uint64_t from, uint64_t end,
+enum err aof_dropped_keep(struct aof_dropped_copy copy, const char *path, const char *suffix,
                           char *kept_out) {
     char temporary[MANIFEST_PATH_MAX];
-    struct aof_dropped_copy copy = {.fs = r->fs,
-                                    .from_fd = r->fd,
-                                    .from_offset = from,
-                                    .bytes = end - from,
-                                    .on_chunk = r->on_chunk,
-                                    .ctx = r->ctx};
-    if (dropped_find(&copy, path, kept_out))
+    if (dropped_find(&copy, path, suffix, kept_out))
         return ERR_OK;
     kept_out[0] = '\0';
-    snprintf(temporary, sizeof temporary, "%s" DROPPED_SUFFIX ".tmp", path);
-    (void)!io_fs_unlink(r->fs, temporary);
-    enum err e = io_fs_open(r->fs, temporary, O_WRONLY | O_CREAT | O_EXCL, 0644, &copy.to_fd);
+    snprintf(temporary, sizeof temporary, "%s%s.tmp", path, suffix);
+    (void)!io_fs_unlink(copy.fs, temporary);
+    copy.to_offset = 0;
+    enum err e = io_fs_open(copy.fs, temporary, O_WRONLY | O_CREAT | O_EXCL, 0644, &copy.to_fd);
     if (e != ERR_OK)
         return e;
     e = aof_dropped_copy(&copy);
-    io_fs_close(r->fs, copy.to_fd);
+    io_fs_close(copy.fs, copy.to_fd);
     if (e == ERR_OK)
-        e = aof_dropped_rename(r->fs, temporary, path, DROPPED_SUFFIX, kept_out); /* I1 */
+        e = aof_dropped_rename(copy.fs, temporary, path, suffix, kept_out); /* I1 */
     if (e != ERR_OK)
-        (void)!io_fs_unlink(r->fs, temporary);
+        (void)!io_fs_unlink(copy.fs, temporary);
     return e;
 }
 

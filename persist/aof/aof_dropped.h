@@ -1,5 +1,5 @@
-/* aof_dropped.h: keeps what recovery and the repair tools cut off the AOF, in files that nothing loads, overwrites or
- * deletes.
+/* aof_dropped.h: keeps what recovery and the repair tools cut off or leave out, in files that nothing loads, overwrites
+ * or deletes.
  *
  * Calls block. Thread: one per file. */
 #pragma once
@@ -25,10 +25,10 @@ enum err aof_dropped_copy(const struct aof_dropped_copy *copy) ATTR_MUST_USE;
 enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path, const char *suffix,
                             char *kept_out) ATTR_MUST_USE;
 
-/* Copies the bytes [from, end) of the segment at `path` to a new file PATH.dropped or PATH.dropped.N, unless one
- * already holds them, and writes its path to `kept_out`. The caller syncs the directory. A failure leaves no file; a
- * crash leaves at most PATH.dropped.tmp, which the next call replaces. */
-enum err aof_dropped_keep(const struct segment_reader *r, const char *path, uint64_t from, uint64_t end,
+/* Does `copy`, whose destination it ignores, to a new file PATH+SUFFIX or PATH+SUFFIX.N, unless one already holds those
+ * bytes, and writes its path to `kept_out`. The caller syncs the directory. A failure leaves no file; a crash leaves
+ * at most PATH+SUFFIX.tmp, which the next call replaces. */
+enum err aof_dropped_keep(struct aof_dropped_copy copy, const char *path, const char *suffix,
                           char *kept_out) ATTR_MUST_USE;
 
 /* Returns the number of commands, without SELECT, in the scanned frames of [from, end). Moves the reader. */

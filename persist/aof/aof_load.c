@@ -5,11 +5,10 @@
  * misses.
  *
  * An effect that fails was invalid when written or has met different data. Continuing would silently change the data
- * set, so the load stops. */
+ * set, so the load stops unless the caller's aof_skipper decides otherwise. */
 #include "persist/aof/aof_load.h"
 
 #include "core/base/keyhash.h"
-#include "persist/aof/aof_command.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,7 +23,6 @@ enum {
 struct aof_effect {
     const struct command *command;
     struct aof_command source;
-    int db;
     uint64_t hash; /* of its first key; 0: unknown */
 };
 
@@ -37,8 +35,7 @@ struct aof_loader {
     struct aof_effect window[AOF_WINDOW];
     struct bytes args[AOF_WINDOW][AOF_WINDOW_ARGC_MAX];
     struct engine_stats stats; /* without the replayed commands */
-    void (*on_progress)(void *ctx, uint64_t offset);
-    void *ctx;
+    struct aof_load_host host;
     char *why;
     size_t why_size;
 };
@@ -52,8 +49,8 @@ static enum err aof_refuse(struct aof_loader *l, const char *what, uint64_t offs
 /* Replayed commands do not count in the statistics, but those that the callback serves do. */
 static void aof_report(struct aof_loader *l, const struct aof_effect *effect) {
     l->engine->stats = l->stats;
-    if (l->on_progress)
-        l->on_progress(l->ctx, effect->source.offset);
+    if (l->host.on_progress)
+        l->host.on_progress(l->host.ctx, effect->source.offset);
     l->stats = l->engine->stats;
 }
 
@@ -67,7 +64,7 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
         .argc = effect->source.argc,
         .argv = effect->source.argv,
         .out = &out,
-        .db = effect->db,
+        .db = effect->source.db,
         .first_key_hash = effect->hash,
         .is_own_effect = true,
     };
@@ -77,19 +74,19 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
         aof_report(l, effect);
     if (out.errors == 0)
         return ERR_OK;
-    aof_command_report_error(&effect->source, buf_bytes(&l->reply), l->why, l->why_size);
-    return ERR_CORRUPT;
+    aof_command_report_error(&effect->source, effect->command, buf_bytes(&l->reply), l->why, l->why_size);
+    return aof_command_is_skipped(l->host.skipper, l->why) ? ERR_OK : ERR_CORRUPT;
 }
 
 /* Prefetches the window's keys. They are nearly always in one database. */
 static void aof_prefetch(const struct aof_loader *l) {
-    struct keyspace *ks = l->count ? engine_find_db(l->engine, l->window[0].db) : NULL;
+    struct keyspace *ks = l->count ? engine_find_db(l->engine, l->window[0].source.db) : NULL;
     if (ks == NULL)
         return;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
     for (unsigned i = 0; i < l->count; i++)
-        if (l->window[i].hash != 0 && l->window[i].db == l->window[0].db)
+        if (l->window[i].hash != 0 && l->window[i].source.db == l->window[0].source.db)
             keyspace_plan_add(&plan, l->window[i].hash, false);
     keyspace_prefetch_batch(ks, &plan);
 }
@@ -116,7 +113,7 @@ static enum err aof_run_window(struct aof_loader *l) {
 static enum err aof_enqueue(struct aof_loader *l, uint64_t offset) {
     const struct bytes *argv = l->parser.argv;
     int argc = l->parser.argc;
-    struct aof_effect effect = {.source = {argv, argc, offset}, .db = l->db};
+    struct aof_effect effect = {.source = {argv, argc, offset, l->db}};
     switch (aof_command_classify(&effect.source, NULL, &effect.command, l->why, l->why_size)) {
     case AOF_ACTION_RUN: break;
     case AOF_ACTION_SELECT:
@@ -124,7 +121,7 @@ static enum err aof_enqueue(struct aof_loader *l, uint64_t offset) {
                    ? ERR_OK
                    : ERR_CORRUPT;
     case AOF_ACTION_IGNORE: return aof_refuse(l, "a command that is not a write", offset);
-    case AOF_ACTION_REFUSE: return ERR_CORRUPT;
+    case AOF_ACTION_REFUSE: return aof_command_is_skipped(l->host.skipper, l->why) ? ERR_OK : ERR_CORRUPT;
     }
     const struct command *command = effect.command;
     dcheck(command != NULL);
@@ -178,11 +175,9 @@ static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, 
     return ERR_OK;
 }
 
-enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
-                  void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
+enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine, struct aof_load_host host,
                   struct aof_load_stats *stats_out, char *why, size_t why_size) {
-    struct aof_loader l = {
-        .engine = engine, .on_progress = on_progress, .ctx = ctx, .why = why, .why_size = why_size};
+    struct aof_loader l = {.engine = engine, .host = host, .why = why, .why_size = why_size};
     bool effects_on = engine->effects_on;
     bool is_replaying = engine->is_replaying;
     *stats_out = (struct aof_load_stats){0};

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "core/exec/exec.h"
+#include "persist/aof/aof_command.h"
 #include "persist/aof/segment_reader.h"
 
 struct aof_load_stats {
@@ -13,10 +14,15 @@ struct aof_load_stats {
     uint64_t bytes;
 };
 
-/* Replays all frames before offset `end`, a frame boundary. Calls `on_progress` (may be NULL) after every few
- * effects and after each slow one; it may run the event loop.
- * Returns ERR_CORRUPT if an effect cannot be replayed, or a read error. After a failure `why` is set and the engine
- * must be discarded. */
-enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
-                  void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
+/* The callbacks may be NULL. */
+struct aof_load_host {
+    /* Called after every few effects and after each slow one. It may run the event loop. */
+    void (*on_progress)(void *ctx, uint64_t offset);
+    void *ctx;
+    struct aof_skipper skipper;
+};
+
+/* Replays all frames before offset `end`, a frame boundary. Returns ERR_CORRUPT if an effect cannot be replayed and is
+ * not skipped, or a read error. After a failure `why` is set and the engine must be discarded. */
+enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine, struct aof_load_host host,
                   struct aof_load_stats *stats_out, char *why, size_t why_size) ATTR_MUST_USE;

@@ -108,7 +108,8 @@ static enum redis_aof_result read_command(struct redis_aof *aof) {
         if (status == RESP_ERROR)
             return REDIS_AOF_BAD;
         if (status == RESP_COMMAND) {
-            aof->command = (struct aof_command){aof->parser.argv, aof->parser.argc, aof->next};
+            aof->command =
+                (struct aof_command){.argv = aof->parser.argv, .argc = aof->parser.argc, .offset = aof->next};
             aof->next += used;
             return REDIS_AOF_COMMAND;
         }

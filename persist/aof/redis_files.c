@@ -177,6 +177,11 @@ static enum err find_one(struct io_fs *fs, const char *path, enum redis_files_ki
     return ERR_OK;
 }
 
+void redis_files_single(const char *path, struct redis_files *files_out) {
+    *files_out = (struct redis_files){.kind = REDIS_FILES_SINGLE};
+    files_add(files_out, path);
+}
+
 /* Redis 7 upgrades a single-file AOF by writing a manifest and then moving the file into the AOF directory. This
  * handles a crash between the two steps. */
 static void find_unmoved(const struct manifest_location *location, struct redis_files *files) {
@@ -189,8 +194,7 @@ static void find_unmoved(const struct manifest_location *location, struct redis_
         return;
     }
     redis_files_deinit(files);
-    files->kind = REDIS_FILES_SINGLE;
-    files_add(files, location->name);
+    redis_files_single(location->name, files);
 }
 
 enum err redis_files_find(const struct manifest_location *location, const char *snapshot,

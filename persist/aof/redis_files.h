@@ -34,4 +34,7 @@ enum err redis_files_read_manifest(const struct manifest_location *location, str
  * manifest. Returns ERR_CORRUPT for an invalid manifest. Call redis_files_deinit either way. */
 enum err redis_files_find(const struct manifest_location *location, const char *snapshot,
                           struct redis_files *files_out, char *why, size_t why_size) ATTR_MUST_USE;
+
+/* Lists one append-only file, as if redis_files_find had found it. Copies `path`. */
+void redis_files_single(const char *path, struct redis_files *files_out);
 void redis_files_deinit(struct redis_files *files);

@@ -1,7 +1,8 @@
 /* redis_replay.c: runs the commands of a Redis or Valkey AOF in order.
  *
  * The engine acts as the only shard, so multi-key commands find all their keys. An AOF holds only commands that
- * succeeded; an error reply therefore means that a write would be lost, and stops the load. */
+ * succeeded; an error reply therefore means that a write would be lost, and stops the load unless the
+ * caller's aof_skipper decides otherwise. */
 #include "persist/aof/redis_replay.h"
 
 enum { REPLY_KEEP_BYTES = 64 * 1024 };
@@ -10,17 +11,26 @@ struct replay {
     struct engine *engine;
     struct buf reply;
     int db;
+    struct aof_skipper skipper;
     char *why;
     size_t why_size;
 };
 
-static bool replay_command(struct replay *r, const struct aof_command *c) {
+static bool is_skipped(struct replay *r) {
+    if (!aof_command_is_skipped(r->skipper, r->why))
+        return false;
+    r->why[0] = '\0';
+    return true;
+}
+
+static bool replay_command(struct replay *r, struct aof_command *c) {
     const struct command *command;
+    c->db = r->db;
     switch (aof_command_classify(c, r->engine->names, &command, r->why, r->why_size)) {
     case AOF_ACTION_RUN: break;
     case AOF_ACTION_SELECT: return aof_command_select(c, r->engine->db_count, &r->db, r->why, r->why_size);
     case AOF_ACTION_IGNORE: return true;
-    case AOF_ACTION_REFUSE: return false;
+    case AOF_ACTION_REFUSE: return is_skipped(r);
     }
     struct resp_out out;
     buf_clear(&r->reply, REPLY_KEEP_BYTES);
@@ -29,8 +39,8 @@ static bool replay_command(struct replay *r, const struct aof_command *c) {
         .engine = r->engine, .command = command, .argc = c->argc, .argv = c->argv, .out = &out, .db = r->db};
     exec_run(&x);
     if (out.errors != 0)
-        aof_command_report_error(c, buf_bytes(&r->reply), r->why, r->why_size);
-    return out.errors == 0;
+        aof_command_report_error(c, command, buf_bytes(&r->reply), r->why, r->why_size);
+    return out.errors == 0 || is_skipped(r);
 }
 
 /* Frees what the last command has deleted, and gives the caller its turns. False: see aof->fault. */
@@ -42,9 +52,9 @@ static bool replay_pause(struct redis_aof *aof, struct engine *engine) {
     return aof->fault == ERR_OK;
 }
 
-enum redis_aof_result redis_replay(struct redis_aof *aof, struct engine *engine, uint64_t *commands_out,
-                                   char *why, size_t why_size) {
-    struct replay r = {.engine = engine, .why = why, .why_size = why_size};
+enum redis_aof_result redis_replay(struct redis_aof *aof, struct engine *engine, struct aof_skipper skipper,
+                                   uint64_t *commands_out, char *why, size_t why_size) {
+    struct replay r = {.engine = engine, .skipper = skipper, .why = why, .why_size = why_size};
     struct engine_stats stats = engine->stats;
     bool effects_on = engine->effects_on, is_replaying = engine->is_replaying;
     enum redis_aof_result found;

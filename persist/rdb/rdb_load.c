@@ -12,16 +12,14 @@
  *   I3  Whoever changes a condition that a thread may wait for then notifies it. The thread checks its condition after
  *       it has cleared has_news, so no change is missed.
  *   I4  A thread's batches in flight exceed sent_bytes_max by at most one. While it waits for that, it loads the
- *       batches that it has received, so two threads never wait for each other.
- *
- * Each insertion hits a random bucket and costs a cache miss. Entries are therefore inserted in groups: an entry's
- * bucket is prefetched while the next entries are decoded. */
+ *       batches that it has received, so two threads never wait for each other. */
 #include "persist/rdb/rdb_load.h"
 
 #include "core/base/link.h"
 #include "core/base/mem.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "persist/rdb/rdb_index.h"
+#include "persist/rdb/rdb_insert.h"
 #include "persist/rdb/snapshot_writer.h"
 
 #include <pthread.h>
@@ -29,7 +27,6 @@
 #include <unistd.h>
 
 enum {
-    GROUP_ENTRIES = 16,
     RECORD_BYTES_MIN = 3,          /* type, key, value */
     INDEXED_RECORD_BYTES_MIN = 16, /* stricter, because a client's value can pass for an index */
     BATCH_BYTES = 128 << 10,       /* of a single reader */
@@ -105,12 +102,7 @@ struct worker {
     uint64_t done_bytes;     /* of the records that this thread has finished */
     uint64_t reported_bytes; /* passed to on_progress */
     uint64_t keys, expired, kept_expired, empty;
-    unsigned count;
-    struct pending_entry {
-        struct entry *entry;
-        uint64_t hash;
-        struct keyspace *ks;
-    } group[GROUP_ENTRIES];
+    struct rdb_inserter inserter;
 
     struct rdb_file_reader file;
     bool reads_arrivals;
@@ -129,6 +121,7 @@ static void batch_free(struct batch *batch) {
 
 struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
     struct rdb_loader *l = mem_zalloc(sizeof *l + options->thread_count * sizeof l->mailboxes[0]);
+    must(!options->is_stream || !options->skips_unloadable);
     l->options = *options;
     if (options->engines != NULL && options->engine_count < options->thread_count)
         l->options.thread_count = options->engine_count;
@@ -156,6 +149,7 @@ void rdb_load_free(struct rdb_loader *l) {
     }
     pthread_mutex_destroy(&l->mutex);
     rdb_index_deinit(&l->index);
+    buf_deinit(&l->result.reasons);
     mem_free(l->db_keys);
     mem_free(l);
 }
@@ -273,35 +267,26 @@ static bool fail_read(struct worker *w, enum err fault) {
     return fail(w, ERR_CORRUPT, why);
 }
 
-static bool fail_duplicate(struct worker *w, struct bytes key) {
-    struct buf text = {0};
-    BUF_PUT_LIT(&text, "duplicate key '");
-    rdb_file_put_name(&text, key);
-    BUF_PUT_LIT(&text, "'\0");
-    (void)fail(w, ERR_CORRUPT, text.ptr);
-    buf_deinit(&text);
-    return false;
+/* Leaves out an unloadable key, or fails. It is only noted, because an attempt with an index may be discarded. */
+static bool skip_or_fail(struct worker *w, const char *why) {
+    struct rdb_load_result *result = &w->loader->result;
+    pthread_mutex_lock(&w->loader->mutex);
+    if (!w->options->skips_unloadable)
+        result->is_skippable |= result->error == ERR_OK;
+    else if (result->skipped++ < RDB_LOAD_REASONS_MAX)
+        buf_put(&result->reasons, why, strlen(why) + 1);
+    pthread_mutex_unlock(&w->loader->mutex);
+    return w->options->skips_unloadable ? is_going(w) : fail(w, ERR_CORRUPT, why);
 }
 
-static bool fail_value(struct worker *w, const struct record *record, struct bytes key,
-                       enum rdb_loaded result) {
+static bool refuse_value(struct worker *w, const struct record *record, struct bytes key,
+                         enum rdb_loaded result) {
     char why[RDB_FILE_WHY_MAX];
     rdb_file_describe_failure(key, (uint64_t)record->db, record->key_at, result, why);
-    return fail(w, ERR_CORRUPT, why);
+    return skip_or_fail(w, why);
 }
 
 /* ---- inserting ---- */
-
-static bool insert_group(struct worker *w) {
-    bool ok = true;
-    for (unsigned i = 0; i < w->count; i++) {
-        const struct pending_entry *item = &w->group[i];
-        if (keyspace_put(item->ks, item->hash, item->entry))
-            ok = fail_duplicate(w, entry_key(item->entry));
-    }
-    w->count = 0;
-    return ok;
-}
 
 /* Implements key-load-delay for tests; clients are served between keys. */
 static bool delay(struct worker *w, int64_t us) {
@@ -314,24 +299,21 @@ static bool delay(struct worker *w, int64_t us) {
 /* Takes `e`. */
 static bool insert(struct worker *w, const struct record *record, struct entry *e) {
     struct engine *engine = w->options->engines[record->engine];
-    const struct rdb_access *access = &record->access;
-    int64_t value = access->value > INT64_MAX ? INT64_MAX : (int64_t)access->value;
-    entry_set_lru(e, evict_initial_lru(&engine->evict));
-    if (access->kind != RDB_ACCESS_NONE)
-        cmd_dump_set_access(engine, e, access->kind == RDB_ACCESS_IDLE ? value : -1,
-                            access->kind == RDB_ACCESS_FREQ ? value : -1);
+    if (UNLIKELY(w->options->discards_values)) {
+        struct entry *whole = e;
+        e = entry_new_int(entry_key(whole), 0, ENTRY_NO_EXPIRE);
+        entry_free(whole);
+    }
     struct keyspace *ks = engine_find_db(engine, record->db);
     if (UNLIKELY(ks == NULL)) {
         ks = engine_get_db(engine, record->db);
         keyspace_reserve(ks, (size_t)(w->loader->db_keys[record->db] - 1) / w->options->engine_count,
                          &w->meter.budget);
     }
-    hash_share(e, engine->hash_names);
-    uint64_t hash = keyspace_hash(ks, entry_key(e));
-    keyspace_prefetch(ks, hash);
-    w->group[w->count++] = (struct pending_entry){e, hash, ks};
     w->keys++;
-    return (w->count < GROUP_ENTRIES || insert_group(w)) && delay(w, engine->config->key_load_delay);
+    if (!rdb_insert_put(&w->inserter, engine, ks, e, record->access))
+        return fail(w, ERR_CORRUPT, w->inserter.why);
+    return delay(w, engine->config->key_load_delay);
 }
 
 static bool skip_empty(struct worker *w, struct bytes key) {
@@ -354,7 +336,7 @@ static bool decode(struct worker *w, const struct record *record, struct bytes k
     enum err fault = r->chunk != NULL ? CONTAINER_OF(r, struct rdb_window, reader)->fault : ERR_OK;
     if (fault != ERR_OK)
         return fail_read(w, fault);
-    return result == RDB_LOAD_EMPTY ? skip_empty(w, key) : fail_value(w, record, key, result);
+    return result == RDB_LOAD_EMPTY ? skip_empty(w, key) : refuse_value(w, record, key, result);
 }
 
 static bool load_record(struct worker *w, struct batch *batch, const struct record *record,
@@ -468,7 +450,7 @@ static bool add_to_batch(struct worker *w, unsigned thread, struct record *recor
             return false;
         batch = w->filling[thread] = mem_try_alloc(sizeof *batch + cap);
         if (batch == NULL)
-            return fail_value(w, record, key, RDB_LOAD_NO_MEMORY);
+            return fail(w, ERR_CORRUPT, "it does not fit in memory");
         *batch = (struct batch){.sender = w->thread, .cap = cap, .charged_bytes = cap};
     }
     record->value_bytes = value.len;
@@ -496,7 +478,7 @@ static bool read_value(struct worker *w, struct entry **entry_out) {
     enum rdb_loaded result;
     *entry_out = rdb_file_load(&w->file, &w->rules, &result);
     if (*entry_out == NULL && result != RDB_LOAD_EMPTY)
-        return fail_reader(w);
+        return w->file.window.fault != ERR_OK ? fail_reader(w) : skip_or_fail(w, w->file.why);
     count_input(w);
     return *entry_out != NULL || skip_empty(w, w->file.key.bytes);
 }
@@ -560,6 +542,8 @@ static bool read_entry(struct worker *w) {
             return true;
         w->kept_expired++;
     }
+    if (UNLIKELY(!rdb_file_is_value_supported(f)))
+        return skip_or_fail(w, f->why);
     struct record record = {
         .key_at = f->key_at,
         .expire_ms = f->expire_ms,
@@ -571,7 +555,8 @@ static bool read_entry(struct worker *w) {
     };
     unsigned thread = record.engine % w->options->thread_count;
     struct entry *e;
-    if (thread != w->thread)
+    if (thread != w->thread ||
+        w->options->skips_unloadable) /* this finds the value's end before it is decoded */
         return forward(w, &record, thread);
     return read_value(w, &e) && (e == NULL || insert(w, &record, e));
 }
@@ -751,7 +736,8 @@ static uint64_t run_attempt(struct rdb_loader *l, unsigned thread) {
             read_tail(&w);
         (void)load_until(&w, STAGE_READ);
     }
-    (void)insert_group(&w);
+    if (!rdb_insert_flush(&w.inserter))
+        (void)fail(&w, ERR_CORRUPT, w.inserter.why);
     report_progress(&w);
     rdb_file_close(&w.file);
     for (unsigned i = 0; i < options->thread_count; i++)

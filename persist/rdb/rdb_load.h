@@ -15,6 +15,8 @@
 
 struct rdb_loader;
 
+enum { RDB_LOAD_REASONS_MAX = 1000 };
+
 enum rdb_arrival { RDB_ARRIVED, RDB_NOT_ARRIVED, RDB_ALL_ARRIVED };
 
 struct rdb_load_options {
@@ -28,6 +30,10 @@ struct rdb_load_options {
     unsigned engine_count;
     unsigned thread_count;
     bool keeps_expired; /* later commands assume that these keys exist */
+    /* A key whose value cannot be decoded, or belongs to an unknown module, is left out and noted in the result. The
+     * load still fails if the end of that value cannot be found. Not for a stream. */
+    bool skips_unloadable;
+    bool discards_values; /* each is decoded, but the key is stored with the value 0, to save memory */
 
     void *ctx;
     /* Lets a thread do other work; called every few dozen microseconds, also inside a value. With `may_sleep` it may
@@ -55,6 +61,9 @@ struct rdb_load_options {
 struct rdb_load_result {
     enum err error; /* ERR_CORRUPT or ERR_CANCELED: the engines must be discarded */
     char why[RDB_FILE_WHY_MAX];
+    bool is_skippable;  /* the error is about one key, which skips_unloadable may be able to leave out */
+    uint64_t skipped;   /* unloadable keys */
+    struct buf reasons; /* for the first RDB_LOAD_REASONS_MAX of them: a text like `why`, with its NUL */
     unsigned version;
     uint64_t keys;
     uint64_t expired; /* not in `keys`; skipped, or left to active expiry if the file has a replication ID */

@@ -1,12 +1,11 @@
-/* tool_check.c: --check-rdb and --check-aof. No file is modified.
+/* tool_check.c: checks the files for --check-rdb and --check-aof. No file is modified.
  *
- * Every RDB value is decoded and freed, so a file that passes can be loaded. Every AOF frame is verified, and the
- * consistent cut is computed as at startup (persist/aof/aof_cut.h). */
+ * This is their first pass, which finds damage: it verifies the framing and the checksums, and computes the consistent
+ * cut as at startup (persist/aof/aof_cut.h). Whether the contents load is left to the start's own code. */
 #include "persist/tools/tool_check.h"
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
-#include "core/handlers/generic/cmd_dump.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/redis_aof.h"
@@ -33,30 +32,19 @@ static enum err read_fd(void *ctx, void *to, size_t len, uint64_t offset, size_t
     return io_fs_read(io_fs_real(), *(int *)ctx, to, len, offset, read_out);
 }
 
-static bool count_entry(struct rdb_counts *counts, struct rdb_file_reader *f, struct engine *engine) {
-    struct rdb_rules rules = cmd_dump_rules(engine);
-    enum rdb_loaded result;
-    counts->keys++;
-    counts->expiring += f->expire_ms != ENTRY_NO_EXPIRE;
-    counts->expired += f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < (int64_t)time(NULL) * MS_PER_S;
-    entry_free(rdb_file_load(f, &rules, &result));
-    return result == RDB_LOADED || result == RDB_LOAD_EMPTY;
-}
-
-static bool count_items(struct rdb_counts *counts, struct rdb_file_reader *f, struct engine *engine) {
-    for (;;) {
-        enum rdb_item item = rdb_file_next(f);
-        if (item == RDB_ITEM_END)
-            return true;
+static bool count_items(struct rdb_counts *counts, struct rdb_file_reader *f) {
+    enum rdb_item item;
+    while ((item = rdb_file_next(f)) != RDB_ITEM_END && item != RDB_ITEM_BAD) {
+        bool has_ttl = item == RDB_ITEM_ENTRY && f->expire_ms != ENTRY_NO_EXPIRE;
         counts->functions += item == RDB_ITEM_FUNCTION;
-        if (item == RDB_ITEM_BAD || (item == RDB_ITEM_ENTRY && !count_entry(counts, f, engine)))
-            return false;
+        counts->keys += item == RDB_ITEM_ENTRY;
+        counts->expiring += has_ttl;
+        counts->expired += has_ttl && f->expire_ms < (int64_t)time(NULL) * MS_PER_S;
     }
+    return item == RDB_ITEM_END;
 }
 
 bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
-    struct config config;
-    struct engine engine;
     struct rdb_file_reader f;
     struct rdb_counts counts = {0};
     int fd;
@@ -66,13 +54,11 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
         printf("%s: %s\n", path, err_explain(e));
         return false;
     }
-    config_init_defaults(&config);
-    engine_init(&engine, &config, 1, 0, 1, NULL);
     rdb_file_open(&f, (struct rdb_source){read_fd, &fd});
     uint64_t bytes;
     if (io_fs_size(io_fs_real(), fd, &bytes) == ERR_OK)
         rdb_file_jump(&f, 0, bytes);
-    bool is_valid = count_items(&counts, &f, &engine);
+    bool is_valid = count_items(&counts, &f);
     if (!is_valid)
         printf("%s: damaged: %s\n", path, f.why);
     else
@@ -85,20 +71,8 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
     }
     *end_out = f.end;
     rdb_file_close(&f);
-    engine_deinit(&engine);
-    config_deinit(&config);
     io_fs_close(io_fs_real(), fd);
     return is_valid;
-}
-
-int tool_check_rdb(int argc, char **argv) {
-    uint64_t end;
-    bool ok = true;
-    for (int i = 2; i < argc; i++)
-        ok = tool_check_rdb_file(argv[i], &end) && ok;
-    if (ok)
-        printf("No errors found.\n");
-    return ok ? 0 : 1;
 }
 
 /* ---- Redis AOF ---- */
@@ -110,21 +84,17 @@ static bool begins_with(int fd, const char *text) {
            memcmp(head, text, len) == 0;
 }
 
-static struct tool_check check_commands(struct aof_verifier *v, const char *path, int fd, uint64_t from,
-                                        uint64_t until_s) {
+static struct tool_check check_commands(const char *path, int fd, uint64_t from, uint64_t until_s) {
     struct redis_aof aof;
     uint64_t size = 0, count = 0;
     enum redis_aof_result found;
     redis_aof_open(&aof, io_fs_real(), fd, from);
-    while ((found = redis_aof_next(&aof)) == REDIS_AOF_COMMAND && aof.timestamp_s <= until_s &&
-           (!v || aof_verify_command(v, &aof.command)))
+    while ((found = redis_aof_next(&aof)) == REDIS_AOF_COMMAND && aof.timestamp_s <= until_s)
         count++;
     found = aof.timestamp_s > until_s ? REDIS_AOF_END : found;
     struct tool_check check = {found == REDIS_AOF_END, found == REDIS_AOF_TORN, aof.valid, aof.timestamp_s};
     if (found == REDIS_AOF_FAULT || io_fs_size(io_fs_real(), fd, &size) != ERR_OK)
         printf("%s: cannot be read\n", path);
-    else if (v && found == REDIS_AOF_COMMAND)
-        printf("%s: %s\n", path, v->why);
     else if (found == REDIS_AOF_END)
         printf("%s: %" PRIu64 " commands\n", path, count);
     else
@@ -135,7 +105,7 @@ static struct tool_check check_commands(struct aof_verifier *v, const char *path
     return check;
 }
 
-struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path, uint64_t until_s) {
+struct tool_check tool_check_redis_file(const char *path, uint64_t until_s) {
     struct tool_check check = {0};
     uint64_t from = 0;
     int fd;
@@ -146,22 +116,21 @@ struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path
     }
     bool has_rdb = begins_with(fd, "REDIS") || begins_with(fd, "VALKEY");
     if (!has_rdb || tool_check_rdb_file(path, &from))
-        check = check_commands(v, path, fd, from, until_s);
+        check = check_commands(path, fd, from, until_s);
     io_fs_close(io_fs_real(), fd);
     return check;
 }
 
-static bool check_redis_files(struct aof_verifier *v, const struct redis_files *files) {
+static bool check_redis_files(const struct redis_files *files) {
     bool ok = true;
     for (size_t i = 0; i < files->count; i++)
-        ok = tool_check_redis_file(v, files->paths[i], UINT64_MAX).ok && ok;
+        ok = tool_check_redis_file(files->paths[i], UINT64_MAX).ok && ok;
     return ok;
 }
 
 /* ---- Basalt AOF ---- */
 
-static bool check_segment(struct aof_verifier *v, const char *path, struct segment_reader *reader,
-                          struct segment_scan *scan) {
+static bool check_segment(const char *path, struct segment_reader *reader, struct segment_scan *scan) {
     char why[CHECK_WHY_MAX];
     enum err e = segment_reader_open(reader, io_fs_real(), path);
     if (e != ERR_OK) {
@@ -170,10 +139,6 @@ static bool check_segment(struct aof_verifier *v, const char *path, struct segme
     }
     if (segment_scan(reader, scan, why, sizeof why) != ERR_OK) {
         printf("%s: damaged: %s\n", path, why);
-        return false;
-    }
-    if (!aof_verify_segment(v, reader, scan->end)) {
-        printf("%s: %s\n", path, v->why);
         return false;
     }
     printf("%s: %" PRIu64 " frames%s\n", path, scan->seq,
@@ -203,8 +168,7 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
     return ok;
 }
 
-static bool check_generation(struct aof_verifier *v, const struct manifest_location *location,
-                             const struct manifest_generation *g) {
+static bool check_generation(const struct manifest_location *location, const struct manifest_generation *g) {
     struct segment_reader *readers = mem_zalloc(g->shard_count * sizeof *readers);
     struct segment_scan *scans = mem_zalloc(g->shard_count * sizeof *scans);
     bool ok = true;
@@ -213,7 +177,7 @@ static bool check_generation(struct aof_verifier *v, const struct manifest_locat
         const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(location, g, k, path);
         readers[k].fd = -1;
-        bool is_read = check_segment(v, path, &readers[k], &scans[k]);
+        bool is_read = check_segment(path, &readers[k], &scans[k]);
         if (is_read && (readers[k].header.id != m->id ||
                         (m->is_closed && (scans[k].end != m->end_bytes || scans[k].seq != m->end_frames)))) {
             printf("%s: id, size or frame count does not match the manifest\n", path);
@@ -237,7 +201,7 @@ static bool check_generation(struct aof_verifier *v, const struct manifest_locat
     return ok;
 }
 
-static bool check_manifest(struct aof_verifier *v, const struct manifest_location *location) {
+static bool check_manifest(const struct manifest_location *location) {
     struct manifest manifest;
     char why[CHECK_WHY_MAX];
     uint64_t end;
@@ -254,12 +218,12 @@ static bool check_manifest(struct aof_verifier *v, const struct manifest_locatio
         }
     }
     for (size_t i = 0; i < manifest.count; i++)
-        ok = check_generation(v, location, &manifest.generations[i]) && ok;
+        ok = check_generation(location, &manifest.generations[i]) && ok;
     manifest_deinit(&manifest);
     return ok;
 }
 
-static bool check_directory(struct aof_verifier *v, const struct manifest_location *location) {
+static bool check_directory(const struct manifest_location *location) {
     struct redis_files files = {0};
     struct buf text;
     char why[CHECK_WHY_MAX];
@@ -269,9 +233,9 @@ static bool check_directory(struct aof_verifier *v, const struct manifest_locati
     if (!ok)
         printf("%s/%s.manifest: %s\n", location->dir, location->name, err_explain(e));
     else if (!redis_files_is_manifest(buf_bytes(&text)))
-        ok = check_manifest(v, location);
+        ok = check_manifest(location);
     else if (redis_files_parse(location, buf_bytes(&text), &files, why, sizeof why))
-        ok = check_redis_files(v, &files);
+        ok = check_redis_files(&files);
     else {
         printf("%s/%s.manifest: %s\n", location->dir, location->name, why);
         ok = false;
@@ -334,19 +298,10 @@ bool tool_check_is_directory(const char *path) {
     return stat(path, &status) == 0 && S_ISDIR(status.st_mode);
 }
 
-static bool check_path(struct aof_verifier *v, const char *path) {
-    char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
-    struct manifest_location location;
-    if (tool_check_find_location(path, dir, name, &location))
-        return check_directory(v, &location);
-    if (tool_check_is_directory(path))
-        return false;
-    struct segment_reader reader;
+static bool check_lone_segment(const char *path) {
+    struct segment_reader reader = {.fd = -1};
     struct segment_scan scan = {0};
-    if (!tool_check_is_segment(path))
-        return tool_check_redis_file(v, path, UINT64_MAX).ok;
-    reader.fd = -1;
-    bool ok = check_segment(v, path, &reader, &scan);
+    bool ok = check_segment(path, &reader, &scan);
     if (ok && scan.rest == SEGMENT_REST_OVERTAKEN) {
         printf("%s: zeros at offset %" PRIu64 "; check the directory to see whether it loads\n", path,
                scan.end);
@@ -358,14 +313,20 @@ static bool check_path(struct aof_verifier *v, const char *path) {
     return ok;
 }
 
-int tool_check_aof(int argc, char **argv, exec_handler *const *handlers) {
-    struct aof_verifier verifier;
-    aof_verify_init(&verifier, handlers);
-    bool ok = true;
-    for (int i = 2; i < argc; i++)
-        ok = check_path(&verifier, argv[i]) && ok;
-    aof_verify_deinit(&verifier);
-    if (ok)
-        printf("No errors found.\n");
-    return ok ? 0 : 1;
+static bool is_incremental_file(const char *path) {
+    static const char suffix[] = ".incr.aof";
+    return strlen(path) >= strlen(suffix) && strcmp(path + strlen(path) - strlen(suffix), suffix) == 0;
+}
+
+enum tool_check_found tool_check_aof(const char *path, char *dir, char *name,
+                                     struct manifest_location *location_out) {
+    if (tool_check_find_location(path, dir, name, location_out))
+        return check_directory(location_out) ? TOOL_CHECK_DIRECTORY : TOOL_CHECK_FAILED;
+    if (tool_check_is_directory(path))
+        return TOOL_CHECK_FAILED;
+    if (tool_check_is_segment(path))
+        return check_lone_segment(path) ? TOOL_CHECK_PART : TOOL_CHECK_FAILED;
+    if (!tool_check_redis_file(path, UINT64_MAX).ok)
+        return TOOL_CHECK_FAILED;
+    return is_incremental_file(path) ? TOOL_CHECK_PART : TOOL_CHECK_FILE;
 }

@@ -1,7 +1,8 @@
-/* tool_check.h: offline checks of RDB and AOF files. Each finding is a line on stdout that begins with the path. */
+/* tool_check.h: finds damage in RDB and AOF files, without decoding values or running commands.
+ *
+ * Each finding is a line on stdout that begins with the path. */
 #pragma once
 
-#include "persist/aof/aof_verify.h"
 #include "persist/aof/manifest.h"
 
 /* The result of checking one file. */
@@ -15,9 +16,9 @@ struct tool_check {
 /* Checks an RDB file or RDB preamble. Returns true if it is valid; *end_out is its end offset. */
 bool tool_check_rdb_file(const char *path, uint64_t *end_out);
 
-/* Checks a Redis AOF, with or without an RDB preamble. With v == NULL only the framing is checked. Stops,
- * successfully, before the first command with a timestamp after `until_s`. */
-struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path, uint64_t until_s);
+/* Checks a Redis AOF, with or without an RDB preamble. Stops, successfully,
+ * before the first command with a timestamp after `until_s`. */
+struct tool_check tool_check_redis_file(const char *path, uint64_t until_s);
 
 /* True if the file begins like a segment of Basalt's AOF. */
 bool tool_check_is_segment(const char *path);
@@ -28,6 +29,13 @@ bool tool_check_is_directory(const char *path);
 bool tool_check_find_location(const char *path, char *dir, char *name,
                               struct manifest_location *location_out);
 
-/* Entry points: argv[0] is the program, argv[1] the option that names the tool. They return the exit code. */
-int tool_check_rdb(int argc, char **argv);
-int tool_check_aof(int argc, char **argv, exec_handler *const *handlers);
+enum tool_check_found {
+    TOOL_CHECK_FAILED,
+    TOOL_CHECK_DIRECTORY, /* an undamaged AOF with a manifest, at *location_out */
+    TOOL_CHECK_FILE,      /* an undamaged AOF of Redis in one file */
+    TOOL_CHECK_PART,      /* an undamaged segment or incremental file, which cannot be loaded alone */
+};
+
+/* Checks whatever AOF the path names. The other arguments are those of tool_check_find_location. */
+enum tool_check_found tool_check_aof(const char *path, char *dir, char *name,
+                                     struct manifest_location *location_out);

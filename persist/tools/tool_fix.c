@@ -104,14 +104,13 @@ static void explain_no_timestamps(void) {
 /* `paths` are in load order. Only the last file can be truncated, or later commands would follow a gap. */
 static bool fix_redis_files(char *const *paths, size_t count, FILE *answers) {
     for (size_t i = 0; i + 1 < count; i++) {
-        if (tool_check_redis_file(NULL, paths[i], UINT64_MAX).ok)
+        if (tool_check_redis_file(paths[i], UINT64_MAX).ok)
             continue;
         printf("%s: not the last file of the AOF, so it cannot be fixed\n", paths[i]);
         return false;
     }
     const char *path = paths[count - 1];
-    struct tool_check check =
-        tool_check_redis_file(NULL, path, UINT64_MAX); /* an unknown command is not damage */
+    struct tool_check check = tool_check_redis_file(path, UINT64_MAX);
     if (check.ok)
         return true;
     if (check.valid == 0 && !check.is_torn && count == 1) { /* perhaps not an AOF at all */
@@ -125,7 +124,7 @@ static bool fix_redis_files(char *const *paths, size_t count, FILE *answers) {
 static bool cut_redis_files(char *const *paths, size_t count, uint64_t until_s) {
     bool has_time = false;
     for (size_t i = 0; i < count; i++) {
-        struct tool_check check = tool_check_redis_file(NULL, paths[i], until_s);
+        struct tool_check check = tool_check_redis_file(paths[i], until_s);
         has_time |= check.timestamp_s != 0;
         if (!check.ok)
             return false;
@@ -416,11 +415,8 @@ static bool truncate_path(char *path, const struct request *request) {
     return !tool_check_is_directory(path) && !refuse_segment(path) && truncate_redis_files(&path, 1, request);
 }
 
-int tool_fix_aof(int argc, char **argv, exec_handler *const *handlers, FILE *answers) {
-    bool ok = true;
-    for (int i = 2; i < argc; i++)
-        ok = truncate_path(argv[i], &(struct request){.answers = answers}) && ok;
-    return ok ? tool_check_aof(argc, argv, handlers) : 1;
+bool tool_fix_aof(char *path, FILE *answers) {
+    return truncate_path(path, &(struct request){.answers = answers});
 }
 
 int tool_cut_aof(int argc, char **argv) {

@@ -32,6 +32,7 @@ struct loading {
     atomic_uint round;
     uint64_t rdb_keys_loaded; /* this and the next refer to the last RDB file loaded */
     uint64_t rdb_keys_expired;
+    atomic_uint_fast64_t skipped;         /* keys, libraries and commands that the last load has left out */
     atomic_uint_fast64_t skipped_indexes; /* since the start */
     /* The position in a replication stream that was found in dbfilename. Shard 0. */
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */

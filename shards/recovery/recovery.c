@@ -12,7 +12,8 @@
  *   keep      All copy what the cut drops to other files (persist/aof/aof_dropped.h).
  *   truncate  All truncate and fsync the files. This is last, so that a failed replay leaves them unchanged.
  *
- * Finally the keys are moved to the server's shards, a new generation is added if the placement has changed, and
+ * Finally the keys are moved to the server's shards, the files are copied if something in them was skipped
+ * (recovery_skip.c), a new generation is added if the placement has changed, and
  * every shard opens its segment and appends a marker.
  *   I1  has_failed affects the sequence of steps only at barriers, so all threads agree on it.
  *   I2  Truncation is durable before data commands are served, so a dropped frame cannot reappear among newer ones.
@@ -153,6 +154,15 @@ void recovery_set_read_only_aof(struct recovery *r) {
     r->what = "The AOF";
 }
 
+void recovery_set_check(struct recovery *r, struct recovery_check check) {
+    r->is_read_only = r->is_check = true;
+    r->is_aof = check.is_aof;
+    r->what = r->is_aof ? "The AOF" : "The snapshot";
+    r->checked_file = check.file;
+    if (check.file == NULL)
+        r->location = check.location;
+}
+
 static bool recovery_must_end(const struct recovery *r) {
     return r->is_serving && atomic_load_explicit(&r->server->is_stopping, memory_order_relaxed);
 }
@@ -227,7 +237,7 @@ static void recovery_prepare_aof(struct recovery *r) {
     char why[RECOVERY_WHY_MAX] = "";
     enum err e = ERR_OK;
     int lock = r->server->aof->lock;
-    if (lock < 0)
+    if (lock < 0 && !r->is_check)
         e = (r->is_read_only ? aof_files_lock_existing : aof_files_lock)(&r->location, &lock, why,
                                                                          sizeof why);
     r->server->aof->lock = lock;
@@ -262,11 +272,14 @@ static void recovery_prepare(struct recovery *r) {
     atomic_store(&r->server->loading->loaded_bytes, 0);
     r->server->loading->started_ms = io_wall_ms(r->server->shards[0]->io);
     atomic_store(&r->server->is_loading, true);
-    if (r->is_aof)
-        recovery_prepare_aof(r);
-    else {
+    atomic_store(&r->server->loading->skipped, 0);
+    if (!r->is_aof) {
         r->initial_engine_count = r->threads;
-        recovery__rdb_open(r, r->server->config->dbfilename, false);
+        recovery__rdb_open(r, r->checked_file ? r->checked_file : r->server->config->dbfilename, false);
+    } else if (r->checked_file) {
+        recovery__redis_find(r);
+    } else {
+        recovery_prepare_aof(r);
     }
 }
 
@@ -358,13 +371,13 @@ static void recovery_replay(struct recovery *r, unsigned k) {
     struct recovery_segment *s = &r->segments[k];
     char why[RECOVERY_WHY_MAX] = "";
     char path[MANIFEST_PATH_MAX];
-    enum err e = aof_load(&s->reader, s->tail.end, r->engines[k], recovery_on_progress, s, &s->loaded, why,
-                          sizeof why);
-    recovery__report(s, s->reader.size, s->reader.size);
-    if (e == ERR_OK)
-        return;
+    struct recovery_file file = {r, path};
+    struct aof_load_host host = {recovery_on_progress, s, recovery__skipper(&file)};
     recovery__path(r, k, path);
-    recovery__fail(r, path, why);
+    enum err e = aof_load(&s->reader, s->tail.end, r->engines[k], host, &s->loaded, why, sizeof why);
+    recovery__report(s, s->reader.size, s->reader.size);
+    if (e != ERR_OK)
+        recovery__fail(r, path, why);
 }
 
 /* ---- opening the AOF ---- */
@@ -451,6 +464,7 @@ static void recovery_finish(struct recovery *r) {
         server->aof->fingerprint = aof_dir_fingerprint(&r->location);
     recovery_record_sizes(r);
     recovery_close_generation(r);
+    recovery__redis_close(r); /* still open after a read-only load */
     recovery_drop_engines(r, r->engines, r->engine_count);
     r->engines = NULL;
     for (unsigned i = 0; i < server->shard_count; i++)
@@ -458,7 +472,9 @@ static void recovery_finish(struct recovery *r) {
             if (server->shards[i]->engine.dbs[db])
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
     double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / NS_PER_S;
-    if (r->is_startup)
+    if (atomic_load(&server->loading->skipped) != 0) /* the data is no longer that of the saved position */
+        recovery__finish_skipped(r);
+    else if (r->is_startup)
         server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
@@ -475,6 +491,7 @@ static void recovery_abort(struct recovery *r, struct shard *shard) {
                    shard->index);
     if (shard->index != 0)
         return;
+    recovery__name_skip_option(r);
     recovery__rdb_close(r);
     recovery__redis_close(r);
     if (r->segments)
@@ -512,6 +529,7 @@ static void recovery_step_global(struct recovery *r) {
         recovery_close_generation(r);
         recovery_open_generation(r, r->generations_done);
         return;
+    case STEP_KEEP_ORIGINALS: recovery__keep_originals(r); return;
     case STEP_ADD_GENERATION: recovery_add_generation(r); return;
     case STEP_FINISH: recovery_finish(r); return;
     case STEP_RDB_LOAD:
@@ -579,6 +597,8 @@ static enum recovery_step recovery_after_reshard(const struct recovery *r) {
         return STEP_REDIS_REPLAY;
     if (r->generations_done < r->manifest.count)
         return STEP_REPLAY;
+    if (recovery__must_keep_originals(r))
+        return STEP_KEEP_ORIGINALS;
     if (r->is_read_only || (!r->redis && !r->generation))
         return STEP_FINISH;
     if (r->redis)
@@ -619,7 +639,8 @@ static enum recovery_step recovery_next(struct recovery *r) {
     case STEP_RESHARD_BEGIN: return STEP_RESHARD_TAKE;
     case STEP_RESHARD_TAKE: return STEP_RESHARD_PUT;
     case STEP_RESHARD_PUT: return STEP_RESHARD_END;
-    case STEP_RESHARD_END: return recovery_after_reshard(r);
+    case STEP_RESHARD_END:
+    case STEP_KEEP_ORIGINALS: return recovery_after_reshard(r);
     case STEP_REPLAY: return STEP_KEEP_DROPPED;
     case STEP_KEEP_DROPPED: return STEP_TRUNCATE;
     case STEP_TRUNCATE:

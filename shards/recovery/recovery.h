@@ -6,7 +6,7 @@
  * generation has been validated. */
 #pragma once
 
-#include <stdbool.h>
+#include "persist/aof/manifest.h"
 
 struct recovery;
 struct server;
@@ -30,6 +30,17 @@ void recovery_set_read_only(struct recovery *recovery);
 
 /* Like recovery_set_read_only, but loads the AOF even with appendonly no. */
 void recovery_set_read_only_aof(struct recovery *recovery);
+
+/* For the offline checks: like recovery_set_read_only, but loads the given files instead of the configured ones, takes
+ * no lock, and leaves data that must not be used. `file` is an RDB file or, with `is_aof`, one AOF file of Redis. If
+ * it is NULL, `location` names an AOF with a manifest. Borrows the strings. */
+struct recovery_check {
+    bool is_aof;
+    const char *file;
+    struct manifest_location location;
+};
+
+void recovery_set_check(struct recovery *recovery, struct recovery_check check);
 
 /* Call on every shard thread after opening its io; returns when all have finished. Returns false on all threads,
  * with the reason logged, if loading failed or a shutdown interrupted it. */

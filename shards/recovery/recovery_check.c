@@ -193,7 +193,13 @@ static bool recovery_save_dropped(struct recovery *r, unsigned k, const char *pa
                                   size_t where_size) {
     const struct recovery_segment *s = &r->segments[k];
     char kept[MANIFEST_PATH_MAX], why[RECOVERY_WHY_MAX];
-    enum err e = aof_dropped_keep(&s->reader, path, s->tail.end, s->scan.size, kept);
+    struct aof_dropped_copy copy = {.fs = s->reader.fs,
+                                    .from_fd = s->reader.fd,
+                                    .from_offset = s->tail.end,
+                                    .bytes = s->scan.size - s->tail.end,
+                                    .on_chunk = s->reader.on_chunk,
+                                    .ctx = s->reader.ctx};
+    enum err e = aof_dropped_keep(copy, path, ".dropped", kept);
     if (e == ERR_OK)
         e = io_fs_sync_dir(r->location.fs, r->location.dir);
     snprintf(where, where_size, e == ERR_OK ? "they are kept in %s" : "they could not be kept: %s",

@@ -51,6 +51,7 @@ enum recovery_step {
     STEP_RESHARD_END,
     STEP_REPLAY,
     STEP_NEXT_GENERATION,
+    STEP_KEEP_ORIGINALS,
     STEP_ADD_GENERATION,
     STEP_OPEN,
     STEP_FINISH,
@@ -66,13 +67,19 @@ struct recovery {
     pthread_barrier_t barrier;
     atomic_bool has_failed; /* I1 */
     bool is_serving;
-    bool is_startup;               /* neither a reload nor a tool */
-    struct buf repl_state;         /* from aof_repl_state.h */
-    struct buf indexes;            /* definitions on their way to `engines` (search_persist.h) */
-    bool is_single_thread;         /* one thread runs every shard's steps in turn */
-    bool is_read_only;             /* no file may change */
-    bool is_aof;                   /* loading the AOF rather than dbfilename */
-    const char *what;              /* subject of error messages */
+    bool is_startup;          /* neither a reload nor a tool */
+    struct buf repl_state;    /* from aof_repl_state.h */
+    struct buf indexes;       /* definitions on their way to `engines` (search_persist.h) */
+    bool is_single_thread;    /* one thread runs every shard's steps in turn */
+    bool is_read_only;        /* no file may change */
+    bool is_check;            /* is_read_only, and the data is not used afterwards */
+    const char *checked_file; /* with is_check: the one file to load, or NULL for the AOF at `location` */
+    bool has_snapshot;        /* the data comes from dbfilename, also if that seeds a new AOF */
+    bool has_kept_originals;
+    atomic_bool
+        has_unloadable; /* it has failed because of something that load-error-behavior skip leaves out */
+    bool is_aof;        /* loading the AOF rather than dbfilename */
+    const char *what;   /* subject of error messages */
     struct recovery_rdb *rdb;      /* NULL: there is none, or it has been loaded */
     uint64_t rdb_end;              /* end offset of the RDB data; AOF commands may follow */
     struct recovery_redis *redis;  /* NULL: no Redis files to import */
@@ -144,6 +151,39 @@ void recovery__redis_replay(struct recovery *r);
 void recovery__redis_begin(struct recovery *r);
 void recovery__redis_write(struct recovery *r, unsigned k);
 void recovery__redis_commit(struct recovery *r);
+
+/* ---- recovery_skip.c: keys, function libraries and commands that cannot be loaded ---- */
+
+/* True under load-error-behavior skip. */
+bool recovery__skips(const struct recovery *r);
+
+/* For something unloadable in the file at `path`. Logs and counts it and returns true if it is to be skipped.
+ * Otherwise the caller must fail. Any thread. */
+bool recovery__try_skip(struct recovery *r, const char *path, const char *why);
+
+/* The context of an aof_skipper, which borrows it. */
+struct recovery_file {
+    struct recovery *recovery;
+    const char *path;
+};
+
+/* Decides by recovery__try_skip. */
+struct aof_skipper recovery__skipper(struct recovery_file *file);
+
+/* Logs and counts what the loader of an RDB file has skipped, or notes that it could have. */
+void recovery__note_unloadable(struct recovery *r, const char *path, const struct rdb_load_result *result);
+
+/* After a failure: logs the remedies, if the cause was something unloadable. */
+void recovery__name_skip_option(const struct recovery *r);
+
+/* True if something was skipped, and recovery__keep_originals must run before any file changes. */
+bool recovery__must_keep_originals(const struct recovery *r);
+
+/* Copies each file that was loaded, and that the server will later replace, to NAME.unloadable. Thread 0. */
+void recovery__keep_originals(struct recovery *r);
+
+/* At the end of a load that has skipped something: logs that, and has the files replaced by loadable ones. */
+void recovery__finish_skipped(struct recovery *r);
 
 /* ---- recovery_check.c: validating the current generation ---- */
 

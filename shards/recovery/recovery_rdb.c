@@ -40,6 +40,7 @@ void recovery__rdb_open(struct recovery *r, const char *path, bool is_base) {
     rdb->fd = -1;
     rdb->is_base = is_base;
     r->rdb = rdb;
+    r->has_snapshot = !is_base;
     enum err e = io_fs_open(r->location.fs, path, O_RDONLY, 0, &rdb->fd);
     if (e == ERR_OK)
         e = io_fs_size(r->location.fs, rdb->fd, &rdb->size);
@@ -102,8 +103,9 @@ static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
     buf_init(&error);
     bool is_loaded = function_store_load(server->functions, f->value.bytes, how, &name, &error);
     if (!is_loaded)
-        snprintf(f->why, sizeof f->why, "cannot load a function library: %.*s", (int)error.len,
-                 error.len ? error.ptr : "");
+        snprintf(f->why, sizeof f->why,
+                 "cannot load the function library that ends at offset %" PRIu64 ": %.*s",
+                 rdb_window_tell(&f->window), (int)error.len, error.len ? error.ptr : "");
     buf_deinit(&name);
     buf_deinit(&error);
     return is_loaded;
@@ -115,7 +117,7 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
     if (search_persist_take_item(item, f, &r->indexes))
         return true;
     if (item == RDB_ITEM_FUNCTION)
-        return rdb_load_library(server, f);
+        return rdb_load_library(server, f) || recovery__try_skip(r, r->rdb->path, f->why);
     if (item == RDB_ITEM_AUX && !r->is_aof)
         rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)
@@ -171,7 +173,9 @@ void recovery__rdb_begin(struct recovery *r) {
         .engines = r->engines,
         .engine_count = r->engine_count,
         .thread_count = r->is_single_thread ? 1 : r->threads,
-        .keeps_expired = r->rdb->is_base || r->config->replicaof.count != 0,
+        .keeps_expired = r->rdb->is_base || r->config->replicaof.count != 0 || r->is_check,
+        .skips_unloadable = recovery__skips(r),
+        .discards_values = r->is_check && !r->is_aof,
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,
         .wake = r->is_serving ? rdb_wake : NULL,
@@ -191,6 +195,7 @@ void recovery__rdb_verify(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     struct server *server = r->server;
     const struct rdb_load_result *result = rdb_load_result(rdb->loader);
+    recovery__note_unloadable(r, rdb->path, result);
     if (result->error != ERR_OK) {
         rdb_fail(r, rdb->path, result->why);
         return;

@@ -85,8 +85,11 @@ void recovery__redis_find(struct recovery *r) {
     struct recovery_redis *redis = mem_zalloc(sizeof *redis);
     bool has_rdb;
     r->redis = redis;
-    enum err e =
-        redis_files_find(&r->location, r->server->config->dbfilename, &redis->files, why, sizeof why);
+    enum err e = ERR_OK;
+    if (r->checked_file)
+        redis_files_single(r->checked_file, &redis->files);
+    else
+        e = redis_files_find(&r->location, r->server->config->dbfilename, &redis->files, why, sizeof why);
     if (e != ERR_OK)
         recovery__fail(r, r->location.dir, why);
     if (e != ERR_OK || redis->files.kind == REDIS_FILES_NONE ||
@@ -181,7 +184,9 @@ static bool redis_replay_file(struct recovery *r, size_t i) {
     aof.on_chunk = redis_on_chunk;
     aof.ctx = r;
     r->redis->reported_offset = aof.valid;
-    enum redis_aof_result found = redis_replay(&aof, r->engines[0], &commands, why, sizeof why);
+    struct recovery_file file = {r, files->paths[i]};
+    enum redis_aof_result found =
+        redis_replay(&aof, r->engines[0], recovery__skipper(&file), &commands, why, sizeof why);
     bool ok = redis_check_result(r, files->paths[i], i + 1 == files->count, found, &aof, why, sizeof why);
     r->effects += commands;
     r->bytes += aof.valid;
@@ -320,6 +325,8 @@ void recovery__redis_commit(struct recovery *r) {
     if (dir[0])
         redis_move_files(r, dir);
     logger_log(&r->server->logger, LOGLEVEL_NOTICE,
-               "Imported all data into %s. The original, %s, is unchanged and no longer needed", redis->base,
-               dir[0] ? dir : redis->files.paths[0]);
+               r->has_kept_originals
+                   ? "Imported into %s all that was not skipped. The original, %s, is unchanged"
+                   : "Imported all data into %s. The original, %s, is unchanged and no longer needed",
+               redis->base, dir[0] ? dir : redis->files.paths[0]);
 }

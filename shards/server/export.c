@@ -24,7 +24,7 @@ enum { EXPORT_PATH_MAX = 4096 };
 
 struct export {
     struct server *server;
-    const char *path;
+    const char *path;                                /* NULL: it only loads */
     char temporary[EXPORT_PATH_MAX + sizeof ".tmp"]; /* a truncated name is too long to exist */
     struct rdb_write_file file;
     pthread_barrier_t barrier;
@@ -79,7 +79,7 @@ static void *export_main(void *context) {
     struct export *x = t->export;
     struct shard *shard = t->shard;
     t->is_loaded = recovery_run(x->server->recovery, shard);
-    if (!t->is_loaded)
+    if (!t->is_loaded || x->path == NULL)
         return NULL; /* recovery fails on all threads or none */
     if (shard->index == 0)
         export_begin(x);
@@ -116,26 +116,20 @@ static void *export_thread_main(void *context) {
 static int export_report(struct export *x, bool is_loaded) {
     const struct logger *logger = &x->server->logger;
     enum err e = (enum err)atomic_load(&x->fault);
-    if (e != ERR_OK)
+    if (e != ERR_OK && x->path != NULL)
         logger_log(logger, LOGLEVEL_WARNING, "%s could not be written: %s", x->path, err_explain(e));
-    else if (is_loaded)
+    else if (is_loaded && x->path != NULL)
         logger_log(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " keys exported to %s, RDB version %u",
                    atomic_load(&x->file.keys), x->path, (unsigned)atomic_load(&x->file.version));
     return e == ERR_OK && is_loaded ? 0 : 1;
 }
 
-int export_run(struct server *server, const char *path) {
+/* server->recovery says what to load. */
+static int export_load_and_write(struct server *server, const char *path) {
     struct export x = {.server = server, .path = path, .file.fd = -1};
     struct export_thread threads[SHARDS_MAX] = {0};
-    if (!recovery_is_needed(server)) {
-        logger_log(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
-                   server->config->dbfilename);
-        return 1;
-    }
-    snprintf(x.temporary, sizeof x.temporary, "%s.tmp", path);
+    snprintf(x.temporary, sizeof x.temporary, "%s.tmp", path != NULL ? path : "");
     pthread_barrier_init(&x.barrier, NULL, server->shard_count);
-    server->recovery = recovery_new(server);
-    recovery_set_read_only(server->recovery);
     for (unsigned i = 0; i < server->shard_count; i++) {
         threads[i] = (struct export_thread){.export = &x, .shard = server->shards[i]};
         int e = pthread_create(&threads[i].thread, NULL, export_thread_main, &threads[i]);
@@ -149,4 +143,21 @@ int export_run(struct server *server, const char *path) {
         pthread_join(threads[i].thread, NULL);
     pthread_barrier_destroy(&x.barrier);
     return export_report(&x, threads[0].is_loaded);
+}
+
+int export_run(struct server *server, const char *path) {
+    if (!recovery_is_needed(server)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
+                   server->config->dbfilename);
+        return 1;
+    }
+    server->recovery = recovery_new(server);
+    recovery_set_read_only(server->recovery);
+    return export_load_and_write(server, path);
+}
+
+int export_try_load(struct server *server, const struct recovery_check *check) {
+    server->recovery = recovery_new(server);
+    recovery_set_check(server->recovery, *check);
+    return export_load_and_write(server, NULL);
 }

@@ -3,8 +3,12 @@
  * The server's files are not modified. All shard threads take part, as at start-up. */
 #pragma once
 
+struct recovery_check;
 struct server;
 
 /* Call instead of server_run. Replaces `path` once the file is complete. Logs any error and returns the process exit
  * code. */
 int export_run(struct server *server, const char *path);
+
+/* The same, but only loads the files of `check`, to see whether a start could. */
+int export_try_load(struct server *server, const struct recovery_check *check);

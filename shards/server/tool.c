@@ -1,19 +1,18 @@
 /* tool.c: the table of tools, and the command lines of Redis's programs that lead to them. */
 #include "shards/server/tool.h"
 
-#include "core/base/attr.h"
-#include "persist/tools/tool_check.h"
 #include "persist/tools/tool_fix.h"
-#include "shards/server/dispatch.h"
+#include "shards/runtime/server.h"
+#include "shards/server/server_lifecycle.h"
 
 #include <string.h>
 
-static int run_check_aof(int argc, char **argv) {
-    return tool_check_aof(argc, argv, dispatch_handlers());
+static int fix_aof(int argc, char **argv, FILE *answers) {
+    return tool_fix_aof(argv[2], answers) ? tool_verify_aof(argc, argv) : 1;
 }
 
 static int run_fix_aof(int argc, char **argv) {
-    return tool_fix_aof(argc, argv, dispatch_handlers(), NULL);
+    return fix_aof(argc, argv, NULL);
 }
 
 static const struct {
@@ -25,9 +24,9 @@ static const struct {
 } tools[] = {
     {"--check-config", "FILE [OPTIONS]", 3, tool_check_config,
      "list wrong, ignored and different directives"},
-    {"--check-rdb", "FILE", 3, tool_check_rdb, "verify an RDB file"},
-    {"--check-aof", "FILE|DIR", 3, run_check_aof, "verify an AOF file or directory"},
-    {"--fix-aof", "FILE|DIR", 3, run_fix_aof, "truncate a corrupt AOF; keeps NAME.damaged"},
+    {"--check-rdb", "FILE [OPTIONS]", 3, tool_verify_rdb, "verify that an RDB file loads"},
+    {"--check-aof", "AOF [OPTIONS]", 3, tool_verify_aof, "verify that an AOF file or directory loads"},
+    {"--fix-aof", "AOF [OPTIONS]", 3, run_fix_aof, "truncate a corrupt AOF; keeps NAME.damaged"},
     {"--cut-aof", "SECONDS AOF", 4, tool_cut_aof, "truncate an AOF at a Unix time; keeps NAME.whole"},
     {"--export-rdb", "FILE [OPTIONS]", 3, tool_export_rdb, "export the data as an RDB file for Redis"},
     {"--export-aof", "DIR [OPTIONS]", 3, tool_export_aof, "export the data as an AOF directory for Redis"},
@@ -40,14 +39,14 @@ static const char *base_name(const char *path) {
 
 /* These two return the exit code, or -1 if the command line is wrong. */
 static int run_as_check_rdb(int argc, char **argv) {
-    return argc == 2 ? tool_check_rdb(3, (char *[]){argv[0], argv[0], argv[1], NULL}) : -1;
+    return argc == 2 ? tool_verify_rdb(3, (char *[]){argv[0], argv[0], argv[1], NULL}) : -1;
 }
 
 static int run_as_check_aof(int argc, char **argv) {
     if (argc == 2)
-        return run_check_aof(3, (char *[]){argv[0], argv[0], argv[1], NULL});
+        return tool_verify_aof(3, (char *[]){argv[0], argv[0], argv[1], NULL});
     if (argc == 3 && strcmp(argv[1], "--fix") == 0)
-        return tool_fix_aof(argc, argv, dispatch_handlers(), stdin);
+        return fix_aof(argc, argv, stdin);
     if (argc == 4 && strcmp(argv[1], "--truncate-to-timestamp") == 0)
         return tool_cut_aof(argc, argv);
     return -1;
@@ -102,6 +101,41 @@ bool tool_run(int argc, char **argv, int *code_out) {
         return true;
     }
     return false;
+}
+
+bool tool_read_options(int argc, char **argv, struct config *config) {
+    struct buf error = {0};
+    char *path = argv[2];
+    argv[2] = argv[0]; /* the rest is a server command line */
+    bool is_valid = config_load_args(config, argc - 2, argv + 2, stdin, &error) == CONFIG_ARGS_RUN;
+    argv[2] = path;
+    if (!is_valid)
+        fprintf(stderr, "%.*s\n", (int)error.len, error.ptr ? error.ptr : "");
+    buf_deinit(&error);
+    return is_valid;
+}
+
+int tool_with_server(struct config *config, const char *program,
+                     int (*run)(struct server *server, const void *ctx), const void *ctx) {
+    char why[512] = "";
+    struct buf error = {0};
+    bool is_put = config_put(config, CONFIG_logfile, BYTES_NONE, &error);
+    must(is_put);
+    struct server *server = server_new(config, program, why, sizeof why);
+    if (!server) {
+        fprintf(stderr, "basalt-server: %s\n", why);
+        return 1;
+    }
+    int code = 1;
+    struct command_names *names;
+    if (server_rename_commands(config, &names) && logger_open(&server->logger, config)) {
+        server->names = names; /* for the AOF of Redis */
+        code = run(server, ctx);
+        logger_close(&server->logger);
+    }
+    server_free(server);
+    command_names_free(names);
+    return code;
 }
 
 void tool_print_help(FILE *out) {

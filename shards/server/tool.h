@@ -8,6 +8,9 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+struct config;
+struct server;
+
 /* Runs the tool that argv[0] or argv[1] names and sets its exit code. Returns false if they name none. */
 bool tool_run(int argc, char **argv, int *code_out);
 
@@ -17,8 +20,19 @@ const char *tool_version_title(const char *program);
 /* The part of --help that is about tools. */
 void tool_print_help(FILE *out);
 
+/* ---- for the tools that load data ---- */
+
+/* Reads the server options that follow the path in argv[2]. Returns false after printing what is wrong. */
+bool tool_read_options(int argc, char **argv, struct config *config);
+
+/* Calls `run` with a server that has not been started and logs to standard output. Returns the exit code. */
+int tool_with_server(struct config *config, const char *program,
+                     int (*run)(struct server *server, const void *ctx), const void *ctx);
+
 /* ---- the tools, in files of their own; argv[0] is the program, argv[1] the tool's name ---- */
 
 int tool_check_config(int argc, char **argv);
+int tool_verify_rdb(int argc, char **argv);
+int tool_verify_aof(int argc, char **argv);
 int tool_export_rdb(int argc, char **argv);
 int tool_export_aof(int argc, char **argv);

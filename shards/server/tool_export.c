@@ -2,10 +2,8 @@
  *
  * The options select the source: the AOF with appendonly yes, otherwise the RDB file. The exported Redis 7 AOF has
  * an RDB base file, an empty incremental file and a manifest, which is written last. */
-#include "core/command/command_names.h"
 #include "shards/runtime/server.h"
 #include "shards/server/export.h"
-#include "shards/server/server_lifecycle.h"
 #include "shards/server/tool.h"
 
 #include <errno.h>
@@ -26,31 +24,16 @@ static bool make_absolute(const char *path, char *to, size_t size) {
     return getcwd(dir, sizeof dir) != NULL && (size_t)snprintf(to, size, "%s/%s", dir, path) < size;
 }
 
+static int export_from(struct server *server, const void *path) {
+    return export_run(server, path);
+}
+
 static int export_with(struct config *config, char *program, const char *path) {
-    char why[512] = "";
     if (config->dir && chdir(config->dir) != 0) {
         fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, err_explain_errno(errno));
         return 1;
     }
-    struct buf error;
-    buf_init(&error);
-    bool is_put = config_put(config, CONFIG_logfile, BYTES_NONE, &error); /* log to standard output */
-    must(is_put);
-    struct server *server = server_new(config, program, why, sizeof why);
-    if (!server) {
-        fprintf(stderr, "basalt-server: %s\n", why);
-        return 1;
-    }
-    int code = 1;
-    struct command_names *names;
-    if (server_rename_commands(config, &names) && logger_open(&server->logger, config)) {
-        server->names = names; /* for the AOF of Redis */
-        code = export_run(server, path);
-        logger_close(&server->logger);
-    }
-    server_free(server);
-    command_names_free(names);
-    return code;
+    return tool_with_server(config, program, export_from, path);
 }
 
 static enum err write_file(const char *path, struct bytes text) {
@@ -99,20 +82,13 @@ static int export_aof(struct config *config, char *program, const char *dir) {
 static int export_to(int argc, char **argv,
                      int (*run)(struct config *config, char *program, const char *path)) {
     struct config config;
-    struct buf error;
     char path[PATH_MAX];
     int code = 1;
-    buf_init(&error);
     config_init_defaults(&config);
-    bool is_path = make_absolute(argv[2], path, sizeof path);
-    argv[2] = argv[0]; /* the rest is a server command line */
-    if (!is_path)
+    if (!make_absolute(argv[2], path, sizeof path))
         fprintf(stderr, "The path is too long, or the working directory no longer exists\n");
-    else if (config_load_args(&config, argc - 2, argv + 2, stdin, &error) != CONFIG_ARGS_RUN)
-        fprintf(stderr, "%.*s\n", (int)error.len, error.ptr ? error.ptr : "");
-    else
+    else if (tool_read_options(argc, argv, &config))
         code = run(&config, argv[0], path);
-    buf_deinit(&error);
     config_deinit(&config);
     return code;
 }

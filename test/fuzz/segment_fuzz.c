@@ -76,7 +76,7 @@ static void replay(struct segment_reader *r, uint64_t end) {
     config_init_defaults(&config);
     engine_init(&engine, &config, 1, 0, 1, dispatch_handlers());
     engine_set_clock(&engine, 1000000);
-    enum err e = aof_load(r, end, &engine, NULL, NULL, &stats, why, sizeof why);
+    enum err e = aof_load(r, end, &engine, (struct aof_load_host){0}, &stats, why, sizeof why);
     must(e == ERR_OK || e == ERR_CORRUPT);
     must(e != ERR_OK || r->next == end);
     for (int db = 0; db < engine.db_count; db++)

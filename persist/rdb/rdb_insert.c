@@ -1,0 +1,41 @@
+/* rdb_insert.c: each insertion hits a random bucket and costs a cache miss. Entries are therefore inserted in groups:
+ * an entry's bucket is prefetched while the next entries are decoded. */
+#include "persist/rdb/rdb_insert.h"
+
+#include "core/handlers/generic/cmd_dump.h"
+
+#include <stdio.h>
+
+static void describe_duplicate(struct rdb_inserter *in, struct bytes key) {
+    struct buf name = {0};
+    rdb_file_put_name(&name, key);
+    snprintf(in->why, sizeof in->why, "duplicate key '%.*s'", (int)name.len, name.len != 0 ? name.ptr : "");
+    buf_deinit(&name);
+}
+
+bool rdb_insert_flush(struct rdb_inserter *in) {
+    bool ok = true;
+    for (unsigned i = 0; i < in->count; i++) {
+        const struct rdb_pending_entry *item = &in->group[i];
+        if (keyspace_put(item->ks, item->hash, item->entry) && ok) {
+            describe_duplicate(in, entry_key(item->entry));
+            ok = false;
+        }
+    }
+    in->count = 0;
+    return ok;
+}
+
+bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keyspace *ks, struct entry *e,
+                    struct rdb_access access) {
+    int64_t value = access.value > INT64_MAX ? INT64_MAX : (int64_t)access.value;
+    entry_set_lru(e, evict_initial_lru(&engine->evict));
+    if (access.kind != RDB_ACCESS_NONE)
+        cmd_dump_set_access(engine, e, access.kind == RDB_ACCESS_IDLE ? value : -1,
+                            access.kind == RDB_ACCESS_FREQ ? value : -1);
+    hash_share(e, engine->hash_names);
+    uint64_t hash = keyspace_hash(ks, entry_key(e));
+    keyspace_prefetch(ks, hash);
+    in->group[in->count++] = (struct rdb_pending_entry){e, hash, ks};
+    return in->count < RDB_INSERT_GROUP_ENTRIES || rdb_insert_flush(in);
+}
