@@ -10,6 +10,8 @@
 #include "core/ds/cow.h"
 #include "core/vector/vector_space.h"
 
+#include <math.h>
+
 enum {
     HNSW_DEGREE_MIN = 4,
     HNSW_DEGREE_MAX = 4096,
@@ -85,6 +87,13 @@ static inline const struct hnsw_links *hnsw_get_links(const struct hnsw *graph, 
 
 static inline float hnsw_distance(const struct hnsw *graph, const struct vector *from, uint32_t id) {
     return graph->space.distance(&graph->space, from, hnsw_get(graph, id)->vector);
+}
+
+/* True if two nodes are *twins*: their vectors are stored alike, so they have the same distance to any other. */
+static inline bool hnsw_are_twins(const struct hnsw *graph, uint32_t a, uint32_t b) {
+    const struct vector *x = hnsw_get(graph, a)->vector, *y = hnsw_get(graph, b)->vector;
+    return x->range == y->range && !isnan(x->norm) == !isnan(y->norm) &&
+           memcmp(x->data, y->data, graph->space.data_bytes) == 0;
 }
 
 /* The usual capacity of a list. */

@@ -7,7 +7,11 @@
  * prefetched together.
  *
  * A search that runs out of candidates before it has enough results goes on at any unvisited node. A graph in several
- * pieces thus cannot make a result short, and insertions join the pieces. */
+ * pieces thus cannot make a result short, and insertions join the pieces.
+ *
+ * Twins (hnsw_are_twins) lead nowhere new. If they could fill the results, the search would end as soon as it met many.
+ * So it follows a run of twins only until it has as many as it is to return, and raises its breadth to make up for
+ * them. A search for links takes none. */
 #include "core/vector/hnsw_search.h"
 
 enum {
@@ -18,6 +22,7 @@ enum {
 };
 
 #define SIGN_BIT UINT32_C(0x80000000)
+#define NO_KEY   UINT64_MAX
 
 static uint64_t key_of(float distance, uint32_t id) {
     uint32_t bits;
@@ -111,9 +116,28 @@ static bool is_too_far(const struct hnsw_search *search, uint64_t key) {
     return is_full(search) && key > keys_of(&search->results)[0];
 }
 
+static bool are_twins(const struct hnsw_search *search, uint64_t key, uint64_t other) {
+    return UNLIKELY(key >> 32 == other >> 32) && other != NO_KEY &&
+           hnsw_are_twins(search->graph, (uint32_t)key, (uint32_t)other);
+}
+
+/* For a twin of the node whose links are being followed. Returns false if enough have been found. */
+static bool admit_twin(struct hnsw_search *search, bool is_accepted) {
+    if (search->query.excluded != NULL || search->twins_accepted >= search->query.count)
+        return false;
+    search->twins_accepted += is_accepted;
+    if (is_accepted && search->spare_breadth != 0) {
+        search->spare_breadth--;
+        search->query.breadth++;
+    }
+    return true;
+}
+
 /* Adds a node that is not too far. */
 static void offer(struct hnsw_search *search, uint64_t key, bool is_accepted) {
     budget_charge(search->budget, HEAP_WORK);
+    if (are_twins(search, key, search->expanded) && !admit_twin(search, is_accepted))
+        return;
     if (search->phase == HNSW_EXPANDING)
         push(&search->candidates, ~key);
     if (!is_accepted)
@@ -176,7 +200,7 @@ static void descend(struct hnsw_search *search) {
         size_t count = batch_size(done, links->count);
         measure(search, links->ids + done, count, keys);
         for (size_t i = 0; i < count; i++)
-            if (keys[i] < search->nearest &&
+            if (keys[i] < search->nearest && !are_twins(search, keys[i], before) &&
                 hnsw_get(search->graph, (uint32_t)keys[i])->node != search->query.excluded)
                 search->nearest = keys[i];
     }
@@ -210,12 +234,23 @@ static void follow_links(struct hnsw_search *search, uint32_t id) {
     }
 }
 
+/* Returns false at the limit. Twins form a chain, so as many of them as a list has links count as one node. */
+static bool count_expansion(struct hnsw_search *search, uint64_t key) {
+    bool is_twin = are_twins(search, key, search->expanded);
+    search->expanded = key;
+    search->twins_expanded = is_twin ? search->twins_expanded + 1 : 0;
+    search->twins_accepted = is_twin ? search->twins_accepted : 0;
+    if (is_twin && search->twins_expanded % hnsw_capacity(search->graph, 0) != 0)
+        return true;
+    return ++search->expansions != search->query.expansions_max;
+}
+
 /* Returns false if the search is over. */
 static bool expand(struct hnsw_search *search) {
     if (search->candidates.len == 0)
         return !is_full(search) && search->query.level == 0 && visit_any(search);
     uint64_t key = ~pop(&search->candidates);
-    if (is_too_far(search, key) || ++search->expansions == search->query.expansions_max)
+    if (is_too_far(search, key) || !count_expansion(search, key))
         return false;
     if (search->candidates.len != 0) /* probably the next */
         prefetch_lines(hnsw_get(search->graph, (uint32_t)~keys_of(&search->candidates)[0])->node,
@@ -250,6 +285,8 @@ void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, con
     search->node_count = search->known_count = graph->count;
     search->query = *query;
     search->query.breadth = query->breadth > query->count ? query->breadth : query->count;
+    search->expanded = NO_KEY;
+    search->spare_breadth = query->count;
     search->expansions = search->result_count = search->next_id = 0;
     search->candidates.len = search->results.len = search->unfiltered.len = 0;
     bool would_visit_all = graph->count <= search->query.breadth &&

@@ -48,6 +48,10 @@ struct hnsw_search {
     uint32_t node_count;  /* when it began */
     uint32_t known_count; /* when it last resumed */
     size_t expansions;
+    uint64_t expanded; /* the key of the node whose links were followed last; UINT64_MAX before the first */
+    size_t twins_expanded; /* in a row, after the first of them */
+    size_t twins_accepted; /* of those, as results */
+    size_t spare_breadth;  /* that twins may still add to query.breadth */
     size_t result_count;
     struct budget *budget; /* of the running step */
     struct buf visited, candidates, results, unfiltered;

@@ -9,6 +9,10 @@
  * A node goes through its nearest neighbours in up to three passes (`passes`). The first takes only those that are
  * nearer to it than to any that it has taken, as in the paper, so that its links point in different directions.
  *
+ * Twins (hnsw_are_twins) would fill each other's lists and those of their neighbours. So only the first chooses links,
+ * and later ones form a chain that hangs from it. A twin that has chosen links on a higher level does so on all lower
+ * ones too, because searches descend through it.
+ *
  * The neighbours of a removed node are *orphans*. Each has room for one link, and takes the nearest other orphan that
  * it is not linked to. One that is left with few links searches for more, like a new node. */
 #include "core/vector/hnsw_update.h"
@@ -213,13 +217,68 @@ static void consider(struct hnsw_update *update, const struct pass *pass, struct
         displace(update, candidate, limit);
 }
 
+/* Twins have the same distance, so they are next to each other among the candidates. */
+static bool repeats_previous(const struct hnsw_update *update, size_t nth) {
+    if (nth == 0)
+        return false;
+    struct hnsw_result a = hnsw_search_get(&update->search, nth - 1),
+                       b = hnsw_search_get(&update->search, nth);
+    return a.distance == b.distance && hnsw_are_twins(update->graph, a.id, b.id);
+}
+
+/* Returns the position of a link to a twin of the current node, or links->count. */
+static uint32_t find_twin_link(const struct hnsw_update *update, const struct hnsw_links *links) {
+    uint32_t at = 0;
+    while (at < links->count && !hnsw_are_twins(update->graph, update->id, links->ids[at]))
+        at++;
+    budget_charge(update->budget, 8 * (int64_t)at);
+    return at;
+}
+
+/* Puts the current node, which has no link to a twin, into the chain directly after `twin` (I1). */
+static void join_chain(struct hnsw_update *update, struct hnsw_result twin) {
+    const struct hnsw_links *links = list(update, twin.id);
+    uint32_t at = find_twin_link(update, links);
+    if (at == links->count || room(list(update, update->id)) < 2) {
+        if (room(list(update, update->id)) > 0)
+            consider(update, &(struct pass){.is_forced = true}, twin);
+        return;
+    }
+    uint32_t next = links->ids[at];
+    drop_link(edit_list(update, twin.id), next);
+    drop_link(edit_list(update, next), twin.id);
+    join(update, update->id, twin.id, twin.distance);
+    join(update, update->id, next, twin.distance);
+    refresh(update, twin.id);
+    refresh(update, next);
+}
+
+/* Returns true if the search has found a twin, whose chain the current node is now part of. */
+static bool try_join_twin(struct hnsw_update *update) {
+    float distance = measure(update, update->id, update->id);
+    for (size_t i = 0; i < hnsw_search_count(&update->search); i++) {
+        struct hnsw_result candidate = hnsw_search_get(&update->search, i);
+        if (candidate.distance > distance)
+            break;
+        if (candidate.distance < distance || !hnsw_are_twins(update->graph, update->id, candidate.id))
+            continue;
+        const struct hnsw_links *own = list(update, update->id);
+        if (find_twin_link(update, own) == own->count)
+            join_chain(update, candidate);
+        return true;
+    }
+    return false;
+}
+
 /* Considers one candidate. Returns false after the last pass. */
 static bool select_next(struct hnsw_update *update) {
     const struct pass *pass = &passes[update->pass];
     const struct hnsw_links *own = list(update, update->id);
     if (update->next < hnsw_search_count(&update->search) && own->count < update->graph->choices_max &&
         own->count * 8 < own->capacity * pass->eighths) {
-        consider(update, pass, hnsw_search_get(&update->search, update->next++));
+        if (!repeats_previous(update, update->next))
+            consider(update, pass, hnsw_search_get(&update->search, update->next));
+        update->next++;
         return true;
     }
     update->next = 0;
@@ -230,6 +289,7 @@ static void begin_search(struct hnsw_update *update) {
     update->unlinked.len -= sizeof(struct list_name);
     struct list_name name = names_of(&update->unlinked)[count_of(&update->unlinked)];
     const struct hnsw_slot *slot = hnsw_get(update->graph, name.id);
+    update->has_chosen &= update->id == name.id;
     update->id = name.id;
     update->level = name.level;
     update->next = update->pass = 0;
@@ -247,6 +307,15 @@ static void end_selection(struct hnsw_update *update) {
         hnsw_get(graph, update->id)->node->level > hnsw_get(graph, graph->entry)->node->level)
         graph->entry = update->id;
     update->phase = HNSW_PAIRING;
+}
+
+static void end_search(struct hnsw_update *update) {
+    if (!update->has_chosen && try_join_twin(update)) {
+        end_selection(update);
+        return;
+    }
+    update->has_chosen = true;
+    update->phase = HNSW_SELECTING;
 }
 
 /* ---- removing ---- */
@@ -334,7 +403,7 @@ void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t
 static bool advance(struct hnsw_update *update) {
     if (update->phase == HNSW_SEARCHING) {
         if (hnsw_search_step(&update->search, update->budget))
-            update->phase = HNSW_SELECTING;
+            end_search(update);
     } else if (update->phase == HNSW_SELECTING) {
         if (!select_next(update))
             end_selection(update);

@@ -18,6 +18,7 @@ struct hnsw_update {
     size_t orphans_done;
     struct buf unlinked;   /* a stack of the lists for which neighbours are to be searched */
     uint32_t id, level;    /* the one in progress */
+    bool has_chosen;       /* it has gone through its candidates on a higher level */
     unsigned pass;         /* over its candidates */
     size_t next;           /* candidate */
     struct budget *budget; /* of the running step */

@@ -1,7 +1,7 @@
 /* search_vectors.c: stores the vectors of documents, and keeps the graph up to date.
  *
- * Equal vectors share one *point*, and so one node. Otherwise they would fill each other's lists of links, and trap
- * searches. A change only edits the lists of uses, and appends points to the *backlog*. Searches scan the backlog, and
+ * Equal vectors share one *point*, and so one node and one copy of the vector.
+ * A change only edits the lists of uses, and appends points to the *backlog*. Searches scan the backlog, and
  * pass through unused nodes.
  *
  * Removing a node renumbers another, which would break a paused search. So the graph serves one update or one probe at

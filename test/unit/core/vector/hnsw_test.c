@@ -11,6 +11,7 @@ struct fixture {
     struct rng rng;
     unsigned clusters;
     double spread;
+    unsigned twin_percent; /* of the vectors are one and the same */
     int64_t longest_step;
 };
 
@@ -24,9 +25,11 @@ static struct fixture fixture_of(enum vector_kind kind, unsigned clusters, doubl
 static struct vector *random_vector(struct fixture *f) {
     float components[DIMENSION];
     struct rng centre;
-    rng_init(&centre, rng_below(&f->rng, f->clusters));
+    bool is_twin = f->twin_percent != 0 && rng_below(&f->rng, 100) < f->twin_percent;
+    rng_init(&centre, is_twin ? 0 : rng_below(&f->rng, f->clusters));
     for (int i = 0; i < DIMENSION; i++)
-        components[i] = (float)(rng_unit(&centre) - 0.5 + f->spread * (rng_unit(&f->rng) - 0.5));
+        components[i] =
+            (float)(rng_unit(&centre) - 0.5 + (is_twin ? 0 : f->spread) * (rng_unit(&f->rng) - 0.5));
     return vector_new(&f->graph.space, components);
 }
 
@@ -142,6 +145,52 @@ Test(hnsw, insertions_keep_tight_clusters_and_duplicates_connected) {
         struct fixture f = fixture_of(VECTOR_INT8, 8, i * 0.05);
         add(&f, 800);
         cr_expect_eq(count_reachable(&f.graph), 800);
+        cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
+    }
+}
+
+/* The share of the nodes, other than `twin` and its twins, that a search for their own vector finds. */
+static double share_found(struct fixture *f, uint32_t twin) {
+    struct hnsw_search search = {0};
+    unsigned found = 0, count = 0;
+    for (uint32_t id = 0; id < f->graph.count; id += 3) {
+        if (hnsw_are_twins(&f->graph, id, twin))
+            continue;
+        find(f, &search, (struct hnsw_query){hnsw_get(&f->graph, id)->vector, 1, .breadth = BREADTH});
+        found += hnsw_search_get(&search, 0).id == id;
+        count++;
+    }
+    hnsw_search_deinit(&search);
+    return (double)found / count;
+}
+
+static void expect_twins_and_others(struct fixture *f, const char *when) {
+    struct hnsw_search search = {0};
+    uint32_t twin = 0, twins = 0, found = 0;
+    while (!hnsw_are_twins(&f->graph, twin, twin + 1))
+        twin++;
+    for (uint32_t id = 0; id < f->graph.count; id++)
+        twins += hnsw_are_twins(&f->graph, id, twin);
+    double share = share_found(f, twin);
+    cr_expect_geq(share, 0.97, "%s: %.3f of the others", when, share);
+    find(f, &search, (struct hnsw_query){hnsw_get(&f->graph, twin)->vector, .count = twins});
+    for (size_t i = 0; i < hnsw_search_count(&search); i++)
+        found += hnsw_are_twins(&f->graph, hnsw_search_get(&search, i).id, twin);
+    cr_expect_eq(found, twins, "%s: %u of %u twins", when, found, twins);
+    hnsw_search_deinit(&search);
+}
+
+/* With half of 3,000 vectors equal, Redis 8.8.0 finds 0.94 of the others. */
+Test(hnsw, equal_vectors_hide_neither_others_nor_each_other) {
+    for (enum vector_kind kind = VECTOR_FLOATS; kind <= VECTOR_INT8; kind++) {
+        struct fixture f = fixture_of(kind, 1, 100);
+        f.twin_percent = 50;
+        add(&f, 1500);
+        hnsw_check(&f.graph);
+        expect_twins_and_others(&f, "new");
+        change(&f, 600, true);
+        change(&f, 400, false);
+        expect_twins_and_others(&f, "changed");
         cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
     }
 }
