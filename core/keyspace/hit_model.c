@@ -34,9 +34,15 @@ void hit_model_free(struct hit_model *model) {
     mem_free(model);
 }
 
-static uint32_t age_of(uint32_t state, uint32_t clock) {
+uint32_t hit_model_age(uint32_t state, uint32_t clock) {
     uint32_t shifted = hit_model_initial(clock + SKEW_TICKS - state);
     return shifted > SKEW_TICKS ? shifted - SKEW_TICKS : 0;
+}
+
+uint32_t hit_model_state(unsigned uses, uint64_t age, uint32_t clock) {
+    const uint32_t age_max = 1u << (HIT_MODEL_CLOCK_BITS - 1); /* leaves it room to grow before it wraps */
+    return (uses < HIT_MODEL_USES ? uses : HIT_MODEL_USES - 1) << HIT_MODEL_CLOCK_BITS |
+           hit_model_initial(clock - (age < age_max ? (uint32_t)age : age_max));
 }
 
 static unsigned range_of(uint32_t age) {
@@ -52,7 +58,7 @@ static double range_begin(unsigned range) {
 }
 
 uint32_t hit_model_touch(struct hit_model *model, uint32_t state, uint32_t clock) {
-    uint32_t uses = hit_model_uses(state), age = age_of(state, clock);
+    uint32_t uses = hit_model_uses(state), age = hit_model_age(state, clock);
     model->counts.hits[uses][range_of(age)]++;
     if (age < BURST_TICKS)
         return state;
@@ -61,11 +67,11 @@ uint32_t hit_model_touch(struct hit_model *model, uint32_t state, uint32_t clock
 }
 
 uint32_t hit_model_score(const struct hit_model *model, uint32_t state, uint32_t clock) {
-    return model->scores[hit_model_uses(state)][range_of(age_of(state, clock))];
+    return model->scores[hit_model_uses(state)][range_of(hit_model_age(state, clock))];
 }
 
 void hit_model_expose(struct hit_model *model, uint32_t state, uint32_t clock, double exposure) {
-    model->counts.exposure[hit_model_uses(state)][range_of(age_of(state, clock))] += exposure;
+    model->counts.exposure[hit_model_uses(state)][range_of(hit_model_age(state, clock))] += exposure;
 }
 
 /* ---- ghosts ---- */

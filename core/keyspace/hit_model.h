@@ -50,6 +50,12 @@ static inline uint32_t hit_model_uses(uint32_t state) {
     return (state >> HIT_MODEL_CLOCK_BITS) % HIT_MODEL_USES;
 }
 
+/* The age of a key with this state. */
+uint32_t hit_model_age(uint32_t state, uint32_t clock);
+
+/* The state of a key with so many uses and this age. Both are cut to what a state can hold. */
+uint32_t hit_model_state(unsigned uses, uint64_t age, uint32_t clock);
+
 /* Records a hit and returns the key's new state. */
 uint32_t hit_model_touch(struct hit_model *model, uint32_t state, uint32_t clock);
 

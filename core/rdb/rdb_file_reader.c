@@ -188,8 +188,14 @@ static bool file_read_attribute(struct rdb_file_reader *f, unsigned opcode) {
         f->expire_ms = (int64_t)(int32_t)seconds * MS_PER_S;
         return true;
     }
-    case RDB_OP_FREQ: f->access = (struct rdb_access){RDB_ACCESS_FREQ, rdb_reader_byte(r)}; return true;
-    case RDB_OP_IDLE: f->access = (struct rdb_access){RDB_ACCESS_IDLE, rdb_reader_length(r)}; return true;
+    case RDB_OP_FREQ:
+        f->access.frequency = rdb_reader_byte(r);
+        f->access.has_frequency = true;
+        return true;
+    case RDB_OP_IDLE:
+        f->access.idle = rdb_reader_length(r);
+        f->access.has_idle = true;
+        return true;
     case RDB_OP_SELECT_DB:
         f->db = rdb_reader_length(r);
         f->db_keys = 0;
@@ -242,13 +248,13 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
         return RDB_ITEM_BAD;
     file_free_strings(f);
     f->expire_ms = ENTRY_NO_EXPIRE; /* I2 */
-    f->access = (struct rdb_access){RDB_ACCESS_NONE, 0};
+    f->access = (struct rdb_access){0};
     for (;;) {
         uint64_t at = rdb_window_tell(w);
         unsigned opcode = rdb_reader_byte(&w->reader);
         if (rdb_reader_has_failed(&w->reader)) {
-            f->is_at_limit =
-                at == f->limit && f->expire_ms == ENTRY_NO_EXPIRE && f->access.kind == RDB_ACCESS_NONE;
+            f->is_at_limit = at == f->limit && f->expire_ms == ENTRY_NO_EXPIRE && !f->access.has_idle &&
+                             !f->access.has_frequency;
             return file_refuse(f, at, "unexpected end of file");
         }
         if (!file_read_attribute(f, opcode))

@@ -64,16 +64,13 @@ void rdb_file_put_sizes(struct rdb_writer *w, uint64_t keys, uint64_t expiring) 
 }
 
 static void put_access(struct rdb_writer *w, struct rdb_access access) {
-    switch (access.kind) {
-    case RDB_ACCESS_NONE: return;
-    case RDB_ACCESS_IDLE:
+    if (access.has_idle) {
         rdb_writer_byte(w, RDB_OP_IDLE);
-        rdb_writer_length(w, access.value);
-        return;
-    case RDB_ACCESS_FREQ:
+        rdb_writer_length(w, access.idle);
+    }
+    if (access.has_frequency) {
         rdb_writer_byte(w, RDB_OP_FREQ);
-        rdb_writer_byte(w, (unsigned)access.value);
-        return;
+        rdb_writer_byte(w, access.frequency);
     }
 }
 

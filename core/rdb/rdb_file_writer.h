@@ -31,10 +31,11 @@ struct rdb_file_info {
     struct bytes indexes;      /* the record of search indexes, without its opcode; empty if there are none */
 };
 
-/* LRU or LFU metadata of a key. */
+/* The eviction state of a key. A record may have either field, both or none. */
 struct rdb_access {
-    enum { RDB_ACCESS_NONE, RDB_ACCESS_IDLE, RDB_ACCESS_FREQ } kind;
-    uint64_t value; /* idle seconds, or an LFU counter of 0..255 */
+    uint64_t idle;     /* for LRU: seconds */
+    uint8_t frequency; /* for LFU: a logarithmic counter */
+    bool has_idle, has_frequency;
 };
 
 /* RDB_FILE_MAGIC_BYTES bytes. */

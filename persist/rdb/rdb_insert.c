@@ -2,7 +2,7 @@
  * an entry's bucket is prefetched while the next entries are decoded. */
 #include "persist/rdb/rdb_insert.h"
 
-#include "core/handlers/generic/cmd_dump.h"
+#include "persist/rdb/rdb_access.h"
 
 #include <stdio.h>
 
@@ -28,11 +28,7 @@ bool rdb_insert_flush(struct rdb_inserter *in) {
 
 bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keyspace *ks, struct entry *e,
                     struct rdb_access access) {
-    int64_t value = access.value > INT64_MAX ? INT64_MAX : (int64_t)access.value;
-    entry_set_lru(e, evict_initial_lru(&engine->evict));
-    if (access.kind != RDB_ACCESS_NONE)
-        cmd_dump_set_access(engine, e, access.kind == RDB_ACCESS_IDLE ? value : -1,
-                            access.kind == RDB_ACCESS_FREQ ? value : -1);
+    rdb_access_apply(engine, e, access);
     hash_share(e, engine->hash_names);
     uint64_t hash = keyspace_hash(ks, entry_key(e));
     keyspace_prefetch(ks, hash);

@@ -23,7 +23,7 @@
 
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
-#include "core/base/time_units.h"
+#include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
 
 enum {
@@ -158,15 +158,6 @@ static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, u
 
 /* ---- records ---- */
 
-static struct rdb_access access_of(const struct evict_rules *rules, const struct entry *e) {
-    if (evict_policy_is_lfu(rules->policy))
-        return (struct rdb_access){RDB_ACCESS_FREQ, evict_frequency(e, rules)};
-    bool is_lru = rules->policy == EVICT_ALLKEYS_LRU || rules->policy == EVICT_VOLATILE_LRU;
-    if (is_lru || evict_policy_is_lrm(rules->policy))
-        return (struct rdb_access){RDB_ACCESS_IDLE, (uint64_t)evict_idle_ms(e, rules->now_ms) / MS_PER_S};
-    return (struct rdb_access){RDB_ACCESS_NONE, 0};
-}
-
 /* Writes the record up to the value. */
 static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill,
                          struct snapshot_record *record) {
@@ -225,7 +216,7 @@ static void open_record(struct snapshot_writer *w, struct snapshot_record *recor
     record->db = db;
     record->is_compressing = should_compress(w);
     record->tried = record->packed = 0;
-    record->access = access_of(&w->options.access, e);
+    record->access = rdb_access_of(&w->options.access, e);
 }
 
 /* Ends a record that is wholly in the block. */

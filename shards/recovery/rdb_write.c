@@ -7,6 +7,7 @@
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
 #include "core/search/catalog/search_persist.h"
+#include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
 #include "persist/rdb/snapshot_writer.h"
 #include "shards/script_store/function_store.h"
@@ -82,7 +83,7 @@ static void begin_record(struct engine_writer *w, struct rdb_writer *to, struct 
     if (w->block_db != w->db)
         rdb_file_put_db(to, w->db);
     w->block_db = w->db;
-    rdb_file_begin_entry(to, saver, e, (struct rdb_access){RDB_ACCESS_NONE, 0});
+    rdb_file_begin_entry(to, saver, e, rdb_access_of(&w->engine->evict, e));
     raise_version(w, saver->type);
 }
 

@@ -284,6 +284,8 @@ static void prepare_engine(struct shard *shard, struct replica_load_part *part) 
     engine_init(&part->engine, part->load->config, server->hash_seed, shard->index, server->shard_count,
                 server->handlers);
     part->engine.ops = (struct engine_ops){.ctx = shard, .on_link = shard->engine.ops.on_link};
+    part->engine.evict.model_clock =
+        shard->engine.evict.model_clock; /* the ages of loaded keys count from it */
     engine_set_clock(&part->engine, shard->engine.now_us);
 }
 

@@ -46,7 +46,7 @@ static void make_file(struct rng *rng, size_t count, struct buf *out, struct dig
         }
         if (i % 3 == 0)
             e = entry_set_expire(e, (int64_t)i * 1000);
-        put_entry(&w, e, (struct rdb_access){i % 5 == 0 ? RDB_ACCESS_IDLE : RDB_ACCESS_NONE, i});
+        put_entry(&w, e, (struct rdb_access){.idle = i, .has_idle = i % 5 == 0});
         digests[i] = sample_digest(e);
         entry_free(e);
     }
@@ -59,8 +59,8 @@ static void check_entry(const struct rdb_file_reader *f, const struct entry *e, 
     cr_expect(memcmp(&found, digest, sizeof found) == 0, "entry %zu differs", i);
     cr_expect_eq(f->db, i / 100);
     cr_expect_eq(entry_expire_ms(e), i % 3 == 0 ? (int64_t)i * 1000 : ENTRY_NO_EXPIRE);
-    cr_expect_eq(f->access.kind, i % 5 == 0 ? RDB_ACCESS_IDLE : RDB_ACCESS_NONE);
-    cr_expect(f->access.kind == RDB_ACCESS_NONE || f->access.value == i);
+    cr_expect_eq(f->access.has_idle, i % 5 == 0);
+    cr_expect(!f->access.has_idle || f->access.idle == i);
 }
 
 /* Reads the file and loads every entry whose number modulo `shares` is `share`. */

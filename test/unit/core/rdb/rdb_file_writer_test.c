@@ -45,8 +45,8 @@ Test(rdb_file_writer, a_file_has_the_layout_of_redis) {
     rdb_file_put_db(&w, 3);
     rdb_file_put_sizes(&w, 3, 1);
     put_entry(&w, "a", "x", ENTRY_NO_EXPIRE, (struct rdb_access){0});
-    put_entry(&w, "b", "7", 0x201, (struct rdb_access){RDB_ACCESS_IDLE, 256});
-    put_entry(&w, "c", "y", ENTRY_NO_EXPIRE, (struct rdb_access){RDB_ACCESS_FREQ, 255});
+    put_entry(&w, "b", "7", 0x201, (struct rdb_access){.idle = 256, .has_idle = true});
+    put_entry(&w, "c", "y", ENTRY_NO_EXPIRE, (struct rdb_access){.frequency = 255, .has_frequency = true});
     rdb_file_put_end(&w, crc64_feed(0, out.ptr, out.len));
 
     size_t checksummed = sizeof expected - 1;

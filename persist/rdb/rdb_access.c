@@ -1,0 +1,35 @@
+/* rdb_access.c: converts between the policies' states and the two fields of a record. */
+#include "persist/rdb/rdb_access.h"
+
+#include "core/base/time_units.h"
+#include "core/handlers/generic/cmd_dump.h"
+
+struct rdb_access rdb_access_of(const struct evict_rules *rules, const struct entry *e) {
+    if (rules->policy == EVICT_ALLKEYS_AUTO)
+        return (struct rdb_access){.idle = hit_model_age(entry_lru(e), rules->model_clock),
+                                   .frequency = (uint8_t)(EVICT_LFU_START + evict_frequency(e, rules)),
+                                   .has_idle = true,
+                                   .has_frequency = true};
+    if (evict_policy_is_lfu(rules->policy))
+        return (struct rdb_access){.frequency = evict_frequency(e, rules), .has_frequency = true};
+    bool is_lru = rules->policy == EVICT_ALLKEYS_LRU || rules->policy == EVICT_VOLATILE_LRU;
+    if (is_lru || evict_policy_is_lrm(rules->policy))
+        return (struct rdb_access){.idle = (uint64_t)evict_idle_ms(e, rules->now_ms) / MS_PER_S,
+                                   .has_idle = true};
+    return (struct rdb_access){0};
+}
+
+/* An idle time without a frequency is in seconds, which allkeys-auto cannot convert to its ticks. */
+void rdb_access_apply(const struct engine *engine, struct entry *e, struct rdb_access access) {
+    const struct evict_rules *rules = &engine->evict;
+    int64_t idle = access.idle > INT64_MAX ? INT64_MAX : (int64_t)access.idle;
+    if (rules->policy == EVICT_ALLKEYS_AUTO && access.has_frequency) {
+        unsigned uses = access.frequency > EVICT_LFU_START ? access.frequency - (unsigned)EVICT_LFU_START : 0;
+        entry_set_lru(e, hit_model_state(uses, access.has_idle ? access.idle : 0, rules->model_clock));
+        return;
+    }
+    entry_set_lru(e, evict_initial_lru(rules));
+    if (access.has_idle || access.has_frequency)
+        cmd_dump_set_access(engine, e, access.has_idle ? idle : -1,
+                            access.has_frequency ? access.frequency : -1);
+}

@@ -1,0 +1,15 @@
+/* rdb_access.h: the eviction state of a key (core/keyspace/evict.h) in an RDB file.
+ *
+ * LRU policies store the idle time and LFU policies the counter, as in Redis. allkeys-auto stores both fields: the age
+ * in ticks as the idle time, and the uses, added to the counter of a new key, as the frequency. Redis and the other
+ * policies read the field that they know, which puts the keys in a sensible order. Thread: the engine's. */
+#pragma once
+
+#include "core/exec/exec.h"
+#include "core/rdb/rdb_file_writer.h"
+
+/* What to save for the entry under these rules. */
+struct rdb_access rdb_access_of(const struct evict_rules *rules, const struct entry *e);
+
+/* Sets the state of a loaded entry, from as much of `access` as the engine's policy can use. */
+void rdb_access_apply(const struct engine *engine, struct entry *e, struct rdb_access access);
