@@ -299,6 +299,9 @@ enum err io_fs_fsync(struct io_fs *fs, int fd) ATTR_MUST_USE;
 /* Waits while the file's dirty pages are written, to shorten a later fsync. Guarantees nothing; an I/O error is still
  * reported to the descriptors that were open before. */
 void io_fs_write_back(struct io_fs *fs, const char *path);
+/* Advises the kernel to drop the file's clean pages from the page cache, where reclaiming them later could stall the
+ * server. For a file that has been saved and synced, or loaded. */
+void io_fs_drop_cache(struct io_fs *fs, int fd);
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
 /* For offline tools: creates `temporary` for writing, with the mode of `path` and, if this process is root, its owner.

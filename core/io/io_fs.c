@@ -223,6 +223,11 @@ void io_fs_write_back(struct io_fs *fs, const char *path) {
     close(fd);
 }
 
+void io_fs_drop_cache(struct io_fs *fs, int fd) {
+    if (io_fs_is_real(fs))
+        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
     return fs->ops->truncate(fs, fd, bytes);
 }

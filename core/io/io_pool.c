@@ -67,7 +67,7 @@ static void perform(struct io_file_op *op) {
         op->fsync_failed = op->result != ERR_OK;
     }
     if (op->drops_cache && op->result == ERR_OK)
-        (void)posix_fadvise(op->fd, 0, 0, POSIX_FADV_DONTNEED);
+        io_fs_drop_cache(io_fs_real(), op->fd);
 }
 
 static void run_task(void *ctx, struct link *task) {

@@ -95,6 +95,7 @@ enum err aof_dropped_keep(struct aof_dropped_copy copy, const char *path, const 
     if (e != ERR_OK)
         return e;
     e = aof_dropped_copy(&copy);
+    io_fs_drop_cache(copy.fs, copy.to_fd);
     io_fs_close(copy.fs, copy.to_fd);
     if (e == ERR_OK)
         e = aof_dropped_rename(copy.fs, temporary, path, suffix, kept_out); /* I1 */

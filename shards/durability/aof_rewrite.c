@@ -234,6 +234,7 @@ static void run_publish(struct aof_rewrite_run *run) {
         run_check_segment_names(run);
     if (!run->is_aof_enabled)
         run_close_segments(run);
+    io_fs_drop_cache(run->location.fs, run->snapshot.fd);
     enum err closed = io_fs_close(run->location.fs, run->snapshot.fd);
     if (run->fault == ERR_OK)
         run->fault = closed;

@@ -55,6 +55,7 @@ static void run_close(struct background_io *bg_io) {
         run->fault = snapshot_path_keep_foreign(&run->names, run->snapshot.fd);
     if (run->fault == ERR_OK)
         run->fault = io_fs_rename(run->fs, run->names.temporary, run->names.path);
+    io_fs_drop_cache(run->fs, run->snapshot.fd);
     (void)io_fs_close(run->fs, run->snapshot.fd); /* ends the lock; fsync has reported any error */
     if (run->fault == ERR_OK) {
         run->fault = io_fs_sync_dir(run->fs, run->names.dir);

@@ -184,6 +184,7 @@ enum err rdb_write_end(struct rdb_write_file *file) {
         e = io_fs_write(file->fs, file->fd, buf_bytes(&text), end);
     if (e == ERR_OK)
         e = io_fs_fsync(file->fs, file->fd);
+    io_fs_drop_cache(file->fs, file->fd);
     buf_deinit(&text);
     rdb_write_abort(file);
     return e;

@@ -199,8 +199,10 @@ static void recovery_open_generation(struct recovery *r, size_t i) {
 static void recovery_close_generation(struct recovery *r) {
     for (unsigned k = 0; k < r->segment_count; k++) {
         struct recovery_segment *s = &r->segments[k];
-        if (s->is_open)
+        if (s->is_open) {
+            io_fs_drop_cache(s->reader.fs, s->reader.fd);
             segment_reader_close(&s->reader);
+        }
         segment_scan_deinit(&s->scan);
         aof_cut_tail_deinit(&s->tail);
         r->effects += s->loaded.effects;

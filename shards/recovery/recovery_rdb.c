@@ -60,8 +60,10 @@ void recovery__rdb_close(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     if (!rdb)
         return;
-    if (rdb->fd >= 0)
+    if (rdb->fd >= 0) {
+        io_fs_drop_cache(r->location.fs, rdb->fd);
         io_fs_close(r->location.fs, rdb->fd);
+    }
     rdb_load_free(rdb->loader);
     mem_free(rdb);
     r->rdb = NULL;

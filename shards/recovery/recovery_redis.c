@@ -193,6 +193,7 @@ static bool redis_replay_file(struct recovery *r, size_t i) {
     if (aof.valid > r->redis->reported_offset)
         redis_report(r, aof.valid);
     redis_aof_close(&aof);
+    io_fs_drop_cache(r->location.fs, fd);
     io_fs_close(r->location.fs, fd);
     return ok;
 }

@@ -93,6 +93,7 @@ static bool keep_file(struct recovery *r, const char *dir, const char *path) {
         e = io_fs_size(copy.fs, copy.from_fd, &copy.bytes);
         if (e == ERR_OK)
             e = aof_dropped_keep(copy, path, ".unloadable", kept);
+        io_fs_drop_cache(copy.fs, copy.from_fd);
         io_fs_close(copy.fs, copy.from_fd);
     }
     if (e == ERR_OK)

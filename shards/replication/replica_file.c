@@ -109,5 +109,6 @@ void replica_file__close(struct replica_file *file, bool is_loaded) {
     file->is_kept &= is_loaded && e == ERR_OK;
     if (!file->is_kept)
         (void)!io_fs_unlink(fs, file->names.temporary);
+    io_fs_drop_cache(fs, file->fd);
     (void)io_fs_close(fs, file->fd); /* last, because it ends the lock */
 }
