@@ -1,0 +1,86 @@
+"""What a cache keeps across a restart, and what it leaves in the page cache. Expected values: Redis 8.8.0."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from support.replication import info, start_replica, wait_for_replicas
+from support.server import REDIS, program_under_test
+from support.wait import wait_until
+
+AUTO = {"maxmemory": "16mb", "maxmemory-policy": "allkeys-auto", "maxmemory-samples": 10}
+KEYS, VALUE = 10800, bytes(900)
+HEAD_BYTES = 128 << 10  # the server reads the beginning of its AOF files again, to see that they are still there
+HOT = [f"old{i}" for i in range(0, KEYS, 6)]
+
+
+def write(client, prefix, count):
+    for first in range(0, count, 100):
+        client.pipeline(*(("SET", f"{prefix}{i}", VALUE) for i in range(first, first + 100)))
+
+
+def warm_cache(new_server, shards):
+    """A key's uses rise only after other keys were written, so the youngest hot keys need some successors."""
+    server = new_server(shards=shards, args=AUTO)
+    client = server.client()
+    write(client, "old", KEYS)
+    write(client, "successor", 600)
+    assert client("MGET", *HOT) == [VALUE] * len(HOT)
+    return server, client
+
+
+@pytest.mark.parametrize("way", ["snapshot", "rewrite", "full sync"])
+@pytest.mark.parametrize("shards", [1, 4])
+def test_allkeys_auto_keeps_its_hot_keys(new_server, shards, way):
+    """allkeys-lru and allkeys-lfu keep all of them in Redis. Victims are sampled, so a few may go."""
+    server, client = warm_cache(new_server, shards)
+    if way == "full sync":
+        replica = start_replica(new_server, server, program_under_test(), AUTO)
+        client("SET", "last", 1)
+        wait_for_replicas(client)
+        client = replica
+        assert client.do("REPLICAOF NO ONE") == "OK"
+    else:
+        assert client.do("SAVE" if way == "snapshot" else "CONFIG SET appendonly yes") == "OK"
+        wait_until(lambda: info(client, "aof_rewrite_in_progress") == info(client, "aof_rewrite_scheduled") == "0")
+        assert server.terminate() == 0
+        client = server.start(shards=2, args={"appendonly": "no" if way == "snapshot" else "yes"}).client()
+    assert set(client.pipeline(*(("OBJECT", "FREQ", key) for key in HOT))) == {1}
+    write(client, "new", 9000)
+    assert int(info(client, "evicted_keys")) > 2000 and client("EXISTS", *HOT) >= 0.99 * len(HOT)
+
+
+@pytest.mark.parametrize("policy, command", [("allkeys-lfu", "FREQ"), ("allkeys-lru", "IDLETIME")])
+def test_redis_reads_the_state_of_allkeys_auto(new_server, tmp_path, policy, command):
+    server, client = warm_cache(new_server, 2)
+    client("SAVE")
+    shutil.copy(server.data_dir / "dump.rdb", tmp_path)
+    redis = new_server(program=REDIS, data_dir=tmp_path, args={"maxmemory-policy": policy, "lfu-decay-time": 0}).client()
+    hot, cold = (redis("OBJECT", command, key) for key in ("old0", "old1"))
+    assert redis("DBSIZE") == client("DBSIZE") and (hot > cold if command == "FREQ" else hot < cold)
+
+
+def cached_bytes(path):
+    return int(subprocess.run(["fincore", "--bytes", "--noheadings", "--output", "RES", path], capture_output=True, check=True).stdout)
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_saved_and_loaded_files_leave_the_page_cache(new_server, appendonly):
+    server = new_server(shards=2, args={"appendonly": appendonly, "rdbcompression": "no"})
+    with open(server.data_dir / "probe", "wb", buffering=0) as probe:
+        probe.write(VALUE)
+        os.fsync(probe.fileno())
+        os.posix_fadvise(probe.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    if not shutil.which("fincore") or cached_bytes(probe.name) != 0:
+        pytest.skip("needs fincore, and a file system whose pages can be dropped")
+    client = server.client()
+    write(client, "key", 2000)
+    client("SAVE" if appendonly == "no" else "BGREWRITEAOF")
+    wait_until(lambda: info(client, "aof_rewrite_in_progress") == "0")
+    path, = server.data_dir.rglob("*.rdb")
+    assert cached_bytes(path) <= HEAD_BYTES
+    assert server.terminate() == 0
+    assert server.start().client()("DBSIZE") == 2000
+    assert cached_bytes(path) <= HEAD_BYTES
