@@ -17,6 +17,7 @@ from pathlib import Path
 
 import rules_commands
 import rules_docs
+import rules_gate
 import rules_structure
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -332,7 +333,7 @@ def rule_dead_headers(tree):
 RULES = [rule_top_level,
          rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch,
          rule_markers, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
-RULES += rules_structure.RULES + rules_commands.RULES + rules_docs.RULES
+RULES += rules_structure.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
 
 
 # ---- rules over compiled objects

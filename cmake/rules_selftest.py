@@ -7,6 +7,7 @@ from pathlib import Path
 import rules
 import rules_commands
 import rules_docs
+import rules_gate
 import rules_structure
 from rules import Source
 
@@ -119,6 +120,14 @@ CASES += [(rules_commands.rule_command_ids, "shards/a.c", AT_ID_LIMIT + more, ex
     ("parent == COMMAND_NONE /* id == COMMAND_SET */ || REPL_COMMAND_EXEC == kind", 0)]]
 CASES += [
     (rules_commands.rule_command_ids, "core/handlers/a.c", AT_ID_LIMIT + "id == COMMAND_SET", 0),
+    (rules_gate.rule_gate_state, "shards/txn/a.c", "n = shard->gate->hold_count;", 1),
+    (rules_gate.rule_gate_state, "shards/txn/a.c", '#include "shards/gate/gate_state.h"', 1),
+    (rules_gate.rule_gate_state, "shards/server/features.c", '#include "shards/gate/gate_state.h"', 0),
+    (rules_gate.rule_gate_state, "shards/server/features.c", "gate__find_reasons(shard);", 1),
+    (rules_gate.rule_gate_state, "shards/gate/a.c", "n = shard->gate->hold_count;", 0),
+    (rules_gate.rule_gate_reasons, "shards/txn/a.c", "gate_is_closed(server, GATE_BACKPRESSURE);", 1),
+    (rules_gate.rule_gate_reasons, "shards/txn/a.c", "gate_check(shard, GATE_FOR_RETRY, 0, NULL);", 0),
+    (rules_gate.rule_gate_reasons, "shards/health/a.c", "gate_is_closed(server, GATE_AOF_STALL);", 0),
     (rules_commands.rule_one_call, "shards/txn/a.c", "exec_run(&x);", 1),
     (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x);", 0),
     (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x); exec_run(&y);", 1),

@@ -11,6 +11,7 @@
 #include "shards/control/live_config.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -182,7 +183,7 @@ static bool config_needs_thread(const struct exec *x) {
 /* True if CONFIG SET must fail with -LOADING. Clients retry on that error, so it takes precedence over others. */
 static bool config_is_denied_while_loading(const struct exec *x) {
     const struct shard *shard = x->host;
-    if (LIKELY(!atomic_load(&shard->server->is_loading)))
+    if (LIKELY(!gate_is_loading(shard->server)))
         return false;
     for (int i = 2; i + 1 < x->argc; i += 2) {
         enum config_id id = config_find(x->argv[i]);

@@ -29,7 +29,6 @@
 #include "shards/stats/error_codes.h"
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/stats.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/watch.h"
 

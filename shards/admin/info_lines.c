@@ -5,6 +5,7 @@
 #include "core/value/entry_length.h"
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
+#include "shards/gate/gate.h"
 #include "shards/recovery/loading.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -39,7 +40,7 @@ void info_put_listeners(const struct info *info, struct buf *text) {
 
 void info_put_loading(const struct info *info, struct buf *text) {
     const struct loading *loading = info->server->loading;
-    if (!atomic_load_explicit(&info->server->is_loading, memory_order_relaxed))
+    if (!gate_is_loading(info->server))
         return;
     uint64_t total = atomic_load_explicit(&loading->total_bytes, memory_order_relaxed);
     uint64_t loaded = atomic_load_explicit(&loading->loaded_bytes, memory_order_relaxed);

@@ -13,6 +13,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_budget.h"
+#include "shards/gate/gate.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/health/health.h"
 #include "shards/recovery/loading.h"
@@ -107,13 +108,13 @@ static uint64_t info_aof_bytes(const struct info *i) {
 }
 
 static int64_t info_is_loading(const struct info *i) {
-    return atomic_load_explicit(&i->server->is_loading, memory_order_relaxed);
+    return gate_is_loading(i->server);
 }
 
 static const char *info_aof_status(const struct info *i) {
-    if (disk_stall_is_active(i->server->aof_stall))
+    if (gate_is_closed(i->server, GATE_AOF_STALL))
         return "err";
-    return atomic_load_explicit(&i->server->aof->fault, memory_order_relaxed) == ERR_OK ? "ok" : "err";
+    return gate_aof_fault(i->server) == ERR_OK ? "ok" : "err";
 }
 
 /* ---- the table ---- */

@@ -17,7 +17,7 @@
 #include "core/base/shard_set.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/wait_queue.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate_request.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
@@ -147,11 +147,8 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
 static bool is_still_admitted(struct shard *shard, const struct request *r, struct buf *error) {
     if (!shard->server->hooks->recheck_acl(shard, r, error))
         return false;
-    if (!write_check_is_read_only(shard) || !(r->command->flags & CMD_WRITE) ||
-        (r->flags & REQUEST_FROM_PRIMARY))
-        return true;
-    buf_put_bytes(error, reply_err_text(REPLY_ERR_READONLY));
-    return false;
+    return (r->flags & REQUEST_FROM_PRIMARY) ||
+           !gate_refuses(shard, GATE_FOR_BLOCKING, r->command->flags, error);
 }
 
 static void begin(struct shard *shard, struct blocked_client *w) {
@@ -257,7 +254,8 @@ struct blocked_client *blocking_take_due(struct shard *shard) {
             free_if_unused(w);
             continue;
         }
-        if (shard->server->hooks->postpones_retry(shard, &w->request)) {
+        /* A refusal is left to wait_queue_admit, once the client has been claimed. */
+        if (gate_request_check(shard, GATE_FOR_RETRY, &w->request, NULL) == GATE_WAIT) {
             link_push_back(&shard->blocking->postponed, node);
             continue;
         }

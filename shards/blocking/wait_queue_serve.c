@@ -20,14 +20,14 @@
 #include "shards/call/call.h"
 #include "shards/durability/commit.h"
 #include "shards/durability/effect_reservation.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
+#include "shards/memory/eviction.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
-#include "shards/suspend/client_pause.h"
 
 enum { WAIT_QUEUE_HASHES = 64 };
 
@@ -47,7 +47,8 @@ bool wait_queue_admit(struct shard *shard, const struct blocked_client *w, struc
         return false;
     struct buf error;
     buf_init(&error);
-    if (write_check(shard, w->request.command->flags, &error))
+    uint32_t flags = w->request.command->flags;
+    if (eviction_admit(shard, flags, &error) && !gate_refuses(shard, GATE_FOR_UNBLOCKED, flags, &error))
         return true;
     refuse(shard, w, &error, out);
     return false;
@@ -196,12 +197,8 @@ static void serve_all(struct shard *shard, bool holds_locks) {
 }
 
 /* During DEBUG LOADAOF, ready keys are served only after loading ends. */
-static bool is_loading(const struct shard *shard) {
-    return atomic_load_explicit(&shard->server->is_loading, memory_order_relaxed);
-}
-
 void wait_queue_serve(struct shard *shard) {
-    if (LIKELY(!is_loading(shard)))
+    if (LIKELY(!gate_is_loading(shard->server)))
         serve_all(shard, true);
 }
 
@@ -275,8 +272,8 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     struct blocked_client *w = part->client;
     struct request r = w->request;
     /* It may have queued behind the drain of CLIENT PAUSE. The coordinator then postpones it. */
-    bool is_paused =
-        shard->pause->until_ms != 0 && command_may_write(r.command) && !blocked_client_is_done(w);
+    bool is_paused = gate_check(shard, GATE_FOR_UNBLOCKED, r.command->flags, NULL) == GATE_WAIT &&
+                     !blocked_client_is_done(w);
     bool is_claimed = !is_paused && blocked_client_claim(w); /* I1 */
     bool is_refused =
         is_claimed &&
@@ -303,7 +300,7 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
 }
 
 void wait_queue_serve_standalone(struct shard *shard, bool holds_locks) {
-    if (!wait_queue_is_due(shard->wait_queue) || is_loading(shard))
+    if (!wait_queue_is_due(shard->wait_queue) || gate_is_loading(shard->server))
         return;
     const struct request r = {.command = command_get(COMMAND_PING), .to.coordinator = (uint16_t)shard->index};
     if (shard->has_lsns)

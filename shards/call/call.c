@@ -6,6 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/exec/lent.h"
+#include "shards/gate/gate.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/request/key_list.h"
@@ -13,7 +14,6 @@
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
-#include "shards/suspend/client_pause.h"
 
 /* The connection of a command that uses it, which includes a whole EXEC on the connection's shard; else NULL. */
 static struct conn *conn_of(const struct shard *shard, const struct request *r) {
@@ -41,10 +41,10 @@ static void inherit(struct exec *x, const struct exec *outer) {
 
 ATTR_HOT_INLINE bool call_pauses_expiry(const struct shard *shard, const struct call *call) {
     if (call->keys.engines != NULL) /* a read has no reservation for its effects */
-        return !request_may_write(call->request) || shard->pause->until_ms != 0;
+        return !request_may_write(call->request) || gate_stops_lazy_expiry(shard);
     if (call->keys.lent != NULL && call->keys.lent->only_key == NULL) /* the owners have handled expiry */
         return false;
-    return !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;
+    return !key_locks_is_empty(&shard->locks) || gate_stops_lazy_expiry(shard);
 }
 
 ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, struct exec *x) {

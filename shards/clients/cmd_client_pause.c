@@ -3,9 +3,9 @@
  * PAUSE pauses each shard and then drains (drain.h), so data and replication offset are final when it replies. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
+#include "shards/gate/client_pause.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
-#include "shards/suspend/client_pause.h"
 
 struct pause_request {
     int64_t until_ms; /* 0: unpause */

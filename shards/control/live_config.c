@@ -13,6 +13,7 @@
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/snapshot_budget.h"
+#include "shards/gate/gate.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/health/health.h"
 #include "shards/memory/client_eviction.h"
@@ -47,6 +48,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
         .inline_max_bytes = LIVE_CONFIG_INLINE_MAX,
         .query_max_bytes = (size_t)config->client_query_buffer_limit,
     };
+    gate_configure(shard);
     stats_configure(shard);
     slot_stats_configure(shard);
     notify_configure(shard);

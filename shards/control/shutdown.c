@@ -18,6 +18,7 @@
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/dir_watch.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/replication/replication.h"
 #include "shards/request/deferred.h"
@@ -52,7 +53,7 @@ void shutdown_while_busy(struct server *server) {
 
 /* False while the files hold the data set and memory does not. */
 static bool has_data_set(const struct server *server) {
-    return !atomic_load(&server->is_loading) && server->save->hold != RDB_SAVE_HOLD_EMPTIED;
+    return !gate_is_loading(server) && server->save->hold != RDB_SAVE_HOLD_EMPTIED;
 }
 
 bool shutdown_must_save(const struct server *server, unsigned options) {
@@ -74,7 +75,7 @@ bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
  * exits in both cases, and test harnesses rely on it. */
 static bool may_abandon_aof(const struct server *server, unsigned options) {
     return server->rewrite->is_displaced && !server->rewrite->is_last_ok &&
-           ((options & CONFIG_SHUTDOWN_NOSAVE) || atomic_load(&server->aof->fault) == ERR_NOTFOUND);
+           ((options & CONFIG_SHUTDOWN_NOSAVE) || gate_aof_fault(server) == ERR_NOTFOUND);
 }
 
 /* Returns false and logs the reason if the AOF is not loadable yet and FORCE is not set. */
@@ -367,7 +368,7 @@ void shutdown_by_signal(struct server *server, int number) {
         return; /* a shutdown is already pending */
     struct message *message = mem_zalloc(sizeof *message);
     message->run = stop_on_signal;
-    if (!atomic_load(&server->is_loading) && background_io_post(server, message))
+    if (!gate_is_loading(server) && background_io_post(server, message))
         return;
     mem_free(message);
     server_stop(server);

@@ -19,6 +19,7 @@
 #include "shards/durability/commit.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/fsync_delay.h"
+#include "shards/gate/gate.h"
 #include "shards/request/fanout.h"
 #include "shards/runtime/server.h"
 
@@ -33,8 +34,7 @@ bool aof_holds_replies(const struct shard *shard) {
 }
 
 bool aof_is_failing(const struct shard *shard) {
-    return disk_stall_is_active(shard->server->aof_stall) ||
-           atomic_load_explicit(&shard->server->aof->fault, memory_order_relaxed) != ERR_OK;
+    return gate_is_closed(shard->server, GATE_AOF_STALL) || gate_aof_fault(shard->server) != ERR_OK;
 }
 
 bool aof_must_wait(const struct shard *shard, bool is_write) {

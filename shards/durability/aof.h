@@ -189,10 +189,6 @@ struct aof_sizes aof_sizes(const struct shard *shard);
 /* Call at each tick. While the AOF cannot be written under everysec or no, answers all held replies with an error. */
 void aof_fail_held_replies(struct shard *shard);
 
-/* True if writes must wait (backpressure): some shard has buffered too much, or epoch markers lag. Works without an
- * AOF. */
-bool aof_is_full(const struct shard *shard);
-
 /* Call on shard 0 when a failed AOF has been replaced or disabled. Writes are accepted again unless the new AOF has
  * failed too. */
 void aof_clear_errors(struct server *server);

@@ -6,6 +6,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
 #include "shards/durability/disk_stall.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 
 static uint64_t last_stored(const struct aof *aof) {
@@ -37,8 +38,7 @@ void aof__commit(struct aof *aof) {
 
 void aof_fail_held_replies(struct shard *shard) {
     /* An AOF that is being disabled releases its replies despite an error, but not while a write hangs. */
-    bool has_error = aof_holds_replies(shard) &&
-                     atomic_load_explicit(&shard->server->aof->fault, memory_order_relaxed) != ERR_OK;
-    if ((has_error || disk_stall_is_active(shard->server->aof_stall)) && !aof_is_always(shard))
+    bool has_error = aof_holds_replies(shard) && gate_aof_fault(shard->server) != ERR_OK;
+    if ((has_error || gate_is_closed(shard->server, GATE_AOF_STALL)) && !aof_is_always(shard))
         pending_replies_fail_all(shard);
 }

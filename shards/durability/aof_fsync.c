@@ -9,6 +9,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
 #include "shards/durability/fsync_delay.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
@@ -55,10 +56,10 @@ static int find_shard_error(const struct server *server) {
 static void try_clear_error(struct server *server) {
     if (atomic_load(&server->aof->is_lost) || find_shard_error(server) != ERR_OK)
         return;
-    atomic_store(&server->aof->fault, ERR_OK);
+    gate_set_aof_fault(server, ERR_OK);
     int fault = find_shard_error(server);
     if (fault != ERR_OK)
-        atomic_store(&server->aof->fault, fault);
+        gate_set_aof_fault(server, (enum err)fault);
 }
 
 void aof__reset_errors(struct shard *shard) {
@@ -72,7 +73,7 @@ void aof_clear_errors(struct server *server) {
         if (atomic_load(&server->shards[i]->aof_status->is_lost))
             atomic_store(&server->aof->is_lost, true);
     try_clear_error(server);
-    if (was_lost && atomic_load(&server->aof->fault) == ERR_OK)
+    if (was_lost && gate_aof_fault(server) == ERR_OK)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Accepting writes again: the failed AOF is no longer in use");
 }
@@ -94,7 +95,7 @@ static void handle_error(struct aof *aof, const char *what, enum err fault, bool
         atomic_store(&aof->shard->aof_status->is_lost, true);
         atomic_store(&server->aof->is_lost, true);
     }
-    if (atomic_exchange(&server->aof->fault, (int)fault) == ERR_OK || is_lost)
+    if (gate_set_aof_fault(server, fault) == ERR_OK || is_lost)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Shard %u: %s of the append-only file failed in %s/%s (%s): writes are refused until %s",
                    aof->shard->index, what, config->dir, config->appenddirname, err_explain(fault),
@@ -173,6 +174,7 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     atomic_store(&shard->aof_status->appended_epoch, options->epoch);
     atomic_store(&shard->aof_status->durable_epoch, options->epoch);
     shard->aof = aof;
+    gate_set_has_aof(shard, true);
     shard->engine.effects_on = true;
     aof__clear_effects(aof);
     commit_set_limit(shard, COMMIT_AOF, commit_cut(shard));
@@ -234,10 +236,7 @@ void aof_flush(struct shard *shard) {
     if (is_full == aof->is_full)
         return;
     aof->is_full = is_full;
-    if (is_full)
-        atomic_fetch_add_explicit(&shard->server->aof->full_count, 1, memory_order_relaxed);
-    else
-        atomic_fetch_sub_explicit(&shard->server->aof->full_count, 1, memory_order_relaxed);
+    gate_set(shard->server, GATE_BACKPRESSURE, is_full);
 }
 
 void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_awaited) {
@@ -250,18 +249,15 @@ void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_aw
     aof->is_marker_overdue = now_ns - aof->covered_ns > MARKER_LAG_MAX_NS;
 }
 
-bool aof_is_full(const struct shard *shard) {
-    return UNLIKELY(atomic_load_explicit(&shard->server->aof->full_count, memory_order_relaxed) != 0);
-}
-
 void aof__free(struct aof *aof) {
     struct shard *shard = aof->shard;
     if (aof->is_full)
-        atomic_fetch_sub_explicit(&shard->server->aof->full_count, 1, memory_order_relaxed);
+        gate_open(shard->server, GATE_BACKPRESSURE);
     aof_writer_close(&aof->writer);
     buf_deinit(&aof->frame_cuts);
     mem_free(aof);
     shard->aof = NULL;
+    gate_set_has_aof(shard, false);
     shard->engine.effects_on = false;
     atomic_store(&shard->aof_status->durable_epoch, 0);
     atomic_store(&shard->aof_status->is_held_up, false);

@@ -29,7 +29,7 @@ struct aof {
     int seen_db;       /* the database selected after those bytes */
     bool is_own_frame; /* the running command gets its own frame */
     bool is_dirty;     /* a frame was appended since the last marker */
-    bool is_full;      /* counted in server->aof->full_count */
+    bool is_full;      /* it has closed GATE_BACKPRESSURE */
     /* Frames after the last marker common to all shards. */
     bool is_marker_overdue; /* they have waited too long for a marker */
     uint64_t common_epoch;

@@ -42,6 +42,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
@@ -139,7 +140,7 @@ static void run_settle_displaced(const struct aof_rewrite_run *run) {
                    "The data is only in memory: writes are refused until the AOF has been written to %s or, "
                    "after CONFIG SET dir, elsewhere",
                    run->path);
-    atomic_store(&server->aof->fault, run->fault == ERR_AGAIN ? ERR_BUSY : (int)run->fault); /* locked */
+    gate_set_aof_fault(server, run->fault == ERR_AGAIN ? ERR_BUSY : run->fault); /* locked */
 }
 
 static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {

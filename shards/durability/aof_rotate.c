@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
 
@@ -28,6 +29,7 @@ void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *rotation
         shard->aof->always_end_seq = shard->aof->last_seq;
     shard->aof->sync = AOF_SYNC_NO;
     shard->aof->is_disabling = true;
+    gate_set_has_aof(shard, false);
 }
 
 static void report_rotation(struct aof *aof, bool is_lost) {

@@ -1,4 +1,4 @@
-/* aof_state.h: AOF state that exists whether or not a segment is open: errors, epochs and back-pressure. */
+/* aof_state.h: AOF state that exists whether or not a segment is open: errors and epochs. */
 #pragma once
 
 #include <stdatomic.h>
@@ -16,8 +16,7 @@ struct aof_status {
 
 /* Per server. Any thread may use the atomic fields; the others belong to shard 0. */
 struct aof_shared {
-    atomic_int fault;                   /* enum err: writes are refused with MISCONF while it is not ERR_OK */
-    atomic_bool is_lost;                /* the error lasts until a new AOF is complete (aof_toggle.h) */
+    atomic_bool is_lost;                /* gate_aof_fault lasts until a new AOF is complete (aof_toggle.h) */
     atomic_bool is_dirty;               /* a frame was appended since the last marker */
     atomic_uint_fast64_t epoch;         /* the last marker sent by shard 0 */
     atomic_uint_fast64_t common_epoch;  /* the lowest appended_epoch, as last computed (aof_epoch.c) */
@@ -30,9 +29,6 @@ struct aof_shared {
     /* Recovery sets these two; afterwards only background I/O changes them. */
     atomic_int lock;                  /* descriptor that locks the AOF directory; -1: none */
     atomic_uint_fast64_t fingerprint; /* of the segments in use (aof_dir.h) */
-    atomic_uint full_count;           /* sources of backpressure; writes wait while it is not 0 */
-    atomic_uint repl_pause_count;     /* those of them for which PUBLISH and PFCOUNT wait too */
-    atomic_bool holds_reads;          /* one of those is a promotion that has writes left to apply */
     atomic_uint closing_count;        /* shards that have yet to close an AOF being disabled */
     int64_t next_marker_ns;           /* earliest time of the next marker under appendfsync always */
 };

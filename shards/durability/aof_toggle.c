@@ -11,6 +11,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 
@@ -75,7 +76,7 @@ void aof_toggle_apply(struct shard *shard) {
         aof_toggle_off(shard); /* a new AOF can start once this one has closed */
         return;
     }
-    if (!is_wanted && shard->aof == NULL && atomic_load(&server->aof->fault) != ERR_OK)
+    if (!is_wanted && shard->aof == NULL && gate_aof_fault(server) != ERR_OK)
         aof_clear_errors(server);
     if (is_wanted && aof_toggle_is_pending(server) && rdb_save_is_idle(server) &&
         (server->rewrite->is_last_ok || can_retry))
@@ -105,7 +106,7 @@ void aof_toggle_try_close(struct shard *shard) {
 }
 
 void aof_toggle_tick(struct shard *shard) {
-    if (shard->index == 0 && !atomic_load(&shard->server->is_loading))
+    if (shard->index == 0 && !gate_is_loading(shard->server))
         aof_toggle_apply(shard);
 }
 

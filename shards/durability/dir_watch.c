@@ -13,6 +13,7 @@
 #include "persist/aof/aof_dir.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
@@ -38,7 +39,7 @@ struct dir_check {
 
 static bool has_aof(const struct server *server) {
     return server->config->appendonly && aof_rewrite_is_aof_loadable(server) &&
-           atomic_load(&server->aof->closing_count) == 0 && !atomic_load(&server->is_loading);
+           atomic_load(&server->aof->closing_count) == 0 && !gate_is_loading(server);
 }
 
 static void check_work(struct background_io *bg_io) {

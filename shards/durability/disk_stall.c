@@ -7,6 +7,7 @@
 #include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "shards/durability/aof_state.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 
 #include <inttypes.h>
@@ -59,7 +60,8 @@ static void publish_awaited(struct disk_stall *stall, int64_t age_ns) {
         stall->awaited_since_ms = since_ms;
 }
 
-static void update(struct server *server, struct disk_stall *stall, const char *name, int64_t pending_ns) {
+static void update(struct server *server, struct disk_stall *stall, enum gate_reason reason, const char *name,
+                   int64_t pending_ns) {
     int64_t timeout_ms = stall->timeout_ms;
     int64_t previous_ms = stall->pending_ms;
     int64_t pending_ms = pending_ns / NS_PER_MS;
@@ -68,9 +70,9 @@ static void update(struct server *server, struct disk_stall *stall, const char *
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "%s I/O is slow: an operation has been running for %" PRId64 " ms", name, pending_ms);
     bool is_stalled = timeout_ms != 0 && previous_ms >= timeout_ms && pending_ms >= timeout_ms;
-    if (is_stalled == disk_stall_is_active(stall))
+    if (is_stalled == gate_is_closed(server, reason))
         return;
-    atomic_store(&stall->is_stalled, is_stalled);
+    gate_set(server, reason, is_stalled);
     if (is_stalled)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "%s I/O is stalled: an operation has been running for %" PRId64
@@ -119,13 +121,13 @@ void disk_stall_monitor(struct server *server) {
         int64_t rewrite_ns = aof->owns_snapshot_io ? snapshot_ns : 0;
         publish_awaited(aof, awaited_ns(server, aof_ns, rewrite_ns));
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */
-        update(server, aof, "AOF", longer(aof_ns, rewrite_ns));
-        update(server, rdb, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
+        update(server, aof, GATE_AOF_STALL, "AOF", longer(aof_ns, rewrite_ns));
+        update(server, rdb, GATE_SNAPSHOT_STALL, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
         pthread_mutex_lock(&server->start_mutex);
     }
     pthread_mutex_unlock(&server->start_mutex);
 }
 
-ATTR_LINK_INLINE bool disk_stall_is_any(const struct server *server) {
-    return disk_stall_is_active(server->aof_stall) || disk_stall_is_active(server->rdb_stall);
+bool disk_stall_is_any(const struct server *server) {
+    return gate_is_closed(server, GATE_AOF_STALL) || gate_is_closed(server, GATE_SNAPSHOT_STALL);
 }

@@ -1,10 +1,9 @@
 /* disk_stall.h: detects file operations that neither complete nor fail.
  *
  * An operation that has run for disk-stall-timeout counts as a persistence error until it returns: it is logged, INFO
- * shows it, and admission refuses writes with MISCONF (docs/guides/HOSTS.md).
+ * shows it, and the gate refuses writes with MISCONF (docs/guides/HOSTS.md).
  *
- * Invariant: each field has one writer and publishes no other data. `is_stalled` and its neighbours are written at
- * most once per sample or tick, so any thread may read them for each command. */
+ * Invariant: each field has one writer and publishes no other data. */
 #pragma once
 
 #include <stdatomic.h>
@@ -16,7 +15,6 @@ struct server;
 /* The state of one kind of persistence. All zeros is the initial state. */
 struct disk_stall {
     /* Written by the main thread. */
-    atomic_bool is_stalled;
     _Atomic int64_t pending_ms;       /* age of the oldest running operation at the last sample; 0: none */
     _Atomic int64_t awaited_since_ms; /* aof_stall only: start of the oldest that writes wait for; 0: none */
     /* Written by any shard. */
@@ -35,11 +33,6 @@ void disk_stall_monitor(struct server *server);
 
 /* The monotonic clock of awaited_since_ms. Any thread. */
 int64_t disk_stall_now_ms(void);
-
-/* Any thread. */
-static inline bool disk_stall_is_active(const struct disk_stall *stall) {
-    return atomic_load_explicit(&stall->is_stalled, memory_order_relaxed);
-}
 
 /* True while the AOF or a snapshot is stalled. Any thread. */
 bool disk_stall_is_any(const struct server *server);

@@ -9,6 +9,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save_run.h"
 #include "shards/durability/snapshot.h"
+#include "shards/gate/gate.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
 
@@ -54,7 +55,7 @@ static void record_success(struct shard *shard, const struct rdb_save_run *run) 
     save->saves++;
     save->is_last_ok = true;
     save->failures = 0;
-    atomic_store(&shard->server->save->is_failing, false);
+    gate_open(shard->server, GATE_SNAPSHOT_ERROR);
     save->last_peak_bytes = atomic_load(&run->snapshot.peak_bytes);
     save->saved_dirty = run->dirty;
     atomic_store(&save->last_save_s, wall_s(shard));
@@ -78,7 +79,7 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     if (run->request.kind == RDB_SAVE_BACKGROUND) { /* other kinds report the error to their caller */
         save->is_last_ok = false;
         save->failures++;
-        atomic_store(&server->save->is_failing, true);
+        gate_close(server, GATE_SNAPSHOT_ERROR);
     }
     logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->names.path,
                err_explain(run->fault));

@@ -54,7 +54,6 @@ struct rdb_save {
     uint64_t saves;
     uint64_t saved_dirty;         /* the dirty counter as of the last snapshot */
     struct link flushall_waiters; /* struct deferred: FLUSHALLs waiting for the next save */
-    atomic_bool is_failing;       /* the last background save failed */
     atomic_bool has_final;        /* a final save is queued, is running or has succeeded */
     /* The snapshot of a full sync, or NULL. Saves and AOF rewrites wait for it. */
     struct snapshot *sync_snapshot;

@@ -13,6 +13,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
+#include "shards/gate/gate.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
@@ -100,7 +101,7 @@ static void run_complete(struct shard *shard, struct rdb_save_run *run) {
         run_reply(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
         (void)server_cancel_stop_signal(shard->server);
         atomic_store(&shard->server->save->has_final, false);
-        atomic_fetch_sub(&shard->server->aof->full_count, 1); /* resume writes */
+        gate_open(shard->server, GATE_BACKPRESSURE);
     } else {
         run_reply(shard, run, ok ? NULL : "ERR", "OK");
     }
@@ -186,7 +187,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     run->fault = server->save->hold == RDB_SAVE_HOLD_EMPTIED ? ERR_CANCELED : ERR_OK;
     snapshot_path_init(&run->names, run->fs, server, server->config);
     if (request->kind == RDB_SAVE_FINAL)
-        atomic_fetch_add(&server->aof->full_count, 1);
+        gate_close(server, GATE_BACKPRESSURE);
     run->bg_io.work = run_open;
     run->bg_io.done = run_opened;
     background_io_submit(shard, &run->bg_io);

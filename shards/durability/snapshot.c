@@ -20,6 +20,7 @@
 #include "core/search/catalog/search_persist.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
@@ -80,12 +81,8 @@ static void part_throttle(struct snapshot_part *part, bool is_throttling) {
         return;
     part->is_throttling = is_throttling;
     atomic_fetch_add(&server->rdb_stall->throttle_count, is_throttling ? 1 : -1);
-    if (!is_throttling) {
-        atomic_fetch_sub_explicit(&server->aof->full_count, 1, memory_order_relaxed);
-        return;
-    }
-    atomic_fetch_add_explicit(&server->aof->full_count, 1, memory_order_relaxed);
-    if (!atomic_exchange(&part->snapshot->has_throttled, true))
+    gate_set(server, GATE_BACKPRESSURE, is_throttling);
+    if (is_throttling && !atomic_exchange(&part->snapshot->has_throttled, true))
         logger_log(
             &server->logger, LOGLEVEL_WARNING,
             "Writes wait for the snapshot: keys change faster than it is written, and it may not hold more "

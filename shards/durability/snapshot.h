@@ -47,7 +47,7 @@ struct snapshot_part {
     unsigned entries_since_clock; /* entries since the clock was last read */
     bool is_scan_done;            /* all entries have been serialized */
     bool is_asleep;               /* the task is delayed until a write completes or the next poll */
-    bool is_throttling;           /* counted in server->aof->full_count */
+    bool is_throttling;           /* it has closed GATE_BACKPRESSURE */
 };
 
 /* Where the file's reader accepts the definitions of search indexes. */

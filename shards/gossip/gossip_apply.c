@@ -3,6 +3,7 @@
  *   to primary   role, then view: writes are held until the promotion is complete, and never see READONLY
  *   to replica   view, then role: writes that a manual failover has held are redirected when they resume
  *   finally      the keys of lost slots are deleted, and waiting CLUSTER commands are answered */
+#include "shards/gate/gate.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
 #include "shards/migration/migration.h"
@@ -49,7 +50,7 @@ static bool finish_update(struct shard *shard, struct gossip_host *host) {
     uint_fast64_t demoting = atomic_load(&host->demoting_version);
     if (demoting != 0 && demoting <= host->applying.version &&
         atomic_compare_exchange_strong(&host->demoting_version, &demoting, 0))
-        health_resume_writes(shard->server); /* I5 */
+        gate_open(shard->server, GATE_BACKPRESSURE); /* I5 */
     if (!replication_progress(shard).has_role)
         return false;
     migration_trim(shard, &host->applying.lost);

@@ -6,7 +6,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 
 static const struct health rows[HEALTH_REASON_COUNT] = {
@@ -46,18 +46,18 @@ int64_t health_delay_since_ms(const struct server *server) {
 }
 
 struct health health_check(const struct server *server) {
-    bool has_aof_error = atomic_load(&server->aof->fault) != ERR_OK;
+    bool has_aof_error = gate_aof_fault(server) != ERR_OK;
     unsigned ignored = atomic_load(&server->health->ignored);
     int64_t disk_ms = age_ms(disk_since_ms(server)), script_ms = age_ms(script_since_ms(server));
     unsigned reasons = atomic_load(&server->health->reported) |
                        bit(HEALTH_SHUTTING_DOWN,
                            atomic_load(&server->is_stopping) || atomic_load(&server->save->has_final)) |
-                       bit(HEALTH_LOADING, atomic_load(&server->is_loading)) |
+                       bit(HEALTH_LOADING, gate_is_loading(server)) |
                        bit(HEALTH_REPLICA_AOF_ERROR, has_aof_error && atomic_load(&server->is_replica)) |
-                       bit(HEALTH_AOF_ERROR, disk_stall_is_active(server->aof_stall)) |
-                       bit(HEALTH_SNAPSHOT_ERROR, atomic_load(&server->save->is_failing) ||
-                                                      disk_stall_is_active(server->rdb_stall)) |
-                       bit(HEALTH_SUPERSEDED, atomic_load(&server->is_superseded)) |
+                       bit(HEALTH_AOF_ERROR, gate_is_closed(server, GATE_AOF_STALL)) |
+                       bit(HEALTH_SNAPSHOT_ERROR, gate_is_closed(server, GATE_SNAPSHOT_ERROR) ||
+                                                      gate_is_closed(server, GATE_SNAPSHOT_STALL)) |
+                       bit(HEALTH_SUPERSEDED, gate_is_closed(server, GATE_SUPERSEDED)) |
                        bit(HEALTH_DISK_STUCK, disk_ms >= HEALTH_STUCK_MS) |
                        bit(HEALTH_SCRIPT_STUCK, script_ms >= HEALTH_STUCK_MS);
     /* Read last, because it begins just before loading or a sync ends. */
@@ -76,7 +76,7 @@ void health_configure(struct server *server, const struct config *config) {
     atomic_store(&server->health->ignored,
                  bit(HEALTH_REPLICA_AOF_ERROR, config->replica_ignore_disk_write_errors) |
                      bit(HEALTH_AOF_ERROR, !config->appendonly) |
-                     bit(HEALTH_SNAPSHOT_ERROR, !write_check_needs_snapshots(config)) |
+                     bit(HEALTH_SNAPSHOT_ERROR, !gate_needs_snapshots(config)) |
                      bit(HEALTH_LINK_DOWN, config->replica_serve_stale_data));
 }
 
@@ -102,14 +102,6 @@ void health_set_indexing(struct shard *shard, bool is_indexing) {
         atomic_fetch_sub(&shared->indexing_count, 1);
 }
 
-void health_pause_writes(struct server *server) {
-    atomic_fetch_add(&server->aof->full_count, 1);
-}
-
-void health_resume_writes(struct server *server) {
-    atomic_fetch_sub(&server->aof->full_count, 1);
-}
-
 void health_note_script(struct shard *shard, int64_t elapsed_ms) {
     struct health_shared *shared = shard->server->health;
     if (elapsed_ms < HEALTH_DELAY_MS || atomic_load(&shared->script_since_ms[shard->index]) != 0)
@@ -118,7 +110,7 @@ void health_note_script(struct shard *shard, int64_t elapsed_ms) {
     atomic_fetch_add(&shared->script_count, 1);
     shared->is_pausing_writes[shard->index] = shard->repl_log->is_on;
     if (shard->repl_log->is_on)
-        health_pause_writes(shard->server);
+        gate_close(shard->server, GATE_BACKPRESSURE);
 }
 
 void health_end_script(struct shard *shard) {
@@ -128,7 +120,7 @@ void health_end_script(struct shard *shard) {
     atomic_store(&shared->script_since_ms[shard->index], 0);
     atomic_fetch_sub(&shared->script_count, 1);
     if (shared->is_pausing_writes[shard->index])
-        health_resume_writes(shard->server);
+        gate_open(shard->server, GATE_BACKPRESSURE);
 }
 
 /* The texts of disk errors are those that writes get. */
@@ -136,8 +128,8 @@ bool health_admit_ping(struct shard *shard, struct buf *error) {
     struct health health = health_check(shard->server);
     if (LIKELY(!(health.effects & HEALTH_FAILS)))
         return true;
-    if (shard->server->sentinel == NULL && !atomic_load(&shard->server->is_superseded))
-        return write_check_disk(shard, CMD_WRITE, error);
+    if (shard->server->sentinel == NULL && !gate_is_closed(shard->server, GATE_SUPERSEDED))
+        return !gate_refuses(shard, GATE_FOR_PING, CMD_WRITE, error);
     buf_printf(error, "MISCONF %s", health.text);
     return false;
 }

@@ -73,10 +73,6 @@ void health_end_script(struct shard *shard);
 
 /* ---- commands ---- */
 
-/* Bracket a time in which new writes wait on all shards, because a failover would lose them. Pauses may overlap. */
-void health_pause_writes(struct server *server);
-void health_resume_writes(struct server *server);
-
 /* Returns false, and appends the error line without CR LF, if PING must fail. The caller holds the shard's baton. */
 bool health_admit_ping(struct shard *shard, struct buf *error);
 

@@ -10,6 +10,7 @@
 #include "shards/memory/defrag.h"
 
 #include "core/base/time_units.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 
 enum {
@@ -67,7 +68,7 @@ static bool defrag_is_pinned(void *ctx, uint64_t hash) {
 
 /* Loaders keep pointers to entries between their slices. Snapshots point only to frozen values, which do not move. */
 static bool defrag_is_paused(const struct shard *shard) {
-    return atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
+    return gate_is_loading(shard->server);
 }
 
 static void defrag_step(struct shard *shard) {

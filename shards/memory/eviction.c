@@ -15,11 +15,11 @@
  *   I2  used_bytes is base_bytes plus the published_bytes of all shards. */
 #include "shards/memory/eviction.h"
 
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction_model.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/runtime/server.h"
-#include "shards/suspend/client_pause.h"
 
 enum {
     EVICTION_SLACK_DIVISOR = 1024, /* the slack of all shards together is maxmemory divided by this */
@@ -156,8 +156,7 @@ bool eviction_is_possible(const struct shard *shard) {
 }
 
 bool eviction_is_allowed(const struct shard *shard) {
-    return eviction_has_limit(shard) && shard->pause->until_ms == 0 &&
-           !atomic_load_explicit(&shard->server->is_loading, memory_order_acquire) &&
+    return eviction_has_limit(shard) && gate_check(shard, GATE_FOR_EXPIRY, CMD_WRITE, NULL) == GATE_RUN &&
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
@@ -204,6 +203,13 @@ bool eviction_free_memory(struct shard *shard) {
     eviction_enforce(shard);
     eviction_publish_change(shard);
     return eviction_is_possible(shard) || eviction_fits(shard, 0); /* in this order: I1 */
+}
+
+bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error) {
+    if (LIKELY(shard->engine.config->maxmemory == 0) || !(flags & CMD_DENYOOM) || eviction_free_memory(shard))
+        return true;
+    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
+    return false;
 }
 
 bool eviction_needs_locked_keys(struct shard *shard) {

@@ -9,6 +9,7 @@
 
 #include <stdatomic.h>
 
+struct buf;
 struct shard;
 
 /* What a shard could evict. Its baton holder writes, and any thread reads. Both fields are hints that may be stale or
@@ -91,6 +92,10 @@ void eviction_enforce(struct shard *shard);
 
 /* Like eviction_enforce. Returns true if a command that needs memory may run. */
 bool eviction_free_memory(struct shard *shard);
+
+/* Applies maxmemory to a command with these flags (enum command_flag), and evicts if it needs memory. Returns false
+ * after appending the OOM error, without CR LF, to `error`. */
+bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error);
 
 /* True if only the eviction of this shard's locked keys can keep the limit; see eviction_victim_evict_held. */
 bool eviction_needs_locked_keys(struct shard *shard);

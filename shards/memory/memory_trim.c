@@ -11,6 +11,7 @@
 #include "core/base/heap.h"
 #include "core/base/time_units.h"
 #include "core/value/hash_names.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 
 enum {
@@ -76,7 +77,7 @@ void memory_trim_tick(struct shard *shard) {
         shard->server, trim_scale(shard, BATCHES_PROCESS_BYTES, BATCHES_MAXMEMORY_DIVISOR),
         BATCHES_BYTES_MIN);
     /* While data is loaded, another shard's thread may be filling this engine. */
-    if (!atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+    if (!gate_is_loading(shard->server))
         hash_names_pool_sweep(shard->engine.hash_names, NAME_LISTS_PER_TICK);
     if (!heap)
         return;

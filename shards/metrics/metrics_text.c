@@ -6,6 +6,7 @@
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "shards/gate/gate.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -4,13 +4,13 @@
 #include "core/base/time_units.h"
 #include "shards/admin/info.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/client_pause.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
 #include "shards/metrics/metrics_state.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
-#include "shards/suspend/client_pause.h"
 
 #include <inttypes.h>
 
@@ -27,6 +27,7 @@ void status_figures_read(struct shard *shard, const struct info *i, struct buf *
         figures_out->at_s += figures_out->shards[s].at_s / shard->server->shard_count;
     }
     buf_printf(lines, "save_points:%zu\r\n", (size_t)i->config->save.count);
-    if (shard->pause->until_ms != 0)
-        buf_printf(lines, "pause_left_ms:%" PRId64 "\r\n", shard->pause->until_ms - i->now_us / US_PER_MS);
+    if (client_pause_until_ms(shard) != 0)
+        buf_printf(lines, "pause_left_ms:%" PRId64 "\r\n",
+                   client_pause_until_ms(shard) - i->now_us / US_PER_MS);
 }

@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/durability/disk_stall.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/metrics/metrics_probe.h"
 #include "shards/metrics/status_sample.h"

@@ -5,6 +5,7 @@
 #include "shards/metrics/status_sample.h"
 
 #include "core/base/mem.h"
+#include "shards/gate/gate.h"
 #include "shards/stats/error_codes.h"
 
 enum { TOP_COMMANDS = 5 };

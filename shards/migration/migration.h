@@ -12,7 +12,7 @@ struct slot_set;
 
 /* Per shard; owned by the holder of its baton. */
 struct migration {
-    struct buf pauses;   /* array of struct key_pause *; the router's fast path needs it empty */
+    struct buf pauses;   /* array of struct key_pause * */
     bool is_observing;   /* see shard_observe_changes */
     struct link jobs;    /* struct migrate_job of this shard's clients */
     struct link outputs; /* for the destination of a slot migration (slot_exporter.c) */
@@ -35,18 +35,6 @@ void migration_stop_jobs(struct shard *shard);
 unsigned migration_cached_sockets(const struct server *server);
 
 /* ---- for the router, on the connection's thread ---- */
-
-struct multi_batch;
-
-/* True if writes to some keys must wait, because these are being moved. */
-bool migration_has_pause(const struct shard *shard);
-
-/* True if the command, or else the transaction `queue` if that is not NULL, may change keys that are being moved. */
-bool migration_is_paused(struct shard *shard, const struct multi_batch *queue, const struct command *command,
-                         int argc, const struct bytes *argv);
-
-/* True if an admitted write is postponed, because it may change keys that are being moved. */
-bool migration_postpone_write(struct shard *shard, struct conn *conn, const struct conn_request *request);
 
 /* True if the open transaction consists of MIGRATE commands and reads. */
 bool migration_is_migrate_exec(const struct conn *conn);

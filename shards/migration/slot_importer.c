@@ -12,11 +12,11 @@
 #include "core/base/time_units.h"
 #include "net/outbound.h"
 #include "shards/durability/aof.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/suspend/writer_hold.h"
 
 #include <stdio.h>
@@ -115,13 +115,10 @@ static void begin_presizing(struct shard *shard, struct slot_importer *importer)
 
 /* ---- commands ---- */
 
-static bool are_writes_paused(const struct shard *shard) {
-    return aof_is_full(shard) || shard->pause->until_ms != 0 || shard->engine.is_replica;
-}
-
 static struct repl_stream *routable_input(struct shard *shard, struct slot_importer *importer) {
     bool can_route = !importer->is_presizing && reply_has_capacity(importer->conn) &&
-                     !writer_hold_has(shard, importer->conn->id) && !are_writes_paused(shard);
+                     !writer_hold_has(shard, importer->conn->id) &&
+                     gate_check(shard, GATE_FOR_IMPORT, CMD_WRITE, NULL) == GATE_RUN;
     return can_route ? slot_import_input(&importer->import) : NULL;
 }
 
@@ -250,7 +247,7 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
     struct slot_import *import = &importer->import;
     bool is_idle = collect_replies(importer);
     if (import->has_everything && is_idle && import->task->state < SLOT_TASK_TAKEOVER &&
-        !are_writes_paused(shard))
+        gate_check(shard, GATE_FOR_IMPORT, CMD_WRITE, NULL) == GATE_RUN)
         claim(shard, importer);
     import->has_progress |= !importer->is_prepared;
     importer->is_prepared |=

@@ -5,9 +5,9 @@
 #include "core/base/time_units.h"
 #include "core/exec/hidden_slots.h"
 #include "shards/durability/aof.h"
+#include "shards/gate/gate.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/request/scatter_gather.h"
-#include "shards/suspend/client_pause.h"
 
 enum { RETRY_NS = NS_PER_MS, POLL_MS = 50 };
 
@@ -21,8 +21,8 @@ static bool trim_step(struct shard *shard, struct task *task, struct budget *bud
     if (atomic_load(&shard->server->is_stopping)) /* the next start completes it */
         return false;
     /* The waiters that it passes have no place in the logs, and use other slots (I1). */
-    if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_SAVE) || aof_is_full(shard) ||
-        shard->pause->until_ms != 0) {
+    if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_SAVE) ||
+        gate_check(shard, GATE_FOR_MIGRATION, CMD_WRITE, NULL) != GATE_RUN) {
         task_add_delayed(shard, task, io_now_ns(shard->io) + RETRY_NS);
         return false;
     }

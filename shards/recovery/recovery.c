@@ -37,6 +37,7 @@
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
+#include "shards/gate/gate.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/recovery/reload.h"
@@ -273,7 +274,7 @@ static void recovery_prepare(struct recovery *r) {
     atomic_store(&r->server->loading->total_bytes, 0);
     atomic_store(&r->server->loading->loaded_bytes, 0);
     r->server->loading->started_ms = io_wall_ms(r->server->shards[0]->io);
-    atomic_store(&r->server->is_loading, true);
+    gate_close(r->server, GATE_LOADING);
     atomic_store(&r->server->loading->skipped, 0);
     if (!r->is_aof) {
         r->initial_engine_count = r->threads;
@@ -481,7 +482,7 @@ static void recovery_finish(struct recovery *r) {
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_tail);
-    atomic_store(&server->is_loading, false);
+    gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " keys, %" PRIu64 " effects, %.1f MB)",
                r->is_aof ? "append only file" : "disk", seconds, keys, r->effects, (double)r->bytes / 1e6);

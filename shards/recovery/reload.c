@@ -1,5 +1,5 @@
 /* reload.c: quiesces all shards, closes the AOF and runs recovery again.
- *   I1  is_loading is set first, so no command that touches keys is admitted afterwards. The barriers and event loop
+ *   I1  GATE_LOADING closes first, so no command that touches keys is admitted afterwards. The barriers and event loop
  *       iterations below serve the other commands.
  *   I2  A thread that has seen the server stop never joins. Either all join in state REQUESTED and the last sets
  *       RUNNING, or a waiting thread sees the stop and sets CANCELED. The first transition wins.
@@ -16,6 +16,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery.h"
 #include "shards/request/deferred.h"
@@ -57,7 +58,7 @@ static const char *reload_check(const struct exec *x, bool is_snapshot) {
         return "ERR Error trying to load the RDB dump, check server logs.";
     if (!rdb_save_is_idle(server) || server->rewrite->run != NULL)
         return "ERR A snapshot is being taken, try again when it is complete";
-    if (atomic_load(&server->aof->fault) != ERR_OK)
+    if (gate_aof_fault(server) != ERR_OK)
         return "ERR The AOF is incomplete because of a write error";
     if (server->config->appendonly && reload_is_aof_elsewhere(server))
         return "ERR The AOF directory has been deleted or replaced, try again after BGREWRITEAOF";
@@ -72,10 +73,11 @@ static void reload_request(struct exec *x, bool is_snapshot) {
         resp_errorf(x->out, "%s", error);
         return;
     }
-    if (atomic_exchange(&server->is_loading, true)) {
+    if (gate_is_loading(server)) {
         resp_err(x->out, REPLY_ERR_LOADING);
         return;
     }
+    gate_close(server, GATE_LOADING);
     server->reload->deferred = deferred_begin(x);
     server->reload->is_snapshot = is_snapshot;
     server->reload->deadline_ns = io_fresh_ns(shard->io) + RELOAD_WAIT_NS;
@@ -137,11 +139,11 @@ static bool reload_wait_until_idle(struct shard *shard) {
 static bool reload_data(struct shard *shard) {
     struct server *server = shard->server;
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
-        atomic_store(&server->aof->fault, ERR_IO);
+        gate_set_aof_fault(server, ERR_IO);
     loading_barrier(shard);
     shard_run_loop_once(shard, false); /* I4 */
     loading_barrier(shard);
-    if (atomic_load(&server->aof->fault) != ERR_OK)
+    if (gate_aof_fault(server) != ERR_OK)
         return false;
     for (int db = 0; db < shard->engine.db_count; db++)
         engine_drop_db(&shard->engine, db);
@@ -170,7 +172,7 @@ static void reload_reply(struct shard *shard, bool is_done) {
     else
         resp_errorf(&out, "ERR Error trying to load the data, check server logs");
     server->reload->deferred = NULL;
-    atomic_store(&server->is_loading, false);
+    gate_open(server, GATE_LOADING);
     deferred_reply(shard, deferred);
 }
 

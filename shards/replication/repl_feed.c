@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/repl_feed_internal.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
@@ -362,10 +363,8 @@ void repl_feed__pace(struct shard *shard) {
         must_wait |= repl_replica_note_feeds(&session->replica, repl_feed__unsent_bytes(session), drained,
                                              repl_now_ms(shard));
     }
-    if (must_wait && !primary->is_pacing)
-        repl_round__pause_writes(shard->server);
-    else if (!must_wait && primary->is_pacing)
-        repl_round__resume_writes(shard->server);
+    if (must_wait != primary->is_pacing)
+        gate_set(shard->server, GATE_STREAM_PAUSED, must_wait);
     primary->is_pacing = must_wait;
 }
 

@@ -170,10 +170,6 @@ void repl_round__take_sealed(void *shard);
 /* When the next round is due, by io_now_ns; or INT64_MAX. */
 int64_t repl_round__next_ns(const struct shard *shard);
 
-/* On any shard: holds back every client command that could add to the stream, PUBLISH included. Calls nest. */
-void repl_round__pause_writes(struct server *server);
-void repl_round__resume_writes(struct server *server);
-
 /* Merges what is left in the logs, after all threads have ended. False if that is not possible. */
 bool repl_round__merge_rest(struct server *server);
 

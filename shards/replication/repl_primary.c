@@ -7,6 +7,7 @@
  *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond versions.newer_from. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/output_limit.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
@@ -255,7 +256,7 @@ bool replication_begin_drain(struct shard *shard) {
     must(primary->drain_round == 0);
     if (!has_replica_behind(primary, INT64_MAX) && replica_apply__is_idle(shard->server->replica))
         return false;
-    repl_round__pause_writes(shard->server);
+    gate_close(shard->server, GATE_STREAM_PAUSED);
     primary->drain_round = primary->started_round + 2;
     repl_wake(shard);
     return true;
@@ -271,5 +272,5 @@ bool replication_is_drained(const struct server *server) {
 void replication_end_drain(struct server *server) {
     must(server->primary->drain_round != 0);
     server->primary->drain_round = 0;
-    repl_round__resume_writes(server);
+    gate_open(server, GATE_STREAM_PAUSED);
 }

@@ -9,6 +9,7 @@
 #include "core/base/time_units.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/repl_commit.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
@@ -140,16 +141,6 @@ bool repl_round__merge_rest(struct server *server) {
 
 /* ---- every shard ---- */
 
-void repl_round__pause_writes(struct server *server) {
-    atomic_fetch_add(&server->aof->repl_pause_count, 1);
-    atomic_fetch_add(&server->aof->full_count, 1);
-}
-
-void repl_round__resume_writes(struct server *server) {
-    atomic_fetch_sub(&server->aof->full_count, 1);
-    atomic_fetch_sub(&server->aof->repl_pause_count, 1);
-}
-
 static enum repl_record_kind kind_of(const struct effect *effect) {
     if (LIKELY(effect->key.ptr != NULL))
         return REPL_RECORD_KEYED;
@@ -218,7 +209,7 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
     must(round->number == local->sealed_round + 1); /* I1 */
     local->sealed_round = round->number;
     if (local->is_full)
-        repl_round__resume_writes(shard->server);
+        gate_open(shard->server, GATE_STREAM_PAUSED);
     local->is_full = local->is_reported = false;
     local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
     local->log.oldest_reader = round->oldest_reader;
@@ -264,7 +255,7 @@ void replication_report_log(struct shard *shard) {
     if (local->log.bytes > LOG_BYTES_MIN && !local->is_full &&
         local->log.bytes > server_budget_share(shard->server, LOG_PROCESS_BYTES, LOG_BYTES_MIN)) {
         local->is_full = true;
-        repl_round__pause_writes(shard->server);
+        gate_close(shard->server, GATE_STREAM_PAUSED);
     }
     if (local->is_reported)
         return;

@@ -17,6 +17,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/repl_prelude.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/script_store/function_store.h"
@@ -543,7 +544,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
 bool repl_sync__can_start(const struct server *server) {
     const struct repl_primary *primary = server->primary;
     return primary->merged_round >= primary->first_round /* I2 */ && primary->drain_round == 0 &&
-           rdb_save_is_idle(server) && server->rewrite->run == NULL && !atomic_load(&server->is_loading);
+           rdb_save_is_idle(server) && server->rewrite->run == NULL && !gate_is_loading(server);
 }
 
 void repl_sync__start(struct shard *shard) {

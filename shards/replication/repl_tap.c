@@ -5,8 +5,8 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/repl_internal.h"
-#include "shards/suspend/client_pause.h"
 
 enum { STREAM_PIECE_BYTES = 1 << 20 };
 
@@ -130,7 +130,7 @@ bool repl_tap_is_collected(const struct shard *shard, const struct repl_tap *tap
 bool repl_tap_announce(struct shard *shard, struct bytes command) {
     struct repl_primary *primary = shard->server->primary;
     bool is_wanted = primary->is_active && !primary->is_following;
-    if (aof_is_full(shard) || shard->pause->until_ms != 0)
+    if (gate_check(shard, GATE_FOR_MIGRATION, CMD_WRITE, NULL) != GATE_RUN)
         return false;
     REPL_EACH_SESSION(session, primary) {
         is_wanted &= session->replica.peer.level >= REPL_LEVEL_REDIS_8;

@@ -11,6 +11,7 @@
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/scatter_gather.h"
 
@@ -191,7 +192,7 @@ static struct witness *update(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_witness *host = server->primary->witness;
     struct witness_facts facts = gather_facts(shard);
-    if (!host->is_started && (facts.needed == 0 || atomic_load(&server->is_loading)))
+    if (!host->is_started && (facts.needed == 0 || gate_is_loading(server)))
         return &host->state;
     if (!host->is_started) {
         bool is_stale;
@@ -242,9 +243,9 @@ static void log_changes(struct server *server, struct repl_witness *host) {
 }
 
 static void report_superseded(struct server *server, bool is_superseded) {
-    if (atomic_load_explicit(&server->is_superseded, memory_order_relaxed) == is_superseded)
+    if (gate_is_closed(server, GATE_SUPERSEDED) == is_superseded)
         return;
-    atomic_store(&server->is_superseded, is_superseded);
+    gate_set(server, GATE_SUPERSEDED, is_superseded);
     if (is_superseded)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "This primary may lack acknowledged writes, because it has crashed or been replaced. It "

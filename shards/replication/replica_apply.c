@@ -5,13 +5,12 @@
 #include "cluster/replication/repl_names.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/rdb_save.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/replication/replica_rounds.h"
 #include "shards/replication/replica_streams.h"
 #include "shards/request/reply.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/suspend/writer_hold.h"
 #include "shards/txn/multi.h"
 
@@ -112,8 +111,7 @@ bool replica_apply__can_route(struct shard *shard) {
     return replica->state == REPLICA_LINK_TAIL ||
            (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
             !writer_hold_has(shard, WRITER_HOLD_PRIMARY) && !repl_sync__needs_fixed_offset(server->primary) &&
-            !aof_is_full(shard) && rdb_save_can_stop(server) && shard->pause->until_ms == 0 &&
-            !write_check_stops_replica(shard));
+            rdb_save_can_stop(server) && gate_check(shard, GATE_FOR_PRIMARY, CMD_WRITE, NULL) == GATE_RUN);
 }
 
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block

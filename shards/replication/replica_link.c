@@ -9,6 +9,7 @@
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
@@ -599,7 +600,7 @@ void replica_link__run(struct shard *shard, bool may_connect) {
     }
     if (replica->state == REPLICA_LINK_DOWN && may_connect && !is_saving && replica->host[0] != '\0' &&
         !replica->is_stopped && repl_now_ms(shard) >= replica->connect_at_ms &&
-        !atomic_load(&shard->server->is_loading) && witness_may_connect(repl_witness__state(shard->server)))
+        !gate_is_loading(shard->server) && witness_may_connect(repl_witness__state(shard->server)))
         open_link(shard);
     outbound_flush(&replica->sockets);
 }

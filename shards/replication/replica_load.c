@@ -23,6 +23,7 @@
 #include "persist/rdb/rdb_load.h"
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
 #include "shards/recovery/loading.h"
 #include "shards/replication/replica_file.h"
 #include "shards/replication/replica_internal.h"
@@ -69,7 +70,7 @@ struct replica_load {
     unsigned pending;
     atomic_bool is_canceled;
     bool is_accepted;
-    bool is_refusing_clients; /* it has set server->is_loading */
+    bool is_refusing_clients; /* it has closed GATE_LOADING */
     bool must_flush;          /* set when that is decided and cannot be undone */
     int64_t progress_at_ms;
     struct drain drain;
@@ -456,7 +457,7 @@ static void end_loading(struct shard *shard, struct replica_load *load) {
             "is promoted; a restart would load them.");
     }
     if (load->is_refusing_clients)
-        atomic_store(&server->is_loading, false);
+        gate_open(server, GATE_LOADING);
     submit(shard, load, STEP_CLOSE, close_file);
     replica_load__resume_persistence(
         shard); /* the background thread renames a later snapshot after this one */
@@ -501,7 +502,7 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
     atomic_store(&server->loading->loaded_bytes, 0);
     server->loading->started_ms = io_wall_ms(shard->io);
     load->is_refusing_clients = refuses_clients;
-    atomic_store(&server->is_loading, load->is_refusing_clients);
+    gate_set(server, GATE_LOADING, load->is_refusing_clients);
     load->progress_at_ms = 0;
     if (load->must_flush)
         begin_flush(shard, load);

@@ -14,6 +14,7 @@
 #include "core/base/mem.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/replication/repl_commit.h"
 #include "shards/replication/replica_internal.h"
@@ -27,7 +28,7 @@
 static void hold_writes(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     if (!replica->is_holding_writes)
-        repl_round__pause_writes(shard->server); /* I2 */
+        gate_close(shard->server, GATE_STREAM_PAUSED); /* I2 */
     replica->is_holding_writes = true;
     repl_wake(shard);
 }
@@ -36,8 +37,8 @@ static void release_writes(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct link *node;
     replica->is_holding_writes = false;
-    atomic_store(&shard->server->aof->holds_reads, false);
-    repl_round__resume_writes(shard->server);
+    gate_open(shard->server, GATE_PROMOTION);
+    gate_open(shard->server, GATE_STREAM_PAUSED);
     while ((node = link_pop_front(&replica->callers)) != NULL) {
         struct deferred *caller = CONTAINER_OF(node, struct deferred, link);
         BUF_PUT_LIT(&caller->reply, "+OK\r\n");
@@ -70,7 +71,7 @@ void replica_role__set(struct shard *shard, const char *host, int port) {
     replica->is_obsolete = true;
     atomic_store(&shard->server->is_link_up, false);
     if (host[0] == '\0' && (replica->streams != NULL || replica->tail.len != 0))
-        atomic_store(&shard->server->aof->holds_reads, true); /* I3 */
+        gate_close(shard->server, GATE_PROMOTION); /* I3 */
     if (host[0] == '\0')
         repl_commit__lead(shard);
     publish_role(shard->server);

@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof_rewrite.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/replication/repl_commit.h"
 #include "shards/replication/repl_witness.h"
@@ -161,8 +162,8 @@ struct replication_info replication_info(const struct server *server) {
             primary->previous_id_end < 0 ? "0000000000000000000000000000000000000000" : primary->previous_id,
         .previous_id_end = primary->previous_id_end,
         .is_syncing = replica->load != NULL,
-        .is_async_loading = replica->load != NULL && replica_load__is_loading(replica->load) &&
-                            !atomic_load(&server->is_loading),
+        .is_async_loading =
+            replica->load != NULL && replica_load__is_loading(replica->load) && !gate_is_loading(server),
         .counters = primary->counters,
         .acking_count = primary->is_following ? 0 : atomic_load(&server->acking_replicas),
         .has_backlog = primary->is_active,

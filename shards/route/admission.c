@@ -6,15 +6,12 @@
 #include "core/command/command_absent.h"
 #include "core/command/command_names.h"
 #include "shards/acl/acl_enforce.h"
-#include "shards/durability/aof_state.h"
-#include "shards/durability/disk_stall.h"
-#include "shards/durability/rdb_save.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
+#include "shards/memory/eviction.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/txn/multi.h"
 
 enum { ADMISSION_QUOTE_MAX = 128 };
@@ -95,6 +92,15 @@ static bool admission_replica(struct shard *shard, struct conn *conn, const stru
     return false;
 }
 
+/* Redis makes its other checks between those of the gate, so admission asks it three times: about CMD_LOADING, about
+ * CMD_WRITE and about CMD_STALE. Each time it passes the request's value of that one flag, and for the other two the
+ * value that is never refused. */
+static bool admission_gate_refuses(const struct shard *shard, uint32_t asked, uint32_t flags,
+                                   struct buf *error) {
+    uint32_t harmless = CMD_LOADING | CMD_STALE;
+    return gate_refuses(shard, GATE_FOR_COMMAND, (flags & asked) | (harmless & ~asked), error);
+}
+
 const struct command *admission_check_client(struct shard *shard, struct conn *conn,
                                              const struct conn_request *request, struct buf *error) {
     const struct command *command = request->command;
@@ -134,12 +140,8 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
         BUF_PUT_LIT(error, "ERR Replica can't interact with the keyspace");
         return NULL;
     }
-    /* Acquire: the loading threads' reads of this engine happen before is_loading is cleared. */
-    if (UNLIKELY(atomic_load_explicit(&shard->server->is_loading, memory_order_acquire)) &&
-        !(command->flags & CMD_LOADING)) {
-        buf_put_bytes(error, reply_err_text(REPLY_ERR_LOADING));
+    if (admission_gate_refuses(shard, CMD_LOADING, command->flags, error))
         return NULL;
-    }
     return command;
 }
 
@@ -174,33 +176,30 @@ bool admission_check_role(struct shard *shard, const struct conn *conn, uint32_t
     return !(flags & redirected) || !server_put_redirect(shard->server, error);
 }
 
-/* Applies write_check. Scripts are looked up only while some writes are refused. */
+static bool admission_allows_write(struct shard *shard, uint32_t flags, struct buf *error) {
+    /* Nothing can be evicted during a pause. As in Redis, a write is judged when that has ended. */
+    return (UNLIKELY(gate_stops_lazy_expiry(shard)) || eviction_admit(shard, flags, error)) &&
+           !admission_gate_refuses(shard, CMD_WRITE, flags, error);
+}
+
+/* Applies maxmemory and the gate to a write. Scripts are looked up only while some writes are refused. */
 static bool admission_write(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
     uint32_t flags = multi_flags(conn, request->command);
-    /* Nothing can be evicted during a pause. As in Redis, a write is judged when that has ended. */
-    uint32_t checked =
-        UNLIKELY(client_pause_applies(shard, conn, true)) ? ~(uint32_t)CMD_DENYOOM : UINT32_MAX;
     if (LIKELY(!(flags & CMD_MAY_WRITE)))
-        return write_check(shard, flags & checked, error);
-    if (write_check(shard, (CMD_WRITE | CMD_DENYOOM) & checked, error))
+        return admission_allows_write(shard, flags, error);
+    if (admission_allows_write(shard, CMD_WRITE | CMD_DENYOOM, error))
         return true;
     buf_deinit(error);
-    return write_check(shard, admission_find_flags(shard, conn, request).of_any & checked, error);
+    return admission_allows_write(shard, admission_find_flags(shard, conn, request).of_any, error);
 }
 
-/* Applies write_check_is_stale. */
+/* Refuses reads too on a stale replica or a superseded primary. Scripts are looked up only there. */
 static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    if (LIKELY(!write_check_is_stale(shard)) ||
-        (admission_find_flags(shard, conn, request).of_all & CMD_STALE))
-        return true;
-    buf_put_bytes(
-        error,
-        atomic_load(&shard->server->is_superseded)
-            ? BYTES_LIT("MASTERDOWN This primary may lack acknowledged writes and waits to be replaced.")
-            : reply_err_text(REPLY_ERR_MASTERDOWN));
-    return false;
+    return LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)) ||
+           !admission_gate_refuses(shard, CMD_STALE, admission_find_flags(shard, conn, request).of_all,
+                                   error);
 }
 
 bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,
@@ -217,9 +216,5 @@ ATTR_LINK_INLINE bool admission_allows_fast_path(const struct shard *shard, cons
     return !conn->is_queueing && !conn->is_asking && !conn->acl_user_id &&
            conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_monitor &&
            !(conn->follows_redirects && atomic_load_explicit(&server->is_replica, memory_order_relaxed)) &&
-           !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
-           !atomic_load_explicit(&server->is_superseded, memory_order_relaxed) &&
-           !atomic_load_explicit(&server->save->is_failing, memory_order_relaxed) &&
-           !disk_stall_is_any(server) && write_check_has_replicas(shard) &&
-           atomic_load_explicit(&server->aof->fault, memory_order_relaxed) == ERR_OK;
+           gate_is_open(shard);
 }

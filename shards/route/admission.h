@@ -11,7 +11,8 @@ struct shard;
 const struct command *admission_check_client(struct shard *shard, struct conn *conn,
                                              const struct conn_request *request, struct buf *error);
 
-/* True if both checks would accept any simple request (net/conn.h) of this client, apart from maxmemory. */
+/* True if both checks would accept any simple request (net/conn.h) of this client, apart from maxmemory, and
+ * the gate would not make it wait. */
 bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn);
 
 /* The checks that follow: maxmemory, RDB, AOF and replication state, and the next one. False after writing the error

@@ -8,7 +8,7 @@
 #include "core/command/command_names.h"
 #include "core/exec/exec.h"
 #include "core/resp/resp_lookahead.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 
@@ -107,7 +107,7 @@ static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct
 
 /* Sends the commands that a replica may refuse to the slow path. */
 static void prefetch_restrict_for_replica(const struct shard *shard, struct conn_window *window) {
-    bool refuses_reads = write_check_is_stale(shard);
+    bool refuses_reads = gate_refuses(shard, GATE_FOR_COMMAND, CMD_LOADING, NULL);
     for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
         p->is_simple = p->is_simple && !refuses_reads && !(p->command->flags & CMD_WRITE);
 }

@@ -13,8 +13,7 @@
 #include "net/conn_user.h"
 #include "shards/clients/conn_move.h"
 #include "shards/clients/protocol_abuse.h"
-#include "shards/durability/aof.h"
-#include "shards/durability/aof_state.h"
+#include "shards/gate/gate_request.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
@@ -37,7 +36,6 @@
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/suspend/writer_hold.h"
 #include "shards/txn/execute.h"
@@ -333,23 +331,6 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
     route_reply(shard, conn, buf_span_plain(BYTES_LIT("+QUEUED\r\n")), 0);
 }
 
-/* Writes wait while an AOF buffer is full, until the event loop resumes them. A busy script rejects them instead. */
-static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
-    bool may_write = multi_executed(conn, parsed->command) ? route_may_write(shard, conn, parsed)
-                                                           : command_may_write(parsed->command);
-    if (!may_write && atomic_load(&shard->server->aof->repl_pause_count) != 0)
-        may_write = (parsed->command->flags & CMD_MAY_REPLICATE) ||
-                    (atomic_load(&shard->server->aof->holds_reads) &&
-                     (multi_flags(conn, parsed->command) & CMD_READONLY));
-    /* Read-only scripts that kept overlapping would never let the writes resume. */
-    if (parsed->command->group == GROUP_SCRIPTING && !(parsed->command->flags & CMD_ALLOW_BUSY))
-        may_write |= health_delay_since_ms(shard->server) != 0;
-    if (!may_write || busy_is_any(shard->server))
-        return false;
-    conn_suspend(conn, SUSPEND_WRITE_BUFFER);
-    return true;
-}
-
 /* True if later commands must wait for this one's reply. A command on all shards may finish incrementally. Stream reads
  * block only with BLOCK, wherever it is: a group or consumer may be named STREAMS. */
 static bool route_is_barrier(const struct request *r) {
@@ -428,8 +409,7 @@ static bool route_changes_routing(const struct request *r) {
 }
 
 ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, struct request *r) {
-    if (shard->server->shard_count > 1 && !atomic_load(&shard->server->is_loading) &&
-        route_changes_routing(r)) {
+    if (shard->server->shard_count > 1 && !gate_is_loading(shard->server) && route_changes_routing(r)) {
         r->flags |= REQUEST_HOLDS_CLIENTS;
         route_planned(shard, conn, r);
         return;
@@ -526,16 +506,28 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
     return false;
 }
 
-/* MIGRATE waits until its keys have been sent, and other writes until the keys that they may change have moved. */
-static bool route_waits_for_migration(struct shard *shard, struct conn *conn,
-                                      const struct conn_request *parsed) {
-    bool is_migrate = parsed->command->id == COMMAND_MIGRATE ||
-                      (multi_executed(conn, parsed->command) && migration_is_migrate_exec(conn));
-    if (LIKELY(!is_migrate && shard->migration->pauses.len == 0) || multi_should_queue(conn, parsed->command))
-        return false;
-    if (is_migrate)
-        return migration_postpone_migrate(shard, conn, parsed);
-    return route_may_write(shard, conn, parsed) && migration_postpone_write(shard, conn, parsed);
+/* True for MIGRATE, and for an EXEC that contains it, when it is about to run. */
+static bool route_is_migrate(const struct conn *conn, const struct command *command) {
+    if (UNLIKELY(command->id == COMMAND_MIGRATE))
+        return !multi_should_queue(conn, command);
+    return multi_executed(conn, command) && migration_is_migrate_exec(conn);
+}
+
+/* Returns true after suspending the connection, if the gate makes its command wait. */
+static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+    const struct command *command = parsed->command;
+    /* Read-only scripts that kept overlapping would never let the writes resume. */
+    bool prolongs_delay = command->group == GROUP_SCRIPTING && !(command->flags & CMD_ALLOW_BUSY) &&
+                          health_delay_since_ms(shard->server) != 0;
+    struct gate_request request = {
+        .command = command,
+        .argc = parsed->argc,
+        .argv = parsed->argv,
+        .queue = multi_executed(conn, command),
+        .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0,
+        .ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command),
+    };
+    return gate_request_postpone(shard, conn, &request);
 }
 
 /* Subscriptions do not change while a transaction counts them. */
@@ -556,17 +548,14 @@ static void route_count(struct shard *shard, struct conn *conn, struct request *
 /* True if the admitted command must stay in the input for now. The connection is resumed when that may have changed. */
 static bool route_postpones(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
-    if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, parsed))
-        return true;
-    if (UNLIKELY(client_pause_is_on(shard->pause)) &&
-        client_pause_postpone(shard, conn, route_may_write(shard, conn, parsed)))
+    if (UNLIKELY(!gate_is_open(shard)) && route_waits_at_gate(shard, conn, parsed))
         return true;
     if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, parsed->command)) {
         conn->barrier = conn->order.next;
         return true;
     }
     return (UNLIKELY(busy_is_any(shard->server)) && busy_is_caller(shard->server, conn)) ||
-           route_waits_for_migration(shard, conn, parsed);
+           (route_is_migrate(conn, parsed->command) && migration_postpone_migrate(shard, conn, parsed));
 }
 
 /* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
@@ -630,8 +619,7 @@ static bool route_with_state(struct shard *shard, struct conn *conn, const struc
 
 /* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
 static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
-    return admission_allows_fast_path(shard, conn) && !conn->can_receive_pushes && !aof_is_full(shard) &&
-           !client_pause_is_on(shard->pause) && shard->migration->pauses.len == 0 &&
+    return admission_allows_fast_path(shard, conn) && !conn->can_receive_pushes &&
            !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
 }
@@ -650,8 +638,7 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
     struct buf error = {0};
     bool agrees = admission_check_client(shard, conn, parsed, &error) &&
                   (shard->slots != NULL || admission_check_server(shard, conn, parsed, &error)) &&
-                  !multi_should_queue(conn, command) && !route_is_ordered(conn, command) && !conn->tracking &&
-                  !client_pause_applies(shard, conn, true) && !client_pause_holds(shard, conn);
+                  !multi_should_queue(conn, command) && !route_is_ordered(conn, command) && !conn->tracking;
     buf_deinit(&error);
     return agrees || !admission_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
 }

@@ -20,12 +20,6 @@ struct shard;
 /* conn_host.on_commands: routes a run of simple commands on the fast path, or one command on the slow path. */
 int route_commands(struct conn *conn, const struct conn_request *requests, int count);
 
-/* True if a request of this shard's connection, admitted earlier, must not start again now: writes are paused. */
-bool route_postpones_retry(struct shard *shard, const struct request *request);
-
-/* What any shard can tell of that, for a write outside EXEC. False if no pause that concerns it has reached `shard`. */
-bool route_may_be_paused(struct shard *shard, const struct request *request);
-
 /* Plans and starts the requests whose first attempt has failed (txn_retry.h). Once per event loop iteration. */
 void route_retry_due(struct shard *shard);
 
@@ -62,9 +56,6 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *requ
 
 /* SCOPE_MULTI: routes WATCH and EXEC. */
 void route_multi(struct shard *shard, struct conn *conn, struct request *request);
-
-/* scripting_may_write for everything that this command will run. */
-bool route_may_write(struct shard *shard, const struct conn *conn, const struct conn_request *request);
 
 /* Routes a valid command from this server's primary, which is not subject to admission. False if it must wait. */
 bool route_replicated(struct conn *conn, const struct conn_request *parsed);

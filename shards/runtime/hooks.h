@@ -31,8 +31,7 @@ struct hooks {
     bool (*claim_slots)(struct server *server, const struct slot_set *slots);
     /* See migration_follow_task. */
     void (*follow_slot_task)(struct shard *shard, struct bytes text);
-    /* See migration_has_pause and migration_has_stale_indexes. */
-    bool (*has_key_pause)(const struct shard *shard);
+    /* See migration_has_stale_indexes. */
     bool (*has_stale_indexes)(const struct shard *shard);
     /* See route_replicated and route_streamed. */
     void (*route_streamed)(struct conn *conn, const struct conn_request *request);
@@ -52,12 +51,10 @@ struct hooks {
     void (*on_view_changed)(struct shard *shard);
     /* True if this script call accesses only the keys that its arguments name. */
     bool (*has_declared_keys)(struct shard *shard, const struct command *command, const struct bytes *argv);
+    /* See scripting_may_write. */
+    bool (*may_write)(struct shard *shard, const struct command *command, const struct bytes *argv);
     /* See acl_enforce_recheck. */
     bool (*recheck_acl)(struct shard *shard, const struct request *request, struct buf *error);
-    /* See route_postpones_retry. */
-    bool (*postpones_retry)(struct shard *shard, const struct request *request);
-    /* See route_may_be_paused. */
-    bool (*may_be_paused)(struct shard *shard, const struct request *request);
     /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */
     void (*yield_global)(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);
 

@@ -44,6 +44,7 @@ struct server {
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
+    struct gate_shared *gate;
     struct stats_shared *stats;
     struct script_store *scripts;
     struct function_store *functions;
@@ -94,12 +95,9 @@ struct server {
     atomic_uint conn_count;                                     /* for maxclients */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t used_bytes; /* sum of what the shards last published */
     atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
-    _Alignas(CACHE_LINE_BYTES) atomic_bool is_loading;
-    atomic_bool is_stopping;
-    atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
-    atomic_bool is_link_up; /* to the primary; shard 0 writes both */
-    atomic_bool
-        is_superseded; /* this primary may lack acknowledged writes, so it serves no data; shard 0 writes */
+    _Alignas(CACHE_LINE_BYTES) atomic_bool is_stopping;
+    atomic_bool is_replica;        /* the role that clients see; engine.is_replica follows it */
+    atomic_bool is_link_up;        /* to the primary; shard 0 writes both */
     pthread_mutex_t primary_mutex; /* guards primary_address */
     char primary_address[272];     /* "host:port"; empty on a primary */
     /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,

@@ -16,6 +16,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/key_list.h"
@@ -300,7 +301,8 @@ static uint64_t busy_word_for_request(struct shard *shard, const struct request 
 /* Writes are rejected instead of waiting, for the replication stream (health.h) or for AOF markers that incomplete work
  * holds back (aof_epoch.c). A primary with replicas rejects reads too: it may have been replaced without knowing. */
 static bool busy_stops_all_shards(const struct shard *shard, const struct request *r) {
-    return aof_is_full(shard) && (command_may_write(r->command) || shard->repl_log->is_on);
+    return gate_check(shard, GATE_FOR_BUSY, shard->repl_log->is_on ? CMD_WRITE : r->command->flags, NULL) !=
+           GATE_RUN;
 }
 
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error) {

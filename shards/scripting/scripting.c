@@ -6,7 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "shards/acl/acl_enforce.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/linked_keys.h"
 #include "shards/runtime/server.h"
@@ -26,22 +26,13 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
                               const struct command *command, struct buf *error) {
     if (run->has_written)
         return false;
-    if ((command->flags & CMD_WRITE) && write_check_is_read_only(shard)) {
-        buf_put_bytes(error, reply_err_text(REPLY_ERR_READONLY));
+    if (gate_refuses(shard, GATE_FOR_SCRIPT_CALL, command->flags, error))
         return true;
-    }
-    if (!(command->flags & CMD_STALE) && write_check_is_stale(shard)) {
-        BUF_PUT_LIT(error, "ERR Can not execute the command on a stale replica");
-        return true;
-    }
     if (script_busy_is_noticed(&shard->scripting->busy) && (command->flags & CMD_WRITE) &&
         !script_busy_may_write(shard)) {
         BUF_PUT_LIT(error, "ERR Script killed by user with SCRIPT KILL...");
         return true;
     }
-    if (!write_check_aof(shard, command->flags, error) ||
-        (!run->has_written && !write_check_replicas(shard, command->flags, error)))
-        return true;
     if (!shard->scripting->is_full || !(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM))
         return false;
     buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
@@ -72,7 +63,8 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
     if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) ||
-        UNLIKELY(shard->current->user != 0 || shard->engine.is_replica || shard->slots)) {
+        UNLIKELY(shard->current->user != 0 || shard->engine.is_replica || shard->slots ||
+                 !gate_is_open(shard))) {
         struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv, run->db};
         struct buf error;
         buf_init(&error);
@@ -192,19 +184,25 @@ static bool scripting_admit_in_cluster(struct shard *shard, const struct script_
     return false;
 }
 
+/* Asks the gate about the script as a whole, by the flags that it declares. False: the error was written. */
+static bool scripting_pass_gate(struct shard *shard, const struct script_run *run) {
+    uint32_t flags = run->flags & SCRIPT_ALLOW_STALE ? CMD_STALE : 0;
+    if ((run->flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS)
+        flags |= run->is_read_only ? CMD_MAY_WRITE : CMD_WRITE; /* under EVAL_RO it never gets to write */
+    struct buf error = {0};
+    if (LIKELY(!gate_refuses(shard, GATE_FOR_SCRIPT, flags, &error)))
+        return true;
+    resp_error(run->x->out, buf_bytes(&error));
+    buf_deinit(&error);
+    return false;
+}
+
 /* The checks that Redis makes before a script runs, which read its flags. False: the error was written. */
 static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
     shard->scripting->is_full = !eviction_free_memory(shard);
-    if ((run->flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS &&
-        write_check_is_read_only(shard)) {
-        resp_err(out, REPLY_ERR_READONLY);
+    if (!scripting_pass_gate(shard, run))
         return false;
-    }
-    if (!(run->flags & SCRIPT_ALLOW_STALE) && write_check_is_stale(shard)) {
-        resp_err(out, REPLY_ERR_MASTERDOWN);
-        return false;
-    }
     if (!(run->flags & SCRIPT_HAS_FLAGS))
         return true;
     if (run->flags & SCRIPT_NO_WRITES) {
@@ -220,12 +218,7 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
         resp_err(out, REPLY_ERR_OOM);
         return false;
     }
-    struct buf error = {0};
-    bool may_write = write_check(shard, CMD_WRITE, &error);
-    if (!may_write)
-        resp_error(out, buf_bytes(&error));
-    buf_deinit(&error);
-    return may_write;
+    return true;
 }
 
 bool scripting_read_keys(struct exec *x, struct scripting_call *call_out, struct bytes not_a_number) {

@@ -12,7 +12,7 @@
 #include "core/search/catalog/search_definitions.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/fanout.h"
@@ -20,7 +20,6 @@
 #include "shards/search/search_shared.h"
 #include "shards/slots/slot_check.h"
 #include "shards/suspend/busy.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/suspend/writer_hold.h"
 
 enum {
@@ -85,7 +84,7 @@ static void release_writers(void *shard, struct link *writers) {
 /* ---- indexing ---- */
 
 static bool is_serving(const struct shard *shard) {
-    return !atomic_load_explicit(&shard->server->is_loading, memory_order_acquire) &&
+    return !gate_is_loading(shard->server) &&
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
@@ -164,18 +163,9 @@ static bool collect_replies(struct conn *conn) {
     return conn->in_flight == 0 && reply_order_is_idle(&conn->order);
 }
 
-static bool may_write(struct shard *shard) {
-    return shard->pause->until_ms == 0 && shard->pause->hold_count == 0 && !shard->is_cron_paused &&
-           !busy_is_any(shard->server) && !aof_is_full(shard);
-}
-
-static bool may_delete_keys(struct shard *shard) {
-    struct buf error = {0};
-    bool is_allowed = !shard->server->hooks->has_key_pause(shard) &&
-                      write_check_disk(shard, CMD_WRITE, &error) &&
-                      write_check_replicas(shard, CMD_WRITE, &error);
-    buf_deinit(&error);
-    return is_allowed;
+static bool may_drop(const struct shard *shard, bool keeps_keys) {
+    return !shard->is_cron_paused && !busy_is_any(shard->server) &&
+           gate_check(shard, GATE_FOR_DELAYED, keeps_keys ? 0 : CMD_WRITE, NULL) == GATE_RUN;
 }
 
 static void send_drop(struct shard *shard, const struct search_handle *handle, bool keeps_keys) {
@@ -212,8 +202,7 @@ static void drop_expired(struct shard *shard) {
         next = search_definitions_next(&shard->engine, d);
         /* On a replica or an importing node, the idle time starts when it takes over. */
         bool has_expired = search_definitions_age(d, sees_queries ? elapsed_ms : -d->idle_ms);
-        if ((is_stale || (has_expired && may_delete_keys(shard))) && is_idle && count++ < DROPS_MAX &&
-            may_write(shard))
+        if ((is_stale || has_expired) && is_idle && may_drop(shard, is_stale) && count++ < DROPS_MAX)
             send_drop(shard, d->handle, is_stale);
     }
     if (count != 0)

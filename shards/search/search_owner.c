@@ -10,6 +10,7 @@
 #include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_catalog.h"
 #include "shards/durability/commit.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
@@ -52,7 +53,7 @@ bool search_check_memory(const struct shard *shard, size_t *counted, size_t byte
 
 /* Fails unless this node has all keys. */
 static bool check_node(const struct shard *shard, struct buf *why) {
-    if (atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+    if (gate_is_loading(shard->server))
         buf_put_bytes(why, reply_err_text(REPLY_ERR_LOADING));
     else if (!slot_check_has_all_keys(shard))
         BUF_PUT_LIT(why,

@@ -8,6 +8,7 @@
 #include "shards/search/search_shared.h"
 
 #include "core/base/time_units.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 
@@ -173,8 +174,7 @@ bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor)
 /* Every shard has had the index before its first cursor, since all take part in a query. */
 void search_shared_tick(struct shard *shard) {
     struct search_shared *shared = shard->server->search;
-    if (shard->index != 0 || atomic_load(&shared->cursor_bytes) == 0 ||
-        atomic_load(&shard->server->is_loading))
+    if (shard->index != 0 || atomic_load(&shared->cursor_bytes) == 0 || gate_is_loading(shard->server))
         return;
     struct buf ended = {0};
     pthread_mutex_lock(&shared->mutex);

@@ -20,6 +20,7 @@
 #include "shards/durability/dir_watch.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/active_expire.h"
 #include "shards/memory/eviction.h"
@@ -37,7 +38,6 @@
 #include "shards/server/features.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/txn_retry.h"
 
@@ -51,8 +51,7 @@ enum {
 
 void cron_remove_keys(struct shard *shard) {
     shard->next_removal_ns = shard->next_tick_ns;
-    if (shard->is_cron_paused || shard->pause->until_ms != 0 ||
-        atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+    if (shard->is_cron_paused || gate_check(shard, GATE_FOR_EXPIRY, CMD_WRITE, NULL) != GATE_RUN)
         return;
     int64_t begun_ns = io_fresh_ns(shard->io);
     struct task_slice slice = task_slice_until(
@@ -146,7 +145,7 @@ void cron_run(struct shard *shard) {
     if (shard->server->sentinel)
         period_ns = sentinel_host_tick(shard->server->sentinel);
     shard->next_tick_ns = io_now_ns(shard->io) + period_ns;
-    bool is_loading = atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
+    bool is_loading = gate_is_loading(shard->server);
     cron_remove_keys(shard);
     conn_move_tick(shard);
     if (!shard->is_cron_paused) {

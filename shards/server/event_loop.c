@@ -25,6 +25,8 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/commit.h"
+#include "shards/gate/client_pause.h"
+#include "shards/gate/gate_request.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
@@ -46,7 +48,6 @@
 #include "shards/server/busy_loop.h"
 #include "shards/server/cron.h"
 #include "shards/stats/monitor.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_lend.h"
@@ -180,11 +181,9 @@ static void event_loop_begin(struct shard *shard) {
 
 static void event_loop_resume_conns(struct shard *shard) {
     conn_suspend_end_now(shard, SUSPEND_MOVE);
-    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) && !aof_is_full(shard))
-        conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
     if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
         script_wait_poll(shard);
-    client_pause_resume_held(shard);
+    gate_request_resume(shard);
     conn_resume_due(shard);
     publish_txn_after_resume(shard);
 }

@@ -71,7 +71,6 @@ const struct hooks *server_hooks(void) {
         .run_loop_once = event_loop_run_once,
         .get_cluster_secret = gossip_host_secret,
         .follow_slot_task = migration_follow_task,
-        .has_key_pause = migration_has_pause,
         .has_stale_indexes = migration_has_stale_indexes,
         .claim_slots = gossip_host_claim_slots,
         .route_replicated = route_replicated,
@@ -84,8 +83,7 @@ const struct hooks *server_hooks(void) {
         .on_view_changed = server_on_view_changed,
         .has_declared_keys = scripting_is_declared,
         .recheck_acl = acl_enforce_recheck,
-        .postpones_retry = route_postpones_retry,
-        .may_be_paused = route_may_be_paused,
+        .may_write = scripting_may_write,
         .yield_global = txn_global_yield,
         .busy_loop = {busy_loop_begin, busy_loop_poll, busy_loop_end, busy_loop_inbox},
     };

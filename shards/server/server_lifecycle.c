@@ -31,6 +31,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_budget.h"
+#include "shards/gate/gate_state.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/health/health.h"
 #include "shards/memory/defrag.h"
@@ -86,6 +87,7 @@ static enum io_backend server_backend(const struct config *config) {
 /* One allocation holds the server and the state of its features; freeing the server frees all of it. */
 struct server_block {
     struct server server;
+    struct gate_shared gate;
     struct stats_shared stats;
     struct script_store scripts;
     struct escalations escalations;
@@ -120,6 +122,7 @@ struct server_block {
 static struct server *server_alloc(void) {
     struct server_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
     struct server *server = &block->server;
+    server->gate = &block->gate;
     server->stats = &block->stats;
     server->scripts = &block->scripts;
     server->escalations = &block->escalations;
@@ -442,7 +445,7 @@ static bool server_wait_started(struct server *server) {
 static void server_prepare_recovery(struct server *server) {
     server->recovery = recovery_new(server);
     recovery_set_serving(server->recovery);
-    atomic_store(&server->is_loading, true);
+    gate_close(server, GATE_LOADING);
 }
 
 /* For top, perf and debuggers. */

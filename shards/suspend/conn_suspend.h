@@ -12,7 +12,7 @@
 enum suspend_reason {
     SUSPEND_PAUSE,        /* CLIENT PAUSE (client_pause.h) */
     SUSPEND_HOLD,         /* a transaction is about to change the rules of admission (client_pause.h) */
-    SUSPEND_WRITE_BUFFER, /* a write needs buffer space for the AOF, a snapshot or the replicas */
+    SUSPEND_WRITE_BUFFER, /* writes are paused on all shards, for example by a full buffer (gate.h) */
     SUSPEND_RECLAIM,      /* eviction is behind (memory_reclaim.h) */
     SUSPEND_SUBSCRIBERS,  /* a transaction has counted the shard's subscribers (publish_txn.h) */
     SUSPEND_MIGRATION,    /* a write to a key or slot that is being migrated (migration.h) */

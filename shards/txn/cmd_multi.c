@@ -6,7 +6,7 @@
 #include "core/base/keyhash.h"
 #include "core/exec/key_view.h"
 #include "shards/acl/acl_enforce.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/gate.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/multi_batch.h"
@@ -169,30 +169,37 @@ static void exec_run_at(struct exec *x, struct multi_batch *batch) {
 }
 
 /* A retry, or a transaction that has drained first, may begin after writes have been forbidden. Scripts check that
- * themselves; other writes do not. Returns the error line, or NULL. */
-static const char *exec_find_refusal(const struct exec *x, const struct multi_batch *batch) {
+ * themselves; other writes do not. Returns true after replying with the error. */
+static bool exec_refuse_late(struct exec *x, const struct multi_batch *batch) {
     const struct shard *shard = x->host;
     bool is_late = batch->retry_subject != 0 || (batch->flags & CMD_ADMIN) ||
                    (shard->current->flags & REQUEST_HOLDS_CLIENTS);
-    return is_late && (batch->flags & CMD_WRITE) && !x->is_from_primary
-               ? write_check_find_late_refusal(x->host)
-               : NULL;
+    if (!is_late || x->is_from_primary)
+        return false;
+    struct buf error = {0};
+    bool is_refused = gate_refuses(shard, GATE_FOR_RETRY, batch->flags | CMD_LOADING, &error);
+    if (is_refused)
+        resp_errorf(x->out, "EXECABORT Transaction discarded because of: %.*s", (int)error.len, error.ptr);
+    buf_deinit(&error);
+    return is_refused;
 }
 
-/* EXEC. Frees the batch, unless it is a part or is retried. */
-void cmd_exec(struct exec *x) {
-    struct multi_batch *batch = ((struct shard *)x->host)->current->multi;
-    const char *refusal = exec_find_refusal(x, batch);
-    if (!exec_is_clean(x, batch))
-        resp_null_array(x->out);
-    else if (refusal)
-        resp_errorf(x->out, "EXECABORT Transaction discarded because of: %s", refusal);
-    else if (batch->retry_subject != 0 && !shard_stops_all(x->host))
+static void exec_run_batch(struct exec *x, struct multi_batch *batch) {
+    if (batch->retry_subject != 0 && !shard_stops_all(x->host))
         exec_attempt(x, batch);
     else if (batch->clock_us != 0)
         exec_run_at(x, batch);
     else
         must(exec_run_items(x, batch)); /* guaranteed by route_plan.c */
+}
+
+/* EXEC. Frees the batch, unless it is a part or is retried. */
+void cmd_exec(struct exec *x) {
+    struct multi_batch *batch = ((struct shard *)x->host)->current->multi;
+    if (!exec_is_clean(x, batch))
+        resp_null_array(x->out);
+    else if (!exec_refuse_late(x, batch))
+        exec_run_batch(x, batch);
     if (batch->uses_conn)
         tracking_end_caching(x->conn);
     if (x->part == NULL && !x->needs_retry)

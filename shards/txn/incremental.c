@@ -15,6 +15,7 @@
 #include "core/base/mem.h"
 #include "core/io/io.h"
 #include "core/resp/resp_write.h"
+#include "shards/gate/gate_request.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/key_locks.h"
@@ -67,7 +68,8 @@ static bool incremental_can_resume(const struct incremental *p) {
 static bool incremental_must_give_way(struct shard *shard, const struct incremental *p) {
     const struct request *r = &p->deferred->request;
     return key_locks_has_ordered_follower(&shard->locks, &p->waiter) &&
-           (r->stop_count < INCREMENTAL_RESTARTS_MAX || shard->server->hooks->may_be_paused(shard, r));
+           (r->stop_count < INCREMENTAL_RESTARTS_MAX ||
+            gate_request_check(shard, GATE_FOR_UNORDERED, r, NULL) != GATE_RUN);
 }
 
 /* A slice of a read that can resume. It holds its lock. */

@@ -1,5 +1,6 @@
 /* lock_wait.c: queues a request on its key locks, and runs or refuses it later. */
 #include "shards/txn/lock_wait.h"
+#include "shards/gate/gate_request.h"
 #include "shards/stats/commandlog.h"
 
 #include "core/base/buf.h"
@@ -8,7 +9,6 @@
 #include "core/command/command.h"
 #include "core/exec/exec.h"
 #include "shards/durability/effect_reservation.h"
-#include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/output_limit.h"
@@ -138,8 +138,7 @@ struct turn {
 /* A request that has its place must run first. And a pause or a change of role has not seen this write in the logs. */
 static bool lock_wait_may_take_place(struct shard *shard, const struct deferred *p) {
     return (!key_locks_has_ordered_follower(&shard->locks, &p->waiter) || INJECTED(UNORDERED_FIRST)) &&
-           !shard->server->hooks->may_be_paused(shard, &p->request) &&
-           write_check_find_late_refusal(shard) == NULL;
+           gate_request_check(shard, GATE_FOR_UNORDERED, &p->request, NULL) == GATE_RUN;
 }
 
 static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNUSED struct budget *budget) {

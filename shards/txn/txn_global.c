@@ -29,6 +29,7 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/commit.h"
 #include "shards/durability/effect_reservation.h"
+#include "shards/gate/client_pause.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/drain.h"
@@ -42,7 +43,6 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/txn_retry.h"
 

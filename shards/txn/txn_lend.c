@@ -21,6 +21,7 @@
 #include "shards/call/call.h"
 #include "shards/durability/commit.h"
 #include "shards/durability/effect_reservation.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
@@ -36,7 +37,6 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
@@ -163,7 +163,7 @@ void txn_lend_begin(struct shard *shard, const struct request *request) {
 /* If another client was faster, the command stays blocked. */
 void txn_lend_retry_blocked(struct shard *shard) {
     struct blocked_client *retried;
-    while (shard->pause->hold_count == 0 && (retried = blocking_take_due(shard)) != NULL)
+    while ((retried = blocking_take_due(shard)) != NULL)
         txn_start(shard, &retried->request, retried);
 }
 
@@ -188,7 +188,7 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
         return;
     key->entry = keyspace_take(ks, key->key, key->hash); /* I2 */
     /* The primary's commands must see it. During a pause it is left to the handler, since a script may only read. */
-    if (!is_expired || engine->is_replica || shard->pause->until_ms != 0)
+    if (!is_expired || engine->is_replica || gate_stops_lazy_expiry(shard))
         return;
     struct exec x = {.engine = engine, .db = key->db};
     struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};

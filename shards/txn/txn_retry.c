@@ -9,7 +9,8 @@
 #include "net/conn_user.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/blocking/blocking.h"
-#include "shards/durability/write_check.h"
+#include "shards/gate/client_pause.h"
+#include "shards/gate/gate_request.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
@@ -18,7 +19,6 @@
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_check.h"
 #include "shards/stats/monitor.h"
-#include "shards/suspend/client_pause.h"
 #include "shards/txn/escalations.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_pop.h"
@@ -140,29 +140,20 @@ static bool admit_user(struct shard *shard, struct request *r) {
     return is_allowed || r->multi != NULL;
 }
 
-/* Scripts and EXEC check their writes themselves. */
-static const char *find_refusal(struct shard *shard, const struct request *r) {
-    if (lock_wait_is_unordered(r) && atomic_load(&shard->server->is_loading))
-        return reply_err_text(REPLY_ERR_LOADING).ptr;
-    bool is_write = (r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY);
-    return is_write ? write_check_find_late_refusal(shard) : NULL;
-}
-
 /* As for a new command, a redirection comes before READONLY. */
-static void refuse(struct shard *shard, const struct request *r, const char *refusal) {
+static void refuse(struct shard *shard, const struct request *r, struct bytes refusal) {
     struct buf error = {0};
     if (slot_check_is_served(shard, r, 0, &error))
-        buf_put_bytes(&error, bytes_cstr(refusal));
+        buf_put_bytes(&error, refusal);
     lock_wait_refuse(shard, r, buf_bytes(&error));
     buf_deinit(&error);
 }
 
-/* Returns false after replying with an error. */
-static bool admit(struct shard *shard, struct request *r) {
+/* `refusal` is the gate's error line, or empty. Returns false after replying with an error. */
+static bool admit(struct shard *shard, struct request *r, struct bytes refusal) {
     if (!admit_user(shard, r))
         return false;
-    const char *refusal = find_refusal(shard, r);
-    if (refusal) {
+    if (refusal.len != 0) {
         refuse(shard, r, refusal);
         return false;
     }
@@ -178,33 +169,35 @@ static bool admit(struct shard *shard, struct request *r) {
 }
 
 bool txn_retry_may_start(struct shard *shard, struct request *r) {
-    if (shard->server->hooks->postpones_retry(shard, r))
+    if (gate_request_check(shard, GATE_FOR_RETRY, r, NULL) != GATE_RUN)
         return false;
     if (r->multi != NULL)
         return admit_user(shard, r);
     const struct conn *conn = r->to.conn;
     r->user = conn->acl_user_id; /* for the commands of a script */
     struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
-    return conn->close_reason != CONN_CLOSED_BY_KILL && !acl_enforce_would_deny(shard, conn, &request) &&
-           find_refusal(shard, r) == NULL;
+    return conn->close_reason != CONN_CLOSED_BY_KILL && !acl_enforce_would_deny(shard, conn, &request);
 }
 
 struct txn_retry *txn_retry_take_due(struct shard *shard) {
-    if (UNLIKELY(shard->pause->may_have_ended)) {
-        shard->pause->may_have_ended = false;
+    if (UNLIKELY(client_pause_take_recheck(shard))) {
         link_move_all(&shard->retries, &shard->postponed_retries);
         blocking_resume_retries(shard);
     }
     struct link *node;
     while (UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
         struct txn_retry *retry = CONTAINER_OF(node, struct txn_retry, link);
-        if (shard->pause->hold_count != 0 ||
-            shard->server->hooks->postpones_retry(shard, &retry->deferred->request))
+        struct request *r = &retry->deferred->request;
+        struct buf refusal = {0};
+        if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {
             link_push_back(&shard->postponed_retries, node);
-        else if (admit(shard, &retry->deferred->request))
+            continue;
+        }
+        bool is_admitted = admit(shard, r, buf_bytes(&refusal));
+        buf_deinit(&refusal);
+        if (is_admitted)
             return retry;
-        else
-            txn_retry_free(retry);
+        txn_retry_free(retry);
     }
     return NULL;
 }

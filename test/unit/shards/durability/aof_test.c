@@ -8,6 +8,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/effect_reservation.h"
 #include "shards/durability/snapshot_pipe.h"
+#include "shards/gate/gate.h"
 #include "test/unit/shards/aof_fixture.h"
 
 /* Runs a command on shard 0 and returns the LSN that its reply waits for. */
@@ -159,19 +160,19 @@ Test(aof, is_full_while_one_shard_appends_no_markers) {
     for (int i = 0; i < 4; i++) {
         RUN(&fixture, 0, "SET", "b", "1");
         fixture_iterate(&fixture);
-        cr_assert_not(aof_is_full(shards[0]));
+        cr_assert_not(gate_is_in_force(shards[0], GATE_BACKPRESSURE));
     }
     cr_assert_eq(atomic_load(&fixture.server->aof->common_epoch), atomic_load(&fixture.server->aof->epoch));
     RUN(&fixture, 0, "SET", "b", "2");
     for (int ms = 0; ms < 1200; ms += 10) {
-        cr_assert(ms > 700 || !aof_is_full(shards[0]));
+        cr_assert(ms > 700 || !gate_is_in_force(shards[0], GATE_BACKPRESSURE));
         event_loop_run_once(shards[0], false);
         event_loop_run_once(shards[1], false);
         io_sim_advance(fixture.sim, 10000000);
     }
-    cr_assert(aof_is_full(shards[0]));
+    cr_assert(gate_is_in_force(shards[0], GATE_BACKPRESSURE));
     fixture_iterate(&fixture);
-    cr_assert_not(aof_is_full(shards[0]));
+    cr_assert_not(gate_is_in_force(shards[0], GATE_BACKPRESSURE));
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
@@ -187,19 +188,19 @@ Test(aof, is_full_while_too_much_waits_for_the_disk) {
     big.ptr[1 << 20] = '\0';
     io_sim_faults(fixture.sim, 0)->stall_until_ns = io_sim_now_ns(fixture.sim) + 3600000000000;
     int taken = 0;
-    for (; !aof_is_full(fixture.server->shards[0]); taken++) {
+    for (; !gate_is_in_force(fixture.server->shards[0], GATE_BACKPRESSURE); taken++) {
         cr_assert_lt(taken, 200);
         RUN(&fixture, 0, "SET", "k", big.ptr);
         for (unsigned k = 0; k < 2; k++)
             event_loop_run_once(fixture.server->shards[k], false);
     }
     cr_assert(taken > 28 && taken < 36, "each of two shards gets half of 64 MiB, not %d", taken);
-    cr_assert(aof_is_full(fixture.server->shards[1]), "all shards must know");
+    cr_assert(gate_is_in_force(fixture.server->shards[1], GATE_BACKPRESSURE), "all shards must know");
     io_sim_faults(fixture.sim, 0)->stall_until_ns = 0;
     io_sim_advance(fixture.sim, 3600000000000);
-    for (int i = 0; i < 10 && aof_is_full(fixture.server->shards[0]); i++)
+    for (int i = 0; i < 10 && gate_is_in_force(fixture.server->shards[0], GATE_BACKPRESSURE); i++)
         fixture_iterate(&fixture);
-    cr_assert_not(aof_is_full(fixture.server->shards[0]));
+    cr_assert_not(gate_is_in_force(fixture.server->shards[0], GATE_BACKPRESSURE));
     buf_deinit(&big);
     fixture_kill(&fixture);
     fixture_end(&fixture);

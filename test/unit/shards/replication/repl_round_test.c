@@ -2,6 +2,7 @@
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
 #include "shards/control/live_config.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/repl_internal.h"
 #include "test/unit/shards/aof_fixture.h"
 
@@ -85,9 +86,9 @@ Test(repl_round, the_next_round_waits_briefly_for_a_replica_that_stops_reading) 
 }
 
 Test(repl_round, paused_writes_continue_without_waiting_for_a_tick) {
-    repl_round__pause_writes(fixture.server);
+    gate_close(fixture.server, GATE_STREAM_PAUSED);
     int fd = connect_and_send("SET k v\r\n");
     cr_assert_eq(run_for(10, fd), 0);
-    repl_round__resume_writes(fixture.server);
+    gate_open(fixture.server, GATE_STREAM_PAUSED);
     cr_assert_eq(run_for(5, fd), strlen("+OK\r\n"));
 }

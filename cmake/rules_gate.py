@@ -1,0 +1,42 @@
+"""Rules that keep the state of shards/gate private, run by rules.py. Each yields (path, line, message)."""
+
+import re
+
+GATE = "shards/gate/"
+# These allocate the state.
+ALLOCATORS = ("shards/server/features.c", "shards/server/server_lifecycle.c")
+# These set a reason, or report it. All other code asks the gate's table, so that it cannot forget a reason.
+READERS = (
+    "shards/admin/", "shards/health/", "shards/metrics/",
+    "shards/durability/aof", "shards/durability/disk_stall.c", "shards/replication/repl_witness.c",
+    "shards/control/shutdown.c", "shards/recovery/reload.c",  # whether the AOF is complete
+)
+STATE = re.compile(r"(?:->|\.)gate\s*->|\bgate__\w+")
+STATE_HEADER = re.compile(r'#\s*include\s*"shards/gate/gate_state\.h"')
+SINGLE_REASON = re.compile(r"\b(gate_is_closed|gate_is_in_force|gate_aof_fault|client_pause_until_ms)\s*\(")
+
+
+def outside_gate(tree):
+    return (source for source in tree if source.path.startswith("shards/") and not source.path.startswith(GATE)
+            and source.suffix in (".c", ".h", ".def"))
+
+
+def rule_gate_state(tree):
+    """Only shards/gate looks inside the gate's state."""
+    for source in outside_gate(tree):
+        matches = list(STATE.finditer(source.text))
+        if source.path not in ALLOCATORS:
+            matches += STATE_HEADER.finditer(source.text)
+        for match in matches:
+            yield source.path, source.line_of(match.start()), "the gate's state is private: use shards/gate/gate.h"
+
+
+def rule_gate_reasons(tree):
+    """Only the feature that sets a reason, and reports, test a single reason."""
+    for source in outside_gate(tree):
+        if not source.path.startswith(READERS):
+            for match in SINGLE_REASON.finditer(source.text):
+                yield source.path, source.line_of(match.start()), f"{match[1]}: use gate_check, with a column for this asker"
+
+
+RULES = [rule_gate_state, rule_gate_reasons]

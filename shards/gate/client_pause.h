@@ -1,0 +1,41 @@
+/* client_pause.h: the reasons that each shard closes for itself: CLIENT PAUSE, and the holds of transactions.
+ *
+ * Each shard has its own copy of this state, updated by message. A postponed command stays in its connection's input
+ * buffer, and the connection waits on a list. Replies to earlier commands are still sent. Expiry and eviction stop
+ * during a pause, so the data set does not change.
+ *
+ * The caller holds the shard's baton. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct shard;
+
+/* Starts a pause until `until_ms` (Unix time). If one is active, the new mode and the later end time apply, and
+ * postponed commands are checked again. */
+void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all);
+
+/* Ends the pause, if any. */
+void client_pause_end(struct shard *shard);
+
+/* Ends the pause if it has expired. Called once per event loop iteration. */
+void client_pause_check(struct shard *shard);
+
+/* The Unix time at which the pause ends; 0 if there is none. For reports. */
+int64_t client_pause_until_ms(const struct shard *shard);
+
+/* Between these calls the shard admits no command and starts no retry, so that a transaction can change the rules of
+ * admission with nothing in flight (txn_global.h). Holds nest. */
+void client_pause_hold(struct shard *shard);
+void client_pause_release(struct shard *shard);
+
+/* Resumes the connections that need not wait for a hold any more. Called once per iteration of the event loop and of
+ * the busy loop, on the shard's own thread. */
+void client_pause_resume_held(struct shard *shard);
+
+/* Has the postponed retries (txn_retry.h) checked again. Call it when any pause of writes ends or may have ended. */
+void client_pause_recheck_retries(struct shard *shard);
+
+/* True if client_pause_recheck_retries has been called since the last call of this function. */
+bool client_pause_take_recheck(struct shard *shard);

@@ -1,0 +1,137 @@
+/* gate_request.c: removes the reasons that do not concern a request, then looks up the rest in the gate's table.
+ *
+ *   I1  A connection is on the list of a reason only while is_blocked, that is, while it has a postponed command.
+ *   I2  A client cannot observe a hold. Unlike a paused one, it does not count as blocked, and its commands run even
+ *       if it has disconnected. */
+#include "shards/gate/gate_request.h"
+
+#include "shards/gate/client_pause.h"
+#include "shards/gate/gate_state.h"
+#include "shards/request/linked_keys.h"
+#include "shards/request/multi_batch.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/server.h"
+#include "shards/suspend/busy.h"
+#include "shards/suspend/conn_suspend.h"
+
+/* The reasons that any thread may open. Each shard polls for their end. */
+#define SERVER_PAUSES (GATE_BIT(GATE_BACKPRESSURE) | GATE_BIT(GATE_STREAM_PAUSED) | GATE_BIT(GATE_PROMOTION))
+
+/* A script has CMD_MAY_REPLICATE exactly if its own flags let it write. */
+static uint32_t find_command_flags(struct shard *shard, const struct command *command,
+                                   const struct bytes *argv) {
+    uint32_t flags = command->flags & ~(uint32_t)CMD_MAY_REPLICATE;
+    return shard->server->hooks->may_write(shard, command, argv) ? flags | CMD_MAY_REPLICATE : flags;
+}
+
+static uint32_t find_flags(struct shard *shard, const struct gate_request *request) {
+    const struct multi_batch *queue = request->queue;
+    uint32_t flags = request->added_flags | find_command_flags(shard, request->command, request->argv);
+    for (unsigned i = 0; queue != NULL && i < queue->count; i++)
+        flags |= find_command_flags(shard, queue->items[i].command, queue->items[i].argv);
+    return flags;
+}
+
+/* A command with undeclared keys may change any key. */
+static bool command_may_change_moving_keys(struct shard *shard, const struct command *command, int argc,
+                                           const struct bytes *argv) {
+    if (!command_may_write(command))
+        return false;
+    /* A new library could make a function write that has passed as no-writes. */
+    bool changes_library = command->group == GROUP_SCRIPTING && command->scope == SCOPE_NODE;
+    if (command->scope == SCOPE_ALL || changes_library ||
+        linked_keys_find(shard, command, argc, argv) != LINKED_NONE ||
+        (command->group == GROUP_SCRIPTING && !shard->server->hooks->has_declared_keys(shard, command, argv)))
+        return true;
+    struct command_keys keys;
+    bool is_moving = false;
+    command_keys_init(&keys);
+    if (command_keys_find(command, argc, argv, &keys))
+        for (int i = 0; i < keys.count && !is_moving; i++)
+            is_moving = shard->gate->is_moving(shard, argv[keys.index[i]]);
+    command_keys_deinit(&keys);
+    return is_moving;
+}
+
+static bool may_change_moving_keys(struct shard *shard, const struct gate_request *request) {
+    const struct multi_batch *queue = request->queue;
+    if (request->ignores_moving_keys)
+        return false;
+    if (queue == NULL)
+        return command_may_change_moving_keys(shard, request->command, request->argc, request->argv);
+    for (const struct multi_batch_item *item = queue->items; item != queue->items + queue->count; item++)
+        if (command_may_change_moving_keys(shard, item->command, item->argc, item->argv))
+            return true;
+    return false;
+}
+
+/* The reasons for which the request must wait, apart from those in `exempt`. */
+static uint32_t find_waits(struct shard *shard, enum gate_asker asker, const struct gate_request *request,
+                           uint32_t exempt) {
+    uint32_t reasons = gate__select(gate__find_reasons(shard) & ~exempt, asker, UINT32_MAX, GATE_WAIT);
+    if (reasons == 0) /* no flags would make it wait, so scripts need not be looked up */
+        return 0;
+    uint32_t waits = gate__select(reasons, asker, find_flags(shard, request), GATE_WAIT);
+    if ((waits & GATE_BIT(GATE_KEYS_MOVING)) && !may_change_moving_keys(shard, request))
+        waits &= ~GATE_BIT(GATE_KEYS_MOVING);
+    return waits;
+}
+
+/* ---- new commands ---- */
+
+static enum suspend_reason choose_list(uint32_t waits) {
+    if (waits & SERVER_PAUSES)
+        return SUSPEND_WRITE_BUFFER;
+    if (waits & GATE_CLIENT_PAUSES)
+        return SUSPEND_PAUSE;
+    return waits & GATE_BIT(GATE_HOLD) ? SUSPEND_HOLD : SUSPEND_MIGRATION;
+}
+
+bool gate_request_postpone(struct shard *shard, struct conn *conn, const struct gate_request *request) {
+    uint32_t exempt = conn->is_exempt_from_pause ? GATE_CLIENT_PAUSES | GATE_BIT(GATE_HOLD) : 0;
+    /* These may last as long as a busy script does. Its clients get BUSY instead, and must be able to kill it. */
+    if (busy_is_any(shard->server))
+        exempt |= SERVER_PAUSES | GATE_BIT(GATE_HOLD);
+    uint32_t waits = find_waits(shard, GATE_FOR_COMMAND, request, exempt);
+    if (waits == 0)
+        return false;
+    enum suspend_reason list = choose_list(waits);
+    conn->is_postponed = list == SUSPEND_PAUSE; /* I2 */
+    conn_suspend(conn, list);                   /* I1 */
+    return true;
+}
+
+void gate_request_resume(struct shard *shard) {
+    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) && !(gate__find_reasons(shard) & SERVER_PAUSES))
+        conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
+    client_pause_resume_held(shard);
+}
+
+/* ---- admitted requests ---- */
+
+static uint32_t find_retry_exemptions(const struct shard *shard, const struct request *r) {
+    const struct conn *conn = r->to.conn;
+    uint32_t exempt = shard->stop != NULL ? GATE_BIT(GATE_HOLD) : 0; /* it is the transaction that holds */
+    if ((r->flags & REQUEST_FROM_PRIMARY) || INJECTED(RETRY_IN_PAUSE) ||
+        (conn->close_asap && atomic_load(&shard->server->is_stopping)))
+        return exempt | ~GATE_BIT(GATE_HOLD);
+    if (conn->migrate_job !=
+        NULL) /* a transaction with MIGRATE has paused its keys itself, until it has run */
+        exempt |= GATE_BIT(GATE_KEYS_MOVING);
+    return conn->is_exempt_from_pause ? exempt | GATE_CLIENT_PAUSES : exempt;
+}
+
+enum gate_verdict gate_request_check(struct shard *shard, enum gate_asker asker, const struct request *r,
+                                     struct buf *error) {
+    dcheck(asker == GATE_FOR_RETRY || asker == GATE_FOR_UNORDERED);
+    struct gate_request request = {
+        .command = r->command, .argc = r->argc, .argv = r->argv, .queue = r->multi};
+    if (find_waits(shard, asker, &request, asker == GATE_FOR_RETRY ? find_retry_exemptions(shard, r) : 0) !=
+        0)
+        return GATE_WAIT;
+    if (r->flags & REQUEST_FROM_PRIMARY)
+        return GATE_RUN;
+    /* Loading waits for the requests in flight. Only an unordered one could start again without end. */
+    uint32_t flags = r->command->flags | (command_has(r->command, TRAIT_WAITS_UNORDERED) ? 0 : CMD_LOADING);
+    return gate_refuses(shard, asker, flags, error) ? GATE_REFUSE : GATE_RUN;
+}
