@@ -62,7 +62,7 @@ static bool allows_every_database(const struct acl_selector *selector, int db_co
 static bool uses_selected_database(const struct command *command) {
     uint32_t data = 1U << CATEGORY_KEYSPACE | 1U << CATEGORY_READ | 1U << CATEGORY_WRITE;
     return command->keyspec_count ? command->group != GROUP_PUBSUB
-                                  : (command_category_bits(command) & data) != 0;
+                                  : (command_category_implied_bits(command) & data) != 0;
 }
 
 static bool allows_databases(const struct acl_selector *selector, struct call *call) {

@@ -30,8 +30,10 @@ void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel) {
         const struct command *c = command_get((enum command_id)id);
         if ((c->flags & CMD_INTERNAL) || !command_is_available(c, is_sentinel))
             continue;
-        uint32_t bits = command_category_bits(c);
+        uint32_t bits = command_category_bits(c), implied_bits = command_category_implied_bits(c);
         for (unsigned k = 0; k < CATEGORY_COUNT; k++) {
+            if (implied_bits >> k & 1)
+                acl_commands_change(&catalog->implied[k], c, true);
             if (!(bits >> k & 1))
                 continue;
             put_bit(&catalog->members[k], id, true);

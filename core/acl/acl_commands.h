@@ -25,10 +25,12 @@ void acl_commands_change(struct acl_commands *set, const struct command *command
 struct acl_commands acl_commands_all(bool is_in);
 
 /* The commands of each category. `members` is the exact membership; `expanded` adds all subcommands of member
- * containers and is what `+@category` grants. Immutable after acl_catalog_init; any thread may read it. */
+ * containers and is what `+@category` grants. `implied` is what `-@category` takes away: it also has the commands whose
+ * flags imply the category, so that `+@all -@write` denies FT.CREATE. Immutable after acl_catalog_init; any thread may read it. */
 struct acl_catalog {
     struct acl_commands members[CATEGORY_COUNT];
     struct acl_commands expanded[CATEGORY_COUNT];
+    struct acl_commands implied[CATEGORY_COUNT];
 };
 
 void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel);

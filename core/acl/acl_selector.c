@@ -168,7 +168,7 @@ static enum acl_error change_category(struct acl_selector *selector, const struc
     enum command_category category = command_category_find(name);
     if (category == CATEGORY_COUNT)
         return ACL_ERROR_COMMAND;
-    const struct acl_commands *expanded = &catalog->expanded[category];
+    const struct acl_commands *expanded = is_in ? &catalog->expanded[category] : &catalog->implied[category];
     for (size_t i = 0; i < ACL_WORDS; i++) {
         if (is_in)
             selector->commands.words[i] |= expanded->words[i];
@@ -246,15 +246,30 @@ static void record_rule(struct acl_patterns *rules, struct bytes name, char sign
         *at = (char)tolower((unsigned char)*at);
 }
 
+/* I2. `+@write` replaces an earlier `-@write` in the list, although it grants less than that one has taken away. The
+ * commands are therefore computed again from the list. */
+static void apply_recorded_rules(struct acl_selector *selector, const struct acl_catalog *catalog) {
+    selector->commands = acl_commands_all(acl_commands_has(&selector->commands, COMMAND_NONE));
+    patterns_clear(&selector->first_args);
+    for (size_t i = 0; i < selector->command_rules.count; i++) {
+        const struct acl_pattern *rule = &selector->command_rules.items[i];
+        (void)change_named(selector, catalog, acl_pattern_text(rule), rule->tag == '+');
+    }
+}
+
 static enum acl_error apply_commands(struct acl_selector *selector, const struct acl_catalog *catalog,
                                      struct bytes rule) {
     struct bytes name = bytes_of(rule.ptr + 1, rule.len - 1);
     enum acl_error error = change_named(selector, catalog, name, rule.ptr[0] == '+');
     if (error == ACL_ERROR_COMMAND && command_absent_has(name))
         error = ACL_ERROR_NONE;
-    if (error == ACL_ERROR_NONE)
-        record_rule(&selector->command_rules, name, rule.ptr[0]);
-    return error;
+    if (error != ACL_ERROR_NONE)
+        return error;
+    size_t count_before = selector->command_rules.count;
+    record_rule(&selector->command_rules, name, rule.ptr[0]);
+    if (selector->command_rules.count <= count_before && name.ptr[0] == '@')
+        apply_recorded_rules(selector, catalog);
+    return ACL_ERROR_NONE;
 }
 
 /* ---- databases ---- */

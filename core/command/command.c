@@ -319,8 +319,40 @@ static bool bitfield_only_reads(int argc, const struct bytes *argv) {
     return true;
 }
 
+bool command_path_is_query(struct bytes path) {
+    char quote = 0;
+    bool is_in_brackets = false;
+    for (size_t i = 0; i < path.len; i++) {
+        char c = path.ptr[i];
+        if (quote != 0) {
+            i += c == '\\';
+            quote = c == quote ? 0 : quote;
+        } else if (c == '"' || c == '\'') {
+            quote = c;
+        } else if (c == '[' || c == ']') {
+            is_in_brackets = c == '[';
+        } else if (c == '?' || c == '*' || (is_in_brackets && (c == ',' || c == ':')) ||
+                   (c == '.' && i != 0 && path.ptr[i - 1] == '.')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_query(const struct command *c, int argc, const struct bytes *argv, struct key_range keys) {
+    if (c->query == QUERY_IGNORE)
+        return has_keyword(argc, argv, keys.last + 1, "ignore");
+    for (int at = keys.first; at <= keys.last && at + 1 < argc; at += keys.step)
+        if (command_path_is_query(argv[at + 1]))
+            return true;
+    return false;
+}
+
 /* Resolves KEY_VARIABLE_FLAGS for the given arguments. */
-static uint16_t exact_flags(const struct command *c, int argc, const struct bytes *argv, uint16_t flags) {
+static uint16_t exact_flags(const struct command *c, int argc, const struct bytes *argv,
+                            struct key_range keys, uint16_t flags) {
+    if (c->query != QUERY_NONE && !has_query(c, argc, argv, keys))
+        flags &= (uint16_t)~KEY_ACCESS;
     if (c->id == COMMAND_SET && has_keyword(argc, argv, 3, "get"))
         return KEY_RW | KEY_ACCESS | KEY_UPDATE;
     if (c->id == COMMAND_SET)
@@ -358,7 +390,7 @@ bool command_keys_find(const struct command *c, int argc, const struct bytes *ar
         }
         uint16_t flags = spec->flags;
         if (UNLIKELY(flags & KEY_VARIABLE_FLAGS))
-            flags = exact_flags(c, argc, argv, flags);
+            flags = exact_flags(c, argc, argv, range, flags);
         if (UNLIKELY(spec->find == KEYFIND_MIGRATE)) {
             keys->count = 0;
             flags = c->keys[0].flags;

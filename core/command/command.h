@@ -112,6 +112,14 @@ enum command_secret {
     SECRET_DIRECTIVES, /* at the value of the first sensitive directive */
 };
 
+/* An argument with which a write can ask about the value. The row has KEY_ACCESS and KEY_VARIABLE_FLAGS, and a call
+ * without such an argument needs only write access. */
+enum command_query {
+    QUERY_NONE,
+    QUERY_PATH,   /* the argument after a key, if command_path_is_query */
+    QUERY_IGNORE, /* the option IGNORE, whose thresholds are compared with the newest sample of a time series */
+};
+
 /* Key specification flags, with the names that COMMAND GETKEYSANDFLAGS prints. */
 #define COMMAND_KEY_FLAGS(X)                                                                                 \
     X(RO, "RO")                                                                                              \
@@ -211,6 +219,7 @@ struct command {
     uint8_t
         element_at; /* argv index of the first member or index that it looks up, for prefetching; 0: none */
     uint8_t secret; /* enum command_secret */
+    uint8_t query;  /* enum command_query */
     uint8_t repl_level; /* enum repl_level: the oldest replica that can apply it, if newer than its type's */
     uint32_t
         categories; /* ACL categories in place of its group's, also for its subcommands; 0: the group's */
@@ -298,6 +307,10 @@ void command_keys_deinit(struct command_keys *keys);
  * GET, read-only BITFIELD) are resolved. */
 bool command_keys_find(const struct command *c, int argc, const struct bytes *argv,
                        struct command_keys *keys) ATTR_MUST_USE;
+
+/* True if a JSONPath has a filter, wildcard, slice, union or descendant segment, so that its matches depend on more of
+ * the document than the one place that it names. The result for an invalid path is unspecified. */
+bool command_path_is_query(struct bytes path);
 
 /* Returns a static string such as "sorted-set". */
 const char *command_group_name(enum command_group group);

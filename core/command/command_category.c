@@ -55,5 +55,11 @@ static uint32_t group_bits(const struct command *c) {
 
 uint32_t command_category_bits(const struct command *c) {
     const struct command *top = c->parent == COMMAND_NONE ? c : command_get((enum command_id)c->parent);
-    return flag_bits(c) | (top->categories != 0 ? top->categories : group_bits(c));
+    uint32_t listed = top->categories != 0 ? top->categories : group_bits(c);
+    return c->group == GROUP_SEARCH ? listed
+                                    : listed | flag_bits(c); /* as Redis's search module declares them */
+}
+
+uint32_t command_category_implied_bits(const struct command *c) {
+    return command_category_bits(c) | flag_bits(c);
 }

@@ -157,24 +157,30 @@ bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const s
     return user && acl_check(user, &call, &at) == ACL_ALLOWED;
 }
 
+uint32_t acl_enforce_user_id(const struct request *r) {
+    return r->user != 0 ? r->user : conn_user_get_id(r->to.conn);
+}
+
 struct acl_version acl_enforce_version(const struct shard *shard, const struct request *r) {
-    uint32_t id = r->user != 0 ? r->user : conn_user_get_id(r->to.conn);
+    uint32_t id = acl_enforce_user_id(r);
     const struct acl_user *user = acl_users_find_id(shard->host.users, id);
     return (struct acl_version){id, user ? keyhash_hash(acl_user_rules(user), shard->engine.hash_seed) : 0};
 }
 
-/* Logs the denial of a key that the arguments do not name. Returns false. */
+/* Logs the denial of a key that the arguments do not name, or of the command if that is the reason. Returns false. */
 static bool acl_enforce_deny_key(struct shard *shard, const struct acl_user *user, const struct exec *x,
                                  struct bytes key) {
     const struct request *r = shard->current;
     if (x->part != NULL && shard->index != r->to.coordinator) /* one entry for all parts */
         return false;
+    struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
+    bool is_command = user != NULL && acl_check(user, &call, &(int){0}) == ACL_DENIED_COMMAND;
     acl_log_record(shard, r->to.conn,
-                   &(struct acl_denial){.reason = ACL_DENIED_KEY,
+                   &(struct acl_denial){.reason = is_command ? ACL_DENIED_COMMAND : ACL_DENIED_KEY,
                                         .context = x->is_in_script ? ACL_CONTEXT_SCRIPT
                                                    : x->is_in_exec ? ACL_CONTEXT_EXEC
                                                                    : ACL_CONTEXT_TOPLEVEL,
-                                        .object = key,
+                                        .object = is_command ? bytes_cstr(x->command->fullname) : key,
                                         .user = user ? acl_user_name(user) : BYTES_LIT("")});
     return false;
 }

@@ -64,6 +64,10 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
 /* Checks against this shard's table, without an error text or an ACL LOG entry. Always true for user 0. */
 bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const struct acl_request *request);
 
+/* The ID of the request's user, also if it is unrestricted; see conn_user_get_id. On its coordinator, in a global
+ * transaction, or in a part of a SCOPE_ALL command. */
+uint32_t acl_enforce_user_id(const struct request *request);
+
 /* Identifies a user together with its rules. */
 struct acl_version {
     uint32_t id;         /* conn_user_get_id */
@@ -80,7 +84,8 @@ static inline bool acl_version_is_same(struct acl_version a, struct acl_version 
 /* engine_ops.may_read_key. Records a denial in ACL LOG. */
 bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key);
 
-/* The same for reading, or writing, every key with a prefix, according to `users`. */
+/* True if `users` allow the client to run x->command, and to read, or write, every key with a prefix. Records a denial in
+ * ACL LOG. */
 bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
                                 struct bytes prefix, bool is_write);
 

@@ -435,7 +435,10 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
             route_planned(shard, conn, r);
         break;
     case SCOPE_LEND: route_planned(shard, conn, r); break;
-    case SCOPE_ALL: route_all(shard, conn, r); break;
+    case SCOPE_ALL:
+        r->user = conn_user_get_id(conn); /* for acl_enforce_user_id on the other shards */
+        route_all(shard, conn, r);
+        break;
     case SCOPE_CONN: route_run_local(shard, conn, r); break;
     case SCOPE_SUBSCRIBERS: route_publish(shard, conn, r); break;
     case SCOPE_NODE: route_node(shard, conn, r); break;

@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/search/catalog/search_definitions.h"
+#include "core/search/schema/search_args.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/aof.h"
 #include "shards/gate/gate.h"
@@ -61,10 +62,19 @@ static bool may_scan(void *ctx, bool is_loaded) {
 }
 
 /* A transaction has no fan-out to agree in, so one table of users decides. */
+static const struct acl_users *deciding_users(const struct shard *shard) {
+    return (shard->stop != NULL ? shard->server->shards[0] : shard)->host.users;
+}
+
 static bool may_use_prefix(void *ctx, const struct exec *x, struct bytes prefix, bool is_write) {
-    struct shard *shard = ctx;
-    const struct shard *judge = shard->stop != NULL ? shard->server->shards[0] : shard;
-    return acl_enforce_may_use_prefix(shard, judge->host.users, x, prefix, is_write);
+    return acl_enforce_may_use_prefix(ctx, deciding_users(ctx), x, prefix, is_write);
+}
+
+static struct bytes user_name(void *ctx) {
+    const struct shard *shard = ctx;
+    const struct acl_user *user =
+        acl_users_find_id(deciding_users(shard), acl_enforce_user_id(shard->current));
+    return user != NULL ? acl_user_name(user) : BYTES_NONE;
 }
 
 static bool agree(void *ctx, bool proposal) {
@@ -168,6 +178,26 @@ static bool may_drop(const struct shard *shard, bool keeps_keys) {
            gate_check(shard, GATE_FOR_DELAYED, keeps_keys ? 0 : CMD_WRITE, NULL) == GATE_RUN;
 }
 
+/* The expiry of an index stands for an FT.DROPINDEX of its creator, with the permissions that this user has now. Logs a
+ * refusal. */
+static bool check_creator(struct shard *shard, const struct search_handle *handle) {
+    const struct search_schema *schema = search_index_schema(search_catalog_index(handle));
+    struct bytes name = search_schema_creator(schema), argv[] = {BYTES_LIT("FT.DROPINDEX"), schema->name};
+    const struct acl_user *user = name.len != 0 ? acl_users_find(shard->server->acl->users, name) : NULL;
+    struct acl_call call = {command_get(COMMAND_FT_DROPINDEX), COUNT_OF(argv), argv, 0,
+                            shard->engine.db_count};
+    bool is_allowed = user != NULL && user->is_on;
+    for (unsigned i = 0; is_allowed && i < schema->prefix_count; i++)
+        is_allowed = acl_may_use_prefix(user, &call, schema->prefixes[i], true);
+    if (!is_allowed)
+        logger_log(
+            &shard->server->logger, LOGLEVEL_WARNING,
+            "The TEMPORARY index '%.*s' has expired, but its keys are kept: its creator '%.*s' is not an "
+            "enabled user who may delete them with FT.DROPINDEX.",
+            SEARCH_SHOWN(schema->name), SEARCH_SHOWN(name));
+    return is_allowed;
+}
+
 static void send_drop(struct shard *shard, const struct search_handle *handle, bool keeps_keys) {
     struct search_indexing *indexing = shard->indexing;
     if (indexing->conn == NULL) {
@@ -179,11 +209,11 @@ static void send_drop(struct shard *shard, const struct search_handle *handle, b
     char id[NUM_INT_TEXT_MAX];
     buf_put_bytes(&name, search_index_schema(search_catalog_index(handle))->name);
     struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name),
-                           keeps_keys ? BYTES_LIT("_FORCEKEEPDOCS") : BYTES_LIT("_EXPIRED"),
+                           keeps_keys ? BYTES_LIT("_FORCEKEEPDOCS") : BYTES_LIT("DD"),
                            bytes_of(id, num_from_uint(id, search_catalog_id(handle)))};
     shard->server->hooks->route_streamed(indexing->conn,
                                          &(struct conn_request){.command = command_get(COMMAND_FT_DROPINDEX),
-                                                                .argc = keeps_keys ? 3 : 4,
+                                                                .argc = COUNT_OF(argv),
                                                                 .argv = argv});
     buf_deinit(&name);
 }
@@ -203,7 +233,7 @@ static void drop_expired(struct shard *shard) {
         /* On a replica or an importing node, the idle time starts when it takes over. */
         bool has_expired = search_definitions_age(d, sees_queries ? elapsed_ms : -d->idle_ms);
         if ((is_stale || has_expired) && is_idle && may_drop(shard, is_stale) && count++ < DROPS_MAX)
-            send_drop(shard, d->handle, is_stale);
+            send_drop(shard, d->handle, is_stale || !check_creator(shard, d->handle));
     }
     if (count != 0)
         outbox_push(shard);
@@ -217,6 +247,7 @@ void search_indexing_init(struct shard *shard) {
         .may_be_lent = may_be_lent,
         .may_scan = may_scan,
         .may_use_prefix = may_use_prefix,
+        .user_name = user_name,
         .agree = agree,
         .hold_writer = hold_writer,
         .release_writers = release_writers,

@@ -99,9 +99,20 @@ static bool accepts_key(void *ctx, struct bytes key) {
     return owner->input->user == NULL || acl_may_read(owner->input->user, &call, key);
 }
 
+/* A key filter makes a query slow, and is not needed if the user's patterns cover the prefixes of the index. */
+static bool may_read_whole_index(const struct search_owner *owner) {
+    const struct search_schema *schema = search_index_schema(search_catalog_index(owner->handle));
+    const struct request *r = owner->input->request;
+    struct acl_call call = {r->command, r->argc, r->argv, 0, owner->shard->engine.db_count};
+    for (unsigned i = 0; owner->input->user != NULL && i < schema->prefix_count; i++)
+        if (!acl_may_use_prefix(owner->input->user, &call, schema->prefixes[i], false))
+            return false;
+    return true;
+}
+
 static bool parse(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
-    owner->has_filter = input->user != NULL || shard->engine.hidden_slots != NULL;
+    owner->has_filter = !may_read_whole_index(owner) || shard->engine.hidden_slots != NULL;
     struct search_part_options options = {
         .command = input->command,
         .argv = input->request->argv,
@@ -129,8 +140,10 @@ static enum step_result match(struct shard *shard, struct search_owner *owner) {
         search_match_use_statistics(search_part_match(owner->part), owner->input->statistics);
         owner->outcome = SEARCH_OUTCOME_ROWS;
     }
-    enum search_progress progress =
-        search_part_step(owner->part, BUDGET_FIXED(shard->engine.allowance), &owner->why);
+    struct budget budget = budget_fixed(shard->engine.allowance);
+    if (!search_match_select(search_part_match(owner->part), &budget))
+        return STEP_INDEXED; /* hidden documents do not count towards the timeout */
+    enum search_progress progress = search_part_step(owner->part, &budget, &owner->why);
     if (progress == SEARCH_FAILED ||
         !search_check_memory(shard, &owner->counted_bytes, search_part_bytes(owner->part), &owner->why))
         return end_with(owner, SEARCH_OUTCOME_FAILED);

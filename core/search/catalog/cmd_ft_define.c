@@ -6,6 +6,8 @@
  *   I3  A client changes an index or its aliases only if it may read all keys with its prefixes; to delete them, it
  *       needs write access. Otherwise a FILTER and the counts of FT.INFO would reveal any value.
  *   I4  While another primary has slots, a client can only drop an index. That node's copy would undo other changes.
+ *   I5  The expiry of a TEMPORARY index stands for FT.DROPINDEX with its keys. Whoever creates or alters such an index
+ *       must be allowed that command, and the schema names the creator, who is checked again at the expiry.
  *
  * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
 #include "core/handlers/cmd.h"
@@ -35,23 +37,18 @@ static bool skip_if_replayed(struct exec *x, struct search_definition *definitio
     return false;
 }
 
-static bool may_use(const struct exec *x, const struct search_schema *schema, bool is_write) {
-    const struct engine_ops *ops = &x->engine->ops;
-    if (exec_is_replay(x) || ops->search == NULL)
-        return true;
-    for (unsigned i = 0; i < schema->prefix_count; i++)
-        if (!ops->search->may_use_prefix(ops->ctx, x, schema->prefixes[i], is_write))
-            return false;
-    return true;
-}
-
 static bool may_change(const struct exec *x, const struct search_definition *definition) {
-    return may_use(x, definition->handle->schema, false);
+    return search_definitions_may_use(x, definition->handle->schema, false);
 }
 
-/* The schema of a TEMPORARY index chooses the keys that it will delete. */
+/* I5 */
 static bool may_define(const struct exec *x, const struct search_schema *schema) {
-    return may_use(x, schema, false) && (schema->idle_ms_max == 0 || may_use(x, schema, true));
+    struct exec expiry = *x;
+    expiry.command = command_get(COMMAND_FT_DROPINDEX);
+    expiry.argv = (struct bytes[]){BYTES_LIT("FT.DROPINDEX"), schema->name};
+    expiry.argc = 2;
+    return search_definitions_may_use(x, schema, false) &&
+           (schema->idle_ms_max == 0 || search_definitions_may_use(&expiry, schema, true));
 }
 
 /* A new index or alias takes the queries of an alias with its name. */
@@ -64,11 +61,19 @@ static bool may_take_name(const struct exec *x, struct bytes name) {
 static bool check_access(const struct exec *x, bool is_allowed_here, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
     return exec_is_replay(x) || ops->search == NULL || ops->search->agree(ops->ctx, is_allowed_here) ||
-           search_fail(why, "NOPERM No permissions to access every key with the prefixes of this index");
+           search_fail(why, SEARCH_NOPERM_PREFIXES);
 }
 
 static bool check_change(struct exec *x, bool is_allowed_here, struct buf *why) {
     return check_access(x, is_allowed_here, why) && search_definitions_check_node(x, why); /* I4 */
+}
+
+static bool check_definition(struct exec *x, const struct search_schema *schema, bool is_allowed_here,
+                             struct buf *why) {
+    bool is_allowed = check_access(x, is_allowed_here && may_define(x, schema), why);
+    if (!is_allowed && schema->idle_ms_max != 0)
+        BUF_PUT_LIT(why, ", or to delete them with FT.DROPINDEX, as TEMPORARY does");
+    return is_allowed && search_definitions_check_node(x, why); /* I4 */
 }
 
 static struct search_definition *resolve(const struct exec *x, struct bytes name, struct buf *why) {
@@ -92,6 +97,27 @@ static struct search_schema *admit(const struct exec *x, struct search_schema *s
     return NULL;
 }
 
+static void propagate(void *x, ATTR_UNUSED const struct command *command, int argc,
+                      const struct bytes *argv) {
+    effect_put_global(x, argc, argv);
+}
+
+/* I5. Only a replayed command may name the creator itself. Fails with NULL. */
+static struct search_schema *parse_schema(const struct exec *x, struct buf *why) {
+    const struct engine_ops *ops = &x->engine->ops;
+    struct search_schema *schema = search_schema_new(x->argv + 1, x->argc - 1, why);
+    if (schema == NULL || exec_is_replay(x))
+        return schema;
+    if (schema->creator.len != 0) {
+        search_schema_free(schema);
+        search_fail_unsupported(why, "PAYLOAD_FIELD");
+        return NULL;
+    }
+    if (schema->idle_ms_max != 0 && ops->search != NULL)
+        search_schema_set_creator(schema, ops->search->user_name(ops->ctx));
+    return schema;
+}
+
 static bool create(struct exec *x, struct buf *why) {
     struct engine *engine = x->engine;
     struct search_definition *old = search_definitions_find(engine, x->argv[1]);
@@ -100,11 +126,10 @@ static bool create(struct exec *x, struct buf *why) {
     if (!exec_is_replay(x) && engine->indexes.count >= SEARCH_INDEXES_MAX)
         return search_fail(why, "SEARCH_LIMIT_OVER Maximum number of indexes (%d) reached",
                            SEARCH_INDEXES_MAX);
-    struct search_schema *schema = admit(x, search_schema_new(x->argv + 1, x->argc - 1, why), why);
+    struct search_schema *schema = admit(x, parse_schema(x, why), why);
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
-    bool is_allowed = may_define(x, schema) && may_take_name(x, x->argv[1]);
-    if (!check_change(x, is_allowed, why)) {
+    if (!check_definition(x, schema, may_take_name(x, x->argv[1]), why)) {
         search_schema_free(schema);
         return false;
     }
@@ -112,18 +137,16 @@ static bool create(struct exec *x, struct buf *why) {
     if (schema->flags & SEARCH_SKIPINITIALSCAN)
         search_scan__leave(handle);
     begin_scan(x, handle);
-    effect_put_global(x, x->argc, x->argv);
+    if (schema->creator.len != 0)
+        search_definitions_describe_schema(schema, propagate, x);
+    else
+        effect_put_global(x, x->argc, x->argv);
     return true;
 }
 
 /* FT.CREATE index [option ...] SCHEMA field ... */
 void cmd_ft_create(struct exec *x) {
     run(x, create);
-}
-
-static void propagate(void *x, ATTR_UNUSED const struct command *command, int argc,
-                      const struct bytes *argv) {
-    effect_put_global(x, argc, argv);
 }
 
 static void skip_restored(void *ctx, struct bytes name, struct bytes why) {
@@ -177,7 +200,7 @@ static bool has_field(const struct search_schema *schema, struct search_args fie
 static bool alter(struct exec *x, struct buf *why) {
     struct search_args args = {x->argv + 2, x->argc - 2, why};
     struct search_definition *definition = resolve(x, x->argv[1], why);
-    if (definition == NULL || !check_change(x, may_define(x, definition->handle->schema), why))
+    if (definition == NULL || !check_definition(x, definition->handle->schema, true, why))
         return false;
     /* The new index covers all keys, so DD would delete those that the user has twice asked to leave out. */
     if (search_args_accept(&args, "skipinitialscan") && !exec_is_replay(x) &&
@@ -218,11 +241,10 @@ void cmd_ft_synupdate(struct exec *x) {
     run(x, refuse_synonyms);
 }
 
-/* The server's own FT.DROPINDEX index _EXPIRED id. The name may belong to a new index by now. */
-static bool has_expired(const struct exec *x, const struct search_handle *handle) {
+/* The server's own FT.DROPINDEX index DD|_FORCEKEEPDOCS id. The name may belong to a new index by now. */
+static bool is_own_drop(const struct exec *x, const struct search_handle *handle) {
     uint64_t id;
-    return x->is_from_primary && x->argc == 4 && bytes_is_word(x->argv[2], "_expired") &&
-           num_parse_uint(x->argv[3], &id) && id == handle->id;
+    return x->is_from_primary && x->argc == 4 && num_parse_uint(x->argv[3], &id) && id == handle->id;
 }
 
 static bool drop(struct exec *x, struct buf *why) {
@@ -231,9 +253,9 @@ static bool drop(struct exec *x, struct buf *why) {
     if (definition == NULL)
         return search_fail(why, "Unknown Index name");
     const struct search_schema *schema = definition->handle->schema;
-    struct bytes option = x->argc == 3 ? x->argv[2] : BYTES_LIT(""); /* old clients send an empty one */
+    struct bytes option = x->argc >= 3 ? x->argv[2] : BYTES_LIT(""); /* old clients send an empty one */
     bool deletes = is_old_form || schema->idle_ms_max != 0;
-    if (x->argc > 3 && !has_expired(x, definition->handle))
+    if (x->argc > 3 && !is_own_drop(x, definition->handle))
         return search_fail(why, "ERR wrong number of arguments for '%s' command", x->command->fullname);
     if (bytes_is_word(option, "_forcekeepdocs") || (is_old_form && bytes_is_word(option, "keepdocs")))
         deletes = false;
@@ -241,7 +263,7 @@ static bool drop(struct exec *x, struct buf *why) {
         deletes = true;
     else if (option.len != 0)
         return search_fail(why, "SEARCH_ARG_UNRECOGNIZED Unknown argument");
-    if (!check_access(x, may_use(x, schema, deletes), why) ||
+    if (!check_access(x, search_definitions_may_use(x, schema, deletes), why) ||
         (deletes && !search_definitions_check_node(x, why)))
         return false;
     search_definitions_drop(x, definition, deletes);

@@ -63,6 +63,13 @@ static void add_shard(struct totals *t, struct search_handle *handle) {
     t->progress += search_catalog_progress(handle);
 }
 
+/* The counts and the last error describe the values of all keys in the index. */
+static bool check_access(const struct exec *x, struct buf *why) {
+    const struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
+    return definition == NULL || search_definitions_may_use(x, definition->handle->schema, false) ||
+           search_fail(why, SEARCH_NOPERM_PREFIXES);
+}
+
 static bool add_shards(struct exec *x, struct totals *t, struct buf *why) {
     unsigned count = x->engines != NULL ? x->engine->shard_count : 1;
     for (unsigned i = 0; i < count; i++) {
@@ -157,11 +164,8 @@ static void put_cursors(struct resp_out *out, const struct engine *engine, uint6
     end_map(&map);
 }
 
-/* The last error quotes a key and its value, so the client must be allowed to read that key. */
-static void put_errors(struct resp_out *out, const struct exec *x, const struct totals *t) {
-    const struct engine_ops *ops = &x->engine->ops;
-    bool is_shown = t->sum.failures != 0 &&
-                    (ops->may_read_key == NULL || ops->may_read_key(ops->ctx, x, t->sum.last_error_key));
+static void put_errors(struct resp_out *out, const struct totals *t) {
+    bool is_shown = t->sum.failures != 0;
     struct map map = begin_map(out);
     put_count(&map, "indexing failures", t->sum.failures);
     resp_bulk(put_name(&map, "last indexing error"), is_shown ? t->sum.last_error : BYTES_LIT("N/A"));
@@ -175,7 +179,7 @@ static void put_errors(struct resp_out *out, const struct exec *x, const struct 
 void cmd_ft_info(struct exec *x) {
     struct totals t = {0};
     struct buf why = {0};
-    if (!add_shards(x, &t, &why)) {
+    if (!check_access(x, &why) || !add_shards(x, &t, &why)) {
         resp_error(x->out, buf_bytes(&why));
         buf_deinit(&why);
         return;
@@ -199,6 +203,6 @@ void cmd_ft_info(struct exec *x) {
     put_count(&map, "cleaning", 0);
     put_count(&map, "number_of_uses", definition->use_count);
     put_count(&map, "unlinked_vectors", t.sum.unlinked_vectors);
-    put_errors(put_name(&map, "Index Errors"), x, &t);
+    put_errors(put_name(&map, "Index Errors"), &t);
     end_map(&map);
 }

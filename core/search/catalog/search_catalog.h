@@ -65,8 +65,10 @@ struct search_catalog_ops {
     bool (*may_be_lent)(void *ctx, uint64_t hash);
     /* True if maxmemory lets a scan continue. `is_loaded`: its index is from a file or a full sync. */
     bool (*may_scan)(void *ctx, bool is_loaded);
-    /* True if the client may read, or write, every key with the prefix. Shards may differ while the user is changed. */
+    /* As search_definitions_may_use, for one prefix. */
     bool (*may_use_prefix)(void *ctx, const struct exec *x, struct bytes prefix, bool is_write);
+    /* Borrows the name of the client's user. Empty if that user has been deleted meanwhile. */
+    struct bytes (*user_name)(void *ctx);
     /* Returns on all shards the `proposal` of one of them. At most once per command. */
     bool (*agree)(void *ctx, bool proposal);
     /* An index is behind, and the running command has added to its backlog. The callee should stop that client's later

@@ -58,6 +58,16 @@ struct search_definition *search_definitions_next(const struct engine *engine,
     return node != head ? CONTAINER_OF(node, struct search_definition, link) : NULL;
 }
 
+bool search_definitions_may_use(const struct exec *x, const struct search_schema *schema, bool is_write) {
+    const struct engine_ops *ops = &x->engine->ops;
+    if (exec_is_replay(x) || ops->search == NULL)
+        return true;
+    for (unsigned i = 0; i < schema->prefix_count; i++)
+        if (!ops->search->may_use_prefix(ops->ctx, x, schema->prefixes[i], is_write))
+            return false;
+    return true;
+}
+
 bool search_definitions_check_db(int db, struct buf *why) {
     return db == 0 || search_fail_unsupported(why, "search in a database other than 0");
 }
@@ -168,12 +178,15 @@ static void free_catalog(struct search_catalog *catalog) {
 
 /* ---- adding and replacing ---- */
 
+/* Shards may disagree on the creator while that user is being deleted, so it counts with its greatest size. */
 static size_t saved_bytes_of(const struct search_schema *schema) {
+    struct search_schema anonymous = *schema;
+    anonymous.creator = BYTES_NONE;
     struct buf record = {0};
     struct rdb_writer w;
     rdb_writer_init(&w, &record, false);
-    search_rdb_write(&w, &(struct search_rdb_index){.schema = schema}, 1);
-    size_t bytes = record.len;
+    search_rdb_write(&w, &(struct search_rdb_index){.schema = &anonymous}, 1);
+    size_t bytes = record.len + (schema->idle_ms_max != 0 ? SEARCH_CREATOR_BYTES_MAX : 0);
     buf_deinit(&record);
     return bytes;
 }
@@ -265,24 +278,29 @@ struct search_definition *search_definitions_put(struct engine *engine, struct s
     return definition;
 }
 
-void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
-                                 void *ctx) {
-    struct search_schema schema = *definition->handle->schema;
+void search_definitions_describe_schema(const struct search_schema *schema, search_command_sink *sink,
+                                        void *ctx) {
     struct arena arena = {0};
     int count;
-    schema.flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN;
-    const struct bytes *arguments = search_describe_arguments(&schema, &arena, &count);
+    const struct bytes *arguments = search_describe_arguments(schema, &arena, &count);
     struct bytes *argv = arena_alloc(&arena, (1 + (size_t)count) * sizeof *argv);
     argv[0] = BYTES_LIT("FT.CREATE");
     memcpy(argv + 1, arguments, (size_t)count * sizeof *argv);
     sink(ctx, command_get(COMMAND_FT_CREATE), 1 + count, argv);
+    arena_deinit(&arena);
+}
+
+void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
+                                 void *ctx) {
+    struct search_schema schema = *definition->handle->schema;
+    schema.flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN;
+    search_definitions_describe_schema(&schema, sink, ctx);
     for (const struct link *node = definition->aliases.next; node != &definition->aliases;
          node = node->next) {
         struct bytes alias = CONTAINER_OF(node, const struct search_alias, link)->name;
         sink(ctx, command_get(COMMAND_FT_ALIASUPDATE), 3,
              (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), alias, schema.name});
     }
-    arena_deinit(&arena);
 }
 
 void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why) {

@@ -67,6 +67,10 @@ void search_definitions_remove_alias(struct search_alias *alias);
 typedef void search_command_sink(void *ctx, const struct command *command, int argc,
                                  const struct bytes *argv);
 
+/* Passes on the FT.CREATE that gives this schema. */
+void search_definitions_describe_schema(const struct search_schema *schema, search_command_sink *sink,
+                                        void *ctx);
+
 /* Passes on the commands that define the index and its aliases elsewhere, and index all existing keys there. */
 void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
                                  void *ctx);
@@ -76,6 +80,12 @@ void search_definitions_report_skipped(const struct engine *engine, struct bytes
 
 /* Adds to the idle time, unless the index has been used since the last call. True if it has expired. */
 bool search_definitions_age(struct search_definition *definition, int64_t elapsed_ms);
+
+#define SEARCH_NOPERM_PREFIXES "NOPERM No permissions to access every key with the prefixes of this index"
+
+/* True if the client may run x->command, and read, or write, every key with the schema's prefixes. A denial is recorded
+ * in ACL LOG. Shards may differ while the user is being changed. */
+bool search_definitions_may_use(const struct exec *x, const struct search_schema *schema, bool is_write);
 
 /* Fails with false unless `db` is the one that indexes cover. */
 bool search_definitions_check_db(int db, struct buf *why);

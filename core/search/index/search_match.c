@@ -8,17 +8,22 @@
  * Collecting a wide filter of KNN costs more than searching the graph. Such a query first *post-filters*: it tests the
  * nearest of all documents by their records, and collects the filter only if too few of them pass.
  *
+ * A query with a key filter must not learn anything from the documents that the filter hides, not even through its
+ * score, its work or its memory. Dictionaries, postings and graphs mix all documents, so such a query uses none of them.
+ * It *selects* the visible documents by their keys, and tests each by its record (search_match_filtered.c).
+ *
  *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a term
  *       is freed or created meanwhile, only changed documents have its number.
  *   I2  A changed document is a candidate whatever `found` says, and is tested by the text of its terms when its turn
  *       comes.
- *   I3  A document added after the start is skipped, so that no key is returned twice and the work is finite. */
+ *   I3  A document added after the start is skipped, so that no key is returned twice and the work is finite.
+ *   I4  Of a hidden document, only the key is read. */
 #include "core/search/index/search_match_internal.h"
 #include "core/search/index/search_memory.h"
 
 #include <math.h>
 
-enum { HIT_WORK = 20, FILTER_WORK = 50, PAGE_WORK = 150 };
+enum { HIT_WORK = 20, PAGE_WORK = 150 };
 
 /* Post-filtering needs so many expected matches, in all and for each result, and one in so many documents. */
 enum { POST_FILTER_MATCHES_MIN = 2000, POST_FILTER_MATCHES_PER_HIT_MIN = 200, OVERSAMPLING_MAX = 4 };
@@ -29,7 +34,8 @@ struct search_match *search_match_new(struct search_index *index,
     const struct search_query *query = options->query;
     match->index = index;
     match->options = *options;
-    match->found.bytes = match->watch.changed.bytes = match->watch.added.bytes = &match->bitmap_bytes;
+    match->found.bytes = match->visible.bytes = &match->bitmap_bytes;
+    match->watch.changed.bytes = match->watch.added.bytes = &match->bitmap_bytes;
     match->is_scanned = arena_zalloc(&match->arena, index->schema->field_count * sizeof *match->is_scanned);
     match->slots = arena_alloc(&match->arena, index->schema->field_count * sizeof *match->slots);
     match->distances = arena_alloc(&match->arena, query->vector_count * sizeof *match->distances);
@@ -50,6 +56,7 @@ void search_match_free(struct search_match *match) {
     for (struct search_clause *clause = match->keys; clause != NULL; clause = clause->next_keys)
         search_bitmap_clear(&clause->keys);
     search_bitmap_clear(&match->found);
+    search_bitmap_clear(&match->visible);
     search_bitmap_clear(&match->watch.changed);
     search_bitmap_clear(&match->watch.added);
     struct buf *bufs[] = {&match->expansions, &match->resume,      &match->always,
@@ -101,9 +108,12 @@ static void begin(struct search_match *match) {
     match->watch.end = index->documents.end;
     link_push_back(&index->watches, &match->watch.link);
     match->average_length = average(index->length, index->documents.by_hash.count);
-    for (unsigned i = 0; i < query->vector_count; i++)
-        match->probes[i] =
-            search_probe_new(index->fields[query->vectors[i].field].vectors, &query->vectors[i]);
+    for (unsigned i = 0; i < query->vector_count; i++) {
+        struct search_vector_query *vector = arena_alloc(&match->arena, sizeof *vector);
+        *vector = query->vectors[i];
+        vector->is_exact |= search_match__is_filtered(match); /* I4 */
+        match->probes[i] = search_probe_new(index->fields[vector->field].vectors, vector);
+    }
     if (scorer == NULL || scorer->term == NULL)
         return;
     if (is_plain_knn(match) || (!(scorer->flags & SEARCH_SCORER_COUNTS_FILTERS) && !has_terms(query->root))) {
@@ -161,18 +171,28 @@ static void try_post_filter(struct search_match *match) {
     match->phase = SEARCH_YIELDING;
 }
 
-bool search_match_prepare(struct search_match *match, struct budget *budget) {
-    if (match->phase != SEARCH_PREPARING)
-        return true;
+bool search_match_select(struct search_match *match, struct budget *budget) {
     if (!link_is_linked(&match->watch.link))
         begin(match);
-    if (!search_match__plan(match, budget) && !match->has_failed)
+    return !search_match__is_filtered(match) || search_match__select(match, budget);
+}
+
+bool search_match_prepare(struct search_match *match, struct budget *budget) {
+    if (match->phase == SEARCH_TESTING_VISIBLE)
+        return search_match__test_visible(match, budget);
+    if (match->phase != SEARCH_PREPARING)
+        return true;
+    if (!search_match_select(match, budget) || (!search_match__plan(match, budget) && !match->has_failed))
         return false;
     match->active = arena_alloc(&match->arena, match->always.len);
     match->frames = arena_alloc(&match->arena, match->depth * sizeof *match->frames);
     for (unsigned i = 0; i < match->depth; i++)
         match->frames[i] =
             (struct search_frame){.current.bytes = &match->bitmap_bytes, .next.bytes = &match->bitmap_bytes};
+    if (search_match__is_filtered(match)) {
+        match->phase = SEARCH_TESTING_VISIBLE;
+        return search_match__test_visible(match, budget);
+    }
     match->phase = is_plain_knn(match) ? SEARCH_FILTERING : SEARCH_COLLECTING;
     if (match->options.query->has_knn && !is_plain_knn(match))
         try_post_filter(match);
@@ -201,12 +221,13 @@ ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, struc
     const struct search_query *query = match->options.query;
     const struct search_key_filter *filter = &match->options.filter;
     const struct search_record *record = search_index__record(match->index, number);
-    budget_charge(budget, HIT_WORK + (filter->accepts ? FILTER_WORK : 0));
+    budget_charge(budget, HIT_WORK + (filter->accepts ? SEARCH_KEY_FILTER_WORK : 0));
+    if (filter->accepts != NULL &&
+        (record == NULL || !filter->accepts(filter->ctx, search_record_key(record))))
+        return false; /* I4 */
     if (UNLIKELY(match->post_filter_left != 0 || search_bitmap_has(&match->watch.changed, number)) &&
         (record == NULL || search_bitmap_has(&match->watch.added, number) || /* I3 */
          !search_match__test(match, &match->root, record, budget)))          /* I2 */
-        return false;
-    if (filter->accepts != NULL && !filter->accepts(filter->ctx, search_record_key(record)))
         return false;
     for (unsigned i = 0; i < query->vector_count - query->has_knn; i++) {
         double distance = search_probe_distance(match->probes[i], number, budget);
@@ -301,12 +322,12 @@ static bool complete_candidates(struct search_match *match, struct budget *budge
 
 ATTR_NOINLINE static bool find_candidates(struct search_match *match, struct budget *budget) {
     const struct search_query *query = match->options.query;
-    must(match->phase != SEARCH_PREPARING);
+    must(match->phase >= SEARCH_COLLECTING);
     must(match->statistics != NULL || !search_match_needs_statistics(match));
     if (match->phase == SEARCH_COLLECTING && !search_match__collect(match, budget))
         return false;
     match->phase = SEARCH_FILTERING;
-    if (!is_plain_knn(match) && !complete_candidates(match, budget))
+    if ((!is_plain_knn(match) || search_match__is_filtered(match)) && !complete_candidates(match, budget))
         return false;
     if (query->has_knn)
         (void)begin_knn(match, 1);

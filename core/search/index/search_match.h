@@ -22,6 +22,8 @@ struct search_scorer;
 /* A static row for the argument of SCORER; NULL if it is not supported. The default is BM25STD. */
 const struct search_scorer *search_scorer_find(struct bytes name);
 
+/* Hides documents. They then affect neither the hits, nor the scores, nor whether the query fails. A query with a filter
+ * tests every visible document, and its vector searches are exact. */
 struct search_key_filter {
     bool (*accepts)(void *ctx, struct bytes key); /* NULL: every key */
     void *ctx;
@@ -31,9 +33,9 @@ struct search_key_filter {
 struct search_match_options {
     const struct search_query *query;
     const struct search_scorer *scorer; /* NULL: scores are not needed */
-    struct search_key_filter filter;    /* applies before KNN chooses */
-    bool is_reversed;                   /* the highest numbers first, which tend to be the newest documents */
-    bool is_counting;                   /* the caller reads nothing of the hits */
+    struct search_key_filter filter;
+    bool is_reversed; /* the highest numbers first, which tend to be the newest documents */
+    bool is_counting; /* the caller reads nothing of the hits */
 };
 
 struct search_match *search_match_new(struct search_index *index, const struct search_match_options *options);
@@ -41,6 +43,10 @@ void search_match_free(struct search_match *match);
 
 /* Allocated bytes. */
 size_t search_match_bytes(const struct search_match *match);
+
+/* Applies the key filter to all documents, and returns true when that is done. It is the first part of
+ * search_match_prepare, and the only work that depends on the hidden documents: on their keys. */
+bool search_match_select(struct search_match *match, struct budget *budget);
 
 /* Finds the query's terms. Call until it returns true, before the functions below. Documents that are added after the
  * first call are not returned. */

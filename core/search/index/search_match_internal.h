@@ -12,6 +12,7 @@ enum {
     SEARCH_POINT_WORK = 80,
     SEARCH_RECORD_WORK = 60,
     SEARCH_CLAUSE_WORK = 15,
+    SEARCH_KEY_FILTER_WORK = 50,
 };
 
 /* What a WORD or TAG clause looks for. */
@@ -99,7 +100,13 @@ struct search_score_cache {
     unsigned bits;
 };
 
-enum search_phase { SEARCH_PREPARING, SEARCH_COLLECTING, SEARCH_FILTERING, SEARCH_YIELDING };
+enum search_phase {
+    SEARCH_PREPARING,
+    SEARCH_TESTING_VISIBLE, /* with a key filter, in place of the next */
+    SEARCH_COLLECTING,
+    SEARCH_FILTERING,
+    SEARCH_YIELDING,
+};
 
 enum { SEARCH_BATCH_MIN = 24 };
 
@@ -112,6 +119,11 @@ struct search_match {
     struct arena arena;
     size_t bitmap_bytes;
     struct search_probe **probes;
+
+    /* with a key filter */
+    struct search_bitmap visible; /* the documents below `selected_end` that it accepts */
+    uint32_t selected_end;
+    uint64_t visible_length; /* the sum of their lengths */
 
     /* the plan */
     struct search_clause root;
@@ -143,7 +155,9 @@ struct search_match {
     struct bytes *slots;
     uint64_t visit;
     uint64_t *active; /* `always`, and the clauses with one of its terms */
-    bool is_changed, wants_score, wants_positions;
+    bool
+        is_read_by_text; /* the plan does not have its terms: it has changed, or the query has a key filter */
+    bool wants_score, wants_positions;
     struct buf sightings, occurrences, chains;
     int64_t work, work_max;
 
@@ -162,6 +176,14 @@ struct search_match {
 /* Steps that return true when done. The second fills `found`. */
 bool search_match__plan(struct search_match *match, struct budget *budget);
 bool search_match__collect(struct search_match *match, struct budget *budget);
+
+static inline bool search_match__is_filtered(const struct search_match *match) {
+    return match->options.filter.accepts != NULL;
+}
+
+/* The same kind of steps for a query with a key filter. The first fills `visible`, and the second `found`. */
+bool search_match__select(struct search_match *match, struct budget *budget);
+bool search_match__test_visible(struct search_match *match, struct budget *budget);
 
 /* True if a term matches the pattern of a leaf. Adds to `work`. */
 bool search_match__is_expansion(struct search_match *match, const struct search_leaf *leaf,

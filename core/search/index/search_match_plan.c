@@ -131,6 +131,8 @@ static struct bytes prefix_of(const struct search_leaf *leaf) {
 
 static bool prepare_leaf(struct search_match *match, struct search_clause *clause, struct budget *budget) {
     const struct search_leaf *leaf = &clause->leaf;
+    if (search_match__is_filtered(match)) /* the dictionary has the terms of hidden documents too */
+        return true;
     if (leaf->pattern == SEARCH_EXACT) {
         const struct search_term *term = search_terms_find(leaf->terms, leaf->text, leaf->node.hash);
         if (term != NULL)

@@ -54,6 +54,19 @@ static inline void put_sighting(struct search_match *match, struct sighting sigh
     match->sightings.len += is_kept * sizeof sighting;
 }
 
+/* The size that the work on a slot is counted by. How many bytes the number of a term takes depends on the other
+ * documents, so with a key filter every term counts alike. */
+static size_t size_of_slot(const struct search_match *match, unsigned field) {
+    enum { TERM_BYTES = 2 };
+    struct bytes slot = match->slots[field];
+    if (LIKELY(!search_match__is_filtered(match)) || match->index->fields[field].terms == NULL)
+        return slot.len;
+    size_t count = 0;
+    for (size_t i = 0; i < slot.len; i++)
+        count += (uint8_t)slot.ptr[i] < SEARCH_VARINT_MORE;
+    return count * TERM_BYTES;
+}
+
 static void scan_for_few(struct search_match *match, unsigned field) {
     struct bytes slot = match->slots[field];
     for (uint32_t i = 0; i < match->term_count; i++) {
@@ -69,11 +82,12 @@ static void scan_for_few(struct search_match *match, unsigned field) {
 static int64_t scan_words(struct search_match *match, unsigned field, int64_t position) {
     const uint8_t *at = (const uint8_t *)match->slots[field].ptr;
     const uint8_t *end = at + match->slots[field].len;
-    match->work += (end - at) * BYTE_WORK;
+    match->work += (int64_t)size_of_slot(match, field) * BYTE_WORK;
     while (at < end) {
         const uint8_t *from = at;
-        uint32_t code = match->is_changed ? (uint32_t)search_varint_read(&at) : 0;
-        bool is_found = match->is_changed || search_code_filter_next(match->word_filter, &at, end, &code);
+        uint32_t code = match->is_read_by_text ? (uint32_t)search_varint_read(&at) : 0;
+        bool is_found =
+            match->is_read_by_text || search_code_filter_next(match->word_filter, &at, end, &code);
         while (match->wants_positions && from < at)
             position += *from++ < SEARCH_VARINT_MORE;
         if (is_found && code != 0)
@@ -85,7 +99,7 @@ static int64_t scan_words(struct search_match *match, unsigned field, int64_t po
 }
 
 static bool has_few_terms(const struct search_match *match) {
-    return match->term_count <= SEARCH_FEW_TERMS_MAX && !match->is_changed && !match->wants_positions;
+    return match->term_count <= SEARCH_FEW_TERMS_MAX && !match->is_read_by_text && !match->wants_positions;
 }
 
 static void scan(struct search_match *match) {
@@ -106,12 +120,16 @@ static void scan(struct search_match *match) {
 
 static inline void open_record(struct search_match *match, const struct search_record *record) {
     const uint8_t *at = search_record_slots(record);
-    for (unsigned i = 0; i < match->slot_count; i++)
+    size_t size = 0;
+    for (unsigned i = 0; i < match->slot_count; i++) {
         match->slots[i] = search_record_next_slot(&at);
+        size += size_of_slot(match, i);
+    }
     match->record = record;
-    match->is_changed = search_bitmap_has(&match->watch.changed, record->number);
+    match->is_read_by_text =
+        search_match__is_filtered(match) || search_bitmap_has(&match->watch.changed, record->number);
     match->sightings.len = 0;
-    search_match__allow(match, (size_t)(at - record->data));
+    search_match__allow(match, size);
     match->work = SEARCH_RECORD_WORK + match->slot_count * BYTE_WORK;
 }
 
@@ -145,6 +163,9 @@ static inline void note(struct search_match *match, struct search_clause *clause
     const struct search_index_field *field = &match->index->fields[seen->field];
     bool has_field = search_match__has_field(match, clause, seen->field);
     bool is_pattern = leaf->pattern != SEARCH_EXACT;
+    if (UNLIKELY(match->phase == SEARCH_TESTING_VISIBLE) && match->own != NULL &&
+        (leaf->terms != &match->index->stems || field->stem_frequency > 0))
+        search_statistics_add(match->own, term->node.hash, match->record->number);
     if (is_pattern && !has_field)
         return;
     if (leaf->visit != match->visit || (is_pattern && is_less(match, term, leaf->term))) {
@@ -342,7 +363,7 @@ static bool evaluate(struct search_match *match, struct search_clause *clause, d
 
 /* A fast path that rejects most candidates of an exact phrase. The pair may also span two fields. */
 static bool may_have_pair(struct search_match *match, const struct search_clause *clause) {
-    if (!clause->is_phrase || clause->pair == NULL || match->is_changed)
+    if (!clause->is_phrase || clause->pair == NULL || match->is_read_by_text)
         return true;
     bool may_begin = false;
     for (unsigned field = 0; field < match->slot_count; field++) {
@@ -394,7 +415,7 @@ static inline double cached_sum(struct search_match *match, const struct search_
     uint64_t key = (record->length + UINT64_C(1)) * UINT64_C(0x9e3779b97f4a7c15);
     if (!match->is_scored_by_length) {
         scan_to_score(match, record);
-        if (!match->is_scored_by_terms || match->is_changed)
+        if (!match->is_scored_by_terms || match->is_read_by_text)
             return sum_clauses(match);
         key ^= keyhash_hash(buf_bytes(&match->sightings), match->index->seed);
     }
@@ -413,9 +434,11 @@ static double normalize(struct search_match *match, double score) {
     if (flags & SEARCH_SCORER_BY_FREQUENCY) {
         search_record_split(match->record, match->index->schema->field_count, match->slots);
         divisor = search_index__count_words(match->index, match->slots).frequency_max;
-        match->work += (int64_t)mem_usable(match->record) * SEARCH_CLAUSE_WORK;
     }
-    return divisor == 0 ? 0 : score / divisor / search_match__distance(match, &match->root);
+    score = divisor == 0 ? 0 : score / divisor / search_match__distance(match, &match->root);
+    if (flags & SEARCH_SCORER_BY_FREQUENCY) /* last, so that it cannot fail the query; see size_of_slot */
+        match->work += (int64_t)mem_usable(match->record) * SEARCH_CLAUSE_WORK;
+    return score;
 }
 
 double search_match__score(struct search_match *match, const struct search_record *record,

@@ -16,6 +16,7 @@
 struct term_count {
     struct hashtable_node node;
     uint32_t document_count;
+    uint32_t last_number; /* of the document that search_statistics_add has counted last */
 };
 
 void search_statistics_put(struct search_statistics *statistics, uint64_t hash, uint32_t document_count) {
@@ -24,6 +25,13 @@ void search_statistics_put(struct search_statistics *statistics, uint64_t hash, 
     struct term_count *term = arena_alloc(&statistics->arena, sizeof *term);
     *term = (struct term_count){.node.hash = hash, .document_count = document_count};
     hashtable_add(&statistics->terms, &term->node);
+}
+
+void search_statistics_add(struct search_statistics *statistics, uint64_t hash, uint32_t document_number) {
+    search_statistics_put(statistics, hash, 0);
+    struct term_count *term = (struct term_count *)hashtable_find(&statistics->terms, hash);
+    term->document_count += term->document_count == 0 || term->last_number != document_number;
+    term->last_number = document_number;
 }
 
 uint64_t search_statistics_count(const struct search_statistics *statistics, uint64_t hash) {

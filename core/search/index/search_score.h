@@ -13,6 +13,10 @@ struct search_statistics {
 
 /* Terms are known by their hashes, which are the same on all shards. The first count for a hash stays. */
 void search_statistics_put(struct search_statistics *statistics, uint64_t hash, uint32_t document_count);
+
+/* Counts one more document with a term, unless the last call for that hash was for the same document. */
+void search_statistics_add(struct search_statistics *statistics, uint64_t hash, uint32_t document_number);
+
 uint64_t search_statistics_count(const struct search_statistics *statistics, uint64_t hash);
 
 /* One term in one document. */

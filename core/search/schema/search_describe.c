@@ -87,6 +87,8 @@ const struct bytes *search_describe_arguments(const struct search_schema *schema
         put_option(&args, "SCORE_FIELD", schema->score_field.identifier);
     if (schema->idle_ms_max != 0)
         put_integer(&args, "TEMPORARY", (uint64_t)schema->idle_ms_max / 1000);
+    if (schema->creator.len != 0)
+        put_option(&args, "PAYLOAD_FIELD", schema->creator);
     if (schema->flags & SEARCH_INDEXALL)
         put_option(&args, "INDEXALL", BYTES_LIT("ENABLE"));
     put_flags(&args, search_schema_flag_words, schema->flags);

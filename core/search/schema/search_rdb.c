@@ -179,7 +179,7 @@ static void put_index(struct rdb_writer *w, const struct search_rdb_index *index
     put_optional(w, schema->filter != NULL, schema->filter_text);
     put_optional(w, false, BYTES_NONE);
     put_optional(w, schema->score_field.identifier.len != 0, schema->score_field.identifier);
-    put_optional(w, false, BYTES_NONE);
+    put_optional(w, schema->creator.len != 0, schema->creator);
     rdb_module_put_double(w, schema->score);
     rdb_module_put_uint(w, schema->language->rdb_number);
     rdb_module_put_uint(w, (schema->flags & SEARCH_INDEXALL) != 0);
@@ -345,8 +345,7 @@ static void get_options(struct draft *d) {
     if (get_optional(d, BYTES_NONE).len != 0)
         d->unsupported = "LANGUAGE_FIELD";
     schema->score_field.identifier = get_optional(d, BYTES_NONE);
-    if (get_optional(d, BYTES_NONE).len != 0)
-        d->unsupported = "PAYLOAD_FIELD";
+    schema->creator = get_optional(d, BYTES_NONE);
     schema->score = rdb_module_get_double(d->r);
     d->language.name = search_language_name(get_number(d));
     schema->language = &d->language;

@@ -13,6 +13,9 @@
 
 enum { NARROW_TEXT_FIELDS_MAX = 32 }; /* more imply MAXTEXTFIELDS, which Redis needs in an RDB file */
 
+static const struct bytes creator_prefix = {"basalt-creator:", 15};
+static const struct bytes default_user = {"default", 7};
+
 /* ---- options before SCHEMA ---- */
 
 static bool check_size(struct bytes argument, struct buf *why) {
@@ -108,6 +111,14 @@ static bool parse_temporary(struct search_schema *schema, struct search_args *ar
     return true;
 }
 
+static bool parse_creator(struct search_schema *schema, struct search_args *args) {
+    if (!search_args_text(args, "PAYLOAD_FIELD", &schema->creator))
+        return false;
+    return (schema->creator.len >= creator_prefix.len && schema->creator.len <= SEARCH_CREATOR_BYTES_MAX &&
+            bytes_equal(bytes_of(schema->creator.ptr, creator_prefix.len), creator_prefix)) ||
+           search_fail_unsupported(args->why, "PAYLOAD_FIELD");
+}
+
 static bool parse_stop_words(struct search_schema *schema, struct search_args *args) {
     struct search_args list;
     if (!parse_list(args, "STOPWORDS", SEARCH_STOP_WORDS_MAX, &list))
@@ -145,7 +156,7 @@ static const struct {
     {"STOPWORDS", parse_stop_words},
     {"INDEXALL", parse_index_all},
     {"LANGUAGE_FIELD", NULL},
-    {"PAYLOAD_FIELD", NULL},
+    {"PAYLOAD_FIELD", parse_creator},
 };
 
 static bool parse_option(struct search_schema *schema, struct search_args *args) {
@@ -304,6 +315,23 @@ void search_schema_free(struct search_schema *schema) {
     search_stop_words_free(schema->stop_words);
     arena_deinit(&schema->arena);
     mem_free(schema);
+}
+
+struct bytes search_schema_creator(const struct search_schema *schema) {
+    if (schema->creator.len == 0)
+        return default_user;
+    return bytes_of(schema->creator.ptr + creator_prefix.len, schema->creator.len - creator_prefix.len);
+}
+
+void search_schema_set_creator(struct search_schema *schema, struct bytes name) {
+    if (bytes_equal(name, default_user))
+        return;
+    struct buf text = {0};
+    buf_put_bytes(&text, creator_prefix);
+    if (name.len <= SEARCH_CREATOR_BYTES_MAX - creator_prefix.len)
+        buf_put_bytes(&text, name);
+    schema->creator = arena_copy(&schema->arena, buf_bytes(&text));
+    buf_deinit(&text);
 }
 
 const struct search_field *search_schema_find_field(const struct search_schema *schema, struct bytes name) {

@@ -16,6 +16,7 @@ enum {
     SEARCH_STOP_WORDS_MAX = 1024,
     SEARCH_NAME_BYTES_MAX = 1 << 16, /* of any argument in a definition */
     SEARCH_EF_MAX = 1000000,         /* EF_CONSTRUCTION and EF_RUNTIME */
+    SEARCH_CREATOR_BYTES_MAX = 512,  /* of search_schema.creator */
 };
 
 enum search_field_kind { SEARCH_TEXT, SEARCH_TAG, SEARCH_NUMERIC, SEARCH_GEO, SEARCH_VECTOR };
@@ -88,10 +89,11 @@ struct search_schema {
     unsigned text_field_count;
     const struct search_language *language;
     struct search_stop_words *stop_words;
-    double score;                     /* of a document without the next */
-    struct search_field score_field;  /* only its identifier and path are set */
-    int64_t idle_ms_max;              /* TEMPORARY; 0: permanent */
-    struct bytes filter_text;         /* empty without FILTER */
+    double score;                    /* of a document without the next */
+    struct search_field score_field; /* only its identifier and path are set */
+    int64_t idle_ms_max;             /* TEMPORARY; 0: permanent */
+    struct bytes creator;     /* the stored form of search_schema_creator; empty for the user `default` */
+    struct bytes filter_text; /* empty without FILTER */
     const struct search_expr *filter; /* may be NULL */
     const struct bytes *filter_names; /* of the columns that it reads */
     unsigned filter_name_count;
@@ -108,6 +110,16 @@ struct search_schema *search_schema_extend(const struct search_schema *schema, c
 /* Gives a copy. Any thread may call it. */
 struct search_schema *search_schema_copy(const struct search_schema *schema);
 void search_schema_free(struct search_schema *schema);
+
+/* The name of the ACL user who has created a TEMPORARY index. Empty if it is not known, and `default` for an index that
+ * Redis has created.
+ *
+ * Redis's formats have no place for it, so files and replicas get it as `PAYLOAD_FIELD basalt-creator:NAME`. Basalt does
+ * not support that option otherwise, and in Redis it names a field that no document has. */
+struct bytes search_schema_creator(const struct search_schema *schema);
+
+/* Copies the name, before the schema is first used. A name that is too long is recorded as not known. */
+void search_schema_set_creator(struct search_schema *schema, struct bytes name);
 
 /* As json_path_init, but "$name" means "$.name", as in all FT.* commands. */
 bool search_schema_init_path(struct json_path *path, struct bytes text);

@@ -58,7 +58,9 @@ void json_call_close(struct json_call *call) {
 bool json_call_parse(struct json_call *call, struct bytes path) {
     json_path_deinit(&call->path);
     call->why.len = 0;
-    return json_path_init(&call->path, path, &call->why);
+    bool is_valid = json_path_init(&call->path, path, &call->why);
+    dcheck(!is_valid || call->path.is_singular || command_path_is_query(path)); /* which ACLs rely on */
+    return is_valid;
 }
 
 void json_call_refuse_path(struct json_call *call) {

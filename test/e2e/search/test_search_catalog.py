@@ -27,7 +27,7 @@ def test_errors(client):
         "FT.ALTER idx SCHEMA DEL x": "Unknown action passed to ALTER SCHEMA",
         "FT.ALTER idx SKIPINITIALSCAN SCHEMA ADD": "No fields provided",
         "FT.DROPINDEX idx KEEPDOCS": "SEARCH_ARG_UNRECOGNIZED Unknown argument",
-        "FT.DROPINDEX idx _EXPIRED 1": "ERR wrong number of arguments for 'ft.dropindex' command",
+        "FT.DROPINDEX idx DD 1": "ERR wrong number of arguments for 'ft.dropindex' command",
         "FT.ALIASADD alias idx": "SEARCH_INDEX_EXISTS Alias already exists",
         "FT.ALIASADD idx idx": "SEARCH_ALIAS_CONFLICT Alias conflicts with an existing index name",
         "FT.ALIASUPDATE alias alias": "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)",
@@ -91,7 +91,7 @@ def test_deleting_documents_needs_write_access_to_the_prefixes(new_server, shard
     admin, user = server.client(), server.client()
     run(admin, CREATE, "HSET doc:1 t a", "HSET doc:bad n secret", "ACL SETUSER u on nopass +@search +@transaction")
     run(user, "AUTH u x")
-    assert "secret" not in str(index_info(user)) and "secret" in str(index_info(admin))
+    assert user.do("FT.INFO idx").code == "NOPERM" and "secret" in str(index_info(admin))
     for pattern in "%R~*", "~doc:", "~doc:1*", "~doc[:*":
         run(admin, f"ACL SETUSER u resetkeys {pattern}", "ACL LOG RESET")
         assert user.do("FT.DROPINDEX idx DD").code == "NOPERM" and admin.do("ACL LOG")[0][1] == 1

@@ -226,26 +226,6 @@ def test_key_patterns_filter_every_kind_of_result(node, admin):
     assert isinstance(admin.pipeline("SELECT 1", COUNT)[1], Error)
 
 
-def test_every_command_is_in_read_or_write(new_server):
-    """Otherwise `+@all -@write` would allow FT.CREATE (ADR 171)."""
-    client = new_server().client()
-    reads = {"FT.INFO i", "FT._LIST"}
-    writes = {CREATE, "FT.ALTER i SCHEMA ADD f TAG", "FT.ALIASADD a i", "FT.ALIASUPDATE a i", "FT.ALIASDEL a", "FT.SYNUPDATE i g w",
-              "FT._RESTOREIFNX SCHEMA 24 x"}
-    query, drop = {"FT.SEARCH i *"}, {"FT.DROPINDEX i", "FT.DROP i"}
-    every = reads | writes | query | drop
-
-    def allowed(rules):
-        assert client("ACL", "SETUSER", "u", "reset", "~*", *rules.split()) == "OK"
-        return {command for command in every if client("ACL", "DRYRUN", "u", *command.split()) == "OK"}
-
-    for rules, expected in {"+@read": reads | query, "+@write": writes | drop, "+@search +@read +@write": every,
-                            "+@all -@write": reads | query, "+@all -@read": writes | drop, "+@all -@search": set()}.items():
-        assert allowed(rules) == expected, rules
-        user = client("ACL", "GETUSER", "u")
-        assert allowed(user[user.index(b"commands") + 1]) == expected, f"{rules}, as saved"
-
-
 def test_a_running_query_follows_the_changes_of_its_user(node, admin):
     user = start_slow(admin, log_in(node, admin, "u", "+@all", "~*", "&*"))
     admin("ACL", "SETUSER", "u", "resetkeys", "~a:*", "~slow:*")

@@ -1,0 +1,48 @@
+/* search_match_filtered.c: finds the matches of a query that may see only some documents.
+ *
+ * The result, the scores and the work are those of an index that has only the visible documents. A first pass asks the
+ * key filter about every document. A second tests each visible one by its record, and counts the statistics for the
+ * scores on the way. The cost is therefore in proportion to the index, however few documents match. */
+#include "core/search/index/search_match_internal.h"
+
+bool search_match__select(struct search_match *match, struct budget *budget) {
+    const struct search_key_filter *filter = &match->options.filter;
+    while (match->selected_end < match->watch.end) {
+        const struct search_record *record = search_index__record(match->index, match->selected_end++);
+        if (record != NULL && filter->accepts(filter->ctx, search_record_key(record)))
+            search_bitmap_put(&match->visible, record->number);
+        if (!budget_spend(budget, SEARCH_RECORD_WORK + SEARCH_KEY_FILTER_WORK))
+            return false;
+    }
+    return true;
+}
+
+/* Replaces the totals of the whole index. */
+static void put_totals(struct search_match *match) {
+    match->average_length =
+        match->visible.count != 0 ? (double)match->visible_length / match->visible.count : 0;
+    if (match->own != NULL) {
+        match->own->documents = match->visible.count;
+        match->own->length = match->visible_length;
+    }
+}
+
+bool search_match__test_visible(struct search_match *match, struct budget *budget) {
+    for (uint32_t number; !match->has_failed && (number = search_bitmap_next(
+                                                     &match->visible, match->cursor)) != SEARCH_BITMAP_END;) {
+        const struct search_record *record = search_index__record(match->index, number);
+        match->cursor = number + 1;
+        /* The number of a removed document may have gone to a hidden one. */
+        if (record != NULL && !search_bitmap_has(&match->watch.added, number)) {
+            match->visible_length += record->length;
+            if (search_match__test(match, &match->root, record, budget))
+                search_bitmap_put(&match->found, number);
+        }
+        if (!budget_spend(budget, SEARCH_CLAUSE_WORK))
+            return false;
+    }
+    put_totals(match);
+    match->cursor = 0;
+    match->phase = SEARCH_FILTERING;
+    return true;
+}
