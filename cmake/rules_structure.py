@@ -69,4 +69,18 @@ def rule_one_budget(tree):
                 yield source.path, source.line_of(match.start()), "bound the step with a struct budget (core/base/budget.h)"
 
 
-RULES = [rule_one_budget, rule_directory_size, rule_directory_cycles, rule_module_cycles]
+TENANT_LOOP = re.compile(r"\bfor \([^(){]*?(?:< [\w.>-]*(?:\bdb_count|\bdb_end|>databases)\b|->conns\.next)")
+# What every command, loop iteration or tick runs.
+FREQUENT_CODE = ("net/", "shards/acl/", "shards/blocking/", "shards/call/", "shards/route/", "shards/runtime/", "shards/txn/",
+                 "shards/memory/active_expire.c", "shards/server/cron.c")
+
+
+def rule_tenant_loops(tree):
+    """Code that runs all the time has no loop over all databases or all connections (ADR 191)."""
+    for source in tree:
+        if source.is_c and source.path.startswith(FREQUENT_CODE):
+            for match in TENANT_LOOP.finditer(source.code):
+                yield source.path, source.line_of(match.start()), "a loop over all tenants: keep an index of those that have work"
+
+
+RULES = [rule_tenant_loops, rule_one_budget, rule_directory_size, rule_directory_cycles, rule_module_cycles]

@@ -11,7 +11,7 @@
 #include "core/acl/acl_users.h"
 #include "core/base/buf.h"
 #include "core/config/config.h"
-#include "core/ds/hashtable.h"
+#include "core/ds/link_groups.h"
 #include "core/io/io.h"
 #include "core/resp/resp_parse.h"
 #include "net/large_args.h"
@@ -117,6 +117,7 @@ struct conn_host {
     size_t query_max_bytes; /* client-query-buffer-limit; see also CONN_UNAUTH_QUERY_MAX_BYTES */
     int64_t now_ms;         /* cached Unix time of this iteration */
     const struct acl_users *users;
+    struct link_groups conns_by_user; /* by the ID of conn->user; maintained by conn_user.h */
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
     uint64_t reads;   /* on_data calls */
@@ -193,6 +194,12 @@ struct conn_votes {
     uint32_t remote;
     uint32_t lead; /* of `shard` over all other remote shards together */
     uint32_t shard;
+};
+
+/* Private to conn_user.c. */
+struct conn_login {
+    struct link link;    /* in conn_host.conns_by_user */
+    bool is_provisional; /* it is authenticated only while `default` needs no password */
 };
 
 struct conn {
@@ -292,7 +299,7 @@ struct conn {
     bool can_receive_pushes;     /* it is subscribed or tracks keys */
     bool is_authenticated;
     bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
-    bool is_provisional;
+    struct conn_login login;
     bool is_internal;      /* another cluster node; no ACL applies */
     char peer_node_id[41]; /* from its CLUSTER SYNCSLOTS CONF NODE-ID */
     bool is_peer_basalt;   /* from its CLUSTER SYNCSLOTS CONF CAPA */

@@ -4,10 +4,26 @@
  * (is_provisional). A client that logged in, or connected while no password was needed, stays authenticated. */
 #include "net/conn_user.h"
 
+void conn_user_unlist(struct conn *conn) {
+    link_groups_remove(&conn->host->conns_by_user, &conn->login.link);
+}
+
+void conn_user_list(struct conn *conn) {
+    conn_user_unlist(conn);
+    link_groups_add(&conn->host->conns_by_user, conn->user->id, &conn->login.link);
+}
+
+struct conn *conn_user_first(const struct conn_host *host, uint32_t user_id) {
+    struct link *head = link_groups_find(&host->conns_by_user, user_id);
+    return head != NULL ? CONTAINER_OF(head->next, struct conn, login.link) : NULL;
+}
+
 static void conn_user_set(struct conn *conn, const struct acl_user *user, bool is_authenticated) {
     conn->user = user;
     conn->is_authenticated = is_authenticated;
     conn->acl_user_id = is_authenticated && user->is_unlimited ? 0 : conn_user_get_id(conn);
+    if (link_is_linked(&conn->login.link))
+        conn_user_list(conn);
 }
 
 uint32_t conn_user_get_id(const struct conn *conn) {
@@ -23,7 +39,7 @@ bool conn_user_is_open(const struct acl_users *users) {
 
 void conn_user_begin(struct conn *conn) {
     const struct acl_users *users = conn->host->users;
-    conn->is_provisional = conn->is_internal = false;
+    conn->login.is_provisional = conn->is_internal = false;
     conn_user_set(conn, acl_users_default(users), conn_user_is_open(users));
 }
 
@@ -34,7 +50,7 @@ bool conn_user_login(struct conn *conn, struct bytes command_name, struct bytes 
             conn->host->on_auth_failure(conn, command_name, name);
         return false;
     }
-    conn->is_provisional = conn->is_internal = false;
+    conn->login.is_provisional = conn->is_internal = false;
     conn_user_set(conn, user, true);
     return true;
 }
@@ -43,7 +59,7 @@ bool conn_user_login_certified(struct conn *conn, struct bytes name) {
     const struct acl_user *user = acl_users_find(conn->host->users, name);
     if (!user || !user->is_on)
         return false;
-    conn->is_provisional = false;
+    conn->login.is_provisional = false;
     conn_user_set(conn, user, true);
     return true;
 }
@@ -51,7 +67,7 @@ bool conn_user_login_certified(struct conn *conn, struct bytes name) {
 bool conn_user_login_internal(struct conn *conn, struct bytes secret) {
     if (!conn->host->is_cluster_secret(conn, secret))
         return false;
-    conn->is_provisional = false;
+    conn->login.is_provisional = false;
     conn->is_internal = true;
     conn_user_set(conn, acl_users_default(conn->host->users), true);
     return true;
@@ -59,14 +75,14 @@ bool conn_user_login_internal(struct conn *conn, struct bytes secret) {
 
 bool conn_user_rebind(struct conn *conn, const struct acl_users *users) {
     const struct acl_user *user = acl_users_find(users, acl_user_name(conn->user));
-    bool was_authenticated = conn->is_authenticated && !conn->is_provisional;
+    bool was_authenticated = conn->is_authenticated && !conn->login.is_provisional;
     if (!user || user->id != conn->user->id) {
-        conn->is_provisional = conn->is_internal = false;
+        conn->login.is_provisional = conn->is_internal = false;
         conn_user_set(conn, acl_users_default(users), false);
         return false;
     }
-    conn->is_provisional =
+    conn->login.is_provisional =
         !was_authenticated && conn_user_is_open(users) && conn->close_reason != CONN_CLOSED_BY_KILL;
-    conn_user_set(conn, user, was_authenticated || conn->is_provisional);
+    conn_user_set(conn, user, was_authenticated || conn->login.is_provisional);
     return true;
 }

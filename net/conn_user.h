@@ -13,6 +13,14 @@
  * primary and other nodes, to which no ACL ever applies. */
 uint32_t conn_user_get_id(const struct conn *conn);
 
+/* Add a connection that has a user to its host's list of that user's connections, and remove it. While it is listed, a
+ * login or conn_user_rebind moves it to the end of the right list. */
+void conn_user_list(struct conn *conn);
+void conn_user_unlist(struct conn *conn);
+
+/* The first in the list of a user's connections, including those that have not logged in as `default`; or NULL. */
+struct conn *conn_user_first(const struct conn_host *host, uint32_t user_id);
+
 /* Selects the default user, for a new connection or RESET. */
 void conn_user_begin(struct conn *conn);
 

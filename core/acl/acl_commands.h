@@ -26,7 +26,8 @@ struct acl_commands acl_commands_all(bool is_in);
 
 /* The commands of each category. `members` is the exact membership; `expanded` adds all subcommands of member
  * containers and is what `+@category` grants. `implied` is what `-@category` takes away: it also has the commands whose
- * flags imply the category, so that `+@all -@write` denies FT.CREATE. Immutable after acl_catalog_init; any thread may read it. */
+ * flags imply the category, so that `+@all -@write` denies FT.CREATE. Immutable after acl_catalog_init; any thread may
+ * read it. */
 struct acl_catalog {
     struct acl_commands members[CATEGORY_COUNT];
     struct acl_commands expanded[CATEGORY_COUNT];

@@ -19,7 +19,7 @@ struct acl_password {
 };
 
 struct acl_user {
-    uint32_t references; /* number of user tables that hold it; not atomic (acl_users.h) */
+    uint32_t references; /* number of nodes of user tables that hold it; not atomic (acl_users.h) */
     uint32_t id;         /* starts at 1; preserved when the user is replaced by a modified copy */
     char *name;          /* NUL-terminated */
     size_t name_len;

@@ -1,49 +1,57 @@
-/* acl_users.c: keeps the users in two arrays, sorted by name and by id, for binary search. Each change copies both,
- * which takes a few microseconds for a thousand users. */
+/* acl_users.c: keeps the users in two persistent search trees, ordered by name and by id.
+ *
+ * Every change of a user makes a new table while the shards still read the old one. So that this does not cost time in
+ * proportion to the users, tables share their nodes: a change copies only the nodes on its path from the root.
+ *
+ *     before:    b          after c has changed:    b'
+ *               / \                                / \
+ *              a   c                              a   c'       both tables point to the same a
+ *
+ * The trees are treaps: each user has a pseudo-random priority, which keeps the expected depth logarithmic.
+ *
+ *   I1  node->references counts the tables and nodes that point to it. Only a node with one reference, reached through
+ *       such nodes, is changed in place.
+ *   I2  No node has a higher priority than its parent. */
 #include "core/acl/acl_users.h"
 
 #include "core/base/mem.h"
+
+struct acl_users_node {
+    struct acl_users_node *children[2]; /* those before it, and those after it */
+    struct acl_user *user;
+    uint32_t id; /* of the user */
+    uint32_t references;
+};
+
+/* What a search looks for: an ID, or a name if the ID is 0. */
+struct probe {
+    uint32_t id;
+    struct bytes name;
+};
 
 static const struct bytes default_name = {"default", 7};
 
 /* ---- searching ---- */
 
-/* Returns the index of the first user whose name is >= `name`. */
-static size_t lower_bound(const struct acl_users *users, struct bytes name) {
-    size_t from = 0;
-    size_t to = users->count;
-    while (from < to) {
-        size_t middle = from + (to - from) / 2;
-        if (bytes_compare(acl_user_name(users->by_name[middle]), name) < 0)
-            from = middle + 1;
-        else
-            to = middle;
-    }
-    return from;
+static int compare(struct probe probe, const struct acl_users_node *node) {
+    return probe.id != 0 ? (probe.id > node->id) - (probe.id < node->id)
+                         : bytes_compare(probe.name, acl_user_name(node->user));
 }
 
-static size_t lower_bound_id(const struct acl_users *users, uint32_t id) {
-    size_t from = 0;
-    size_t to = users->count;
-    while (from < to) {
-        size_t middle = from + (to - from) / 2;
-        if (users->by_id[middle]->id < id)
-            from = middle + 1;
-        else
-            to = middle;
-    }
-    return from;
+static const struct acl_users_node *find(const struct acl_users_node *node, struct probe probe) {
+    for (int order; node != NULL && (order = compare(probe, node)) != 0;)
+        node = node->children[order > 0];
+    return node;
 }
 
 const struct acl_user *acl_users_find(const struct acl_users *users, struct bytes name) {
-    size_t at = lower_bound(users, name);
-    return at < users->count && bytes_equal(acl_user_name(users->by_name[at]), name) ? users->by_name[at]
-                                                                                     : NULL;
+    const struct acl_users_node *node = find(users->by_name, (struct probe){.name = name});
+    return node != NULL ? node->user : NULL;
 }
 
 const struct acl_user *acl_users_find_id(const struct acl_users *users, uint32_t id) {
-    size_t at = lower_bound_id(users, id);
-    return at < users->count && users->by_id[at]->id == id ? users->by_id[at] : NULL;
+    const struct acl_users_node *node = id != 0 ? find(users->by_id, (struct probe){.id = id}) : NULL;
+    return node != NULL ? node->user : NULL;
 }
 
 const struct acl_user *acl_users_default(const struct acl_users *users) {
@@ -52,11 +60,52 @@ const struct acl_user *acl_users_default(const struct acl_users *users) {
     return user;
 }
 
+const struct acl_user *acl_users_next(const struct acl_users *users, const struct acl_user *previous) {
+    const struct acl_user *next = NULL;
+    for (const struct acl_users_node *node = users->by_name; node != NULL;) {
+        bool is_later =
+            previous == NULL || compare((struct probe){.name = acl_user_name(previous)}, node) < 0;
+        next = is_later ? node->user : next;
+        node = node->children[!is_later];
+    }
+    return next;
+}
+
+/* A node that both tables have is the root of a subtree without changes. */
+static bool visit_changed(const struct acl_users_node *node, const struct acl_users *after,
+                          bool (*visit)(void *ctx, uint32_t id), void *ctx) {
+    const struct acl_users_node *now =
+        node != NULL ? find(after->by_id, (struct probe){.id = node->id}) : NULL;
+    return now == node || (((now != NULL && now->user == node->user) || visit(ctx, node->id)) &&
+                           visit_changed(node->children[0], after, visit, ctx) &&
+                           visit_changed(node->children[1], after, visit, ctx));
+}
+
+bool acl_users_visit_changed(const struct acl_users *before, const struct acl_users *after,
+                             bool (*visit)(void *ctx, uint32_t id), void *ctx) {
+    return visit_changed(before->by_id, after, visit, ctx);
+}
+
 /* ---- lifecycle ---- */
 
-static void release(struct acl_user *user) {
+static struct acl_users_node *retain(struct acl_users_node *node) {
+    if (node != NULL)
+        node->references++;
+    return node;
+}
+
+static void release_user(struct acl_user *user) {
     if (--user->references == 0)
         acl_user_free(user);
+}
+
+static void release(struct acl_users_node *node) {
+    if (node == NULL || --node->references != 0)
+        return;
+    release(node->children[0]);
+    release(node->children[1]);
+    release_user(node->user);
+    mem_free(node);
 }
 
 struct acl_users *acl_users_new(const struct acl_users *before) {
@@ -67,56 +116,103 @@ struct acl_users *acl_users_new(const struct acl_users *before) {
 
 struct acl_users *acl_users_copy(const struct acl_users *users) {
     struct acl_users *copy = acl_users_new(users);
-    size_t bytes = users->count * sizeof *users->by_name;
     copy->count = users->count;
-    copy->by_name = mem_alloc(bytes);
-    copy->by_id = mem_alloc(bytes);
-    memcpy(copy->by_name, users->by_name, bytes);
-    memcpy(copy->by_id, users->by_id, bytes);
-    for (size_t i = 0; i < copy->count; i++)
-        copy->by_name[i]->references++;
+    copy->by_name = retain(users->by_name);
+    copy->by_id = retain(users->by_id);
     return copy;
 }
 
 void acl_users_free(struct acl_users *users) {
-    for (size_t i = 0; i < users->count; i++)
-        release(users->by_name[i]);
-    mem_free(users->by_name);
-    mem_free(users->by_id);
+    release(users->by_name);
+    release(users->by_id);
     mem_free(users);
 }
 
-/* ---- modification ---- */
+/* ---- modification; each function takes a reference to a tree, and gives one to the changed tree ---- */
 
-static void insert(struct acl_user **items, size_t count, size_t at, struct acl_user *user) {
-    memmove(&items[at + 1], &items[at], (count - at) * sizeof *items);
-    items[at] = user;
+/* Consecutive IDs get unrelated priorities. */
+static uint64_t priority(const struct acl_users_node *node) {
+    uint64_t mixed = node->id * UINT64_C(0x9e3779b97f4a7c15);
+    return (mixed ^ mixed >> 32) * UINT64_C(0x9e3779b97f4a7c15);
 }
 
-static void erase(struct acl_user **items, size_t count, size_t at) {
-    memmove(&items[at], &items[at + 1], (count - at - 1) * sizeof *items);
+static struct acl_users_node *new_node(struct acl_user *user, struct acl_users_node *before,
+                                       struct acl_users_node *after) {
+    struct acl_users_node *node = mem_alloc(sizeof *node);
+    *node =
+        (struct acl_users_node){.children = {before, after}, .user = user, .id = user->id, .references = 1};
+    user->references++;
+    return node;
+}
+
+/* I1. Gives a node that may be changed. */
+static struct acl_users_node *unshare(struct acl_users_node *node) {
+    if (node->references == 1)
+        return node;
+    node->references--;
+    return new_node(node->user, retain(node->children[0]), retain(node->children[1]));
+}
+
+/* Adds the user, or replaces the one that `probe` finds, which has the same ID. */
+static struct acl_users_node *put(struct acl_users_node *node, struct probe probe, struct acl_user *user) {
+    if (node == NULL)
+        return new_node(user, NULL, NULL);
+    node = unshare(node);
+    int order = compare(probe, node);
+    if (order == 0) {
+        user->references++;
+        release_user(node->user);
+        node->user = user;
+        return node;
+    }
+    bool side = order > 0;
+    struct acl_users_node *child = node->children[side] = put(node->children[side], probe, user);
+    if (priority(child) <= priority(node))
+        return node;
+    node->children[side] = child->children[!side]; /* I2: a rotation */
+    child->children[!side] = node;
+    return child;
+}
+
+/* All users of `before` must precede those of `after`. */
+static struct acl_users_node *join(struct acl_users_node *before, struct acl_users_node *after) {
+    if (before == NULL || after == NULL)
+        return before != NULL ? before : after;
+    if (priority(before) > priority(after)) { /* I2 */
+        before = unshare(before);
+        before->children[1] = join(before->children[1], after);
+        return before;
+    }
+    after = unshare(after);
+    after->children[0] = join(before, after->children[0]);
+    return after;
+}
+
+/* The user must be in the tree. */
+static struct acl_users_node *erase(struct acl_users_node *node, struct probe probe) {
+    node = unshare(node);
+    int order = compare(probe, node);
+    if (order != 0) {
+        node->children[order > 0] = erase(node->children[order > 0], probe);
+        return node;
+    }
+    struct acl_users_node *rest = join(node->children[0], node->children[1]);
+    release_user(node->user);
+    mem_free(node);
+    return rest;
 }
 
 void acl_users_put(struct acl_users *users, struct acl_user *user) {
-    size_t at = lower_bound(users, acl_user_name(user));
-    struct acl_user *old = at < users->count ? users->by_name[at] : NULL;
+    const struct acl_user *old = acl_users_find(users, acl_user_name(user));
     acl_user_seal(user);
-    user->references = 1;
-    if (old && bytes_equal(acl_user_name(old), acl_user_name(user))) {
+    user->references = 0;
+    if (old != NULL)
         user->id = old->id;
-        users->by_name[at] = user;
-        users->by_id[lower_bound_id(users, user->id)] = user;
-        release(old);
-        return;
-    }
-    if (user->id == 0)
+    else if (user->id == 0)
         user->id = ++users->last_id;
-    size_t bytes = (users->count + 1) * sizeof *users->by_name;
-    users->by_name = mem_realloc(users->by_name, bytes);
-    users->by_id = mem_realloc(users->by_id, bytes);
-    insert(users->by_name, users->count, at, user);
-    insert(users->by_id, users->count, lower_bound_id(users, user->id), user);
-    users->count++;
+    users->count += old == NULL;
+    users->by_name = put(users->by_name, (struct probe){.name = acl_user_name(user)}, user);
+    users->by_id = put(users->by_id, (struct probe){.id = user->id}, user);
 }
 
 void acl_users_put_default(struct acl_users *users, const struct acl_rules *rules, uint32_t id) {
@@ -132,12 +228,10 @@ bool acl_users_remove(struct acl_users *users, struct bytes name) {
     const struct acl_user *found = acl_users_find(users, name);
     if (!found)
         return false;
-    size_t at = lower_bound(users, name);
-    struct acl_user *user = users->by_name[at];
-    erase(users->by_id, users->count, lower_bound_id(users, user->id));
-    erase(users->by_name, users->count, at);
+    struct probe by_id = {.id = found->id};
+    users->by_name = erase(users->by_name, (struct probe){.name = name});
+    users->by_id = erase(users->by_id, by_id);
     users->count--;
-    release(user);
     return true;
 }
 

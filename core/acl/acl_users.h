@@ -2,14 +2,15 @@
  *
  * Each shard reads the last table it received. To change users, shard 0 builds a new table that shares the unchanged
  * users with the old one, and frees the old one once no shard uses it. Only shard 0 creates and frees tables, so
- * reference counts need no atomics. */
+ * reference counts need no atomics. A copy takes constant time, and a lookup or a change O(log n) for n users. */
 #pragma once
 
 #include "core/acl/acl_user.h"
 
+struct acl_users_node;
+
 struct acl_users {
-    struct acl_user **by_name; /* sorted bytewise by name */
-    struct acl_user **by_id;
+    struct acl_users_node *by_name, *by_id; /* private */
     size_t count;
     uint32_t last_id; /* highest id ever assigned */
 };
@@ -27,6 +28,14 @@ const struct acl_user *acl_users_find_id(const struct acl_users *users, uint32_t
 
 /* Returns the `default` user, which always exists. */
 const struct acl_user *acl_users_default(const struct acl_users *users);
+
+/* Iterates in the bytewise order of the names. Pass NULL to start; returns NULL at the end. */
+const struct acl_user *acl_users_next(const struct acl_users *users, const struct acl_user *previous);
+
+/* Calls `visit` with the ID of each user of `before` that `after` has replaced or removed. Stops and returns false when
+ * `visit` does. If `after` is a changed copy of `before`, this takes O(log^2 n) for each change. */
+bool acl_users_visit_changed(const struct acl_users *before, const struct acl_users *after,
+                             bool (*visit)(void *ctx, uint32_t id), void *ctx);
 
 /* ---- building a table, before it is shared ---- */
 

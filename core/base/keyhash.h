@@ -23,3 +23,8 @@ uint64_t keyhash_hash(struct bytes key, uint64_t seed) ATTR_PURE;
 
 /* Plain XXH3, which clients can compute too: for DIGEST, never for a hash table. */
 uint64_t keyhash_digest(struct bytes value) ATTR_PURE;
+
+/* For a table that has the keys of all databases: a hash that differs for equal names in different databases. */
+static inline uint64_t keyhash_in_db(uint64_t hash, int db) {
+    return hash + (uint64_t)db * UINT64_C(0x9e3779b97f4a7c15);
+}

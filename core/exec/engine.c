@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/exec/engine_snapshot.h"
+#include "core/keyspace/expire_schedule.h"
 #include "core/value/hash_names.h"
 
 struct placement engine_placement(const struct config *config, unsigned shard_count) {
@@ -20,6 +21,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     *e = (struct engine){0};
     e->db_count = config->databases;
     e->dbs = mem_zalloc((size_t)e->db_count * sizeof(struct keyspace *));
+    e->expire_schedule = expire_schedule_new();
     e->hash_seed = hash_seed;
     e->hash_names = hash_names_pool_new(hash_seed);
     e->config = config;
@@ -44,6 +46,7 @@ void engine_deinit(struct engine *e) {
     for (int db = 0; db < e->db_count; db++)
         keyspace_free(e->dbs[db]);
     mem_free(e->dbs);
+    expire_schedule_free(e->expire_schedule);
     for (size_t i = 0; i < e->dropped_count; i++)
         keyspace_free(e->dropped[i]);
     mem_free(e->dropped);
@@ -56,6 +59,7 @@ void engine_deinit(struct engine *e) {
 
 static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
     e->dbs[db] = ks;
+    expire_schedule_attach(e->expire_schedule, db, ks);
     if (db >= e->db_end)
         e->db_end = db + 1;
 }
@@ -95,7 +99,8 @@ void engine_discard(struct engine *e, struct keyspace *ks) {
 void engine_drop_db(struct engine *e, int db) {
     struct keyspace *ks = engine_find_db(e, db);
     if (ks != NULL) {
-        e->dbs[db] = NULL;
+        expire_schedule_detach(ks);
+        engine_set_db(e, db, NULL);
         if (LIKELY(e->snapshot == NULL) || !engine_snapshot_retain(e->snapshot, ks))
             engine_discard(e, ks);
     }
@@ -112,7 +117,7 @@ void engine_replace_dbs(struct engine *e, struct engine *from) {
             continue;
         keyspace_set_lazyfree(from->dbs[db], &e->lazyfree);
         engine_set_db(e, db, from->dbs[db]);
-        from->dbs[db] = NULL;
+        engine_set_db(from, db, NULL);
         notify_db_replaced(e, db);
     }
 }

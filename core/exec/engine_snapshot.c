@@ -24,13 +24,13 @@ void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engi
                            const struct engine_snapshot_ops *ops) {
     must(engine->snapshot == NULL);
     *snapshot = (struct engine_snapshot){.engine = engine, .ops = *ops};
-    snapshot->sources = mem_zalloc((size_t)engine->db_count * sizeof *snapshot->sources);
-    for (int db = 0; db < engine->db_count; db++) {
+    snapshot->sources = mem_zalloc(((size_t)engine->db_end + 1) * sizeof *snapshot->sources);
+    for (int db = 0; db < engine->db_end; db++) {
         struct keyspace *ks = engine_find_db(engine, db);
         if (ks == NULL || keyspace_count(ks) == 0)
             continue;
         struct engine_snapshot_source *source = &snapshot->sources[snapshot->source_count++];
-        *source = (struct engine_snapshot_source){{save_from_table, source}, snapshot, ks, db, false};
+        *source = (struct engine_snapshot_source){{save_from_table, source}, snapshot, ks, db, false, 0};
         keyspace_snapshot_begin(ks, &source->hook);
         snapshot->key_count += keyspace_count(ks);
     }
@@ -40,6 +40,7 @@ void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engi
 /* Ends the snapshot of one keyspace. */
 static void close_source(struct engine_snapshot *snapshot, struct engine_snapshot_source *source) {
     keyspace_snapshot_end(source->ks);
+    snapshot->retained_bytes -= source->retained_bytes;
     if (source->is_dropped)
         engine_discard(snapshot->engine, source->ks); /* I2 */
     source->ks = NULL;
@@ -79,16 +80,16 @@ void engine_snapshot_abort(struct engine_snapshot *snapshot) {
 }
 
 size_t engine_snapshot_retained_bytes(const struct engine_snapshot *snapshot) {
-    size_t bytes = 0;
-    for (unsigned i = snapshot->at; i < snapshot->source_count; i++)
-        if (snapshot->sources[i].is_dropped)
-            bytes += keyspace_bytes(snapshot->sources[i].ks) + keyspace_table_bytes(snapshot->sources[i].ks);
-    return bytes;
+    return snapshot->retained_bytes;
 }
 
 bool engine_snapshot_retain(struct engine_snapshot *snapshot, struct keyspace *ks) {
-    for (unsigned i = snapshot->at; i < snapshot->source_count; i++)
-        if (snapshot->sources[i].ks == ks)
-            return snapshot->sources[i].is_dropped = true;
-    return false;
+    const struct keyspace_snapshot *hook = keyspace_snapshot_find(ks); /* I1 */
+    if (hook == NULL)
+        return false;
+    struct engine_snapshot_source *source = hook->ctx;
+    source->is_dropped = true;
+    source->retained_bytes = keyspace_bytes(ks) + keyspace_table_bytes(ks);
+    snapshot->retained_bytes += source->retained_bytes;
+    return true;
 }

@@ -23,7 +23,8 @@ struct engine_snapshot_source {
     struct engine_snapshot *snapshot;
     struct keyspace *ks; /* NULL once fully scanned */
     int db;
-    bool is_dropped; /* the database was flushed; the snapshot now owns `ks` */
+    bool is_dropped;       /* the database was flushed; the snapshot now owns `ks` */
+    size_t retained_bytes; /* the size of `ks` when it was dropped */
 };
 
 struct engine_snapshot {
@@ -34,6 +35,7 @@ struct engine_snapshot {
     unsigned at;
     struct keyspace_snapshot_cursor cursor; /* scan position in sources[at] */
     uint64_t key_count;                     /* total keys when the snapshot began */
+    size_t retained_bytes;                  /* the sum over sources[at..] */
     bool is_cancelled;
 };
 

@@ -188,9 +188,10 @@ struct engine_index_ops {
 struct engine {
     struct keyspace **dbs; /* db_count pointers; each NULL until its first key */
     int db_count;
-    int db_end;                /* dbs[db_end..] are all NULL */
-    struct keyspace **dropped; /* flushed keyspaces awaiting lazy free */
-    size_t dropped_bytes;      /* memory that they still hold */
+    int db_end;                              /* dbs[db_end..] are all NULL */
+    struct expire_schedule *expire_schedule; /* has every keyspace of `dbs` */
+    struct keyspace **dropped;               /* flushed keyspaces awaiting lazy free */
+    size_t dropped_bytes;                    /* memory that they still hold */
     size_t dropped_count;
     struct heap *heap;                  /* its shard's heap, borrowed; may be NULL */
     struct lazyfree lazyfree;           /* large values awaiting lazy free */

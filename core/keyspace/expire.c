@@ -131,8 +131,10 @@ static bool visit_segment(struct keyspace *ks, struct expire_visit *v, uint64_t 
 size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
     struct directory *d = &ks->directory;
     struct expire_visit v = {job, 0, 0, false};
-    if (d->visit_ms > job->now_ms)
+    if (d->visit_ms > job->now_ms) {
+        expire_schedule__update(ks);
         return 0;
+    }
 
     uint64_t start = ks->expire_hash;
     uint64_t hash = start;
@@ -161,6 +163,7 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
     ks->expire_hash = hash;
     if (!v.is_over)
         directory_refresh(d);
+    expire_schedule__update(ks);
     return v.removed;
 }
 

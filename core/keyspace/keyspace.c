@@ -94,7 +94,10 @@ void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handl
     if (lateness_ms > EXPIRE_LATENESS_MS)
         lateness_ms = EXPIRE_LATENESS_MS;
     int64_t visit_ms = due_ms < INT64_MAX - 1 - lateness_ms ? due_ms + lateness_ms : INT64_MAX - 1;
+    bool is_earliest = visit_ms < ks->directory.visit_ms;
     directory_schedule_expiry(&ks->directory, handle, visit_ms); /* I2 */
+    if (UNLIKELY(is_earliest))
+        expire_schedule__update(ks);
 }
 
 static bool has_field_expiry(const struct entry *e) {

@@ -28,6 +28,8 @@ struct keyspace {
     uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
     struct term_index *terms; /* NULL while it would be empty */
     struct keyspace_link_observer links;
+    struct expire_schedule *schedule; /* not owned; may be NULL */
+    int scheduled_db;                 /* its place in that */
 };
 
 /* Accounts for an entry whose entry_length_bin has changed. */
@@ -60,6 +62,9 @@ void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uin
 
 /* Schedules active expiry of the open segment for an entry due at `due_ms`. Ignores ENTRY_NO_EXPIRE. */
 void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *handle, int64_t due_ms);
+
+/* Tells the schedule, if there is one, the current time of the directory. */
+void expire_schedule__update(const struct keyspace *ks);
 
 /* Some entry with that hash, or NULL. */
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash);

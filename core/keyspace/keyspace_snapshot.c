@@ -76,3 +76,7 @@ bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor
 void keyspace_snapshot_end(struct keyspace *ks) {
     ks->snapshot = NULL;
 }
+
+const struct keyspace_snapshot *keyspace_snapshot_find(const struct keyspace *ks) {
+    return ks->snapshot;
+}

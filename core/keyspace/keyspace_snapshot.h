@@ -18,6 +18,9 @@ struct keyspace_snapshot {
 /* Starts a snapshot; only one may be active. Borrows `snapshot` until keyspace_snapshot_end. */
 void keyspace_snapshot_begin(struct keyspace *ks, const struct keyspace_snapshot *snapshot);
 
+/* The active snapshot, or NULL. */
+const struct keyspace_snapshot *keyspace_snapshot_find(const struct keyspace *ks);
+
 enum keyspace_snapshot_action {
     KEYSPACE_SNAPSHOT_SAVED, /* saved; continue */
     KEYSPACE_SNAPSHOT_PAUSE, /* saved; end this step */

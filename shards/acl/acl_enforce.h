@@ -84,8 +84,8 @@ static inline bool acl_version_is_same(struct acl_version a, struct acl_version 
 /* engine_ops.may_read_key. Records a denial in ACL LOG. */
 bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key);
 
-/* True if `users` allow the client to run x->command, and to read, or write, every key with a prefix. Records a denial in
- * ACL LOG. */
+/* True if `users` allow the client to run x->command, and to read, or write, every key with a prefix. Records a denial
+ * in ACL LOG. */
 bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
                                 struct bytes prefix, bool is_write);
 
@@ -95,7 +95,11 @@ void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct by
 /* conn_host.on_secured: applies tls-auth-clients-user. */
 void acl_enforce_on_secured(struct conn *conn);
 
+/* True if `users` has changed or deleted the user of any connection of the shard. */
+bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_users *users);
+
 /* Switches the shard to `users`, borrowed until the next call. Closes connections whose user was deleted or lost
  * access to a subscribed channel; connection `caller_id` gets its reply first. Blocked clients that lost a needed
- * permission get NOPERM. On the shard's own thread. */
+ * permission get NOPERM. Only the connections of changed users are visited. On the shard's own thread if there are
+ * any. */
 void acl_enforce_install(struct shard *shard, const struct acl_users *users, uint64_t caller_id);

@@ -1,7 +1,7 @@
 /* acl_update.c: distributes user tables to the shards.
  *
- * Each update is one scatter-gather (scatter_gather.h). Every shard installs the table on its own thread; then the
- * old table is freed and the command gets its reply.
+ * Each update is one scatter-gather (scatter_gather.h). Every shard installs the table; then the old table is freed
+ * and the command gets its reply. A shard is woken only if it has connections of a changed user.
  *   I1  Shard 0 frees a table once every shard has a newer one.
  *   I2  Shards install the tables in the order in which they were made, because all updates use the same ops. */
 #include "shards/acl/acl_update.h"
@@ -42,6 +42,11 @@ static void acl_update_collect(struct shard *shard, const void *input, void *res
         acl_enforce_install(shard, change->after, change->caller_id);
 }
 
+static bool acl_update_may_visit(const struct shard *shard, const void *input) {
+    const struct acl_update *change = input;
+    return change->after == NULL || !acl_enforce_affects_conns(shard, change->after);
+}
+
 static void acl_update_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     const struct acl_update *change = scatter_gather_input(gather);
     (void)shard;
@@ -63,6 +68,7 @@ static const struct scatter_gather_ops acl_update_ops = {
     .finish = acl_update_finish,
     .free_input = acl_update_free,
     .needs_thread = true,
+    .may_visit = acl_update_may_visit,
     .needs_drain = true,
 };
 
@@ -160,8 +166,9 @@ void acl_update_put_config(struct server *server) {
         return;
     }
     struct config_list *lists = mem_alloc(users->count * sizeof *lists);
-    for (size_t i = 0; i < users->count; i++)
-        lists[i] = acl_update_directive_args(users->by_name[i]);
+    struct config_list *list = lists;
+    for (const struct acl_user *user = NULL; (user = acl_users_next(users, user)) != NULL;)
+        *list++ = acl_update_directive_args(user);
     config_put_users(server->config, lists, users->count);
     for (size_t i = 0; i < users->count; i++) {
         mem_free(lists[i].items[0]); /* all items share one allocation */
@@ -190,13 +197,14 @@ struct acl_users *acl_update_read_file(const struct server *server, struct buf *
 }
 
 /* Loads one `user NAME RULE...` directive. A user may be declared once; `default` is reset first. */
-static bool acl_update_load_line(struct server *server, const struct config_list *line,
-                                 const struct config_list *earlier, size_t earlier_count, struct buf *error) {
+static bool acl_update_load_line(struct server *server, const struct config_list *line, bool *has_default,
+                                 struct buf *error) {
     struct acl_rules rules = acl_update_rules(server);
     struct bytes name = bytes_cstr(line->items[0]);
-    for (size_t i = 0; i < earlier_count; i++) {
-        if (!bytes_equal(bytes_cstr(earlier[i].items[0]), name))
-            continue;
+    bool is_default = bytes_equal(name, BYTES_LIT("default"));
+    bool is_duplicate = is_default ? *has_default : acl_users_find(server->acl->users, name) != NULL;
+    *has_default |= is_default;
+    if (is_duplicate) {
         BUF_PUT_LIT(error, "Duplicate user found. A user can only be defined once in config files");
         return false;
     }
@@ -226,10 +234,10 @@ static bool acl_update_load_line(struct server *server, const struct config_list
 
 static bool acl_update_load_lines(struct server *server, struct buf *errors_out) {
     const struct config *config = server->config;
-    bool is_done = true;
+    bool is_done = true, has_default = false;
     for (size_t i = 0; i < config->user_count; i++) {
         struct buf error = {0};
-        if (!acl_update_load_line(server, &config->users[i], config->users, i, &error)) {
+        if (!acl_update_load_line(server, &config->users[i], &has_default, &error)) {
             buf_printf(errors_out, "Error in the declaration of user '%s': %.*s\n", config->users[i].items[0],
                        (int)error.len, error.ptr);
             is_done = false;

@@ -37,8 +37,8 @@ void cmd_acl_whoami(struct exec *x) {
 void cmd_acl_users(struct exec *x) {
     const struct acl_users *users = acl_table(x);
     resp_array(x->out, users->count);
-    for (size_t i = 0; i < users->count; i++)
-        resp_bulk(x->out, acl_user_name(users->by_name[i]));
+    for (const struct acl_user *user = NULL; (user = acl_users_next(users, user)) != NULL;)
+        resp_bulk(x->out, acl_user_name(user));
 }
 
 void cmd_acl_list(struct exec *x) {
@@ -46,9 +46,9 @@ void cmd_acl_list(struct exec *x) {
     struct buf line;
     buf_init(&line);
     resp_array(x->out, users->count);
-    for (size_t i = 0; i < users->count; i++) {
+    for (const struct acl_user *user = NULL; (user = acl_users_next(users, user)) != NULL;) {
         line.len = 0;
-        acl_users_print_one(users->by_name[i], &line);
+        acl_users_print_one(user, &line);
         resp_bulk(x->out, buf_bytes(&line));
     }
     buf_deinit(&line);
@@ -287,8 +287,8 @@ void cmd_acl_save(struct exec *x) {
         return;
     struct buf text;
     buf_init(&text);
-    for (size_t i = 0; i < server->acl->users->count; i++) {
-        acl_users_print_one(server->acl->users->by_name[i], &text);
+    for (const struct acl_user *user = NULL; (user = acl_users_next(server->acl->users, user)) != NULL;) {
+        acl_users_print_one(user, &text);
         buf_put_char(&text, '\n');
     }
     if (whole_file_replace(server->config->aclfile, buf_bytes(&text))) {

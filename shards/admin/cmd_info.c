@@ -55,6 +55,10 @@ void cmd_info(struct exec *x) {
     struct info_query *input = mem_zalloc(sizeof *input);
     input->wants_times = (sections & (1u << INFO_LATENCYSTATS)) != 0;
     input->wants_commands = input->wants_times || (sections & (1u << INFO_COMMANDSTATS)) != 0;
+    input->omits_lengths = !(sections & 1u << INFO_KEYSIZES);
+    input->omits_ttls = !(sections & (1u << INFO_KEYSPACE | 1u << INFO_STATS));
+    input->omits_databases =
+        input->omits_lengths && input->omits_ttls && !(sections & (1u << INFO_MEMORY | 1u << INFO_THREADS));
     if ((sections & (1u << INFO_REPLICATION)) && !x->is_nested)
         replication_collect(x->host);
     const struct shard *shard = x->host;

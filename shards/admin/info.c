@@ -37,14 +37,16 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { INFO_TTL_SAMPLES = 16 };
+enum { INFO_TTL_SAMPLES = 16, INFO_TTL_SAMPLES_OF_ALL_DBS = 16 * INFO_TTL_SAMPLES };
 
 /* ---- on every shard ---- */
 
 /* Each sample stands for an equal share of this shard's keys, so that shards count by their size in the sum. */
-static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, struct info_db *db) {
+static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, uint64_t count_max,
+                             struct info_db *db) {
     /* Rare keys take long to find, and very few of them need fewer samples. */
     uint64_t count = db->expires < 4 ? db->expires * db->expires : INFO_TTL_SAMPLES;
+    count = count < count_max ? count : count_max;
     for (uint64_t i = 0; i < count; i++) {
         double weight = (double)db->expires / (double)count;
         const struct entry *e = keyspace_random_expiring(ks, &engine->rng);
@@ -58,11 +60,22 @@ static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, s
     }
 }
 
-static void info_read_dbs(struct shard *shard, struct info_shard *a) {
+/* Many databases with TTLs share a fixed number of samples, but each gets at least one. */
+static void info_sample_all_ttls(struct engine *engine, struct info_shard *a) {
+    uint64_t sampled_dbs = 0;
+    for (int db = 0; db < engine->db_end; db++)
+        sampled_dbs += a->dbs[db].expires != 0;
+    for (int db = 0; db < engine->db_end; db++)
+        if (a->dbs[db].expires != 0)
+            info_sample_ttls(engine, engine_find_db(engine, db),
+                             1 + INFO_TTL_SAMPLES_OF_ALL_DBS / sampled_dbs, &a->dbs[db]);
+}
+
+static void info_read_dbs(struct shard *shard, const struct info_query *q, struct info_shard *a) {
     struct engine *engine = &shard->engine;
     a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
     a->entry_bytes += hash_names_pool_bytes(engine->hash_names);
-    for (int db = 0; db < engine->db_count; db++) {
+    for (int db = 0; db < engine->db_end; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
         if (!ks)
             continue;
@@ -73,13 +86,14 @@ static void info_read_dbs(struct shard *shard, struct info_shard *a) {
         a->entry_bytes += keyspace_bytes(ks);
         a->dbs[db].table_bytes = keyspace_table_bytes(ks);
         a->table_bytes += a->dbs[db].table_bytes;
-        info_sample_ttls(engine, ks, &a->dbs[db]);
-        if (a->dbs[db].keys == 0)
+        if (a->dbs[db].keys == 0 || q->omits_lengths)
             continue;
         a->dbs[db].length_counts = mem_alloc(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
         for (unsigned bin = 0; bin < ENTRY_LENGTH_NO_BIN; bin++)
             a->dbs[db].length_counts[bin] = keyspace_length_counts(ks)[bin];
     }
+    if (!q->omits_ttls)
+        info_sample_all_ttls(engine, a);
     for (size_t i = 0; i < engine->dropped_count; i++)
         a->dropped_keys += keyspace_unfreed_count(engine->dropped[i]);
 }
@@ -178,7 +192,8 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->aof_pending_fsyncs = aof.is_syncing;
     info_read_rates(stats, &a->rates);
     info_read_memory(shard, a);
-    info_read_dbs(shard, a);
+    if (!q->omits_databases)
+        info_read_dbs(shard, q, a);
     a->error_count = stats->error_count;
     a->errors = mem_alloc((stats->error_count + 1) * sizeof *a->errors);
     memcpy(a->errors, stats->errors, stats->error_count * sizeof *a->errors);
@@ -370,7 +385,8 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     info->port = info->is_shard_port ? shard_ports_port(server->config, r->to.coordinator)
                                      : config_main_port(server->config);
     struct info_shard *sum = &info->sum;
-    sum->dbs = mem_zalloc((size_t)server->config->databases * sizeof *sum->dbs);
+    if (!q->omits_databases)
+        sum->dbs = mem_zalloc((size_t)server->config->databases * sizeof *sum->dbs);
     sum->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *sum->errors);
     if (q->wants_commands)
         sum->commands = mem_zalloc(COMMAND_COUNT * sizeof *sum->commands);
@@ -385,7 +401,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         info_add_errors(sum, a);
         if (q->wants_commands)
             info_add_commands(sum, a);
-        for (int db = 0; db < server->config->databases; db++)
+        for (int db = 0; sum->dbs != NULL && db < server->config->databases; db++)
             info_add_db(&sum->dbs[db], &a->dbs[db]);
     }
     struct timespec now;

@@ -107,6 +107,10 @@ struct info {
 struct info_query {
     bool wants_commands;
     bool wants_times;
+    /* These save work in proportion to the databases. */
+    bool omits_databases; /* `dbs` stays NULL, and the totals of keys and their bytes 0 */
+    bool omits_ttls;
+    bool omits_lengths;
 };
 
 /* Scatter-gather callback: reads a struct info_query and fills a struct info_shard. */

@@ -90,6 +90,7 @@ struct blocked_client_part {
     const struct wait_queue_entry *only;
     struct effect_reservation reservation; /* while `locked` is queued */
     struct link link;                      /* in wait_queue.needs_locks */
+    struct link timed;                     /* in wait_queue.timed_retries */
 };
 
 struct blocked_client {
@@ -123,7 +124,7 @@ struct blocked_client {
 
     /* Coordinator only. */
     struct message begun;    /* SINGLE_SHARD: the owner reports that the command blocked */
-    struct link link;        /* in blocking.all or blocking.ended */
+    struct link link;        /* in blocking.ack_waits, timed_retries or ended, or in none */
     struct link due;         /* in blocking.due */
     struct timer_node timer; /* deadline_ms, or the next attempt to unblock */
     bool is_timed;           /* it has a deadline */

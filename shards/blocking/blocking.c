@@ -26,7 +26,8 @@ enum { BLOCKING_RETRY_MS = 1 }; /* delay before trying again to unblock a claime
 
 void blocking_init(struct blocking *blocking) {
     *blocking = (struct blocking){0};
-    link_init_head(&blocking->all);
+    link_init_head(&blocking->ack_waits);
+    link_init_head(&blocking->timed_retries);
     link_init_head(&blocking->due);
     link_init_head(&blocking->postponed);
     link_init_head(&blocking->ended);
@@ -35,7 +36,7 @@ void blocking_init(struct blocking *blocking) {
 
 /* At shutdown, some parts may not have been returned. */
 void blocking_deinit(struct blocking *blocking) {
-    must(link_is_empty(&blocking->all));
+    must(blocking->count == 0);
     struct link *node;
     while ((node = link_pop_front(&blocking->ended)) != NULL)
         blocked_client_free(CONTAINER_OF(node, struct blocked_client, link));
@@ -67,8 +68,6 @@ static void detach(struct shard *shard, struct blocked_client *w, unsigned excep
     w->request.to.conn->is_served = false;
     blocking->count--;
     blocking->timed_count -= w->is_timed;
-    blocking->ack_wait_count -= w->ack_ops != NULL;
-    blocking->timed_retry_count -= blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
     timer_wheel_remove(&blocking->wheel, &w->timer);
     link_remove(&w->link);
     link_push_back(&blocking->ended, &w->link);
@@ -160,9 +159,10 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     w->is_timed = w->deadline_ms != 0;
     blocking->count++;
     blocking->timed_count += w->is_timed;
-    blocking->ack_wait_count += w->ack_ops != NULL;
-    blocking->timed_retry_count += blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
-    link_push_back(&blocking->all, &w->link);
+    if (w->ack_ops != NULL)
+        link_push_back(&blocking->ack_waits, &w->link);
+    else if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN))
+        link_push_back(&blocking->timed_retries, &w->link);
     if (w->is_timed)
         set_timer(shard, w, w->deadline_ms);
     conn_mark_blocked(conn, w->request.to.position);
@@ -226,22 +226,20 @@ bool blocking_has_postponed_retries(const struct shard *shard) {
 }
 
 void blocking_check_retries(struct shard *shard) {
-    if (shard->blocking->timed_retry_count == 0)
-        return;
-    for (struct link *node = shard->blocking->all.next; node != &shard->blocking->all; node = node->next) {
+    const struct link *head = &shard->blocking->timed_retries;
+    for (struct link *node = head->next; node != head; node = node->next) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
-        if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN) && w->retry_at_ms <= shard->engine.now_ms)
+        if (w->retry_at_ms <= shard->engine.now_ms)
             schedule_retry(shard, w);
     }
 }
 
 void blocking_check_acks(struct shard *shard) {
-    struct link *next;
-    for (struct link *node = shard->blocking->all.next;
-         shard->blocking->ack_wait_count && node != &shard->blocking->all; node = next) {
+    const struct link *head = &shard->blocking->ack_waits;
+    for (struct link *node = head->next, *next; node != head; node = next) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
         next = node->next;
-        if (w->ack_ops && w->ack_ops->is_satisfied(shard, w))
+        if (w->ack_ops->is_satisfied(shard, w))
             must(end_wait(shard, w, BLOCKED_CLIENT_END_TIMEOUT) == BLOCKED_CLIENT_RACE_WON);
     }
 }
@@ -277,13 +275,11 @@ void blocking_txn_ran(struct shard *shard, struct blocked_client *w, bool is_ser
 /* ---- CLIENT UNBLOCK and disconnects ---- */
 
 enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id, bool is_error) {
-    for (struct link *node = shard->blocking->all.next; node != &shard->blocking->all; node = node->next) {
-        struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
-        if (w->request.to.conn->id == conn_id)
-            return end_wait(shard, w,
-                            is_error ? BLOCKED_CLIENT_END_UNBLOCK_ERROR : BLOCKED_CLIENT_END_UNBLOCK_TIMEOUT);
-    }
-    return BLOCKED_CLIENT_RACE_LOST;
+    const struct conn *conn = shard_find_conn(shard, conn_id);
+    if (conn == NULL || conn->blocked_client == NULL)
+        return BLOCKED_CLIENT_RACE_LOST;
+    return end_wait(shard, conn->blocked_client,
+                    is_error ? BLOCKED_CLIENT_END_UNBLOCK_ERROR : BLOCKED_CLIENT_END_UNBLOCK_TIMEOUT);
 }
 
 void blocking_conn_closing(struct conn *conn) {

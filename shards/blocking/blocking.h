@@ -11,15 +11,14 @@
 struct shard;
 
 struct blocking {
-    struct link all;            /* blocked clients, by `link` */
-    struct link due;            /* those to retry as transactions, by `due` */
-    struct link postponed;      /* due while writes are paused */
-    struct link ended;          /* unblocked, with parts still to be returned */
-    unsigned count;             /* of `all` */
-    unsigned timed_count;       /* of these, with a timeout */
-    unsigned ack_wait_count;    /* of these, in WAIT or WAITAOF */
-    unsigned timed_retry_count; /* of these, transactions with a timed retry */
-    struct timer_wheel wheel;   /* in milliseconds of the wall clock */
+    struct link ack_waits;     /* the clients in WAIT or WAITAOF, by `link` */
+    struct link timed_retries; /* the transactions with a timed retry, by `link` */
+    struct link due;           /* those to retry as transactions, by `due` */
+    struct link postponed;     /* due while writes are paused */
+    struct link ended;         /* unblocked, with parts still to be returned */
+    unsigned count;            /* of all blocked clients */
+    unsigned timed_count;      /* of these, with a timeout */
+    struct timer_wheel wheel;  /* in milliseconds of the wall clock */
 };
 
 /* Call blocking_set_clock before any client blocks. */

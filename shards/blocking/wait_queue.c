@@ -19,6 +19,7 @@
 
 void wait_queue_init(struct wait_queue *queue) {
     *queue = (struct wait_queue){0};
+    link_init_head(&queue->timed_retries);
     link_init_head(&queue->ready);
     link_init_head(&queue->served);
     link_init_head(&queue->needs_locks);
@@ -30,13 +31,15 @@ void wait_queue_deinit(struct wait_queue *queue) {
         mem_free(CONTAINER_OF(n, struct wait_queue_key, node));
     }
     hashtable_deinit(&queue->keys);
+    link_groups_deinit(&queue->keys_by_db);
 }
 
 /* ---- the table ---- */
 
 static struct wait_queue_key *find_key(const struct wait_queue *queue, int db, struct bytes name,
                                        uint64_t hash) {
-    for (struct hashtable_node *n = hashtable_find(&queue->keys, hash); n; n = hashtable_find_next(n)) {
+    for (struct hashtable_node *n = hashtable_find(&queue->keys, keyhash_in_db(hash, db)); n;
+         n = hashtable_find_next(n)) {
         struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
         if (key->db == db && bytes_equal(bytes_of(key->name, key->name_bytes), name))
             return key;
@@ -50,13 +53,15 @@ static struct wait_queue_key *get_key(struct shard *shard, int db, struct bytes 
     if (key)
         return key;
     key = mem_zalloc(sizeof *key + name.len + 1);
-    key->node.hash = hash;
+    key->node.hash = keyhash_in_db(hash, db);
+    key->hash = hash;
     key->db = db;
     key->name_bytes = name.len;
     if (name.len)
         memcpy(key->name, name.ptr, name.len);
     link_init_head(&key->entries);
     hashtable_add(&queue->keys, &key->node);
+    link_groups_add(&queue->keys_by_db, (uint64_t)db, &key->in_db);
     shard->engine.ops.on_ready = wait_queue_note_ready; /* I3 */
     return key;
 }
@@ -66,6 +71,7 @@ void wait_queue__drop_key(struct shard *shard, struct wait_queue_key *key) {
     if (key->count || key->is_busy || link_is_linked(&key->ready))
         return;
     hashtable_remove(&shard->wait_queue->keys, &key->node);
+    link_groups_remove(&shard->wait_queue->keys_by_db, &key->in_db);
     mem_free(key);
     if (shard->wait_queue->keys.count == 0)
         shard->engine.ops.on_ready = NULL; /* I3 */
@@ -80,22 +86,23 @@ static void enqueue_entries(struct shard *shard, struct blocked_client_part *par
         entry->seen = entry->key->events;
         link_push_back(&entry->key->entries, &entry->link); /* I2 */
         entry->key->count++;
-        entry->key->nokey_count += part->client->needs_all_keys;
-        shard->wait_queue->timed_retry_count +=
-            blocked_client_has_timed_retry(part->client, BLOCKED_CLIENT_SINGLE_SHARD);
+        if (part->client->needs_all_keys && entry->key->nokey_count++ == 0)
+            shard->wait_queue->nokey_key_count++;
     }
+    if (blocked_client_has_timed_retry(part->client, BLOCKED_CLIENT_SINGLE_SHARD))
+        link_push_back(&shard->wait_queue->timed_retries, &part->timed);
 }
 
 void wait_queue__dequeue(struct shard *shard, struct blocked_client_part *part) {
+    link_remove(&part->timed);
     for (unsigned i = 0; i < part->entry_count; i++) {
         struct wait_queue_entry *entry = &part->entries[i];
         if (!link_is_linked(&entry->link))
             continue;
         link_remove(&entry->link);
         entry->key->count--;
-        entry->key->nokey_count -= part->client->needs_all_keys;
-        shard->wait_queue->timed_retry_count -=
-            blocked_client_has_timed_retry(part->client, BLOCKED_CLIENT_SINGLE_SHARD);
+        if (part->client->needs_all_keys && --entry->key->nokey_count == 0)
+            shard->wait_queue->nokey_key_count--;
         wait_queue__drop_key(shard, entry->key);
     }
 }
@@ -142,34 +149,19 @@ void wait_queue_note_returned(struct shard *shard, int db, struct bytes name, ui
 }
 
 void wait_queue_note_replaced(struct shard *shard, int db) {
-    const struct wait_queue *queue = shard->wait_queue;
-    for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {
-        struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
-        if (key->db == db)
-            note_event(shard, key);
-    }
+    struct link *head = link_groups_find(&shard->wait_queue->keys_by_db, (uint64_t)db);
+    for (struct link *node = head != NULL ? head->next : NULL; node != head; node = node->next)
+        note_event(shard, CONTAINER_OF(node, struct wait_queue_key, in_db));
 }
 
 /* Only commands that need all their keys have timed retries. The coordinator handles the cross-shard ones
  * (blocking_check_retries). */
-static bool is_time_due(const struct shard *shard, const struct wait_queue_key *key) {
-    for (const struct link *node = key->entries.next; node != &key->entries; node = node->next) {
-        const struct blocked_client *w = CONTAINER_OF(node, struct wait_queue_entry, link)->part->client;
-        if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_SINGLE_SHARD) &&
-            w->retry_at_ms <= shard->engine.now_ms)
-            return true;
-    }
-    return false;
-}
-
 void wait_queue_check_retries(struct shard *shard) {
-    const struct wait_queue *queue = shard->wait_queue;
-    if (queue->timed_retry_count == 0)
-        return;
-    for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {
-        struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
-        if (key->nokey_count != 0 && is_time_due(shard, key))
-            note_event(shard, key);
+    const struct link *head = &shard->wait_queue->timed_retries;
+    for (struct link *node = head->next; node != head; node = node->next) {
+        const struct blocked_client_part *part = CONTAINER_OF(node, struct blocked_client_part, timed);
+        for (unsigned i = 0; part->client->retry_at_ms <= shard->engine.now_ms && i < part->entry_count; i++)
+            note_event(shard, part->entries[i].key);
     }
 }
 
@@ -238,12 +230,7 @@ bool wait_queue_block(void *ctx, struct exec *x, const struct exec_block *how) {
 /* ---- introspection ---- */
 
 unsigned wait_queue_nokey_count(const struct wait_queue *queue) {
-    unsigned count = 0;
-    for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {
-        const struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
-        count += key->nokey_count != 0;
-    }
-    return count;
+    return queue->nokey_key_count;
 }
 
 void wait_queue_check(const struct wait_queue *queue) {
@@ -255,7 +242,7 @@ void wait_queue_check(const struct wait_queue *queue) {
         for (const struct link *node = key->entries.next; node != &key->entries; node = node->next) {
             const struct wait_queue_entry *entry = CONTAINER_OF(node, struct wait_queue_entry, link);
             must(entry->key == key);
-            must(entry->hash == key->node.hash);
+            must(entry->hash == key->hash);
             count++;
             nokey += entry->part->client->needs_all_keys;
         }

@@ -12,13 +12,13 @@
  * The caller holds the shard's baton. */
 #pragma once
 
-#include "core/ds/hashtable.h"
+#include "core/ds/link_groups.h"
 #include "shards/blocking/blocked_client.h"
 
 struct shard;
 
 struct wait_queue {
-    unsigned timed_retry_count;           /* entries with a timed retry */
+    struct link timed_retries;            /* parts with a timed retry, by `timed` */
     struct link ready;                    /* keys that have become ready */
     struct link served;                   /* served clients whose reply is not sent yet */
     struct link needs_locks;              /* parts that must queue on key locks */
@@ -27,6 +27,8 @@ struct wait_queue {
     bool holds_locks; /* while serving: the ready keys may be used even if locked */
 
     struct hashtable keys; /* struct wait_queue_key */
+    struct link_groups keys_by_db;
+    unsigned nokey_key_count; /* keys whose nokey_count is not 0 */
 };
 
 void wait_queue_init(struct wait_queue *queue);

@@ -7,6 +7,8 @@
 
 struct wait_queue_key {
     struct hashtable_node node;
+    struct link in_db; /* in wait_queue.keys_by_db */
+    uint64_t hash;     /* of the name */
     int db;
     unsigned count;
     uint64_t events;      /* times that it has become ready */

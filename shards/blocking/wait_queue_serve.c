@@ -96,8 +96,7 @@ static void try_to_serve(struct shard *shard, struct blocked_client_part *part, 
 /* The value under the key, or NULL. */
 static const struct entry *value_of(const struct shard *shard, const struct wait_queue_key *key) {
     const struct keyspace *ks = engine_find_db(&shard->engine, key->db);
-    const struct entry *e =
-        ks ? keyspace_find(ks, bytes_of(key->name, key->name_bytes), key->node.hash) : NULL;
+    const struct entry *e = ks ? keyspace_find(ks, bytes_of(key->name, key->name_bytes), key->hash) : NULL;
     return e && !entry_is_expired(e, shard->engine.now_ms) ? e : NULL;
 }
 
@@ -111,7 +110,7 @@ static bool has_free_keys(const struct shard *shard, const struct blocked_client
     if (count > WAIT_QUEUE_HASHES)
         return false;
     for (unsigned i = 0; i < count; i++)
-        if (hashes[i] != key->node.hash && key_locks_is_locked(&shard->locks, hashes[i]))
+        if (hashes[i] != key->hash && key_locks_is_locked(&shard->locks, hashes[i]))
             return false;
     return true;
 }
@@ -164,7 +163,7 @@ static void serve_key(struct shard *shard, struct wait_queue_key *key) {
         const struct blocked_client *w = entry->part->client;
         next = next_entry(node);
         const struct entry *e = value_of(shard, key);
-        if (!e && !shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, key->node.hash))
+        if (!e && !shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, key->hash))
             key->is_held = true; /* it may be lent: check again when it returns */
         if (!e && key->nokey_count == 0)
             return;

@@ -53,6 +53,7 @@ void accept_add_conn(struct shard *shard, struct conn *conn) {
     link_push_back(&shard->conns, &conn->all_link);
     conn->id_node.hash = conn->id;
     hashtable_add(&shard->conns_by_id, &conn->id_node);
+    conn_user_list(conn);
     shard->conn_count++;
     if (shard->host.on_memory_change != NULL)
         shard->host.on_memory_change(conn); /* count the client even if it never sends anything */
@@ -154,6 +155,7 @@ void accept_on_shard_port(struct io_listener *io, int fd) {
 
 void accept_on_closed(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
+    conn_user_unlist(conn);
     shard->conn_count--;
     atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
     atomic_fetch_sub(&shard->server->conn_count, 1);

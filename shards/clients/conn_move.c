@@ -19,6 +19,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "net/conn_user.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/shard_loads.h"
 #include "shards/memory/client_eviction.h"
@@ -177,6 +178,7 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     client_eviction_remove(conn);
     link_remove(&conn->all_link);
     hashtable_remove(&shard->conns_by_id, &conn->id_node);
+    conn_user_unlist(conn);
     shard->conn_count--;
     conn_set_host(conn, NULL);
     atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);

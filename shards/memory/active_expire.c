@@ -7,9 +7,14 @@
 #include "core/exec/field_expiry.h"
 #include "core/io/io.h"
 #include "core/keyspace/expire.h"
+#include "core/keyspace/expire_schedule.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/latency.h"
+
+enum {
+    DB_WORK = BUDGET_ALLOWANCE / 4
+}; /* of a step in a database so small that the step does not count its work */
 
 struct cycle {
     struct shard *shard;
@@ -51,10 +56,10 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *b
     if (is_replica && shard->engine.config->replica_read_only)
         return false;
     size_t removed = 0;
-    for (t.db = 0; t.db < shard->engine.db_count; t.db++) {
+    uint64_t passed = 0;
+    while (budget_has_left(budget) &&
+           (t.db = expire_schedule_next(shard->engine.expire_schedule, shard->engine.now_ms, &passed)) >= 0) {
         struct keyspace *ks = engine_find_db(&shard->engine, t.db);
-        if (!ks || expire_next_ms(ks) > shard->engine.now_ms)
-            continue;
         struct expire_job job = {.now_ms = shard->engine.now_ms,
                                  .on_expired = cycle_on_expired,
                                  .expire_fields = cycle_expire_fields,
@@ -65,6 +70,7 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *b
                                  .budget = budget,
                                  .ctx = &t};
         removed += expire_step(ks, &job);
+        budget_charge(budget, DB_WORK);
     }
     int64_t end_ns = io_fresh_ns(shard->io);
     latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / NS_PER_MS);

@@ -208,8 +208,8 @@ static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum conn_topic
     const struct topics *patterns = &pubsub->of[CONN_PATTERNS];
     if (kind != CONN_CHANNELS || patterns->subscribers == 0)
         return count;
-    for (const struct link *node = patterns->all.next; node != &patterns->all; node = node->next) {
-        const struct topic *pattern = CONTAINER_OF(node, const struct topic, link);
+    struct topics_candidates candidates = topics_candidates_of(patterns, channel);
+    for (const struct topic *pattern; (pattern = topics_next_candidate(&candidates)) != NULL;) {
         if (pattern->count && glob_match(topic_name(pattern), channel, GLOB_CASE))
             count += pattern->count;
     }
@@ -252,8 +252,8 @@ static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes
     const struct topics *patterns = &shard->pubsub->of[CONN_PATTERNS];
     if (patterns->subscribers == 0)
         return;
-    for (const struct link *node = patterns->all.next; node != &patterns->all; node = node->next) {
-        const struct topic *pattern = CONTAINER_OF(node, const struct topic, link);
+    struct topics_candidates candidates = topics_candidates_of(patterns, channel);
+    for (const struct topic *pattern; (pattern = topics_next_candidate(&candidates)) != NULL;) {
         if (pattern->count == 0 || !glob_match(topic_name(pattern), channel, GLOB_CASE))
             continue;
         resp_push(out, 4);

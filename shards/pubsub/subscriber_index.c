@@ -9,9 +9,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/ds/glob.h"
-
-_Static_assert(SUBSCRIBER_INDEX_PREFIX_BYTES_MAX < 64, "prefix_lengths has a bit for each length");
+#include "shards/pubsub/topics.h"
 
 struct row_count {
     struct hashtable_node node; /* its hash is the row */
@@ -43,13 +41,7 @@ void subscriber_index_deinit(struct subscriber_index *index) {
 
 /* The part of a topic's name that selects its row. */
 static struct bytes indexed_name(enum conn_topic_kind kind, struct bytes name) {
-    if (kind != CONN_PATTERNS)
-        return name;
-    size_t len = 0;
-    while (len < name.len && len < SUBSCRIBER_INDEX_PREFIX_BYTES_MAX &&
-           glob_is_literal(bytes_of(name.ptr + len, 1)))
-        len++;
-    return bytes_of(name.ptr, len);
+    return kind == CONN_PATTERNS ? topics_prefix(kind, name) : name;
 }
 
 /* Row 0 is that of all tracking prefixes, which every write may look up. */

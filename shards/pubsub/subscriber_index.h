@@ -14,7 +14,7 @@
 
 #include <stdatomic.h>
 
-enum { SUBSCRIBER_INDEX_ROWS = 1 << 20, SUBSCRIBER_INDEX_PREFIX_BYTES_MAX = 48 };
+enum { SUBSCRIBER_INDEX_ROWS = 1 << 20 };
 
 /* Fields are private. */
 struct subscriber_index {

@@ -7,9 +7,13 @@
  * each subscribe to thousands of channels, and delivery needs the array anyway. */
 #include "shards/pubsub/topics.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/ds/glob.h"
 
 enum { TOPICS_FIRST_CAP = 4 };
+
+_Static_assert(TOPICS_PREFIX_BYTES_MAX < 64, "a 64-bit word has a bit for each length of a prefix");
 
 void topics_init(struct topics *topics, enum conn_topic_kind kind) {
     *topics = (struct topics){.kind = kind};
@@ -26,7 +30,50 @@ void topics_deinit(struct topics *topics) {
         mem_free(topic);
     }
     hashtable_deinit(&topics->names);
+    link_groups_deinit(&topics->by_prefix);
 }
+
+/* ---- the index of prefixes ---- */
+
+struct bytes topics_prefix(enum conn_topic_kind kind, struct bytes name) {
+    size_t len = 0;
+    while (len < name.len && len < TOPICS_PREFIX_BYTES_MAX &&
+           (kind == CONN_PREFIXES || glob_is_literal(bytes_of(name.ptr + len, 1))))
+        len++;
+    return bytes_of(name.ptr, len);
+}
+
+/* The length is part of the ID, so that a collision cannot make an iterator return a topic twice. */
+static uint64_t group_of(struct bytes prefix) {
+    return keyhash_hash(prefix, 0) >> 8 | (uint64_t)prefix.len << 56;
+}
+
+static void index_prefix(struct topics *topics, struct topic *topic, bool is_added) {
+    if (topics->kind != CONN_PATTERNS && topics->kind != CONN_PREFIXES)
+        return;
+    struct bytes prefix = topics_prefix(topics->kind, topic_name(topic));
+    if (is_added)
+        link_groups_add(&topics->by_prefix, group_of(prefix), &topic->by_prefix);
+    else
+        link_groups_remove(&topics->by_prefix, &topic->by_prefix);
+    topics->prefix_counts[prefix.len] += is_added ? 1 : UINT32_MAX;
+    topics->prefix_lengths &= ~(UINT64_C(1) << prefix.len);
+    topics->prefix_lengths |= (uint64_t)(topics->prefix_counts[prefix.len] != 0) << prefix.len;
+}
+
+const struct topic *topics_next_candidate(struct topics_candidates *c) {
+    while (c->head == NULL || c->at->next == c->head) {
+        size_t len = c->lengths_left != 0 ? (size_t)__builtin_ctzll(c->lengths_left) : SIZE_MAX;
+        if (len > c->name.len)
+            return NULL;
+        c->lengths_left &= c->lengths_left - 1;
+        c->at = c->head = link_groups_find(&c->topics->by_prefix, group_of(bytes_of(c->name.ptr, len)));
+    }
+    c->at = c->at->next;
+    return CONTAINER_OF(c->at, const struct topic, by_prefix);
+}
+
+/* ---- topics and subscriptions ---- */
 
 struct topic *topics_find(const struct topics *topics, struct bytes name, uint64_t hash) {
     for (struct hashtable_node *n = hashtable_find(&topics->names, hash); n; n = hashtable_find_next(n)) {
@@ -48,6 +95,7 @@ struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash
         memcpy(topic->name, name.ptr, name.len);
     hashtable_add(&topics->names, &topic->node);
     link_push_back(&topics->all, &topic->link);
+    index_prefix(topics, topic, true);
     return topic;
 }
 
@@ -56,6 +104,7 @@ void topics_release(struct topics *topics, struct topic *topic) {
         return;
     hashtable_remove(&topics->names, &topic->node);
     link_remove(&topic->link);
+    index_prefix(topics, topic, false);
     mem_free(topic->subscribers);
     mem_free(topic);
 }

@@ -10,8 +10,10 @@
 
 #include "core/base/bytes.h"
 #include "core/base/link.h"
-#include "core/ds/hashtable.h"
+#include "core/ds/link_groups.h"
 #include "net/conn.h"
+
+enum { TOPICS_PREFIX_BYTES_MAX = 48 }; /* of topics_prefix */
 
 /* `at` is the topic's index in the connection's list. struct subscription holds the reverse index. */
 struct topic_subscriber {
@@ -22,6 +24,7 @@ struct topic_subscriber {
 struct topic {
     struct hashtable_node node;
     struct link link;
+    struct link by_prefix; /* in topics.by_prefix */
     struct topic_subscriber *subscribers;
     uint32_t count;
     uint32_t cap;
@@ -37,6 +40,10 @@ struct topics {
     struct hashtable names;
     struct link all;      /* every topic, the oldest first */
     uint32_t subscribers; /* of all topics together */
+    /* Patterns and tracking prefixes, grouped by their topics_prefix. */
+    struct link_groups by_prefix;
+    uint64_t prefix_lengths;                             /* bit n is set while prefix_counts[n] is not 0 */
+    uint32_t prefix_counts[TOPICS_PREFIX_BYTES_MAX + 1]; /* the topics with a prefix of each length */
 };
 
 struct subscription {
@@ -64,6 +71,27 @@ struct topic *topics_find(const struct topics *topics, struct bytes name, uint64
 
 /* Like topics_find, but creates a missing topic. */
 struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash);
+
+/* What every name that a pattern or a tracking prefix matches begins with, as far as TOPICS_PREFIX_BYTES_MAX. */
+struct bytes topics_prefix(enum conn_topic_kind kind, struct bytes name);
+
+/* Iterates over the patterns or tracking prefixes that may match a channel or key: those whose topics_prefix it begins
+ * with. The caller must still test each. It costs one lookup for each distinct length of a prefix, however many topics
+ * there are. No topic may be added or freed meanwhile. Fields are private. */
+struct topics_candidates {
+    const struct topics *topics;
+    struct bytes name;
+    uint64_t lengths_left;
+    const struct link *head, *at;
+};
+
+/* Borrows both arguments while the iterator is used. */
+static inline struct topics_candidates topics_candidates_of(const struct topics *topics, struct bytes name) {
+    return (struct topics_candidates){.topics = topics, .name = name, .lengths_left = topics->prefix_lengths};
+}
+
+/* Shorter prefixes come first, and then older topics. NULL at the end. */
+const struct topic *topics_next_candidate(struct topics_candidates *candidates);
 
 /* Frees the topic if nobody refers to it. */
 void topics_release(struct topics *topics, struct topic *topic);

@@ -73,20 +73,22 @@ struct changed_list {
     size_t count;
 };
 
-/* Encodes the keys with this prefix, omitting those last written by client `except` (0: none). Returns false if
- * there are no such keys. */
+static bool has_prefix(const struct changed_key *key, struct bytes prefix) {
+    return key->name_len >= prefix.len && bytes_equal(bytes_of(key->name, prefix.len), prefix);
+}
+
+/* Encodes the keys at the start of the list that have this prefix, omitting those last written by client `except` (0:
+ * none). Returns false if there are no such keys. */
 static bool broadcast_text(const struct changed_list *list, struct bytes prefix, uint64_t except,
                            struct buf *text) {
     struct resp_out out;
     size_t count = 0;
     text->len = 0;
     resp_out_init(&out, text, 3);
-    for (size_t i = 0; i < list->count; i++) {
-        struct bytes name = changed_name(list->keys[i]);
-        if (name.len < prefix.len || (prefix.len && memcmp(name.ptr, prefix.ptr, prefix.len) != 0) ||
-            (except && list->keys[i]->writer == except))
+    for (size_t i = 0; i < list->count && has_prefix(list->keys[i], prefix); i++) {
+        if (except && list->keys[i]->writer == except)
             continue;
-        resp_bulk(&out, name);
+        resp_bulk(&out, changed_name(list->keys[i]));
         count++;
     }
     resp_defer_array(&out, 0, count);
@@ -110,6 +112,17 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
     }
 }
 
+/* The keys with a prefix are adjacent in the list. They are sent when the first of them is reached. */
+static void broadcast_from(struct shard *shard, const struct changed_list *list, size_t nth,
+                           struct buf *text) {
+    struct changed_list rest = {list->keys + nth, list->count - nth};
+    struct topics_candidates candidates =
+        topics_candidates_of(&shard->pubsub->of[CONN_PREFIXES], changed_name(list->keys[nth]));
+    for (const struct topic *prefix; (prefix = topics_next_candidate(&candidates)) != NULL;)
+        if (nth == 0 || !has_prefix(list->keys[nth - 1], topic_name(prefix)))
+            broadcast_prefix(shard, &rest, prefix, text);
+}
+
 void tracking_flush(struct shard *shard) {
     struct hashtable *changed = &shard->tracking->changed;
     if (LIKELY(changed->count == 0))
@@ -119,11 +132,10 @@ void tracking_flush(struct shard *shard) {
         for (struct hashtable_node *n = hashtable_bucket(changed, b); n; n = n->next)
             list.keys[list.count++] = CONTAINER_OF(n, struct changed_key, node);
     qsort(list.keys, list.count, sizeof *list.keys, changed_compare);
-    const struct topics *prefixes = &shard->pubsub->of[CONN_PREFIXES];
     struct buf text;
     buf_init(&text);
-    for (const struct link *node = prefixes->all.next; node != &prefixes->all; node = node->next)
-        broadcast_prefix(shard, &list, CONTAINER_OF(node, const struct topic, link), &text);
+    for (size_t i = 0; i < list.count; i++)
+        broadcast_from(shard, &list, i, &text);
     buf_deinit(&text);
     for (size_t i = 0; i < list.count; i++)
         mem_free(list.keys[i]);

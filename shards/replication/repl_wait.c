@@ -25,7 +25,7 @@ struct update {
 
 static void on_update(struct shard *shard, struct message *message) {
     struct update *update = CONTAINER_OF(message, struct update, message);
-    struct link *clients = &shard->blocking->all;
+    struct link *clients = &shard->blocking->ack_waits;
     for (struct link *node = clients->next; node != clients; node = node->next) {
         struct blocked_client *client = CONTAINER_OF(node, struct blocked_client, link);
         if (client->repl_round != 0 && client->repl_round <= update->merged_round) {
@@ -110,7 +110,7 @@ void repl_wait__begin(struct shard *shard, struct blocked_client *client) {
 }
 
 void repl_wait__run(struct shard *shard) {
-    if (UNLIKELY(shard->replication->is_subscribed) && shard->blocking->ack_wait_count == 0)
+    if (UNLIKELY(shard->replication->is_subscribed) && link_is_empty(&shard->blocking->ack_waits))
         subscribe(shard, 0);
 }
 

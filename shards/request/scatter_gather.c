@@ -127,11 +127,17 @@ void scatter_gather_run_waiting(struct shard *shard) {
         scatter_gather_collect(shard, CONTAINER_OF(node, struct scatter_gather_part, link));
 }
 
+static bool scatter_gather_may_visit(const struct shard *shard, const struct scatter_gather_part *part) {
+    const struct scatter_gather *g = part->gather;
+    return g->ops->may_visit != NULL && !part->is_collected && g->ops->may_visit(shard, g->input);
+}
+
 static void scatter_gather_arrive(struct shard *shard, struct message *message) {
     struct scatter_gather_part *part = CONTAINER_OF(message, struct scatter_gather_part, message);
     dcheck(part->shard == shard->index);
     bool is_thread = pthread_equal(pthread_self(), shard->thread);
-    if (part->gather->ops->needs_thread && (!is_thread || !link_is_empty(&shard->gather_parts))) { /* I3 */
+    if (part->gather->ops->needs_thread && (!link_is_empty(&shard->gather_parts) || /* I3 */
+                                            (!is_thread && !scatter_gather_may_visit(shard, part)))) {
         link_push_back(&shard->gather_parts, &part->link);
         atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
     } else {

@@ -40,6 +40,8 @@ struct scatter_gather_ops {
     void (*finish)(struct shard *shard, struct scatter_gather *gather, struct resp_out *out);
     /* `collect` must run on the shard's own thread, not by a visitor: the shard is woken for it. */
     bool needs_thread;
+    /* With needs_thread: true if `collect` has nothing to do on this shard that needs its thread. May be NULL. */
+    bool (*may_visit)(const struct shard *shard, const void *input);
     /* `collect` changes which commands are admitted, so the reply waits for those admitted before (drain.h). Inside
      * EXEC there are none (txn_global.h). */
     bool needs_drain;

@@ -27,8 +27,9 @@ enum {
     IMMEDIATE_ALLOWANCES = 4, /* of changes that are read without a task */
     OVERDRAFT_DIVISOR = 32,   /* a scan may exceed maxmemory by this fraction, which makes it evict */
     LOADED_OVERDRAFT_DIVISOR =
-        4,          /* a full server is over the limit by what its last pipelines have indexed */
-    DROPS_MAX = 64, /* per tick */
+        4,            /* a full server is over the limit by what its last pipelines have indexed */
+    DROPS_MAX = 64,   /* per tick */
+    CHECKS_MAX = 256, /* indexes whose idle time is checked per tick */
 };
 
 struct search_indexing {
@@ -36,7 +37,7 @@ struct search_indexing {
     bool is_observing;
 
     /* Shard 0. */
-    int64_t aged_at_ms;
+    int64_t blind_at_ms;         /* the last tick at which this node did not see all queries */
     struct conn_host *conn_host; /* this and the next: NULL until the first drop */
     struct conn *conn;
 };
@@ -220,18 +221,18 @@ static void send_drop(struct shard *shard, const struct search_handle *handle, b
 
 static void drop_expired(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
-    int64_t now_ms = io_now_ns(shard->io) / NS_PER_MS, elapsed_ms = now_ms - indexing->aged_at_ms;
+    int64_t now_ms = io_now_ns(shard->io) / NS_PER_MS;
     bool is_primary = !shard->engine.is_replica && is_serving(shard);
     bool sees_queries = is_primary && slot_check_has_all_keys(shard);
     bool is_stale = is_primary && shard->server->hooks->has_stale_indexes(shard);
     bool is_idle = indexing->conn == NULL || collect_replies(indexing->conn);
     unsigned count = 0;
-    indexing->aged_at_ms = now_ms;
-    for (struct search_definition *d = search_definitions_next(&shard->engine, NULL), *next; d != NULL;
-         d = next) {
-        next = search_definitions_next(&shard->engine, d);
-        /* On a replica or an importing node, the idle time starts when it takes over. */
-        bool has_expired = search_definitions_age(d, sees_queries ? elapsed_ms : -d->idle_ms);
+    if (!sees_queries) /* on a replica or an importing node, the idle time starts when it takes over */
+        indexing->blind_at_ms = now_ms;
+    for (unsigned left = shard->engine.indexes.count < CHECKS_MAX ? shard->engine.indexes.count : CHECKS_MAX;
+         left > 0 && count < DROPS_MAX; left--) {
+        struct search_definition *d = search_definitions_take_turn(&shard->engine);
+        bool has_expired = search_definitions_has_expired(d, now_ms, indexing->blind_at_ms);
         if ((is_stale || has_expired) && is_idle && may_drop(shard, is_stale) && count++ < DROPS_MAX)
             send_drop(shard, d->handle, is_stale || !check_creator(shard, d->handle));
     }

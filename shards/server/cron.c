@@ -1,8 +1,8 @@
 /* cron.c: a shard's periodic work, each item with its own budget.
  *
  * Active expiration runs in slices. While expired keys remain, the next slice does not wait for a tick but is timed
- * to use a quarter of the CPU; otherwise a cache could gain keys faster than it loses them. A database with nothing
- * due costs one comparison.
+ * to use a quarter of the CPU; otherwise a cache could gain keys faster than it loses them. Databases with nothing
+ * due are not visited.
  *
  * Each tick checks only part of the client list, so ten thousand connections cause no latency spike. A client is
  * checked about once a second for its timeout and for unused buffers. */

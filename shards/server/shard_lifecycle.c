@@ -135,6 +135,7 @@ void shard_free(struct shard *shard) {
     features_deinit(shard);
     key_locks_deinit(&shard->locks);
     hashtable_deinit(&shard->conns_by_id);
+    link_groups_deinit(&shard->host.conns_by_user);
     buf_deinit(&shard->scratch);
     while (shard->host.spare_count)
         buf_deinit(&shard->host.spares[--shard->host.spare_count]);

@@ -22,6 +22,8 @@ struct watch_entry {
 
 struct watched_key {
     struct hashtable_node node;
+    struct link in_db; /* in watch.keys_by_db */
+    uint64_t hash;     /* of the name */
     struct watch_entry *watchers;
     int db;
     uint32_t len;
@@ -29,7 +31,8 @@ struct watched_key {
 };
 
 static struct watched_key *watch_lookup(const struct watch *watch, int db, struct bytes key, uint64_t hash) {
-    for (struct hashtable_node *n = hashtable_find(&watch->keys, hash); n; n = hashtable_find_next(n)) {
+    for (struct hashtable_node *n = hashtable_find(&watch->keys, keyhash_in_db(hash, db)); n;
+         n = hashtable_find_next(n)) {
         struct watched_key *watched = CONTAINER_OF(n, struct watched_key, node);
         if (watched->db == db && bytes_equal(bytes_of(watched->name, watched->len), key))
             return watched;
@@ -49,6 +52,7 @@ void watch_deinit(struct watch *watch) {
         mem_free(key);
     }
     hashtable_deinit(&watch->keys);
+    link_groups_deinit(&watch->keys_by_db);
 }
 
 /* True if the key exists and has not expired. */
@@ -63,12 +67,14 @@ void watch_add(struct shard *shard, const struct conn *client, int db, struct by
     struct watched_key *watched = watch_lookup(watch, db, key, hash);
     if (!watched) {
         watched = mem_zalloc(sizeof *watched + key.len);
-        watched->node.hash = hash;
+        watched->node.hash = keyhash_in_db(hash, db);
+        watched->hash = hash;
         watched->db = db;
         watched->len = (uint32_t)key.len;
         if (key.len)
             memcpy(watched->name, key.ptr, key.len);
         hashtable_add(&watch->keys, &watched->node); /* I1 */
+        link_groups_add(&watch->keys_by_db, (uint64_t)db, &watched->in_db);
         shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
     }
     for (const struct watch_entry *entry = watched->watchers; entry; entry = entry->next)
@@ -97,6 +103,7 @@ bool watch_take(struct shard *shard, const struct conn *client, int db, struct b
     mem_free(entry);
     if (!watched->watchers) { /* I1 */
         hashtable_remove(&watch->keys, &watched->node);
+        link_groups_remove(&watch->keys_by_db, &watched->in_db);
         mem_free(watched);
         shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
     }
@@ -111,12 +118,10 @@ void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t 
 }
 
 void watch_note_replaced(struct shard *shard, int db) {
-    const struct hashtable *keys = &shard->watch->keys;
-    for (struct hashtable_node *n = hashtable_first(keys); n; n = hashtable_next(keys, n)) {
-        struct watched_key *key = CONTAINER_OF(n, struct watched_key, node);
-        if (key->db != db)
-            continue;
-        bool exists = watch_key_exists(shard, db, bytes_of(key->name, key->len), n->hash);
+    struct link *head = link_groups_find(&shard->watch->keys_by_db, (uint64_t)db);
+    for (struct link *node = head != NULL ? head->next : NULL; node != head; node = node->next) {
+        struct watched_key *key = CONTAINER_OF(node, struct watched_key, in_db);
+        bool exists = watch_key_exists(shard, db, bytes_of(key->name, key->len), key->hash);
         for (struct watch_entry *entry = key->watchers; entry; entry = entry->next)
             entry->is_dirty |= entry->existed || exists; /* I3 */
     }

@@ -10,7 +10,7 @@
 #pragma once
 
 #include "core/base/bytes.h"
-#include "core/ds/hashtable.h"
+#include "core/ds/link_groups.h"
 
 struct multi_batch;
 struct conn;
@@ -18,7 +18,8 @@ struct shard;
 
 struct watch {
     struct hashtable keys; /* struct watched_key */
-    bool is_observing;     /* see shard_observe_changes */
+    struct link_groups keys_by_db;
+    bool is_observing; /* see shard_observe_changes */
     unsigned watching_clients;
 };
 

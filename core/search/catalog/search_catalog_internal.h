@@ -85,6 +85,8 @@ struct search_catalog {
 
     /* search_definitions.c */
     struct link definitions; /* oldest first */
+    struct link
+        *last_turn; /* the last result of search_definitions_take_turn, or else the head of that list */
     struct hashtable by_name, by_id, aliases;
     size_t saved_bytes; /* of all definitions */
     uint64_t last_id;

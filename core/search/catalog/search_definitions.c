@@ -135,6 +135,8 @@ static struct search_handle *take_handle(struct search_definition *definition) {
             CONTAINER_OF(link_pop_front(&definition->aliases), struct search_alias, link));
     hashtable_remove(&catalog->by_name, &definition->name_node); /* I1 */
     hashtable_remove(&catalog->by_id, &definition->id_node);
+    if (catalog->last_turn == &definition->link)
+        catalog->last_turn = definition->link.prev;
     link_remove(&definition->link);
     catalog->saved_bytes -= definition->saved_bytes;
     mem_free(definition);
@@ -251,6 +253,7 @@ static struct search_catalog *get_catalog(struct engine *engine) {
     link_init_head(&catalog->linking);
     link_init_head(&catalog->dropped);
     link_init_head(&catalog->definitions);
+    catalog->last_turn = &catalog->definitions;
     engine->indexes = (struct engine_indexes){.catalog = catalog, .ops = &ops};
     return catalog;
 }
@@ -266,7 +269,7 @@ struct search_definition *search_definitions_put(struct engine *engine, struct s
     definition->id_node.hash = ++catalog->last_id;
     open_handle(catalog, definition, schema);
     definition->handle->is_loaded = is_loaded;
-    definition->aged_use_count = UINT64_MAX;
+    definition->noticed_use_count = UINT64_MAX;
     link_init_head(&definition->aliases);
     hashtable_add(&catalog->by_name, &definition->name_node); /* I1 */
     hashtable_add(&catalog->by_id, &definition->id_node);
@@ -308,10 +311,21 @@ void search_definitions_report_skipped(const struct engine *engine, struct bytes
         engine->ops.on_index_skipped(engine->ops.ctx, name, why);
 }
 
-bool search_definitions_age(struct search_definition *definition, int64_t elapsed_ms) {
+struct search_definition *search_definitions_take_turn(struct engine *engine) {
+    struct search_catalog *catalog = engine->indexes.catalog;
+    must(engine->indexes.count != 0);
+    do
+        catalog->last_turn = catalog->last_turn->next;
+    while (catalog->last_turn == &catalog->definitions);
+    return CONTAINER_OF(catalog->last_turn, struct search_definition, link);
+}
+
+bool search_definitions_has_expired(struct search_definition *definition, int64_t now_ms,
+                                    int64_t counts_from_ms) {
     int64_t idle_ms_max = definition->handle->schema->idle_ms_max;
-    definition->idle_ms =
-        definition->aged_use_count == definition->use_count ? definition->idle_ms + elapsed_ms : 0;
-    definition->aged_use_count = definition->use_count;
-    return idle_ms_max != 0 && definition->idle_ms >= idle_ms_max;
+    if (definition->noticed_use_count != definition->use_count)
+        definition->noticed_use_ms = now_ms;
+    definition->noticed_use_count = definition->use_count;
+    return idle_ms_max != 0 && now_ms - definition->noticed_use_ms >= idle_ms_max &&
+           now_ms - counts_from_ms >= idle_ms_max;
 }

@@ -21,8 +21,8 @@ struct search_definition {
     struct link aliases; /* struct search_alias */
     size_t saved_bytes;  /* of its schema in an RDB file */
     uint64_t use_count;
-    uint64_t aged_use_count; /* at the last search_definitions_age */
-    int64_t idle_ms;
+    uint64_t noticed_use_count; /* at the last search_definitions_has_expired */
+    int64_t noticed_use_ms;     /* when that call last found a new use */
 };
 
 struct search_alias {
@@ -78,8 +78,13 @@ void search_definitions_describe(const struct search_definition *definition, sea
 /* Reports an index that a file or the primary has, but this server cannot. Only the first shard's report counts. */
 void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why);
 
-/* Adds to the idle time, unless the index has been used since the last call. True if it has expired. */
-bool search_definitions_age(struct search_definition *definition, int64_t elapsed_ms);
+/* Iterates in a circle, continuing after the last result however the indexes have changed since. There must be one. */
+struct search_definition *search_definitions_take_turn(struct engine *engine);
+
+/* True if a TEMPORARY index has been idle for its time, of which the part before `counts_from_ms` does not count. Call
+ * it regularly, because a use counts as made at the next call. Both times are from one monotonic clock. */
+bool search_definitions_has_expired(struct search_definition *definition, int64_t now_ms,
+                                    int64_t counts_from_ms);
 
 #define SEARCH_NOPERM_PREFIXES "NOPERM No permissions to access every key with the prefixes of this index"
 

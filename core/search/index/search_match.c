@@ -9,8 +9,8 @@
  * nearest of all documents by their records, and collects the filter only if too few of them pass.
  *
  * A query with a key filter must not learn anything from the documents that the filter hides, not even through its
- * score, its work or its memory. Dictionaries, postings and graphs mix all documents, so such a query uses none of them.
- * It *selects* the visible documents by their keys, and tests each by its record (search_match_filtered.c).
+ * score, its work or its memory. Dictionaries, postings and graphs mix all documents, so such a query uses none of
+ * them. It *selects* the visible documents by their keys, and tests each by its record (search_match_filtered.c).
  *
  *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a term
  *       is freed or created meanwhile, only changed documents have its number.

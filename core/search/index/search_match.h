@@ -22,8 +22,8 @@ struct search_scorer;
 /* A static row for the argument of SCORER; NULL if it is not supported. The default is BM25STD. */
 const struct search_scorer *search_scorer_find(struct bytes name);
 
-/* Hides documents. They then affect neither the hits, nor the scores, nor whether the query fails. A query with a filter
- * tests every visible document, and its vector searches are exact. */
+/* Hides documents. They then affect neither the hits, nor the scores, nor whether the query fails. A query with a
+ * filter tests every visible document, and its vector searches are exact. */
 struct search_key_filter {
     bool (*accepts)(void *ctx, struct bytes key); /* NULL: every key */
     void *ctx;

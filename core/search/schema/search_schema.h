@@ -114,8 +114,8 @@ void search_schema_free(struct search_schema *schema);
 /* The name of the ACL user who has created a TEMPORARY index. Empty if it is not known, and `default` for an index that
  * Redis has created.
  *
- * Redis's formats have no place for it, so files and replicas get it as `PAYLOAD_FIELD basalt-creator:NAME`. Basalt does
- * not support that option otherwise, and in Redis it names a field that no document has. */
+ * Redis's formats have no place for it, so files and replicas get it as `PAYLOAD_FIELD basalt-creator:NAME`. Basalt
+ * does not support that option otherwise, and in Redis it names a field that no document has. */
 struct bytes search_schema_creator(const struct search_schema *schema);
 
 /* Copies the name, before the schema is first used. A name that is too long is recorded as not known. */

@@ -120,3 +120,41 @@ Test(acl_users, all_errors_in_a_file_are_reported_together) {
         buf_deinit(&errors);
     }
 }
+
+static bool count_visit(void *ctx, uint32_t id) {
+    uint32_t *visits = ctx;
+    visits[0]++;
+    visits[1] = id;
+    return true;
+}
+
+/* A user has one reference for each node that holds it, so the references show which nodes a change has copied. */
+Test(acl_users, a_change_among_many_users_copies_few) {
+    struct acl_users *old = begin();
+    char name[16];
+    for (unsigned i = 0; i < 10000; i++) {
+        snprintf(name, sizeof name, "u%05u", i);
+        put(old, name);
+    }
+    for (unsigned i = 0; i < 10000; i += 499) {
+        struct acl_users *new = acl_users_copy(old);
+        snprintf(name, sizeof name, "u%05u", i);
+        if (i % 2 == 0)
+            put(new, name);
+        else
+            cr_assert(acl_users_remove(new, bytes_cstr(name)));
+        unsigned copied = 0, count = 0;
+        for (const struct acl_user *user = NULL, *next; (next = acl_users_next(old, user)) != NULL;
+             user = next) {
+            cr_assert(user == NULL || strcmp(user->name, next->name) < 0);
+            copied += next->references - 2;
+            count++;
+        }
+        cr_assert(count == 10001 && copied < 100, "%u nodes were copied", copied);
+        uint32_t visits[2] = {0};
+        cr_assert(acl_users_visit_changed(old, new, count_visit, visits));
+        cr_assert(visits[0] == 1 && visits[1] == acl_users_find(old, bytes_cstr(name))->id);
+        acl_users_free(new);
+    }
+    acl_users_free(old);
+}

@@ -1,5 +1,6 @@
 /* Tests that active expiry is timely, respects its budget and does no work when nothing is due. */
 #include "core/keyspace/expire.h"
+#include "core/keyspace/expire_schedule.h"
 #include "core/value/hash.h"
 
 #include <criterion/criterion.h>
@@ -174,4 +175,33 @@ Test(expire, key_with_only_field_ttls_is_not_sampled_as_volatile) {
     for (int i = 0; i < 20; i++)
         cr_assert(entry_has_expire(keyspace_random_expiring(ks, &rng)));
     keyspace_free(ks);
+}
+
+Test(expire, the_schedule_names_only_due_databases_and_lets_them_take_turns) {
+    enum { COUNT = 1000 };
+    struct expire_schedule *schedule = expire_schedule_new();
+    struct keyspace *dbs[COUNT];
+    struct observer w = {0};
+    for (int db = 0; db < COUNT; db++) {
+        dbs[db] = keyspace_new(&(struct keyspace_options){.hash_seed = 3});
+        expire_schedule_attach(schedule, db, dbs[db]);
+        put(dbs[db], 0, 9000);
+    }
+    cr_assert_eq(expire_schedule_next(schedule, 2000, &(uint64_t){0}), -1);
+    put(dbs[7], 1, 1000);
+    put(dbs[999], 1, 1000);
+    cr_assert_eq(expire_schedule_next(schedule, 2000, &(uint64_t){0}), 7);
+    uint64_t passed = 0; /* a new round, although the last has left database 7 due */
+    cr_assert_eq(expire_schedule_next(schedule, 2000, &passed), 999);
+    cr_assert_eq(expire_schedule_next(schedule, 2000, &passed), 7);
+    cr_assert_eq(expire_schedule_next(schedule, 2000, &passed), -1);
+    cr_assert_eq(step(dbs[7], &w, 2000), 1);
+    expire_schedule_attach(schedule, 999, dbs[0]); /* as SWAPDB does */
+    expire_schedule_attach(schedule, 0, dbs[999]);
+    cr_assert_eq(expire_schedule_next(schedule, 2000, &(uint64_t){0}), 0);
+    cr_assert_eq(step(dbs[999], &w, 2000), 1);
+    cr_assert_eq(expire_schedule_next(schedule, 2000, &(uint64_t){0}), -1);
+    for (int db = 0; db < COUNT; db++)
+        keyspace_free(dbs[db]);
+    expire_schedule_free(schedule);
 }

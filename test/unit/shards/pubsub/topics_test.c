@@ -75,3 +75,30 @@ Test(topics, a_home_topic_survives_without_local_subscribers) {
     cr_expect_null(topics_find(&topics, name, hash_of(name)));
     topics_deinit(&topics);
 }
+
+static unsigned count_candidates(const struct topics *topics, const char *name) {
+    struct topics_candidates candidates = topics_candidates_of(topics, bytes_cstr(name));
+    unsigned count = 0;
+    while (topics_next_candidate(&candidates) != NULL)
+        count++;
+    return count;
+}
+
+Test(topics, only_patterns_with_a_prefix_of_the_channel_are_candidates) {
+    struct topics topics;
+    char text[32];
+    topics_init(&topics, CONN_PATTERNS);
+    for (unsigned i = 0; i < 5000; i++) {
+        struct bytes name = bytes_of(text, (size_t)snprintf(text, sizeof text, "tenant:%u:*", i));
+        (void)topics_get(&topics, name, hash_of(name));
+    }
+    cr_assert_eq(count_candidates(&topics, "tenant:42:news"), 1);
+    cr_assert_eq(count_candidates(&topics, "tenant:42"), 0);
+    struct topic *any = topics_get(&topics, BYTES_LIT("*s"), hash_of(BYTES_LIT("*s")));
+    (void)topics_get(&topics, BYTES_LIT("tenant:?2*"), hash_of(BYTES_LIT("tenant:?2*")));
+    cr_assert_eq(count_candidates(&topics, "tenant:42:news"), 3);
+    cr_assert_eq(count_candidates(&topics, ""), 1);
+    topics_release(&topics, any);
+    cr_assert_eq(count_candidates(&topics, "other"), 0);
+    topics_deinit(&topics);
+}
