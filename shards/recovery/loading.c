@@ -3,11 +3,6 @@
  * A thread keeps its baton while it fills its engine, and may sleep and be visited only inside its event loop. The last
  * thread to arrive at the barrier wakes the others.
  *
- * Shards that share a CPU take turns (ADR 156):
- *   I1  A thread that takes a turn ends it before it waits for another thread, and when it has finished loading.
- *   I2  A thread sets wants_turn before it tries to take the CPU, and one that ends a turn frees the CPU before it
- *       looks for such a thread. So either the first gets the CPU or the second wakes one that will try.
- *
  * The barrier is reusable: `arrived` is reset before `round` advances, and no thread enters the next round before it
  * sees that. */
 #include "shards/recovery/loading.h"
@@ -17,10 +12,9 @@
 #include "shards/runtime/server.h"
 
 #include <time.h>
-#include <unistd.h>
 
 /* A slice lasts at least as long as the iteration before it, up to SLICE_MAX_NS, so clients cannot starve the load. */
-enum { SLICE_NS = 250000, SLICE_MAX_NS = 2000000, TURN_NS = 4000000 };
+enum { SLICE_NS = 250000, SLICE_MAX_NS = 2000000 };
 
 void loading_add_progress(struct loading *loading, int64_t bytes) {
     atomic_fetch_add_explicit(&loading->loaded_bytes, (uint64_t)bytes, memory_order_relaxed);
@@ -29,58 +23,6 @@ void loading_add_progress(struct loading *loading, int64_t bytes) {
 static bool is_stopping(const struct shard *shard) {
     return atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
-
-/* ---- turns ---- */
-
-/* Shards are pinned round-robin, so those with the same result share a CPU. */
-static unsigned first_on_cpu(const struct shard *shard) {
-    return shard->index % shard->server->cpus.usable;
-}
-
-/* The next shard on the same CPU that waits for a turn, or NULL. */
-static struct shard *find_next_in_turn(const struct shard *shard) {
-    const struct server *server = shard->server;
-    for (unsigned i = shard->index;;) {
-        i = i + server->cpus.usable < server->shard_count ? i + server->cpus.usable : first_on_cpu(shard);
-        if (i == shard->index)
-            return NULL;
-        if (atomic_load(&server->loading->threads[i].wants_turn))
-            return server->shards[i];
-    }
-}
-
-void loading_end_turn(struct shard *shard) {
-    struct loading_thread *threads = shard->server->loading->threads;
-    if (threads[shard->index].turn_end_ns == 0)
-        return;
-    threads[shard->index].turn_end_ns = threads[shard->index].slice_end_ns = 0;
-    atomic_store(&threads[first_on_cpu(shard)].is_cpu_taken, false);
-    struct shard *next = find_next_in_turn(shard); /* I2 */
-    if (next != NULL)
-        io_wake(next->io);
-}
-
-/* Returns when the thread has a turn, or the server is stopping. */
-static void take_turn(struct shard *shard) {
-    struct loading_thread *threads = shard->server->loading->threads, *own = &threads[shard->index];
-    bool is_passing = own->turn_end_ns != 0;
-    if (is_passing && (io_fresh_ns(shard->io) < own->turn_end_ns || find_next_in_turn(shard) == NULL)) {
-        usleep(1); /* lets a woken thread run; unlike sched_yield, it forfeits no time to other processes */
-        return;
-    }
-    atomic_store(&own->wants_turn, true); /* I2 */
-    loading_end_turn(shard);
-    for (; !is_stopping(shard); is_passing = false) {
-        if (!is_passing && !atomic_exchange(&threads[first_on_cpu(shard)].is_cpu_taken, true)) {
-            own->turn_end_ns = io_fresh_ns(shard->io) + TURN_NS;
-            break;
-        }
-        shard_run_loop_once(shard, true);
-    }
-    atomic_store(&own->wants_turn, false);
-}
-
-/* ---- slices ---- */
 
 bool loading_is_due(const struct shard *shard) {
     const struct loading_thread *own = &shard->server->loading->threads[shard->index];
@@ -104,8 +46,6 @@ static uint64_t count_work(const struct shard *shard) {
 static void serve_between_slices(struct shard *shard) {
     struct loading_thread *own = &shard->server->loading->threads[shard->index];
     uint64_t work = count_work(shard);
-    if (shard->server->shard_count > shard->server->cpus.usable)
-        take_turn(shard);
     int64_t begun_ns = thread_cpu_ns();
     shard_run_loop_once(shard, false);
     int64_t ns = thread_cpu_ns() - begun_ns, now_ns = io_fresh_ns(shard->io);
@@ -114,19 +54,16 @@ static void serve_between_slices(struct shard *shard) {
 }
 
 bool loading_process_events(struct shard *shard, bool may_sleep) {
-    if (may_sleep) {
-        loading_end_turn(shard); /* I1 */
+    if (may_sleep)
         shard_run_loop_once(shard, true);
-    } else if (loading_is_due(shard)) {
+    else if (loading_is_due(shard))
         serve_between_slices(shard);
-    }
     return !is_stopping(shard);
 }
 
 void loading_barrier(struct shard *shard) {
     struct server *server = shard->server;
     struct loading *loading = server->loading;
-    loading_end_turn(shard); /* I1 */
     unsigned round = atomic_load_explicit(&loading->round, memory_order_acquire);
     if (atomic_fetch_add_explicit(&loading->arrived, 1, memory_order_acq_rel) + 1 < server->shard_count) {
         while (atomic_load_explicit(&loading->round, memory_order_acquire) == round)

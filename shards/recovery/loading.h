@@ -19,9 +19,6 @@ struct shard;
 struct loading_thread {
     _Alignas(CACHE_LINE_BYTES) int64_t slice_end_ns;
     int64_t earliest_end_ns; /* from then on, a message ends the slice */
-    int64_t turn_end_ns;     /* 0: it has no turn */
-    atomic_bool wants_turn;
-    atomic_bool is_cpu_taken; /* for all shards on its CPU, if it is the first of them */
 };
 
 struct loading {
@@ -49,12 +46,8 @@ void loading_add_progress(struct loading *loading, int64_t bytes);
 bool loading_is_due(const struct shard *shard);
 
 /* Runs one event loop iteration if the slice has ended, or one that may block if `may_sleep`, and begins a new slice.
- * If shards share a CPU, it also serves clients until it is this one's turn. Returns false if the server is
- * stopping and the load must abort. */
+ * Returns false if the server is stopping and the load must abort. */
 bool loading_process_events(struct shard *shard, bool may_sleep);
-
-/* Must follow the last loading_process_events, unless loading_barrier does. */
-void loading_end_turn(struct shard *shard);
 
 /* Serves clients until all shard threads have called it. Writes before the barrier are visible to all after it. */
 void loading_barrier(struct shard *shard);

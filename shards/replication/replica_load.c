@@ -298,7 +298,6 @@ void replication_load(struct shard *shard) {
     if (part->load->step == STEP_LOAD)
         prepare_engine(shard, part);
     rdb_load_run(part->load->loader, shard->index);
-    loading_end_turn(shard);
     return_part(shard, part);
 }
 
