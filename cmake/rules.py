@@ -263,6 +263,14 @@ def rule_prefetch(tree):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use prefetch_line"
 
 
+def rule_nested_loops(tree):
+    """Only loading runs the event loop from inside a function. Code that waits uses SHARD_WAIT_UNTIL."""
+    for source in tree:
+        if source.is_c and source.in_layer and not source.path.startswith(("shards/runtime/", "shards/recovery/", "shards/server/")):
+            for match in re.finditer(r"run_loop_once\b", source.code):
+                yield source.path, source.line_of(match.start()), "to wait for something, use SHARD_WAIT_UNTIL"
+
+
 def rule_markers(tree):
     """No reminders in the tree: open an issue."""
     pattern = re.compile(r"\b(" + "|".join(("TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK")) + r")\b")
@@ -331,7 +339,7 @@ def rule_dead_headers(tree):
 
 
 RULES = [rule_top_level,
-         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch,
+         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch, rule_nested_loops,
          rule_markers, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
 RULES += rules_structure.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
 

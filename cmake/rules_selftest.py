@@ -74,6 +74,8 @@ CASES = [
     (rules_structure.rule_tenant_loops, "shards/admin/a.c", "for (int db = 0; db < engine->db_end; db++) {}\n", 0),
     (rules.rule_prefetch, "core/ds/a.c", "void a_f(void *p) { __builtin_prefetch(p); }\n", 1),
     (rules.rule_prefetch, "core/base/attr.h", "void a_f(void *p) { __builtin_prefetch(p); }\n", 0),
+    (rules.rule_nested_loops, "shards/search/a.c", "void a_f(void) { shard_run_loop_once(shard, true); }\n", 1),
+    (rules.rule_nested_loops, "shards/recovery/a.c", "void a_f(void) { shard_run_loop_once(shard, false); }\n", 0),
     (rules.rule_opening, "core/ds/a.h", "/* A contract. */\n#pragma once\nint a_x(void);\n", 0),
     (rules.rule_opening, "core/ds/a.h", "/* #pragma once */\nint a_x(void);\n", 1),
     (rules.rule_opening, "core/ds/a.c", THEORY + "int x;\n", 0),

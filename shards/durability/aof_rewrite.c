@@ -718,6 +718,5 @@ void aof_rewrite_cancel_unless_standalone(struct server *server) {
 void aof_rewrite_end(struct shard *shard) {
     struct aof_rewrite *rewrite = shard->server->rewrite;
     aof_rewrite_cancel(shard->server);
-    while (rewrite->run != NULL)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, rewrite->run == NULL);
 }

@@ -132,6 +132,5 @@ void dir_watch_check_aof(struct shard *shard, void (*done)(struct shard *shard))
 }
 
 void dir_watch_end(struct shard *shard) {
-    while (shard->server->dir_watch->pending != 0)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, shard->server->dir_watch->pending == 0);
 }

@@ -293,7 +293,6 @@ void rdb_save_end(struct shard *shard) {
     save->next = (struct rdb_save_request){0};
     if (save->run != NULL)
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
-    while (save->run != NULL)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, save->run == NULL);
     rdb_save_reply_to_flushall(shard, &save->flushall_waiters);
 }

@@ -224,9 +224,7 @@ void gossip_host_stop(struct shard *shard, bool wants_failover) {
     for (unsigned i = 0; i < host->listener_count; i++)
         listener_close(&host->listeners[i]);
     cmd_cluster__release(shard, UINT64_MAX);
-    outbox_notify(shard);
-    while (host->busy_count != 0 || host->resolver.pending != 0)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, host->busy_count == 0 && host->resolver.pending == 0);
     if (host->server)
         resolver_deinit(&host->resolver);
 }

@@ -76,7 +76,6 @@ double metrics_probe_pending_s(const struct metrics_probes *probes, unsigned sha
 
 void metrics_probe_free(struct metrics_probes *probes, struct shard *shard) {
     for (unsigned i = 0; i < probes->server->shard_count; i++)
-        while (atomic_load(&probes->of_shard[i].ran_ns) == 0)
-            shard_run_loop_once(shard, true);
+        SHARD_WAIT_UNTIL(shard, atomic_load(&probes->of_shard[i].ran_ns) != 0);
     mem_free(probes);
 }

@@ -128,8 +128,7 @@ struct metrics_report *metrics_source_take(struct metrics_source *source) {
 }
 
 void metrics_source_free(struct metrics_source *source, struct shard *shard) {
-    while (atomic_load(&source->is_pending))
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, !atomic_load(&source->is_pending));
     metrics_report_free(source->report);
     mem_free(source);
 }

@@ -307,9 +307,8 @@ void migrate_queue__free(struct migrate_queue *queue) {
 
 void migration_stop_jobs(struct shard *shard) {
     const struct migrate_queue *queue = shard->migration->queue;
-    while (!link_is_empty(&queue->jobs) || !link_is_empty(&queue->sockets.all) ||
-           queue->resolver.pending != 0)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, link_is_empty(&queue->jobs) && link_is_empty(&queue->sockets.all) &&
+                                queue->resolver.pending == 0);
 }
 
 unsigned migration_cached_sockets(const struct server *server) {

@@ -225,8 +225,7 @@ void migration_stop_tasks(struct shard *shard) {
     if (tasks->current != NULL)
         slot_task_fail(tasks->current, "the server is shutting down");
     (void)slot_tasks__cancel(shard, "shutdown");
-    while (tasks->current != NULL || tasks->pending_updates != 0)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, tasks->current == NULL && tasks->pending_updates == 0);
 }
 
 void slot_tasks__free(struct slot_tasks *tasks) {

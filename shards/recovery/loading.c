@@ -66,8 +66,7 @@ void loading_barrier(struct shard *shard) {
     struct loading *loading = server->loading;
     unsigned round = atomic_load_explicit(&loading->round, memory_order_acquire);
     if (atomic_fetch_add_explicit(&loading->arrived, 1, memory_order_acq_rel) + 1 < server->shard_count) {
-        while (atomic_load_explicit(&loading->round, memory_order_acquire) == round)
-            shard_run_loop_once(shard, true);
+        SHARD_WAIT_UNTIL(shard, atomic_load_explicit(&loading->round, memory_order_acquire) != round);
         return;
     }
     atomic_store_explicit(&loading->arrived, 0, memory_order_relaxed);

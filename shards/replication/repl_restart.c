@@ -162,7 +162,5 @@ void replication_restore(struct shard *shard, struct bytes state) {
     server_make_id(server->repl_id);
     repl_round__start(shard);
     primary->first_round = primary->started_round;
-    outbox_notify(shard);
-    while (primary->merged_round < primary->first_round) /* I3 */
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, primary->merged_round >= primary->first_round); /* I3 */
 }

@@ -210,8 +210,7 @@ static struct witness *update(struct shard *shard) {
 void repl_witness__stop(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_witness *host = server->primary->witness;
-    while (host->is_saving)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, !host->is_saving);
     struct witness *w = update(shard);
     struct witness_record record = witness_export(w);
     struct buf position = {0};

@@ -219,9 +219,7 @@ static void promote(struct shard *shard) {
 void replica_role__promote_restored(struct shard *shard) {
     hold_writes(shard);
     demote(shard);
-    outbox_notify(shard);
-    while (shard->server->replica->is_holding_writes)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, !shard->server->replica->is_holding_writes);
 }
 
 /* ---- FAILOVER ---- */

@@ -140,13 +140,11 @@ void replication_stop(struct shard *shard) {
     replica_role__end_failover(shard, "the server is shutting down");
     replica->is_obsolete = true;
     repl_wake(shard);
-    while (replica->state != REPLICA_LINK_DOWN || replica->is_holding_writes ||
-           replica->resolver.pending != 0 || !link_is_empty(&replica->sockets.all))
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, replica->state == REPLICA_LINK_DOWN && !replica->is_holding_writes &&
+                                replica->resolver.pending == 0 && link_is_empty(&replica->sockets.all));
     repl_primary__drop_all(shard, NULL);
-    outbox_notify(shard);
-    while (!link_is_empty(&primary->rounds) || primary->sync_count != 0 || primary->feed_count != 0)
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard,
+                     link_is_empty(&primary->rounds) && primary->sync_count == 0 && primary->feed_count == 0);
     repl_witness__stop(shard);
     primary->may_save_state = primary->is_active && aof_rewrite_is_aof_loadable(shard->server);
     primary->is_active = false; /* no more rounds; the logs stay on for replication_save_state */

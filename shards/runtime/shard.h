@@ -224,5 +224,15 @@ uint64_t shard_next_txn_id(struct shard *shard);
  * `is_registered` is the observer's own flag, initially false, which makes repeated calls harmless. */
 void shard_observe_changes(struct shard *shard, bool *is_registered, bool is_wanted);
 
-/* Runs one event loop iteration while the caller waits for something. Only on the shard's own thread. */
+/* Serves clients and messages until `condition` is true. For the steps of start-up and shutdown, which run in sequence
+ * on the shard's own thread; a command or a message handler must not wait this way.
+ *
+ * The shard sleeps between two tests of the condition, so whatever makes it true must also wake the shard: a message,
+ * an I/O completion or io_wake. The destinations of messages that the caller has sent are notified first. */
+#define SHARD_WAIT_UNTIL(shard, condition)                                                                   \
+    for (outbox_notify(shard); !(condition);)                                                                \
+    shard_run_loop_once(shard, true)
+
+/* Runs one event loop iteration, on the shard's own thread. Only for SHARD_WAIT_UNTIL, and for loading, which
+ * alternates with the event loop. */
 void shard_run_loop_once(struct shard *shard, bool may_sleep);

@@ -261,8 +261,7 @@ void search_indexing_init(struct shard *shard) {
 }
 
 void search_indexing_stop(struct shard *shard) {
-    while (shard->indexing->conn != NULL && !collect_replies(shard->indexing->conn))
-        shard_run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard, shard->indexing->conn == NULL || collect_replies(shard->indexing->conn));
 }
 
 void search_indexing_deinit(struct shard *shard) {

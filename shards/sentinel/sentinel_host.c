@@ -213,8 +213,8 @@ void sentinel_host_stop(struct shard *shard) {
     struct sentinel_host *host = shard->server->sentinel;
     shard->server->sentinel = NULL;
     sentinel_free(host->sentinel);
-    while (!link_is_empty(&host->links.all) || host->resolver.pending || host->is_probing)
-        shard->server->hooks->run_loop_once(shard, true);
+    SHARD_WAIT_UNTIL(shard,
+                     link_is_empty(&host->links.all) && host->resolver.pending == 0 && !host->is_probing);
     resolver_deinit(&host->resolver);
     buf_deinit(&host->file);
     mem_free(host);
