@@ -96,7 +96,7 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
 
 /* A simulation has no worker, and nobody else touches its disk. */
 static bool can_check(const struct server *server) {
-    return server->background_worker != NULL && !atomic_load(&server->is_stopping);
+    return server->background_workers[BACKGROUND_FILES] != NULL && !atomic_load(&server->is_stopping);
 }
 
 static void check_start(struct shard *shard, void (*done)(struct shard *shard)) {

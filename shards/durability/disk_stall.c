@@ -116,8 +116,8 @@ void disk_stall_monitor(struct server *server) {
     pthread_mutex_lock(&server->start_mutex);
     while (wait_for_sample(server)) {
         int64_t aof_ns = oldest_ns(server, IO_QUEUE_AOF);
-        int64_t snapshot_ns =
-            longer(oldest_ns(server, IO_QUEUE_SNAPSHOT), io_worker_busy_ns(server->background_worker));
+        int64_t snapshot_ns = longer(oldest_ns(server, IO_QUEUE_SNAPSHOT),
+                                     io_worker_busy_ns(server->background_workers[BACKGROUND_FILES]));
         int64_t rewrite_ns = aof->owns_snapshot_io ? snapshot_ns : 0;
         publish_awaited(aof, awaited_ns(server, aof_ns, rewrite_ns));
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */

@@ -1,6 +1,6 @@
-/* background_io.c: runs file operations on one worker thread, created at start-up.
+/* background_io.c: one worker thread per queue, created at start-up.
  *
- * The worker is not a shard. It cannot visit, so it always wakes shard 0. */
+ * A worker is not a shard. It cannot visit, so it always wakes shard 0. */
 #include "shards/runtime/background_io.h"
 
 #include "core/io/io_worker.h"
@@ -29,15 +29,30 @@ static void background_io_run(void *server, struct link *task) {
     must(background_io_post(server, &op->message)); /* shard 0 drains operations before it stops */
 }
 
-struct io_worker *background_io_worker_new(struct server *server) {
-    return io_worker_new("basalt-files", background_io_run, server);
+bool background_io_start(struct server *server) {
+    static const char *const names[BACKGROUND_QUEUE_COUNT] = {
+        [BACKGROUND_FILES] = "basalt-files", [BACKGROUND_LOOKUPS] = "basalt-dns"};
+    for (unsigned queue = 0; queue < BACKGROUND_QUEUE_COUNT; queue++) {
+        server->background_workers[queue] = io_worker_new(names[queue], background_io_run, server);
+        if (server->background_workers[queue] == NULL)
+            return false;
+    }
+    return true;
+}
+
+void background_io_stop(struct server *server) {
+    for (unsigned queue = 0; queue < BACKGROUND_QUEUE_COUNT; queue++) {
+        io_worker_free(server->background_workers[queue]);
+        server->background_workers[queue] = NULL;
+    }
 }
 
 void background_io_submit(struct shard *shard, struct background_io *op) {
     must(shard->index == 0);
     op->message.run = background_io_arrive;
-    if (shard->server->background_worker) {
-        io_worker_submit(shard->server->background_worker, &op->link);
+    struct io_worker *worker = shard->server->background_workers[op->queue];
+    if (worker != NULL) {
+        io_worker_submit(worker, &op->link);
         return;
     }
     op->work(op);

@@ -1,4 +1,5 @@
-/* background_io.h: runs blocking file operations (open, rename, unlink, fsync) on a worker thread.
+/* background_io.h: runs blocking operations on worker threads: one for files (open, rename, unlink, fsync) and one for
+ * name lookups.
  *
  * Shard 0 submits an operation and receives its completion as a message, so it never waits for the disk. The
  * simulator runs the operation inline to stay deterministic.
@@ -14,7 +15,12 @@
 struct server;
 struct shard;
 
+/* Each queue has its own thread, so a name server that does not answer neither delays files nor looks like a stalled
+ * disk. */
+enum background_queue { BACKGROUND_FILES, BACKGROUND_LOOKUPS, BACKGROUND_QUEUE_COUNT };
+
 struct background_io {
+    enum background_queue queue;
     /* Runs on the worker thread. It must not access shard state, or data that the submitter uses meanwhile. */
     void (*work)(struct background_io *op);
     /* Runs on shard 0, possibly during a visit. */
@@ -25,10 +31,12 @@ struct background_io {
     struct link link;
 };
 
-/* Gives the worker for server->background_worker. Returns NULL and sets errno if no thread can be created. */
-struct io_worker *background_io_worker_new(struct server *server);
+/* Creates server->background_workers. Returns false and sets errno if a thread cannot be created. In either case, call
+ * background_io_stop later, which waits for the queued operations. On the main thread. */
+bool background_io_start(struct server *server);
+void background_io_stop(struct server *server);
 
-/* Queues an operation. Operations run one at a time, in order. Shard 0 only. */
+/* Queues an operation. Those of one queue run one at a time, in order. Shard 0 only. */
 void background_io_submit(struct shard *shard, struct background_io *op);
 
 /* Sends a message to shard 0 from a non-shard thread. Returns false, without sending, if its event loop is closed. */

@@ -7,18 +7,21 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/runtime/background_io.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 
+#include <inttypes.h>
 #include <netdb.h>
 #include <stdio.h>
 
-enum { ENTRIES_MAX = 4096, PENDING_MAX = 64, REFRESH_NS = NS_PER_S };
+enum { ENTRIES_MAX = 4096, PENDING_MAX = 64, REFRESH_NS = NS_PER_S, SLOW_NS = 2 * NS_PER_S };
 
 struct lookup {
     struct link link;
     struct background_io task;
     struct resolver *resolver;
     bool is_pending;
+    bool is_slow;     /* its last lookup was; only the first in a row is logged */
+    int64_t begun_ns; /* of the pending lookup */
     int64_t refresh_at_ns;
     char host[RESOLVER_HOST_SIZE];
     char ip[INET6_ADDRSTRLEN];
@@ -60,7 +63,14 @@ static void lookup_work(struct background_io *task) {
 static void lookup_done(struct shard *shard, struct background_io *task) {
     struct lookup *entry = CONTAINER_OF(task, struct lookup, task);
     memcpy(entry->ip, entry->result, sizeof entry->ip);
-    entry->refresh_at_ns = io_now_ns(shard->io) + REFRESH_NS;
+    int64_t now_ns = io_now_ns(shard->io), took_ns = now_ns - entry->begun_ns;
+    if (took_ns >= SLOW_NS && !entry->is_slow)
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                   "DNS is slow: looking up '%s' took %" PRId64
+                   " ms. Check the name servers, or use an IP address.",
+                   entry->host, took_ns / NS_PER_MS);
+    entry->is_slow = took_ns >= SLOW_NS;
+    entry->refresh_at_ns = now_ns + REFRESH_NS;
     entry->is_pending = false;
     entry->resolver->pending--;
 }
@@ -84,7 +94,8 @@ static struct lookup *take_entry(struct resolver *resolver, const char *host) {
         entry = mem_alloc(sizeof *entry);
         resolver->count++;
     }
-    *entry = (struct lookup){.resolver = resolver, .task = {.work = lookup_work, .done = lookup_done}};
+    *entry = (struct lookup){.resolver = resolver,
+                             .task = {.queue = BACKGROUND_LOOKUPS, .work = lookup_work, .done = lookup_done}};
     snprintf(entry->host, sizeof entry->host, "%s", host);
     return entry;
 }
@@ -98,6 +109,7 @@ void resolver_find_cached(struct resolver *resolver, const char *host, char *ip_
         io_now_ns(resolver->shard->io) < entry->refresh_at_ns)
         return;
     entry->is_pending = true;
+    entry->begun_ns = io_now_ns(resolver->shard->io);
     resolver->pending++;
     background_io_submit(resolver->shard, &entry->task);
 }

@@ -1,4 +1,4 @@
-/* resolver.h: a hostname cache that is filled on the background I/O thread, so that a slow DNS server does not stall
+/* resolver.h: a hostname cache that is filled on a background thread, so that a slow DNS server does not stall
  * the event loop. For shard 0's thread. */
 #pragma once
 

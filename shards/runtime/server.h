@@ -10,6 +10,7 @@
 #include "core/os/cpu.h"
 #include "core/os/oom_score.h"
 #include "core/os/process.h"
+#include "shards/runtime/background_io.h"
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/shard.h"
 #include "shards/runtime/stamp.h"
@@ -40,7 +41,8 @@ struct server {
     double ticks_per_us; /* of shards/runtime/cycles.h */
     uint64_t base_bytes; /* used_bytes without any keys or clients */
     struct logger logger;
-    struct io_worker *background_worker; /* exists during server_run; NULL in a simulation */
+    /* They exist during server_run, and are NULL in a simulation. */
+    struct io_worker *background_workers[BACKGROUND_QUEUE_COUNT];
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */

@@ -459,8 +459,7 @@ static void server_name_thread(const struct shard *shard) {
 static unsigned server_create_threads(struct server *server) {
     unsigned count = 0;
     snapshot_budget_init(server->snapshot_budget);
-    server->background_worker = background_io_worker_new(server);
-    int error = server->background_worker ? 0 : errno;
+    int error = background_io_start(server) ? 0 : errno;
     while (error == 0 && count < server->shard_count) {
         error = address_space_create_shard_thread(&server->shards[count]->thread, server_shard_main,
                                                   server->shards[count]);
@@ -505,8 +504,7 @@ int server_run(struct server *server, int parent_fd) {
         disk_stall_monitor(server);
     for (unsigned i = 0; i < thread_count; i++)
         pthread_join(server->shards[i]->thread, NULL);
-    io_worker_free(server->background_worker);
-    server->background_worker = NULL;
+    background_io_stop(server);
     replication_save_state(server);
     return server->failed || server->has_failed ? 1 : 0;
 }
