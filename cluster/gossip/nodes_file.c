@@ -273,15 +273,19 @@ bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
         return true;
     if (!load_lines(&l, text, load_node, error_out))
         return false;
-    if (!l.has_myself || text.ptr[text.len - 1] != '\n') {
+    /* A script may drop the last newline. After the vars line, which is last, only digits of the last vote's epoch can
+     * be missing; without that line, slots and nodes may be. */
+    bool has_newline = text.ptr[text.len - 1] == '\n';
+    if (!l.has_myself || (!has_newline && !l.has_epochs)) {
         buf_printf(error_out, "%s", l.has_myself ? "the end is missing" : "no node has the flag myself");
         return false;
     }
     g->is_restarting = g->node_count > 1;
     if (!load_lines(&l, text, load_relations, error_out))
         return false;
-    if (!l.has_epochs) { /* this node may have voted in any epoch that the file shows */
+    if (!l.has_epochs || !has_newline) /* this node may have voted in any epoch that the file shows */
         g->last_vote_epoch = g->current_epoch;
+    if (!l.has_epochs) {
         gossip_log(g, LOGLEVEL_WARNING,
                    "The cluster configuration has no vars line: it is the output of CLUSTER NODES, or was "
                    "truncated.");

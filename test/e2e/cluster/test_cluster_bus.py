@@ -339,12 +339,23 @@ def test_a_locked_or_damaged_file_stops_the_start(new_server):
     node.server.kill()
     path = node.server.data_dir / "nodes.conf"
     good = path.read_text()
-    for text, reason in [(good[:-1], "the end is missing"), (good.replace("myself,", ""), "no node has the flag myself"),
+    for text, reason in [(good[:good.index("\nvars") - 1], "the end is missing"), (good.replace("myself,", ""), "no node has the flag myself"),
                          (good.replace("0-16383", "0-9 9"), "line 1: invalid or repeated slots")]:
         path.write_text(text)
         with pytest.raises(ServerDied, match=f"is damaged .{reason}"):
             node.start()
         assert path.read_text() == text
+
+
+def test_the_file_needs_no_final_newline(new_server):
+    """A start script that rewrites the file with the shell's $(...) drops it. Redis 8.8.0 starts with the same node ID."""
+    (node,) = create_cluster(new_server, 1)
+    before = node("CLUSTER", "MYID")
+    node.server.kill()
+    path = node.server.data_dir / "nodes.conf"
+    path.write_text(path.read_text().rstrip())
+    node.start()
+    assert node("CLUSTER", "MYID") == before and node.nodes()[node.id].slots == ["0-16383"]
 
 
 @pytest.mark.parametrize("line_end", [b"\n", b"\r\n"])
