@@ -41,6 +41,8 @@ struct repl_target {
 
 struct repl_log {
     bool is_on;
+    bool
+        has_only_basalt_replicas; /* unlike oldest_reader, this ignores the destination of a slot migration */
     enum repl_level oldest_reader; /* where an effect has several forms, the one for this level is logged */
     struct repl_record record;     /* the template of the next record; the owner sets `kind` and `step` */
     uint32_t local_sequence;

@@ -69,6 +69,15 @@ static void rewrite_flush(const struct rewrite *r) {
     put(r, REPL_LEVEL_REDIS_7, 2, (struct bytes[]){r->effect->argv[0], BYTES_LIT("ASYNC")});
 }
 
+/* CLUSTER TRIMKEY key. A DEL differs only in its keyspace notification. A slot migration never forwards it,
+ * because a slot is not trimmed while it is being exported. */
+static void rewrite_trimkey(const struct rewrite *r) {
+    if (r->log->has_only_basalt_replicas)
+        put_unchanged(r, REPL_LEVEL_BASALT);
+    else
+        put(r, REPL_LEVEL_REDIS_7, 2, (struct bytes[]){BYTES_LIT("DEL"), r->effect->key});
+}
+
 /* ---- hash fields ---- */
 
 /* HSETEX key PXAT ms FIELDS count field value ... Redis 7.4 has field TTLs, but not this command. */
@@ -220,7 +229,7 @@ static rewrite_fn *const rewrites[COMMAND_COUNT] = {
     [COMMAND_FLUSHALL] = rewrite_flush,  [COMMAND_FUNCTION_RESTORE] = rewrite_function,
     [COMMAND_BITOP] = check_store,       [COMMAND_ZUNIONSTORE] = check_store,
     [COMMAND_ZINTERSTORE] = check_store, [COMMAND_GEOSEARCHSTORE] = check_store,
-    [COMMAND_SORT] = check_sort,
+    [COMMAND_SORT] = check_sort,         [COMMAND_CLUSTER_TRIMKEY] = rewrite_trimkey,
 };
 
 static enum repl_level level_of(const struct rewrite *r, const struct command *command) {

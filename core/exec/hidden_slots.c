@@ -1,7 +1,7 @@
 /* hidden_slots.c: deletes the keys of slots.
  *
- * One DEL per key, unlike Redis's single TRIMSLOTS, is understood by every replica and stays correct if a snapshot is
- * taken in the middle of the trim. */
+ * Each key has its own effect, CLUSTER TRIMKEY. Unlike Redis's single TRIMSLOTS, that stays correct if a snapshot is
+ * taken in the middle of the trim, and it can be sent as a DEL to replicas that are not Basalt. */
 #include "core/exec/hidden_slots.h"
 
 #include "core/base/mem.h"
@@ -53,7 +53,8 @@ void hidden_slots_begin_trim(struct engine *engine, const struct slot_set *slots
 
 static void propagate_deletion(void *ctx, struct entry *e, uint64_t hash) {
     struct exec *x = ctx;
-    effect_put_del(&(struct key_view){.x = x, .key = entry_key(e), .hash = hash, .db = x->db});
+    struct key_view kv = {.x = x, .key = entry_key(e), .hash = hash, .db = x->db};
+    effect_put(&kv, 3, (struct bytes[]){BYTES_LIT("CLUSTER"), BYTES_LIT("TRIMKEY"), kv.key});
 }
 
 /* Returns true if the slot is now empty. */

@@ -35,7 +35,7 @@ void hidden_slots_set_importing(struct engine *engine, const struct slot_set *sl
 /* Hides the slots until hidden_slots_trim_step has emptied them. */
 void hidden_slots_begin_trim(struct engine *engine, const struct slot_set *slots);
 
-/* The next functions propagate each deletion as a DEL, so no key of these slots may be locked. */
+/* The next functions propagate the deletion of each key, so no key of these slots may be locked. */
 
 /* Deletes a few dozen keys. Returns true when nothing is left to trim. */
 bool hidden_slots_trim_step(struct engine *engine);

@@ -36,8 +36,9 @@ struct round_part {
 struct repl_round {
     struct link link;
     uint64_t number;
-    bool is_logging; /* after the marker */
-    enum repl_level oldest_reader;
+    bool is_logging;               /* after the marker */
+    enum repl_level oldest_reader; /* this and the next are for struct repl_log */
+    bool has_only_basalt_replicas;
     struct buf new_feeds; /* array of pointers to those that start after the marker */
     unsigned pending;
     void (*on_merged)(struct shard *shard); /* may be NULL */
@@ -213,6 +214,7 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
     local->is_full = local->is_reported = false;
     local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
     local->log.oldest_reader = round->oldest_reader;
+    local->log.has_only_basalt_replicas = round->has_only_basalt_replicas;
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
     commit_set_replicated(shard, round->is_logging);
     repl_commit__seal(shard, round->number);
@@ -274,9 +276,12 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
     round->number = ++primary->started_round;
     primary->may_save_state = false;
     round->is_logging = primary->is_active && !primary->is_following;
-    if (primary->has_tap) /* its reader may be Redis 8.8 */
-        repl_backlog_note_reader(&primary->backlog, REPL_LEVEL_REDIS_8);
-    round->oldest_reader = repl_backlog_oldest_reader(&primary->backlog, REPL_LEVEL_REDIS_7);
+    /* The reader of the tap may be Redis 8.8. */
+    enum repl_level tap_level = primary->has_tap ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_BASALT;
+    enum repl_level level =
+        repl_backlog_oldest_reader(&primary->backlog, primary->has_tap ? tap_level : REPL_LEVEL_REDIS_7);
+    round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
+    round->oldest_reader = level < tap_level ? level : tap_level;
     round->pending = server->shard_count;
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)

@@ -30,6 +30,21 @@ void cmd_unlink(struct exec *x) {
     delete_keys(x);
 }
 
+/* CLUSTER TRIMKEY key, the effect of trimming a slot (core/exec/hidden_slots.h). The key has moved to another node, so
+ * subscribers are not told that it was deleted. */
+void cmd_cluster_trimkey(struct exec *x) {
+    struct key_view kv;
+    if (!exec_is_replay(x)) {
+        resp_errorf(x->out, "ERR CLUSTER TRIMKEY is accepted only from a primary");
+        return;
+    }
+    if (key_open_write(x, x->argv[2], &kv)) {
+        key_delete(&kv);
+        effect_put_verbatim(&kv);
+    }
+    resp_ok(x->out);
+}
+
 /* EXISTS key [key ...] */
 void cmd_exists(struct exec *x) {
     int64_t count = 0;

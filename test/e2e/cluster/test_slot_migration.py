@@ -371,6 +371,7 @@ def test_errors_authentication_and_shutdown(new_server, start_until):
         "CLUSTER MIGRATION STATUS x": "unknown argument", "CLUSTER SYNCSLOTS ACK x 1": "internal clients",
         'AUTH "internal connection" ""': "WRONGPASS", "TRIMSLOTS RANGES 1 1 2": "served by this node",
         "TRIMSLOTS RANGES 2 1 2": "number of ranges", "CLUSTER FLUSHSLOT 1": "only from a Valkey primary",
+        "CLUSTER TRIMKEY {b}0": "only from a primary",
         "CLUSTER MIGRATESLOTS SLOTSRANGE 1 2 NODE x": "Valkey's", "CLUSTER GETSLOTMIGRATIONS": "Valkey's",
         "CLUSTER CANCELSLOTMIGRATIONS": "Valkey's", "CLUSTER SYNCSLOTS ESTABLISH SOURCE x": "Valkey's",
     }.items():
@@ -378,6 +379,24 @@ def test_errors_authentication_and_shutdown(new_server, start_until):
     source("CONFIG", "SET", "requirepass", "unknown to the destination", "rdb-key-save-delay", 10**6)
     start_until(source, dest, "+SLOTSSNAPSHOT")
     assert (source.server.terminate(), dest.server.terminate()) == (0, 0)
+
+
+def test_moved_keys_cause_no_events_on_the_replica_of_the_source(new_server):
+    """As in Redis 8.8.0: the keys were moved, not deleted. They stay away when the AOFs are replayed."""
+    source, dest, replica, _ = create_cluster(new_server, 2, 2, args={"appendonly": "yes", "notify-keyspace-events": "Eg"})
+    staying = "{bar}"  # slot 5061
+    source.client.pipeline(*[("SET", key, 1) for key in (*KEYS, staying)], ("WAIT", 1, 25000))
+    subscriber = replica.server.client()
+    subscriber("SUBSCRIBE", "__keyevent@0__:del")
+    dest("CLUSTER", "MIGRATION", "IMPORT", 3000, 4000)
+    wait_until(lambda: replica("DBSIZE") == 1)
+    assert source("DEL", staying) == 1
+    assert subscriber.reply()[2] == staying.encode()
+    for node in (replica, source):
+        assert node.server.terminate() == 0
+    for node in (replica, source):
+        node.start()
+        assert node("DBSIZE") == 0
 
 
 @pytest.mark.parametrize("peer", VALKEY)
