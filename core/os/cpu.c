@@ -6,6 +6,7 @@
 #include "core/os/cpu.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/os/cgroup.h"
 #include "core/os/syscall_probe.h"
 
@@ -13,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 
 static unsigned cpu_affinity(struct topology_cpu *cpus, unsigned max) {
     cpu_set_t set;
@@ -189,6 +191,13 @@ void cpu_run_on(int cpu, void (*run)(void *ctx), void *ctx) {
     run(ctx);
     if (is_pinned)
         (void)sched_setaffinity(0, sizeof before, &before);
+}
+
+struct cpu_times cpu_thread_times(void) {
+    struct rusage usage = {0};
+    (void)getrusage(RUSAGE_THREAD, &usage);
+    return (struct cpu_times){(int64_t)usage.ru_utime.tv_sec * US_PER_S + usage.ru_utime.tv_usec,
+                              (int64_t)usage.ru_stime.tv_sec * US_PER_S + usage.ru_stime.tv_usec};
 }
 
 int64_t cpu_run_delay_ns(void) {

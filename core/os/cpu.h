@@ -39,6 +39,14 @@ bool cpu_pin(int cpu);
  * first are on that CPU's NUMA node. It is called unpinned if `cpu` is -1 or the system refuses. */
 void cpu_run_on(int cpu, void (*run)(void *ctx), void *ctx);
 
+/* The CPU time that a thread has used. */
+struct cpu_times {
+    int64_t user_us, system_us;
+};
+
+/* Returns the times of the calling thread. */
+struct cpu_times cpu_thread_times(void);
+
 /* Returns the total time that the calling thread has waited in the run queue (/proc/thread-self/schedstat), or 0 if
  * unavailable. Takes a few microseconds. */
 int64_t cpu_run_delay_ns(void);

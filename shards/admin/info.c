@@ -185,6 +185,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->locked_keys = shard->locks.keys.count;
     a->waiters = shard->locks.waiters;
     a->cpu_us = info_cpu_us(shard);
+    a->cpu_times = stats->cpu_times;
     a->hotkeys_ticks = stats->hotkeys ? stats->hotkeys->overhead_ticks : 0;
     struct aof_sizes aof = aof_sizes(shard);
     a->aof_bytes = aof.file_bytes;
@@ -289,6 +290,10 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->aof_bytes += a->aof_bytes;
     sum->aof_buffered_bytes += a->aof_buffered_bytes;
     sum->aof_pending_fsyncs += a->aof_pending_fsyncs;
+    if (a->cpu_times.user_us > sum->cpu_times.user_us)
+        sum->cpu_times.user_us = a->cpu_times.user_us;
+    if (a->cpu_times.system_us > sum->cpu_times.system_us)
+        sum->cpu_times.system_us = a->cpu_times.system_us;
     if (a->input_max_bytes > sum->input_max_bytes)
         sum->input_max_bytes = a->input_max_bytes;
     if (a->output_max_bytes > sum->output_max_bytes)

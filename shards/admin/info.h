@@ -79,7 +79,8 @@ struct info_shard {
     uint64_t aof_buffered_bytes;
     uint64_t aof_pending_fsyncs;
     int64_t cpu_us;
-    uint64_t hotkeys_ticks; /* spent on tracking; not summed */
+    struct cpu_times cpu_times; /* in a sum, the maximum of each field */
+    uint64_t hotkeys_ticks;     /* spent on tracking; not summed */
     struct error_stats *errors;
     unsigned error_count;
     struct info_db *dbs; /* config.databases */

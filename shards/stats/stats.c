@@ -281,6 +281,9 @@ void stats_tick(struct shard *shard) {
                                     .net_out_bytes = shard->host.net_out_bytes,
                                     .iterations = shard->counters.iterations,
                                     .iteration_ticks = shard->counters.iteration_ticks};
+    stats->cpu_times = cpu_thread_times();
+    if (shard->engine.config->metrics_port != 0)
+        stats->cpu_wait_ns = cpu_run_delay_ns();
     stats_end_client_scan(shard);
     if (hotkeys_expire(shard))
         stats_configure(shard);

@@ -6,6 +6,7 @@
 
 #include "core/base/histogram.h"
 #include "core/exec/exec.h"
+#include "core/os/cpu.h"
 #include "shards/runtime/request.h"
 #include "shards/stats/commandlog.h"
 
@@ -95,6 +96,9 @@ struct stats {
     size_t recent_max_output_bytes;
     struct command_stats *commands; /* COMMAND_COUNT */
     struct hotkeys *hotkeys;
+    /* Of the shard's thread, as of its last tick: a visitor cannot read them. */
+    struct cpu_times cpu_times;
+    int64_t cpu_wait_ns; /* cpu_run_delay_ns; only with metrics-port */
 };
 
 /* Per server; any thread. */

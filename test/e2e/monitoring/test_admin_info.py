@@ -6,7 +6,7 @@ import time
 import pytest
 
 from support.placement import keys_of
-from support.resp import Error, Map, Verbatim
+from support.resp import Error, Map, Verbatim, info_dict
 from support.wait import wait_until
 
 DEFAULT = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
@@ -352,3 +352,18 @@ def test_only_the_keyspace_section_says_keys(client):
     assert b"keys=" not in client("INFO")
     client("SET", "foo", "bar")
     assert [line[:11] for line in client("INFO").split() if b"keys=" in line] == [b"db0:keys=1,"]
+
+
+def test_the_main_thread_is_the_busiest_shard(new_server):
+    """Redis 8.8.0 has both fields, and alerts use them through redis_exporter."""
+    client = new_server(shards=2).client()
+
+    def main_thread():
+        cpu = info_dict(client("INFO", "cpu"))
+        own = float(cpu["used_cpu_user_main_thread"]) + float(cpu["used_cpu_sys_main_thread"])
+        assert float(cpu["used_cpu_user_main_thread"]) <= float(cpu["used_cpu_user"]) + 0.05  # the kernel rounds each
+        return own
+
+    before = main_thread()
+    client("EVAL", "local start = os.clock() repeat for i = 1, 1e5 do end until os.clock() - start > 0.2", 0)
+    wait_until(lambda: main_thread() > before + 0.1)
