@@ -12,6 +12,7 @@ enum { EMPTY_DBS_MAX = 16 }; /* later databases have series only while they have
 void metrics_state_collect(struct shard *shard, const void *input, void *result) {
     struct metrics_state *state = result;
     info_query_shard(shard, input, &state->info);
+    state->cpu_wait_ns = shard->stats->cpu_wait_ns;
     state->at_ns = io_fresh_ns(shard->io);
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++)
         state->log_lengths[kind] = shard->commandlog->of[kind].count;

@@ -7,6 +7,7 @@
 /* One shard's part of a full report. */
 struct metrics_state {
     struct info_shard info; /* first, so that info_collect can read the result */
+    int64_t cpu_wait_ns;    /* for how long the shard's thread has been runnable but not running */
     int64_t at_ns;          /* when it was read; monotonic */
     uint64_t log_lengths[COMMANDLOG_KINDS];
     struct commandlog_brief last_slow;

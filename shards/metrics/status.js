@@ -5,6 +5,8 @@ const POLL_MS = 1000, TIMEOUT_MS = 5000, HISTORY_MS = 600e3, SLOTS = 16384;
 const [BLUE, ORANGE, GREEN, PURPLE, RED, GREY] = ['#2f74d0', '#e08a1e', '#2e9e6b', '#9a5fd0', '#d23b3b', '#8a94a1'];
 const UNEVEN = 1.5; // a shard with this multiple of the mean load stands out
 const SLOW_S = 0.1; // so does a wait or a command that takes this long
+const STARVED = 0.1; // and a shard that waits for a CPU for this share of the time
+const SILENT_S = 3; // a replica acknowledges every second, so one that has not for this long does not answer
 const IDLE_RATE = 10; // commands/s of the busiest shard below which imbalance means nothing
 
 // ---- formatting
@@ -106,6 +108,18 @@ function readShards({shards}) {
   };
 }
 
+// A shard waits for a CPU while other threads have it, or while the container's quota is used up.
+function readCpu({shards, last}) {
+  const loads = shards.map(([, cpu]) => cpu), most = Math.max(...loads), isStarved = last.cpu_wait >= STARVED;
+  const use = shards.length === 1 ? percent(last.cpu) :
+    `shard ${loads.indexOf(most)}: ${percent(most)}, mean ${percent(loads.reduce((a, b) => a + b) / loads.length)}`;
+  return {
+    headline: flag(use + (isStarved ? `; waits for a CPU ${percent(last.cpu_wait)} of the time` : ''), isStarved),
+    lines: [...shards.length === 1 ? [['the shard', BLUE, 'cpu']] : [['busiest shard', ORANGE, 'cpu_max'], ['mean', BLUE, 'cpu']],
+      ['waiting for a CPU or throttled', RED, 'cpu_wait']],
+  };
+}
+
 function readPersistence({lines}) {
   const state = (status, running) => lines[status] !== 'ok' ? {bad: 'failed'} : lines[running] === '1' ? 'running' : 'ok';
   const hasAof = lines.aof_enabled === '1', snapshot = state('rdb_last_bgsave_status', 'rdb_bgsave_in_progress');
@@ -129,7 +143,8 @@ function readReplication(view) {
   const rows = [
     ...lines.master_host ? [[`Primary ${lines.master_host}:${lines.master_port}`, link]] : [],
     ...view.records('slave').map(({ip, port, state, offset, lag}) => [`Replica ${ip}:${port}`,
-      state === 'online' ? `lag ${bytes(Math.max(0, lines.master_repl_offset - offset))}, ${duration(lag)}` : 'syncing']),
+      state !== 'online' ? 'syncing' : lag >= SILENT_S ? {bad: `no answer for ${duration(lag)}`} :
+        `lag ${bytes(Math.max(0, lines.master_repl_offset - offset))}, ${duration(lag)}`]),
     ...view.records('master').map(({name, address, status}) => [`${name} ${address}`, flag(status, status !== 'ok')]),
   ];
   return rows.length && {rows};
@@ -161,13 +176,7 @@ const CARDS = {
   errors: {title: 'Errors by code', format: count, read: readErrors},
   slowest: {title: 'Slowest commands', read: readSlowest},
   shards: {title: 'Commands per second by shard', format: count, read: readShards},
-  cpu: {title: 'CPU', format: percent, max: 1, read({shards, last}) {
-    const loads = shards.map(([, cpu]) => cpu), most = Math.max(...loads);
-    return shards.length === 1 ? {headline: percent(last.cpu), lines: [['the shard', BLUE, 'cpu']]} : {
-      headline: `shard ${loads.indexOf(most)}: ${percent(most)}, mean ${percent(loads.reduce((a, b) => a + b) / loads.length)}`,
-      lines: [['busiest shard', ORANGE, 'cpu_max'], ['mean', BLUE, 'cpu']],
-    };
-  }},
+  cpu: {title: 'CPU', format: percent, max: 1, read: readCpu},
   memory: {title: 'Memory', format: bytes, isBinary: true, read: ({last: {used, maxmemory}, problems}) => ({
     headline: flag(bytes(used) + (maxmemory ? ` of ${bytes(maxmemory)}` : ', no limit'), problems.some(({id}) => id === 'out-of-memory')),
     lines: [['used', BLUE, 'used'], ['resident', ORANGE, 'resident'], ...maxmemory ? [['maxmemory', RED, s => s.maxmemory || undefined]] : []],
@@ -276,6 +285,25 @@ const pauseEnd = ({lines}) => `CLIENT PAUSE ends in ${duration(lines.pause_left_
 const linkAdvice = ({lines}) => `The primary is ${lines.master_host}:${lines.master_port}` +
   (lines.master_link_down_since_seconds > 0 ? `, lost ${duration(lines.master_link_down_since_seconds)} ago` : '') + '. INFO replication has the last error.';
 
+function missingReplicas(view) {
+  const {lines} = view, replicas = view.records('slave');
+  const settings = [
+    ['min-replicas-to-write', lines.min_replicas_to_write, lines.min_slaves_good_slaves, `answered within ${duration(lines.min_replicas_max_lag)}`],
+    ['min-replicas-to-ack', lines.repl_acks_needed, lines.repl_acking_replicas, 'acknowledging in time'],
+  ].filter(([, needed, good]) => Number(good) < Number(needed));
+  return ['Writes get NOREPLICAS.',
+    ...settings.map(([name, needed, good, test]) => `${name} needs ${plural(Number(needed), 'replica')}; ${test}: ${good}.`),
+    `Connected: ${plural(replicas.length, 'replica')}.`,
+    ...replicas.filter(({lag}) => lag >= SILENT_S).map(({ip, port, lag}) => `${ip}:${port} has not answered for ${duration(lag)}.`)].join(' ');
+}
+
+function refusedConnections({last: {clients, connections}, lines: {maxclients}}) {
+  const links = connections > clients ? ` and ${plural(connections - clients, 'replication link')}` : '';
+  const use = `${plural(clients, 'client')}${links} connected; maxclients is ${maxclients}.`;
+  return connections >= maxclients ? `The limit is reached: ${use}` :
+    `${use} Either that limit was reached for a moment, or protected mode refuses clients on other hosts, which it does until a password is set.`;
+}
+
 // What follows the server's text for a problem.
 const DETAILS = {
   'loading': ({lines}) => (lines.loading_loaded_perc > 0 ? `${percent(lines.loading_loaded_perc / 100)} done, about ${duration(lines.loading_eta_seconds)} left. ` : '') +
@@ -299,12 +327,11 @@ const DETAILS = {
     'Commands get CLUSTERDOWN; see CLUSTER NODES.',
   'out-of-memory': ({last, lines}) => `${bytes(last.used)} of ${bytes(last.maxmemory)} in use, and maxmemory-policy ${lines.maxmemory_policy} ` +
     'frees nothing. Raise maxmemory, delete keys or change the policy.',
-  'too-few-replicas': view => `Writes get NOREPLICAS because of min-replicas-to-write or min-replicas-to-ack. Connected: ${plural(view.records('slave').length, 'replica')}.`,
+  'too-few-replicas': missingReplicas,
   'paused': view => `${pauseEnd(view)}.`,
   'writes-paused': view => `${pauseEnd(view)}, or with CLIENT UNPAUSE.`,
   'writes-wait': () => 'They wait for the disk, for replicas, or for a failover or shutdown to end.',
-  'refusing-connections': ({last, lines}) => `${plural(last.clients, 'client')} connected; maxclients is ${lines.maxclients}.` + (last.clients >= lines.maxclients ? '' :
-    ' Either that limit was reached for a moment, or protected mode refuses clients on other hosts, which it does until a password is set.'),
+  'refusing-connections': refusedConnections,
 };
 const WARNINGS = ['stale', 'writes-wait'];
 

@@ -23,10 +23,13 @@ void status_figures_read(struct shard *shard, const struct info *i, struct buf *
         const struct metrics_state *state = scatter_gather_result(i->results, s);
         figures_out->shards[s].commands = (double)state->info.calls;
         figures_out->shards[s].cpu_s = (double)state->info.cpu_us / US_PER_S;
+        figures_out->shards[s].cpu_wait_s = (double)state->cpu_wait_ns / NS_PER_S;
         figures_out->shards[s].at_s = (double)state->at_ns / NS_PER_S;
         figures_out->at_s += figures_out->shards[s].at_s / shard->server->shard_count;
     }
     buf_printf(lines, "save_points:%zu\r\n", (size_t)i->config->save.count);
+    buf_printf(lines, "min_replicas_to_write:%d\r\nmin_replicas_max_lag:%d\r\n",
+               i->config->min_replicas_to_write, i->config->min_replicas_max_lag);
     if (client_pause_until_ms(shard) != 0)
         buf_printf(lines, "pause_left_ms:%" PRId64 "\r\n",
                    client_pause_until_ms(shard) - i->now_us / US_PER_MS);

@@ -24,8 +24,8 @@ struct status_figures {
     bool refusals[STATUS_REFUSAL_COUNT];
     double at_s; /* the mean of the shards' */
     struct {
-        double commands, cpu_s; /* counters */
-        double at_s;            /* when they were read, which a busy shard does late; monotonic */
+        double commands, cpu_s, cpu_wait_s; /* counters */
+        double at_s;                        /* when they were read, which a busy shard does late; monotonic */
     } shards[SHARDS_MAX];
 };
 

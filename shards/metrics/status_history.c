@@ -104,7 +104,7 @@ static void note_refusals(struct status_history *history, int64_t now_ms) {
 static void average_shards(struct status_history *history, double seconds, struct buf *json) {
     const struct status_figures *before = &history->base->figures, *now = &history->next->figures;
     history->averaged_s = fmin(history->averaged_s + seconds, SHARD_AVERAGE_S);
-    double weight = fmin(seconds / history->averaged_s, 1), cpu_sum = 0, cpu_max = 0;
+    double weight = fmin(seconds / history->averaged_s, 1), cpu_sum = 0, cpu_max = 0, cpu_wait = 0;
     for (unsigned s = 0; s < history->server->shard_count; s++) {
         double own_s = fmax(now->shards[s].at_s - before->shards[s].at_s, INTERVAL_S_MIN);
         double commands = status_sample_rate(before->shards[s].commands, now->shards[s].commands, own_s);
@@ -113,8 +113,11 @@ static void average_shards(struct status_history *history, double seconds, struc
         history->shards[s].cpu += (cpu - history->shards[s].cpu) * weight;
         cpu_sum += cpu;
         cpu_max = fmax(cpu_max, cpu);
+        cpu_wait = fmax(cpu_wait,
+                        status_sample_rate(before->shards[s].cpu_wait_s, now->shards[s].cpu_wait_s, own_s));
     }
     buf_printf(json, ",\"cpu\":%.3g,\"cpu_max\":%.3g", cpu_sum / history->server->shard_count, cpu_max);
+    buf_printf(json, ",\"cpu_wait\":%.3g", fmin(cpu_wait, 1));
 }
 
 static void add_sample(struct status_history *history, int64_t now_ms) {

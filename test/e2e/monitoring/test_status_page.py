@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import socket
+import subprocess
 import threading
 from pathlib import Path
 
@@ -265,11 +266,11 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
     "stale": (lambda new_server: orphan(new_server, {}), "serves old data\nThe primary is 127.0.0.1:"),
     "link-down": (lambda new_server: orphan(new_server, {"replica-serve-stale-data": "no"}), "Commands get MASTERDOWN"),
     "cluster-down": (cluster_down, "10000 of 16384 slots are served"),
-    "too-few-replicas": (after("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"), "Connected: 0 replicas"),
+    "too-few-replicas": (after("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"), "min-replicas-to-write needs 1 replica; answered within 10 s: 0. Connected: 0 replicas"),
     "writes-paused": (after("CLIENT PAUSE 600000 WRITE", "CLIENT UNPAUSE"), "Writes are paused\nCLIENT PAUSE ends in 9 min"),
     "writes-wait": (failover_waits, "Writes are held back"),
     "paused": (after("CLIENT PAUSE 600000 ALL", None), "All commands are paused"),
-    "refusing-connections": (after("CONFIG SET maxclients 1", "CONFIG SET maxclients 100"), "maxclients is 1."),
+    "refusing-connections": (after("CONFIG SET maxclients 1", "CONFIG SET maxclients 100"), "The limit is reached: 1 client connected; maxclients is 1."),
 }
 
 
@@ -355,6 +356,45 @@ def test_a_late_report_makes_no_spike(new_server):
     assert client("DEBUG", "SLEEP", 1.2) == client("DEBUG", "SLEEP", 1) == "OK"
     wait_until(lambda: total(server, lambda sample: sample["calls"].get("debug", [0])[0]) == 2)
     assert max(rate * mean for sample in complete_samples(server) for rate, mean, _ in sample["calls"].values()) < 1.05
+
+
+def full_with_replica(new_server):
+    """The replica's link and streams use all connections but one, and no client has been refused."""
+    primary = start_sampled(new_server)
+    client = primary.client()
+    replica = new_server(args={"replicaof": ["127.0.0.1", primary.port]})
+    wait_until(lambda: "streams=4" in client("INFO", "replication").decode())
+    wait_until(lambda: complete_samples(primary) and complete_samples(primary)[-1]["connections"] == 6)
+    assert client("CONFIG", "SET", "maxclients", 6) == "OK"
+    return primary, replica
+
+
+@pytest.mark.slow
+def test_replication_links_count_for_the_limit_of_connections(new_server):
+    primary, _ = full_with_replica(new_server)
+    wait_until(lambda: problems(primary) == ["refusing-connections"])
+    assert complete_samples(primary)[-1]["clients"] == 1
+
+
+@contextlib.contextmanager
+def starved(new_server):
+    """Yields a server whose only shard works all the time, but shares its CPU with a process that spins."""
+    if Path("/proc/self/schedstat").read_text().split()[0] == "0":
+        pytest.skip("the kernel keeps no scheduler statistics")
+    cpu = min(os.sched_getaffinity(0))
+    server = start_sampled(new_server, {"cpu-list": cpu}, shards=1)
+    with subprocess.Popen(["taskset", "-c", str(cpu), "sh", "-c", "while :; do :; done"]) as rival:
+        try:
+            with load(server, ("EVAL", SLOW_SCRIPT.replace("0.3", "0.05"), 0)):
+                yield server
+        finally:
+            rival.kill()
+
+
+@pytest.mark.slow
+def test_samples_have_the_time_spent_waiting_for_a_cpu(new_server):
+    with starved(new_server) as server:
+        wait_until(lambda: any(sample["cpu_wait"] > 0.1 for sample in complete_samples(server)))
 
 
 def test_every_problem_has_an_explanation_and_an_incident():
@@ -508,7 +548,7 @@ def test_old_figures_are_dimmed_while_a_shard_is_stuck(page, new_server):
 def test_maxclients_is_not_blamed_when_it_is_not_reached(page, new_server):
     """Protected mode counts as a rejected connection too, as in Redis 8.8."""
     page.open(start_sampled(new_server))
-    detail = "DETAILS['refusing-connections']({last: {clients: %d}, lines: {maxclients: '100'}})"
+    detail = "DETAILS['refusing-connections']({last: {clients: 2, connections: %d}, lines: {maxclients: '100'}})"
     assert "protected mode" in page.evaluate(detail % 2) and "protected mode" not in page.evaluate(detail % 100)
 
 
@@ -547,3 +587,30 @@ def test_replicas_and_sentinels(page, new_server):
     page.open(start_sentinel(new_server, "<b>cache", primary.port))
     page.wait_for("#replication", f"<b>cache 127.0.0.1:{primary.port}\\s+ok")
     page.look("sentinel")
+
+
+@pytest.mark.long_tools
+def test_the_limit_of_connections_is_reached_with_a_replica(page, new_server):
+    page.open(full_with_replica(new_server)[0])
+    page.wait_for("#banner", "The limit is reached: 1 client and 5 replication links connected; maxclients is 6")
+
+
+@pytest.mark.long_tools
+def test_a_replica_that_does_not_answer_is_named(page, new_server):
+    primary = start_sampled(new_server, {"min-replicas-to-write": 1, "min-replicas-max-lag": 2})
+    replica = new_server(args={"replicaof": ["127.0.0.1", primary.port]})
+    page.open(primary)
+    page.wait_for("#replication", "lag")
+    suspend(replica.process.pid)
+    page.wait_for("#banner", f"min-replicas-to-write needs 1 replica.* 127.0.0.1:{replica.port} has not answered for")
+    page.wait_for("#replication .bad", "no answer for")
+    page.look("silent-replica")
+    replica.kill()
+
+
+@pytest.mark.long_tools
+def test_a_shard_that_waits_for_a_cpu_stands_out(page, new_server):
+    with starved(new_server) as server:
+        page.open(server)
+        page.wait_for("#cpu .bad", r"waits for a CPU \d+% of the time")
+        page.look("starved")
