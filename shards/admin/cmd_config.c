@@ -8,6 +8,7 @@
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_update.h"
 #include "shards/admin/cmd_debug_state.h"
+#include "shards/control/config_warnings.h"
 #include "shards/control/live_config.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
@@ -107,8 +108,7 @@ static void config_log_notes(const struct server *server, const struct config_id
             logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)line.len, line.ptr);
     }
     buf_deinit(&line);
-    if (config_ids_has(changed, CONFIG_maxmemory))
-        live_config_check_maxmemory(server);
+    config_warnings_log(server, changed);
 }
 
 /* The result of CONFIG SET on shard 0. */

@@ -12,7 +12,6 @@
 #include "shards/control/crash_report.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof_toggle.h"
-#include "shards/durability/snapshot_budget.h"
 #include "shards/gate/gate.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/health/health.h"
@@ -213,18 +212,4 @@ bool live_config_needs_thread(enum config_id id) {
 
 void live_config_finish(struct server *server, bool is_accepted) {
     tls_context_finish(server->tls, is_accepted);
-}
-
-void live_config_check_maxmemory(const struct server *server) {
-    if (server->sim || server->config->is_sentinel)
-        return;
-    uint64_t maxmemory = server->config->maxmemory;
-    uint64_t limit = cgroup_limit_bytes(&server->snapshot_budget->cgroups);
-    if (limit == UINT64_MAX || (maxmemory != 0 && maxmemory < limit))
-        return;
-    logger_log(&server->logger, LOGLEVEL_WARNING,
-               "WARNING The container or cgroup limits memory to %" PRIu64
-               " MiB, but maxmemory is %s, so the kernel "
-               "may kill the server as the data grows. Set maxmemory to about %" PRIu64 "mb.",
-               limit >> 20, maxmemory ? "not below that" : "not set", limit / 4 * 3 >> 20);
 }

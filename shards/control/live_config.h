@@ -21,7 +21,3 @@ bool live_config_apply(void *server, const struct config *config, enum config_id
 
 /* Ends a series of live_config_apply calls: puts what they prepared into use, or drops it. On shard 0. */
 void live_config_finish(struct server *server, bool is_accepted);
-
-/* Logs a warning if a cgroup limits the process's memory and maxmemory does not keep it below that limit. On shard 0,
- * at start-up and after maxmemory has changed. */
-void live_config_check_maxmemory(const struct server *server);

@@ -3,7 +3,7 @@
 
 #include "core/base/heap.h"
 #include "core/os/address_space.h"
-#include "shards/control/live_config.h"
+#include "shards/control/config_warnings.h"
 #include "shards/control/version.h"
 #include "shards/runtime/server.h"
 
@@ -54,5 +54,5 @@ void banner_log_listening(const struct server *server) {
     if (banner_is_wanted(server))
         banner_draw(server);
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Server initialized");
-    live_config_check_maxmemory(server);
+    config_warnings_log(server, NULL);
 }

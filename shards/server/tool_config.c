@@ -1,8 +1,10 @@
 /* tool_config.c: basalt-server --check-config. It makes the checks of a start, but opens no port or data file. */
+#include "core/os/cgroup.h"
 #include "core/os/syscall_probe.h"
 #include "net/listener.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
+#include "shards/control/config_warnings.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/runtime/server.h"
 #include "shards/sentinel/sentinel_host.h"
@@ -144,13 +146,20 @@ static void check_whole(struct config *config, const char *program, struct buf *
         sentinel_host_check(config, errors);
 }
 
+static void print_warning(ATTR_UNUSED const void *ctx, struct bytes text) {
+    printf("warning: %.*s\n", (int)text.len, text.ptr);
+}
+
 int tool_check_config(int argc, char **argv) {
     struct findings findings = {0};
     struct config config;
+    struct cgroup_mounts cgroups;
     struct buf errors = {0};
     argv[1] = argv[0];
     config_init_defaults(&config);
     config_check_args(&config, argc - 1, argv + 1, stdin, &(struct config_checker){print_finding, &findings});
+    cgroup_find_memory(&cgroups, "");
+    config_warnings_find(&config, NULL, &cgroups, print_warning, NULL);
     check_whole(&config, argv[0], &errors);
     for (size_t at = 0, end = 0; end < errors.len; end++) {
         if (errors.ptr[end] != '\n')

@@ -380,7 +380,7 @@ def test_replication_links_count_for_the_limit_of_connections(new_server):
 def starved(new_server):
     """Yields a server whose only shard works all the time, but shares its CPU with a process that spins."""
     if Path("/proc/self/schedstat").read_text().split()[0] == "0":
-        pytest.skip("the kernel keeps no scheduler statistics")
+        pytest.skip("the kernel does not keep scheduler statistics")
     cpu = min(os.sched_getaffinity(0))
     server = start_sampled(new_server, {"cpu-list": cpu}, shards=1)
     with subprocess.Popen(["taskset", "-c", str(cpu), "sh", "-c", "while :; do :; done"]) as rival:
@@ -601,7 +601,7 @@ def test_a_replica_that_does_not_answer_is_named(page, new_server):
     replica = new_server(args={"replicaof": ["127.0.0.1", primary.port]})
     page.open(primary)
     page.wait_for("#replication", "lag")
-    suspend(replica.process.pid)
+    suspend(replica.process)
     page.wait_for("#banner", f"min-replicas-to-write needs 1 replica.* 127.0.0.1:{replica.port} has not answered for")
     page.wait_for("#replication .bad", "no answer for")
     page.look("silent-replica")

@@ -9,7 +9,7 @@ import pytest
 
 from support.resp import Error, info_dict
 from support.server import program_under_test, tool
-from support.wait import wait_for_info
+from support.wait import wait_for_info, wait_until
 
 CPU_COUNT = len(os.sched_getaffinity(0))
 
@@ -155,3 +155,37 @@ def test_a_limit_that_is_too_low_is_named(limited, tmp_path):
     run = subprocess.run(limited("-v 262144", shards=64, args={"port": 0, "unixsocket": tmp_path / "s"}).command(),
                          capture_output=True, text=True, timeout=30)
     assert run.returncode != 0 and "ulimit -v" in run.stdout + run.stderr
+
+
+MISTAKES = {  # a part of the warning: settings that Redis 8.8.0 also accepts
+    "maxmemory is only 4 bytes": {"maxmemory": "4"},
+    "Set maxmemory to about": {"maxmemory": "1000000gb"},
+    "no key is ever evicted": {"maxmemory-policy": "allkeys-lru"},
+    "so clients have no limit": {"maxmemory-clients": "5%"},
+    "clients can take all the memory": {"maxmemory": "64mb", "maxmemory-clients": "1gb"},
+    "the backlog can take all the memory": {"maxmemory": "64mb", "repl-backlog-size": "1gb"},
+    "but there is no AOF": {"appendfsync": "always"},
+    "writes need no replica": {"min-replicas-to-write": "1", "min-replicas-max-lag": "0"},
+    "an idle replication link can time out": {"repl-timeout": "5"},
+    "masteruser has no effect": {"masteruser": "replicator"},
+    "notify-keyspace-events publishes nothing": {"notify-keyspace-events": "x"},
+}
+
+
+def test_settings_that_cannot_be_meant_are_reported(new_server):
+    """At start-up, by CONFIG SET and by --check-config, and only once."""
+    running = new_server(shards=1)
+    client = running.client()
+    for warning, settings in MISTAKES.items():
+        old = [word for name in settings for word in client("CONFIG", "GET", name)]
+        before = running.log().count(warning)  # a container's memory limit may have caused the same advice
+        assert before == 0 or warning == "Set maxmemory to about"
+        assert client("CONFIG", "SET", *sum(settings.items(), ())) == client("CONFIG", "SET", "tcp-keepalive", 200) == "OK"
+        assert running.log().count(warning) == before + 1
+        assert client("CONFIG", "SET", *old) == "OK"
+        started = new_server(shards=1, args=settings)
+        wait_until(lambda: warning in started.log())
+        started.kill()
+        text = "".join(f"{name} {value}\n" for name, value in settings.items())
+        check = subprocess.run([running.command()[0], "--check-config", "-"], input=text, cwd=running.data_dir, capture_output=True, text=True)
+        assert check.returncode == 0 and re.search(f"^warning: .*{warning}", check.stdout, re.MULTILINE)

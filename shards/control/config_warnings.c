@@ -1,0 +1,154 @@
+/* config_warnings.c: a table with one check per mistake, and the directives that each check reads. */
+#include "shards/control/config_warnings.h"
+
+#include "core/os/cgroup.h"
+#include "shards/durability/snapshot_budget.h"
+#include "shards/runtime/server.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+enum { MAXMEMORY_PLAUSIBLE_MIN = 1 << 20 };
+
+struct setup {
+    const struct config *config;
+    uint64_t host_bytes;
+    uint64_t cgroup_bytes; /* UINT64_MAX: no limit */
+};
+
+/* Each check appends its warning, or nothing. */
+
+static void check_maxmemory(const struct setup *setup, struct buf *text) {
+    uint64_t maxmemory = setup->config->maxmemory;
+    if (maxmemory != 0 && maxmemory < MAXMEMORY_PLAUSIBLE_MIN)
+        buf_printf(text,
+                   "maxmemory is only %" PRIu64
+                   " bytes. A number without a unit counts bytes; write, for example, 4gb.",
+                   maxmemory);
+    else if (setup->cgroup_bytes != UINT64_MAX && (maxmemory == 0 || maxmemory >= setup->cgroup_bytes))
+        buf_printf(text,
+                   "The container or cgroup limits memory to %" PRIu64
+                   " MiB, but maxmemory is %s, so the kernel "
+                   "may kill the server as the data grows. Set maxmemory to about %" PRIu64 "mb.",
+                   setup->cgroup_bytes >> 20, maxmemory ? "not below that" : "not set",
+                   setup->cgroup_bytes / 4 * 3 >> 20);
+    else if (maxmemory >= setup->host_bytes)
+        buf_printf(text,
+                   "maxmemory is not below the host's %" PRIu64
+                   " MiB of memory, so the server may swap or be killed "
+                   "before it reaches the limit. Set maxmemory to about %" PRIu64 "mb.",
+                   setup->host_bytes >> 20, setup->host_bytes / 4 * 3 >> 20);
+}
+
+static void check_policy(const struct setup *setup, struct buf *text) {
+    if (setup->config->maxmemory == 0 && setup->config->maxmemory_policy != MAXMEMORY_NOEVICTION)
+        BUF_PUT_LIT(
+            text, "maxmemory-policy is set, but maxmemory is not, so no key is ever evicted. Set maxmemory.");
+}
+
+static void check_client_memory(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if (config->maxmemory == 0 && config->maxmemory_clients < 0)
+        BUF_PUT_LIT(
+            text,
+            "maxmemory-clients is a percentage of maxmemory, which is not set, so clients have no limit. "
+            "Set maxmemory, or give maxmemory-clients a size.");
+    else if (config->maxmemory != 0 && config->maxmemory_clients > 0 &&
+             (uint64_t)config->maxmemory_clients >= config->maxmemory)
+        BUF_PUT_LIT(
+            text, "maxmemory-clients is not below maxmemory, so clients can take all the memory of the keys. "
+                  "Set maxmemory-clients to about 5%.");
+}
+
+static void check_backlog(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if (config->maxmemory >= MAXMEMORY_PLAUSIBLE_MIN &&
+        (uint64_t)config->repl_backlog_size > config->maxmemory)
+        BUF_PUT_LIT(
+            text,
+            "repl-backlog-size is above maxmemory, so with a replica the backlog can take all the memory "
+            "of the keys. Lower repl-backlog-size.");
+}
+
+static void check_fsync(const struct setup *setup, struct buf *text) {
+    if (!setup->config->appendonly && setup->config->appendfsync == APPENDFSYNC_ALWAYS)
+        BUF_PUT_LIT(
+            text, "appendfsync is always, but there is no AOF, so a crash loses writes. Set appendonly yes.");
+}
+
+static void check_min_replicas(const struct setup *setup, struct buf *text) {
+    if (setup->config->min_replicas_to_write != 0 && setup->config->min_replicas_max_lag == 0)
+        BUF_PUT_LIT(text,
+                    "min-replicas-max-lag 0 turns min-replicas-to-write off, so writes need no replica. "
+                    "Set min-replicas-max-lag to 1 or more.");
+}
+
+static void check_repl_timeout(const struct setup *setup, struct buf *text) {
+    if (setup->config->repl_timeout <= setup->config->repl_ping_replica_period)
+        BUF_PUT_LIT(
+            text, "repl-timeout is not above repl-ping-replica-period, so an idle replication link can time "
+                  "out. Raise repl-timeout.");
+}
+
+static void check_primary_login(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if (config->masteruser != NULL && config->masteruser[0] != '\0' && config->masterauth.len == 0)
+        BUF_PUT_LIT(
+            text,
+            "masteruser has no effect without masterauth, so a replica does not log in. Set masterauth.");
+}
+
+static void check_events(const struct setup *setup, struct buf *text) {
+    unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT | CONFIG_NOTIFY_SUBKEY_CHANNELS;
+    unsigned flags = setup->config->notify_keyspace_events;
+    if (flags != 0 && ((flags & channels) == 0 || (flags & ~channels) == 0))
+        BUF_PUT_LIT(
+            text,
+            "notify-keyspace-events publishes nothing. It needs both a kind of channel, such as K or E, "
+            "and a class of events, such as x or A.");
+}
+
+static const struct warning {
+    void (*check)(const struct setup *setup, struct buf *text);
+    enum config_id reads[2]; /* a single directive is given twice */
+} warnings[] = {
+    {check_maxmemory, {CONFIG_maxmemory, CONFIG_maxmemory}},
+    {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},
+    {check_client_memory, {CONFIG_maxmemory, CONFIG_maxmemory_clients}},
+    {check_backlog, {CONFIG_maxmemory, CONFIG_repl_backlog_size}},
+    {check_fsync, {CONFIG_appendonly, CONFIG_appendfsync}},
+    {check_min_replicas, {CONFIG_min_replicas_to_write, CONFIG_min_replicas_max_lag}},
+    {check_repl_timeout, {CONFIG_repl_timeout, CONFIG_repl_ping_replica_period}},
+    {check_primary_login, {CONFIG_masteruser, CONFIG_masterauth}},
+    {check_events, {CONFIG_notify_keyspace_events, CONFIG_notify_keyspace_events}},
+};
+
+void config_warnings_find(const struct config *config, const struct config_ids *changed,
+                          const struct cgroup_mounts *cgroups, config_warnings_report *report,
+                          const void *ctx) {
+    struct setup setup = {config, UINT64_MAX, UINT64_MAX};
+    if (config->is_sentinel)
+        return;
+    if (changed == NULL || config_ids_has(changed, CONFIG_maxmemory)) { /* this reads files */
+        setup.host_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+        setup.cgroup_bytes = cgroup_limit_bytes(cgroups);
+    }
+    for (const struct warning *w = warnings; w < warnings + COUNT_OF(warnings); w++) {
+        struct buf text = {0};
+        if (changed == NULL || config_ids_has(changed, w->reads[0]) || config_ids_has(changed, w->reads[1]))
+            w->check(&setup, &text);
+        if (text.len != 0)
+            report(ctx, buf_bytes(&text));
+        buf_deinit(&text);
+    }
+}
+
+static void log_warning(const void *logger, struct bytes text) {
+    logger_log(logger, LOGLEVEL_WARNING, "WARNING %.*s", (int)text.len, text.ptr);
+}
+
+void config_warnings_log(const struct server *server, const struct config_ids *changed) {
+    if (server->sim == NULL)
+        config_warnings_find(server->config, changed, &server->snapshot_budget->cgroups, log_warning,
+                             &server->logger);
+}
