@@ -20,7 +20,7 @@
 #include "core/handlers/scan_args.h"
 
 enum {
-    SCAN_RANDOM_TRIES = 10000,
+    SCAN_RANDOM_TRIES = 1000,
     KEYS_STEP = 256,      /* keys scanned per step */
     KEYS_FIRST_STEPS = 4, /* steps run inline before deferring the rest */
 };
@@ -194,32 +194,97 @@ void cmd_keys(struct exec *x) {
     exec_run_task(x, &keys->task, KEYS_FIRST_STEPS);
 }
 
-/* RANDOMKEY. With several shards, each replies [key count, key], so that the coordinator can weight its choice and
- * all keys are equally likely. */
-void cmd_randomkey(struct exec *x) {
-    struct keyspace *ks = engine_find_db(x->engine, x->db);
-    struct entry *e = NULL;
-    struct buf expired;
-    buf_init(&expired);
-    for (int i = 0; ks != NULL && i < SCAN_RANDOM_TRIES; i++) {
-        e = keyspace_random(ks, &x->engine->rng);
-        if (e != NULL && hidden_slots_has_entry(x->engine, e)) {
-            e = NULL;
-            continue;
-        }
-        if (e == NULL || !entry_is_expired(e, exec_local_ms(x->engine)))
-            break;
-        scan_record_expired(&expired, entry_key(e));
-        scan_delete_expired(x, &expired);
-        e = NULL;
-    }
-    buf_deinit(&expired);
-    if (x->part != NULL) {
-        resp_array(x->out, 2);
-        resp_int(x->out, e == NULL ? 0 : (int64_t)hidden_slots_visible_keys(x->engine, x->db));
+/* ---- RANDOMKEY ---- */
+
+/* `e` is NULL if there is no key. With several shards, each replies [key count, key], so that the coordinator can
+ * weight its choice and all keys are equally likely. */
+static void reply_random(const struct engine *engine, int db, bool is_part, const struct entry *e,
+                         struct resp_out *out) {
+    if (is_part) {
+        resp_array(out, 2);
+        resp_int(out, e == NULL ? 0 : (int64_t)hidden_slots_visible_keys(engine, db));
     }
     if (e == NULL)
-        resp_null(x->out);
+        resp_null(out);
     else
-        resp_bulk(x->out, entry_key(e));
+        resp_bulk(out, entry_key(e));
+}
+
+static bool is_visible(const struct engine *engine, const struct entry *e) {
+    return !entry_is_expired(e, exec_local_ms(engine)) && !hidden_slots_has_entry(engine, e);
+}
+
+/* If nearly all keys are expired or hidden, drawing does not find the others. This task then takes the first visible
+ * key after a random position, going around the table once. */
+struct random_task {
+    struct exec_task task;
+    int db;
+    bool is_part;
+    uint64_t position, end; /* what is left of the current half of the round */
+    uint64_t start;         /* the end of the second half; 0 once that has begun */
+};
+
+struct random_visit {
+    const struct engine *engine;
+    const struct entry *found;
+};
+
+static void random_visit(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    struct random_visit *visit = ctx;
+    if (visit->found == NULL && is_visible(visit->engine, e))
+        visit->found = e;
+}
+
+static bool random_step(struct engine *engine, struct exec_task *task, struct resp_out *out,
+                        struct budget *budget) {
+    struct random_task *t = CONTAINER_OF(task, struct random_task, task);
+    struct keyspace *ks = engine_find_db(engine, t->db);
+    struct random_visit visit = {engine, NULL};
+    while (ks != NULL && t->position < t->end) {
+        t->position =
+            keyspace_scan(ks, t->position, KEYS_STEP, (struct keyspace_visitor){random_visit, &visit});
+        if (visit.found != NULL)
+            break;
+        if (t->position >= t->end) {
+            t->position = 0;
+            t->end = t->start;
+            t->start = 0;
+        }
+        if (t->position < t->end && !budget_spend(budget, BUDGET_ALLOWANCE))
+            return false;
+    }
+    reply_random(engine, t->db, t->is_part, visit.found, out);
+    return true;
+}
+
+static void random_free(struct exec_task *task) {
+    mem_free(CONTAINER_OF(task, struct random_task, task));
+}
+
+/* RANDOMKEY */
+void cmd_randomkey(struct exec *x) {
+    struct keyspace *ks = engine_find_db(x->engine, x->db);
+    struct buf expired = {0};
+    for (int i = 0; i < SCAN_RANDOM_TRIES; i++) {
+        struct entry *e = ks == NULL ? NULL : keyspace_random(ks, &x->engine->rng);
+        if (e == NULL || is_visible(x->engine, e)) {
+            buf_deinit(&expired);
+            reply_random(x->engine, x->db, x->part != NULL, e, x->out);
+            return;
+        }
+        if (!hidden_slots_has_entry(x->engine, e)) {
+            scan_record_expired(&expired, entry_key(e));
+            scan_delete_expired(x, &expired);
+        }
+    }
+    buf_deinit(&expired);
+    uint64_t start = rng_below(&x->engine->rng, KEYSPACE_POSITION_END);
+    struct random_task *t = mem_alloc(sizeof *t);
+    *t = (struct random_task){.task = {.step = random_step, .free = random_free},
+                              .db = x->db,
+                              .is_part = x->part != NULL,
+                              .position = start,
+                              .end = KEYSPACE_POSITION_END,
+                              .start = start};
+    exec_run_task(x, &t->task, KEYS_FIRST_STEPS);
 }

@@ -101,3 +101,14 @@ def test_reading_an_expired_key_deletes_it(server):
         assert client("DBSIZE") == 0
     finally:
         client("DEBUG", "SET-ACTIVE-EXPIRE", "1")
+
+
+def test_randomkey_finds_the_only_live_key_among_expired_ones(new_server):
+    """Redis 8.8.0 never replies with null here."""
+    client = new_server(args={"enable-debug-command": "yes"}, shards=2).client()
+    client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", "SET live v")
+    for first in range(0, 60000, 1000):
+        client.pipeline(*[("SET", f"k{i}", "v", "PX", 1) for i in range(first, first + 1000)])
+    wait_until(lambda: client("KEYS", "*") == [b"live"])
+    assert [client("RANDOMKEY") for _ in range(5)] == [b"live"] * 5
+    assert client.pipeline("MULTI", "RANDOMKEY", "DEL live", "EXEC", "RANDOMKEY")[-2:] == [[b"live", 1], None]
