@@ -225,7 +225,26 @@ static void info_add_indexes(struct info_shard *sum, const struct info_shard *a)
         sum->scanning_indexes = a->scanning_indexes;
 }
 
+/* The fields for which the server's value is the largest of any shard. */
+static void info_keep_largest(struct info_shard *sum, const struct info_shard *a) {
+    if (a->cpu_times.user_us > sum->cpu_times.user_us)
+        sum->cpu_times.user_us = a->cpu_times.user_us;
+    if (a->cpu_times.system_us > sum->cpu_times.system_us)
+        sum->cpu_times.system_us = a->cpu_times.system_us;
+    if (a->input_max_bytes > sum->input_max_bytes)
+        sum->input_max_bytes = a->input_max_bytes;
+    if (a->output_max_bytes > sum->output_max_bytes)
+        sum->output_max_bytes = a->output_max_bytes;
+    if (a->defrag_percent > sum->defrag_percent)
+        sum->defrag_percent = a->defrag_percent;
+    if (a->defrag_running_ms > sum->defrag_running_ms)
+        sum->defrag_running_ms = a->defrag_running_ms;
+    if (a->shard.slow_max_us > sum->shard.slow_max_us)
+        sum->shard.slow_max_us = a->shard.slow_max_us;
+}
+
 static void info_add_counters(struct info_shard *sum, const struct info_shard *a) {
+    info_keep_largest(sum, a);
     sum->engine.commands += a->engine.commands;
     sum->engine.hits += a->engine.hits;
     sum->engine.misses += a->engine.misses;
@@ -290,14 +309,6 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->aof_bytes += a->aof_bytes;
     sum->aof_buffered_bytes += a->aof_buffered_bytes;
     sum->aof_pending_fsyncs += a->aof_pending_fsyncs;
-    if (a->cpu_times.user_us > sum->cpu_times.user_us)
-        sum->cpu_times.user_us = a->cpu_times.user_us;
-    if (a->cpu_times.system_us > sum->cpu_times.system_us)
-        sum->cpu_times.system_us = a->cpu_times.system_us;
-    if (a->input_max_bytes > sum->input_max_bytes)
-        sum->input_max_bytes = a->input_max_bytes;
-    if (a->output_max_bytes > sum->output_max_bytes)
-        sum->output_max_bytes = a->output_max_bytes;
 }
 
 static void info_add_memory(struct info_shard *sum, const struct info_shard *a) {
@@ -311,10 +322,6 @@ static void info_add_memory(struct info_shard *sum, const struct info_shard *a) 
     sum->shard.defrag_key_hits += a->shard.defrag_key_hits;
     sum->shard.defrag_key_misses += a->shard.defrag_key_misses;
     sum->shard.defrag_ns += a->shard.defrag_ns;
-    if (a->defrag_percent > sum->defrag_percent)
-        sum->defrag_percent = a->defrag_percent;
-    if (a->defrag_running_ms > sum->defrag_running_ms)
-        sum->defrag_running_ms = a->defrag_running_ms;
 }
 
 static void info_add_activity(struct info_shard *sum, const struct info_shard *a) {
@@ -325,8 +332,6 @@ static void info_add_activity(struct info_shard *sum, const struct info_shard *a
     sum->shard.expiry_fields += a->shard.expiry_fields;
     sum->shard.slow_commands += a->shard.slow_commands;
     sum->shard.slow_sum_us += a->shard.slow_sum_us;
-    if (a->shard.slow_max_us > sum->shard.slow_max_us)
-        sum->shard.slow_max_us = a->shard.slow_max_us;
 }
 
 static void info_add_db(struct info_db *sum, const struct info_db *a) {
