@@ -24,6 +24,10 @@ include(cmake/layers.cmake)
 include(cmake/types.cmake)
 include(cmake/embed.cmake)
 
+# The layers that carry requests, replies and files. Their buffers do not count towards maxmemory (core/base/buf.h).
+set(traffic_layers "^(core/(base|io|resp|rdb|exec|handlers|script)|net|persist/.*|cluster|shards/.*)$")
+set(traffic_exceptions shards/acl shards/script_store shards/search shards/stats)
+
 add_layer(core/base     USES)
 add_layer(core/ds       USES core/base)
 add_layer(core/json     USES core/base core/ds)

@@ -83,4 +83,27 @@ def rule_tenant_loops(tree):
                 yield source.path, source.line_of(match.start()), "a loop over all tenants: keep an index of those that have work"
 
 
-RULES = [rule_tenant_loops, rule_one_budget, rule_directory_size, rule_directory_cycles, rule_module_cycles]
+# The only files that may keep memory out of used_memory, or add to it by hand (core/base/mem.h), and why.
+UNCOUNTED_MEMORY = [
+    (r"core/base/(mem|buf|buf_ref|blob)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
+    (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
+    (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
+    (r"shards/(runtime/(batch|request)|request/(deferred|fanout|pending_replies)|pubsub/notify)\.c", "requests and replies in transit"),
+    (r"persist/aof/aof_writer\.c", "the AOF's buffer, as in Redis"),
+    (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
+    (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/durability/snapshot_pipe\.c", "snapshots have their own budget"),
+    (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
+    (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),
+]
+UNCOUNTED_CALL = re.compile(r"\b(mem_\w+_uncounted|mem_adjust_count|buf__grow|buf__reserve)\s*\(")
+
+
+def rule_counted_memory(tree):
+    """Everything that a shard allocates counts towards maxmemory, except in the listed files."""
+    for source in tree:
+        if source.is_c and source.in_layer and not any(re.fullmatch(where, source.path) for where, _ in UNCOUNTED_MEMORY):
+            for match in UNCOUNTED_CALL.finditer(source.code):
+                yield source.path, source.line_of(match.start()), f"{match[1]}: use mem_alloc, which counts the block"
+
+
+RULES = [rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles]

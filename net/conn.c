@@ -232,6 +232,7 @@ void conn_free(struct conn *conn) {
     must(conn->in_flight == 0);
     must(!link_is_linked(&conn->output_link));
     conn->host->conn_bytes -= conn->counted.total_bytes;
+    mem_adjust_count(-(int64_t)conn->counted.held_bytes);
     link_remove(&conn->paused_link);
     link_remove(&conn->all_link);
     resp_parser_deinit(&conn->parser);

@@ -182,7 +182,8 @@ enum {
 
 /* What a connection contributes to used_memory (conn_memory.c). */
 struct conn_counted {
-    size_t total_bytes; /* includes the other two */
+    size_t total_bytes; /* its state, which the allocator counts, and held_bytes */
+    size_t held_bytes;  /* uncounted memory that is added to used_memory: its MULTI queue and the next two */
     size_t query_bytes;
     size_t output_bytes;
     bool has_input; /* the total includes a query buffer or queued MULTI commands */

@@ -1,6 +1,7 @@
 /* conn_memory.c: measures a connection's memory and keeps its part of used_memory current.
  *
- * Memory that a client holds counts towards maxmemory; traffic that only passes through must not evict keys.
+ * Memory that a client holds counts towards maxmemory; traffic that only passes through must not evict keys. So the
+ * allocator counts only a connection's state, and this file adds the buffers that the client holds.
  *
  *   I1  host->conn_bytes is the sum of counted.total_bytes over the host's connections.
  *   I2  freed input and large output buffers stop counting at the end of the read or send that freed them.
@@ -52,6 +53,9 @@ void conn_recount(struct conn *conn) {
     if (output_bytes < counted->output_bytes) /* I4 */
         counted->output_bytes = output_bytes;
     size_t total_bytes = conn_state_memory(conn) + counted->query_bytes + counted->output_bytes;
+    size_t held_bytes = conn->multi_bytes + counted->query_bytes + counted->output_bytes;
+    if (mem_adjust_count((int64_t)held_bytes - (int64_t)counted->held_bytes))
+        counted->held_bytes = held_bytes;
     conn->host->conn_bytes = conn->host->conn_bytes - counted->total_bytes + total_bytes; /* I1 */
     counted->total_bytes = total_bytes;
     counted->has_input = counted->query_bytes != 0 || conn->multi_bytes != 0;

@@ -15,7 +15,7 @@ void out_queue_deinit(struct out_queue *queue) {
 void out_queue_push(struct out_queue *queue, struct buf *block) {
     if (queue->count == queue->cap) {
         uint32_t cap = queue->cap ? queue->cap * 2 : OUT_QUEUE_FIRST;
-        struct buf *ring = mem_alloc(cap * sizeof *ring);
+        struct buf *ring = mem_alloc_uncounted(cap * sizeof *ring);
         for (uint32_t i = 0; i < queue->count; i++)
             ring[i] = queue->ring[(queue->head + i) & (queue->cap - 1)];
         mem_free(queue->ring);

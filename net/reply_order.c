@@ -43,7 +43,7 @@ static struct reply_entry *reply_order_entry(struct reply_order *ro, uint64_t po
 
 void reply_order_grow(struct reply_order *ro) {
     uint32_t cap = ro->cap ? ro->cap * 2 : REPLY_ORDER_FIRST_CAP;
-    struct reply_entry *ring = mem_zalloc(cap * sizeof *ring);
+    struct reply_entry *ring = mem_zalloc_uncounted(cap * sizeof *ring);
     must(ro->next - ro->head == ro->cap); /* all entries are live, so no buffer leaks */
     for (uint64_t n = ro->head; n < ro->next; n++)
         ring[n & (cap - 1)] = ro->ring[n & (ro->cap - 1)];
@@ -54,7 +54,7 @@ void reply_order_grow(struct reply_order *ro) {
 
 static struct reply_overflow *reply_entry_overflow(struct reply_entry *entry) {
     if (entry->large == NULL)
-        entry->large = mem_zalloc(sizeof *entry->large);
+        entry->large = mem_zalloc_uncounted(sizeof *entry->large);
     return entry->large;
 }
 

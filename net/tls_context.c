@@ -292,6 +292,25 @@ static void clear_settings(struct tls_settings *settings) {
 
 /* ---- the context ---- */
 
+static void *openssl_realloc(void *block, size_t bytes, ATTR_UNUSED const char *file, ATTR_UNUSED int line) {
+    if (bytes != 0)
+        return mem_library_realloc(block, bytes);
+    mem_library_free(block);
+    return NULL;
+}
+
+static void *openssl_alloc(size_t bytes, const char *file, int line) {
+    return openssl_realloc(NULL, bytes, file, line);
+}
+
+static void openssl_free(void *block, ATTR_UNUSED const char *file, ATTR_UNUSED int line) {
+    mem_library_free(block);
+}
+
+void tls_context_count_memory(void) {
+    (void)CRYPTO_set_mem_functions(openssl_alloc, openssl_realloc, openssl_free);
+}
+
 struct tls_context *tls_context_new(const struct logger *logger) {
     struct tls_context *context = mem_zalloc(sizeof *context);
     context->logger = logger;

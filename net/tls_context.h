@@ -29,6 +29,10 @@ struct tls_cert {
     int64_t end_s;   /* the Unix time of its expiry */
 };
 
+/* Makes OpenSSL allocate through mem.h, so that its memory is part of used_memory. Call it once, before any other use
+ * of OpenSSL in the process; a later call has no effect. */
+void tls_context_count_memory(void);
+
 /* Gives a context without certificates. Borrows the logger for its lifetime. */
 struct tls_context *tls_context_new(const struct logger *logger);
 void tls_context_free(struct tls_context *context);

@@ -52,7 +52,7 @@ static char *get_block(struct repl_backlog *backlog, int64_t offset) {
         buf_put(&backlog->blocks, &(char *){NULL}, sizeof(char *));
     char **block = &blocks_of(backlog)[index];
     if (UNLIKELY(*block == NULL))
-        *block = mem_alloc(BLOCK_BYTES);
+        *block = mem_alloc_uncounted(BLOCK_BYTES);
     return *block;
 }
 
@@ -172,7 +172,7 @@ void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records r
         free_parts(round);
         return;
     }
-    struct repl_held_round *held = mem_alloc(sizeof *held + round.count * sizeof held->parts[0]);
+    struct repl_held_round *held = mem_alloc_uncounted(sizeof *held + round.count * sizeof held->parts[0]);
     *held = (struct repl_held_round){.start = start, .extent = *extent, .use_count = 1, .count = round.count};
     for (unsigned i = 0; i < round.count; i++)
         held->parts[i] = (struct repl_held_part){reference->parts[i].stream, round.parts[i]};
@@ -186,7 +186,7 @@ struct repl_loan repl_backlog_lend(struct repl_backlog *backlog, int64_t offset)
         if (round == NULL || round->start < offset)
             continue;
         if (loan.rounds == NULL)
-            loan.rounds = mem_alloc((held_count(backlog) - i) * sizeof(struct repl_held_round *));
+            loan.rounds = mem_alloc_uncounted((held_count(backlog) - i) * sizeof(struct repl_held_round *));
         round->use_count++;
         loan.rounds[loan.count++] = round;
     }

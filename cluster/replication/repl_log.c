@@ -12,7 +12,7 @@ enum { RESERVE_BYTES_MAX = 64 << 20, SLACK_BYTES_MIN = 4096 };
 
 static struct repl_segment *get_segment(struct repl_log *log) {
     if (log->segment == NULL) {
-        log->segment = mem_zalloc(sizeof *log->segment);
+        log->segment = mem_zalloc_uncounted(sizeof *log->segment);
         link_init_head(&log->segment->chunks);
         link_push_back(&log->segments, &log->segment->link);
         log->tail = &log->segment->head;
@@ -21,7 +21,7 @@ static struct repl_segment *get_segment(struct repl_log *log) {
 }
 
 static struct repl_chunk *add_chunk(struct repl_log *log, uint64_t lsn_before) {
-    struct repl_chunk *chunk = mem_zalloc(sizeof *chunk);
+    struct repl_chunk *chunk = mem_zalloc_uncounted(sizeof *chunk);
     chunk->continues_group = log->record.position.writers != 0;
     chunk->lsn_before = lsn_before;
     link_push_back(&get_segment(log)->chunks, &chunk->link);
@@ -245,7 +245,7 @@ struct repl_segment *repl_log_take_segment(struct repl_log *log) {
     struct buf *records = &segment->head.records;
     if (records->len != 0 &&
         records->cap > 2 * records->len + SLACK_BYTES_MIN) { /* the backlog may hold it */
-        records->ptr = mem_realloc(records->ptr, records->len);
+        records->ptr = mem_realloc_uncounted(records->ptr, records->len);
         records->cap = records->len;
     }
     link_remove(&segment->link);

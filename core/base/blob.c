@@ -6,24 +6,37 @@
 static struct blob *blob_init(struct blob *blob) {
     atomic_init(&blob->refs, 1);
     atomic_init(&blob->is_stored, false);
+    blob->is_counted = false;
     blob->cow = NULL;
     return blob;
 }
 
 struct blob *blob_try_new(size_t bytes) {
-    struct blob *blob = mem_try_alloc(sizeof *blob + bytes);
+    struct blob *blob = mem_try_alloc_uncounted(sizeof *blob + bytes);
     return blob ? blob_init(blob) : NULL;
 }
 
 struct blob *blob_new_copy(struct bytes data) {
-    struct blob *blob = blob_init(mem_alloc(sizeof *blob + data.len));
+    struct blob *blob = blob_init(mem_alloc_uncounted(sizeof *blob + data.len));
     memcpy(blob->data, data.ptr, data.len);
     return blob;
 }
 
 struct blob *blob_try_resize(struct blob *blob, size_t bytes) {
     dcheck(!blob_is_shared(blob));
-    return mem_try_realloc(blob, sizeof *blob + bytes);
+    size_t old_bytes = mem_usable(blob);
+    blob = mem_try_realloc(blob, sizeof *blob + bytes);
+    if (blob != NULL && blob->is_counted)
+        mem_adjust_count((int64_t)mem_usable(blob) - (int64_t)old_bytes);
+    return blob;
+}
+
+void blob_set_stored(struct blob *blob, bool is_stored) {
+    atomic_store_explicit(&blob->is_stored, is_stored, memory_order_relaxed);
+    if (is_stored == blob->is_counted)
+        return;
+    int64_t bytes = (int64_t)mem_usable(blob);
+    blob->is_counted = mem_adjust_count(is_stored ? bytes : -bytes) && is_stored;
 }
 
 size_t blob_capacity(const struct blob *blob) {

@@ -14,9 +14,9 @@ enum { BLOB_SHARE_MIN_BYTES = 16 << 10 }; /* shorter strings are cheaper to copy
 
 struct blob {
     atomic_uint refs;
-    atomic_bool
-        is_stored;   /* an entry holds a reference and accounts for the memory; publishes no other data */
-    struct cow *cow; /* for that entry only: its copy-on-write slot */
+    atomic_bool is_stored; /* an entry holds a reference; publishes no other data */
+    bool is_counted;       /* for that entry only: blob_set_stored has added it to used_memory */
+    struct cow *cow;       /* for that entry only: its copy-on-write slot */
     char data[];
 };
 
@@ -51,11 +51,11 @@ static inline bool blob_is_shared(const struct blob *blob) {
     return atomic_load_explicit(&blob->refs, memory_order_acquire) != 1;
 }
 
-static inline void blob_set_stored(struct blob *blob, bool is_stored) {
-    atomic_store_explicit(&blob->is_stored, is_stored, memory_order_relaxed);
-}
+/* A blob counts towards maxmemory while it is stored. Otherwise it is a request or a reply in transit, and those who
+ * keep it are charged for it. Only the holder that stores it may call this. */
+void blob_set_stored(struct blob *blob, bool is_stored);
 
-/* The memory to charge to one reference: an equal share, or nothing while an entry accounts for it. */
+/* The memory to charge to one reference: an equal share, or nothing while it is stored. */
 size_t blob_charged_bytes(const struct blob *blob);
 
 /* References to the blobs that hold the long arguments of some commands. All zero is empty. */

@@ -22,7 +22,7 @@ void buf_deinit(struct buf *b) {
     buf_init(b);
 }
 
-void buf_grow(struct buf *b, size_t more) {
+void buf__grow(struct buf *b, size_t more, bool is_counted) {
     size_t need = b->len + more;
     must(need >= more);
     size_t cap = b->cap ? b->cap : BUF_FIRST_BYTES;
@@ -32,14 +32,13 @@ void buf_grow(struct buf *b, size_t more) {
             step = BUF_DOUBLE_MAX_BYTES;
         cap += step;
     }
-    b->ptr = mem_realloc(b->ptr, cap);
-    b->cap = cap;
+    buf__reserve(b, cap, is_counted);
 }
 
-void buf_reserve(struct buf *b, size_t cap) {
+void buf__reserve(struct buf *b, size_t cap, bool is_counted) {
     if (cap <= b->cap)
         return;
-    b->ptr = mem_realloc(b->ptr, cap);
+    b->ptr = is_counted ? mem_realloc(b->ptr, cap) : mem_realloc_uncounted(b->ptr, cap);
     b->cap = cap;
 }
 

@@ -1,12 +1,21 @@
 /* buf.h: a growable byte buffer, used to build replies, effects, AOF frames and text.
  *
  * The buffer owns its memory. Growing may reallocate it, so an append invalidates pointers into it. Aborts when out of
- * memory. Not thread-safe. Buffers with replies to clients may also reference blobs; see buf_ref.h. */
+ * memory. Not thread-safe. Buffers with replies to clients may also reference blobs; see buf_ref.h.
+ *
+ * The layer that first gives a buffer memory decides whether that counts towards maxmemory. It does, except in the
+ * layers that carry requests, replies and files, which CMakeLists.txt lists in `traffic_layers` (ADR 188). */
 #pragma once
 
 #include "core/base/bytes.h"
 
 #include <stdarg.h>
+
+#ifdef BASALT_TRAFFIC_LAYER
+#define BUF_IS_COUNTED false
+#else
+#define BUF_IS_COUNTED true
+#endif
 
 struct buf {
     char *ptr;             /* NULL until the first append */
@@ -22,8 +31,13 @@ static inline void buf_init(struct buf *b) {
 /* Frees the block; the buffer is empty and usable afterwards. */
 void buf_deinit(struct buf *b);
 
+void buf__grow(struct buf *b, size_t more, bool is_counted);
+void buf__reserve(struct buf *b, size_t cap, bool is_counted);
+
 /* Makes room for `more` bytes beyond len (slow path of buf_room). */
-void buf_grow(struct buf *b, size_t more);
+static inline void buf_grow(struct buf *b, size_t more) {
+    buf__grow(b, more, BUF_IS_COUNTED);
+}
 
 /* Ensures `more` free bytes at the end and returns a pointer to them, valid until the buffer grows. Call buf_commit
  * after writing. */
@@ -34,7 +48,9 @@ static inline char *buf_room(struct buf *b, size_t more) {
 }
 
 /* Grows the capacity to `cap` bytes if it is smaller. Use it when the final size is known. */
-void buf_reserve(struct buf *b, size_t cap);
+static inline void buf_reserve(struct buf *b, size_t cap) {
+    buf__reserve(b, cap, BUF_IS_COUNTED);
+}
 
 static inline void buf_commit(struct buf *b, size_t written) {
     dcheck(b->cap - b->len >= written);

@@ -34,7 +34,7 @@ static struct ref_range refs_of(struct buf_span span) {
 
 static void add_ref(struct buf *b, size_t at, struct blob *blob, struct bytes data) {
     if (b->refs == NULL) {
-        b->refs = mem_alloc(sizeof *b->refs + BUF_REFS_FIRST * sizeof(struct buf_ref));
+        b->refs = mem_alloc_uncounted(sizeof *b->refs + BUF_REFS_FIRST * sizeof(struct buf_ref));
         b->refs->count = b->refs->bytes = 0;
         b->refs->cap = BUF_REFS_FIRST;
     } else if (b->refs->count == b->refs->cap) {

@@ -11,9 +11,11 @@
  *   I1  A class lists exactly its slabs that are not full, and free_blocks is their total room.
  *   I2  Only the last slab of a list may be empty.
  *   I3  If a slab's free list is empty, its first `used` blocks are the allocated ones. The rest are not touched.
- *   I4  Other threads write only remote_frees and the blocks that they push on it. Such a block counts as allocated
- *       until the heap's user takes the whole stack, so its span stays valid and there is no ABA problem.
- *   I5  A recycled block counts as allocated in its slab, until it is reused or heap_age frees it. */
+ *   I4  Other threads write only the atomic fields and the blocks that they push on remote_frees. Such a block is
+ *       allocated until the heap's user takes the whole stack, so its span stays valid and there is no ABA problem.
+ *   I5  A recycled block is allocated in its slab, until it is reused or heap_age frees it.
+ *   I6  A block leaves the count when it is freed or recycled, not when it returns to its slab. Otherwise a shard that
+ *       evicts a key with blocks of a sleeping shard would see no progress, and evict more. */
 #include "core/base/heap.h"
 
 #include "core/base/mem.h"
@@ -40,14 +42,24 @@ struct heap_class {
     uint32_t slab_pages; /* 0 until the first slab */
     void *recycled;      /* linked like a free list */
     size_t recycled_count;
+    size_t block_bytes;
 };
+
+/* The classes of counted blocks come first, and then the same sizes for uncounted blocks. */
+enum { CLASS_COUNT = 2 * SIZE_CLASS_COUNT };
 
 struct heap {
     struct page_heap pages;
+    size_t counted_bytes; /* modulo 2^64 */
+    bool has_slabs;
     size_t capacity_bytes; /* of all blocks in used spans, allocated or not */
     size_t releasable_pages;
-    _Alignas(CACHE_LINE_BYTES) struct heap_class classes[SIZE_CLASS_COUNT];
+    _Alignas(CACHE_LINE_BYTES) struct heap_class classes[CLASS_COUNT];
     _Alignas(CACHE_LINE_BYTES) _Atomic(void *) remote_frees;
+    /* Counted blocks of this heap that threads without a heap have freed. Rarely written. */
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t heapless_freed_bytes;
+    /* One until heap_delete, and one for each counted block from malloc. */
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t references;
 };
 
 uint64_t heap_address_limit_bytes(void) {
@@ -57,13 +69,32 @@ uint64_t heap_address_limit_bytes(void) {
     return all.rlim_cur < writable.rlim_cur ? all.rlim_cur : writable.rlim_cur;
 }
 
-struct heap *heap_new(void) {
+struct heap *heap_new_without_slabs(void) {
     struct heap *heap = mem_zalloc_aligned(sizeof *heap, CACHE_LINE_BYTES);
+    atomic_init(&heap->references, 1);
     page_heap_init(&heap->pages);
     heap_set_retained_max(heap, RETAINED_BYTES_DEFAULT);
-    for (size_t i = 0; i < SIZE_CLASS_COUNT; i++)
+    for (size_t i = 0, bytes = 0; i < CLASS_COUNT; i++) {
+        bytes = size_class_round(bytes % SIZE_CLASS_BYTES_MAX + 1);
+        heap->classes[i].block_bytes = bytes;
         link_init_head(&heap->classes[i].slabs);
+    }
     return heap;
+}
+
+struct heap *heap_new(void) {
+    struct heap *heap = heap_new_without_slabs();
+    heap->has_slabs = true;
+    return heap;
+}
+
+bool heap_has_slabs(const struct heap *heap) {
+    return heap->has_slabs;
+}
+
+static void heap_release(struct heap *heap) {
+    if (atomic_fetch_sub_explicit(&heap->references, 1, memory_order_acq_rel) == 1)
+        mem_free(heap);
 }
 
 void heap_delete(struct heap *heap) {
@@ -71,8 +102,39 @@ void heap_delete(struct heap *heap) {
         return;
     heap_purge(heap);
     if (heap->pages.used_pages == 0)
-        mem_free(heap);
+        heap_release(heap);
 }
+
+/* ---- the count ---- */
+
+int64_t heap_counted_bytes(const struct heap *heap) {
+    return (int64_t)(heap->counted_bytes -
+                     atomic_load_explicit(&heap->heapless_freed_bytes, memory_order_relaxed));
+}
+
+void heap_count(struct heap *heap, int64_t bytes) {
+    heap->counted_bytes += (size_t)bytes;
+}
+
+/* I6 */
+static void heap_uncount(struct heap *current, struct heap *owner, size_t bytes) {
+    if (current != NULL)
+        current->counted_bytes -= bytes;
+    else if (bytes != 0)
+        atomic_fetch_add_explicit(&owner->heapless_freed_bytes, bytes, memory_order_relaxed);
+}
+
+void heap_count_malloc(struct heap *heap, size_t bytes) {
+    heap->counted_bytes += bytes;
+    atomic_fetch_add_explicit(&heap->references, 1, memory_order_relaxed);
+}
+
+void heap_uncount_malloc(struct heap *current, struct heap *owner, size_t bytes) {
+    heap_uncount(current, owner, bytes);
+    heap_release(owner);
+}
+
+/* ---- slabs ---- */
 
 static inline struct heap *heap_of(const void *block) {
     return CONTAINER_OF(page_heap_region_of(block)->owner, struct heap, pages);
@@ -107,13 +169,15 @@ static uint32_t slab_pages_for(size_t block_bytes) {
 }
 
 static struct page_span *span_alloc(struct heap *heap, struct heap_class *c, size_t page_count,
-                                    size_t block_bytes) {
+                                    size_t block_bytes, bool is_counted) {
+    dcheck(heap->has_slabs);
     struct page_span *span = page_heap_alloc(&heap->pages, page_count);
     if (!span)
         return NULL;
     span->size_class = c;
     span->free_list = NULL;
     span->block_bytes = block_bytes;
+    span->counted_bytes = is_counted ? block_bytes : 0;
     span->capacity = (unsigned)(page_count * PAGE_HEAP_PAGE_BYTES / block_bytes);
     slab_set_used(span, 0);
     heap->capacity_bytes += span->capacity * block_bytes;
@@ -140,13 +204,13 @@ static inline void *class_pop(struct heap_class *c) {
     return block;
 }
 
-ATTR_NOINLINE static void *heap_alloc_slab(struct heap *heap, struct heap_class *c, size_t bytes) {
+ATTR_NOINLINE static void *heap_alloc_slab(struct heap *heap, struct heap_class *c) {
     heap_collect(heap);
     if (c->free_blocks == 0) {
-        size_t block_bytes = size_class_round(bytes);
         if (c->slab_pages == 0)
-            c->slab_pages = slab_pages_for(block_bytes);
-        struct page_span *slab = span_alloc(heap, c, c->slab_pages, block_bytes);
+            c->slab_pages = slab_pages_for(c->block_bytes);
+        struct page_span *slab =
+            span_alloc(heap, c, c->slab_pages, c->block_bytes, c < heap->classes + SIZE_CLASS_COUNT);
         if (!slab)
             return NULL;
         link_push_front(&c->slabs, &slab->link);
@@ -154,24 +218,38 @@ ATTR_NOINLINE static void *heap_alloc_slab(struct heap *heap, struct heap_class 
         c->free_blocks = slab->capacity;
         c->total_blocks += slab->capacity;
     }
-    return class_pop(c);
+    void *block = class_pop(c);
+    heap->counted_bytes += page_heap_span_of(block)->counted_bytes;
+    return block;
 }
 
-ATTR_NOINLINE static void *heap_alloc_large(struct heap *heap, size_t bytes) {
+ATTR_NOINLINE static void *heap_alloc_large(struct heap *heap, size_t bytes, bool is_counted) {
     heap_collect(heap);
     size_t page_count = (bytes - 1) / PAGE_HEAP_PAGE_BYTES + 1;
-    struct page_span *span = span_alloc(heap, NULL, page_count, page_count * PAGE_HEAP_PAGE_BYTES);
+    struct page_span *span =
+        span_alloc(heap, NULL, page_count, page_count * PAGE_HEAP_PAGE_BYTES, is_counted);
     if (!span)
         return NULL;
+    heap->counted_bytes += span->counted_bytes;
     slab_set_used(span, 1);
     return page_heap_span_start(span);
 }
 
 void *heap_alloc(struct heap *heap, size_t bytes) {
     if (UNLIKELY(bytes > SIZE_CLASS_BYTES_MAX))
-        return heap_alloc_large(heap, bytes);
+        return heap_alloc_large(heap, bytes, true);
     struct heap_class *c = &heap->classes[size_class_of(bytes)];
-    return LIKELY(c->free_blocks != 0) ? class_pop(c) : heap_alloc_slab(heap, c, bytes);
+    if (UNLIKELY(c->free_blocks == 0))
+        return heap_alloc_slab(heap, c);
+    heap->counted_bytes += c->block_bytes;
+    return class_pop(c);
+}
+
+void *heap_alloc_uncounted(struct heap *heap, size_t bytes) {
+    if (UNLIKELY(bytes > SIZE_CLASS_BYTES_MAX))
+        return heap_alloc_large(heap, bytes, false);
+    struct heap_class *c = &heap->classes[SIZE_CLASS_COUNT + size_class_of(bytes)];
+    return LIKELY(c->free_blocks != 0) ? class_pop(c) : heap_alloc_slab(heap, c);
 }
 
 bool heap_grow(struct heap *current, void *block, size_t bytes) {
@@ -179,8 +257,13 @@ bool heap_grow(struct heap *current, void *block, size_t bytes) {
     size_t page_count = (bytes - 1) / PAGE_HEAP_PAGE_BYTES + 1;
     if (span->size_class || heap_of(block) != current || !page_heap_grow(&current->pages, span, page_count))
         return false;
-    current->capacity_bytes += page_count * PAGE_HEAP_PAGE_BYTES - span->block_bytes;
-    span->block_bytes = page_count * PAGE_HEAP_PAGE_BYTES;
+    size_t added_bytes = page_count * PAGE_HEAP_PAGE_BYTES - span->block_bytes;
+    current->capacity_bytes += added_bytes;
+    span->block_bytes += added_bytes;
+    if (span->counted_bytes != 0) {
+        current->counted_bytes += added_bytes;
+        span->counted_bytes += added_bytes;
+    }
     return true;
 }
 
@@ -221,7 +304,8 @@ ATTR_HOT_INLINE void heap_free_local(struct heap *heap, void *block) {
 }
 
 /* I4 */
-ATTR_NOINLINE static void heap_free_remote(struct heap *heap, void *block) {
+ATTR_NOINLINE static void heap_free_remote(struct heap *current, struct heap *heap, void *block) {
+    heap_uncount(current, heap, page_heap_span_of(block)->counted_bytes);
     void *top = atomic_load_explicit(&heap->remote_frees, memory_order_relaxed);
     do
         memcpy(block, &top, sizeof top);
@@ -231,10 +315,12 @@ ATTR_NOINLINE static void heap_free_remote(struct heap *heap, void *block) {
 
 void heap_free(struct heap *current, void *block) {
     struct heap *heap = heap_of(block);
-    if (LIKELY(heap == current))
-        heap_free_local(heap, block);
-    else
-        heap_free_remote(heap, block);
+    if (UNLIKELY(heap != current)) {
+        heap_free_remote(current, heap, block);
+        return;
+    }
+    heap->counted_bytes -= page_heap_span_of(block)->counted_bytes;
+    heap_free_local(heap, block);
 }
 
 void heap_collect(struct heap *heap) {
@@ -255,7 +341,7 @@ static inline bool class_is_dense(const struct heap_class *c) {
 }
 
 void heap_recycle(struct heap *current, void *block, size_t bytes) {
-    dcheck(page_heap_span_of(block)->block_bytes >= size_class_round(bytes));
+    dcheck(page_heap_span_of(block)->counted_bytes >= size_class_round(bytes));
     bool is_eligible = heap_of(block) == current && bytes <= RECYCLED_BLOCK_BYTES_MAX;
     struct heap_class *c = is_eligible ? &current->classes[size_class_of(bytes)] : NULL;
     if (c == NULL || c->recycled_count == RECYCLED_COUNT_MAX || !class_is_dense(c)) {
@@ -265,9 +351,11 @@ void heap_recycle(struct heap *current, void *block, size_t bytes) {
     memcpy(block, &c->recycled, sizeof c->recycled);
     c->recycled = block;
     c->recycled_count++;
+    current->counted_bytes -= c->block_bytes; /* I6 */
 }
 
-static void *class_pop_recycled(struct heap_class *c) {
+static void *class_pop_recycled(struct heap *heap, struct heap_class *c) {
+    heap->counted_bytes += c->block_bytes;
     void *block = c->recycled;
     c->recycled = block_next(block);
     c->recycled_count--;
@@ -277,7 +365,7 @@ static void *class_pop_recycled(struct heap_class *c) {
 void *heap_alloc_recycled(struct heap *heap, size_t bytes) {
     dcheck(heap != NULL);
     struct heap_class *c = bytes <= RECYCLED_BLOCK_BYTES_MAX ? &heap->classes[size_class_of(bytes)] : NULL;
-    return c != NULL && c->recycled != NULL ? class_pop_recycled(c) : heap_alloc(heap, bytes);
+    return c != NULL && c->recycled != NULL ? class_pop_recycled(heap, c) : heap_alloc(heap, bytes);
 }
 
 /* ---- defragmentation ---- */
@@ -306,9 +394,9 @@ void heap_set_retained_max(struct heap *heap, size_t bytes) {
 
 void heap_age(struct heap *heap) {
     heap_collect(heap);
-    for (struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++) {
+    for (struct heap_class *c = heap->classes; c < heap->classes + CLASS_COUNT; c++) {
         while (c->recycled != NULL)
-            heap_free(heap, class_pop_recycled(c));                       /* I5 */
+            heap_free(heap, class_pop_recycled(heap, c));                 /* I5 */
         if (c->slab_count != 0 && slab_used(slab_of(c->slabs.prev)) == 0) /* I2 */
             span_free(heap, slab_of(c->slabs.prev));
     }
@@ -337,7 +425,7 @@ struct heap_stats heap_stats(const struct heap *heap) {
                                .active = heap->pages.used_pages * PAGE_HEAP_PAGE_BYTES};
     stats.resident =
         stats.active + heap->pages.dirty_pages * PAGE_HEAP_PAGE_BYTES + heap->pages.metadata_bytes;
-    for (const struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++) {
+    for (const struct heap_class *c = heap->classes; c < heap->classes + CLASS_COUNT; c++) {
         if (c->recycled != NULL)
             stats.allocated -= c->recycled_count * page_heap_span_of(c->recycled)->block_bytes;
         if (c->slab_count == 0)
@@ -352,7 +440,7 @@ struct heap_stats heap_stats(const struct heap *heap) {
 
 void heap_check(const struct heap *heap) {
     page_heap_check(&heap->pages);
-    for (const struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++) {
+    for (const struct heap_class *c = heap->classes; c < heap->classes + CLASS_COUNT; c++) {
         size_t free_blocks = 0;
         size_t slab_count = 0;
         for (struct link *node = c->slabs.next; node != &c->slabs; node = node->next, slab_count++) {

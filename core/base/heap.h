@@ -3,12 +3,17 @@
  * Unlike a mimalloc heap, it is not tied to a thread, and it can tell which blocks are worth moving (ADR 70). Most code
  * reaches it through mem.h, after mem_use_heap.
  *
+ * A heap also keeps its shard's part of used_memory, called its count (ADR 188). A counted block is added to the count
+ * of the heap that allocates it. It is subtracted at once from the count of the heap whose user frees it, which may be
+ * another. One count can therefore be negative. The sum over a server's heaps is the size of its counted blocks.
+ *
  * Thread: one user at a time, which for a shard is the holder of its baton, unless a function says otherwise. */
 #pragma once
 
 #include "core/base/attr.h"
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct heap;
 
@@ -27,14 +32,37 @@ uint64_t heap_address_limit_bytes(void);
 /* Creates an empty heap. */
 struct heap *heap_new(void);
 
+/* Creates a heap that only counts, for a process with too little address space for regions. mem.h then takes the
+ * blocks from malloc. The functions under "blocks" must not allocate from it. */
+struct heap *heap_new_without_slabs(void);
+
+bool heap_has_slabs(const struct heap *heap);
+
 /* Frees a heap, which may be NULL. If blocks are still allocated, they stay valid and the heap is never freed. */
 void heap_delete(struct heap *heap);
 
+/* ---- the count ---- */
+
+/* The count in bytes. O(1). */
+int64_t heap_counted_bytes(const struct heap *heap);
+
+/* Adds `bytes`, which may be negative, to the count. */
+void heap_count(struct heap *heap, int64_t bytes);
+
+/* Counts a block from malloc. The heap stays valid until the matching heap_uncount_malloc, even if it is deleted. */
+void heap_count_malloc(struct heap *heap, size_t bytes);
+
+/* Undoes heap_count_malloc(owner, bytes). `current` is as for heap_free. Any thread. */
+void heap_uncount_malloc(struct heap *current, struct heap *owner, size_t bytes);
+
 /* ---- blocks ---- */
 
-/* Returns a block of size_class_round(bytes) bytes, or NULL when there is no memory. `bytes` is not 0. The address is
- * a multiple of 8 and of any power of two up to 4096 that divides `bytes`. */
+/* Returns a counted block of size_class_round(bytes) bytes, or NULL when there is no memory. `bytes` is not 0. The
+ * address is a multiple of 8 and of any power of two up to 4096 that divides `bytes`. */
 void *heap_alloc(struct heap *heap, size_t bytes) ATTR_MUST_USE;
+
+/* Like heap_alloc, for a block that is not counted. Such blocks have their own slabs. */
+void *heap_alloc_uncounted(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 
 /* Enlarges a block of any heap in place to size_class_round(bytes), which is more than it has. False, changing nothing,
  * unless it is a large block of `current` with free pages after it. `current` is as for heap_free. */
@@ -43,7 +71,7 @@ bool heap_grow(struct heap *current, void *block, size_t bytes);
 /* Frees a block of any heap. `current` is the heap that the caller is using, or NULL. Any thread; lock-free. */
 void heap_free(struct heap *current, void *block);
 
-/* Like heap_free, for a block that was allocated with `bytes`. A few small blocks of each size are kept for
+/* Like heap_free, for a counted block that was allocated with `bytes`. A few small blocks of each size are kept for
  * heap_alloc_recycled until heap_age, which saves both calls the cache misses on their slab. */
 void heap_recycle(struct heap *current, void *block, size_t bytes);
 

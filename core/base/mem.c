@@ -43,6 +43,17 @@
 #include <mimalloc.h>
 #endif
 
+#ifdef __has_feature
+#if __has_feature(address_sanitizer)
+#define MEM_CLANG_ASAN
+#endif
+#endif
+#if defined(__SANITIZE_ADDRESS__) || defined(MEM_CLANG_ASAN)
+#include <sanitizer/asan_interface.h>
+#else
+#define ASAN_POISON_MEMORY_REGION(from, len) (void)0
+#endif
+
 enum {
     MEM_ALIGNMENT = 16,
     MEM_COARSE_MIN = 256, /* between these sizes, mem_alloc uses only 8 classes per doubling */
@@ -52,17 +63,30 @@ enum {
     MEM_LAZY_ZERO_BYTES_MIN = 1 << 20,
 };
 
+/* The heap that counts this thread's blocks, and the same heap if it also provides them. */
+static _Thread_local struct heap *mem_counter __attribute__((tls_model("initial-exec")));
 static _Thread_local struct heap *mem_heap __attribute__((tls_model("initial-exec")));
 
 struct heap *mem_use_heap(struct heap *heap) {
-    struct heap *previous = mem_heap;
-    mem_heap = heap;
+    struct heap *previous = mem_counter;
+    mem_counter = heap;
+    mem_heap = heap != NULL && heap_has_slabs(heap) ? heap : NULL;
     return previous;
 }
 
 void mem_leave_heap(const struct heap *heap) {
-    if (mem_heap == heap)
-        mem_heap = NULL;
+    if (mem_counter == heap)
+        mem_counter = mem_heap = NULL;
+}
+
+bool mem_adjust_count(int64_t bytes) {
+    if (mem_counter != NULL)
+        heap_count(mem_counter, bytes);
+    return mem_counter != NULL;
+}
+
+int64_t mem_counted_bytes(void) {
+    return mem_counter != NULL ? heap_counted_bytes(mem_counter) : 0;
 }
 
 static inline bool mem_has_heap(void) {
@@ -126,55 +150,133 @@ ATTR_NORETURN ATTR_COLD static void mem_exhausted(size_t bytes) {
     abort();
 }
 
-/* Callers rely on a copy having the mem_usable of its original, which glibc's malloc does not guarantee. If it stands
- * in for mimalloc (core/os/address_space.c), each block therefore records its size in its last word. */
+/* ---- blocks from malloc ----
+ *
+ * A shard takes its blocks from malloc in ASan builds and under a limit on address space (core/os/address_space.c). In
+ * such a process, every block from malloc ends with a label. It tells mem_free what to subtract, and it gives a copy
+ * the mem_usable of its original, on which callers rely and which glibc's malloc does not guarantee. */
 
-static bool mem_is_replaced; /* constant once main runs */
+struct __attribute__((packed)) mem_label {
+    size_t bytes;
+    struct heap *counter; /* NULL: the block is not counted */
+};
+
+static bool mem_has_labels = MEM_LIBC; /* constant once main runs */
 
 #if !MEM_LIBC
+static bool mem_is_replaced; /* the C library provides malloc; constant once main runs */
+
 __attribute__((constructor(101))) static void mem_find_allocator(void) {
     Dl_info in_use, own;
     mem_is_replaced = dladdr(dlsym(RTLD_DEFAULT, "malloc"), &in_use) &&
                       dladdr(dlsym(RTLD_DEFAULT, "mi_malloc"), &own) && in_use.dli_fbase != own.dli_fbase;
+    mem_has_labels = mem_is_replaced || heap_address_limit_bytes() != UINT64_MAX;
 }
 #endif
 
+/* The usable size of a labelled block. Sanitizers get the exact size, so that they see every overflow. */
+static size_t mem_labelled_size(size_t bytes) {
+    return MEM_LIBC ? bytes + (bytes == 0) : mem_good_size(bytes);
+}
+
 /* What to request from malloc. */
 static size_t mem_padded(size_t bytes) {
-    if (UNLIKELY(mem_is_replaced) && bytes <= PTRDIFF_MAX)
-        return mem_good_size(bytes) + sizeof bytes;
+    if (UNLIKELY(mem_has_labels) && bytes <= PTRDIFF_MAX)
+        return mem_labelled_size(bytes) + sizeof(struct mem_label);
     return bytes ? bytes : 1;
 }
 
-static void *mem_record_size(void *block, size_t bytes) {
-    if (UNLIKELY(mem_is_replaced) && block) {
-        bytes = mem_good_size(bytes);
-        memcpy((char *)block + malloc_usable_size(block) - sizeof bytes, &bytes, sizeof bytes);
+/* glibc's parameter is not const, but the block is only read. */
+static size_t mem_malloc_size(const void *block) {
+    return malloc_usable_size((void *)(uintptr_t)block);
+}
+
+static struct mem_label *mem_label_of(const void *block) {
+    return (struct mem_label *)((uintptr_t)block + mem_malloc_size(block)) - 1;
+}
+
+/* For ASan a label is poisoned, as part of the red zone. */
+ATTR_NOINLINE __attribute__((no_sanitize_address)) static struct mem_label mem_read_label(const void *block) {
+    if (LIKELY(!mem_has_labels) || block == NULL)
+        return (struct mem_label){0};
+    const volatile struct mem_label *label = mem_label_of(block);
+    return (struct mem_label){label->bytes, label->counter};
+}
+
+static struct mem_label mem_count_malloc(size_t bytes, bool is_counted) {
+    struct mem_label label = {bytes, is_counted ? mem_counter : NULL};
+    if (label.counter != NULL)
+        heap_count_malloc(label.counter, bytes);
+    return label;
+}
+
+static void mem_uncount_malloc(struct mem_label label) {
+    if (label.counter != NULL)
+        heap_uncount_malloc(mem_counter, label.counter, label.bytes);
+}
+
+/* Takes the result of malloc(mem_padded(bytes)), and returns it. */
+static void *mem_put_label(void *block, size_t bytes, bool is_counted) {
+    if (UNLIKELY(mem_has_labels) && block != NULL) {
+        *mem_label_of(block) = mem_count_malloc(mem_labelled_size(bytes), is_counted);
+        ASAN_POISON_MEMORY_REGION(mem_label_of(block), sizeof(struct mem_label));
     }
     return block;
 }
 
-/* This and the next are not inlined, so that the paths for heaps save no registers for them. */
-ATTR_NOINLINE static void *mem_malloc(size_t bytes) {
-    return mem_record_size(malloc(mem_padded(bytes)), bytes);
+/* These are not inlined, so that the paths for heaps save no registers for them. */
+ATTR_NOINLINE static void *mem_malloc(size_t bytes, bool is_counted) {
+    return mem_put_label(malloc(mem_padded(bytes)), bytes, is_counted);
 }
 
 ATTR_NOINLINE static size_t mem_malloc_usable(const void *block) {
-    /* glibc's parameter is not const, but the block is only read. */
-    union {
-        const void *in;
-        void *out;
-    } pun = {.in = block};
-    size_t bytes = malloc_usable_size(pun.out);
-    if (UNLIKELY(mem_is_replaced) && block)
-        memcpy(&bytes, (const char *)block + bytes - sizeof bytes, sizeof bytes);
-    return bytes;
+    return mem_has_labels ? mem_read_label(block).bytes : mem_malloc_size(block);
 }
 
-static void *mem_raw_alloc(size_t bytes) {
-    if (mem_has_heap())
-        return heap_alloc(mem_heap, mem_good_size(bytes));
-    return mem_malloc(bytes);
+ATTR_NOINLINE static void *mem_malloc_resize(void *block, size_t bytes) {
+    struct mem_label label = mem_read_label(block);
+    void *moved = realloc(block, mem_padded(bytes));
+    if (moved != NULL)
+        mem_uncount_malloc(label);
+    return mem_put_label(moved, bytes, label.counter != NULL);
+}
+
+ATTR_NOINLINE static void mem_malloc_free(void *block) {
+    mem_uncount_malloc(mem_read_label(block));
+    free(block);
+}
+
+/* A library's block has its label in front, in any process. */
+void *mem_library_realloc(void *block, size_t bytes) {
+    struct mem_label *label = block != NULL ? (struct mem_label *)block - 1 : NULL;
+    struct mem_label old = label != NULL ? *label : (struct mem_label){0};
+    if (bytes > PTRDIFF_MAX || (label = realloc(label, sizeof *label + bytes)) == NULL)
+        return NULL;
+    mem_uncount_malloc(old);
+    *label = mem_count_malloc(mem_malloc_size(label), true);
+    return label + 1;
+}
+
+void mem_library_free(void *block) {
+    if (block == NULL)
+        return;
+    struct mem_label *label = (struct mem_label *)block - 1;
+    mem_uncount_malloc(*label);
+    free(label);
+}
+
+/* ---- allocating ---- */
+
+static inline void *mem_raw_alloc(size_t bytes, bool is_counted) {
+    if (!mem_has_heap())
+        return mem_malloc(bytes, is_counted);
+    bytes = mem_good_size(bytes);
+    return is_counted ? heap_alloc(mem_heap, bytes) : heap_alloc_uncounted(mem_heap, bytes);
+}
+
+static bool mem_is_counted(const void *block) {
+    return mem_is_in_heap(block) ? page_heap_span_of(block)->counted_bytes != 0
+                                 : mem_read_label(block).counter != NULL;
 }
 
 static void *mem_heap_realloc(void *block, size_t bytes) {
@@ -185,7 +287,8 @@ static void *mem_heap_realloc(void *block, size_t bytes) {
         return block;
     if (bytes > usable && heap_grow(mem_heap, block, bytes))
         return block;
-    void *moved = mem_raw_alloc(bytes > usable && bytes < usable + slack ? usable + slack : bytes);
+    void *moved = mem_raw_alloc(bytes > usable && bytes < usable + slack ? usable + slack : bytes,
+                                mem_is_counted(block));
     if (moved) {
         memcpy(moved, block, bytes < usable ? bytes : usable);
         heap_free(mem_heap, block);
@@ -195,17 +298,36 @@ static void *mem_heap_realloc(void *block, size_t bytes) {
 
 static void *mem_raw_realloc(void *block, size_t bytes) {
     if (!block)
-        return mem_raw_alloc(bytes);
+        return mem_raw_alloc(bytes, true);
     if (mem_is_in_heap(block))
         return mem_heap_realloc(block, bytes);
-    return mem_record_size(realloc(block, mem_padded(bytes)), bytes);
+    return mem_malloc_resize(block, bytes);
 }
 
 void *mem_alloc(size_t bytes) {
-    void *block = mem_should_abort() ? NULL : mem_raw_alloc(bytes);
+    void *block = mem_should_abort() ? NULL : mem_raw_alloc(bytes, true);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return block;
+}
+
+void *mem_alloc_uncounted(size_t bytes) {
+    void *block = mem_should_abort() ? NULL : mem_raw_alloc(bytes, false);
+    if (UNLIKELY(!block))
+        mem_exhausted(bytes);
+    return block;
+}
+
+void *mem_zalloc_uncounted(size_t bytes) {
+    return memset(mem_alloc_uncounted(bytes), 0, bytes);
+}
+
+void *mem_realloc_uncounted(void *block, size_t bytes) {
+    return block != NULL ? mem_realloc(block, bytes) : mem_alloc_uncounted(bytes);
+}
+
+void *mem_try_alloc_uncounted(size_t bytes) {
+    return mem_should_fail() ? NULL : mem_raw_alloc(bytes, false);
 }
 
 void *mem_alloc_tight(size_t bytes) {
@@ -220,7 +342,7 @@ void *mem_alloc_tight(size_t bytes) {
 void *mem_zalloc(size_t bytes) {
     if (mem_has_heap())
         return memset(mem_alloc(bytes), 0, bytes);
-    void *block = mem_should_abort() ? NULL : mem_record_size(calloc(1, mem_padded(bytes)), bytes);
+    void *block = mem_should_abort() ? NULL : mem_put_label(calloc(1, mem_padded(bytes)), bytes, true);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return block;
@@ -233,26 +355,31 @@ void *mem_realloc(void *block, size_t bytes) {
     return moved;
 }
 
-void *mem_try_alloc_aligned(size_t bytes, size_t alignment) {
+static void *mem_malloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
 #if !MEM_LIBC
     mi_collect(false); /* unmaps this thread's regions that other threads have freed */
 #endif
     void *block = NULL;
-    return posix_memalign(&block, alignment, mem_padded(bytes)) == 0 ? mem_record_size(block, bytes) : NULL;
+    return posix_memalign(&block, alignment, mem_padded(bytes)) == 0 ? mem_put_label(block, bytes, is_counted)
+                                                                     : NULL;
+}
+
+void *mem_try_alloc_aligned(size_t bytes, size_t alignment) {
+    return mem_malloc_aligned(bytes, alignment, false);
 }
 
 void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
     must(alignment <= PAGE_HEAP_PAGE_BYTES);
     if (mem_has_heap())
         return mem_zalloc(((bytes - (bytes != 0)) | (alignment - 1)) + 1);
-    void *block = mem_should_abort() ? NULL : mem_try_alloc_aligned(bytes, alignment);
+    void *block = mem_should_abort() ? NULL : mem_malloc_aligned(bytes, alignment, true);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return memset(block, 0, bytes);
 }
 
 void *mem_try_alloc(size_t bytes) {
-    return mem_should_fail() ? NULL : mem_raw_alloc(bytes);
+    return mem_should_fail() ? NULL : mem_raw_alloc(bytes, true);
 }
 
 void *mem_try_realloc(void *block, size_t bytes) {
@@ -264,14 +391,15 @@ void mem_free(void *block) {
         heap_free(mem_heap, block);
         return;
     }
-    free(block);
+    if (block != NULL)
+        mem_malloc_free(block);
 }
 
 void mem_free_tight(void *block, size_t bytes) {
     if (mem_is_in_heap(block))
         heap_recycle(mem_heap, block, bytes);
     else
-        free(block);
+        mem_malloc_free(block);
 }
 
 size_t mem_usable(const void *block) {
@@ -297,6 +425,13 @@ static bool mem_should_move(enum mem_defrag_mode mode, const void *block) {
     return true;
 }
 
+/* A block with the same mem_usable, `bytes`, which is counted if `block` is. */
+static void *mem_alloc_twin(const void *block, size_t bytes) {
+    if (!MEM_HEAPS)
+        return mem_malloc(bytes, mem_is_counted(block));
+    return mem_is_counted(block) ? heap_alloc(mem_heap, bytes) : heap_alloc_uncounted(mem_heap, bytes);
+}
+
 void *mem_defrag(struct mem_defrag *defrag, void *block) {
     budget_charge(defrag->budget, BUDGET_BLOCK_WORK);
     if (!block)
@@ -304,7 +439,7 @@ void *mem_defrag(struct mem_defrag *defrag, void *block) {
     size_t bytes = mem_usable(block);
     void *moved = NULL;
     if (mem_should_move(defrag->mode, block))
-        moved = MEM_HEAPS ? heap_alloc(mem_heap, bytes) : mem_raw_alloc(bytes);
+        moved = mem_alloc_twin(block, bytes);
     if (!moved) {
         defrag->misses++;
         return block;
@@ -364,7 +499,7 @@ void mem_discard(void *from, size_t bytes) {
 void *mem_try_zalloc_tight(size_t bytes) {
     if (mem_should_fail())
         return NULL;
-    char *block = mem_has_heap() ? heap_alloc(mem_heap, bytes) : mem_malloc(mem_tight_size(bytes));
+    char *block = mem_has_heap() ? heap_alloc(mem_heap, bytes) : mem_malloc(mem_tight_size(bytes), true);
     if (!block)
         return NULL;
     size_t begin = 0, end = 0;

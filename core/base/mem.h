@@ -6,7 +6,8 @@
  * Allocations whose size a client controls (a large value, a bitmap) use mem_try_*, and the caller turns NULL into an
  * error reply.
  *
- * There is no global accounting. mem_usable() returns a block's real size, and each structure keeps its own total.
+ * Every block that a shard allocates is counted: it is part of used_memory and is compared with maxmemory, until any
+ * thread frees it. A feature needs no sum of its own for that. The exceptions are under "counting" below (ADR 188).
  * Thread: any; a block may be freed by a thread other than the one that allocated it. */
 #pragma once
 
@@ -53,7 +54,7 @@ void *mem_try_realloc(void *block, size_t bytes) ATTR_MUST_USE;
  * the system fills each when it is first used. */
 void *mem_try_zalloc_tight(size_t bytes) ATTR_MUST_USE;
 
-/* Allocates from mimalloc, never from a heap, with any power-of-two alignment. NULL when there is no memory. */
+/* Allocates an uncounted block from mimalloc, with any power-of-two alignment. NULL when there is no memory. */
 void *mem_try_alloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 
 /* Frees `block`; NULL is allowed. */
@@ -68,6 +69,33 @@ size_t mem_good_size(size_t bytes);
 
 /* True if `block` shares a slab of another shard's heap with other blocks. Copy it rather than keep it for long. */
 bool mem_is_foreign(const void *block);
+
+/* ---- counting ----
+ *
+ * Requests and replies in transit, the buffers of the AOF, replicas and snapshots, and the Lua interpreters must not
+ * cause eviction. They are allocated uncounted. cmake/rules_structure.py lists the files that may use this section.
+ * A block stays counted or uncounted when it is resized or moved. A thread without a heap counts nothing. */
+
+/* As the functions without the suffix. For mem_realloc_uncounted it matters only if `block` is NULL. */
+void *mem_alloc_uncounted(size_t bytes) ATTR_MUST_USE;
+void *mem_zalloc_uncounted(size_t bytes) ATTR_MUST_USE;
+void *mem_realloc_uncounted(void *block, size_t bytes) ATTR_MUST_USE;
+void *mem_try_alloc_uncounted(size_t bytes) ATTR_MUST_USE;
+
+/* Adds `bytes`, which may be negative, to used_memory. It is for memory that changes its role, such as a deleted value
+ * that a snapshot keeps. Any shard of the same server may undo it. Returns false, and does nothing, without a heap. */
+bool mem_adjust_count(int64_t bytes);
+
+/* The count of the current heap, or 0 without one. It may be negative, and only differences have a meaning: read it
+ * before and after some work on one shard to learn how many bytes that work has added. O(1). */
+int64_t mem_counted_bytes(void);
+
+/* realloc and free for an external library. The blocks are counted, but come from malloc, so that they pin no slabs.
+ * They must not be passed to the other functions of this file. NULL when there is no memory. */
+void *mem_library_realloc(void *block, size_t bytes) ATTR_MUST_USE;
+void mem_library_free(void *block);
+
+/* ---- defragmentation and maintenance ---- */
 
 enum mem_defrag_mode {
     MEM_DEFRAG_SPARSE,  /* move blocks out of sparse slabs */

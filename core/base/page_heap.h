@@ -35,7 +35,8 @@ struct page_span {
             struct heap_class *size_class; /* NULL: the span is one large block */
             void *free_list;
             size_t block_bytes;
-            atomic_uint used; /* blocks; one writer, and other threads read it only as a hint */
+            size_t counted_bytes; /* of one block: block_bytes, or 0 if its blocks are not counted */
+            atomic_uint used;     /* blocks; one writer, and other threads read it only as a hint */
             unsigned capacity;
         };
     };

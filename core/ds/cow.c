@@ -5,6 +5,8 @@
  *   I2  The lock guards all other fields until is_finished is set. Afterwards the writer reads only that flag.
  *   I3  The slot and the reader each hold one reference.
  *   I4  Only the writer uses `journal`. While it is set the slot is not reset; without a reader, is_finished is set.
+ *   I5  What is kept only for the reader is left out of used_memory until it has been freed. Otherwise evicting a
+ *       frozen value would free nothing, and changing one would cause eviction.
  *
  * The lock is contended only if the key has been lent or renamed to another shard. */
 #include "core/ds/cow.h"
@@ -32,7 +34,8 @@ struct cow {
     bool is_abandoned;
     struct journal *journal; /* I4 */
     struct cow_charge charge;
-    size_t bytes; /* added to the account so far */
+    size_t bytes;           /* added to the account so far */
+    size_t uncounted_bytes; /* I5 */
     struct cow_record *newest;
     struct hashtable records;
 };
@@ -70,6 +73,12 @@ static void add_to_account(struct cow *cow, size_t bytes) {
     atomic_fetch_add_explicit(&cow->charge.account->bytes, bytes, memory_order_relaxed);
 }
 
+/* I5 */
+static void uncount(struct cow *cow, size_t bytes) {
+    if (mem_adjust_count(-(int64_t)bytes))
+        cow->uncounted_bytes += bytes;
+}
+
 /* ---- the writer ---- */
 
 /* Returns the locked state, or NULL if the structure is not frozen any more. */
@@ -102,7 +111,9 @@ static void record_and_unlock(struct cow *cow, const void *block, void *contents
     *record = (struct cow_record){.node.hash = hash_of(block), .older = cow->newest, .contents = contents};
     hashtable_add(&cow->records, &record->node);
     cow->newest = record;
-    add_to_account(cow, sizeof *record + (contents ? mem_usable(contents) : 0));
+    size_t bytes = mem_usable(record) + (contents ? mem_usable(contents) : 0);
+    add_to_account(cow, bytes);
+    uncount(cow, bytes);
     cow_unlock(cow);
 }
 
@@ -203,6 +214,7 @@ bool cow_abandon(struct cow **slot) {
     *slot = NULL;
     cow->is_abandoned = true;
     add_to_account(cow, cow->charge.structure_bytes);
+    uncount(cow, cow->charge.is_counted ? cow->charge.structure_bytes : 0);
     cow_unlock(cow);
     release(cow);
     return true;
@@ -254,6 +266,7 @@ bool cow_free_step(struct cow *cow, struct budget *budget) {
         mem_free(record);
         budget_charge(budget, BUDGET_BLOCK_WORK);
     }
+    mem_adjust_count((int64_t)cow->uncounted_bytes); /* I5 */
     release(cow);
     return true;
 }

@@ -30,6 +30,7 @@ struct cow_charge {
     struct cow_account *account; /* borrowed until cow_finish */
     size_t reader_bytes;         /* at once, for the reader's own state */
     size_t structure_bytes;      /* if it is abandoned */
+    bool is_counted;             /* an abandoned structure would otherwise stay part of used_memory */
 };
 
 /* ---- the writer; a slot is reset to NULL once the reader has finished ---- */

@@ -161,6 +161,20 @@ struct hashtable_node *hashtable_bucket(const struct hashtable *table, size_t bu
     return *bucket_at(table, bucket);
 }
 
+void hashtable_note_moved(struct hashtable *table, uintptr_t old_address, struct hashtable_node *node) {
+    struct hashtable_node **at = bucket_at(table, bucket_of(table, node->hash));
+    while ((uintptr_t)*at != old_address) {
+        must(*at != NULL);
+        at = &(*at)->next;
+    }
+    *at = node;
+}
+
+void hashtable_defrag(struct hashtable *table, struct mem_defrag *defrag) {
+    for (int s = 0; s < HASHTABLE_SEGMENTS && table->segments[s] != NULL; s++)
+        table->segments[s] = mem_defrag(defrag, table->segments[s]);
+}
+
 size_t hashtable_bytes(const struct hashtable *table) {
     return table->bucket_count ? 2 * sizeof(struct hashtable_node *) << top_bit(table->bucket_count - 1) : 0;
 }

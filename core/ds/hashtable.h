@@ -16,6 +16,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct mem_defrag;
+
 enum { HASHTABLE_SEGMENTS = 40 };
 
 struct hashtable_node {
@@ -55,6 +57,12 @@ struct hashtable_node *hashtable_next(const struct hashtable *table, const struc
 
 /* The first node in `bucket` (0 .. bucket_count - 1), or NULL. Follow `next` for the rest. */
 struct hashtable_node *hashtable_bucket(const struct hashtable *table, size_t bucket);
+
+/* Call when the object of a node has been moved. `old_address` is where the node was. */
+void hashtable_note_moved(struct hashtable *table, uintptr_t old_address, struct hashtable_node *node);
+
+/* Passes the arrays of buckets to mem_defrag. */
+void hashtable_defrag(struct hashtable *table, struct mem_defrag *defrag);
 
 /* The bytes allocated for buckets. */
 size_t hashtable_bytes(const struct hashtable *table);

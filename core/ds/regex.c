@@ -19,6 +19,7 @@ enum {
 };
 
 struct regex {
+    pcre2_general_context *allocator;
     pcre2_code *code;
     pcre2_match_context *context;
     pcre2_match_data *match; /* may be NULL */
@@ -283,21 +284,34 @@ static int on_step(pcre2_callout_block *block, void *ctx) {
     return 0;
 }
 
+/* PCRE2 allocates through these two, so that its memory is part of used_memory. */
+static void *pcre_alloc(size_t bytes, ATTR_UNUSED void *ctx) {
+    return mem_alloc(bytes);
+}
+
+static void pcre_free(void *block, ATTR_UNUSED void *ctx) {
+    mem_free(block);
+}
+
 static struct regex *compile(struct bytes pattern, uint32_t options, char *why_out) {
     options |= PCRE2_AUTO_CALLOUT | PCRE2_DOLLAR_ENDONLY;
     int error;
     PCRE2_SIZE offset;
     PCRE2_UCHAR text[120] = "";
+    pcre2_general_context *allocator = pcre2_general_context_create(pcre_alloc, pcre_free, NULL);
+    pcre2_compile_context *context = pcre2_compile_context_create(allocator);
     pcre2_code *code = pcre2_compile((PCRE2_SPTR)(pattern.len != 0 ? pattern.ptr : ""), pattern.len, options,
-                                     &error, &offset, NULL);
+                                     &error, &offset, context);
+    pcre2_compile_context_free(context);
     if (code == NULL) {
+        pcre2_general_context_free(allocator);
         (void)pcre2_get_error_message(error, text, sizeof text);
         snprintf(why_out, REGEX_ERROR_MAX, INVALID("%s"), (const char *)text);
         return NULL;
     }
     struct regex *regex = mem_alloc(sizeof *regex);
-    *regex = (struct regex){.code = code, .context = pcre2_match_context_create(NULL), .weight = 1};
-    must(regex->context != NULL);
+    *regex = (struct regex){
+        .code = code, .allocator = allocator, .context = pcre2_match_context_create(allocator), .weight = 1};
     pcre2_set_callout(regex->context, on_step, regex);
     pcre2_set_heap_limit(regex->context, BACKTRACK_KIB_MAX);
     pcre2_set_match_limit(regex->context, UINT32_MAX);
@@ -402,12 +416,13 @@ void regex_free(struct regex *regex) {
     pcre2_match_data_free(regex->match);
     pcre2_match_context_free(regex->context);
     pcre2_code_free(regex->code);
+    pcre2_general_context_free(regex->allocator);
     mem_free(regex);
 }
 
 bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left) {
     if (regex->match == NULL)
-        regex->match = pcre2_match_data_create(1, NULL);
+        regex->match = pcre2_match_data_create(1, regex->allocator);
     regex->steps_left = *steps_left;
     regex->position = 0;
     int result = pcre2_match(regex->code, (PCRE2_SPTR)(text.len != 0 ? text.ptr : ""), text.len, 0, 0,

@@ -60,6 +60,8 @@ void engine_deinit(struct engine *e) {
 static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
     e->dbs[db] = ks;
     expire_schedule_attach(e->expire_schedule, db, ks);
+    if (ks != NULL)
+        keyspace_set_totals(ks, &e->totals);
     if (db >= e->db_end)
         e->db_end = db + 1;
 }
@@ -99,6 +101,7 @@ void engine_discard(struct engine *e, struct keyspace *ks) {
 void engine_drop_db(struct engine *e, int db) {
     struct keyspace *ks = engine_find_db(e, db);
     if (ks != NULL) {
+        keyspace_set_totals(ks, NULL);
         expire_schedule_detach(ks);
         engine_set_db(e, db, NULL);
         if (LIKELY(e->snapshot == NULL) || !engine_snapshot_retain(e->snapshot, ks))
@@ -157,9 +160,8 @@ bool engine_free_step(struct engine *e, struct budget *budget) {
     return !engine_has_garbage(e);
 }
 
-size_t engine_used_bytes(const struct engine *e) {
-    size_t sum =
-        e->lazyfree.bytes + e->dropped_bytes + e->indexes.bytes + hash_names_pool_bytes(e->hash_names);
+size_t engine_dataset_bytes(const struct engine *e) {
+    size_t sum = e->indexes.bytes;
     for (int db = 0; db < e->db_end; db++)
         if (e->dbs[db])
             sum += db_bytes(e->dbs[db]);

@@ -1,7 +1,8 @@
 /* engine_snapshot.c: scans the non-empty databases (sources) one after another.
  *
  *   I1  The keyspaces of sources[at..] have a snapshot in progress; earlier ones do not.
- *   I2  A dropped keyspace is reachable only from its source, and is queued for lazy free once scanned. */
+ *   I2  A dropped keyspace is reachable only from its source, and is queued for lazy free once scanned. Until
+ *       then it is left out of used_memory. */
 #include "core/exec/engine_snapshot.h"
 
 #include "core/base/mem.h"
@@ -41,8 +42,10 @@ void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engi
 static void close_source(struct engine_snapshot *snapshot, struct engine_snapshot_source *source) {
     keyspace_snapshot_end(source->ks);
     snapshot->retained_bytes -= source->retained_bytes;
-    if (source->is_dropped)
-        engine_discard(snapshot->engine, source->ks); /* I2 */
+    if (source->is_dropped) { /* I2 */
+        mem_adjust_count((int64_t)source->retained_bytes);
+        engine_discard(snapshot->engine, source->ks);
+    }
     source->ks = NULL;
 }
 
@@ -91,5 +94,6 @@ bool engine_snapshot_retain(struct engine_snapshot *snapshot, struct keyspace *k
     source->is_dropped = true;
     source->retained_bytes = keyspace_bytes(ks) + keyspace_table_bytes(ks);
     snapshot->retained_bytes += source->retained_bytes;
+    mem_adjust_count(-(int64_t)source->retained_bytes); /* I2 */
     return true;
 }

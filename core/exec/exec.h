@@ -149,8 +149,8 @@ struct engine_ops {
     struct blob *(*find_arg_blob)(void *ctx, struct bytes arg);
     /* True if replay may find other values in the command's keys than it did. May be NULL. */
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
-    /* True if maxmemory allows `bytes` more, if need be after evictions. May be NULL. */
-    bool (*has_room)(void *ctx, uint64_t bytes);
+    /* The bytes that maxmemory allows one command to add, if need be after evictions. If NULL, there is no limit. */
+    uint64_t (*room_bytes)(void *ctx);
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);
@@ -182,6 +182,8 @@ struct engine_index_ops {
     void (*on_evicted)(struct search_catalog *catalog, struct bytes key, uint64_t hash);
     void (*drop_all)(struct exec *x); /* with effects; every shard must call it */
     void (*free_step)(struct search_catalog *catalog, struct budget *budget);
+    /* Continues a defragmentation pass over all indexes, and returns true at its end. */
+    bool (*defrag_step)(struct search_catalog *catalog, struct mem_defrag *defrag);
     void (*free)(struct search_catalog *catalog);
 };
 
@@ -190,6 +192,7 @@ struct engine {
     int db_count;
     int db_end;                              /* dbs[db_end..] are all NULL */
     struct expire_schedule *expire_schedule; /* has every keyspace of `dbs` */
+    struct keyspace_totals totals;           /* of dbs */
     struct keyspace **dropped;               /* flushed keyspaces awaiting lazy free */
     size_t dropped_bytes;                    /* memory that they still hold */
     size_t dropped_count;
@@ -269,8 +272,14 @@ static inline bool engine_has_garbage(const struct engine *e) {
 /* Does lazy free work until the budget ends. Returns true when none is left. */
 bool engine_free_step(struct engine *e, struct budget *budget);
 
-/* Returns the bytes used by all databases, by search indexes and by large values awaiting lazy free. */
-size_t engine_used_bytes(const struct engine *e);
+/* engine_ops.room_bytes; UINT64_MAX without a limit. */
+static inline uint64_t engine_room_bytes(const struct engine *e) {
+    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx) : UINT64_MAX;
+}
+
+/* Estimates what evicting every key would free. It visits all databases, so it is not for use per command. used_memory
+ * does not come from here, but from the allocator. */
+size_t engine_dataset_bytes(const struct engine *e);
 
 struct exec {
     struct engine *engine;

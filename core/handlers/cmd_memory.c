@@ -10,9 +10,12 @@ enum {
 };
 
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes) {
-    const struct engine_ops *ops = &x->engine->ops;
-    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) || ops->has_room == NULL ||
-           ops->has_room(ops->ctx, bytes);
+    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine);
+}
+
+bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
+    return cmd_require(x, bytes == 0 || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine),
+                       REPLY_ERR_OOM);
 }
 
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {

@@ -6,6 +6,11 @@
 /* True if maxmemory allows `bytes` more. A small amount and a replay always pass. Does not reply. */
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes);
 
+/* For a command without CMD_DENYOOM, which also runs on a full server, before it makes a value larger by `bytes`.
+ * Returns false after replying with the OOM error. Unlike above, small amounts are checked too, because nothing else
+ * stops a series of such commands. A replay always passes. */
+bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
+
 /* For work whose allocations abort if they fail: tries to allocate their total first. Reserves nothing, so another
  * shard may still take it. Returns false after replying with an error. */
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) ATTR_MUST_USE;

@@ -347,7 +347,7 @@ void io_file_block_end(struct io *io) {
 void io__keep_rest(struct io_stream *stream, size_t sent) {
     dcheck(sent < stream->sending.len && !stream->rest);
     size_t left = stream->sending.len - sent;
-    stream->rest = mem_alloc(left);
+    stream->rest = mem_alloc_uncounted(left);
     memcpy(stream->rest, stream->sending.ptr + sent, left);
     stream->rest_bytes = stream->unsent_bytes = left;
     stream->flags |= IO_STREAM_BUSY; /* I2 */

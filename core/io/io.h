@@ -231,7 +231,8 @@ bool io_stream_peer_name(const struct io_stream *stream, struct buf *name);
 /* The same for the n-th URI among its subject alternative names, counted from 0. */
 bool io_stream_peer_uri(const struct io_stream *stream, unsigned n, struct buf *uri);
 
-/* The memory that TLS uses for the stream, apart from unsent_bytes; OpenSSL's part is an estimate. Requires `tls`. */
+/* The memory of the TLS data that waits in the stream, apart from unsent_bytes. OpenSSL's state for the session is left
+ * out, as in Redis: every connection needs it, whatever its client does. Requires `tls`. */
 size_t io_stream_tls_bytes(const struct io_stream *stream);
 
 /* ---- files ---- */

@@ -27,7 +27,7 @@ struct io_reaped_event {
 };
 
 void io_reaped__init(struct io_reaped *r, size_t arena_bytes) {
-    *r = (struct io_reaped){.arena = mem_alloc(arena_bytes), .arena_bytes = arena_bytes};
+    *r = (struct io_reaped){.arena = mem_alloc_uncounted(arena_bytes), .arena_bytes = arena_bytes};
 }
 
 void io_reaped__deinit(struct io_reaped *r) {
@@ -39,7 +39,7 @@ void io_reaped__deinit(struct io_reaped *r) {
 static inline struct io_reaped_event *push(struct io_reaped *r, enum io_reaped_kind kind, void *object) {
     if (r->count == r->cap) {
         r->cap = r->cap ? r->cap * 2 : 64;
-        r->events = mem_realloc(r->events, r->cap * sizeof *r->events);
+        r->events = mem_realloc_uncounted(r->events, r->cap * sizeof *r->events);
     }
     struct io_reaped_event *event = &r->events[r->count++];
     *event = (struct io_reaped_event){.kind = kind, .object = object};
@@ -146,7 +146,7 @@ static void swap_arenas(struct io_reaped *r) {
     if (r->has_swapped)
         return;
     char *viewed = r->arena;
-    r->arena = r->spare ? r->spare : mem_alloc(r->arena_bytes);
+    r->arena = r->spare ? r->spare : mem_alloc_uncounted(r->arena_bytes);
     r->spare = viewed;
     r->has_swapped = true;
 }

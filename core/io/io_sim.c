@@ -43,7 +43,7 @@ static struct sim_io *sim_io_of(const struct io *io) {
 /* ---- simulator state ---- */
 
 struct io_sim *io_sim_new(const struct io_sim_options *options) {
-    struct io_sim *sim = mem_zalloc(sizeof *sim);
+    struct io_sim *sim = mem_zalloc_uncounted(sizeof *sim);
     sim->options = *options;
     if (sim->options.wall_start_ms == 0)
         sim->options.wall_start_ms = WALL_START_DEFAULT_MS;
@@ -75,7 +75,7 @@ int io_sim__take_fd(struct io_sim *sim, enum sim_fd_kind kind, void *object) {
     while (i < sim->fd_count && sim->fds[i].kind != SIM_FD_FREE)
         i++;
     if (i == sim->fd_count) {
-        sim->fds = mem_realloc(sim->fds, (i + 1) * 2 * sizeof *sim->fds);
+        sim->fds = mem_realloc_uncounted(sim->fds, (i + 1) * 2 * sizeof *sim->fds);
         memset(sim->fds + i, 0, (i + 2) * sizeof *sim->fds);
         sim->fd_count = (i + 1) * 2;
     }
@@ -339,7 +339,7 @@ static enum err sim_listener_start(struct io *io, struct io_listener *listener) 
     struct sim_port *port = io_sim__fd_object(s->sim, listener->fd, SIM_FD_LISTENER);
     if (!port)
         return ERR_INVALID;
-    struct sim_listener *l = mem_zalloc(sizeof *l);
+    struct sim_listener *l = mem_zalloc_uncounted(sizeof *l);
     l->listener = listener;
     l->port = port;
     listener->backend = l;
@@ -394,7 +394,7 @@ static void sim_file_submit(struct io *io, struct io_file_op *op) {
     const struct io_sim_options *o = &s->sim->options;
     int64_t max = o->disk_delay_max_ns ? o->disk_delay_max_ns : DISK_MAX_DEFAULT_NS;
     int64_t min = o->disk_delay_min_ns ? o->disk_delay_min_ns : DISK_MIN_DEFAULT_NS;
-    struct sim_file_op *f = mem_zalloc(sizeof *f);
+    struct sim_file_op *f = mem_zalloc_uncounted(sizeof *f);
     f->op = op;
     f->due_ns = s->sim->now_ns + io_sim__between(s->sim, min < max ? min : max, max);
     link_push_back(&s->file_ops, &f->link);
@@ -513,7 +513,7 @@ enum err io_sim__open(const struct io_options *options, struct io **io_out) {
         io__set_why(options, "IO_SIM requires a simulator");
         return ERR_UNSUPPORTED;
     }
-    struct sim_io *s = mem_zalloc(sizeof *s);
+    struct sim_io *s = mem_zalloc_uncounted(sizeof *s);
     io__init(&s->base, &sim_ops);
     s->sim = options->sim;
     s->is_awake = true;

@@ -182,7 +182,7 @@ static void free_change(struct sim_change *c) {
 /* Takes the paths. */
 static void change_names(struct sim_disk *disk, enum sim_change_kind kind, char *path, char *to,
                          struct sim_file *file) {
-    struct sim_change *c = mem_zalloc(sizeof *c);
+    struct sim_change *c = mem_zalloc_uncounted(sizeof *c);
     c->kind = kind;
     c->path = path;
     c->to = to;
@@ -226,8 +226,8 @@ static enum err sim_open(struct io_fs *fs, const char *path, int flags, mode_t m
         mem_free(normal);
         return e;
     }
-    struct sim_file *file = name ? name->file : mem_zalloc(sizeof *file);
-    struct sim_handle *handle = mem_alloc(sizeof *handle);
+    struct sim_file *file = name ? name->file : mem_zalloc_uncounted(sizeof *file);
+    struct sim_handle *handle = mem_alloc_uncounted(sizeof *handle);
     *handle = (struct sim_handle){disk, io_sim_names__ref(file), (flags & O_ACCMODE) != O_RDONLY};
     if (!name)
         change_names(disk, CHANGE_PUT, normal, NULL, file);
@@ -399,11 +399,11 @@ static const struct io_fs_ops sim_fs_ops = {
 
 static struct sim_disk *get_disk(struct io_sim *sim, unsigned node) {
     while (sim->disk_count <= node) {
-        sim->disks = mem_realloc(sim->disks, (sim->disk_count + 1) * sizeof(struct sim_disk *));
+        sim->disks = mem_realloc_uncounted(sim->disks, (sim->disk_count + 1) * sizeof(struct sim_disk *));
         sim->disks[sim->disk_count++] = NULL;
     }
     if (!sim->disks[node]) {
-        struct sim_disk *disk = mem_zalloc(sizeof *disk);
+        struct sim_disk *disk = mem_zalloc_uncounted(sizeof *disk);
         disk->fs.ops = &sim_fs_ops;
         disk->sim = sim;
         link_init_head(&disk->changes);

@@ -19,7 +19,7 @@ struct sim_file *io_sim_names__ref(struct sim_file *file) {
 }
 
 char *io_sim_names__normalize(const char *path) {
-    char *normal = mem_alloc(strlen(path) + 1);
+    char *normal = mem_alloc_uncounted(strlen(path) + 1);
     size_t len = 0;
     while (*path) {
         size_t part = strcspn(path, "/");
@@ -76,10 +76,10 @@ void io_sim_names__put(struct sim_names *names, const char *path, struct sim_fil
     io_sim_names__remove(names, path);
     if (names->count == names->cap) {
         names->cap = names->cap ? names->cap * 2 : 16;
-        names->items = mem_realloc(names->items, names->cap * sizeof *names->items);
+        names->items = mem_realloc_uncounted(names->items, names->cap * sizeof *names->items);
     }
     size_t bytes = strlen(path) + 1;
-    char *copy = mem_alloc(bytes);
+    char *copy = mem_alloc_uncounted(bytes);
     memcpy(copy, path, bytes);
     names->items[names->count++] = (struct sim_name){copy, file};
 }

@@ -107,7 +107,7 @@ static struct sim_port *find_port(const struct io_sim *sim, int number) {
 int io_sim_listen(struct io_sim *sim, int port) {
     if (find_port(sim, port))
         return -1;
-    struct sim_port *p = mem_zalloc(sizeof *p);
+    struct sim_port *p = mem_zalloc_uncounted(sizeof *p);
     p->port = port;
     link_init_head(&p->queue);
     link_push_back(&sim->ports, &p->link);
@@ -127,7 +127,7 @@ int io_sim_connect(struct io_sim *sim, int port) {
     struct sim_port *p = find_port(sim, port);
     if (!p)
         return -1;
-    struct sim_conn *conn = mem_zalloc(sizeof *conn);
+    struct sim_conn *conn = mem_zalloc_uncounted(sizeof *conn);
     init_end(conn, 0);
     init_end(conn, 1);
     conn->arrives_ns = sim->now_ns + random_delay(sim);
@@ -182,7 +182,7 @@ ssize_t io_sim_net__write(struct io_sim *sim, struct sim_endpoint *end, struct b
     size_t len = data.len < space ? data.len : space;
     for (size_t done = 0; done < len;) {
         size_t part = random_part(sim, len - done);
-        struct sim_chunk *chunk = mem_alloc(sizeof *chunk + part);
+        struct sim_chunk *chunk = mem_alloc_uncounted(sizeof *chunk + part);
         *chunk = (struct sim_chunk){.arrives_ns = arrival(sim, channel), .len = part};
         memcpy(chunk->bytes, data.ptr + done, part);
         link_push_back(&channel->chunks, &chunk->link);

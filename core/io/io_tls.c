@@ -31,9 +31,6 @@ enum {
         64 << 10, /* with more stored input, a handshake step does not wait for its turn */
     OWN_OUTPUT_BYTES_MAX = 256 << 10, /* of TLS's own messages to a peer that does not read */
     PLAINTEXT_KEEP_BYTES = 128 << 10,
-    /* What OpenSSL allocates, which it does not report. */
-    SESSION_BYTES = 20 << 10,
-    HANDSHAKE_BYTES = 44 << 10,
 };
 
 /* Per io. */
@@ -513,6 +510,5 @@ bool io_stream_peer_uri(const struct io_stream *stream, unsigned n, struct buf *
 
 size_t io_stream_tls_bytes(const struct io_stream *stream) {
     const struct io_tls_stream *t = stream->tls;
-    size_t bytes = sizeof *t + t->stored.cap + t->out.cap + (t->has_partial_record ? RECORD_BYTES : 0);
-    return bytes + (stream->flags & IO_STREAM_HANDSHAKING ? HANDSHAKE_BYTES : SESSION_BYTES);
+    return sizeof *t + t->stored.cap + t->out.cap + (t->has_partial_record ? RECORD_BYTES : 0);
 }

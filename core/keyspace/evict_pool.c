@@ -10,6 +10,8 @@
  * I1  The pool is sorted by ascending score. Among equal scores, the earliest sample is evicted first.
  * I2  A candidate may have been deleted, moved, locked or accessed since it was sampled, or sampled twice. It is looked
  *     up and rescored before eviction, and discarded if its score fell.
+ * I3  Counting the keys of every database for each batch would make a write slower with each tenant. So the counts are
+ *     reused for as many samples as there are databases, or until the number of keys has changed by an eighth.
  *
  * If two keys have the same hash, either may be evicted. */
 #include "core/keyspace/evict_pool.h"
@@ -23,6 +25,13 @@ enum {
     POOL_BY_BUCKETS_MIN = 64,   /* sample whole buckets if this many keys are eligible */
     POOL_BY_BUCKETS_SHARE = 16, /* and they are at least 1/16 of all keys */
     POOL_AUTO_FACTOR = 2,       /* allkeys-auto often wants to evict from a small group of keys */
+    POOL_DRIFT_DIVISOR = 8,     /* I3 */
+};
+
+/* If the eligible keys of all databases are numbered in order, those of `db` end before `end`. */
+struct share {
+    uint64_t end;
+    int db;
 };
 
 struct sample {
@@ -38,10 +47,13 @@ static size_t eligible_in(const struct evict_source *source, int db) {
 }
 
 size_t evict_pool_eligible(const struct evict_source *source) {
-    size_t sum = 0;
-    for (int db = 0; db < source->db_count; db++)
-        sum += eligible_in(source, db);
-    return sum;
+    if (source->rules->policy == EVICT_NOEVICTION)
+        return 0;
+    return evict_policy_is_volatile(source->rules->policy) ? source->totals->expiring : source->totals->count;
+}
+
+void evict_pool_deinit(struct evict_pool *pool) {
+    buf_deinit(&pool->shares);
 }
 
 /* Samples between `least` and `most` eligible keys of a database that has some. */
@@ -67,19 +79,64 @@ static unsigned sample_db(const struct evict_source *source, int db, unsigned le
     return count;
 }
 
-/* Samples at least one of the `eligible` keys, which must not be 0. */
-static unsigned sample_batch(const struct evict_source *source, size_t eligible,
-                             struct sample samples_out[KEYSPACE_SAMPLE_MAX]) {
-    uint64_t position = rng_below(source->rng, eligible); /* rounds the quotas randomly */
+/* Fills pool->shares (I3). There must be an eligible key. */
+static void count_shares(struct evict_pool *pool, const struct evict_source *source) {
+    pool->shares.len = 0;
+    pool->shares_samples_left = source->db_count;
+    for (struct share share = {0}; share.db < source->db_count; share.db++) {
+        size_t keys = eligible_in(source, share.db);
+        share.end += keys;
+        if (keys != 0)
+            buf_put(&pool->shares, &share, sizeof share);
+    }
+    must(pool->shares.len != 0);
+}
+
+static const struct share *last_share(const struct evict_pool *pool) {
+    return (const struct share *)(const void *)(pool->shares.ptr + pool->shares.len) - 1;
+}
+
+/* The share that contains the key with this number. */
+static const struct share *find_share(const struct evict_pool *pool, uint64_t number) {
+    const struct share *low = (const void *)pool->shares.ptr, *high = last_share(pool);
+    while (low < high) {
+        const struct share *middle = low + (high - low) / 2;
+        if (middle->end <= number)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* Samples the databases of POOL_BATCH evenly spaced numbers. May return 0 if the shares are out of date. */
+static unsigned sample_shares(const struct evict_pool *pool, const struct evict_source *source,
+                              struct sample samples_out[KEYSPACE_SAMPLE_MAX]) {
+    uint64_t total = last_share(pool)->end, offset = rng_below(source->rng, total);
     unsigned count = 0;
-    for (int db = 0; db < source->db_count; db++) {
-        size_t keys = eligible_in(source, db);
-        if (keys == eligible)
-            return sample_db(source, db, POOL_BATCH / 2, KEYSPACE_SAMPLE_MAX, samples_out);
-        position += keys * POOL_BATCH;
-        unsigned quota = (unsigned)(position / eligible) - count;
-        if (quota != 0)
-            count += sample_db(source, db, quota, quota, samples_out + count);
+    for (unsigned i = 0, next; i < POOL_BATCH; i = next) {
+        const struct share *share = find_share(pool, (offset + i * total) / POOL_BATCH);
+        next = (unsigned)((share->end * POOL_BATCH - offset + total - 1) / total);
+        if (eligible_in(source, share->db) != 0)
+            count += sample_db(source, share->db, next - i, next - i, samples_out + count);
+    }
+    return count;
+}
+
+/* Samples at least one of the `eligible` keys, which must not be 0. */
+static unsigned sample_batch(struct evict_pool *pool, const struct evict_source *source, size_t eligible,
+                             struct sample samples_out[KEYSPACE_SAMPLE_MAX]) {
+    pool->shares_samples_left -= POOL_BATCH;
+    if (pool->shares_samples_left <= 0) /* I3 */
+        count_shares(pool, source);
+    if (eligible_in(source, last_share(pool)->db) == eligible)
+        return sample_db(source, last_share(pool)->db, POOL_BATCH / 2, KEYSPACE_SAMPLE_MAX, samples_out);
+    uint64_t total = last_share(pool)->end;
+    bool is_current = (eligible > total ? eligible - total : total - eligible) <= total / POOL_DRIFT_DIVISOR;
+    unsigned count = is_current ? sample_shares(pool, source, samples_out) : 0;
+    if (count == 0) {
+        count_shares(pool, source);
+        count = sample_shares(pool, source, samples_out);
     }
     for (unsigned i = 1; i < count; i++) { /* order decides ties, so shuffle */
         struct sample *other = &samples_out[rng_below(source->rng, i + 1)], moved = *other;
@@ -121,7 +178,7 @@ static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *s
     if (eligible == 0)
         return false;
     struct sample samples[KEYSPACE_SAMPLE_MAX];
-    unsigned count = sample_batch(source, eligible, samples);
+    unsigned count = sample_batch(pool, source, eligible, samples);
     pool->sampled += count;
     for (unsigned i = 0; i < count; i++) {
         uint64_t score = evict_score(samples[i].entry, source->rules);
@@ -143,7 +200,7 @@ struct evict_victim evict_pool_find(const struct evict_source *source, int db, u
 
 struct evict_victim evict_pool_peek(struct evict_pool *pool, const struct evict_source *source) {
     if (pool->policy != source->rules->policy)
-        *pool = (struct evict_pool){.policy = source->rules->policy};
+        *pool = (struct evict_pool){.policy = source->rules->policy, .shares = pool->shares};
     for (unsigned tries = 0; tries < POOL_TRIES_MAX;) {
         if (pool->count == 0) {
             pool->sampled = 0;
@@ -175,11 +232,11 @@ void evict_pool_pop(struct evict_pool *pool, const struct evict_rules *rules) {
     evict_pool_advance(pool, rules, 1);
 }
 
-void evict_pool_expose(const struct evict_source *source, uint32_t ticks) {
+void evict_pool_expose(struct evict_pool *pool, const struct evict_source *source, uint32_t ticks) {
     const struct evict_rules *rules = source->rules;
     struct sample samples[KEYSPACE_SAMPLE_MAX];
     size_t eligible = evict_pool_eligible(source);
-    unsigned count = eligible != 0 ? sample_batch(source, eligible, samples) : 0;
+    unsigned count = eligible != 0 ? sample_batch(pool, source, eligible, samples) : 0;
     for (unsigned i = 0; i < count; i++)
         hit_model_expose(rules->model, entry_lru(samples[i].entry), rules->model_clock,
                          (double)eligible * ticks / count);

@@ -4,7 +4,9 @@
  * may move or disappear between calls. Thread: the owning shard. */
 #pragma once
 
+#include "core/base/buf.h"
 #include "core/keyspace/evict.h"
+#include "core/keyspace/keyspace.h"
 
 enum { EVICT_POOL_MAX = 16 };
 
@@ -12,6 +14,7 @@ enum { EVICT_POOL_MAX = 16 };
 struct evict_source {
     struct keyspace *const *dbs; /* an element may be NULL */
     int db_count;
+    const struct keyspace_totals *totals; /* of dbs */
     const struct evict_rules *rules;
     struct rng *rng;
     bool (*is_locked)(const void *ctx, uint64_t hash); /* keys to skip; may be NULL */
@@ -29,8 +32,10 @@ struct evict_candidate {
 struct evict_pool {
     struct evict_candidate best[EVICT_POOL_MAX]; /* ascending by score */
     uint32_t count;
-    uint64_t sampled;         /* keys already sampled for upcoming evictions */
-    enum evict_policy policy; /* policy used for the scores */
+    uint64_t sampled;            /* keys already sampled for upcoming evictions */
+    enum evict_policy policy;    /* policy used for the scores */
+    struct buf shares;           /* array: the databases with eligible keys, as last counted (evict_pool.c) */
+    int64_t shares_samples_left; /* until they are counted again */
 };
 
 struct evict_victim {
@@ -40,7 +45,9 @@ struct evict_victim {
     int db;
 };
 
-/* The number of keys that the policy may evict, including locked ones. */
+void evict_pool_deinit(struct evict_pool *pool);
+
+/* The number of keys that the policy may evict, including locked ones. O(1). */
 size_t evict_pool_eligible(const struct evict_source *source);
 
 /* Returns the best candidate, which stays in the pool. Samples first if that is due. */
@@ -56,4 +63,4 @@ void evict_pool_pop(struct evict_pool *pool, const struct evict_rules *rules);
 void evict_pool_advance(struct evict_pool *pool, const struct evict_rules *rules, unsigned evictions);
 
 /* For allkeys-auto: samples keys and ghosts, and adds their exposure during the last `ticks` to rules->model. */
-void evict_pool_expose(const struct evict_source *source, uint32_t ticks);
+void evict_pool_expose(struct evict_pool *pool, const struct evict_source *source, uint32_t ticks);

@@ -78,10 +78,6 @@ void hit_model_add_ghost(struct hit_model *model, uint64_t hash, uint32_t state)
  * the table. */
 void hit_model_size_ghosts(struct hit_model *model, size_t keys, size_t bytes);
 
-static inline size_t hit_model_bytes(const struct hit_model *model) {
-    return model->ghost_count * sizeof *model->ghosts;
-}
-
 /* Decays `total` by `ticks`, then moves the model's counts into it. */
 void hit_model_merge(struct hit_model *model, struct hit_counts *total, uint32_t ticks);
 

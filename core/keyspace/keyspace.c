@@ -35,12 +35,21 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->env.seed = options->hash_seed;
     ks->lazyfree = options->lazyfree;
     ks->links = options->links;
+    ks->totals = &ks->own_totals;
     if (options->has_slot_index)
         ks->slot_index = slot_index_new();
     if (options->has_slot_bytes)
         ks->slot_bytes = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *ks->slot_bytes);
     directory_init(&ks->directory, &ks->env);
     return ks;
+}
+
+/* Call when a key gains or loses its TTL. A new key had none before, and a removed one has none afterwards. */
+static inline void count_expiring(struct keyspace *ks, bool had_ttl, bool has_ttl) {
+    if (had_ttl == has_ttl)
+        return;
+    ks->expiring += (size_t)has_ttl - (size_t)had_ttl;
+    ks->totals->expiring += (size_t)has_ttl - (size_t)had_ttl;
 }
 
 void keyspace_free(struct keyspace *ks) {
@@ -159,8 +168,9 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
         }
     }
     ks->count++;
+    ks->totals->count++;
     ks->length_counts[entry_length_update_bin(e)]++;
-    ks->expiring += entry_has_expire(e);
+    count_expiring(ks, false, entry_has_expire(e));
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         add_object(ks, e, hash);
     keyspace__add_bytes(ks, e, entry_bytes(e));
@@ -200,7 +210,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         keyspace__before_change(ks, old);
         keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
         keyspace__move_length(ks, entry_length_known_bin(old), entry_length_update_bin(e));
-        ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
+        count_expiring(ks, entry_has_expire(old), entry_has_expire(e));
         if (UNLIKELY(entry_payload(old) == ENTRY_OBJECT))
             remove_object(ks, old);
         if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
@@ -220,8 +230,9 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     prefetch_cache_invalidate(&ks->prefetched, e);
     keyspace__before_change(ks, e);
     ks->count--;
+    ks->totals->count--;
     ks->length_counts[entry_length_known_bin(e)]--;
-    ks->expiring -= entry_has_expire(e);
+    count_expiring(ks, entry_has_expire(e), false);
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         remove_object(ks, e);
     keyspace__add_bytes(ks, e, -entry_bytes(e));
@@ -295,7 +306,7 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     must(pos.found);
     segment_replace(&handle.segment, pos, now);
     prefetch_cache_invalidate(&ks->prefetched, edit->before);
-    ks->expiring += (size_t)(expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->expire_ms != ENTRY_NO_EXPIRE);
+    count_expiring(ks, edit->expire_ms != ENTRY_NO_EXPIRE, expire_ms != ENTRY_NO_EXPIRE);
     ks->subexpiring +=
         (size_t)(field_expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->field_expire_ms != ENTRY_NO_EXPIRE);
     keyspace__schedule_expiry(ks, &handle, entry_due_ms(now));
@@ -439,6 +450,14 @@ void keyspace_check(const struct keyspace *ks) {
         /* I1 of prefetch_cache.h */
         must(e == NULL || keyspace_find(ks, entry_key(e), keyspace_hash(ks, entry_key(e))) == e);
     }
+}
+
+void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals) {
+    ks->totals->count -= ks->count;
+    ks->totals->expiring -= ks->expiring;
+    ks->totals = totals != NULL ? totals : &ks->own_totals;
+    ks->totals->count += ks->count;
+    ks->totals->expiring += ks->expiring;
 }
 
 void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree) {

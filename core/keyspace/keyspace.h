@@ -33,6 +33,12 @@ struct keyspace_link_observer {
     void *ctx;
 };
 
+/* The sums over several keyspaces, which they keep current. */
+struct keyspace_totals {
+    size_t count;    /* of keyspace_count */
+    size_t expiring; /* of keyspace_expiring_count */
+};
+
 struct keyspace_options {
     uint64_t hash_seed;
     /* NULL means keyhash_hash. Tests pass a weak function to force collisions. */
@@ -189,3 +195,6 @@ void keyspace_check(const struct keyspace *ks);
 
 /* Replaces keyspace_options.lazyfree, when the keyspace moves to another engine. */
 void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree);
+
+/* Takes the keyspace out of its previous totals, and makes it part of `totals`, which it borrows. NULL: of none. */
+void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals);

@@ -13,6 +13,7 @@ struct keyspace {
     struct segment_env env;
     size_t count;
     size_t expiring;
+    struct keyspace_totals *totals; /* never NULL; own_totals if it is part of none */
     size_t subexpiring;
     size_t bytes;
     struct slot_index *slot_index;            /* NULL without has_slot_index */
@@ -30,6 +31,7 @@ struct keyspace {
     struct keyspace_link_observer links;
     struct expire_schedule *schedule; /* not owned; may be NULL */
     int scheduled_db;                 /* its place in that */
+    struct keyspace_totals own_totals;
 };
 
 /* Accounts for an entry whose entry_length_bin has changed. */

@@ -35,7 +35,7 @@ static bool window_make_room(struct rdb_window *w, size_t used) {
     if (!chunk_suits(r->chunk, bytes)) {
         struct rdb_chunk *next = w->spare;
         if (!chunk_suits(next, bytes)) {
-            next = chunk_init(mem_try_alloc(sizeof *next + cap), cap);
+            next = chunk_init(mem_try_alloc_uncounted(sizeof *next + cap), cap);
             if (next == NULL)
                 return false;
             rdb_chunk_release(w->spare);
@@ -72,7 +72,7 @@ static void window_refill(struct rdb_reader *r) {
 }
 
 void rdb_window_init(struct rdb_window *w, struct rdb_source source) {
-    struct rdb_chunk *chunk = chunk_init(mem_alloc(sizeof *chunk + CHUNK_BYTES), CHUNK_BYTES);
+    struct rdb_chunk *chunk = chunk_init(mem_alloc_uncounted(sizeof *chunk + CHUNK_BYTES), CHUNK_BYTES);
     *w = (struct rdb_window){.reader = {.chunk = chunk, .refill = window_refill}, .source = source};
     rdb_window_jump(w, 0, RDB_WINDOW_NO_LIMIT);
 }

@@ -31,9 +31,11 @@ static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes)
     }
     void *now;
     if (bytes <= old_bytes || !vm->is_limited) /* Lua assumes that shrinking succeeds */
-        now = mem_realloc(block, bytes);
+        now = mem_realloc_uncounted(block, bytes);
+    else if (vm->used_bytes + (bytes - old_bytes) > vm->max_bytes)
+        now = NULL;
     else
-        now = vm->used_bytes + (bytes - old_bytes) > vm->max_bytes ? NULL : mem_try_realloc(block, bytes);
+        now = block ? mem_try_realloc(block, bytes) : mem_try_alloc_uncounted(bytes);
     if (now)
         vm->used_bytes += bytes - old_bytes;
     return now;

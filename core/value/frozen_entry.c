@@ -12,7 +12,8 @@ bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e, stru
     if (slot == NULL || cow_is_frozen(slot))
         return false;
     size_t object_bytes = entry_payload(e) == ENTRY_OBJECT ? mem_usable(entry_object(e)) : 0;
-    struct cow_charge charge = {account, entry_size(e) + object_bytes, entry_external_bytes(e)};
+    struct cow_charge charge = {account, entry_size(e) + object_bytes, entry_external_bytes(e),
+                                .is_counted = entry_payload(e) == ENTRY_OBJECT};
     *frozen = (struct frozen_entry){.entry = entry__copy_shallow(e), .cow = cow_begin(slot, charge)};
     if (entry_payload(e) == ENTRY_OBJECT) {
         frozen->object = entry_object(e);

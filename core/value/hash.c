@@ -82,8 +82,11 @@ void hash_enable_ttls(struct entry *e) {
 size_t hash_count(const struct entry *e) {
     if (hash_is_table(e))
         return packed_table_count(table_of(e));
-    if (hash__is_shared(e))
-        return hash__shared_names(entry_object(e))->count;
+    if (hash__is_shared(e)) {
+        const struct hash_shared *shared = entry_object(e);
+        return hash__shared_names(shared)->count -
+               (hash__shared_has_gaps(shared) ? hash__shared_gap_count(shared) : 0);
+    }
     size_t elements = listpack_count(rows_of(e)); /* constant divisors: every write gets here */
     return hash_has_ttls(e) ? elements / hash__width(true) : elements / hash__width(false);
 }
@@ -102,7 +105,10 @@ bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item
         size_t index = hash_names_find(hash__shared_names(shared), field);
         if (index == hash__shared_names(shared)->count)
             return false;
-        hash__shared_read(shared, index, shared->values + hash__shared_offset(shared, index), item_out);
+        const unsigned char *value = shared->values + hash__shared_offset(shared, index);
+        if (UNLIKELY(*value == HASH_SHARED_GAP))
+            return false;
+        hash__shared_read(shared, index, value, item_out);
         return true;
     }
     unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
@@ -177,13 +183,13 @@ bool hash_remove(struct entry *e, struct hash_names_pool *pool, struct bytes fie
     if (hash_is_table(e))
         return packed_table_remove_field(table_of(e), field);
     if (hash__is_shared(e)) {
-        const struct hash_names *names = hash__shared_names(entry_object(e));
-        size_t index = hash_names_find(names, field);
-        if (index == names->count)
+        const struct hash_shared *shared = entry_object(e);
+        size_t index = hash_names_find(hash__shared_names(shared), field);
+        if (index == hash__shared_names(shared)->count ||
+            shared->values[hash__shared_offset(shared, index)] == HASH_SHARED_GAP)
             return false;
-        if (hash__shared_remove(e, pool, index))
-            return true;
-        hash__unshare(e, false);
+        hash__shared_remove(e, index);
+        return true;
     }
     unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
     if (row == NULL)
@@ -257,7 +263,10 @@ bool hash_iter_next(struct hash_iter *iter, struct hash_item *item_out) {
     }
     if (hash__is_shared(e)) {
         const struct hash_shared *shared = entry_object(e);
-        if (iter->node == hash__shared_names(shared)->count)
+        size_t end = hash__shared_names(shared)->count;
+        for (; iter->node < end && UNLIKELY(*iter->pos == HASH_SHARED_GAP); iter->node++)
+            iter->pos++;
+        if (iter->node == end)
             return false;
         iter->pos = hash__shared_read(shared, iter->node++, iter->pos, item_out);
         return true;

@@ -102,6 +102,9 @@ enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, str
 /* Switches to the TTL variant of the encoding. */
 void hash_enable_ttls(struct entry *e);
 
+/* The size of the names that the hash shares with others, or 0. hash_enable_ttls gives it its own copy of them. */
+size_t hash_shared_name_bytes(const struct entry *e);
+
 /* Removes a field; false if there is none. `pool` is as in struct hash_limits. */
 bool hash_remove(struct entry *e, struct hash_names_pool *pool, struct bytes field);
 

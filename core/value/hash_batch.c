@@ -53,10 +53,11 @@ static void reset(struct hash_batch *b) {
     b->moved_expire_ms = HASH_KEEP_EXPIRE;
     if (hash_is_table(b->entry))
         return;
-    b->count = hash_count(b->entry);
     if (hash__is_shared(b->entry)) {
+        b->count = hash__shared_names(entry_object(b->entry))->count; /* with the gaps */
         b->unread = ((struct hash_shared *)entry_object(b->entry))->values;
     } else {
+        b->count = hash_count(b->entry);
         b->unread = (unsigned char *)entry_object(b->entry) + LISTPACK_HEADER_BYTES;
         b->bytes = listpack_bytes(entry_object(b->entry));
     }
@@ -383,8 +384,11 @@ bool hash_batch_find(struct hash_batch *b, struct bytes field, struct hash_item 
     b->field = field;
     if (hash__is_shared(b->entry)) {
         b->index = hash_names_find(hash__shared_names(entry_object(b->entry)), field);
-        if (b->index == b->count || item_out == NULL)
-            return b->index != b->count;
+        if (b->index == b->count ||
+            (hash__shared_has_gaps(entry_object(b->entry)) && *shared_value(b, b->index) == HASH_SHARED_GAP))
+            return false;
+        if (item_out == NULL)
+            return true;
         value = shared_value(b, b->index);
         item_out->expire_ms = HASH_NO_EXPIRE;
     } else {
@@ -412,15 +416,9 @@ void hash_batch_remove(struct hash_batch *b) {
         return;
     }
     if (hash__is_shared(b->entry)) {
-        bool leaves_too_few = !b->has_new_names && b->fields.count + HASH_NAMES_COUNT_MIN > b->count;
-        if (!leaves_too_few && !is_worth_rewriting(b) &&
-            hash__shared_remove(b->entry, b->limits->pool, b->index)) {
-            b->has_new_names = true;
-            reset(b);
-            return;
-        }
-        unshare(b);
-        find_again(b);
+        hash__shared_remove(b->entry, b->index);
+        reset(b);
+        return;
     }
     remove_row(b, b->index);
     b->has_new_names = true;

@@ -93,7 +93,11 @@ void hash__rows_check(const unsigned char *lp, bool has_ttls);
 
 /* ---- shared names (hash_shared.c) ---- */
 
-enum { HASH_SHARED_SIZE_BITS = 16 };
+enum {
+    HASH_SHARED_SIZE_BITS = 16,
+    HASH_SHARED_HAS_GAPS = 1 << HASH_SHARED_SIZE_BITS, /* in `head`; the address of the names is even */
+    HASH_SHARED_GAP = LISTPACK_END,                    /* in place of the value of a deleted field */
+};
 
 struct hash_shared {
     uint64_t head; /* the address of its names, above HASH_SHARED_SIZE_BITS for the size of `values` */
@@ -101,12 +105,19 @@ struct hash_shared {
 };
 
 static inline struct hash_names *hash__shared_names(const struct hash_shared *shared) {
-    return (struct hash_names *)(uintptr_t)(shared->head >> HASH_SHARED_SIZE_BITS);
+    return (struct hash_names *)(uintptr_t)(shared->head >> (HASH_SHARED_SIZE_BITS + 1) << 1);
 }
 
 static inline size_t hash__shared_value_bytes(const unsigned char *value) {
-    return listpack_element_bytes(value) - 1;
+    return LIKELY(*value != HASH_SHARED_GAP) ? listpack_element_bytes(value) - 1 : 1;
 }
+
+static inline bool hash__shared_has_gaps(const struct hash_shared *shared) {
+    return UNLIKELY(shared->head & HASH_SHARED_HAS_GAPS);
+}
+
+/* O(fields). */
+size_t hash__shared_gap_count(const struct hash_shared *shared);
 
 /* Decodes the field with this index, whose value is at `value`, and returns the end of the value. */
 static inline const unsigned char *hash__shared_read(const struct hash_shared *shared, size_t index,
@@ -120,15 +131,15 @@ static inline const unsigned char *hash__shared_read(const struct hash_shared *s
 /* The offset in `values` of the value with this index. O(index). */
 size_t hash__shared_offset(const struct hash_shared *shared, size_t index);
 
-/* Overwrites the value at `offset` if the new one takes as many bytes; otherwise returns false. */
+/* Overwrites the value at `offset` if it is not a gap and the new one takes as many bytes; otherwise returns false. */
 bool hash__shared_overwrite(struct hash_shared *shared, size_t offset, struct bytes value);
 
 /* Sets a field. Returns false, changing nothing, if the result would not be a shared hash within the limits. */
 bool hash__shared_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
                       struct bytes value, enum hash_result *result_out);
 
-/* Removes the field with this index. Returns false, changing nothing, if the other names are not shared. */
-bool hash__shared_remove(struct entry *e, struct hash_names_pool *pool, size_t index);
+/* Removes the field with this index, which must not be a gap. The hash stays shared, and never grows. */
+void hash__shared_remove(struct entry *e, size_t index);
 
 /* Gives the equivalent listpack. */
 unsigned char *hash__shared_listpack(const struct hash_shared *shared, bool has_ttls);

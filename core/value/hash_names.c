@@ -3,8 +3,8 @@
  *   I1  The pool holds one reference to each of its lists, and `bytes` is their memory.
  *   I2  A reference is made from an existing one. If the pool's is the only one, no other thread can make another, so
  *       the pool may free the list. Other threads never touch the pool, whichever hash they free.
- *   I3  After a list is created, only its reference count, `node.next` and `link` are written. Only the pool reads the
- *       last two.
+ *   I3  After a list is created, only its reference count, `node.next`, `link` and whether it is stored are written.
+ *       Only the pool reads the last three.
  *
  * Unused lists stay until a sweep, because the next hash that is built field by field needs the same prefixes. Above
  * IDLE_BYTES each new list and each eviction also sweep, so unused ones cannot pile up faster than they are freed. */
@@ -92,6 +92,12 @@ static struct hash_names *list_new(struct bytes text, size_t count, uint64_t has
 
 /* ---- the pool ---- */
 
+/* Drops the pool's reference. */
+static void list_leave_pool(struct hash_names *names) {
+    blob_set_stored(blob_of(names), false);
+    hash_names_release(names);
+}
+
 struct hash_names_pool *hash_names_pool_new(uint64_t seed) {
     struct hash_names_pool *pool = mem_zalloc(sizeof *pool);
     pool->seed = seed;
@@ -103,7 +109,7 @@ void hash_names_pool_free(struct hash_names_pool *pool) {
     if (pool == NULL)
         return;
     while (!link_is_empty(&pool->lists))
-        hash_names_release(CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link));
+        list_leave_pool(CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link));
     hashtable_deinit(&pool->table);
     mem_free(pool);
 }
@@ -121,7 +127,7 @@ void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
         }
         hashtable_remove(&pool->table, &names->node); /* I2 */
         pool->bytes -= list_bytes(names);
-        hash_names_release(names);
+        list_leave_pool(names);
     }
 }
 
@@ -171,6 +177,7 @@ static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes te
     struct hash_names *names = list_new(text, count, hash);
     if (names == NULL)
         return NULL;
+    blob_set_stored(blob_of(names), true);
     hashtable_add(&pool->table, &names->node);
     link_push_back(&pool->lists, &names->link);
     pool->bytes += list_bytes(names); /* I1 */

@@ -21,30 +21,33 @@ static void visit_packed(const struct packed_table *t, struct packed_at at, stru
     visitor.visit(visitor.ctx, &item);
 }
 
-/* The position of the row with this index, as in struct hash_iter. */
-static const unsigned char *row_at(const struct entry *e, size_t index) {
+/* An iterator whose next field is the one with this index. */
+static struct hash_iter iter_at(const struct entry *e, size_t index) {
+    struct hash_iter iter = hash_iter_begin(e);
+    struct hash_item item;
     if (!hash__is_shared(e))
-        return listpack_at(entry_object(e), (int64_t)(index * hash__width(hash_has_ttls(e))));
-    const struct hash_shared *shared = entry_object(e);
-    return shared->values + hash__shared_offset(shared, index);
+        iter.pos = listpack_at(entry_object(e), (int64_t)(index * hash__width(hash_has_ttls(e))));
+    while (hash__is_shared(e) && index-- > 0)
+        (void)hash_iter_next(&iter, &item);
+    return iter;
 }
 
 static void sample_rows(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {
     size_t rows = hash_count(e);
     struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
-    const unsigned char **row_ptrs = count > SAMPLE_FEW ? mem_alloc(rows * sizeof *row_ptrs) : NULL;
-    for (size_t i = 0; row_ptrs != NULL && i < rows; i++) {
-        row_ptrs[i] = iter.pos;
+    struct hash_iter *iters = count > SAMPLE_FEW ? mem_alloc(rows * sizeof *iters) : NULL;
+    for (size_t i = 0; iters != NULL && i < rows; i++) {
+        iters[i] = iter;
         (void)hash_iter_next(&iter, &item);
     }
     for (size_t i = 0; i < count; i++) {
-        iter.node = rng_below(rng, rows);
-        iter.pos = row_ptrs != NULL ? row_ptrs[iter.node] : row_at(e, iter.node);
+        size_t index = rng_below(rng, rows);
+        iter = iters != NULL ? iters[index] : iter_at(e, index);
         (void)hash_iter_next(&iter, &item);
         visitor.visit(visitor.ctx, &item);
     }
-    mem_free(row_ptrs);
+    mem_free(iters);
 }
 
 void hash_sample(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {

@@ -1,8 +1,12 @@
 /* hash_shared.c: small hashes that refer to a shared list of names and store only their values (ADR 166).
  *
  *   offset  bytes  field
- *        0      8  bits 16..63: the address of a struct hash_names; bits 0..15: the size of the values
- *        8         one value for each name, in the same order: a listpack element without its backlen
+ *        0      8  bits 17..63: half the address of a struct hash_names; bit 16: it has gaps;
+ *                  bits 0..15: the size of the values
+ *        8         one value for each name, in the same order: a listpack element without its backlen, or a gap
+ *
+ * A deleted field leaves a *gap*, the byte 0xFF, and the hash keeps its names. HDEL is allowed on a full server, so it
+ * must not need a new list of names, or give the hash its own copy of them. Adding a field closes the gaps.
  *
  * It stands for the listpack with the same rows, and turns into it whenever a change does not fit these rules:
  *
@@ -10,8 +14,7 @@
  *   I2  A value has at most VALUE_BYTES_MAX bytes, so the omitted backlen is one byte.
  *   I3  No field has a TTL. TTLs would give each hash an order of its own.
  *
- * A lookup searches the tags of the names and then skips values. Adding or removing a field copies and hashes the
- * names. */
+ * A lookup searches the tags of the names and then skips values. Adding a field copies and hashes the names. */
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"
@@ -50,15 +53,17 @@ static size_t values_bytes(const struct hash_shared *shared) {
     return shared->head & VALUES_BYTES_MAX;
 }
 
-static void set_head(struct hash_shared *shared, const struct hash_names *names, size_t bytes) {
-    shared->head = (uint64_t)(uintptr_t)names << HASH_SHARED_SIZE_BITS | bytes;
+static void set_head(struct hash_shared *shared, const struct hash_names *names, size_t bytes,
+                     bool has_gaps) {
+    shared->head =
+        (uint64_t)(uintptr_t)names << HASH_SHARED_SIZE_BITS | (has_gaps ? HASH_SHARED_HAS_GAPS : 0) | bytes;
     must(hash__shared_names(shared) == names);
 }
 
 /* Takes a reference to `names`. The caller writes the values. */
 static struct hash_shared *shared_new(const struct hash_names *names, size_t bytes) {
     struct hash_shared *shared = mem_alloc_tight(sizeof *shared + bytes);
-    set_head(shared, names, bytes);
+    set_head(shared, names, bytes, false);
     return shared;
 }
 
@@ -79,7 +84,7 @@ static void splice(struct entry *e, size_t offset, size_t old_bytes, struct byte
     if (tail != 0)
         memmove(to->values + offset + with.len, from->values + offset + old_bytes, tail);
     bytes_copy_short((char *)to->values + offset, with);
-    set_head(to, names, bytes);
+    set_head(to, names, bytes, hash__shared_has_gaps(from));
     if (to != from) {
         mem_free(from);
         entry_set_object(e, HASH_SHARED, to);
@@ -93,6 +98,14 @@ size_t hash__shared_offset(const struct hash_shared *shared, size_t index) {
     for (; index > 0; index--)
         value += hash__shared_value_bytes(value);
     return (size_t)(value - shared->values);
+}
+
+size_t hash__shared_gap_count(const struct hash_shared *shared) {
+    size_t count = 0;
+    const unsigned char *end = shared->values + values_bytes(shared);
+    for (const unsigned char *value = shared->values; value < end; value += hash__shared_value_bytes(value))
+        count += *value == HASH_SHARED_GAP;
+    return count;
 }
 
 struct hash_shared *hash__shared_dup(const struct hash_shared *shared) {
@@ -115,7 +128,7 @@ static inline struct bytes encode(unsigned char room[ELEMENT_BYTES_MAX], struct 
 
 bool hash__shared_overwrite(struct hash_shared *shared, size_t offset, struct bytes value) {
     unsigned char room[ELEMENT_BYTES_MAX];
-    if (value.len > VALUE_BYTES_MAX)
+    if (value.len > VALUE_BYTES_MAX || shared->values[offset] == HASH_SHARED_GAP)
         return false;
     struct bytes encoded = encode(room, value);
     if (encoded.len != hash__shared_value_bytes(shared->values + offset))
@@ -148,6 +161,8 @@ bool hash__shared_put(struct entry *e, const struct hash_limits *limits, struct 
     struct bytes encoded = encode(room, value);
     if (index < names->count) {
         size_t offset = hash__shared_offset(shared, index);
+        if (UNLIKELY(shared->values[offset] == HASH_SHARED_GAP))
+            return false;
         size_t old_bytes = hash__shared_value_bytes(shared->values + offset);
         if (old_bytes == encoded.len)
             bytes_copy_short((char *)shared->values + offset, encoded);
@@ -155,31 +170,22 @@ bool hash__shared_put(struct entry *e, const struct hash_limits *limits, struct 
             splice(e, offset, old_bytes, encoded, names);
         return true;
     }
-    names = names->count < limits->fields_max ? names_with(e, limits->pool, field) : NULL;
+    names = names->count < limits->fields_max && !hash__shared_has_gaps(shared)
+                ? names_with(e, limits->pool, field)
+                : NULL;
     if (names == NULL)
         return false;
     splice(e, values_bytes(shared), 0, encoded, names);
     return true;
 }
 
-bool hash__shared_remove(struct entry *e, struct hash_names_pool *pool, size_t index) {
-    const struct hash_shared *shared = entry_object(e);
-    struct hash_names *names = hash__shared_names(shared);
-    if (pool == NULL || names->count == HASH_NAMES_COUNT_MIN) /* I1 */
-        return false;
-    struct bytes text = hash_names_text(names);
-    size_t head = names->starts[index];
-    size_t tail = text.len - names->starts[index + 1];
-    struct draft draft;
-    draft.bytes = head + tail;
-    memcpy(draft.text, text.ptr, head);
-    memcpy(draft.text + head, text.ptr + text.len - tail, tail);
-    names = draft_intern(&draft, names->count - 1u, e, pool);
-    if (names == NULL)
-        return false;
+void hash__shared_remove(struct entry *e, size_t index) {
+    struct hash_shared *shared = entry_object(e);
     size_t offset = hash__shared_offset(shared, index);
-    splice(e, offset, hash__shared_value_bytes(shared->values + offset), BYTES_LIT(""), names);
-    return true;
+    dcheck(shared->values[offset] != HASH_SHARED_GAP);
+    shared->head |= HASH_SHARED_HAS_GAPS;
+    splice(e, offset, hash__shared_value_bytes(shared->values + offset),
+           bytes_of(&(unsigned char){HASH_SHARED_GAP}, 1), hash__shared_names(shared));
 }
 
 /* ---- conversion ---- */
@@ -193,8 +199,15 @@ unsigned char *hash__shared_listpack(const struct hash_shared *shared, bool has_
     unsigned char *to = lp + LISTPACK_HEADER_BYTES;
     const unsigned char *value = shared->values;
     const char *name = hash_names_text(names).ptr;
+    size_t rows = 0;
     for (size_t i = 0; i < count; i++) {
         size_t name_bytes = (uint8_t)*name;
+        if (UNLIKELY(*value == HASH_SHARED_GAP)) {
+            name += 1 + name_bytes;
+            value++;
+            continue;
+        }
+        rows++;
         size_t bytes = hash__shared_value_bytes(value);
         to += listpack_element_write(to, bytes_of(name + 1, name_bytes));
         to = (unsigned char *)bytes_copy_short((char *)to, bytes_of(value, bytes));
@@ -204,7 +217,7 @@ unsigned char *hash__shared_listpack(const struct hash_shared *shared, bool has_
         name += 1 + name_bytes;
         value += bytes;
     }
-    listpack_finish(lp, to, count * hash__width(has_ttls));
+    listpack_finish(lp, to, rows * hash__width(has_ttls));
     return lp;
 }
 
@@ -262,6 +275,10 @@ void hash__share_if_repeated(struct entry *e, struct hash_names_pool *pool) {
         hash__share(e, pool);
 }
 
+size_t hash_shared_name_bytes(const struct entry *e) {
+    return hash__is_shared(e) ? hash_names_text(hash__shared_names(entry_object(e))).len : 0;
+}
+
 void hash_share(struct entry *e, struct hash_names_pool *pool) {
     if (entry_type(e) == VALUE_HASH && entry_object_encoding(e) == HASH_LISTPACK)
         hash__share_if_repeated(e, pool);
@@ -273,7 +290,8 @@ void hash_adopt(struct entry *e, struct hash_names_pool *pool) {
     if (entry_type(e) != VALUE_HASH || !hash__is_shared(e) || pool == NULL)
         return;
     struct hash_shared *shared = entry_object(e);
-    set_head(shared, hash_names_pool_adopt(pool, hash__shared_names(shared)), values_bytes(shared));
+    set_head(shared, hash_names_pool_adopt(pool, hash__shared_names(shared)), values_bytes(shared),
+             hash__shared_has_gaps(shared));
 }
 
 void hash__shared_check(const struct hash_shared *shared) {
@@ -282,9 +300,10 @@ void hash__shared_check(const struct hash_shared *shared) {
     must(names->count >= HASH_NAMES_COUNT_MIN); /* I1 */
     for (size_t i = 0; i < names->count; i++) {
         must(hash_names_find(names, hash_names_get(names, i)) == i);
-        must(listpack_element_bytes(shared->values + offset) <= ELEMENT_BYTES_MAX); /* I2 */
+        must(hash__shared_value_bytes(shared->values + offset) < ELEMENT_BYTES_MAX); /* I2 */
         offset += hash__shared_value_bytes(shared->values + offset);
     }
     must(offset == values_bytes(shared));
+    must(hash__shared_has_gaps(shared) == (hash__shared_gap_count(shared) != 0));
     must(sizeof *shared + offset <= mem_usable(shared));
 }

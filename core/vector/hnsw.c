@@ -225,7 +225,7 @@ bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id) {
 
 /* ---- maintenance ---- */
 
-bool hnsw_defrag(struct hnsw *graph, uint64_t *cursor, struct mem_defrag *defrag) {
+bool hnsw_defrag(struct hnsw *graph, bool moves_vectors, uint64_t *cursor, struct mem_defrag *defrag) {
     if (*cursor == 0)
         graph->pages = mem_defrag(defrag, graph->pages);
     while (*cursor < graph->count) {
@@ -233,7 +233,9 @@ bool hnsw_defrag(struct hnsw *graph, uint64_t *cursor, struct mem_defrag *defrag
         if (*cursor % HNSW_PAGE_SLOTS == 0)
             *page = mem_defrag(defrag, *page);
         struct hnsw_slot *slot = *page + (*cursor)++ % HNSW_PAGE_SLOTS;
-        *slot = (struct hnsw_slot){mem_defrag(defrag, slot->vector), mem_defrag(defrag, slot->node)};
+        if (moves_vectors)
+            slot->vector = mem_defrag(defrag, slot->vector);
+        slot->node = mem_defrag(defrag, slot->node);
         if (!budget_has_left(defrag->budget))
             break;
     }

@@ -125,8 +125,14 @@ struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id);
 void hnsw_sort_links(struct hnsw *graph, uint32_t id);
 bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id);
 
-/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe. */
-bool hnsw_defrag(struct hnsw *graph, uint64_t *cursor, struct mem_defrag *defrag);
+/* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
+ * An owner that has its own pointers to the vectors passes false, and moves them itself. */
+bool hnsw_defrag(struct hnsw *graph, bool moves_vectors, uint64_t *cursor, struct mem_defrag *defrag);
+
+/* Call when the owner has moved the vector of a node. The graph must not be frozen. */
+static inline void hnsw_note_vector_moved(struct hnsw *graph, uint32_t id, struct vector *vector) {
+    graph->pages[id / HNSW_PAGE_SLOTS][id % HNSW_PAGE_SLOTS].vector = vector;
+}
 
 /* Asserts all invariants. */
 void hnsw_check(const struct hnsw *graph);

@@ -178,7 +178,7 @@ static void writer_preallocate(struct aof_writer *w) {
         .kind = IO_FILE_WRITE_FSYNC,
         .fd = w->fd,
         .offset = from,
-        .data = bytes_of(mem_zalloc(bytes), bytes),
+        .data = bytes_of(mem_zalloc_uncounted(bytes), bytes),
         .on_done = writer_on_grown,
     };
     io_file_submit(w->io, &w->grow);

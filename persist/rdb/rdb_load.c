@@ -448,7 +448,7 @@ static bool add_to_batch(struct worker *w, unsigned thread, struct record *recor
         size_t cap = bytes > w->batch_bytes ? bytes : w->batch_bytes;
         if (!send_batch(w, thread))
             return false;
-        batch = w->filling[thread] = mem_try_alloc(sizeof *batch + cap);
+        batch = w->filling[thread] = mem_try_alloc_uncounted(sizeof *batch + cap);
         if (batch == NULL)
             return fail(w, ERR_CORRUPT, "it does not fit in memory");
         *batch = (struct batch){.sender = w->thread, .cap = cap, .charged_bytes = cap};

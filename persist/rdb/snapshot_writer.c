@@ -131,7 +131,7 @@ static void fill_sum(const struct snapshot_writer *w, struct snapshot_buffer *fi
 static struct snapshot_block *block_new(struct snapshot_writer *w) {
     struct link *node = link_pop_front(&w->spare);
     if (node == NULL)
-        return mem_zalloc(sizeof(struct snapshot_block));
+        return mem_zalloc_uncounted(sizeof(struct snapshot_block));
     w->spare_count--;
     return CONTAINER_OF(node, struct snapshot_block, link);
 }
@@ -324,7 +324,7 @@ static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e,
     if (LIKELY(entry_external_bytes(e) < (is_changing ? FREEZE_CHANGING_BYTES : bytes_min)) ||
         !rdb_freeze(&rdb, e, w->options.target, w->kept))
         return false;
-    struct snapshot_frozen *frozen = mem_alloc(sizeof *frozen);
+    struct snapshot_frozen *frozen = mem_alloc_uncounted(sizeof *frozen);
     *frozen = (struct snapshot_frozen){.rdb = rdb, .db = db};
     link_push_back(&w->frozen, &frozen->link);
     return true;

@@ -417,7 +417,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     info->now_us = (int64_t)now.tv_sec * US_PER_S + now.tv_nsec / NS_PER_US;
-    info->used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
+    info->used_bytes = eviction_published_bytes(server);
     struct replication_info replication = replication_info(server);
     info->uncounted_bytes = sum->aof_buffered_bytes +
                             (uint64_t)(replication.lagging_bytes + replication.unsent_bytes) +

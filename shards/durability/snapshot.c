@@ -21,6 +21,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/gate/gate.h"
+#include "shards/memory/eviction.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
@@ -367,7 +368,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .indexes = buf_bytes(&indexes),
         .redis_version = server->config->redis_version,
         .created_s = shard->engine.now_ms / MS_PER_S,
-        .used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed),
+        .used_bytes = eviction_published_bytes(server),
         .stream_db = s->stream_db,
         .repl_id = s->repl_id,
         .repl_offset = -1,

@@ -7,6 +7,7 @@
  * part has ended, may use up only half of this reserve before it reduces the budget. */
 #include "shards/durability/snapshot_budget.h"
 
+#include "core/base/heap.h"
 #include "core/base/time_units.h"
 #include "core/os/os_memory.h"
 #include "shards/memory/eviction.h"
@@ -34,13 +35,13 @@ void snapshot_budget_init(struct snapshot_budget *budget) {
 void snapshot_budget_begin(struct shard *shard) {
     struct snapshot_budget *budget = shard->server->snapshot_budget;
     budget->resident_bytes = shard->server->sim ? 0 : (int64_t)os_memory_resident_bytes();
-    budget->used_bytes = (int64_t)atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
+    budget->used_bytes = (int64_t)eviction_published_bytes(shard->server);
     store(&budget->grown_bytes_max, UNKNOWN_ROOM_BYTES / 2);
     store(&budget->next_sample_ns, 0);
 }
 
 void snapshot_budget_begin_share(struct shard *shard, struct snapshot_budget_share *share) {
-    *share = (struct snapshot_budget_share){.used_bytes = (int64_t)eviction_used_bytes(shard)};
+    *share = (struct snapshot_budget_share){.used_bytes = eviction_used_bytes(shard)};
 }
 
 static int64_t round_to_step(int64_t bytes) {
@@ -68,7 +69,8 @@ bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t 
 static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, int64_t grown_bytes) {
     int64_t now_ns = io_fresh_ns(shard->io); /* this may be a visit */
     int_fast64_t due_ns = load(&budget->next_sample_ns);
-    unsigned heap_count = shard->engine.heap != NULL ? shard->server->shard_count : 0;
+    unsigned heap_count =
+        shard->engine.heap != NULL && heap_has_slabs(shard->engine.heap) ? shard->server->shard_count : 0;
     uint64_t free_bytes;
     if (now_ns < due_ns || shard->server->sim ||
         !atomic_compare_exchange_strong(&budget->next_sample_ns, &due_ns, now_ns + SAMPLE_PERIOD_NS) ||
@@ -85,7 +87,7 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
 static bool is_within_maxmemory(const struct server *server, int64_t held_bytes, int64_t maxmemory) {
     int64_t margin = maxmemory / 2 > ABOVE_MAXMEMORY_BYTES_MIN ? maxmemory / 2 : ABOVE_MAXMEMORY_BYTES_MIN;
     int64_t at_start = server->snapshot_budget->used_bytes;
-    int64_t used = (int64_t)atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
+    int64_t used = (int64_t)eviction_published_bytes(server);
     return maxmemory == 0 || used + held_bytes - margin <= (at_start > maxmemory ? at_start : maxmemory);
 }
 
@@ -94,7 +96,7 @@ bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *s
     const struct config *config = shard->engine.config;
     int64_t held = publish(&budget->held_bytes, &share->held_bytes, (int64_t)held_bytes);
     int64_t grown = publish(&budget->grown_bytes, &share->grown_bytes,
-                            (int64_t)(held_bytes + eviction_used_bytes(shard)) - share->used_bytes);
+                            (int64_t)held_bytes + eviction_used_bytes(shard) - share->used_bytes);
     for (int_fast64_t peak = load(&budget->peak_bytes); peak < held;)
         if (atomic_compare_exchange_weak(&budget->peak_bytes, &peak, held))
             break;

@@ -5,8 +5,8 @@
  * cache exceed its limit by 100 MB or more. If writes outpace even that, maxmemory takes precedence over
  * active-defrag-cycle-max; slices stay as short, with almost no pause between them.
  *
- * Blocks that are not part of a key cannot move. A pass that moved almost nothing therefore delays the next one,
- * unless fragmentation grows again. */
+ * Blocks that are not part of a key or an index cannot move. A pass that moved almost nothing therefore delays the
+ * next one, unless fragmentation grows again. */
 #include "shards/memory/defrag.h"
 
 #include "core/base/time_units.h"
@@ -78,10 +78,15 @@ static void defrag_step(struct shard *shard) {
         .mode = d->mode,
         .budget = BUDGET_FIXED((blocks < DEFRAG_STEP_BLOCKS_MAX ? blocks : DEFRAG_STEP_BLOCKS_MAX) *
                                BUDGET_BLOCK_WORK)};
-    struct keyspace *ks = engine_find_db(&shard->engine, d->db);
-    if (!ks || keyspace_defrag_step(ks, &d->pass, &step)) {
-        keyspace_defrag_reset(&d->pass);
-        d->db++;
+    const struct engine_indexes *indexes = &shard->engine.indexes;
+    if (d->db < shard->engine.db_end) {
+        struct keyspace *ks = engine_find_db(&shard->engine, d->db);
+        if (!ks || keyspace_defrag_step(ks, &d->pass, &step)) {
+            keyspace_defrag_reset(&d->pass);
+            d->db++;
+        }
+    } else {
+        d->is_complete = indexes->count == 0 || indexes->ops->defrag_step(indexes->catalog, &step);
     }
     d->pass_hits += step.hits;
     d->pass_misses += step.misses;
@@ -105,8 +110,7 @@ static bool defrag_slice(struct shard *shard, struct task *task, struct budget *
     bool is_on = shard->engine.config->activedefrag;
     bool is_paused = defrag_is_paused(shard);
     int64_t begun_ns = io_fresh_ns(shard->io);
-    for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX && d->db < shard->engine.db_end;
-         steps++) {
+    for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX && !d->is_complete; steps++) {
         defrag_step(shard);
         if (!budget_spend(budget, BUDGET_ALLOWANCE))
             break;
@@ -114,7 +118,7 @@ static bool defrag_slice(struct shard *shard, struct task *task, struct budget *
     int64_t now_ns = io_fresh_ns(shard->io);
     d->pass_ns += now_ns - begun_ns;
     shard->counters.defrag_ns += (uint64_t)(now_ns - begun_ns);
-    if (!is_on || d->db >= shard->engine.db_end) {
+    if (!is_on || d->is_complete) {
         defrag_end_pass(d, now_ns);
         return false;
     }

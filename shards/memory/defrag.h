@@ -15,6 +15,7 @@ struct defrag {
     struct task task;
     struct keyspace_defrag pass;
     int db;                      /* the database being scanned */
+    bool is_complete;            /* the pass has visited all databases, and then the search indexes */
     unsigned cpu_percent;        /* 0: no pass is running */
     enum mem_defrag_mode mode;   /* changed only by tests */
     struct heap_stats published; /* this shard's part of defrag_shared */

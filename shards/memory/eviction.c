@@ -15,6 +15,7 @@
  *   I2  used_bytes is base_bytes plus the published_bytes of all shards. */
 #include "shards/memory/eviction.h"
 
+#include "core/base/heap.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction_model.h"
 #include "shards/memory/eviction_victim.h"
@@ -25,13 +26,29 @@ enum {
     EVICTION_SLACK_DIVISOR = 1024, /* the slack of all shards together is maxmemory divided by this */
     EVICTION_SLACK_BYTES_MIN = 512,
     EVICTION_SLACK_BYTES_MAX = 1 << 20,
+    EVICTION_ONE_COMMAND_DIVISOR = 4, /* see eviction_room_bytes */
     EVICTION_MARGIN_DIVISOR = 32,
     EVICTION_MARGIN_BYTES_MIN = 128 * 1024,
 };
 
-uint64_t eviction_used_bytes(const struct shard *shard) {
-    return engine_used_bytes(&shard->engine) + shard->eviction->lent_bytes + shard->host.conn_bytes +
-           shard->sampled_bytes + hit_model_bytes(shard->engine.evict.model);
+int64_t eviction_used_bytes(const struct shard *shard) {
+    const struct heap *heap = shard->engine.heap;
+    return (heap != NULL ? heap_counted_bytes(heap) : 0) + shard->eviction->backlog_bytes;
+}
+
+/* A total can be negative for a moment: one shard publishes that it has freed a block before another publishes that it
+ * has allocated it. */
+static uint64_t at_least_zero(int64_t total) {
+    return total > 0 ? (uint64_t)total : 0;
+}
+
+uint64_t eviction_published_bytes(const struct server *server) {
+    return at_least_zero(atomic_load_explicit(&server->used_bytes, memory_order_relaxed));
+}
+
+uint64_t eviction_peek_total_bytes(const struct shard *shard) {
+    int64_t change = eviction_used_bytes(shard) - shard->eviction->published_bytes;
+    return at_least_zero(atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) + change);
 }
 
 bool eviction_has_limit(const struct shard *shard) {
@@ -43,7 +60,7 @@ bool eviction_has_limit(const struct shard *shard) {
 
 static void eviction_publish_bytes(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
-    uint64_t change = eviction_used_bytes(shard) - eviction->published_bytes;
+    int64_t change = eviction_used_bytes(shard) - eviction->published_bytes;
     if (change == 0) {
         eviction->seen_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
         return;
@@ -52,7 +69,7 @@ static void eviction_publish_bytes(struct shard *shard) {
         atomic_fetch_add_explicit(&shard->server->used_bytes, change, memory_order_relaxed) + change; /* I2 */
     eviction->published_bytes += change;
     /* Evictions sample for themselves. More samples than configured would leave new keys less room under LFU. */
-    if ((int64_t)change > 0 && shard->engine.stats.evicted == eviction->evicted_at_tick)
+    if (change > 0 && shard->engine.stats.evicted == eviction->evicted_at_tick)
         evict_pool_advance(&eviction->pool, &shard->engine.evict, 1);
     YIELD_POINT();
 }
@@ -72,8 +89,8 @@ ATTR_NOINLINE void eviction_publish(struct shard *shard) {
 
 uint64_t eviction_total_bytes(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
-    uint64_t change = eviction_used_bytes(shard) - eviction->published_bytes; /* modulo 2^64 */
-    if (UNLIKELY(change + eviction->slack_bytes > 2 * eviction->slack_bytes)) {
+    int64_t change = eviction_used_bytes(shard) - eviction->published_bytes;
+    if (UNLIKELY((uint64_t)change + eviction->slack_bytes > 2 * eviction->slack_bytes)) {
         eviction_publish(shard);
         change = 0;
     }
@@ -82,7 +99,7 @@ uint64_t eviction_total_bytes(struct shard *shard) {
         eviction->seen_at = now;
         eviction->seen_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
     }
-    uint64_t total = eviction->seen_bytes + change;
+    uint64_t total = at_least_zero(eviction->seen_bytes + change);
     if (UNLIKELY(total < eviction->inherited_bytes))
         eviction->inherited_bytes = total;
     return total;
@@ -134,6 +151,15 @@ bool eviction_fits(struct shard *shard, uint64_t bytes) {
            eviction_total_bytes(shard) + bytes <= shard->engine.config->maxmemory;
 }
 
+uint64_t eviction_room_bytes(struct shard *shard) {
+    if (!eviction_has_limit(shard))
+        return UINT64_MAX;
+    uint64_t total = eviction_total_bytes(shard), limit = shard->engine.config->maxmemory;
+    if (eviction_is_possible(shard))
+        limit += limit / EVICTION_ONE_COMMAND_DIVISOR;
+    return limit > total ? limit - total : 0;
+}
+
 static uint64_t eviction_margin_bytes(const struct shard *shard) {
     uint64_t margin = shard->engine.config->maxmemory / EVICTION_MARGIN_DIVISOR;
     return margin > EVICTION_MARGIN_BYTES_MIN ? margin : EVICTION_MARGIN_BYTES_MIN;
@@ -167,9 +193,10 @@ bool eviction_has_headroom(struct shard *shard, uint64_t bytes) {
 /* True if the other shards could not make enough room even by evicting everything. */
 static bool eviction_must_be_local(const struct shard *shard) {
     const struct server *server = shard->server;
-    return server->base_bytes + eviction_used_bytes(shard) > shard->engine.config->maxmemory ||
-           atomic_load_explicit(&server->eviction->evictable_shards, memory_order_relaxed) ==
-               (unsigned)shard->eviction->is_evictable;
+    return atomic_load_explicit(&server->eviction->evictable_shards, memory_order_relaxed) ==
+               (unsigned)shard->eviction->is_evictable ||
+           server->base_bytes + engine_dataset_bytes(&shard->engine) + shard->eviction->lent_bytes >
+               shard->engine.config->maxmemory;
 }
 
 /* Undoes this shard's growth since its reclaim run started, as far as the total exceeds twice the margin. The largest
@@ -177,11 +204,13 @@ static bool eviction_must_be_local(const struct shard *shard) {
  * while other shards hold colder ones. */
 static void eviction_limit_growth(struct shard *shard) {
     struct eviction_growth *growth = &shard->eviction->growth;
-    uint64_t used = eviction_used_bytes(shard), margin = eviction_margin_bytes(shard);
+    int64_t used = eviction_used_bytes(shard);
+    uint64_t margin = eviction_margin_bytes(shard);
     if (used > growth->last_bytes + growth->largest_step_bytes)
         growth->largest_step_bytes = used - growth->last_bytes;
-    uint64_t step = growth->largest_step_bytes;
-    while (used > growth->start_bytes + step && eviction_excess_bytes(shard) > 2 * margin + step &&
+    uint64_t step = (uint64_t)growth->largest_step_bytes;
+    while (used > growth->start_bytes + growth->largest_step_bytes &&
+           eviction_excess_bytes(shard) > 2 * margin + step &&
            eviction_victim_evict(shard, 0, eviction_must_be_local(shard) ? UINT64_MAX : margin + step) != 0)
         used = eviction_used_bytes(shard);
     growth->last_bytes = used;
@@ -213,8 +242,8 @@ bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error) {
 }
 
 bool eviction_needs_locked_keys(struct shard *shard) {
-    if (LIKELY(eviction_fits(shard, 0)) || !eviction_is_allowed(shard) || !eviction_must_be_local(shard) ||
-        shard->engine.evict.policy == EVICT_NOEVICTION)
+    if (LIKELY(eviction_fits(shard, 0)) || !eviction_is_allowed(shard) ||
+        shard->engine.evict.policy == EVICT_NOEVICTION || !eviction_must_be_local(shard))
         return false;
     if (!link_is_empty(&shard->locks.barrier_queue) && !eviction_is_behind(shard))
         return false; /* the barrier hides better victims only briefly */

@@ -1,6 +1,6 @@
 /* eviction.h: enforces maxmemory for the whole server (ADR 72).
  *
- * Every shard publishes its accounted memory and the score of its best victim. The sum, not RSS, is compared with
+ * Every shard publishes its heap's count (heap.h) and the score of its best victim. The sum, not RSS, is compared with
  * maxmemory. A shard that finds it exceeded starts a reclaim run (memory_reclaim.h), which evicts wherever the best
  * victims are. The caller holds the shard's baton. */
 #pragma once
@@ -10,6 +10,7 @@
 #include <stdatomic.h>
 
 struct buf;
+struct server;
 struct shard;
 
 /* What a shard could evict. Its baton holder writes, and any thread reads. Both fields are hints that may be stale or
@@ -22,18 +23,20 @@ struct eviction_offer {
 /* A shard's eviction state; apart from the offer, owned by the holder of its baton. */
 struct eviction {
     struct eviction_offer offer;
-    uint64_t published_bytes; /* our part of server->used_bytes */
-    uint64_t seen_bytes;      /* server->used_bytes as last read */
-    uint64_t seen_at;         /* the message or iteration in which it was read; see eviction.c */
-    uint64_t slack_bytes;     /* a change up to this size need not be published */
-    uint64_t lent_bytes;      /* of our entries that are lent to a transaction */
+    int64_t published_bytes; /* our part of server->used_bytes */
+    int64_t seen_bytes;      /* server->used_bytes as last read */
+    uint64_t seen_at;        /* the message or iteration in which it was read; see eviction.c */
+    uint64_t slack_bytes;    /* a change up to this size need not be published */
+    uint64_t lent_bytes;     /* of our entries that are lent to a transaction */
+    int64_t
+        backlog_bytes; /* on shard 0: the part of the replication backlog that counts, as of the last tick */
     uint64_t limit_bytes;     /* maxmemory at the last eviction_configure */
     uint64_t evicted_at_tick; /* engine.stats.evicted at the last tick */
     uint64_t inherited_bytes; /* lowest total since the limit changed or eviction was impossible */
     bool is_evictable;        /* counted in server->eviction->evictable_shards */
     unsigned best_shard;      /* the last result of eviction_victim_choose */
     struct eviction_growth {  /* our usage since our last reclaim run started */
-        uint64_t start_bytes, last_bytes, largest_step_bytes;
+        int64_t start_bytes, last_bytes, largest_step_bytes;
     } growth;
     uint64_t evicted_bytes;               /* since we last advanced the model clock */
     uint32_t exposed_clock, ranked_clock; /* see eviction_model.c */
@@ -61,11 +64,18 @@ void eviction_publish(struct shard *shard);
 /* The same if the change matters to other shards. Call after a batch, a visit and an event loop iteration. */
 void eviction_publish_change(struct shard *shard);
 
-/* This shard's accounted bytes. */
-uint64_t eviction_used_bytes(const struct shard *shard);
+/* This shard's part of the total, in O(1). It falls when the shard frees memory that another has allocated, and may be
+ * negative. Use it only to measure changes. */
+int64_t eviction_used_bytes(const struct shard *shard);
+
+/* The total as the shards have last published it. Any thread. */
+uint64_t eviction_published_bytes(const struct server *server);
 
 /* The server's accounted bytes. Exact for this shard; each other shard's part may be off by its slack. */
 uint64_t eviction_total_bytes(struct shard *shard);
+
+/* The same, without publishing anything. */
+uint64_t eviction_peek_total_bytes(const struct shard *shard);
 
 /* The remaining functions may be called whether or not maxmemory is set. */
 
@@ -74,6 +84,10 @@ bool eviction_has_limit(const struct shard *shard);
 
 /* True if the total plus `bytes` is within maxmemory, or no limit applies. */
 bool eviction_fits(struct shard *shard, uint64_t bytes);
+
+/* The bytes that one command may add: the free memory and, if keys can be evicted, a quarter of maxmemory. UINT64_MAX
+ * if no limit applies. It is for commands that add much more than the size of their arguments. */
+uint64_t eviction_room_bytes(struct shard *shard);
 
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);

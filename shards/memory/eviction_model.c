@@ -64,7 +64,7 @@ void eviction_model_update(struct shard *shard) {
     if (clock - eviction->exposed_clock < MODEL_EXPOSE_TICKS)
         return;
     struct evict_source source = eviction_victim_source(shard);
-    evict_pool_expose(&source, clock - eviction->exposed_clock);
+    evict_pool_expose(&eviction->pool, &source, clock - eviction->exposed_clock);
     eviction->exposed_clock = clock;
     if (clock - eviction->ranked_clock >= MODEL_RANK_TICKS)
         model_rank(shard, clock);
@@ -75,7 +75,7 @@ void eviction_model_size_ghosts(struct shard *shard, bool may_create) {
     bool is_wanted =
         source.rules->policy == EVICT_ALLKEYS_AUTO && (may_create || source.rules->model->ghosts != NULL);
     hit_model_size_ghosts(source.rules->model, is_wanted ? evict_pool_eligible(&source) : 0,
-                          engine_used_bytes(&shard->engine));
+                          is_wanted ? engine_dataset_bytes(&shard->engine) : 0);
 }
 
 void eviction_model_note_evicted(struct shard *shard, const struct evict_victim *victim) {

@@ -36,6 +36,7 @@ struct evict_source eviction_victim_source(struct shard *shard) {
     return (struct evict_source){
         .dbs = engine->dbs,
         .db_count = engine->db_end,
+        .totals = &engine->totals,
         .rules = &engine->evict,
         .rng = &engine->rng,
         .is_locked = key_locks_is_empty(&shard->locks) ? NULL : victim_is_locked,

@@ -127,7 +127,7 @@ static void reclaim_begin(struct shard *shard) {
     reclaim->started_ms = shard->engine.now_ms;
     eviction_publish(shard);
     reclaim_advance(shard, &reclaim->run);
-    uint64_t used = shard->eviction->published_bytes;
+    int64_t used = shard->eviction->published_bytes;
     shard->eviction->growth = (struct eviction_growth){.start_bytes = used, .last_bytes = used};
 }
 

@@ -12,6 +12,7 @@
 #include "core/base/time_units.h"
 #include "core/value/hash_names.h"
 #include "shards/gate/gate.h"
+#include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 
 enum {
@@ -34,7 +35,7 @@ enum {
 
 static uint64_t trim_process_budget(const struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
-    uint64_t used = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
+    uint64_t used = eviction_published_bytes(shard->server);
     uint64_t bytes =
         RETAINED_PROCESS_BYTES_MIN + (used < limit ? (limit - used) / RETAINED_HEADROOM_DIVISOR : 0);
     return limit == 0 || bytes > RETAINED_PROCESS_BYTES_MAX ? RETAINED_PROCESS_BYTES_MAX : bytes;

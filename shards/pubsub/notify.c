@@ -178,7 +178,7 @@ static struct notify_batch *notify_get_batch(struct shard *shard, unsigned to, s
     size_t len = batch ? batch->len : 0;
     size_t bytes = sizeof *batch + len + more_bytes;
     if (batch == NULL || bytes > mem_usable(batch))
-        batch = pubsub->collected[to] = mem_realloc(batch, bytes + len);
+        batch = pubsub->collected[to] = mem_realloc_uncounted(batch, bytes + len);
     *batch = (struct notify_batch){.message.run = notify_arrive, .len = len};
     shard_set_add(&pubsub->collected_for, to);
     shard->outbox.send_collected = notify_send_collected; /* I1 */

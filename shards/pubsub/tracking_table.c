@@ -1,7 +1,7 @@
 /* tracking_table.c: a hash table of key names, each with a sorted array of readers.
  *
  *   I1  Every key has at least one reader; its readers are distinct and ascending.
- *   I2  `items` and `bytes` are sums over the keys.
+ *   I2  `items` is a sum over the keys.
  *
  * Most keys have few readers, and a popular key is mostly reread by the same clients. So lookups must be fast, while
  * an insertion can afford a memmove. */
@@ -14,10 +14,6 @@ enum { TRACKING_TABLE_FIRST_CAP = 4 };
 void tracking_table_init(struct tracking_table *tracked) {
     *tracked = (struct tracking_table){0};
     hashtable_init(&tracked->keys);
-}
-
-static size_t tracking_table_bytes(const struct tracked_key *key) {
-    return sizeof *key + key->name_len + (key->cap > 1 ? key->cap * sizeof *key->readers : 0);
 }
 
 void tracking_table_free_key(struct tracked_key *key) {
@@ -81,16 +77,13 @@ void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint6
             memcpy(key->name, name.ptr, name.len);
         hashtable_add(&tracked->keys, &key->node);
         tracked->items++;
-        tracked->bytes += tracking_table_bytes(key);
         return;
     }
     uint32_t at = tracking_table_lower_bound(key, reader);
     if (at < key->count && key->readers[at] == reader)
         return;
     if (key->count == key->cap) {
-        tracked->bytes -= tracking_table_bytes(key);
         tracking_table_grow(key);
-        tracked->bytes += tracking_table_bytes(key);
     }
     memmove(key->readers + at + 1, key->readers + at, (key->count - at) * sizeof *key->readers); /* I1 */
     key->readers[at] = reader;
@@ -101,7 +94,6 @@ void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint6
 static struct tracked_key *tracking_table_remove(struct tracking_table *tracked, struct tracked_key *key) {
     hashtable_remove(&tracked->keys, &key->node);
     tracked->items -= key->count; /* I2 */
-    tracked->bytes -= tracking_table_bytes(key);
     return key;
 }
 
@@ -121,7 +113,6 @@ struct tracked_key *tracking_table_take_any(struct tracking_table *tracked, uint
 
 void tracking_table_check(const struct tracking_table *tracked) {
     uint64_t items = 0;
-    size_t bytes = 0;
     hashtable_check(&tracked->keys);
     for (size_t b = 0; b < tracked->keys.bucket_count; b++)
         for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, b); n; n = n->next) {
@@ -130,7 +121,6 @@ void tracking_table_check(const struct tracking_table *tracked) {
             for (uint32_t i = 1; i < key->count; i++)
                 must(key->readers[i - 1] < key->readers[i]);
             items += key->count;
-            bytes += tracking_table_bytes(key);
         }
-    must(items == tracked->items && bytes == tracked->bytes);
+    must(items == tracked->items);
 }

@@ -24,7 +24,6 @@ struct tracked_key {
 struct tracking_table {
     struct hashtable keys;
     uint64_t items; /* readers of all keys together */
-    size_t bytes;
 };
 
 static inline uint64_t tracking_table_reader(uint64_t conn_id, unsigned shard) {

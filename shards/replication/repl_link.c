@@ -32,7 +32,7 @@ static void on_output(struct shard *shard, struct message *message) {
 }
 
 void repl_link__send(struct shard *shard, struct repl_session *session) {
-    struct output *output = mem_alloc(sizeof *output);
+    struct output *output = mem_alloc_uncounted(sizeof *output);
     *output = (struct output){
         .message.run = on_output,
         .conn_id = session->conn_id,
@@ -100,7 +100,7 @@ static void on_progress(struct shard *shard, struct message *message) {
 }
 
 static void send_progress(const struct repl_link *link, struct progress progress) {
-    struct progress *copy = mem_alloc(sizeof *copy);
+    struct progress *copy = mem_alloc_uncounted(sizeof *copy);
     *copy = progress;
     copy->message.run = on_progress;
     copy->conn_id = link->conn->id;

@@ -262,7 +262,7 @@ void replication_report_log(struct shard *shard) {
     if (local->is_reported)
         return;
     local->is_reported = true;
-    struct log_report *report = mem_alloc(sizeof *report);
+    struct log_report *report = mem_alloc_uncounted(sizeof *report);
     *report = (struct log_report){.message.run = on_log_report, .round = local->sealed_round + 1};
     shard_send(shard, 0, &report->message);
 }
@@ -272,7 +272,8 @@ void replication_report_log(struct shard *shard) {
 struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct shard *shard)) {
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
-    struct repl_round *round = mem_zalloc(sizeof *round + server->shard_count * sizeof round->parts[0]);
+    struct repl_round *round =
+        mem_zalloc_uncounted(sizeof *round + server->shard_count * sizeof round->parts[0]);
     round->number = ++primary->started_round;
     primary->may_save_state = false;
     round->is_logging = primary->is_active && !primary->is_following;

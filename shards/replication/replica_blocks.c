@@ -83,7 +83,7 @@ static void on_written(struct io_file_op *op, enum err result, ATTR_UNUSED size_
 
 void replica_blocks__add(void *ctx, uint64_t offset, uint64_t block_end, struct buf data) {
     struct replica_block_queue *queue = ctx;
-    struct block *block = mem_alloc(sizeof *block);
+    struct block *block = mem_alloc_uncounted(sizeof *block);
     *block = (struct block){
         .op = {.queue = IO_QUEUE_SNAPSHOT, .offset = offset, .data = buf_bytes(&data), .on_done = on_written},
         .queue = queue,

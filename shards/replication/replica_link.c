@@ -11,6 +11,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
+#include "shards/memory/eviction.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/replication/replica_streams.h"
@@ -423,7 +424,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
         }
         set_state(shard, REPLICA_LINK_SYNC);
         replica->needs_large_buffer &= strcmp(h->id, server->repl_id) == 0; /* or lagging is not the cause */
-        replica->old_data_bytes = atomic_load(&server->used_bytes);
+        replica->old_data_bytes = eviction_published_bytes(server);
         replica_load__begin(shard);
         break;
     case REPL_EVENT_PAYLOAD: replica_load__append(replica->load, h->payload); break;

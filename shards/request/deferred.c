@@ -9,7 +9,7 @@
 #include "shards/stats/stats.h"
 
 struct deferred *deferred_new(struct shard *shard, const struct request *request) {
-    struct deferred *p = mem_zalloc(sizeof *p);
+    struct deferred *p = mem_zalloc_uncounted(sizeof *p);
     p->request = *request;
     p->owner = shard->index;
     p->request.argv = p->argv =

@@ -23,8 +23,8 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
     size_t value_count = request->command->merge == MERGE_KEYS ? (size_t)key_count : 0;
     size_t spare_bytes = (size_t)part_max * SPARE_PART_BYTES + value_count * SPARE_KEY_BYTES;
     spare_bytes = spare_bytes < SPARE_BYTES_MAX ? spare_bytes : SPARE_BYTES_MAX;
-    struct fanout *f = mem_alloc(sizeof *f + part_max * sizeof *f->parts + args_bytes +
-                                 (size_t)key_count * sizeof *f->key_part + spare_bytes);
+    struct fanout *f = mem_alloc_uncounted(sizeof *f + part_max * sizeof *f->parts + args_bytes +
+                                           (size_t)key_count * sizeof *f->key_part + spare_bytes);
     *f = (struct fanout){
         .conn = request->to.conn,
         .position = request->to.position,
@@ -94,8 +94,8 @@ void fanout_split(struct shard *shard, const struct request *request, const stru
     fanout_find_parts(shard, f, request, keys, key_counts);
     int first = request->command->keys[0].first;
     int step = request->command->keys[0].step;
-    struct bytes *argv =
-        mem_alloc(((size_t)keys->count * (size_t)step + f->part_count * (size_t)first) * sizeof *argv);
+    struct bytes *argv = mem_alloc_uncounted(
+        ((size_t)keys->count * (size_t)step + f->part_count * (size_t)first) * sizeof *argv);
     struct bytes *ends[SHARDS_MAX]; /* end of each part's arguments */
     struct bytes *at = argv;
     for (unsigned part = 0; part < f->part_count; part++) {

@@ -17,6 +17,8 @@
 #include <stdatomic.h>
 
 struct resp_out;
+
+enum { FANOUT_QUESTIONS_MAX = 2 };
 struct shard;
 
 struct fanout_part {
@@ -36,7 +38,7 @@ struct fanout {
     uint64_t txn_id; /* identifies the transaction in the participants' AOFs */
     struct shard_set participants;
     uint8_t proto;
-    atomic_schar verdict; /* of fanout_agree: 1 or -1; 0 before */
+    atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* of fanout_agree: 1 or -1; 0 before */
     unsigned part_count;
     unsigned pending;
     struct commandlog_args args; /* a copy, since the parts take the arguments */
@@ -66,10 +68,12 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
 unsigned fanout_add_part(struct fanout *fanout, unsigned owner);
 void fanout_send(struct shard *shard, struct fanout *fanout, unsigned part, const struct request *request);
 
-/* For a decision that all parts must share: returns the `proposal` of the first owner that has called it. */
-static inline bool fanout_agree(struct fanout *fanout, bool proposal) {
+/* For a decision that all parts must share: returns the `proposal` of the first owner that has called it with
+ * this `question`, which is below FANOUT_QUESTIONS_MAX. */
+static inline bool fanout_agree(struct fanout *fanout, unsigned question, bool proposal) {
     signed char first = 0;
-    return atomic_compare_exchange_strong(&fanout->verdict, &first, proposal ? 1 : -1) ? proposal : first > 0;
+    return atomic_compare_exchange_strong(&fanout->verdicts[question], &first, proposal ? 1 : -1) ? proposal
+                                                                                                  : first > 0;
 }
 
 /* The sum of the parts' execution times, or FANOUT_CLOCK_NOT_RUN if the command counts as rejected. Call when all have

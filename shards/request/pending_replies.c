@@ -21,7 +21,7 @@ static const char replica_error[] =
     "what it wrote or read (min-replicas-to-ack)\r\n";
 
 void pending_replies_init(struct pending_replies *pending, unsigned shard_count) {
-    pending->from = mem_zalloc(shard_count * sizeof *pending->from);
+    pending->from = mem_zalloc_uncounted(shard_count * sizeof *pending->from);
 }
 
 void pending_replies_deinit(struct pending_replies *pending, unsigned shard_count) {
@@ -37,7 +37,7 @@ static inline struct pending_reply *entry_at(const struct pending_reply_queue *q
 
 ATTR_NOINLINE static void pending_replies_grow(struct pending_reply_queue *q) {
     uint32_t cap = q->cap ? q->cap * 2 : 64;
-    struct pending_reply *ring = mem_alloc(cap * sizeof *ring);
+    struct pending_reply *ring = mem_alloc_uncounted(cap * sizeof *ring);
     for (uint64_t i = q->head; i < q->tail; i++)
         ring[i & (cap - 1)] = *entry_at(q, i);
     mem_free(q->ring);

@@ -66,8 +66,8 @@ static void batch_put_args(struct batch *batch, const struct request *r, const s
 
 ATTR_COLD static void batch_grow(struct batch *batch) {
     batch->cap = batch->cap ? batch->cap * 2 : 16;
-    batch->items = mem_realloc(batch->items, batch->cap * sizeof *batch->items);
-    batch->results = mem_realloc(batch->results, batch->cap * sizeof *batch->results);
+    batch->items = mem_realloc_uncounted(batch->items, batch->cap * sizeof *batch->items);
+    batch->results = mem_realloc_uncounted(batch->results, batch->cap * sizeof *batch->results);
 }
 
 ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, const struct blob_list *blobs) {

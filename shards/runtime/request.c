@@ -11,7 +11,7 @@ struct bytes *request_share_args(int argc, const struct bytes *argv, const struc
     size_t text = 0;
     for (int i = 0; i < argc; i++)
         text += argv[i].len < long_bytes ? argv[i].len : 0;
-    struct bytes *copy = mem_alloc(views + text);
+    struct bytes *copy = mem_alloc_uncounted(views + text);
     char *at = (char *)copy + views;
     for (int i = 0; i < argc; i++) {
         if (UNLIKELY(argv[i].len >= long_bytes)) {

@@ -93,9 +93,9 @@ struct server {
     /* Any thread. */
     struct stamp_clock stamp_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
-    _Atomic uint64_t gather_gate;                               /* scatter_gather.c */
-    atomic_uint conn_count;                                     /* for maxclients */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t used_bytes; /* sum of what the shards last published */
+    _Atomic uint64_t gather_gate;                              /* scatter_gather.c */
+    atomic_uint conn_count;                                    /* for maxclients */
+    _Alignas(CACHE_LINE_BYTES) atomic_int_fast64_t used_bytes; /* read it with eviction_published_bytes */
     atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_stopping;
     atomic_bool is_replica;        /* the role that clients see; engine.is_replica follows it */

@@ -110,7 +110,6 @@ struct shard {
     struct aof *aof;    /* NULL: appendonly no */
     bool has_lsns;      /* replies may have to wait (commit.h) */
     struct task_queue tasks;
-    uint64_t sampled_bytes; /* the part of its used_memory that is measured once per tick (cron.c) */
 
     /* The shard's own thread only. */
     pthread_t thread;

@@ -30,6 +30,9 @@ enum {
         4,            /* a full server is over the limit by what its last pipelines have indexed */
     DROPS_MAX = 64,   /* per tick */
     CHECKS_MAX = 256, /* indexes whose idle time is checked per tick */
+    GROWTH_FACTOR =
+        32, /* times the size of a document; each distinct word takes over 100 bytes in an index */
+    GROWTH_BYTES_MIN = 16 << 10, /* a document may always add this much to an index */
 };
 
 struct search_indexing {
@@ -37,8 +40,9 @@ struct search_indexing {
     bool is_observing;
 
     /* Shard 0. */
-    int64_t blind_at_ms;         /* the last tick at which this node did not see all queries */
-    struct conn_host *conn_host; /* this and the next: NULL until the first drop */
+    bool verdicts[SEARCH_QUESTION_COUNT]; /* see agree */
+    int64_t blind_at_ms;                  /* the last tick at which this node did not see all queries */
+    struct conn_host *conn_host;          /* this and the next: NULL until the first drop */
     struct conn *conn;
 };
 
@@ -62,6 +66,22 @@ static bool may_scan(void *ctx, bool is_loaded) {
     return !eviction_has_limit(shard) || eviction_total_bytes(shard) <= limit + overdraft;
 }
 
+/* A document that fails must not cost the cache its keys. So it may cause evictions only in proportion to its size, or
+ * up to the overdraft. Its own size is added for the copy that indexing makes of its values. */
+static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
+    struct shard *shard = ctx;
+    if (!eviction_has_limit(shard))
+        return SIZE_MAX;
+    uint64_t limit = shard->engine.config->maxmemory, total = eviction_total_bytes(shard);
+    uint64_t room = eviction_room_bytes(shard), proportional = document_bytes * GROWTH_FACTOR;
+    uint64_t choices[] = {limit / OVERDRAFT_DIVISOR, limit > total ? limit - total : 0,
+                          proportional < room ? proportional : room, GROWTH_BYTES_MIN * index_count};
+    uint64_t most = 0;
+    for (size_t i = 0; i < COUNT_OF(choices); i++)
+        most = choices[i] > most ? choices[i] : most;
+    return most / index_count + document_bytes;
+}
+
 /* A transaction has no fan-out to agree in, so one table of users decides. */
 static const struct acl_users *deciding_users(const struct shard *shard) {
     return (shard->stop != NULL ? shard->server->shards[0] : shard)->host.users;
@@ -78,10 +98,17 @@ static struct bytes user_name(void *ctx) {
     return user != NULL ? acl_user_name(user) : BYTES_NONE;
 }
 
-static bool agree(void *ctx, bool proposal) {
+/* A transaction runs the command on one shard after the other, beginning with shard 0. */
+static bool agree(void *ctx, enum search_question question, bool proposal) {
+    _Static_assert((int)SEARCH_QUESTION_COUNT <= (int)FANOUT_QUESTIONS_MAX, "each has a verdict");
     const struct shard *shard = ctx;
     struct fanout *fanout = shard->current->to.fanout;
-    return shard->stop == NULL && fanout != NULL ? fanout_agree(fanout, proposal) : proposal;
+    if (shard->stop == NULL)
+        return fanout != NULL ? fanout_agree(fanout, question, proposal) : proposal;
+    bool *verdict = &shard->server->shards[0]->indexing->verdicts[question];
+    if (shard->index == 0)
+        *verdict = proposal;
+    return *verdict;
 }
 
 static void hold_writer(void *shard, struct link *writers) {
@@ -247,6 +274,7 @@ void search_indexing_init(struct shard *shard) {
         .on_defined = observe,
         .may_be_lent = may_be_lent,
         .may_scan = may_scan,
+        .growth_bytes_max = growth_bytes_max,
         .may_use_prefix = may_use_prefix,
         .user_name = user_name,
         .agree = agree,

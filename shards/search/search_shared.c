@@ -19,7 +19,7 @@ enum { COUNTED_UNIT_BYTES = 256 * 1024 };
 
 /* Queries and cursors may have this fraction of maxmemory at the cost of keys. More must be free memory: a result
  * is a copy, and could otherwise evict all that it has read. */
-enum { MAXMEMORY_DIVISOR = 16 };
+enum { MAXMEMORY_DIVISOR = 16, FULL_GAP_DIVISOR = 256 };
 
 /* JavaScript and Lua hold integers of this size exactly. */
 enum { CURSOR_ID_BITS = 53 };
@@ -54,17 +54,13 @@ static size_t used_bytes(const struct search_shared *shared) {
     return atomic_load(&shared->query_bytes) + atomic_load(&shared->cursor_bytes);
 }
 
-size_t search_shared_sample(struct search_shared *shared) {
-    size_t bytes = used_bytes(shared);
-    atomic_store(&shared->sampled_bytes, bytes);
-    return bytes;
-}
-
+/* The allocator has counted `added_bytes` already. Eviction keeps a full cache just below its limit, so memory is
+ * free only if more than that gap is left. */
 static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
     const struct server *server = shard->server;
     uint64_t limit = shard->engine.config->maxmemory, bytes = used_bytes(server->search) + added_bytes;
     return !eviction_has_limit(shard) || bytes <= limit / MAXMEMORY_DIVISOR + COUNTED_UNIT_BYTES ||
-           atomic_load(&server->used_bytes) + bytes <= limit + atomic_load(&server->search->sampled_bytes);
+           eviction_peek_total_bytes(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
 
 static bool is_within_limit(const struct shard *shard, size_t total_bytes) {

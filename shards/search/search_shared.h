@@ -18,17 +18,13 @@ enum {
 /* server->search. Fields are private. */
 struct search_shared {
     _Alignas(CACHE_LINE_BYTES) atomic_size_t query_bytes;
-    atomic_size_t cursor_bytes;  /* changed under the mutex */
-    atomic_size_t sampled_bytes; /* of both, as used_memory has them */
+    atomic_size_t cursor_bytes; /* changed under the mutex */
     pthread_mutex_t mutex;
     struct buf cursors; /* array of struct search_cursor */
 };
 
 void search_shared_init(struct search_shared *shared);
 void search_shared_deinit(struct search_shared *shared);
-
-/* Returns the memory of queries and cursors, which the caller makes part of used_memory until the next call. */
-size_t search_shared_sample(struct search_shared *shared);
 
 /* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must end at
  * 0. False if the job has grown and all together are over their limit or maxmemory. */

@@ -119,17 +119,13 @@ static void cron_stalled(struct shard *shard) {
         conn_suspend_end(shard, SUSPEND_WRITER_HOLD);
 }
 
-/* Measures the slowly changing parts of used_memory. As in Redis, what the backlog holds beyond its size for lagging
- * replicas does not count: evictions would add to it. */
+/* The backlog shares its blocks with the streams of replicas, so they are allocated uncounted. As in Redis, it counts
+ * up to its size. What it holds beyond that for lagging replicas does not count: evictions would add to it. */
 static void cron_sample_memory(struct shard *shard) {
-    const struct server *server = shard->server;
-    shard->sampled_bytes = shard->tracking->table.bytes + shard->outbox.free_bytes;
     if (shard->index != 0)
         return;
-    struct replication_info replication = replication_info(server);
-    shard->sampled_bytes += (uint64_t)(replication.backlog_bytes - replication.lagging_bytes) +
-                            atomic_load(&server->scripts->bytes) + atomic_load(&server->functions->bytes) +
-                            search_shared_sample(server->search);
+    struct replication_info replication = replication_info(shard->server);
+    shard->eviction->backlog_bytes = (int64_t)(replication.backlog_bytes - replication.lagging_bytes);
 }
 
 static void cron_sample_server(struct shard *shard) {

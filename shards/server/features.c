@@ -55,10 +55,6 @@ struct shard *features_alloc_shard(void) {
     return &block->shard;
 }
 
-size_t features_shard_bytes(void) {
-    return sizeof(struct shard_block);
-}
-
 /* The calls of all features. */
 #undef FEATURE_POINTER
 #define FEATURE_POINTER FEATURE

@@ -8,9 +8,6 @@ struct shard;
 /* Gives a zeroed shard in one allocation with the state of its features; mem_free releases all of it. */
 struct shard *features_alloc_shard(void);
 
-/* The size of that allocation. */
-size_t features_shard_bytes(void);
-
 /* Each makes the calls of one column. */
 void features_init(struct shard *shard);
 void features_deinit(struct shard *shard);

@@ -223,6 +223,7 @@ int main(int argc, char **argv) {
     if (tool_run(argc, argv, &code))
         return code;
     address_space_prepare(argv);
+    tls_context_count_memory();
     buf_init(&error);
     config_init_defaults(&config);
     switch (config_load_args(&config, argc, argv, stdin, &error)) {

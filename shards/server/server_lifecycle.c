@@ -217,18 +217,23 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     function_store_init(server->functions, config->redis_version);
     server->functions->logger = &server->logger;
     server->shards = mem_zalloc(server->shard_count * sizeof(struct shard *));
-    server->base_bytes = server->shard_count * shard_base_bytes();
-    server->used_peak_bytes = server->base_bytes;
-    atomic_init(&server->used_bytes, server->base_bytes);
     return server;
+}
+
+/* Before the shards run: adds memory that the server has without any keys or clients. */
+static void server_add_base_bytes(struct server *server, int64_t bytes) {
+    server->used_peak_bytes = server->base_bytes += (uint64_t)bytes;
+    atomic_fetch_add_explicit(&server->used_bytes, bytes, memory_order_relaxed);
 }
 
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
     struct server *server = server_new_empty(config, executable, why, why_size);
     if (server)
         server->ticks_per_us = cycles_per_us();
-    for (unsigned i = 0; server && i < server->shard_count; i++)
+    for (unsigned i = 0; server && i < server->shard_count; i++) {
         server->shards[i] = shard_new(server, i);
+        server_add_base_bytes(server, (int64_t)mem_usable(server->shards[i]));
+    }
     return server;
 }
 
@@ -241,11 +246,14 @@ struct shard_place {
 static void server_add_shard(void *ctx) {
     const struct shard_place *place = ctx;
     struct server *server = place->server;
-    struct heap *heap = address_space_fits_heaps(server->shard_count) ? heap_new() : NULL;
+    struct heap *heap = address_space_fits_heaps(server->shard_count) ? heap_new() : heap_new_without_slabs();
     CONTAINER_OF(server, struct server_block, server)->heaps[place->index] = heap;
     struct heap *outer = mem_use_heap(heap);
     server->shards[place->index] = shard_new(server, place->index);
     shard_set_heap(server->shards[place->index], heap);
+    int64_t bytes = heap_counted_bytes(heap);
+    heap_count(heap, -bytes);
+    server_add_base_bytes(server, bytes);
     mem_use_heap(outer);
 }
 

@@ -53,11 +53,8 @@ static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
     return may_differ;
 }
 
-static bool shard_has_room(void *ctx, uint64_t bytes) {
-    struct shard *shard = ctx;
-    return eviction_fits(shard, bytes) ||
-           (eviction_is_possible(shard) &&
-            shard->server->base_bytes + bytes < shard->engine.config->maxmemory);
+static uint64_t shard_room_bytes(void *ctx) {
+    return eviction_room_bytes(ctx);
 }
 
 static bool shard_is_shard_only(void *ctx) {
@@ -112,7 +109,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_index_skipped = loading_note_skipped_index,
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
-        .has_room = shard_has_room,
+        .room_bytes = shard_room_bytes,
         .reach_key = nested_reach_key,
         .on_link = linked_keys_note,
         .may_read_key = acl_enforce_may_read_key,
@@ -121,11 +118,6 @@ struct shard *shard_new(struct server *server, unsigned index) {
     features_init(shard);
     link_init_head(&shard->host.with_output);
     return shard;
-}
-
-size_t shard_base_bytes(void) {
-    return features_shard_bytes() + COMMAND_COUNT * sizeof(struct command_stats) +
-           STATS_ERRORS_MAX * sizeof(struct error_stats);
 }
 
 void shard_free(struct shard *shard) {

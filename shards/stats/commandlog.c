@@ -150,6 +150,7 @@ static void commandlog_put_arg(struct resp_out *out, struct bytes arg, size_t by
 
 static void commandlog_copy_args(struct commandlog_entry *entry, struct commandlog_args args) {
     struct resp_out out;
+    buf_grow(&entry->args, 1); /* here, so that it counts towards maxmemory, unlike a reply */
     resp_out_init(&out, &entry->args, 2);
     entry->argc = args.count;
     for (int i = 0; i < args.count; i++) {

@@ -294,7 +294,8 @@ void stats_tick_server(struct shard *shard, const struct stats_server_sample *no
     struct stats_sample *sample = &stats->samples[(stats->sample_count - 1) % STATS_SAMPLES];
     sample->repl_in_bytes = now->repl_in_bytes;
     sample->repl_out_bytes = now->repl_out_bytes;
-    stats_update_peak(shard, atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed));
+    int64_t used_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
+    stats_update_peak(shard, used_bytes > 0 ? (uint64_t)used_bytes : 0);
     bool was_over_limit = stats->over_limit_at_ms != 0 && sample->at_ms > stats->over_limit_at_ms;
     uint64_t over_ms = was_over_limit ? (uint64_t)(sample->at_ms - stats->over_limit_at_ms) : 0;
     shard->counters.over_limit_ms += over_ms;

@@ -49,7 +49,7 @@ static bool fuzz_call(void *ctx, struct script_run *run, const struct command *c
     struct resp_out out;
     resp_out_init(&out, reply, run->proto);
     run->is_due = ++server->calls > FUZZ_CALLS_MAX;
-    if (!fuzz_runs(command) || engine_used_bytes(&server->engine) > FUZZ_DATA_MAX) {
+    if (!fuzz_runs(command) || engine_dataset_bytes(&server->engine) > FUZZ_DATA_MAX) {
         resp_error(&out, BYTES_LIT("ERR not here"));
         return true;
     }

@@ -344,7 +344,7 @@ static bool run_cache(const char *socket) {
         stress_start(&threads, cache_client_main, &clients[i]);
     }
     stress_join(&threads);
-    uint64_t bytes = atomic_load(&run.embedded.server->used_bytes) - run.embedded.server->base_bytes;
+    int64_t bytes = atomic_load(&run.embedded.server->used_bytes) - (int64_t)run.embedded.server->base_bytes;
     embedded_stop(&run.embedded);
     return bytes < 4 << 20 && !atomic_load(&run.has_failed);
 }

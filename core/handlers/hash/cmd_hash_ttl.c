@@ -6,6 +6,8 @@
  * An expired field that has not been removed yet counts as missing and gets no new TTL. (Redis revives it.) */
 #include "core/handlers/hash/cmd_hash_ttl.h"
 
+#include "core/handlers/cmd_memory.h"
+
 enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
 enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
 
@@ -61,6 +63,11 @@ bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_
 
 /* ---- setting TTLs ---- */
 
+bool cmd_hash_ttl_check_room(const struct key_view *kv, int64_t expire_ms) {
+    return kv->entry == NULL || expire_ms == HASH_NO_EXPIRE || expire_ms <= exec_now_ms(kv->x) ||
+           cmd_memory_may_grow(kv->x, hash_shared_name_bytes(kv->entry));
+}
+
 void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_view *kv, int64_t expire_ms,
                                uint32_t condition, struct value_elements fields) {
     bool has_ttl = expire_ms != HASH_NO_EXPIRE;
@@ -70,7 +77,9 @@ void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_vi
     update->is_past = has_ttl && expire_ms <= exec_now_ms(kv->x) && !exec_is_replay(kv->x);
     const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
     cmd_hash_effect_begin(&update->effect, kv, name, fields.count + EFFECT_EXTRA_ARGS);
-    if (has_ttl)
+    /* As in Redis, a time in the past changes the encoding too, but not if that needs memory that is not there. */
+    if (has_ttl &&
+        (!update->is_past || hash_shared_name_bytes(kv->entry) <= engine_room_bytes(kv->x->engine)))
         hash_enable_ttls(kv->entry);
     cmd_hash_batch_begin(&update->batch, kv, CMD_HASH_WRITE, fields);
     if (update->is_past)
@@ -134,6 +143,8 @@ static void update_fields(struct key_view *kv, int64_t expire_ms, uint32_t condi
     struct resp_out *out = kv->x->out;
     struct cmd_hash_ttl_update update;
     struct hash_item item;
+    if (!cmd_hash_ttl_check_room(kv, expire_ms))
+        return;
     resp_array(out, fields.count);
     if (kv->entry == NULL) {
         for (size_t i = 0; i < fields.count; i++)

@@ -30,6 +30,11 @@ bool cmd_hash_args_parse(struct exec *x, const struct cmd_hash_grammar *grammar,
  * false after replying with an error. */
 bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) ATTR_MUST_USE;
 
+/* Call before replying. A TTL in the future gives a hash its own copy of the names that it shares, which can
+ * multiply its size. Returns false after replying with the OOM error if there is no room for that.
+ * The key may be missing. */
+bool cmd_hash_ttl_check_room(const struct key_view *kv, int64_t expire_ms) ATTR_MUST_USE;
+
 /* Sets or removes the TTL of several fields of an open hash, with one effect and its events:
  *   cmd_hash_ttl_update_begin(&update, &kv, expire_ms, condition, fields);
  *   for each index: if (cmd_hash_batch_find(&update.batch, index, &item)) cmd_hash_ttl_update_field(&update, &item);

@@ -10,11 +10,15 @@
  *       must be allowed that command, and the schema names the creator, who is checked again at the expiry.
  *
  * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
-#include "core/handlers/cmd.h"
+#include "core/base/mem.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
 #include "core/search/schema/search_args.h"
 #include "core/search/schema/search_rdb.h"
+
+/* Of the JSON paths in one command. Compiling them takes up to 40 times as much, before maxmemory can be checked. */
+enum { PATHS_BYTES_MAX = 128 << 10 };
 
 static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why)) {
     struct buf why = {0};
@@ -60,7 +64,8 @@ static bool may_take_name(const struct exec *x, struct bytes name) {
 /* I1 and I3. At most once per command. */
 static bool check_access(const struct exec *x, bool is_allowed_here, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
-    return exec_is_replay(x) || ops->search == NULL || ops->search->agree(ops->ctx, is_allowed_here) ||
+    return exec_is_replay(x) || ops->search == NULL ||
+           ops->search->agree(ops->ctx, SEARCH_IS_ALLOWED, is_allowed_here) ||
            search_fail(why, SEARCH_NOPERM_PREFIXES);
 }
 
@@ -89,9 +94,31 @@ static void begin_scan(const struct exec *x, struct search_handle *handle) {
         (void)search_catalog_catch_up(handle, BUDGET_FIXED(x->engine->allowance));
 }
 
-/* Takes a schema, or NULL, and gives it back if there is room for it. Fails with NULL. */
-static struct search_schema *admit(const struct exec *x, struct search_schema *schema, struct buf *why) {
-    if (schema == NULL || search_definitions_check_size(x->engine, schema, why))
+static bool check_paths(const struct exec *x, struct buf *why) {
+    size_t bytes = 0;
+    for (int i = 2; i < x->argc; i++)
+        bytes += x->argv[i].len != 0 && x->argv[i].ptr[0] == '$' ? x->argv[i].len : 0;
+    return bytes <= PATHS_BYTES_MAX || exec_is_replay(x) ||
+           search_fail(why, "SEARCH_LIMIT_OVER The JSON paths of one command have at most %d bytes",
+                       PATHS_BYTES_MAX);
+}
+
+/* Every shard will keep a schema of the size that this one has just allocated. */
+static bool check_maxmemory(const struct exec *x, int64_t bytes, struct buf *why) {
+    const struct engine_ops *ops = &x->engine->ops;
+    bool fits = bytes <= 0 || cmd_memory_fits_limit(x, (uint64_t)bytes * x->engine->shard_count);
+    return exec_is_replay(x) || ops->search == NULL ||
+           ops->search->agree(ops->ctx, SEARCH_FITS_MAXMEMORY, fits) || /* I1 */
+           search_fail(why, "OOM The definition of the index does not fit into maxmemory");
+}
+
+/* Takes a schema, or NULL, and gives it back if there is room for it. Fails with NULL. `counted_before` is the value of
+ * mem_counted_bytes before the schema was made. */
+static struct search_schema *admit(const struct exec *x, struct search_schema *schema, int64_t counted_before,
+                                   struct buf *why) {
+    int64_t bytes = mem_counted_bytes() - counted_before;
+    if (schema == NULL ||
+        (search_definitions_check_size(x->engine, schema, why) && check_maxmemory(x, bytes, why)))
         return schema;
     search_schema_free(schema);
     return NULL;
@@ -126,7 +153,10 @@ static bool create(struct exec *x, struct buf *why) {
     if (!exec_is_replay(x) && engine->indexes.count >= SEARCH_INDEXES_MAX)
         return search_fail(why, "SEARCH_LIMIT_OVER Maximum number of indexes (%d) reached",
                            SEARCH_INDEXES_MAX);
-    struct search_schema *schema = admit(x, parse_schema(x, why), why);
+    if (!check_paths(x, why))
+        return false;
+    int64_t counted_before = mem_counted_bytes();
+    struct search_schema *schema = admit(x, parse_schema(x, why), counted_before, why);
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
     if (!check_definition(x, schema, may_take_name(x, x->argv[1]), why)) {
@@ -214,8 +244,11 @@ static bool alter(struct exec *x, struct buf *why) {
         return search_fail(why, "No fields provided");
     if (exec_is_replay(x) && has_field(definition->handle->schema, args))
         return true; /* Redis propagates an FT._ALTERIFNX that has done nothing */
-    struct search_schema *schema =
-        admit(x, search_schema_extend(definition->handle->schema, args.at, args.count, why), why);
+    if (!check_paths(x, why))
+        return false;
+    int64_t counted_before = mem_counted_bytes();
+    struct search_schema *schema = admit(
+        x, search_schema_extend(definition->handle->schema, args.at, args.count, why), counted_before, why);
     if (schema == NULL)
         return skip_if_replayed(x, definition, why);
     search_definitions_alter(definition, schema);

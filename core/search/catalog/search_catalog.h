@@ -57,6 +57,9 @@ struct search_cursor_counts {
     size_t of_index, total;
 };
 
+/* What the shards must agree on when a command changes the definitions. */
+enum search_question { SEARCH_IS_ALLOWED, SEARCH_FITS_MAXMEMORY, SEARCH_QUESTION_COUNT };
+
 /* engine_ops.search. The callbacks get engine_ops.ctx. */
 struct search_catalog_ops {
     /* An index was added. From now on, search_catalog_note_changed must be called. */
@@ -65,12 +68,15 @@ struct search_catalog_ops {
     bool (*may_be_lent)(void *ctx, uint64_t hash);
     /* True if maxmemory lets a scan continue. `is_loaded`: its index is from a file or a full sync. */
     bool (*may_scan)(void *ctx, bool is_loaded);
+    /* The most that a document of `document_bytes` may add to each of the `index_count` indexes that cover its key.
+     * SIZE_MAX without a limit. May be NULL. */
+    size_t (*growth_bytes_max)(void *ctx, size_t document_bytes, size_t index_count);
     /* As search_definitions_may_use, for one prefix. */
     bool (*may_use_prefix)(void *ctx, const struct exec *x, struct bytes prefix, bool is_write);
     /* Borrows the name of the client's user. Empty if that user has been deleted meanwhile. */
     struct bytes (*user_name)(void *ctx);
-    /* Returns on all shards the `proposal` of one of them. At most once per command. */
-    bool (*agree)(void *ctx, bool proposal);
+    /* Returns on all shards the `proposal` of one of them. At most once per command and question. */
+    bool (*agree)(void *ctx, enum search_question question, bool proposal);
     /* An index is behind, and the running command has added to its backlog. The callee should stop that client's later
      * commands, and keep its record of that in the list `writers`. */
     void (*hold_writer)(void *ctx, struct link *writers);

@@ -90,7 +90,8 @@ struct search_catalog {
     struct hashtable by_name, by_id, aliases;
     size_t saved_bytes; /* of all definitions */
     uint64_t last_id;
-    uint64_t version; /* grows with each change of a definition or an alias */
+    struct search_definition *defragmented; /* where the running pass is; NULL between passes */
+    uint64_t version;                       /* grows with each change of a definition or an alias */
 };
 
 /* Takes the schema, and gives a handle whose scan has not begun. */

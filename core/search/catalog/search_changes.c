@@ -19,7 +19,7 @@
 
 #include "core/base/mem.h"
 
-enum { COUNTED_OTHERS_MAX = 4096 };
+enum { COUNTED_OTHERS_MAX = 4096, VISIT_WORK = 10 };
 
 void search_changes__init(struct search_changes *changes) {
     link_init_head(&changes->written);
@@ -162,6 +162,26 @@ static void continue_update(struct search_handle *handle, struct budget *budget)
         end_reading(&handle->changes);
 }
 
+static void count_handle(void *count, ATTR_UNUSED struct search_handle *handle, ATTR_UNUSED struct bytes key,
+                         ATTR_UNUSED uint64_t hash) {
+    ++*(size_t *)count;
+}
+
+/* All indexes of a key share what one write may add, so that many small additions cannot make up a large one. */
+static void limit_growth(const struct search_change *change, const struct entry *e, struct budget *budget) {
+    struct search_catalog *catalog = change->handle->catalog;
+    const struct engine_ops *ops = &catalog->engine->ops;
+    size_t count = 0, bytes = SIZE_MAX;
+    if (e != NULL && ops->search != NULL && ops->search->growth_bytes_max != NULL &&
+        catalog->engine->config->maxmemory != 0) {
+        search_catalog__visit_handles(catalog, search_change_key(change), change->node.hash, count_handle,
+                                      &count);
+        budget_charge(budget, (int64_t)count * VISIT_WORK);
+        bytes = ops->search->growth_bytes_max(ops->ctx, entry_bytes(e), count != 0 ? count : 1);
+    }
+    search_index_limit_growth(change->handle->index, bytes);
+}
+
 /* Begins the update of a change, unless `ops`, which may be NULL, say that its key may be lent. */
 static void read_change(struct search_change *change, const struct search_catalog_ops *ops,
                         struct budget *budget) {
@@ -176,6 +196,7 @@ static void read_change(struct search_change *change, const struct search_catalo
         change->is_written = true; /* it returns to that queue */
         return;
     }
+    limit_growth(change, document.entry, budget);
     take_change(change);
     handle->changes.reading = change;
     if (search_index_update(handle->index, key, change->node.hash, document, budget))

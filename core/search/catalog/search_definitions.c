@@ -98,6 +98,17 @@ void search_catalog_note_used(struct engine *engine, uint64_t id) {
         CONTAINER_OF(node, struct search_definition, id_node)->use_count++;
 }
 
+/* engine_index_ops.defrag_step */
+static bool defrag_step(struct search_catalog *catalog, struct mem_defrag *defrag) {
+    struct search_definition *definition = catalog->defragmented;
+    if (definition == NULL)
+        definition = search_definitions_next(catalog->engine, NULL);
+    if (definition != NULL && search_index_defrag_step(definition->handle->index, defrag))
+        definition = search_definitions_next(catalog->engine, definition);
+    catalog->defragmented = definition;
+    return definition == NULL;
+}
+
 /* ---- aliases ---- */
 
 void search_definitions_remove_alias(struct search_alias *alias) {
@@ -137,6 +148,8 @@ static struct search_handle *take_handle(struct search_definition *definition) {
     hashtable_remove(&catalog->by_id, &definition->id_node);
     if (catalog->last_turn == &definition->link)
         catalog->last_turn = definition->link.prev;
+    if (catalog->defragmented == definition)
+        catalog->defragmented = search_definitions_next(catalog->engine, definition);
     link_remove(&definition->link);
     catalog->saved_bytes -= definition->saved_bytes;
     mem_free(definition);
@@ -239,6 +252,7 @@ static struct search_catalog *get_catalog(struct engine *engine) {
         .on_evicted = search_changes__on_evicted,
         .drop_all = drop_all,
         .free_step = search_catalog__free_step,
+        .defrag_step = defrag_step,
         .free = free_catalog,
     };
     if (engine->indexes.catalog != NULL)

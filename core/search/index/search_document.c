@@ -144,9 +144,16 @@ static bool fail_paths(struct search_reader *reader) {
     return fail(reader, SEARCH_PATHS_ERROR);
 }
 
+bool search_reader_check_growth(struct search_reader *reader, size_t bytes) {
+    return reader->growth_bytes_max == 0 || bytes <= reader->growth_bytes_max ||
+           fail(reader, "SEARCH_OOM The document needs more memory in the index than maxmemory allows");
+}
+
 static bool has_room(struct search_reader *reader, size_t bytes) {
     if (reader->schema->is_json && (reader->path_steps += bytes) > reader->path_steps_max)
         return fail_paths(reader);
+    if (!search_reader_check_growth(reader, reader->values.len + reader->arena.bytes + bytes))
+        return false;
     return reader->values.len + bytes <= VALUES_BYTES_MAX ||
            fail(reader, "SEARCH_LIMIT_OVER The indexed fields exceed %d bytes", VALUES_BYTES_MAX);
 }

@@ -173,6 +173,73 @@ struct bytes search_index_find_tag(const struct search_index *index, unsigned fi
     return tag ? search_term_text(tag) : BYTES_NONE;
 }
 
+/* ---- defragmentation ---- */
+
+/* The parts of an index are these four, and then two for each field. */
+enum { PART_DOCUMENTS, PART_WORDS, PART_STEMS, PART_DUE, PART_FIELDS };
+
+static bool defrag_documents(struct search_index *index, struct search_defrag *defrag) {
+    while (defrag->stage == 0 && defrag->item < index->documents.end) {
+        uint32_t number = (uint32_t)defrag->item++;
+        if (search_index__record(index, number) != NULL)
+            (void)search_table_defrag_object(&index->documents, number, defrag);
+        if (!budget_spend(defrag->mem->budget, 1))
+            return false;
+    }
+    if (defrag->stage == 0) {
+        defrag->stage = 1;
+        defrag->item = 0;
+    }
+    return search_table_defrag(&index->documents, defrag);
+}
+
+static struct search_index_field *field_of_part(struct search_index *index, unsigned part) {
+    return &index->fields[(part - PART_FIELDS) / 2];
+}
+
+static bool defrag_part(struct search_index *index, struct search_defrag *defrag) {
+    switch (defrag->part) {
+    case PART_DOCUMENTS: return defrag_documents(index, defrag);
+    case PART_WORDS: return search_terms_defrag(&index->words, defrag);
+    case PART_STEMS: return search_terms_defrag(&index->stems, defrag);
+    case PART_DUE: return search_postings_defrag(&index->due, defrag);
+    default: break;
+    }
+    struct search_index_field *field = field_of_part(index, defrag->part);
+    if ((defrag->part - PART_FIELDS) % 2 == 1)
+        return search_postings_defrag(&field->missing, defrag);
+    if (field->vectors != NULL)
+        return search_vectors_defrag(field->vectors, defrag);
+    if (field->terms != NULL && field->terms != &index->words)
+        return search_terms_defrag(field->terms, defrag);
+    return search_postings_defrag(&field->values, defrag);
+}
+
+bool search_index_defrag_step(struct search_index *index, struct mem_defrag *mem) {
+    struct search_defrag *defrag = &index->defrag;
+    if (search_index_is_updating(index))
+        return true;
+    while (defrag->part < PART_FIELDS + 2 * index->schema->field_count) {
+        const struct search_vectors *vectors =
+            defrag->part >= PART_FIELDS ? field_of_part(index, defrag->part)->vectors : NULL;
+        if (vectors != NULL && search_vectors_is_busy(vectors))
+            return true;
+        defrag->mem = mem;
+        if (!defrag_part(index, defrag))
+            return false;
+        *defrag = (struct search_defrag){.part = defrag->part + 1};
+        if (!budget_has_left(mem->budget))
+            return false;
+    }
+    defrag->part = 0;
+    struct buf *bufs[] = {&index->error_key, &index->reader.error, &index->reader.values,
+                          &index->draft,     &index->slot,         &index->word};
+    for (size_t i = 0; i < COUNT_OF(bufs); i++)
+        bufs[i]->ptr = mem_defrag(mem, bufs[i]->ptr);
+    arena_deinit(&index->reader.arena);
+    return true;
+}
+
 /* ---- inspection ---- */
 
 size_t search_index_bytes(const struct search_index *index) {

@@ -6,6 +6,7 @@
 
 #include "core/search/index/search_document.h"
 
+struct mem_defrag;
 struct search_index;
 
 /* Borrows the schema until it is freed. `hash_seed` is that of the hashes of keys. */
@@ -22,6 +23,10 @@ const struct search_schema *search_index_schema(const struct search_index *index
  * key or the entry. Until it is complete, no other may begin, matchers must not run and no vectors may be linked. */
 bool search_index_update(struct search_index *index, struct bytes key, uint64_t hash,
                          struct search_document document, struct budget *budget);
+
+/* From now on, a document is left out as a failure if it would add more than about `bytes` to the index, counting the
+ * copy of its values that an update needs. Initially there is no such limit. */
+void search_index_limit_growth(struct search_index *index, size_t bytes);
 
 /* Continues the update in progress, and returns true when it is complete. */
 bool search_index_continue_update(struct search_index *index, struct budget *budget);
@@ -57,6 +62,11 @@ void search_index_visit_tags(const struct search_index *index, uint32_t number, 
 
 /* The least tag of a TAG field that is not less than `from`, borrowed until the index changes; or a NULL pointer. */
 struct bytes search_index_find_tag(const struct search_index *index, unsigned field, struct bytes from);
+
+/* Passes the blocks of the documents, terms, postings and vectors to mem_defrag. Returns false if its budget has ended
+ * first. Returns true at the end of a pass, and also if an update or a vector search is in the way. The index keeps its
+ * position in either case. Matchers are not affected, but borrowed texts become invalid. */
+bool search_index_defrag_step(struct search_index *index, struct mem_defrag *mem);
 
 /* Allocated bytes. O(1). */
 size_t search_index_bytes(const struct search_index *index);

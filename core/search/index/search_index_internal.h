@@ -3,6 +3,7 @@
 
 #include "core/base/link.h"
 #include "core/search/index/search_bitmap.h"
+#include "core/search/index/search_defrag.h"
 #include "core/search/index/search_index.h"
 #include "core/search/index/search_reader.h"
 #include "core/search/index/search_record.h"
@@ -44,6 +45,8 @@ struct search_update {
     bool is_running;
     bool has_document; /* the key belongs in the index, and the reader has its values */
     bool have_words_changed;
+    bool is_too_large;            /* the draft is over the limit on growth */
+    size_t added_bytes;           /* an estimate of what the new terms and vectors of the draft take */
     uint32_t number;              /* of the document, once the draft is complete */
     uint64_t hash;                /* of the key */
     struct search_record *old;    /* NULL for an addition */
@@ -70,6 +73,7 @@ struct search_index {
     size_t sort_bytes; /* part of document_bytes */
     struct buf error_key;
     struct arena arena; /* what never changes in size */
+    struct search_defrag defrag;
     /* used during an update */
     struct search_update update;
     struct search_reader reader;

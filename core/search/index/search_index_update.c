@@ -18,6 +18,9 @@ enum {
     DIGESTED_BYTES_MIN = 64,
     SCRATCH_BYTES_MAX = 8192,
     ERROR_KEY_BYTES_MAX = 1024,
+    /* For the limit on growth. An array that doubles is not the fault of one document, so these are averages. */
+    TERM_TABLE_BYTES = 48,       /* of a term's places in the tables of its dictionary */
+    POSTING_BYTES_PER_BYTE = 16, /* of the postings for one byte of a record */
     UPDATE_WORK = 1000,
     VISIT_WORK = 10, /* of a term in a pass over a slot */
     BYTE_WORK = 4,   /* of splitting a text */
@@ -40,6 +43,7 @@ static struct search_term *open_term(struct search_index *index, struct search_t
         return term;
     }
     term = search_terms_add(terms, text, hash);
+    index->update.added_bytes += mem_usable(term) + TERM_TABLE_BYTES;
     if (terms != &index->words || text.len < STEMMED_BYTES_MIN)
         return term;
     struct bytes stem_text = search_stemmer_stem(index->stemmer, text);
@@ -126,6 +130,19 @@ static void next_field(struct search_update *update) {
 
 /* ---- the draft ---- */
 
+/* Checks the draft so far against search_index_limit_growth. Once false, it stays false for this draft. */
+static bool draft_fits(struct search_index *index) {
+    struct search_update *update = &index->update;
+    size_t record_bytes = index->draft.len + index->slot.len,
+           old_bytes = update->old ? mem_usable(update->old) : 0;
+    size_t posting_bytes = record_bytes > old_bytes ? (record_bytes - old_bytes) * POSTING_BYTES_PER_BYTE : 0;
+    update->is_too_large =
+        update->is_too_large ||
+        !search_reader_check_growth(&index->reader,
+                                    index->reader.values.len + update->added_bytes + posting_bytes);
+    return !update->is_too_large;
+}
+
 static void put_term(struct search_index *index, const struct search_term *term) {
     search_varint_put(&index->slot, term->number + 1);
 }
@@ -178,7 +195,7 @@ static void put_next_tag(struct search_index *index, struct bytes *text, struct 
 static bool put_terms(struct search_index *index, struct bytes *values, struct budget *budget) {
     struct bytes *text = &index->update.text;
     bool is_text = index->schema->fields[index->update.field].kind == SEARCH_TEXT;
-    while (text->ptr != NULL || values->len > 0) {
+    while ((text->ptr != NULL || values->len > 0) && draft_fits(index)) {
         if (text->ptr == NULL) {
             *text = search_varint_take_text(values);
             if (is_text)
@@ -231,12 +248,16 @@ static bool draft_field(struct search_index *index, struct budget *budget) {
     bool has_numbers = field->kind == SEARCH_NUMERIC || field->kind == SEARCH_GEO;
     bool has_terms = !has_numbers && field->kind != SEARCH_VECTOR && !(field->flags & SEARCH_NOINDEX);
     if (update->pass == 0) {
-        bool is_present = index->reader.inputs[nth].is_present;
+        index->slot.len = 0;
+        bool is_present = index->reader.inputs[nth].is_present && draft_fits(index);
+        if (is_present && index->fields[nth].vectors != NULL)
+            update->added_bytes += search_vectors_added_bytes(index->fields[nth].vectors,
+                                                              update->old ? update->old->number : UINT32_MAX,
+                                                              search_reader_values(&index->reader, nth));
         if (!is_present || (has_terms && has_same_digest(index, nth))) {
             put_slot(index, is_present ? index->old_slots[nth] : BYTES_NONE);
             return true;
         }
-        index->slot.len = 0;
         index->visit++;
         next_pass(update);
     }
@@ -245,6 +266,7 @@ static bool draft_field(struct search_index *index, struct budget *budget) {
         (has_terms && !put_terms(index, values, budget)))
         return false;
     put_slot(index, index->slot.len ? buf_bytes(&index->slot) : BYTES_LIT(""));
+    index->slot.len = 0;
     return true;
 }
 
@@ -278,15 +300,20 @@ static void split_record(const struct search_index *index, const struct search_r
         memset(slots_out, 0, (index->due_slot + 1) * sizeof *slots_out);
 }
 
-/* A new document gets its number here, because it must have its key whenever it has a vector. */
-static bool draft_record(struct search_index *index, struct budget *budget) {
+/* If the draft becomes too large, its remaining slots are absent. */
+static bool draft_fields(struct search_index *index, struct budget *budget) {
     struct search_update *update = &index->update;
-    if (update->has_document) {
-        for (; update->field < index->schema->field_count; next_field(update))
-            if (!draft_field(index, budget))
-                return false;
+    for (; update->has_document && update->field < index->schema->field_count; next_field(update))
+        if (!draft_field(index, budget))
+            return false;
+    return true;
+}
+
+/* A new document gets its number here, because it must have its key whenever it has a vector. */
+static bool make_record(struct search_index *index, ATTR_UNUSED struct budget *budget) {
+    struct search_update *update = &index->update;
+    if (update->has_document)
         update->record = finish_draft(index);
-    }
     update->number =
         update->old ? update->old->number : search_table_add(&index->documents, &update->record->node);
     if (update->record != NULL)
@@ -465,13 +492,14 @@ static bool count_new_words(struct search_index *index, struct budget *budget) {
     return true;
 }
 
-static bool free_unused_terms(struct search_index *index, struct budget *budget) {
+/* Frees those terms of the changed `slots` that have no postings. */
+static bool free_unused_terms(struct search_index *index, const struct bytes *slots, struct budget *budget) {
     struct search_update *update = &index->update;
-    for (; update->old != NULL && update->field < index->schema->field_count; next_field(update)) {
+    for (; update->field < index->schema->field_count; next_field(update)) {
         struct search_terms *terms = index->fields[update->field].terms;
         if (terms == NULL || (update->rest.ptr == NULL && !has_changed(index, update->field)))
             continue;
-        struct bytes *rest = rest_of(update, index->old_slots[update->field]);
+        struct bytes *rest = rest_of(update, slots[update->field]);
         for (uint32_t number; search_record_take_term(rest, &number);) {
             free_if_unused(index, terms, search_terms_at(terms, number), budget);
             if (!budget_spend(budget, VISIT_WORK))
@@ -481,7 +509,32 @@ static bool free_unused_terms(struct search_index *index, struct budget *budget)
     return true;
 }
 
+static bool free_old_terms(struct search_index *index, struct budget *budget) {
+    return index->update.old == NULL || free_unused_terms(index, index->old_slots, budget);
+}
+
 /* ---- documents ---- */
+
+static void note_failure(struct search_index *index, struct bytes key) {
+    index->failures++;
+    index->error_key.len = 0;
+    buf_put(&index->error_key, key.ptr, key.len < ERROR_KEY_BYTES_MAX ? key.len : ERROR_KEY_BYTES_MAX);
+}
+
+/* Turns the update into a removal if its draft is too large. */
+static bool discard_large_draft(struct search_index *index, struct budget *budget) {
+    if (!index->update.has_document || draft_fits(index))
+        return true;
+    struct bytes rest = buf_bytes(&index->draft), key = search_varint_take_text(&rest);
+    const uint8_t *at = (const uint8_t *)rest.ptr;
+    for (unsigned i = 0; i < index->schema->field_count; i++)
+        index->new_slots[i] = search_record_next_slot(&at);
+    if (!free_unused_terms(index, index->new_slots, budget))
+        return false;
+    note_failure(index, key);
+    index->update.has_document = false;
+    return true;
+}
 
 static void tell_watches(struct search_index *index, uint32_t number, bool is_added) {
     for (struct link *at = index->watches.next; at != &index->watches; at = at->next) {
@@ -506,8 +559,8 @@ static bool replace_record(struct search_index *index, ATTR_UNUSED struct budget
 }
 
 static bool (*const STAGES[])(struct search_index *index, struct budget *budget) = {
-    draft_record,    change_fields,     change_due_time, uncount_old_words,
-    count_new_words, free_unused_terms, replace_record,
+    draft_fields,      discard_large_draft, make_record,    change_fields,  change_due_time,
+    uncount_old_words, count_new_words,     free_old_terms, replace_record,
 };
 
 static void end_update(struct search_index *index) {
@@ -521,7 +574,8 @@ static void end_update(struct search_index *index) {
 bool search_index_continue_update(struct search_index *index, struct budget *budget) {
     struct search_update *update = &index->update;
     dcheck(update->is_running);
-    for (; update->stage < COUNT_OF(STAGES); update->stage++) {
+    for (; update->stage < COUNT_OF(STAGES) && (update->has_document || update->old != NULL);
+         update->stage++) {
         if (!STAGES[update->stage](index, budget))
             return false;
         next_field(update);
@@ -529,6 +583,10 @@ bool search_index_continue_update(struct search_index *index, struct budget *bud
     }
     end_update(index);
     return true;
+}
+
+void search_index_limit_growth(struct search_index *index, size_t bytes) {
+    index->reader.growth_bytes_max = bytes;
 }
 
 bool search_index_is_updating(const struct search_index *index) {
@@ -556,11 +614,8 @@ bool search_index_update(struct search_index *index, struct bytes key, uint64_t 
     index->reader.work = UPDATE_WORK;
     enum search_reading reading = read_document(&index->reader, key, document);
     budget_charge(budget, index->reader.work);
-    if (reading == SEARCH_READ_FAILED) {
-        index->failures++;
-        index->error_key.len = 0;
-        buf_put(&index->error_key, key.ptr, key.len < ERROR_KEY_BYTES_MAX ? key.len : ERROR_KEY_BYTES_MAX);
-    }
+    if (reading == SEARCH_READ_FAILED)
+        note_failure(index, key);
     if (old == NULL && reading != SEARCH_READ) {
         end_update(index);
         return true;

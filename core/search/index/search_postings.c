@@ -14,6 +14,7 @@
 #include "core/search/index/search_postings.h"
 
 #include "core/ds/ordset.h"
+#include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
 #include "core/search/index/search_varint.h"
 
@@ -338,6 +339,23 @@ size_t search_postings_estimate(const struct search_postings *set, uint64_t min,
     if (blocks == ESTIMATE_BLOCKS_MAX)
         blocks += set->blocks->count / 3;
     return blocks * (set->count / (set->blocks->count + 1));
+}
+
+static bool defrag_block(void *mem, void *item) {
+    struct block_item *holder = item;
+    holder->block = mem_defrag(mem, holder->block);
+    return true;
+}
+
+bool search_postings_defrag(struct search_postings *set, struct search_defrag *defrag) {
+    if (set->tail != NULL && set->blocks != NULL) {
+        if (!ordset_defrag(set->blocks, &defrag->block, defrag->mem, defrag_block, defrag->mem))
+            return false;
+        set->blocks = mem_defrag(defrag->mem, set->blocks);
+    }
+    set->tail = mem_defrag(defrag->mem, set->tail);
+    defrag->block = 0;
+    return true;
 }
 
 size_t search_postings_check(const struct search_postings *set) {

@@ -11,6 +11,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct search_defrag;
+
 enum { SEARCH_POSTINGS_READ_MAX = 512 };
 
 /* Ordered by value, and then by number. */
@@ -46,6 +48,9 @@ size_t search_postings_read(const struct search_postings *set, struct search_pos
 
 /* Roughly how many postings have a value in the inclusive range. */
 size_t search_postings_estimate(const struct search_postings *set, uint64_t min, uint64_t max);
+
+/* Passes its blocks to mem_defrag, from defrag->block on. Returns false if the budget has ended first. */
+bool search_postings_defrag(struct search_postings *set, struct search_defrag *defrag);
 
 /* Asserts all invariants. Returns the allocated bytes. */
 size_t search_postings_check(const struct search_postings *set);

@@ -25,6 +25,7 @@ struct search_reader {
     int64_t work;
     uint64_t path_steps, path_steps_max; /* as in search_loader */
     bool is_over_limit;
+    size_t growth_bytes_max; /* see search_index_limit_growth; 0: none */
 };
 
 enum search_reading { SEARCH_READ, SEARCH_READ_FILTERED, SEARCH_READ_FAILED };
@@ -32,6 +33,9 @@ enum search_reading { SEARCH_READ, SEARCH_READ_FILTERED, SEARCH_READ_FAILED };
 /* The entry has the schema's type. Replaces `error` on failure. */
 enum search_reading search_reader_read(struct search_reader *reader, struct bytes key,
                                        struct search_document document);
+
+/* True if a document may add `bytes` to its index. Otherwise replaces `error`. */
+bool search_reader_check_growth(struct search_reader *reader, size_t bytes);
 
 static inline struct bytes search_reader_values(const struct search_reader *reader, unsigned field) {
     const struct search_input *input = &reader->inputs[field];

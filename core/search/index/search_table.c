@@ -6,6 +6,7 @@
  *   I2  open_pages lists the pages below page_count that have a free number. */
 #include "core/search/index/search_table.h"
 
+#include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
 
 static bool is_filled_with(const struct search_table_page *page, uint64_t bits) {
@@ -91,6 +92,31 @@ void search_table_replace(struct search_table *table, uint32_t number, struct ha
     rehash(table, hashtable_add, node);
     rehash(table, hashtable_remove, *slot);
     *slot = node;
+}
+
+void *search_table_defrag_object(struct search_table *table, uint32_t number, struct search_defrag *defrag) {
+    struct hashtable_node **slot =
+        &table->pages[number / SEARCH_TABLE_PAGE_SLOTS]->slots[number % SEARCH_TABLE_PAGE_SLOTS];
+    uintptr_t old_address = (uintptr_t)*slot;
+    *slot = mem_defrag(defrag->mem, *slot);
+    if ((uintptr_t)*slot != old_address)
+        hashtable_note_moved(&table->by_hash, old_address, *slot);
+    return *slot;
+}
+
+bool search_table_defrag(struct search_table *table, struct search_defrag *defrag) {
+    while (defrag->item < table->page_count) {
+        struct search_table_page **page = &table->pages[defrag->item++];
+        *page = mem_defrag(defrag->mem, *page);
+        if (!search_defrag_may_continue(defrag))
+            return false;
+    }
+    if (!search_postings_defrag(&table->open_pages, defrag))
+        return false;
+    table->pages = mem_defrag(defrag->mem, table->pages);
+    hashtable_defrag(&table->by_hash, defrag->mem);
+    defrag->item = 0;
+    return true;
 }
 
 size_t search_table_check(const struct search_table *table) {

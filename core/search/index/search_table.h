@@ -45,5 +45,11 @@ static inline uint64_t search_table_used(const struct search_table *table, uint3
     return page ? page->used[word % SEARCH_TABLE_PAGE_WORDS] : 0;
 }
 
+/* Passes the object with this number, which begins with its node, to mem_defrag. Returns its address. */
+void *search_table_defrag_object(struct search_table *table, uint32_t number, struct search_defrag *defrag);
+
+/* Passes the table's own blocks to mem_defrag, from defrag->item on. Returns false if the budget has ended first. */
+bool search_table_defrag(struct search_table *table, struct search_defrag *defrag);
+
 /* Asserts all invariants. Returns the allocated bytes, with those of the objects, which begin with their nodes. */
 size_t search_table_check(const struct search_table *table);

@@ -7,6 +7,7 @@
  *   I2  Between updates of the index, no list is empty. A term's lists ascend by field. */
 #include "core/search/index/search_terms.h"
 
+#include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
 
 enum { FREE_WORK = 300 };
@@ -143,6 +144,42 @@ struct search_term *search_terms_seek(const struct search_terms *terms, struct b
 
 struct search_term *search_terms_next(struct ordset_iter *iter) {
     return term_of(ordset_next(iter));
+}
+
+struct defrag_walk {
+    struct search_terms *terms;
+    struct search_defrag *defrag;
+};
+
+static bool defrag_term(void *ctx, void *stored) {
+    struct term_item *item = stored;
+    struct search_defrag *defrag = ((struct defrag_walk *)ctx)->defrag;
+    unsigned nth = 0;
+    for (struct search_list *list = &item->term->list; list != NULL; list = list->next) {
+        if (nth++ < defrag->list)
+            continue;
+        if (!search_postings_defrag(&list->postings, defrag))
+            return false;
+        list->next = mem_defrag(defrag->mem, list->next);
+        defrag->list++;
+    }
+    defrag->list = 0;
+    item->term =
+        search_table_defrag_object(&((struct defrag_walk *)ctx)->terms->table, item->term->number, defrag);
+    return true;
+}
+
+bool search_terms_defrag(struct search_terms *terms, struct search_defrag *defrag) {
+    if (defrag->stage == 0) {
+        if (!ordset_defrag(&terms->by_text, &defrag->item, defrag->mem, defrag_term,
+                           &(struct defrag_walk){terms, defrag}))
+            return false;
+        *defrag = (struct search_defrag){.mem = defrag->mem, .part = defrag->part, .stage = 1};
+    }
+    if (!search_table_defrag(&terms->table, defrag))
+        return false;
+    defrag->stage = 0;
+    return true;
 }
 
 size_t search_terms_check(const struct search_terms *terms, uint64_t *posting_count) {

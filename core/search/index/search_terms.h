@@ -1,6 +1,6 @@
 /* search_terms.h: a dictionary: the words of an index, their stems, or the tags of one field.
  *
- * Terms never move. Not thread-safe. */
+ * Terms move only in search_terms_defrag. Not thread-safe. */
 #pragma once
 
 #include "core/base/keyhash.h"
@@ -69,6 +69,9 @@ void search_terms_unlink(struct search_terms *terms, struct search_term *term, u
 struct search_term *search_terms_seek(const struct search_terms *terms, struct bytes text,
                                       struct ordset_iter *iter_out);
 struct search_term *search_terms_next(struct ordset_iter *iter);
+
+/* Passes all its blocks to mem_defrag, from defrag->stage on. Returns false if the budget has ended first. */
+bool search_terms_defrag(struct search_terms *terms, struct search_defrag *defrag);
 
 /* Asserts all invariants. Returns the allocated bytes, and adds to *posting_count. */
 size_t search_terms_check(const struct search_terms *terms, uint64_t *posting_count);

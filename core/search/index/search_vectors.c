@@ -14,6 +14,7 @@
  *       Otherwise it is the point. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
 #include "core/search/index/search_vectors_internal.h"
 
@@ -223,6 +224,120 @@ int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, stru
     int64_t work = remove_uses(vectors, old) + (int64_t)(use_count(added) * (POINT_WORK + blob_bytes / 2));
     report_bytes(vectors);
     return work;
+}
+
+size_t search_vectors_added_bytes(const struct search_vectors *vectors, uint32_t number, struct bytes blobs) {
+    const struct search_space *space = &vectors->space;
+    size_t count = blobs.len / space->options->blob_bytes,
+           old_count = use_count(search_vectors__slot(vectors, number));
+    size_t link_bytes = space->options->is_hnsw ? hnsw_capacity(&space->graph, 0) * sizeof(uint32_t) : 0;
+    size_t each_bytes = search_vectors__size(space) + sizeof(struct search_point) +
+                        sizeof(struct search_point_use) + link_bytes;
+    return count > old_count ? (count - old_count) * each_bytes : 0;
+}
+
+/* ---- defragmentation ---- */
+
+enum { MOVED_USES_MAX = 256 }; /* a point with more uses stays in place, because each has to be changed */
+
+/* A block that has been passed to mem_defrag. */
+struct move {
+    uintptr_t from, to;
+    size_t bytes;
+};
+
+static struct link *moved_link(struct link *link, struct move move) {
+    return (uintptr_t)link - move.from < move.bytes ? (struct link *)((uintptr_t)link - move.from + move.to)
+                                                    : link;
+}
+
+/* Repairs the list of a link that is in a moved block. Its neighbours may be in that block too. */
+static void relink(struct link *link, struct move move) {
+    if (!link_is_linked(link))
+        return;
+    link->next = moved_link(link->next, move);
+    link->prev = moved_link(link->prev, move);
+    link->next->prev = link->prev->next = link;
+}
+
+static bool has_few_uses(const struct search_point *point) {
+    size_t count = 0;
+    for (const struct link *at = point->uses.next; at != &point->uses && count <= MOVED_USES_MAX;
+         at = at->next)
+        count++;
+    return count <= MOVED_USES_MAX;
+}
+
+static void defrag_point(struct search_vectors *vectors, struct vector *vector, struct mem_defrag *mem) {
+    struct search_point *point = search_vectors__point(vectors, vector);
+    if (!has_few_uses(point))
+        return;
+    uintptr_t old_node = (uintptr_t)&point->by_content;
+    struct move move = {.from = (uintptr_t)vector, .bytes = mem_usable(vector)};
+    vector = mem_defrag(mem, vector);
+    move.to = (uintptr_t)vector;
+    if (move.to == move.from)
+        return;
+    point = search_vectors__point(vectors, vector);
+    hashtable_note_moved(&vectors->points, old_node, &point->by_content);
+    relink(&point->uses, move);
+    relink(&point->in_backlog, move);
+    for (struct link *at = point->uses.next; at != &point->uses; at = at->next) {
+        struct search_point_use *use = CONTAINER_OF(at, struct search_point_use, in_point);
+        use->vector = vector;
+        if (use->count == 1)
+            search_vectors__page(vectors, use->number / SEARCH_VECTOR_PAGE_SLOTS)
+                ->slots[use->number % SEARCH_VECTOR_PAGE_SLOTS]
+                .only = vector;
+    }
+    if (point->is_in_graph) {
+        hnsw_note_vector_moved(&vectors->space.graph, point->id, vector);
+        hnsw_edit(&vectors->space.graph, point->id)->item = item_of(point); /* I3 */
+    }
+}
+
+/* A point is moved along with its first use. One without a use is about to be freed. */
+static void defrag_slot(struct search_vectors *vectors, struct search_vector_slot *slot,
+                        struct mem_defrag *mem) {
+    uint32_t count = use_count(*slot);
+    struct move move = {.from = (uintptr_t)slot->uses, .bytes = count * sizeof *slot->uses};
+    slot->uses = mem_defrag(mem, slot->uses);
+    move.to = (uintptr_t)slot->uses;
+    for (uint32_t i = 0; i < count && move.to != move.from; i++)
+        relink(&slot->uses[i].in_point, move);
+    for (uint32_t i = 0; i < count; i++)
+        if (search_vectors__point(vectors, slot->uses[i].vector)->uses.next == &slot->uses[i].in_point)
+            defrag_point(vectors, slot->uses[i].vector, mem);
+}
+
+bool search_vectors_is_busy(const struct search_vectors *vectors) {
+    return vectors->is_updating || !link_is_empty(&vectors->probes);
+}
+
+bool search_vectors_defrag(struct search_vectors *vectors, struct search_defrag *defrag) {
+    dcheck(!search_vectors_is_busy(vectors));
+    while (defrag->stage == 0 &&
+           defrag->item / SEARCH_VECTOR_PAGE_SLOTS < search_vectors__page_count(vectors)) {
+        struct search_vector_page **pages = (void *)vectors->pages.ptr;
+        size_t nth = defrag->item / SEARCH_VECTOR_PAGE_SLOTS, slot = defrag->item % SEARCH_VECTOR_PAGE_SLOTS;
+        if (slot == 0)
+            pages[nth] = mem_defrag(defrag->mem, pages[nth]);
+        if (pages[nth] != NULL)
+            defrag_slot(vectors, &pages[nth]->slots[slot], defrag->mem);
+        defrag->item += pages[nth] != NULL ? 1 : SEARCH_VECTOR_PAGE_SLOTS - slot;
+        if (!search_defrag_may_continue(defrag))
+            return false;
+    }
+    if (defrag->stage == 0) {
+        vectors->pages.ptr = mem_defrag(defrag->mem, vectors->pages.ptr);
+        hashtable_defrag(&vectors->points, defrag->mem);
+        defrag->stage = 1;
+        defrag->item = 0;
+    }
+    if (!hnsw_defrag(&vectors->space.graph, false, &defrag->item, defrag->mem))
+        return false;
+    defrag->item = defrag->stage = 0;
+    return true;
 }
 
 /* ---- the whole ---- */

@@ -5,6 +5,7 @@
 
 #include "core/search/query/search_query.h"
 
+struct search_defrag;
 struct search_vectors;
 
 /* Borrows both pointers. Its allocations are accounted in *bytes. */
@@ -24,6 +25,15 @@ int64_t search_vectors_put(struct search_vectors *vectors, uint32_t number, stru
 
 /* The vectors that wait to enter or leave the graph. */
 size_t search_vectors_unlinked_count(const struct search_vectors *vectors);
+
+/* About how much memory giving these blobs to a document would add. `number` is UINT32_MAX for a new document. */
+size_t search_vectors_added_bytes(const struct search_vectors *vectors, uint32_t number, struct bytes blobs);
+
+/* True while an update of the graph or a search of it is in progress. They point to vectors, so nothing may move. */
+bool search_vectors_is_busy(const struct search_vectors *vectors);
+
+/* Passes all its blocks to mem_defrag, from defrag->stage on. Returns false if the budget has ended first. */
+bool search_vectors_defrag(struct search_vectors *vectors, struct search_defrag *defrag);
 
 /* True while there are such vectors. The step is as search_index_link_step. */
 bool search_vectors_has_work(const struct search_vectors *vectors);

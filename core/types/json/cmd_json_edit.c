@@ -4,6 +4,8 @@
  * and replied in the order of the matches. A legacy path replies only the last. */
 #include "core/types/json/cmd_json.h"
 
+#include "core/handlers/cmd_memory.h"
+
 #include <math.h>
 
 enum arithmetic { ARITHMETIC_ADD, ARITHMETIC_MULTIPLY, ARITHMETIC_POWER };
@@ -375,6 +377,7 @@ static bool compute_all(struct edit *e) {
     const struct json_value *operand = json_doc_root(e->values[0]);
     if (!json_value_is_number(operand))
         return json_reply_error(change->call.x, REPLY_ERR_JSON_WANTS_NUMBER);
+    int64_t growth = 0;
     for (size_t i = 0; i < change->count; i++) {
         e->current = change->order[i];
         if (!compute(e,
@@ -382,8 +385,11 @@ static bool compute_all(struct edit *e) {
                                                         : chosen_value(e, i),
                      operand))
             return false;
+        growth += (int64_t)json_value_bytes(result_of(e, e->current)) -
+                  (int64_t)json_value_bytes(chosen_value(e, i));
     }
-    return true;
+    /* A full server allows these commands. A counter must go on working there, but many numbers must not widen. */
+    return change->count == 1 || growth <= 0 || cmd_memory_may_grow(change->call.x, (uint64_t)growth);
 }
 
 static bool apply_number(struct edit *e, const struct json_place *place,

@@ -6,6 +6,7 @@
  *
  * As in Redis 8.8.0, a write with valid arguments counts as a change for WATCH even if it changes nothing. */
 #include "core/base/crc64.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 
 enum { DEGREE_DEFAULT = 16, BREADTH_DEFAULT = 200 };
@@ -232,6 +233,9 @@ void cmd_vsetattr(struct exec *x) {
     struct flat *attribute;
     struct vectorset_element *element = open_element(x, &kv, &set);
     if (element == NULL)
+        return;
+    size_t old_bytes = element->attribute != NULL ? element->attribute->len : 0;
+    if (x->argv[3].len > old_bytes && !cmd_memory_may_grow(x, x->argv[3].len - old_bytes))
         return;
     if (!vectorset_try_new_attribute(x->argv[3], &attribute)) {
         cmd_reply_no_memory(x);

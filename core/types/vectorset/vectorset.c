@@ -217,7 +217,7 @@ static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value
         ordset_use_cow(&set->names, &set->graph.cow);
         set->projection = mem_defrag(defrag, set->projection);
     }
-    return hnsw_defrag(&set->graph, &cursor->at[1], defrag) &&
+    return hnsw_defrag(&set->graph, true, &cursor->at[1], defrag) &&
            ordset_defrag(&set->names, &cursor->at[2], defrag, defrag_element,
                          &(struct defrag_pass){set, defrag});
 }

@@ -105,14 +105,26 @@ def test_bad_and_vanishing_peers_lose_only_their_connection(new_server, backend)
     assert client("MGET", "before", "damaged") == [b"1", None]
 
 
-def test_a_stalled_handshake_is_counted_and_closed(new_server):
+def test_idle_clients_are_not_evicted_for_the_memory_of_their_sessions(new_server):
+    """As in Redis 8.8.0, where a TLS client counts as 2.9 kB. The limit allows 5 kB for each. used_memory has it all."""
+    server = new_server(shards=2, tls=True, args={"maxmemory": "10mb", "maxmemory-clients": "5%"})
+    plain, context = Client(server.port), tls.context()
+    before = int(info_dict(plain("INFO", "memory"))["used_memory"])
+    clients = []
+    for _ in range(100):
+        clients.append(Client(server.tls_port, tls=context))
+        assert clients[-1]("PING") == "PONG"
+    info = info_dict(plain("INFO", "everything"))
+    assert (info["evicted_clients"], info["connected_clients"]) == ("0", "101")
+    assert int(info["used_memory"]) - before > int(info["mem_clients_normal"]) + 100 * 5000
+
+
+def test_a_stalled_handshake_is_closed(new_server):
     server = new_server(tls=True)
     client, stalled = server.client(), Client(server.tls_port)
     stalled.send_raw(b"\x16\x03")
     plain = Client(server.port)
     wait_for_info(plain, "clients", "connected_clients", 3)
-    established, handshaking, without_tls = (int(line.split(b"tot-mem=")[1].split()[0]) for line in plain("CLIENT", "LIST").splitlines())
-    assert handshaking > established > without_tls + 10000
     assert client("CONFIG", "SET", "tls-handshake-timeout", 1) == "OK"
     assert stalled.is_closed()
     assert client("PING") == "PONG"

@@ -30,12 +30,15 @@ struct crashed_server {
 
 static struct crashed_server *crashed_servers;
 
-/* Simulated servers share these heaps, because a crashed server never frees its blocks. */
-static struct heap *node_heap(unsigned shard) {
-    static struct heap *heaps[SHARDS_MAX];
-    if (!heaps[shard])
-        heaps[shard] = heap_new();
-    return heaps[shard];
+/* A server takes over the heaps of the previous one on its port, because a crashed server never frees its blocks.
+ * Servers that run at the same time cannot share heaps, which hold their used_memory. */
+static struct heap *node_heap(const struct node *node, unsigned shard) {
+    static struct heap *heaps[3][SHARDS_MAX];
+    struct heap **heap = &heaps[node->port == NODE_PORT ? 0 : node->port == NODE_REPLICA_PORT ? 1 : 2][shard];
+    if (!*heap)
+        *heap = heap_new();
+    heap_count(*heap, -heap_counted_bytes(*heap));
+    return *heap;
 }
 
 /* A shard's main loop, entered after recovery. */
@@ -89,7 +92,7 @@ static void node_open_shards(struct node *node) {
     char why[256] = "";
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
-        shard_set_heap(shard, node_heap(i));
+        shard_set_heap(shard, node_heap(node, i));
         shard->defrag->mode = MEM_DEFRAG_ALL;
         server_set_up_shard(shard);
         shard->engine.allowance = 10; /* so that commands on a few vectors are long */
@@ -154,7 +157,7 @@ const char *node_find_lost_wakeup(const struct node *node) {
 
 bool node_is_quiet(const struct node *node) {
     uint64_t limit = node->server->config->maxmemory;
-    if (limit != 0 && atomic_load(&node->server->used_bytes) > limit)
+    if (limit != 0 && eviction_published_bytes(node->server) > limit)
         return false;
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         const struct shard *shard = node->server->shards[i];
@@ -185,7 +188,7 @@ static void node_check_owner(void *ctx, struct entry *e, uint64_t hash) {
 
 /* The invariants of shards/memory/eviction.c. */
 static void node_check_eviction(const struct server *server) {
-    uint64_t bytes = server->base_bytes;
+    int64_t bytes = (int64_t)server->base_bytes;
     unsigned evictable = 0;
     for (unsigned i = 0; i < server->shard_count; i++) {
         bytes += server->shards[i]->eviction->published_bytes;

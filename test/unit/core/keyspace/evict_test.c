@@ -30,10 +30,12 @@ static struct entry *put(struct keyspace *ks, size_t id, int64_t expire_ms) {
 
 static struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *pool,
                                       const struct evict_rules *rules, struct rng *rng) {
-    struct evict_source source = {.dbs = &ks, .db_count = 1, .rules = rules, .rng = rng};
+    struct keyspace_totals totals = {keyspace_count(ks), keyspace_expiring_count(ks)};
+    struct evict_source source = {.dbs = &ks, .db_count = 1, .totals = &totals, .rules = rules, .rng = rng};
     struct evict_victim victim = evict_pool_peek(pool, &source);
     if (victim.entry != NULL)
         evict_pool_pop(pool, rules);
+    evict_pool_deinit(pool); /* with one database, each batch counts the keys again */
     return victim;
 }
 

@@ -46,15 +46,15 @@ Test(eviction, small_changes_do_not_write_the_shared_total) {
     cr_assert(fixture_start(&fixture, SHARDS));
     set_limit(fixture.server, &config, 1 << 30);
     struct shard *shard = fixture.server->shards[0];
-    uint64_t before = atomic_load(&fixture.server->used_bytes);
-    shard->eviction->lent_bytes = 100000;
+    uint64_t before = eviction_published_bytes(fixture.server);
+    shard->eviction->backlog_bytes = 100000;
     eviction_publish_change(shard);
     cr_assert(eviction_free_memory(shard));
     cr_assert_eq(eviction_total_bytes(shard), before + 100000);
-    cr_assert_eq(atomic_load(&fixture.server->used_bytes), before);
-    shard->eviction->lent_bytes = 300000;
+    cr_assert_eq(eviction_published_bytes(fixture.server), before);
+    shard->eviction->backlog_bytes = 300000;
     eviction_publish_change(shard);
-    cr_assert_eq(atomic_load(&fixture.server->used_bytes), before + 300000);
+    cr_assert_eq(eviction_published_bytes(fixture.server), before + 300000);
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }

@@ -49,6 +49,5 @@ Test(tracking_table, readers_are_unique_and_removed_with_their_key) {
         tracking_table_free_key(tracking_table_take_any(&tracked, rng_next(&rng)));
         tracking_table_check(&tracked);
     }
-    cr_expect_eq(tracked.bytes, 0);
     tracking_table_deinit(&tracked);
 }

@@ -1,4 +1,5 @@
 /* The index and the matcher: examples, and random documents, changes and queries against a naive scan. */
+#include "core/base/heap.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
@@ -437,6 +438,8 @@ static void change(struct model *m, unsigned id) {
             twin->vector[i] = (char)(1 + below(m, 100));
     }
     put_twin(&m->f, id, twin);
+    (void)search_index_defrag_step(
+        m->f.index, &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_FIXED(1 + below(m, 2000))});
 }
 
 static void random_query(struct model *m, struct buf *out, unsigned depth) {
@@ -634,6 +637,8 @@ static void check_scores(struct model *m, struct fixture *shards, const struct s
 }
 
 static void run_model(unsigned key_count, unsigned rounds) {
+    struct heap *heap = heap_new(); /* so that defragmentation moves blocks */
+    mem_use_heap(heap);
     struct model *m = mem_zalloc(sizeof *m);
     struct buf text = {0};
     struct fixture shards[SHARDS];
@@ -672,6 +677,8 @@ static void run_model(unsigned key_count, unsigned rounds) {
     close_index(&m->f);
     buf_deinit(&text);
     mem_free(m);
+    mem_use_heap(NULL);
+    heap_delete(heap);
 }
 
 Test(search_index, a_vector_that_moves_away_during_knn_waits_for_its_turn) {
@@ -707,4 +714,57 @@ Test(search_index, model_with_few_documents) {
 
 Test(search_index, model_with_many_documents) {
     run_model(KEYS_MAX, test_rounds(30));
+}
+
+Test(search_index, defragmentation_misses_no_block) {
+    struct heap *heaps[] = {heap_new(), heap_new()};
+    struct fixture f = open_index("i SCHEMA t TEXT SORTABLE u TEXT g TAG n NUMERIC x TAG INDEXMISSING "
+                                  "v VECTOR HNSW 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2 "
+                                  "v AS w VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2");
+    mem_use_heap(heaps[0]); /* the fixed blocks of the index are in neither heap */
+    for (unsigned id = 0; id < 1200; id++) {
+        char text[100];
+        snprintf(text, sizeof text, "t|walked%us all|u|all|g|all,%u|n|%u|v|%c%c", id, id, id, 'a' + id % 20,
+                 'a' + id % 19);
+        put(&f, id, text);
+        if (id == 600)
+            cr_assert(search_index_link_step(f.index, BUDGET_UNLIMITED));
+    }
+    cr_assert(search_index_link_step(f.index, BUDGET_UNLIMITED));
+    mem_use_heap(heaps[1]);
+    while (!search_index_defrag_step(
+        f.index, &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_FIXED(100)}))
+        continue;
+    heap_collect(heaps[0]);
+    cr_assert_eq(heap_stats(heaps[0]).allocated, 0);
+    close_index(&f);
+    mem_use_heap(NULL);
+    heap_delete(heaps[0]);
+    heap_delete(heaps[1]);
+}
+
+Test(search_index, a_document_over_the_limit_on_growth_leaves_no_trace) {
+    struct fixture f = open_index("i SCHEMA t TEXT t AS g TAG SEPARATOR - t AS u TEXT");
+    struct buf text = {0};
+    buf_printf(&text, "t|shared");
+    for (unsigned i = 0; i < 100; i++)
+        buf_printf(&text, "-word%us", i);
+    put(&f, 1, "t|shared");
+    struct search_index_info before = search_index_info(f.index);
+    for (size_t bytes = 500, failures = 1;; bytes += 500, failures++) {
+        search_index_limit_growth(f.index, bytes);
+        if (failures % 2 == 0)
+            put(&f, 2, "t|old");
+        put(&f, 2, text.ptr);
+        search_index_check(f.index);
+        struct search_index_info info = search_index_info(f.index);
+        if (info.documents == 2) {
+            cr_assert_gt(bytes, (info.posting_bytes - before.posting_bytes) / 2);
+            break;
+        }
+        cr_assert(info.failures == failures && info.terms == before.terms &&
+                  info.postings == before.postings);
+    }
+    buf_deinit(&text);
+    close_index(&f);
 }

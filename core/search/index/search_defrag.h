@@ -1,0 +1,20 @@
+/* search_defrag.h: the position of a defragmentation pass in an index.
+ *
+ * The index may change in any way between two steps. A position therefore holds no pointer, and every value is safe:
+ * a change can at worst make the pass miss a block. Each field is 0 at the start, and again when its loop has ended. */
+#pragma once
+
+#include "core/base/mem.h"
+
+struct search_defrag {
+    struct mem_defrag *mem; /* of the current step */
+    unsigned part;          /* of the index: its documents, a dictionary, or one set of a field */
+    unsigned stage;         /* of a table, a dictionary or the vectors of a field */
+    uint64_t item;          /* the page, document, term or node in that stage */
+    unsigned list;          /* of that term */
+    uint64_t block;         /* in the current set of postings */
+};
+
+static inline bool search_defrag_may_continue(const struct search_defrag *defrag) {
+    return budget_has_left(defrag->mem->budget);
+}

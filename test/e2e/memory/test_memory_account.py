@@ -1,0 +1,168 @@
+"""used_memory comes from the allocator, and no command takes a full server further over its limit (ADR 188).
+Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
+
+import random
+
+import pytest
+
+from support.resp import Error, info_dict
+from support.wait import wait_until
+
+MB = 1 << 20
+NAMES = [f"{i:03}".ljust(60, "f") for i in range(100)]
+
+
+def info(client, field):
+    return int(info_dict(client("INFO", "everything"))[field])
+
+
+def send(client, commands):
+    commands = list(commands)
+    return [reply for at in range(0, len(commands), 200) for reply in client.pipeline(*commands[at:at + 200])]
+
+
+def run(client, commands):
+    replies = send(client, commands)
+    assert not [reply for reply in replies if isinstance(reply, Error)]
+    return replies
+
+
+def limit(client, policy, extra):
+    assert client("CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", info(client, "used_memory") + extra) == "OK"
+
+
+# Each keeps at least 2 MB outside the keys, and is followed by the commands that free it.
+FEATURES = {
+    "compiled paths": ([("FT.CREATE", "i", "ON", "JSON", "SCHEMA", *[word for i in range(12) for word in ("$" + ".a" * 4000, "AS", i, "TAG")])],
+                       ["FT.DROPINDEX i"]),
+    "users": ([("ACL", "SETUSER", f"u{i}", "~" + "k" * 100000) for i in range(25)], [("ACL", "DELUSER", *[f"u{i}" for i in range(25)])]),
+    "scripts": ([("SCRIPT", "LOAD", f"return {i} --" + "x" * 100000) for i in range(25)], ["SCRIPT FLUSH"]),
+    "watched keys": ([("WATCH", f"{i}" + "k" * 100000) for i in range(25)], ["UNWATCH"]),
+    "the slow log": (["CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 1000", *[("EXISTS", *["k" * 120] * 30)] * 700],
+                     ["CONFIG SET slowlog-log-slower-than -1", "SLOWLOG RESET"]),
+}
+
+
+@pytest.mark.parametrize("feature", FEATURES)
+def test_what_a_feature_keeps_is_counted_until_it_is_freed(new_server, feature):
+    client = new_server(shards=2).client()
+    before = info(client, "used_memory")
+    run(client, FEATURES[feature][0])
+    wait_until(lambda: info(client, "used_memory") > before + 2 * MB)
+    run(client, FEATURES[feature][1])
+    wait_until(lambda: info(client, "used_memory") < before + MB)
+
+
+def test_memory_that_one_shard_allocates_and_another_frees_leaves_no_trace(new_server):
+    client = new_server(shards=4).client()
+
+    def move_values():
+        for i in range(40):
+            run(client, [("SET", f"s{i}", bytes(200000)), ("RENAME", f"s{i}", f"t{i}"), ("APPEND", f"t{i}", "x"), ("COPY", f"t{i}", f"u{i}"),
+                         ("SADD", f"a{i}", *[f"member{k}" for k in range(300)]), ("SUNIONSTORE", f"b{i}", f"a{i}", "none"),
+                         ("EVAL", "redis.call('RPUSH', ARGV[1], string.rep('x', 50000))", 0, f"l{i}"),
+                         ("DEL", *[f"{name}{i}" for name in "tuabl"])])
+
+    move_values()  # the first use of a command allocates its statistics
+    before = info(client, "used_memory")
+    move_values()
+    wait_until(lambda: abs(info(client, "used_memory") - before) < MB // 4)
+
+
+def test_an_empty_filter_does_not_empty_the_cache(new_server):
+    client = new_server(shards=2, args={"enable-debug-command": "yes"}).client()
+    run(client, ["DEBUG POPULATE 8000 k 1000"])
+    limit(client, "allkeys-lru", MB // 4)
+    assert client.do("BF.RESERVE large 0.01 5000000").code == "OOM"
+    assert client("DBSIZE") == 8000
+    assert client.do("BF.RESERVE small 0.01 500000") == "OK"
+
+
+def aliases(count):
+    return [word for i in range(count) for word in ("f", "AS", f"a{i}", "TAG")]
+
+
+@pytest.mark.parametrize("indexes, fields", [(1, 1024), (100, 1)])
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_a_document_that_does_not_fit_into_its_indexes_is_left_out(new_server, policy, indexes, fields):
+    client = new_server(shards=2, args={"enable-debug-command": "yes"}).client()
+    run(client, [("FT.CREATE", f"i{i}", "PREFIX", 1, "app:", "SCHEMA", *aliases(fields)) for i in range(indexes)])
+    run(client, ["DEBUG POPULATE 8000 k 1000"])
+    limit(client, policy, 4 * MB)
+    run(client, [("HSET", "app:1", "f", ",".join(f"{i:x}" for i in range(2000)))])
+    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [0]
+    described = client("FT.INFO", "i0")
+    assert int(described[described.index("hash_indexing_failures") + 1]) == 1
+    assert client("DBSIZE") > 7000
+    wait_until(lambda: info(client, "used_memory") < info(client, "maxmemory"))
+    run(client, ["HSET app:1 f small"])
+    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [1, b"app:1"]
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_a_definition_that_does_not_fit_is_refused_on_all_shards(new_server, in_transaction):
+    client = new_server(shards=4).client()
+
+    def define(*words, paths):
+        command = (*words, *[word for i in range(paths) for word in ("$" + ".a" * 4000, "AS", f"a{i}", "TAG")])
+        return client.pipeline("MULTI", command, "EXEC")[2][0] if in_transaction else client(*command)
+
+    assert define("FT.CREATE", "i", "ON", "JSON", "SCHEMA", paths=256).code == "SEARCH_LIMIT_OVER"
+    limit(client, "noeviction", 8 * MB)
+    assert define("FT.CREATE", "i", "ON", "JSON", "SCHEMA", paths=12).code == "OOM"
+    assert client.do("FT.CREATE i ON JSON SCHEMA $.b TAG") == "OK"
+    assert define("FT.ALTER", "i", "SCHEMA", "ADD", paths=12).code == "OOM"
+    assert define("FT.ALTER", "i", "SCHEMA", "ADD", paths=3) == "OK"
+    assert client("FT.SEARCH", "i", "@a2:{x}") == [0]
+
+
+def test_indexes_are_defragmented(new_server, seed):
+    client, rng = new_server(shards=1).client(), random.Random(seed)
+    if info_dict(client("INFO", "memory"))["mem_allocator"] == "libc":
+        pytest.skip("this allocator has no slabs")
+    run(client, ["FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE INT8 DIM 1000 DISTANCE_METRIC L2"])
+    run(client, (("HSET", i, "v", rng.randbytes(1000)) for i in range(6000)))
+    run(client, (("DEL", i) for i in range(6000) if i % 10))
+    wait_until(lambda: info(client, "allocator_frag_bytes") > 8 * MB)
+    run(client, ["CONFIG SET active-defrag-ignore-bytes 100kb active-defrag-cycle-min 25 activedefrag yes"])
+    wait_until(lambda: info(client, "allocator_frag_bytes") < MB)
+    assert client("FT.SEARCH", "i", "*=>[KNN 1 @v $v]", "PARAMS", 2, "v", client("HGET", 70, "v"), "NOCONTENT", "DIALECT", 2) == [1, b"70"]
+
+
+@pytest.fixture
+def full(new_server):
+    """A client of a full server with 1,000 hashes that share their names."""
+    client = new_server(shards=1).client()
+    run(client, (("HSET", f"h{i}", *[word for name in NAMES for word in (name, 1)]) for i in range(1000)))
+    run(client, ["VADD v VALUES 1 1 e SETATTR '{\"a\":1}'", "JSON.SET j $ [1,2,3]"])
+    limit(client, "noeviction", -50000)
+    return client
+
+
+@pytest.mark.parametrize("command, count", [("HDEL {}", 1), ("HDEL {}", 3), ("HDEL {}", 20), ("HGETDEL {} FIELDS 3", 3),
+                                            ("HEXPIRE {} 0 FIELDS 3", 3), ("HGETEX {} PXAT 1 FIELDS 3", 3)])
+def test_deleting_fields_does_not_enlarge_shared_hashes(full, seed, command, count):
+    rng, before = random.Random(seed), info(full, "used_memory_dataset")
+    deleted = [rng.sample(NAMES, count) for _ in range(1000)]
+    run(full, ((*command.format(f"h{i}").split(), *deleted[i]) for i in range(1000)))
+    assert info(full, "used_memory_dataset") <= before + 50000  # the first few hashes are listpacks, and may begin to share
+    assert full("HKEYS", "h999") == [name.encode() for name in NAMES if name not in deleted[999]]
+    assert full("HLEN", "h999") == 100 - count
+
+
+@pytest.mark.parametrize("command", [f"HEXPIRE h999 100 FIELDS 1 {NAMES[0]}", f"HGETEX h999 EX 100 FIELDS 1 {NAMES[0]}",
+                                     "VSETATTR v e '{\"a\":1000}'", "JSON.NUMINCRBY j $[*] 0.123456789"])
+def test_commands_that_a_full_server_allows_are_refused_where_they_would_grow(full, command):
+    assert full.do(command).code == "OOM"
+    run(full, [f"HEXPIRE h0 100 FIELDS 1 {NAMES[0]}", f"HPERSIST h999 FIELDS 1 {NAMES[0]}", "VSETATTR v e '{}'",
+               "JSON.NUMINCRBY j $[0] 1000"])
+    run(full, ["CONFIG SET maxmemory 0", command])
+
+
+def test_keys_are_evicted_from_many_databases_alike(new_server):
+    client = new_server(shards=1, args={"databases": 300, "enable-debug-command": "yes"}).client()
+    run(client, (command for db in range(1, 300) for command in (("SELECT", db), "DEBUG POPULATE 10 k 1000")))
+    run(client, ["SELECT 0", "DEBUG POPULATE 3000 k 1000"])
+    limit(client, "allkeys-random", -3 * MB)
+    wait_until(lambda: info(client, "used_memory") <= info(client, "maxmemory"))
+    assert 0.4 < (3000 - client("DBSIZE")) / info(client, "evicted_keys") < 0.6
