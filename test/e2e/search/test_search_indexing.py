@@ -37,6 +37,15 @@ def test_a_writer_waits_for_its_documents_and_the_count_is_exact_meanwhile(new_s
     assert count(neighbour, "w149") == 1500
 
 
+def test_a_transaction_on_lent_keys_holds_its_client(new_server):
+    writer = new_server(shards=2, args=ARGS).client()
+    run(writer, CREATE)
+    keys = [f"doc:{i}" for i in range(1000)]
+    writer("EVAL", "for i = 1, #KEYS do redis.call('HSET', KEYS[i], 't', ARGV[1]) end", len(keys), *keys, TEXT)
+    assert holds(writer) == 2
+    assert count(writer, "w149") == len(keys)
+
+
 def test_other_clients_are_served_while_one_document_is_indexed_and_removed(new_server):
     client = new_server(shards=1, args=ARGS).client()
     run(client, CREATE)
