@@ -404,12 +404,13 @@ void heap_age(struct heap *heap) {
     heap->pages.idle_pages = heap->pages.dirty_pages;
 }
 
-void heap_release_idle(struct heap *heap, size_t bytes_max) {
+bool heap_release_idle(struct heap *heap, size_t bytes_max) {
     size_t page_count = bytes_max / PAGE_HEAP_PAGE_BYTES;
     if (page_count > heap->releasable_pages)
         page_count = heap->releasable_pages;
     heap->releasable_pages -= page_count;
     page_heap_release(&heap->pages, page_count);
+    return heap->releasable_pages != 0;
 }
 
 void heap_purge(struct heap *heap) {

@@ -93,8 +93,9 @@ void heap_collect(struct heap *heap);
  * freed. */
 void heap_set_retained_max(struct heap *heap, size_t bytes);
 
-/* Returns up to `bytes_max` of the free pages that were not needed between the last two calls of heap_age. */
-void heap_release_idle(struct heap *heap, size_t bytes_max);
+/* Returns up to `bytes_max` of the free pages that were not needed between the last two calls of heap_age.
+ * The result is true if there are more of them. */
+bool heap_release_idle(struct heap *heap, size_t bytes_max);
 
 /* Frees the recycled blocks, and ends an observation period for heap_release_idle. */
 void heap_age(struct heap *heap);

@@ -18,7 +18,8 @@
 enum {
     NAME_LISTS_PER_TICK = 512,
     TRIM_PERIOD_NS = 500 * NS_PER_MS,
-    TRIM_BYTES_PER_TICK = 16 << 20, /* bounds the pause */
+    TRIM_BYTES_PER_TICK = 16 << 20,
+    TRIM_PIECE_BYTES = 256 << 10, /* released between two checks of the budget */
     RETAINED_PROCESS_BYTES_MAX = 128 << 20,
     RETAINED_PROCESS_BYTES_MIN = 1 << 20,
     RETAINED_HEADROOM_DIVISOR = 8,
@@ -72,6 +73,17 @@ static void trim_buffers(struct shard *shard) {
     trim->period_net_in_bytes = host->net_in_bytes;
 }
 
+/* task.step. The kernel takes milliseconds to unmap the pages of one tick. */
+static bool release_pages(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
+    struct memory_trim *trim = shard->trim;
+    do {
+        trim->tick_bytes_left -= TRIM_PIECE_BYTES;
+        if (!heap_release_idle(shard->engine.heap, TRIM_PIECE_BYTES) || trim->tick_bytes_left == 0)
+            return false;
+    } while (budget_spend(budget, BUDGET_ALLOWANCE));
+    return true;
+}
+
 void memory_trim_tick(struct shard *shard) {
     struct heap *heap = shard->engine.heap;
     shard->outbox.free_bytes_max = server_budget_share(
@@ -89,5 +101,9 @@ void memory_trim_tick(struct shard *shard) {
     }
     heap_set_retained_max(heap, trim_process_budget(shard) / shard->server->shard_count +
                                     heap_stats(heap).active / RETAINED_ACTIVE_DIVISOR);
-    heap_release_idle(heap, TRIM_BYTES_PER_TICK);
+    shard->trim->tick_bytes_left = TRIM_BYTES_PER_TICK;
+    if (!link_is_linked(&shard->trim->task.link) && heap_release_idle(heap, 0)) {
+        shard->trim->task.step = release_pages;
+        task_add(shard, &shard->trim->task);
+    }
 }

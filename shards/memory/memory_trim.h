@@ -1,6 +1,8 @@
 /* memory_trim.h: returns a shard's unused memory to the operating system. */
 #pragma once
 
+#include "shards/runtime/task.h"
+
 #include <stddef.h>
 #include <stdint.h>
 
@@ -10,6 +12,8 @@ struct memory_trim {
     int64_t period_end_ns;         /* io_now_ns clock */
     uint64_t period_net_in_bytes;  /* bytes received before this period */
     uint64_t trimmed_net_in_bytes; /* bytes received before the last io_trim */
+    struct task task;              /* releases idle pages; linked while it is queued */
+    size_t tick_bytes_left;        /* that it may still release before the next tick */
 };
 
 /* The shard's part of the budget for receive buffers. */
