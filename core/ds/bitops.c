@@ -7,6 +7,8 @@
 
 #include "core/base/simd.h"
 
+#include <stdlib.h>
+
 __extension__ typedef unsigned __int128 bitops_window;
 
 /* ---- counting and finding ---- */
@@ -129,6 +131,30 @@ static const uint8_t *fold_first(const struct block *b, enum bitops_op op, const
     return to;
 }
 
+static int compare_sources(const void *left, const void *right) {
+    const struct bytes *a = left, *b = right;
+    if (a->len != b->len)
+        return a->len > b->len ? -1 : 1;
+    return ((uintptr_t)a->ptr > (uintptr_t)b->ptr) - ((uintptr_t)a->ptr < (uintptr_t)b->ptr);
+}
+
+/* No operator depends on the order of the sources after the first. For each, two more copies of a source that is there
+ * twice change nothing. */
+size_t bitops_reduce(struct bytes *sources, size_t count) {
+    enum { COPIES_MAX = 3 };
+    if (count <= 1 + COPIES_MAX)
+        return count;
+    qsort(sources + 1, count - 1, sizeof *sources, compare_sources);
+    size_t kept = 1;
+    for (size_t i = 1; i < count; i++) {
+        sources[kept++] = sources[i];
+        if (kept > 1 + COPIES_MAX &&
+            compare_sources(&sources[kept - 1], &sources[kept - 1 - COPIES_MAX]) == 0)
+            kept -= 2;
+    }
+    return kept;
+}
+
 void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count, char *dst, size_t len) {
     uint8_t staged[BLOCK_BYTES];
     bool is_source = false;
@@ -139,6 +165,8 @@ void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count
         uint8_t *to = is_source ? staged : (uint8_t *)dst + b.at;
         const uint8_t *result = NULL;
         b.len = len - b.at < BLOCK_BYTES ? len - b.at : BLOCK_BYTES;
+        while (count > 2 && sources[count - 1].len <= b.at && sources[count - 2].len <= b.at)
+            count--; /* one source of zeros has the effect of many */
         switch (op) {
         case BITOPS_AND: result = fold(&b, SIMD_AND, sources, count, to); break;
         case BITOPS_OR: result = fold(&b, SIMD_OR, sources, count, to); break;

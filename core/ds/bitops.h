@@ -29,6 +29,10 @@ uint64_t bitops_get(struct bytes s, uint64_t at, unsigned width) ATTR_PURE;
 /* Writes the low `width` (1 to 64) bits of `value` at bit offset `at`. They must be within the string. */
 void bitops_set(char *s, uint64_t at, unsigned width, uint64_t value);
 
+/* Rearranges the sources of bitops_combine, and returns how many of them to pass. The result stays the same, and its
+ * cost becomes linear in the sizes of the different sources, however often each is repeated. */
+size_t bitops_reduce(struct bytes *sources, size_t count);
+
 /* BITOP: writes `len` result bytes to dst, which may be a source but must not overlap one otherwise. Short sources are
  * zero-padded. DIFF, DIFF1 and ANDOR need at least two sources. */
 void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count, char *dst, size_t len);

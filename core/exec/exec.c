@@ -3,6 +3,7 @@
  * Verifying that the handler wrote exactly one reply requires parsing it, so only debug builds do that. */
 #include "core/exec/exec.h"
 
+#include "core/base/time_units.h"
 #include "core/resp/resp_read.h"
 
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms) {
@@ -34,6 +35,57 @@ void exec_set_failures(struct exec *x, uint64_t failures) {
     x->engine->stats.errors -= failures; /* exec_run adds them */
 }
 
+/* ---- long commands ----
+ *
+ * The budget is not reset between commands, so a short command pays nothing for it. Whichever command uses up an
+ * allowance checks in, and only a command that has checked in is looked at again after its handler. */
+
+bool exec_check_in(struct exec *x) {
+    const struct engine_ops *ops = &x->engine->ops;
+    x->out->needs_review = true;
+    return ops->on_check_in == NULL || exec_is_replay(x) || ops->on_check_in(ops->ctx, x);
+}
+
+static bool is_outermost(const struct exec *x) {
+    return !x->is_in_exec && !x->is_in_script;
+}
+
+/* A write that loses its reply must still happen, and so must one that others in its transaction may rely on. */
+static int64_t renew_work(struct budget *budget) {
+    struct exec *x = CONTAINER_OF(budget, struct engine_work, budget)->x;
+    bool is_killed = !exec_check_in(x);
+    bool must_stop =
+        command_may_write(x->command) ? is_killed && is_outermost(x) : is_killed || resp_is_dropped(x->out);
+    return must_stop ? 0 : BUDGET_ALLOWANCE;
+}
+
+void exec_init_work(struct engine_work *work) {
+    work->budget = budget_renewable(BUDGET_ALLOWANCE, renew_work);
+}
+
+int64_t exec_work_max(const struct exec *x) {
+    int64_t limit_ms = x->engine->config->command_work_limit;
+    return limit_ms == 0 || exec_is_replay(x) ? EXEC_WORK_UNLIMITED : limit_ms * NS_PER_MS;
+}
+
+/* After a handler that has checked in or lost its reply, which begins at offset `mark`. */
+ATTR_NOINLINE static void review(struct exec *x, size_t mark) {
+    struct engine *engine = x->engine;
+    bool has_reply = !x->is_deferred && !x->needs_retry;
+    if (exec_is_stopped(x)) {
+        exec_init_work(&engine->work);
+        if (has_reply && !resp_is_dropped(x->out)) {
+            resp_undo(x->out, mark);
+            x->out->errors = 0;
+            resp_err(x->out, REPLY_ERR_COMMAND_KILLED);
+        }
+    }
+    if (has_reply)
+        resp_end(x->out, mark);
+    if (is_outermost(x) && engine->ops.on_check_out != NULL)
+        engine->ops.on_check_out(engine->ops.ctx);
+}
+
 ATTR_LINK_INLINE void exec_run(struct exec *x) {
     struct engine *engine = x->engine;
     struct buf *buf = x->out->buf;
@@ -42,8 +94,8 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     exec_handler *handler = engine->handlers[x->command->id];
     dcheck(handler != NULL);
     handler(x);
-    if (UNLIKELY(x->out->dropped_bytes != 0) && !x->is_deferred && !x->needs_retry)
-        buf_replace_with_gap(buf, before, x->out->dropped_bytes);
+    if (UNLIKELY(x->out->needs_review))
+        review(x, before);
     dcheck((x->is_deferred || x->needs_retry) == (buf->len == before));
 #ifndef NDEBUG
     if (!x->is_deferred && !x->needs_retry && x->argc > 0 && !x->conn && !buf->refs)
@@ -56,7 +108,8 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps) {
     bool can_defer = exec_can_defer(x) && !x->engine->is_replaying && !(task->keeps_key && x->lent != NULL);
     struct budget budget = budget_fixed(can_defer ? first_steps * x->engine->allowance : INT64_MAX);
-    if (!task->step(x->engine, task, x->out, &budget)) {
+    bool may_stop = !can_defer && !command_may_write(x->command); /* a write has made its change already */
+    if (!task->step(x->engine, task, x->out, may_stop ? exec_budget(x) : &budget) && !may_stop) {
         must(can_defer);
         x->engine->ops.defer(x->engine->ops.ctx, x, task);
         return;

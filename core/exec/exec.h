@@ -10,6 +10,7 @@
  * Arity, authentication, maxmemory and MISCONF checks happen before the handler is called. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/buf.h"
 #include "core/base/placement.h"
 #include "core/base/rng.h"
@@ -151,6 +152,10 @@ struct engine_ops {
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
     /* The bytes that maxmemory allows one command to add, if need be after evictions. If NULL, there is no limit. */
     uint64_t (*room_bytes)(void *ctx);
+    /* See exec_check_in; the result is the same. If NULL, commands are never killed. */
+    bool (*on_check_in)(void *ctx, struct exec *x);
+    /* A command that has checked in has ended, and is not part of EXEC or a script. Set it with on_check_in. */
+    void (*on_check_out)(void *ctx);
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);
@@ -185,6 +190,14 @@ struct engine_index_ops {
     /* Continues a defragmentation pass over all indexes, and returns true at its end. */
     bool (*defrag_step)(struct search_catalog *catalog, struct mem_defrag *defrag);
     void (*free)(struct search_catalog *catalog);
+};
+
+/* The work of the running command. */
+struct engine_work {
+    struct budget budget; /* private; see exec_budget */
+    struct exec *x;       /* private: the command that has last asked for the budget */
+    int64_t
+        query_ns; /* execution time of the search queries in the running EXEC or script, which resets it */
 };
 
 struct engine {
@@ -232,6 +245,7 @@ struct engine {
     int64_t allowance;
     uint64_t version_count; /* given to values so far; a rollback does not lower it */
     struct engine_indexes indexes;
+    struct engine_work work;
 };
 
 /* The placement of a server with this configuration. */
@@ -362,6 +376,53 @@ void exec_run(struct exec *x);
 /* Sets the number of failures charged to this command. For handlers whose reply may nest errors that were already
  * counted individually. */
 void exec_set_failures(struct exec *x, uint64_t failures);
+
+/* ---- long commands ----
+ *
+ * A handler whose loop can run for long, and cannot continue as a task, reports its work as it goes:
+ *
+ *     for (each member) {
+ *         if (!exec_spend(x, MEMBER_WORK))
+ *             break;
+ *         ...
+ *     }
+ *
+ * The shard then gets the chance to answer other clients with BUSY, once the command has run for busy-reply-threshold.
+ * The keys and values that the handler has opened stay as they are.
+ *
+ * A false result tells the handler to stop: the command has been killed, or its reply has been dropped. The handler
+ * must then free what it has built and return without changing anything. It need not complete its reply, which
+ * exec_run replaces. So a write may spend only before its first change. A write inside EXEC or a script is never told
+ * to stop, and neither is a replayed command. */
+
+/* The running command's budget, for lower layers. Valid until the handler returns. */
+static inline struct budget *exec_budget(struct exec *x) {
+    x->engine->work.x = x;
+    return &x->engine->work.budget;
+}
+
+/* Records `work`, in estimated nanoseconds. Once false, the result stays false for this command. */
+static inline bool exec_spend(struct exec *x, int64_t work) {
+    return budget_spend(exec_budget(x), work);
+}
+
+/* True if exec_spend has returned false. */
+static inline bool exec_is_stopped(const struct exec *x) {
+    return UNLIKELY(budget_has_ended(&x->engine->work.budget));
+}
+
+/* Lets the shard see that the command still runs, as exec_spend does from time to time. For EXEC, which goes on
+ * whatever the result is. Returns false if the command has been killed. */
+bool exec_check_in(struct exec *x);
+
+/* The one limit on work that a short command can multiply, such as a merge of the same source many times: the
+ * directive command-work-limit, in estimated nanoseconds. A handler may add what the size of its input justifies, and
+ * refuses the command beyond that. A replay has no limit, and gets EXEC_WORK_UNLIMITED. */
+#define EXEC_WORK_UNLIMITED (INT64_MAX / 4)
+int64_t exec_work_max(const struct exec *x);
+
+/* For engine_init. */
+void exec_init_work(struct engine_work *work);
 
 /* ---- blocking ----
  *

@@ -10,6 +10,7 @@
 
 #include <limits.h>
 #include <math.h>
+#include <stdlib.h>
 
 bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err err) {
     if (LIKELY(num_parse_int(x->argv[i], value_out)))
@@ -21,6 +22,26 @@ bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err er
 
 bool cmd_arg_int(struct exec *x, int i, int64_t *value_out) {
     return cmd_arg_int_or(x, i, value_out, REPLY_ERR_NOT_INT);
+}
+
+static int compare_arguments(const void *left, const void *right, void *arguments) {
+    const struct bytes *argv = *(const struct bytes **)arguments;
+    uint32_t a = *(const uint32_t *)left, b = *(const uint32_t *)right;
+    int order = bytes_compare(argv[a], argv[b]);
+    return order != 0 ? order : (a > b) - (a < b);
+}
+
+uint32_t *cmd_find_repeats(const struct exec *x, int first, size_t count) {
+    const struct bytes *argv = x->argv + first;
+    uint32_t *firsts = mem_alloc(2 * count * sizeof *firsts), *order = firsts + count;
+    for (size_t i = 0; i < count; i++)
+        order[i] = (uint32_t)i;
+    qsort_r(order, count, sizeof *order, compare_arguments, &argv);
+    for (size_t i = 0; i < count; i++) {
+        bool is_repeat = i != 0 && bytes_equal(argv[order[i]], argv[order[i - 1]]);
+        firsts[order[i]] = is_repeat ? firsts[order[i - 1]] : order[i];
+    }
+    return firsts;
 }
 
 bool cmd_check_sample_count(struct exec *x, int64_t count) {
@@ -87,7 +108,8 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) {
 
 /* A small part is copied: referencing it would make the next write copy the whole value. */
 ATTR_LINK_INLINE void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part) {
-    if (UNLIKELY(part.len >= BLOB_SHARE_MIN_BYTES) && x->out->client != NULL && part.len >= str_len(e) / 2)
+    if (UNLIKELY(part.len >= BLOB_SHARE_MIN_BYTES) && x->out->client != NULL && x->out->client->takes_blobs &&
+        part.len >= str_len(e) / 2)
         resp_bulk_ref(x->out, str_blob(e), part);
     else
         resp_bulk(x->out, part);

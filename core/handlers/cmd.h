@@ -41,6 +41,13 @@ bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) ATTR_MUST
 /* Parses argv[i] as a non-negative timeout in milliseconds that can be added to the current time without overflow. */
 bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUST_USE;
 
+/* For exec_spend: the estimated nanoseconds to look up one element, or to reply with it. */
+enum { CMD_ELEMENT_WORK = 50 };
+
+/* For the `count` arguments from argv[first] on, gives an array with the position of the first one that has the same
+ * text, counted from `first`. So an argument is a repetition if its element is not its own position. */
+uint32_t *cmd_find_repeats(const struct exec *x, int first, size_t count);
+
 enum { CMD_SAMPLE_COUNT_MAX = 1 << 28 };
 
 /* Checks the count of SRANDMEMBER, HRANDFIELD or ZRANDMEMBER. A negative count samples with replacement, so the

@@ -4,6 +4,10 @@
  * with its length. If that is not known yet, call resp_defer, write the elements, then call resp_defer_array, _map or
  * _set.
  *
+ * A reply that outgrows its client's output limit is *dropped*: the buffer stops growing, the writers only count what
+ * does not fit, and exec_run replaces the reply by a gap (buf_ref.h), which closes the connection. Its text is then
+ * not valid RESP. Append only through these functions, and end long loops early (exec_spend).
+ *
  * The buffer is borrowed and arguments are copied. No function fails. Thread: the one executing the command. */
 #pragma once
 
@@ -17,20 +21,23 @@ enum {
     RESP_HEADER_MAX = 24,     /* bytes of a type byte, a 64-bit number and CR LF */
 };
 
-/* The connection that a reply is for. Only such replies may reference blobs, and only they are limited. */
+/* Whom a reply is for: a connection, or a script that has called a command. */
 struct resp_client {
-    /* Returns the output size at which the connection is closed, or SIZE_MAX. Called when the buffer must grow. */
+    /* Returns the size at which a reply is dropped, or SIZE_MAX. Called when the buffer must grow. */
     size_t (*limit_bytes)(const struct resp_client *client);
+    bool takes_blobs; /* its replies may reference blobs (resp_bulk_ref) */
 };
 
 struct resp_out {
     struct buf *buf;
-    const struct resp_client *client; /* NULL: the server itself reads the reply, which must be plain text */
-    size_t
-        dropped_bytes; /* of bulk strings over the client's limit; exec_run then replaces the reply by a gap */
-    size_t begin;      /* offset of the reply; with `client`, of the outermost one */
-    uint64_t errors;   /* error replies written since resp_out_init */
-    uint8_t proto;     /* 2 or 3 */
+    const struct resp_client
+        *client;          /* NULL: the server itself reads the reply, which has no limit and no blobs */
+    size_t dropped_bytes; /* that did not fit under the client's limit; not 0: the reply is dropped */
+    size_t begin;         /* offset of the reply; with `client`, of the outermost one */
+    uint64_t errors;      /* error replies written since resp_out_init */
+    uint8_t proto;        /* 2 or 3 */
+    bool
+        needs_review; /* exec_run has work to do after the handler: the reply is dropped, or the command was long */
 
     /* Code of the last error, such as "WRONGTYPE"; initially empty. */
     char error_code[RESP_ERROR_CODE_MAX + 1];
@@ -43,8 +50,29 @@ static inline void resp_out_init(struct resp_out *o, struct buf *buf, uint8_t pr
     o->begin = buf->len;
     o->errors = 0;
     o->proto = proto;
+    o->needs_review = false;
     o->error_code[0] = '\0';
 }
+
+/* ---- The client's limit ---- */
+
+static inline bool resp_is_dropped(const struct resp_out *o) {
+    return UNLIKELY(o->dropped_bytes != 0);
+}
+
+/* Drops the reply, which would have had `more_bytes` more. That must not be 0. */
+void resp_drop(struct resp_out *o, size_t more_bytes);
+
+/* How many more bytes drop the reply: 0 if it is dropped, and SIZE_MAX without a limit. Code that builds a string
+ * before it replies with it can stop at this length, and call resp_drop. */
+size_t resp_bytes_left(const struct resp_out *o);
+
+/* Call after another resp_out has appended a nested reply at offset `mark`. Drops this reply if the nested one was
+ * dropped, or has taken it over the limit. */
+void resp_check_nested(struct resp_out *o, size_t mark);
+
+/* Replaces a dropped reply, which begins at offset `mark`, by a gap. Does nothing to another reply. */
+void resp_end(struct resp_out *o, size_t mark);
 
 /* ---- Shared by the inline functions below ---- */
 
@@ -66,35 +94,62 @@ ATTR_HOT_INLINE char *resp__line(char *text, enum resp_type type, int64_t n) {
 /* Grows the buffer by `more` bytes, or counts them as dropped and returns false. */
 bool resp__grow(struct resp_out *o, size_t more);
 
+/* Every writer asks this first. False: the reply is dropped, and nothing may be appended. */
+static inline bool resp__has_room(struct resp_out *o, size_t more) {
+    return LIKELY(o->buf->cap - o->buf->len >= more) || resp__grow(o, more);
+}
+
 /* Appends a type byte, a number, CR LF. */
 static inline void resp__header(struct resp_out *o, enum resp_type type, int64_t n) {
-    char *text = buf_room(o->buf, RESP_HEADER_MAX);
-    buf_commit(o->buf, (size_t)(resp__line(text, type, n) - text));
+    struct buf *b = o->buf;
+    if (resp__has_room(o, RESP_HEADER_MAX))
+        b->len = (size_t)(resp__line(b->ptr + b->len, type, n) - b->ptr);
 }
+
+/* ---- Finished text ---- */
+
+/* Appends RESP as it is, e.g. a reply that another shard wrote under the same protocol version. */
+static inline void resp_raw(struct resp_out *o, struct bytes reply) {
+    struct buf *b = o->buf;
+    if (reply.len == 0 || !resp__has_room(o, reply.len))
+        return;
+    memcpy(b->ptr + b->len, reply.ptr, reply.len);
+    b->len += reply.len;
+}
+
+#define RESP_RAW_LIT(o, text) resp_raw((o), bytes_of((text), sizeof(text) - 1))
+
+/* A *piece* is a part of a reply that is written to another buffer first, because what precedes it is not known yet.
+ * It has the limit of the `whole` reply. `buf` holds nothing but the piece, and may already hold the start of it. */
+static inline struct resp_out resp_piece(const struct resp_out *whole, struct buf *buf) {
+    return (struct resp_out){.buf = buf, .client = whole->client, .proto = whole->proto};
+}
+
+/* Appends the piece, which has no blobs. If it was dropped, so is the whole. */
+void resp_put_piece(struct resp_out *whole, const struct resp_out *piece);
 
 /* ---- Strings ---- */
 
 static inline void resp_ok(struct resp_out *o) {
-    BUF_PUT_LIT(o->buf, "+OK\r\n");
+    RESP_RAW_LIT(o, "+OK\r\n");
 }
 
 /* A status line such as "PONG". CR and LF inside become spaces. */
 void resp_simple(struct resp_out *o, struct bytes text);
 
 /* Same, from a literal without CR and LF. */
-#define RESP_SIMPLE_LIT(o, text) BUF_PUT_LIT((o)->buf, "+" text "\r\n")
+#define RESP_SIMPLE_LIT(o, text) RESP_RAW_LIT((o), "+" text "\r\n")
 
 static inline void resp_bulk(struct resp_out *o, struct bytes data) {
     struct buf *b = o->buf;
-    size_t need = RESP_HEADER_MAX + data.len + 2;
-    if (UNLIKELY(b->cap - b->len < need) && !resp__grow(o, need))
+    if (!resp__has_room(o, RESP_HEADER_MAX + data.len + 2))
         return;
     char *end = bytes_copy_short(resp__line(b->ptr + b->len, RESP_BULK, (int64_t)data.len), data);
     memcpy(end, "\r\n", 2);
     b->len = (size_t)(end + 2 - b->ptr);
 }
 
-/* A bulk string that references `data`, which lies inside `blob`. Only for output to connections, and not inside an
+/* A bulk string that references `data`, which lies inside `blob`. Only if the client takes blobs, and not inside an
  * aggregate with a deferred length. */
 void resp_bulk_ref(struct resp_out *o, struct blob *blob, struct bytes data);
 
@@ -114,16 +169,11 @@ static inline void resp_bulk_int(struct resp_out *o, int64_t value) {
 void resp_bulk_longdouble(struct resp_out *o, long double value);
 
 /* Appends a bulk string of `len` uninitialised bytes and returns a pointer to them. Fill them before the next
- * append. */
+ * append. Returns NULL if the reply is dropped. */
 char *resp_bulk_room(struct resp_out *o, size_t len);
 
 /* RESP3 "=len txt:...", RESP2 a bulk string. `format` has three characters: "txt" or "mkd". */
 void resp_verbatim(struct resp_out *o, const char *format, struct bytes data);
-
-/* Appends a finished reply as it is, e.g. one that another shard wrote under the same protocol version. */
-static inline void resp_raw(struct resp_out *o, struct bytes reply) {
-    buf_put_bytes(o->buf, reply);
-}
 
 /* ---- Numbers and nulls ---- */
 
@@ -134,12 +184,15 @@ static inline void resp_int(struct resp_out *o, int64_t value) {
 /* RESP3 ",3.14", RESP2 a bulk string; the text is num_from_double's. */
 void resp_double(struct resp_out *o, double value);
 
+/* The same for a number that is already text. */
+void resp_double_text(struct resp_out *o, struct bytes text);
+
 /* RESP3 "#t" or "#f", RESP2 :1 or :0. */
 static inline void resp_bool(struct resp_out *o, bool value) {
     if (o->proto >= 3)
-        buf_put(o->buf, value ? "#t\r\n" : "#f\r\n", 4);
+        resp_raw(o, bytes_of(value ? "#t\r\n" : "#f\r\n", 4));
     else
-        buf_put(o->buf, value ? ":1\r\n" : ":0\r\n", 4);
+        resp_raw(o, bytes_of(value ? ":1\r\n" : ":0\r\n", 4));
 }
 
 /* RESP3 "(digits", RESP2 a bulk string. */
@@ -148,17 +201,17 @@ void resp_bignum(struct resp_out *o, struct bytes digits);
 /* Null bulk string: RESP2 "$-1", RESP3 "_". */
 static inline void resp_null(struct resp_out *o) {
     if (o->proto >= 3)
-        BUF_PUT_LIT(o->buf, "_\r\n");
+        RESP_RAW_LIT(o, "_\r\n");
     else
-        BUF_PUT_LIT(o->buf, "$-1\r\n");
+        RESP_RAW_LIT(o, "$-1\r\n");
 }
 
 /* Null array: RESP2 "*-1", RESP3 "_". */
 static inline void resp_null_array(struct resp_out *o) {
     if (o->proto >= 3)
-        BUF_PUT_LIT(o->buf, "_\r\n");
+        RESP_RAW_LIT(o, "_\r\n");
     else
-        BUF_PUT_LIT(o->buf, "*-1\r\n");
+        RESP_RAW_LIT(o, "*-1\r\n");
 }
 
 /* ---- Aggregates: the header; the caller then writes the elements ---- */
@@ -200,7 +253,7 @@ void resp_defer_array(struct resp_out *o, size_t mark, size_t count);
 void resp_defer_map(struct resp_out *o, size_t mark, size_t pairs);
 void resp_defer_set(struct resp_out *o, size_t mark, size_t count);
 
-/* Discards everything written since `mark`. Errors stay counted. */
+/* Discards everything written since `mark`. Errors stay counted, and a dropped reply stays dropped. */
 static inline void resp_undo(struct resp_out *o, size_t mark) {
     must(mark <= o->buf->len);
     buf_truncate(o->buf, mark);

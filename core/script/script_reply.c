@@ -217,7 +217,7 @@ static void write_big_number(struct reply_writer *writer) {
     size_t len;
     const char *digits = lua_tolstring(writer->L, -1, &len);
     resp_bignum(writer->out, bytes_of(digits, len));
-    if (writer->out->dropped_bytes != 0)
+    if (resp_is_dropped(writer->out))
         return;
     char *line = writer->out->buf->ptr + writer->out->buf->len - 2 -
                  len; /* the reply ends with them in either protocol */
@@ -328,7 +328,7 @@ static void write_value(struct reply_writer *writer) {
     size_t len;
     const char *text;
     writer->is_too_large =
-        writer->is_too_large || out->buf->len - writer->begin + out->dropped_bytes > writer->bytes_max;
+        writer->is_too_large || resp_is_dropped(out) || out->buf->len - writer->begin > writer->bytes_max;
     if (writer->depth == REPLY_DEPTH_MAX || !lua_checkstack(L, REPLY_STACK)) {
         write_error(writer, BYTES_LIT("ERR reached lua stack limit"), false);
         lua_pop(L, 1);
@@ -373,7 +373,7 @@ void script_lua_reply(struct script_vm *vm, lua_State *L, struct resp_out *out) 
     write_value(&writer);
     dcheck(lua_gettop(L) == top - 1);
     lua_settop(L, top - 1);
-    if (writer.is_too_large) {
+    if (writer.is_too_large && !resp_is_dropped(out)) {
         resp_undo(out, writer.begin);
         write_error(&writer, BYTES_LIT("ERR the script's reply is too large"), false);
     }

@@ -10,6 +10,7 @@
 #include "core/acl/acl_users.h"
 #include "shards/runtime/request.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 struct exec;
@@ -37,6 +38,7 @@ struct acl_request {
 struct acl_shared {
     struct acl_catalog catalog;
     struct acl_users *users; /* the latest table (acl_update.h) */
+    pthread_mutex_t mutex;   /* held to replace `users`, and by another thread while it reads that table */
     atomic_uint_fast64_t next_log_id;
     atomic_uint_fast64_t log_order;
 };

@@ -76,7 +76,9 @@ static const struct scatter_gather_ops acl_update_ops = {
 static struct acl_update *acl_update_new(struct server *server, struct acl_users *users) {
     struct acl_update *change = mem_zalloc(sizeof *change);
     change->before = server->acl->users;
+    pthread_mutex_lock(&server->acl->mutex);
     change->after = server->acl->users = users;
+    pthread_mutex_unlock(&server->acl->mutex);
     return change;
 }
 
@@ -122,6 +124,7 @@ static struct acl_user *acl_update_new_default(const struct server *server, cons
 }
 
 void acl_update_init(struct server *server) {
+    pthread_mutex_init(&server->acl->mutex, NULL);
     acl_catalog_init(&server->acl->catalog, server->config->is_sentinel);
     struct acl_rules rules = acl_update_rules(server);
     server->acl->users = acl_users_new(NULL);

@@ -206,7 +206,9 @@ void cmd_acl_genpass(struct exec *x) {
         must(more > 0 || errno == EINTR);
         got += more > 0 ? (size_t)more : 0;
     }
-    num_hex(resp_bulk_room(x->out, digits), random, digits);
+    char *text = resp_bulk_room(x->out, digits);
+    if (text != NULL)
+        num_hex(text, random, digits);
 }
 
 /* ---- changing ---- */

@@ -259,7 +259,7 @@ static void debug_protocol(struct exec *x) {
         resp_int(x->out, 12345);
     } else if (bytes_is_word(kind, "double")) {
         if (x->out->proto >= 3)
-            BUF_PUT_LIT(x->out->buf, ",3.141\r\n");
+            RESP_RAW_LIT(x->out, ",3.141\r\n");
         else
             resp_bulk_cstr(x->out, "3.141");
     } else if (bytes_is_word(kind, "bignum")) {

@@ -36,6 +36,8 @@ static void inherit(struct exec *x, const struct exec *outer) {
     if (x->out->buf == outer->out->buf) { /* part of the reply to EXEC */
         x->out->client = outer->out->client;
         x->out->begin = outer->out->begin;
+    } else if (x->is_in_script) {
+        x->out->client = &((struct shard *)outer->host)->script_client;
     }
 }
 

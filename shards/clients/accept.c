@@ -1,12 +1,13 @@
 /* accept.c: distributes new connections to the shards.
  *
- * Choosing a shard reads at most two cache lines of shard_loads.h. The socket is sent in a message. Only the shard's
+ * Choosing a shard reads a few cache lines of shard_loads.h. The socket is sent in a message. Only the shard's
  * own thread may register it with its ring, so the handler queues it and wakes that thread. */
 #include "shards/clients/accept.h"
 
 #include "core/base/mem.h"
 #include "net/conn_user.h"
 #include "shards/clients/shard_loads.h"
+#include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
 #include <limits.h>
@@ -110,6 +111,8 @@ static struct shard *accept_choose(struct server *server) {
     for (unsigned i = 0; i < server->shard_count && i < CANDIDATES_MAX; i++) {
         unsigned index = (loads->first_candidate + i) % server->shard_count;
         unsigned count = atomic_load_explicit(&loads->conns[index], memory_order_relaxed);
+        if (UNLIKELY(atomic_load_explicit(&loads->is_stuck[index], memory_order_relaxed)))
+            continue;
         best = count < fewest ? index : best;
         fewest = count < fewest ? count : fewest;
     }
@@ -118,17 +121,21 @@ static struct shard *accept_choose(struct server *server) {
     return server->shards[best];
 }
 
+/* Counts the connection, or closes it and returns false. */
+static bool accept_admit(struct server *server, struct accepted_socket socket) {
+    if (atomic_fetch_add(&server->conn_count, 1) < (unsigned)server->config->maxclients)
+        return true;
+    atomic_fetch_sub(&server->conn_count, 1);
+    accept_refuse(server, socket.fd, socket.is_tls, "-ERR max number of clients reached\r\n");
+    return false;
+}
+
 /* `port_shard` is the shard on whose port the connection arrived, or NULL. */
-static void accept_assign(const struct listener *listener, int fd, struct shard *port_shard) {
-    struct shard *self = listener->ctx;
-    struct accepted_socket socket = {
-        .fd = fd, .is_shard_port = port_shard != NULL, .is_tls = listener->is_tls};
+static void accept_assign(struct shard *self, int fd, bool is_tls, struct shard *port_shard) {
+    struct accepted_socket socket = {.fd = fd, .is_shard_port = port_shard != NULL, .is_tls = is_tls};
     struct server *server = self->server;
-    if (atomic_fetch_add(&server->conn_count, 1) >= (unsigned)server->config->maxclients) {
-        atomic_fetch_sub(&server->conn_count, 1);
-        accept_refuse(server, fd, socket.is_tls, "-ERR max number of clients reached\r\n");
+    if (!accept_admit(server, socket))
         return;
-    }
     struct shard *target = port_shard ? port_shard : accept_choose(server);
     atomic_fetch_add(&server->loads->conns[target->index], 1);
     socket.id = atomic_fetch_add_explicit(&server->next_conn_id, 1, memory_order_relaxed) + 1;
@@ -145,12 +152,34 @@ static void accept_assign(const struct listener *listener, int fd, struct shard 
 
 void accept_on_connection(struct io_listener *io, int fd) {
     const struct listener *listener = CONTAINER_OF(io, struct listener, io);
-    accept_assign(listener, fd, NULL);
+    accept_assign(listener->ctx, fd, listener->is_tls, NULL);
 }
 
 void accept_on_shard_port(struct io_listener *io, int fd) {
     const struct shard_listener *port = CONTAINER_OF(io, struct shard_listener, listener.io);
-    accept_assign(&port->listener, fd, port->shard);
+    accept_assign(port->listener.ctx, fd, port->listener.is_tls, port->shard);
+}
+
+static void accept_on_posted(struct shard *shard, struct message *message) {
+    struct pending_conn *posted = CONTAINER_OF(message, struct pending_conn, message);
+    posted->socket.id = atomic_fetch_add_explicit(&shard->server->next_conn_id, 1, memory_order_relaxed) + 1;
+    if (accept_admit(shard->server, posted->socket)) {
+        atomic_fetch_add(&shard->server->loads->conns[shard->index], 1);
+        accept_on_handoff(shard, message);
+    } else {
+        mem_free(posted);
+    }
+}
+
+bool accept_post(struct server *server, int fd) {
+    struct pending_conn *posted = mem_zalloc(sizeof *posted);
+    posted->message.run = accept_on_posted;
+    posted->message.run_while_busy = shard_run_while_busy;
+    posted->socket.fd = fd;
+    bool is_posted = background_io_post(server, &posted->message);
+    if (!is_posted)
+        mem_free(posted);
+    return is_posted;
 }
 
 void accept_on_closed(struct conn *conn) {

@@ -20,6 +20,10 @@ struct shard_listener {
 /* The same for a struct shard_listener. */
 void accept_on_shard_port(struct io_listener *listener, int fd);
 
+/* Gives shard 0 a connection without TLS that another thread has accepted. Takes `fd`, unless it returns false because
+ * the shard has closed. From a thread that is not a shard's. */
+bool accept_post(struct server *server, int fd);
+
 /* Opens the connections assigned to this shard. On its own thread, once per event loop iteration. */
 void accept_open_pending(struct shard *shard);
 

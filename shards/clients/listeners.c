@@ -12,6 +12,7 @@
 #include "shards/runtime/server.h"
 #include "shards/slots/shard_ports.h"
 
+#include <sys/socket.h>
 #include <unistd.h>
 
 static bool listeners_poll(struct server *server, struct listener *listener,
@@ -48,10 +49,12 @@ static bool listeners_open_one(struct server *server, const char *address, int p
         runtime_file_adopt(&all->unix_file, server->config->unixsocket);
     if (shard && !listeners_poll(server, listener, accept_on_shard_port))
         return false;
+    pthread_mutex_lock(&all->mutex);
     if (shard)
         all->ports[all->port_count++].shard = shard;
     else
         all->count++;
+    pthread_mutex_unlock(&all->mutex);
     return true;
 }
 
@@ -123,6 +126,7 @@ void listeners_close(struct server *server) {
         io_listener_stop(server->shards[0]->io, &listener->io);
         listener_close(listener);
     }
+    pthread_mutex_lock(&server->listeners->mutex);
     for (unsigned i = 0; i < server->listeners->count; i++) {
         if (i < server->listeners->polled_count)
             io_listener_stop(server->shards[0]->io, &server->listeners->items[i].io);
@@ -131,6 +135,18 @@ void listeners_close(struct server *server) {
         listener_close(&server->listeners->items[i]);
     }
     server->listeners->count = server->listeners->polled_count = 0;
+    pthread_mutex_unlock(&server->listeners->mutex);
+}
+
+int listeners_accept_waiting(struct server *server) {
+    struct listeners *all = server->listeners;
+    int fd = -1;
+    pthread_mutex_lock(&all->mutex);
+    for (unsigned i = 0; i < all->count && fd < 0; i++)
+        if (!all->items[i].is_tls)
+            fd = accept4(all->items[i].io.fd, NULL, NULL, SOCK_CLOEXEC);
+    pthread_mutex_unlock(&all->mutex);
+    return fd;
 }
 
 bool listeners_reopen(struct server *server) {

@@ -5,12 +5,14 @@
 #include "core/os/runtime_file.h"
 #include "net/listener.h"
 
+#include <pthread.h>
 #include <stdbool.h>
 
 struct server;
 
 /* Per server. */
 struct listeners {
+    pthread_mutex_t mutex; /* held to change `count` or close an item, and by other threads to read them */
     struct listener items[LISTENERS_MAX];
     unsigned count;
     unsigned polled_count;        /* the first items, which shard 0 accepts on */
@@ -28,6 +30,10 @@ bool listeners_open(struct server *server);
 
 /* Closes all of them and removes the Unix socket file. Connections stay open. */
 void listeners_close(struct server *server);
+
+/* Accepts one waiting connection on a socket without TLS, other than a shard port, and gives it. Returns -1 if there is
+ * none. Never waits for one. Any thread. */
+int listeners_accept_waiting(struct server *server);
 
 /* Reports readiness to the log and to systemd. */
 void listeners_report_ready(const struct server *server);

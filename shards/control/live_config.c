@@ -56,8 +56,10 @@ void live_config_install(struct shard *shard, const struct config *config) {
     tracking_enforce_limit(shard);
     commandlog_configure(shard);
     repl_commit_configure(shard);
-    if (shard->index == 0)
+    if (shard->index == 0) {
         health_configure(shard->server, config);
+        shutdown_publish(shard->server, config);
+    }
     if (shard->index == 0 && shard->server->gossip)
         gossip_host_configure(shard->server, config);
 }

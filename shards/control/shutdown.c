@@ -33,10 +33,9 @@
 #include <signal.h>
 #include <unistd.h>
 
-/* Exits immediately, for a script that can neither finish nor be rolled back. Syncs what has been written to the
- * AOF, but writes nothing more, so the script's partial effects are not persisted. Any thread. */
-_Noreturn static void shutdown_exit_now(struct server *server) {
-    logger_log(&server->logger, LOGLEVEL_WARNING, "Aborting a script that has written: exiting immediately");
+_Noreturn void shutdown_exit_now(struct server *server) {
+    logger_log(&server->logger, LOGLEVEL_WARNING,
+               "Aborting a script or command that cannot be killed: exiting immediately");
     if (server->aof->lock >= 0)
         (void)syncfs(server->aof->lock);
     runtime_file_remove(&server->listeners->unix_file);
@@ -119,6 +118,31 @@ bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *option
     }
     *options_out = seen;
     return !((seen & SHUTDOWN_ABORT) && seen != SHUTDOWN_ABORT) && (seen & both) != both;
+}
+
+bool shutdown_is_nosave(const struct command *command, int argc, const struct bytes *argv) {
+    unsigned options;
+    unsigned decisive = CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_SAFE | CONFIG_SHUTDOWN_FAILOVER;
+    return command_has(command, TRAIT_STOPS_SERVER) && shutdown_parse_options(argc, argv, &options) &&
+           (options & decisive) == CONFIG_SHUTDOWN_NOSAVE;
+}
+
+/* True if a shutdown with these options would only close the files. */
+static bool has_nothing_to_save(const struct server *server, const struct config *config, unsigned options) {
+    if (options & (CONFIG_SHUTDOWN_SAVE | CONFIG_SHUTDOWN_SAFE))
+        return false;
+    return ((options & CONFIG_SHUTDOWN_NOSAVE) || config->save.count == 0) &&
+           (!config->appendonly || aof_rewrite_is_aof_loadable(server));
+}
+
+void shutdown_publish(struct server *server, const struct config *config) {
+    struct shutdown *shutdown = server->shutdown;
+    atomic_store(&shutdown->busy_threshold_ms, config->busy_reply_threshold);
+    atomic_store(&shutdown->is_protected_mode, config->protected_mode);
+    atomic_store(&shutdown->may_exit_on_sigint,
+                 has_nothing_to_save(server, config, config->shutdown_on_sigint));
+    atomic_store(&shutdown->may_exit_on_sigterm,
+                 has_nothing_to_save(server, config, config->shutdown_on_sigterm));
 }
 
 /* ---- start ---- */
@@ -337,6 +361,7 @@ static void stop_handle_busy(struct shard *shard, struct stop *stop) {
 void shutdown_tick(struct shard *shard) {
     struct server *server = shard->server;
     bool is_busy = atomic_load(&server->busy_shards) != 0;
+    shutdown_publish(server, shard->engine.config);
     if (server->shutdown->draining != NULL && !is_busy)
         drain_tick(shard, false);
     bool is_requested = server->shutdown->draining != NULL;

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
+struct command;
 struct deferred;
 struct server;
 struct shard;
@@ -19,7 +20,13 @@ enum { SHUTDOWN_ABORT = CONFIG_SHUTDOWN_FAILOVER << 1 }; /* extends enum config_
 struct shutdown {
     atomic_uint on_sigint;  /* enum config_shutdown: options of the shutdown that the signal starts */
     atomic_uint on_sigterm; /* the same */
-    struct link stops;      /* pending shutdown requests; owned by shard 0 */
+    /* What the watchdog (watchdog.h) needs to know while shard 0 is stuck; see shutdown_publish. */
+    _Atomic int64_t busy_threshold_ms;
+    atomic_bool is_protected_mode;
+    atomic_bool may_exit_on_sigint; /* the shutdown that the signal starts has nothing to save */
+    atomic_bool may_exit_on_sigterm;
+    atomic_bool has_nosave_request; /* a shard has admitted SHUTDOWN NOSAVE; the watchdog clears it */
+    struct link stops;              /* pending shutdown requests; owned by shard 0 */
     pthread_t signal_thread;
     struct stop
         *draining; /* shard 0: the requests that wait for replicas or the AOF, oldest first, or NULL */
@@ -30,6 +37,16 @@ struct shutdown {
 
 /* Parses the options of SHUTDOWN into a bit mask. Returns false on a syntax error. */
 bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *options_out);
+
+/* True for a valid SHUTDOWN NOSAVE that needs no shard to decide, so without SAFE and FAILOVER. Any thread. */
+bool shutdown_is_nosave(const struct command *command, int argc, const struct bytes *argv);
+
+/* Updates the fields for the watchdog. On shard 0, with the configuration that it now uses. */
+void shutdown_publish(struct server *server, const struct config *config);
+
+/* Exits at once, for a command that can neither finish nor be rolled back. Syncs what has been written to the AOF, but
+ * writes nothing more, so the command's partial effects are not persisted. Any thread. */
+_Noreturn void shutdown_exit_now(struct server *server);
 
 /* Shuts down gracefully once no script is busy, saving a snapshot if configured. Called by the signal thread. */
 void shutdown_by_signal(struct server *server, int number);
@@ -53,6 +70,6 @@ bool shutdown_must_save(const struct server *server, unsigned options);
 /* True if SAFE forbids the shutdown: this cluster node owns slots, and FORCE is not set. The caller holds the baton. */
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options);
 
-/* SHUTDOWN NOSAVE during a busy script: kills all busy scripts and stops the server. If one has written, the process
+/* SHUTDOWN NOSAVE during a busy script or command: kills them all and stops the server. If one writes, the process
  * exits immediately so that its partial writes stay out of the AOF. Any thread. */
 void shutdown_while_busy(struct server *server);

@@ -15,7 +15,7 @@
 #include <time.h>
 
 enum { SLOW_MS = 2000 }; /* the age at which Redis logs a slow AOF fsync */
-enum { SAMPLE_NS = 100 * NS_PER_MS };
+enum { SAMPLE_NS = DISK_STALL_SAMPLE_MS * NS_PER_MS };
 enum { JITTER_MS = 10 }; /* between two computations of the same start time */
 
 static int64_t longer(int64_t a, int64_t b) {
@@ -110,7 +110,17 @@ static bool wait_for_sample(struct server *server) {
     return true;
 }
 
-void disk_stall_monitor(struct server *server) {
+bool disk_stall_blocks_shard(struct server *server) {
+    bool is_blocked = false;
+    pthread_mutex_lock(&server->start_mutex);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        is_blocked |=
+            server->shards[i]->is_open && io_file_blocked_ns(server->shards[i]->io) >= SAMPLE_NS / 2;
+    pthread_mutex_unlock(&server->start_mutex);
+    return is_blocked;
+}
+
+void disk_stall_monitor(struct server *server, void (*on_sample)(void *ctx), void *ctx) {
     struct disk_stall *aof = server->aof_stall;
     struct disk_stall *rdb = server->rdb_stall;
     pthread_mutex_lock(&server->start_mutex);
@@ -123,6 +133,7 @@ void disk_stall_monitor(struct server *server) {
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */
         update(server, aof, GATE_AOF_STALL, "AOF", longer(aof_ns, rewrite_ns));
         update(server, rdb, GATE_SNAPSHOT_STALL, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
+        on_sample(ctx);
         pthread_mutex_lock(&server->start_mutex);
     }
     pthread_mutex_unlock(&server->start_mutex);

@@ -28,8 +28,14 @@ struct disk_stall {
  * `is_rewrite`: an AOF rewrite is running. */
 void disk_stall_tick(struct server *server, bool is_rewrite);
 
-/* Samples all file I/O until every shard has closed. On the main thread, because a disk can block any shard. */
-void disk_stall_monitor(struct server *server);
+enum { DISK_STALL_SAMPLE_MS = 100 };
+
+/* Samples all file I/O until every shard has closed, and calls `on_sample` after each sample. On the main thread,
+ * because a disk can block any shard. */
+void disk_stall_monitor(struct server *server, void (*on_sample)(void *ctx), void *ctx);
+
+/* True if the thread of any shard has been inside one file operation for half a sample or more. Any thread. */
+bool disk_stall_blocks_shard(struct server *server);
 
 /* The monotonic clock of awaited_since_ms. Any thread. */
 int64_t disk_stall_now_ms(void);

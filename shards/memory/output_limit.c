@@ -61,14 +61,19 @@ void output_limit_check(struct conn *conn) {
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 
+size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn) {
+    size_t bytes = shard->client_eviction->limit_bytes;
+    return bytes == 0 || conn == NULL || conn->is_primary || conn->is_no_evict ? SIZE_MAX : bytes;
+}
+
 /* The output size at which the hard limit or maxmemory-clients closes the connection, or SIZE_MAX. */
 static size_t output_limit_hard_bytes(const struct shard *shard, const struct conn *conn) {
     if (conn == NULL || conn->is_primary)
         return SIZE_MAX;
     uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
     size_t bytes = hard_bytes ? (size_t)hard_bytes : SIZE_MAX;
-    size_t clients_bytes = conn->is_no_evict ? 0 : shard->client_eviction->limit_bytes;
-    return clients_bytes != 0 && clients_bytes < bytes ? clients_bytes : bytes;
+    size_t clients_bytes = output_limit_of_all_clients(shard, conn);
+    return clients_bytes < bytes ? clients_bytes : bytes;
 }
 
 size_t output_limit_of_current(const struct resp_client *client) {

@@ -46,6 +46,7 @@ static void deferred_deliver(struct shard *shard, struct message *message) {
 /* What call_run does for a command that replies at once. */
 static void deferred_end_call(struct shard *shard, struct deferred *p) {
     deferred_pause(p);
+    resp_end(&p->out, 0);
     stats_record_deferred(shard, &p->request, &p->reply, p->ticks);
     if (shard->has_lsns && p->lsn == 0 && (p->request.command->flags & (CMD_READONLY | CMD_WRITE)))
         p->lsn = shard->server->hooks->await_all(shard, &p->request);
@@ -77,8 +78,12 @@ void deferred_reply_now(struct exec *x, struct deferred *deferred) {
     if (reply.len != 0 && reply.ptr[0] == '-') /* so that it is counted */
         resp_error(x->out, bytes_of(reply.ptr + 1, reply.len - 1));
     else
-        resp_raw(x->out, reply);
+        resp_put_piece(x->out, &deferred->out);
     deferred_free(deferred);
+}
+
+static size_t deferred_limit_bytes(const struct resp_client *client) {
+    return CONTAINER_OF(client, const struct deferred, client)->limit_bytes;
 }
 
 struct deferred *deferred_begin(struct exec *x) {
@@ -87,6 +92,10 @@ struct deferred *deferred_begin(struct exec *x) {
     x->is_deferred = true;
     struct deferred *p = deferred_new(shard, shard->current);
     p->is_call = true;
+    p->limit_bytes = x->out->client != NULL ? x->out->client->limit_bytes(x->out->client) : SIZE_MAX;
+    p->client.limit_bytes = deferred_limit_bytes;
+    resp_out_init(&p->out, &p->reply, x->out->proto);
+    p->out.client = &p->client;
     p->resumed_at = x->begun_ticks;
     return p;
 }
@@ -94,6 +103,7 @@ struct deferred *deferred_begin(struct exec *x) {
 struct deferred *deferred_hold_reply(struct exec *x, size_t mark) {
     struct deferred *p = deferred_begin(x);
     buf_put(&p->reply, x->out->buf->ptr + mark, x->out->buf->len - mark);
+    p->out.dropped_bytes = x->out->dropped_bytes;
     resp_undo(x->out, mark);
     x->out->errors = 0; /* deferred_reply counts it */
     return p;

@@ -38,15 +38,18 @@ struct deferred {
 
     /* Of a command whose handler has run (deferred_begin). */
     bool is_call;
-    uint64_t ticks;        /* execution time before `resumed_at` */
-    uint64_t resumed_at;   /* in ticks; 0: the clock is paused */
-    struct exec_part part; /* with REQUEST_IS_PART: for the trailer, which deferred_reply appends */
+    struct resp_out out;       /* appends to `reply`, within the client's output limit */
+    struct resp_client client; /* of `out`: it returns `limit_bytes` */
+    size_t limit_bytes;        /* the client's limit when the handler ran */
+    uint64_t ticks;            /* execution time before `resumed_at` */
+    uint64_t resumed_at;       /* in ticks; 0: the clock is paused */
+    struct exec_part part;     /* with REQUEST_IS_PART: for the trailer, which deferred_reply appends */
 };
 
 /* Gives a copy of the request. */
 struct deferred *deferred_new(struct shard *shard, const struct request *request);
 
-/* Marks `x` as deferred and gives a copy of the running request. Write the reply to its `reply` buffer, then call
+/* Marks `x` as deferred and gives a copy of the running request. Write the reply to its `out`, then call
  * deferred_reply. */
 struct deferred *deferred_begin(struct exec *x);
 

@@ -599,10 +599,9 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
-    if (UNLIKELY(is_busy) && (command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE) {
-        route_busy_run(shard, conn, &r); /* shard 0 may be the busy one */
+    if (UNLIKELY(command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE &&
+        route_busy_takes(shard, conn, &r, is_busy))
         return true;
-    }
     if (UNLIKELY(conn->can_receive_pushes))
         r.flags |= tracking_flag(conn, command);
     route_send(shard, conn, &r, parsed);

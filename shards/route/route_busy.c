@@ -35,7 +35,7 @@ static void route_busy_shutdown(struct shard *shard, struct conn *conn, const st
 }
 
 void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
-    if (r->command->id == COMMAND_SHUTDOWN) {
+    if (command_has(r->command, TRAIT_STOPS_SERVER)) {
         route_busy_shutdown(shard, conn, r);
         return;
     }
@@ -46,4 +46,12 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
     must(call_run(shard, &(struct call){.request = r, .reply = &reply}) == CALL_DONE);
     route_reply(shard, conn, buf_span_all(&reply), 0);
     buf_deinit(&reply);
+}
+
+bool route_busy_takes(struct shard *shard, struct conn *conn, struct request *r, bool is_busy) {
+    if (is_busy)
+        route_busy_run(shard, conn, r);
+    else if (shutdown_is_nosave(r->command, r->argc, r->argv))
+        atomic_store(&shard->server->shutdown->has_nosave_request, true);
+    return is_busy;
 }

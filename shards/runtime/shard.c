@@ -110,7 +110,18 @@ struct push_cause shard_get_cause(const struct shard *shard) {
     return (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator}; /* the ID is constant */
 }
 
+/* One script or transaction can cause any number of messages before the next flush, which closes a connection that is
+ * over its hard limit. Such a connection takes no more. */
+ATTR_COLD static void shard_limit_pushes(const struct shard *shard, struct conn *conn, size_t unsent_bytes) {
+    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
+    if (hard_bytes != 0 && unsent_bytes >= hard_bytes && unsent_bytes > BLOB_SHARE_MIN_BYTES)
+        conn->close_after_reply = true;
+}
+
 bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span message) {
+    size_t unsent_bytes = conn->out.len + conn->order.stored_bytes;
+    if (UNLIKELY(unsent_bytes > shard->host.output_check_bytes))
+        shard_limit_pushes(shard, conn, unsent_bytes);
     struct push_cause cause = shard_get_cause(shard);
     if (cause.conn_id == conn->id)
         conn_push_after(conn, cause.position, message);

@@ -97,9 +97,10 @@ struct shard {
 
     struct push_cause cause; /* of work that is done for a command which is not `current`; else all zero */
     int change_observers;    /* see shard_observe_changes */
-    struct resp_client reply_client; /* the connection of `current` */
-    struct buf scratch;              /* replies that go through a position */
-    struct bytes *argv;              /* decoded arguments of a batch item */
+    struct resp_client reply_client;  /* the connection of `current` */
+    struct resp_client script_client; /* the running script, as the reader of the replies to its calls */
+    struct buf scratch;               /* replies that go through a position */
+    struct bytes *argv;               /* decoded arguments of a batch item */
     int argv_cap;
     /* Sizes from which COMMANDLOG or other rare handling may apply (commandlog_configure). */
     size_t large_output_bytes; /* of a connection's output buffer */

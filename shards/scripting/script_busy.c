@@ -1,4 +1,4 @@
-/* script_busy.c: one atomic word per shard, holding run << 4 | state.
+/* script_busy.c: one atomic word per shard, holding a run number, flags and a state.
  *
  *   0 -> MAY_BE_KILLED            the threshold has passed
  *   MAY_BE_KILLED -> HAS_WRITTEN  the first write
@@ -8,8 +8,11 @@
  * The write and the kill both compare-and-swap the whole word, so a script is never killed after writing, and a kill
  * never hits the next script.
  *
- * A script in a global transaction holds its shards' batons. It periodically yields to them (txn_global_yield),
- * so that they, without accessing keys, can receive SCRIPT KILL. */
+ * The word describes the running script once that has been checked, and otherwise the client's command, which may be
+ * EXEC. The clock is that of the command, so many short scripts or commands in one EXEC add up.
+ *
+ * A script or command in a global transaction holds its shards' batons. It periodically yields to them
+ * (txn_global_yield), so that they, without accessing keys, can receive SCRIPT KILL. */
 #include "shards/scripting/script_busy.h"
 
 #include "cluster/replication/repl_log.h"
@@ -31,6 +34,8 @@
 enum {
     BUSY_CHECK_US = 5000,    /* time in redis.call between two checks */
     BUSY_HOLD_LOG_MS = 1000, /* for the redis.log lines of an attempt */
+    BUSY_SLOW_COMMAND_MS =
+        100, /* then requests for several shards wait for a command, as for a slow script */
     BUSY_YIELD_INTERVAL_NS = 200 * NS_PER_MS,
     BUSY_YIELD_NS = 20 * NS_PER_MS, /* long enough for threads that share CPUs */
 };
@@ -39,7 +44,7 @@ static struct script_busy *busy_of(struct shard *shard) {
     return &shard->scripting->busy;
 }
 
-/* ---- the shard that runs the script ---- */
+/* ---- the shard that runs the script or command ---- */
 
 /* Publishes the function's name and command for FUNCTION STATS. */
 static void busy_describe(struct shard *shard, const struct script_run *run) {
@@ -76,27 +81,59 @@ static void busy_refuse_waiting(struct shard *shard) {
     }
 }
 
-static void busy_announce(struct shard *shard, const struct script_run *run, int64_t elapsed_ms) {
+/* Publishes the word. `flags` has the state and what kind of work it is. */
+static void busy_announce(struct shard *shard, const struct exec *x, uint64_t flags) {
     struct script_busy *busy = busy_of(shard);
+    const struct shard *runner = x->host;
     busy->host = shard->server->hooks->busy_loop.begin(shard);
-    if (run->is_function)
-        busy_describe(shard, run);
-    atomic_store_explicit(&shard->busy->client, (uintptr_t)shard->current->to.conn, memory_order_relaxed);
-    uint64_t word =
-        ++busy->run << BUSY_RUN_SHIFT | (run->has_written ? BUSY_HAS_WRITTEN : BUSY_MAY_BE_KILLED);
-    if (run->is_function)
-        word |= BUSY_IS_FUNCTION;
-    if (run->x->engines != NULL || run->x->lent != NULL)
+    atomic_store_explicit(&shard->busy->client, (uintptr_t)runner->current->to.conn, memory_order_relaxed);
+    uint64_t word = ++busy->run << BUSY_RUN_SHIFT | flags;
+    if (x->engines != NULL || x->lent != NULL)
         word |= BUSY_IS_GLOBAL;
     atomic_store_explicit(&shard->busy->word, word, memory_order_release);
     atomic_fetch_add_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
+    busy_refuse_waiting(shard);
+}
+
+/* Undoes busy_announce, if that has been called. A command stays killed. */
+static void busy_withdraw(struct shard *shard) {
+    struct script_busy *busy = busy_of(shard);
+    uint64_t word = atomic_exchange_explicit(&shard->busy->word, 0, memory_order_acq_rel);
+    if (word == 0)
+        return;
+    busy->is_command_killed |= (word & BUSY_IS_COMMAND) && (word & BUSY_STATE_BITS) == BUSY_KILLED;
+    if (busy->host)
+        shard->server->hooks->busy_loop.end(busy->host, shard);
+    busy->host = NULL;
+    pthread_mutex_lock(&shard->server->scripting->busy_mutex);
+    buf_deinit(&busy->description);
+    pthread_mutex_unlock(&shard->server->scripting->busy_mutex);
+    atomic_fetch_sub_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
+}
+
+static void busy_announce_script(struct shard *shard, const struct script_run *run, int64_t elapsed_ms) {
+    if (run->is_function)
+        busy_describe(shard, run);
+    busy_announce(shard, run->x,
+                  (run->has_written ? BUSY_HAS_WRITTEN : BUSY_MAY_BE_KILLED) |
+                      (run->is_function ? BUSY_IS_FUNCTION : 0));
     logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
         "Slow script detected: still in execution after %lld milliseconds. You can try killing the script "
         "using the %s command. Script name is: %.*s.",
         (long long)elapsed_ms, run->is_function ? "FUNCTION KILL" : "SCRIPT KILL", (int)run->name.len,
         run->name.ptr);
-    busy_refuse_waiting(shard);
+}
+
+static void busy_announce_command(struct shard *shard, const struct exec *x, int64_t elapsed_ms) {
+    const struct request *r = ((const struct shard *)x->host)->current;
+    /* A nested command does not know the rest of its transaction. */
+    bool may_write = x->is_in_exec || request_may_write(r);
+    busy_announce(shard, x, BUSY_MAY_BE_KILLED | BUSY_IS_COMMAND | (may_write ? BUSY_MAY_WRITE : 0));
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Slow command detected: still in execution after %lld milliseconds. You can try killing it "
+               "using the SCRIPT KILL command. Command name is: %s.",
+               (long long)elapsed_ms, x->is_in_exec ? "exec" : x->command->fullname);
 }
 
 struct yield_timer {
@@ -124,43 +161,120 @@ bool script_busy_is_due(struct shard *shard) {
     return true;
 }
 
+/* Serves the clients of a busy shard once. Returns true if the script or command has been killed. */
+static bool busy_serve(struct shard *shard, const struct exec *x, int64_t now_ns) {
+    struct script_busy *busy = busy_of(shard);
+    busy->is_serving = true;
+    if (busy->host)
+        shard->server->hooks->busy_loop.poll(busy->host, shard);
+    if (x->engines != NULL && now_ns >= busy->next_yield_ns) {
+        struct yield_timer yield_timer = {shard, now_ns + BUSY_YIELD_NS};
+        txn_global_yield(shard, yield_is_over, &yield_timer);
+        busy->next_yield_ns = now_ns + BUSY_YIELD_INTERVAL_NS;
+    }
+    busy->is_serving = false;
+    return (atomic_load_explicit(&shard->busy->word, memory_order_acquire) & BUSY_STATE_BITS) == BUSY_KILLED;
+}
+
+/* The time since the first check of the client's command. */
+static int64_t busy_elapsed_ms(struct script_busy *busy, int64_t now_ns) {
+    if (busy->seen_ns == 0)
+        busy->seen_ns = now_ns;
+    return (now_ns - busy->seen_ns) / NS_PER_MS;
+}
+
 bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     struct script_busy *busy = busy_of(shard);
     int64_t now_ns = io_fresh_ns(shard->io);
     if (UNLIKELY(atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) &&
         !run->has_written)
         return true; /* no client can send SCRIPT KILL any more */
-    if (busy->seen_ns == 0) {
-        busy->seen_ns = now_ns;
+    int64_t elapsed_ms = busy_elapsed_ms(busy, now_ns);
+    if (!busy->is_script_noticed) {
+        busy->is_script_noticed = true;
         return false;
     }
+    if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) & BUSY_IS_COMMAND)
+        busy_withdraw(shard);
     uint64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
-    int64_t elapsed_ms = (now_ns - busy->seen_ns) / NS_PER_MS;
     health_note_script(shard, elapsed_ms);
     if (run->x->undo != NULL && (word != 0 || elapsed_ms >= BUSY_HOLD_LOG_MS))
         undo_write_log_lines(run->x->undo); /* it may never end */
-    if (word == 0) {
-        if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
-            script_wait_note_slow(shard);
-        if (threshold_ms > 0 && elapsed_ms >= threshold_ms)
-            busy_announce(shard, run, elapsed_ms);
+    if (word != 0)
+        return busy_serve(shard, run->x, now_ns);
+    if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
+        script_wait_note_slow(shard, run->x);
+    if (threshold_ms > 0 && elapsed_ms >= threshold_ms)
+        busy_announce_script(shard, run, elapsed_ms);
+    return false;
+}
+
+/* The check of a command outside scripts. A shutdown signal kills a busy one, so that the shutdown can begin. */
+static bool busy_is_command_killed(struct shard *shard, const struct exec *x) {
+    const struct server *server = shard->server;
+    int64_t now_ns = io_fresh_ns(shard->io);
+    int64_t elapsed_ms = busy_elapsed_ms(busy_of(shard), now_ns);
+    int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
+    if (atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
+        return true;
+    if (threshold_ms > 0 && elapsed_ms >= BUSY_SLOW_COMMAND_MS)
+        script_wait_note_slow(shard, x);
+    if (threshold_ms == 0 || elapsed_ms < threshold_ms)
         return false;
+    health_note_script(shard, elapsed_ms);
+    if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) == 0)
+        busy_announce_command(shard, x, elapsed_ms);
+    return busy_serve(shard, x, now_ns) ||
+           atomic_load_explicit(&server->stop_signal, memory_order_relaxed) != 0;
+}
+
+/* The check of a command that a script has called. It is the script that becomes busy, and can be killed. */
+static bool busy_is_call_killed(struct shard *shard, const struct exec *x) {
+    struct script_run *run = busy_of(shard)->script;
+    if (run->x->undo != NULL && undo_has_failed(run->x->undo))
+        return false; /* the script ends soon */
+    run->has_written |= (x->command->flags & CMD_WRITE) != 0;
+    run->is_due |= script_busy_must_stop(shard, run); /* so that the script ends right after the call */
+    return run->is_due;
+}
+
+/* In a global transaction, a command may run on the engine of a shard that the coordinator has stopped. */
+static struct shard *busy_find_coordinator(struct shard *shard) {
+    return shard->stop != NULL ? shard->server->shards[shard->stop->coordinator] : shard;
+}
+
+/* The simulator is left out, because script_busy_is_due reads the real clock. */
+bool script_busy_check_command(void *ctx, struct exec *x) {
+    struct shard *shard = busy_find_coordinator(ctx);
+    struct script_busy *busy = busy_of(shard);
+    bool is_killed = false;
+    if (UNLIKELY(script_busy_is_due(shard)) && x->host != NULL && shard->server->sim == NULL) {
+        struct heap *heap = mem_use_heap(shard->engine.heap);
+        is_killed = busy->script != NULL ? busy_is_call_killed(shard, x) : busy_is_command_killed(shard, x);
+        mem_use_heap(heap);
     }
-    if (busy->host)
-        shard->server->hooks->busy_loop.poll(busy->host, shard);
-    if (run->x->engines != NULL && now_ns >= busy->next_yield_ns) {
-        struct yield_timer yield_timer = {shard, now_ns + BUSY_YIELD_NS};
-        txn_global_yield(shard, yield_is_over, &yield_timer);
-        busy->next_yield_ns = now_ns + BUSY_YIELD_INTERVAL_NS;
-    }
-    word = atomic_load_explicit(&shard->busy->word, memory_order_acquire);
-    return (word & BUSY_STATE_BITS) == BUSY_KILLED;
+    if (busy->script != NULL)
+        return !is_killed;
+    busy->is_command_killed |= is_killed;
+    return !busy->is_command_killed;
+}
+
+void script_busy_end_command(void *ctx) {
+    struct shard *shard = busy_find_coordinator(ctx);
+    struct script_busy *busy = busy_of(shard);
+    if (LIKELY(busy->seen_ns == 0) || busy->is_serving)
+        return;
+    busy_withdraw(shard);
+    health_end_script(shard);
+    script_wait_end(shard);
+    busy->seen_ns = busy->next_yield_ns = 0;
+    busy->is_command_killed = false;
 }
 
 bool script_busy_may_write(struct shard *shard) {
     uint_fast64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
-    if (word == 0)
+    if (word == 0 || (word & BUSY_IS_COMMAND))
         return true;
     uint_fast64_t written = (word & ~(uint_fast64_t)BUSY_STATE_BITS) | BUSY_HAS_WRITTEN;
     return (word & BUSY_STATE_BITS) == BUSY_HAS_WRITTEN ||
@@ -169,21 +283,14 @@ bool script_busy_may_write(struct shard *shard) {
                                                     memory_order_relaxed));
 }
 
-void script_busy_end(struct shard *shard) {
-    struct script_busy *busy = busy_of(shard);
-    if (UNLIKELY(busy->seen_ns != 0))
-        health_end_script(shard);
-    busy->seen_ns = 0;
-    busy->next_yield_ns = 0;
-    if (atomic_exchange_explicit(&shard->busy->word, 0, memory_order_acq_rel) == 0)
+void script_busy_end(struct shard *shard, struct exec *x) {
+    busy_of(shard)->is_script_noticed = false;
+    busy_of(shard)->polled_ticks = 0; /* the checks of its scripts must not crowd out those of EXEC */
+    x->out->needs_review = true;      /* for script_busy_end_command */
+    if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) & BUSY_IS_COMMAND)
         return;
-    if (busy->host)
-        shard->server->hooks->busy_loop.end(busy->host, shard);
-    busy->host = NULL;
-    pthread_mutex_lock(&shard->server->scripting->busy_mutex);
-    buf_deinit(&busy->description);
-    pthread_mutex_unlock(&shard->server->scripting->busy_mutex);
-    atomic_fetch_sub_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
+    health_end_script(shard);
+    busy_withdraw(shard);
 }
 
 /* ---- other shards ---- */
@@ -197,7 +304,7 @@ static bool busy_kill(struct shard *shard, uint_fast64_t word) {
 }
 
 void script_busy_kill(struct server *server, bool is_function, struct resp_out *out) {
-    bool is_other_kind = false;
+    uint64_t other_kind = 0;
     bool has_written = false;
     bool is_killed = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
@@ -205,7 +312,7 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
         if (word == 0)
             continue;
         if (((word & BUSY_IS_FUNCTION) != 0) != is_function)
-            is_other_kind = true;
+            other_kind = word;
         else if (busy_kill(server->shards[i], word))
             is_killed = true;
         else
@@ -215,8 +322,8 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
         resp_ok(out);
     else if (has_written)
         resp_err(out, REPLY_ERR_UNKILLABLE);
-    else if (is_other_kind)
-        resp_err(out, is_function ? REPLY_ERR_BUSY_SCRIPT : REPLY_ERR_BUSY_FUNCTION);
+    else if (other_kind != 0)
+        resp_err(out, busy_word_error(other_kind));
     else
         resp_err(out, REPLY_ERR_NOTBUSY);
 }
@@ -225,7 +332,7 @@ bool script_busy_kill_all(struct server *server) {
     bool has_written = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
         uint_fast64_t word = atomic_load_explicit(&server->shards[i]->busy->word, memory_order_acquire);
-        has_written |= word != 0 && !busy_kill(server->shards[i], word);
+        has_written |= word != 0 && (!busy_kill(server->shards[i], word) || (word & BUSY_MAY_WRITE));
     }
     return !has_written;
 }
@@ -233,7 +340,7 @@ bool script_busy_kill_all(struct server *server) {
 bool script_busy_show(struct server *server, struct resp_out *out) {
     uint64_t word = busy_any_word(server);
     if (word != 0 && !(word & BUSY_IS_FUNCTION)) {
-        resp_err(out, REPLY_ERR_BUSY_SCRIPT);
+        resp_err(out, busy_word_error(word));
         return false;
     }
     resp_map(out, 2);
@@ -245,7 +352,7 @@ bool script_busy_show(struct server *server, struct resp_out *out) {
             shown = &server->shards[i]->scripting->busy;
     if (shown) {
         resp_map(out, 3);
-        buf_put_bytes(out->buf, buf_bytes(&shown->description));
+        resp_raw(out, buf_bytes(&shown->description));
         resp_bulk_cstr(out, "duration_ms");
         resp_int(out, (io_fresh_ns(server->shards[0]->io) - shown->seen_ns) / NS_PER_MS);
     } else {

@@ -1,8 +1,9 @@
-/* script_busy.h: detects busy scripts and implements SCRIPT KILL.
+/* script_busy.h: detects busy scripts, transactions and commands, and implements SCRIPT KILL.
  *
- * One atomic word per shard (busy.h) shows whether its script has exceeded busy-reply-threshold and can still be
- * killed. Other shards read it to reply -BUSY. SCRIPT KILL sets it, and the script checks it every 100,000
- * instructions. The same check serves the thread's clients (busy_loop.h).
+ * One atomic word per shard (busy.h) shows whether what it runs has exceeded busy-reply-threshold and can still be
+ * killed. Other shards read it to reply -BUSY, and SCRIPT KILL sets it. A script checks it every 100,000 instructions,
+ * EXEC before each command, and a long handler as it spends its budget (exec_spend). The same check serves the
+ * thread's clients (busy_loop.h).
  *
  * State belongs to the baton holder unless noted. */
 #pragma once
@@ -22,12 +23,16 @@ struct shard;
 struct shard_set;
 
 struct script_busy {
-    uint64_t run;           /* number of busy scripts so far */
-    uint64_t polled_ticks;  /* cycles_now() when script_busy_is_due last returned true */
-    int64_t seen_ns;        /* time of the running script's first check; 0: none yet */
-    int64_t next_yield_ns;  /* when a global script next lets the other shards run */
-    struct shard *host;     /* the shard whose thread runs it; NULL: no restricted loop */
-    struct buf description; /* RESP name and command for FUNCTION STATS; under busy_mutex */
+    uint64_t run;              /* number of busy scripts so far */
+    uint64_t polled_ticks;     /* cycles_now() when script_busy_is_due last returned true */
+    int64_t seen_ns;           /* time of the first check during the client's command; 0: none yet */
+    int64_t next_yield_ns;     /* when a global script next lets the other shards run */
+    struct shard *host;        /* the shard whose thread runs it; NULL: no restricted loop */
+    struct buf description;    /* RESP name and command for FUNCTION STATS; under busy_mutex */
+    struct script_run *script; /* the script that runs, borrowed; NULL: none */
+    bool is_script_noticed;    /* that script has been checked */
+    bool is_command_killed;    /* the client's command has been killed, as opposed to a script in it */
+    bool is_serving;           /* the restricted loop runs, so a command that ends is not the busy one */
 };
 
 /* Per server; any thread. */
@@ -45,18 +50,23 @@ bool script_busy_is_due(struct shard *shard);
 /* Makes the script unkillable before its first write. Returns false if it was already killed. */
 bool script_busy_may_write(struct shard *shard);
 
-/* Clears the busy state when the script ends. */
-void script_busy_end(struct shard *shard);
+/* Call when a script that has been noticed ends. `x` is the command that has run it. */
+void script_busy_end(struct shard *shard, struct exec *x);
+
+/* engine_ops.on_check_in and on_check_out; `ctx` is the shard. */
+bool script_busy_check_command(void *ctx, struct exec *x);
+void script_busy_end_command(void *ctx);
 
 static inline bool script_busy_is_noticed(const struct script_busy *busy) {
-    return __builtin_expect(busy->seen_ns != 0, 0);
+    return UNLIKELY(busy->is_script_noticed);
 }
 
 /* Writes the map header and `running_script` of FUNCTION STATS. Returns false after writing -BUSY if an EVAL script
  * is busy. */
 bool script_busy_show(struct server *server, struct resp_out *out);
 
-/* SCRIPT KILL and FUNCTION KILL: kills all busy scripts of that kind that have not written, and replies. Any thread. */
+/* SCRIPT KILL and FUNCTION KILL: kills all busy scripts of that kind that have not written, and replies. SCRIPT KILL
+ * also kills busy commands and transactions. Any thread. */
 void script_busy_kill(struct server *server, bool is_function, struct resp_out *out);
 
 /* Adds the shards, other than its connection's, on which a script would hold up the command. */
@@ -65,5 +75,5 @@ void script_busy_add_shards(struct shard *shard, const struct request *request, 
 /* Returns true, with the -BUSY text in `error`, if the request needs a busy shard. */
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error);
 
-/* Kills all busy scripts. Returns false if one has written and cannot be killed. Any thread. */
+/* Kills all that is busy. Returns false if something that writes may go on all the same. Any thread. */
 bool script_busy_kill_all(struct server *server);

@@ -28,12 +28,15 @@ static void set_running(struct shard *shard, uint64_t word) {
 }
 
 void script_wait_begin(struct shard *shard, const struct exec *x) {
+    if (UNLIKELY(running_of(shard) != 0)) /* the EXEC around it is slow */
+        return;
     set_running(shard, (uint64_t)shard->engine.now_ms << RUNNING_TIME_SHIFT | RUNNING_IS_ON |
                            (x->engines != NULL || x->lent != NULL ? RUNNING_IS_GLOBAL : 0));
 }
 
-void script_wait_note_slow(struct shard *shard) {
-    if ((running_of(shard) & (RUNNING_IS_ON | RUNNING_IS_SLOW)) != RUNNING_IS_ON)
+void script_wait_note_slow(struct shard *shard, const struct exec *x) {
+    script_wait_begin(shard, x);
+    if (running_of(shard) & RUNNING_IS_SLOW)
         return;
     set_running(shard, running_of(shard) | RUNNING_IS_SLOW);
     atomic_fetch_add_explicit(&shard->server->slow_scripts, 1, memory_order_relaxed);

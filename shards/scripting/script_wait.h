@@ -31,8 +31,8 @@ struct script_wait {
 void script_wait_begin(struct shard *shard, const struct exec *x);
 void script_wait_end(struct shard *shard);
 
-/* Marks the running script as slow, if it is not yet. */
-void script_wait_note_slow(struct shard *shard);
+/* Marks the running script or command as slow, if it is not yet. For a command, call script_wait_end afterwards. */
+void script_wait_note_slow(struct shard *shard, const struct exec *x);
 
 /* Suspends the connection and returns true if its admitted command must wait. `is_busy` is what the caller has read
  * from busy_is_any. */

@@ -8,6 +8,7 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/output_limit.h"
 #include "shards/request/linked_keys.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
@@ -59,6 +60,24 @@ static void note_unpropagated_write(struct server *server, const struct nested_c
     command_keys_deinit(&keys);
 }
 
+/* An error in the middle of a script would leave its writes half done, so then only the interpreter's limit applies. */
+size_t scripting_reply_limit(const struct resp_client *client) {
+    const struct shard *shard = CONTAINER_OF(client, const struct shard, script_client);
+    const struct script_run *run = shard->scripting->busy.script;
+    bool may_fail = run != NULL && !run->has_written && !command_may_write(shard->current->command);
+    size_t bytes = may_fail ? output_limit_of_all_clients(shard, shard->current->to.conn) : SIZE_MAX;
+    return bytes < SCRIPTING_MEMORY_MAX ? bytes : SCRIPTING_MEMORY_MAX;
+}
+
+/* The script gets an error instead of a reply that has been dropped. */
+ATTR_COLD static void scripting_replace_gap(const struct script_run *run, struct buf *reply) {
+    struct resp_out out;
+    buf_deinit(reply);
+    resp_out_init(&out, reply, run->proto);
+    resp_error(
+        &out, BYTES_LIT("ERR the reply is too large for a script; ask for less, or raise maxmemory-clients"));
+}
+
 static bool scripting_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
@@ -89,7 +108,9 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     run->x->omitted_sinks = run->repl ^ EFFECT_SINK_ALL;
     enum nested_result end = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
-    run->is_due = script_busy_is_due(shard);
+    if (UNLIKELY(reply->refs != NULL))
+        scripting_replace_gap(run, reply);
+    run->is_due |= script_busy_is_due(shard);
     run->may_skip = end == NESTED_SKIPPED;
     if (end == NESTED_DONE && (command->flags & CMD_WRITE))
         run->has_written = true;
@@ -283,12 +304,16 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     bool has_undo = is_attempt && shard->server->shard_count > 1 && !has_proof(shard, call->text);
     if (has_undo)
         undo_begin(&undo, x, scripting_subject(shard, run->is_function ? x->argv[1] : run->name));
+    if (!x->is_in_exec)
+        x->engine->work.query_ns = 0;
     script_wait_begin(shard, x);
+    shard->scripting->busy.script = run;
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
+    shard->scripting->busy.script = NULL;
     script_wait_end(shard);
     bool was_quick = !script_busy_is_noticed(&shard->scripting->busy);
     if (UNLIKELY(!was_quick))
-        script_busy_end(shard);
+        script_busy_end(shard, x);
     if (call->text)
         script_text_note_run(call->text, was_quick);
     if (x->undo != NULL)

@@ -29,6 +29,9 @@ void scripting_deinit(struct shard *shard);
 /* Frees the VM's garbage, and the VM itself after a SCRIPT FLUSH. Must not be called while a script runs. */
 void scripting_tick(struct shard *shard);
 
+/* resp_client.limit_bytes of shard->script_client. */
+size_t scripting_reply_limit(const struct resp_client *client);
+
 /* Gives a new VM whose redis.call runs on this shard. */
 struct script_vm *scripting_new_vm(struct shard *shard);
 

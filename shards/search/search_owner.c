@@ -32,7 +32,7 @@ static int64_t age_ns(const struct shard *shard, const struct search_input *inpu
 
 bool search_check_time(const struct shard *shard, const struct search_input *input, int64_t spent_ns,
                        int64_t timeout_ms, struct buf *why) {
-    if (timeout_ms != 0 && spent_ns / NS_PER_MS >= timeout_ms)
+    if (input->must_stop || (timeout_ms != 0 && spent_ns / NS_PER_MS >= timeout_ms))
         BUF_PUT_LIT(why, "SEARCH_TIMEOUT Timeout limit was reached");
     else if (!input->is_nested &&
              atomic_load_explicit(&input->request->to.conn->is_abandoned, memory_order_relaxed) &&

@@ -18,8 +18,10 @@ struct search_input {
     struct acl_user *user;                /* a copy; NULL if it may read all keys */
     struct search_statistics *statistics; /* the sum, for the second round */
     int64_t begun_ns;
-    int64_t wait_ns;          /* from then on, for existing keys to be indexed */
-    bool is_nested;           /* in EXEC or a script */
+    int64_t wait_ns; /* from then on, for existing keys to be indexed */
+    bool is_nested;  /* in EXEC or a script */
+    bool
+        must_stop; /* with is_nested: it has been killed, or its transaction or script has used up search-timeout */
     atomic_bool is_cancelled; /* one shard will give no rows */
 };
 

@@ -32,6 +32,7 @@ struct run_owner {
 struct search_run {
     struct search_input input;
     struct deferred *deferred;
+    struct exec *nested; /* the command, if it is part of EXEC or a script; else NULL */
     atomic_uint pending; /* I2 */
     bool is_in_handler;
     unsigned restart_count;
@@ -86,10 +87,20 @@ static void round_on_exclusive(struct shard *shard, void *ctx) {
     atomic_fetch_add(&run->pending, 1); /* I2 */
 }
 
-/* In EXEC or a script, a task cannot pause. */
-static void run_whole(struct shard *shard, struct task *task) {
+/* In EXEC or a script a task cannot pause, and all clients wait for it. So search-timeout limits the time of all their
+ * queries together, whatever TIMEOUT says. `spent_ns` is where the task counts its execution time. */
+static void run_whole(struct search_run *run, struct shard *shard, struct task *task,
+                      const int64_t *spent_ns) {
     shard_assert_baton(shard);
-    must(!task->step(shard, task, BUDGET_UNLIMITED));
+    int64_t *total_ns = &run->nested->engine->work.query_ns,
+            limit_ms = run->nested->engine->config->search_timeout;
+    for (bool has_work = true; has_work;) {
+        int64_t before_ns = *spent_ns;
+        run->input.must_stop |= !exec_spend(run->nested, BUDGET_ALLOWANCE) ||
+                                (limit_ms != 0 && *total_ns / NS_PER_MS >= limit_ms);
+        has_work = task->step(shard, task, BUDGET_FIXED(1));
+        *total_ns += *spent_ns - before_ns;
+    }
 }
 
 /* The caller holds all batons. */
@@ -98,7 +109,7 @@ static void round_run_whole(struct search_run *run) {
         struct search_owner *owner = &run->owners[i].owner;
         struct heap *outer = mem_use_heap(owner->shard->engine.heap);
         if (search_owner_begin_round(owner))
-            run_whole(owner->shard, &owner->task);
+            run_whole(run, owner->shard, &owner->task, &owner->spent_ns);
         mem_use_heap(outer);
     }
 }
@@ -158,6 +169,7 @@ static void run_reset(const struct shard *shard, struct search_run *run) {
 static bool run_restart(struct shard *shard, struct search_run *run) {
     run_reset(shard, run);
     buf_truncate(&run->deferred->reply, 0);
+    run->deferred->out.dropped_bytes = 0;
     if (run->owner_count == 0)
         BUF_PUT_LIT(&run->why, "NOPERM The user has changed since the cursor was opened");
     else if (++run->restart_count > RESTARTS_MIN &&
@@ -220,20 +232,14 @@ static bool run_has_cursor(const struct search_run *run) {
     return search_rows_cursor_options(run->result.rows).is_wanted;
 }
 
-static struct resp_out run_out(struct search_run *run) {
-    struct resp_out out;
-    resp_out_init(&out, &run->deferred->reply, run->input.request->proto);
-    return out;
-}
-
 /* Returns true when the reply is complete or has failed. */
 static bool reply_step(struct shard *shard, struct search_run *run) {
     struct search_rows *rows = run->result.rows;
-    struct resp_out out = run_out(run);
+    struct resp_out *out = &run->deferred->out;
     struct budget budget = budget_fixed(shard->engine.allowance);
     int64_t timeout_ms = run->is_merged ? 0 : run->timeout_ms;
     if (!search_check_time(shard, &run->input, run->longest_ns + run->spent_ns, timeout_ms, &run->why) ||
-        !search_check_memory(shard, &run->counted_bytes, search_rows_bytes(rows) + out.buf->len, &run->why))
+        !search_check_memory(shard, &run->counted_bytes, search_rows_bytes(rows) + out->buf->len, &run->why))
         return true;
     if (!run->is_merged) {
         enum search_progress progress = search_rows_merge_step(rows, &budget, &run->why);
@@ -241,7 +247,7 @@ static bool reply_step(struct shard *shard, struct search_run *run) {
             return progress == SEARCH_FAILED;
         run->is_merged = true;
     }
-    return search_rows_reply_step(rows, run->result.count, &out, &budget);
+    return search_rows_reply_step(rows, run->result.count, out, &budget) || resp_is_dropped(out);
 }
 
 /* task.step */
@@ -260,13 +266,13 @@ static bool reply_run_steps(struct shard *shard, struct task *task, struct budge
 
 /* Returns true if the task has ended already. */
 static bool reply_start(struct shard *shard, struct search_run *run) {
-    struct resp_out out = run_out(run);
-    (void)buf_room(out.buf, REPLY_FIRST_BYTES);
+    struct resp_out *out = &run->deferred->out;
+    (void)buf_room(out->buf, REPLY_FIRST_BYTES);
     if (run_has_cursor(run))
-        resp_array(&out, 2);
+        resp_array(out, 2);
     run->is_reply_queued = false;
     if (run->input.is_nested)
-        run_whole(shard, &run->task);
+        run_whole(run, shard, &run->task, &run->spent_ns);
     else if (!task_try_now(shard, &run->task))
         run->is_reply_queued = true;
     if (run->is_reply_queued)
@@ -276,17 +282,17 @@ static bool reply_start(struct shard *shard, struct search_run *run) {
 
 /* Appends the cursor's ID, or replaces the reply by the error. */
 static void reply_end(const struct shard *shard, struct search_run *run) {
-    struct resp_out out = run_out(run);
-    if (run->why.len == 0 && run_has_cursor(run)) {
+    struct resp_out *out = &run->deferred->out;
+    if (run->why.len == 0 && run_has_cursor(run) && !resp_is_dropped(out)) {
         (void)search_shared_count(shard, &run->counted_bytes, 0); /* the rows will count as a cursor */
         bool is_open =
             search_rows_has_more(run->result.rows) && search_cursor_put(shard, &run->result, &run->why);
-        resp_int(&out, is_open ? (int64_t)run->result.id : 0);
+        resp_int(out, is_open ? (int64_t)run->result.id : 0);
     }
     if (run->why.len == 0)
         return;
-    resp_undo(&out, 0);
-    resp_error(&out, buf_bytes(&run->why));
+    resp_undo(out, 0);
+    resp_error(out, buf_bytes(&run->why));
 }
 
 /* ---- the command ---- */
@@ -330,6 +336,7 @@ static struct search_run *run_new(struct exec *x, unsigned owner_count) {
     run->input.request = &run->deferred->request;
     run->input.begun_ns = io_fresh_ns(shard->io);
     run->input.is_nested = x->is_nested;
+    run->nested = x->is_nested ? x : NULL;
     run->is_in_handler = true;
     run->task = (struct task){.step = reply_run_steps, .task_class = TASK_CLASS_QUERY};
     run->owner_count = owner_count;

@@ -207,6 +207,7 @@ static void run_iteration(struct shard *shard) {
     buf_init(&shard->scratch);
     outbox_push(shard);
     shard->iteration++; /* earlier batches have been pushed */
+    busy_beat(shard->busy);
     io_poll(shard->io, 0);
     host->now_ms = io_wall_ms(shard->io);
     serve_inbox(shard);

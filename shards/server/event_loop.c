@@ -48,6 +48,7 @@
 #include "shards/server/busy_loop.h"
 #include "shards/server/cron.h"
 #include "shards/stats/monitor.h"
+#include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_lend.h"
@@ -174,6 +175,7 @@ static void event_loop_begin(struct shard *shard) {
         atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
     shard->iteration++;
     shard->counters.iterations++;
+    busy_beat(shard->busy);
     shard->ticks = cycles_now();
     shard->host.now_ms = io_wall_ms(shard->io);
     shard_set_clock(shard, io_wall_ms(shard->io) * US_PER_MS);

@@ -24,6 +24,7 @@
 #include "shards/clients/protocol_abuse.h"
 #include "shards/clients/shard_loads.h"
 #include "shards/control/shutdown.h"
+#include "shards/control/watchdog.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
@@ -63,6 +64,7 @@
 #include "shards/server/shard_lifecycle.h"
 #include "shards/slots/slots.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/busy.h"
 #include "shards/txn/escalations.h"
 
 #include <errno.h>
@@ -186,6 +188,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->tls = tls_context_new(&server->logger);
     server->aof->lock = -1;
     pthread_mutex_init(&server->primary_mutex, NULL);
+    pthread_mutex_init(&server->listeners->mutex, NULL);
     server->snapshot = config_clone(config);
     acl_update_init(server);
     server->shard_count = server->cpus.shard_count;
@@ -428,12 +431,14 @@ void *server_shard_main(void *context) {
         return NULL;
     }
     server_begin_shard(shard);
+    atomic_store(&shard->busy->is_watched, true);
     while (!atomic_load_explicit(&server->is_stopping, memory_order_acquire)) {
         event_loop_run_once(shard, true);
         if (UNLIKELY(reload_is_requested(server->reload)))
             reload_run(shard);
         replication_load(shard);
     }
+    atomic_store(&shard->busy->is_watched, false);
     if (shard->index == 0)
         reload_refuse(shard);
     server_end_shard(shard);
@@ -508,8 +513,10 @@ int server_run(struct server *server, int parent_fd) {
     server->may_serve = true;
     pthread_cond_broadcast(&server->start_changed);
     pthread_mutex_unlock(&server->start_mutex);
+    struct watchdog watchdog = {.server = server};
     if (ok)
-        disk_stall_monitor(server);
+        disk_stall_monitor(server, watchdog_sample, &watchdog);
+    watchdog_deinit(&watchdog);
     for (unsigned i = 0; i < thread_count; i++)
         pthread_join(server->shards[i]->thread, NULL);
     background_io_stop(server);

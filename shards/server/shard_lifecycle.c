@@ -18,6 +18,7 @@
 #include "shards/request/port_request.h"
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
+#include "shards/scripting/scripting.h"
 #include "shards/server/features.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/batch_run.h"
@@ -97,7 +98,8 @@ struct shard *shard_new(struct server *server, unsigned index) {
     link_init_head(&shard->postponed_retries);
     link_init_head(&shard->waiting_for_keys);
     task_init(&shard->tasks);
-    shard->reply_client.limit_bytes = output_limit_of_current;
+    shard->reply_client = (struct resp_client){output_limit_of_current, .takes_blobs = true};
+    shard->script_client = (struct resp_client){.limit_bytes = scripting_reply_limit};
     shard->engine.ops = (struct engine_ops){
         .ctx = shard,
         .find_arg_blob = shard_find_arg_blob,
@@ -110,6 +112,8 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .room_bytes = shard_room_bytes,
+        .on_check_in = script_busy_check_command,
+        .on_check_out = script_busy_end_command,
         .reach_key = nested_reach_key,
         .on_link = linked_keys_note,
         .may_read_key = acl_enforce_may_read_key,

@@ -2,7 +2,6 @@
 #include "shards/suspend/busy.h"
 
 #include "core/base/buf.h"
-#include "core/resp/reply_err.h"
 #include "shards/runtime/server.h"
 
 uint64_t busy_word(const struct server *server, unsigned index) {
@@ -36,9 +35,14 @@ bool busy_is_caller(const struct server *server, const struct conn *conn) {
     return false;
 }
 
+enum reply_err busy_word_error(uint64_t word) {
+    if (word & BUSY_IS_COMMAND)
+        return REPLY_ERR_BUSY_COMMAND;
+    return word & BUSY_IS_FUNCTION ? REPLY_ERR_BUSY_FUNCTION : REPLY_ERR_BUSY_SCRIPT;
+}
+
 void busy_put_word_error(uint64_t word, struct buf *error) {
-    buf_put_bytes(error,
-                  reply_err_text(word & BUSY_IS_FUNCTION ? REPLY_ERR_BUSY_FUNCTION : REPLY_ERR_BUSY_SCRIPT));
+    buf_put_bytes(error, reply_err_text(busy_word_error(word)));
 }
 
 void busy_put_error(const struct server *server, struct buf *error) {

@@ -1,7 +1,9 @@
-/* busy.h: which shards are held up by a long script, so that requests for them get -BUSY.
+/* busy.h: which shards are held up by a long script, transaction or command, so that requests for them get -BUSY.
  *
- * script_busy.c writes this state. Any thread may read it. */
+ * script_busy.c writes `word` and `client`. Any thread may read it. */
 #pragma once
+
+#include "core/resp/reply_err.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -18,13 +20,23 @@ enum busy_state {
     BUSY_STATE_BITS = 3,
     BUSY_IS_FUNCTION = 4, /* flag, combined with a state */
     BUSY_IS_GLOBAL = 8,   /* uses lent keys or a global transaction: all shards are busy */
-    BUSY_RUN_SHIFT = 4,
+    BUSY_IS_COMMAND = 16, /* EXEC or a single command, and not a script. It can always be killed. */
+    BUSY_MAY_WRITE = 32,  /* with BUSY_IS_COMMAND: it may still run for long after it has been killed */
+    BUSY_RUN_SHIFT = 6,
 };
 
 struct busy {
     atomic_uint_fast64_t word; /* run number and enum busy_state; 0: not busy */
     atomic_uintptr_t client;   /* the calling connection; compare only, never dereference */
+    /* For the watchdog (watchdog.h), and written by the shard's own thread. They publish no other data. */
+    atomic_uint_fast64_t heartbeat; /* changes with each event loop iteration, also a restricted one */
+    atomic_bool is_watched;         /* the shard has started and has not begun to close */
 };
+
+static inline void busy_beat(struct busy *busy) {
+    atomic_store_explicit(&busy->heartbeat, atomic_load_explicit(&busy->heartbeat, memory_order_relaxed) + 1,
+                          memory_order_relaxed);
+}
 
 /* Is any script busy? */
 bool busy_is_any(const struct server *server);
@@ -39,5 +51,6 @@ void busy_put_error(const struct server *server, struct buf *error);
 uint64_t busy_word(const struct server *server, unsigned index);
 uint64_t busy_any_word(const struct server *server);
 
-/* Appends the -BUSY error for a state word. */
+/* The -BUSY error for a state word: return it, or append its text. */
+enum reply_err busy_word_error(uint64_t word);
 void busy_put_word_error(uint64_t word, struct buf *error);

@@ -95,6 +95,19 @@ static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *ite
              (int64_t)pubsub_deliver(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
 }
 
+/* After EXEC has been killed, or has lost its reply, its reads are left out. All else runs, so that the transaction is
+ * never half applied. Returns true, after appending the error, if this command is left out. */
+static bool exec_skips(struct exec *x, const struct command *command) {
+    bool is_killed = !exec_check_in(x);
+    if (LIKELY(!is_killed && !resp_is_dropped(x->out)) || !(command->flags & CMD_READONLY) ||
+        command_may_write(command))
+        return false;
+    resp_err(x->out, REPLY_ERR_COMMAND_KILLED);
+    if (is_killed)
+        stats_record_rejected(x->host, command, reply_err_text(REPLY_ERR_COMMAND_KILLED));
+    return true;
+}
+
 /* Returns false if a command has ended a failed attempt. */
 static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     struct shard *shard = x->host;
@@ -109,6 +122,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     shard->current = &request;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &batch->blobs;
+    x->engine->work.query_ns = 0;
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && end == NESTED_DONE; i++) {
         struct multi_batch_item *item = &batch->items[i];
@@ -120,7 +134,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         size_t before = x->out->buf->len;
         shard->repl_log->record.step = item->position < UINT16_MAX ? (uint16_t)item->position : UINT16_MAX;
         uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
-        is_last_denied = UNLIKELY(request.user) && !exec_is_allowed(x, &call);
+        is_last_denied =
+            exec_skips(x, call.command) || (UNLIKELY(request.user) && !exec_is_allowed(x, &call));
         if (item->is_copy)
             exec_deliver_copy(x, item);
         else if (!is_last_denied)
@@ -128,6 +143,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         if (x->undo != NULL && x->undo->has_diverged)
             end = NESTED_FAILED;
         item->reply_bytes = x->out->buf->len - before;
+        resp_check_nested(x->out, before);
         dcheck(x->conn != NULL || !batch->uses_conn);
         if (batch->uses_conn) /* otherwise a SELECT pipelined after EXEC may have run already */
             x->conn->db = db;

@@ -46,10 +46,8 @@ static void incremental_free(struct shard *shard, struct incremental *p) {
 
 /* Runs until the budget ends. Returns true if work remains. */
 static bool incremental_run(struct shard *shard, struct incremental *p, struct budget *budget) {
-    struct resp_out out;
-    resp_out_init(&out, &p->deferred->reply, p->deferred->request.proto);
     deferred_resume(p->deferred);
-    if (!p->rest->step(&shard->engine, p->rest, &out, budget)) {
+    if (!p->rest->step(&shard->engine, p->rest, &p->deferred->out, budget)) {
         deferred_pause(p->deferred);
         return true;
     }

@@ -34,7 +34,9 @@ def thread_stalled(server, name):
         os.waitpid(thread, WAIT_ALL)
         yield
     finally:
-        LIBC.ptrace(PTRACE_DETACH, thread, None, None)
+        if LIBC.ptrace(PTRACE_DETACH, thread, None, None) != 0:  # the process exits, and cannot end before its tracer has waited
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(thread, WAIT_ALL)
 
 
 def settle(*clients):

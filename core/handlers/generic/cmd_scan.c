@@ -119,10 +119,9 @@ void cmd_scan(struct exec *x) {
         return;
     struct buf keys;
     struct buf expired;
-    struct resp_out keys_out;
     buf_init(&keys);
     buf_init(&expired);
-    resp_out_init(&keys_out, &keys, x->out->proto);
+    struct resp_out keys_out = resp_piece(x->out, &keys);
     struct scan scan = {.pattern = args.pattern, .type = args.type, .out = &keys_out, .expired = &expired};
     scan_shards(x, &scan, &args);
     scan_delete_expired(x, &expired);
@@ -134,7 +133,7 @@ void cmd_scan(struct exec *x) {
     } else {
         scan_args_reply(x, args.cursor, scan.found);
     }
-    resp_raw(x->out, buf_bytes(&keys));
+    resp_put_piece(x->out, &keys_out);
     buf_deinit(&keys);
     buf_deinit(&expired);
 }
@@ -144,7 +143,6 @@ void cmd_scan(struct exec *x) {
 struct keys_task {
     struct exec_task task;
     int db;
-    uint8_t proto;
     uint64_t position;
     size_t found;
     struct buf pattern;
@@ -155,8 +153,7 @@ static bool keys_step(struct engine *engine, struct exec_task *task, struct resp
                       struct budget *budget) {
     struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
     struct keyspace *ks = engine_find_db(engine, keys->db);
-    struct resp_out keys_out;
-    resp_out_init(&keys_out, &keys->keys, keys->proto);
+    struct resp_out keys_out = resp_piece(out, &keys->keys);
     struct scan scan = {.engine = engine,
                         .out = &keys_out,
                         .pattern = scan_args_pattern(buf_bytes(&keys->pattern)),
@@ -166,11 +163,13 @@ static bool keys_step(struct engine *engine, struct exec_task *task, struct resp
         keys->position =
             keyspace_scan(ks, keys->position, KEYS_STEP, (struct keyspace_visitor){scan_visit, &scan});
         keys->found = scan.found;
+        if (resp_is_dropped(&keys_out))
+            break;
         if (keys->position < KEYSPACE_POSITION_END && !budget_spend(budget, BUDGET_ALLOWANCE))
             return false;
     }
     resp_array(out, keys->found);
-    resp_raw(out, buf_bytes(&keys->keys));
+    resp_put_piece(out, &keys_out);
     return true;
 }
 
@@ -187,7 +186,6 @@ void cmd_keys(struct exec *x) {
     struct keys_task *keys = mem_zalloc(sizeof *keys);
     keys->task = (struct exec_task){.step = keys_step, .free = keys_free};
     keys->db = x->db;
-    keys->proto = x->out->proto;
     buf_init(&keys->pattern);
     buf_init(&keys->keys);
     buf_put_bytes(&keys->pattern, x->argv[1]);

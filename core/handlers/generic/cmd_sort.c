@@ -4,13 +4,8 @@
 
 static void sort(struct exec *x) {
     struct sort_job job;
-    if (sort_job_begin(&job, x)) {
-        sort_job_run_lookups(&job, x);
-        if (sort_job_sort(&job, x)) {
-            sort_job_run_lookups(&job, x);
-            sort_job_finish(&job, x);
-        }
-    }
+    if (sort_job_begin(&job, x) && sort_job_sort(&job, x))
+        sort_job_finish(&job, x);
     sort_job_deinit(&job);
 }
 

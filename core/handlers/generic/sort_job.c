@@ -1,7 +1,8 @@
 /* sort_job.c: the stages of SORT: collect elements, compute weights, sort, output.
  *
  *   I1  Strings are stored in an arena, so they stay valid for the life of the job.
- *   I2  job->lookups is positional: one lookup per item for BY; for GET, one per selected item and key pattern.
+ *   I2  job->lookups has one lookup per item for BY, or none. The values of GET patterns are not kept: there can be as
+ *       many as items times patterns, so each goes straight to the reply or the new list.
  *
  * The sort is a stable merge sort, which matches Redis built with glibc. Equal numeric weights are ordered by
  * element, so the result does not depend on the encoding. ALPHA compares bytewise, like Redis in the "C" locale.
@@ -11,7 +12,7 @@
 #include "core/handlers/generic/sort_job.h"
 
 #include "core/base/mem.h"
-#include "core/handlers/cmd.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/generic/sort_elements.h"
 #include "core/value/hash.h"
 
@@ -53,8 +54,9 @@ static void add_lookup(struct sort_job *job, const struct sort_pattern *pattern,
     };
 }
 
-bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
-                     struct bytes *text_out) {
+/* Returns true if the lookup finds a string. *text_out then points into the entry or `scratch`. */
+static bool read_lookup(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
+                        struct bytes *text_out) {
     struct key_view kv;
     struct hash_item item;
     *text_out = BYTES_NONE;
@@ -81,22 +83,28 @@ bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scra
     return true;
 }
 
-void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text) {
-    lookup->value = arena_copy(&job->arena, text);
-    lookup->has_value = true;
+/* The same, noting whether the effect of STORE can be the command itself. */
+static bool run_lookup(const struct sort_job *job, struct exec *x, const struct sort_lookup *lookup,
+                       char scratch[NUM_INT_TEXT_MAX], struct bytes *text_out) {
+    const struct placement *placement = &x->engine->placement;
+    if (job->plan.store_at && !x->has_remote_source)
+        x->has_remote_source = placement_owner(placement, lookup->key) !=
+                               placement_owner(placement, x->argv[job->plan.store_at]);
+    return read_lookup(x, lookup, scratch, text_out);
 }
 
-void sort_job_run_lookups(struct sort_job *job, struct exec *x) {
+/* Copies the weights that BY names. Returns false if the command must stop. */
+static bool run_lookups(struct sort_job *job, struct exec *x) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text;
-    const struct placement *placement = &x->engine->placement;
-    unsigned owner = placement_owner(placement, x->argv[job->plan.store_at]);
-    for (size_t i = 0; i < job->lookup_count; i++) {
-        if (sort_lookup_run(x, &job->lookups[i], scratch, &text))
-            sort_job_set_value(job, &job->lookups[i], text);
-        if (job->plan.store_at && !x->has_remote_source)
-            x->has_remote_source = placement_owner(placement, job->lookups[i].key) != owner;
+    for (struct sort_lookup *lookup = job->lookups; lookup < job->lookups + job->lookup_count; lookup++) {
+        lookup->has_value = run_lookup(job, x, lookup, scratch, &text);
+        if (lookup->has_value)
+            lookup->value = arena_copy(&job->arena, text);
+        if (!exec_spend(x, CMD_ELEMENT_WORK + (int64_t)(lookup->key.len + text.len)))
+            return false;
     }
+    return true;
 }
 
 /* ---- collecting ---- */
@@ -164,7 +172,7 @@ bool sort_job_begin(struct sort_job *job, struct exec *x) {
     job->lookups = mem_alloc((job->item_count + 1) * sizeof *job->lookups);
     for (size_t i = 0; i < job->item_count; i++)
         add_lookup(job, &by, job->items[i].text); /* I2 */
-    return true;
+    return run_lookups(job, x);
 }
 
 /* ---- sorting ---- */
@@ -254,22 +262,6 @@ static void sort_items(struct sort_job *job) {
     mem_free(keys);
 }
 
-/* Lists the lookups for the GET patterns (I2). */
-static void add_get_lookups(struct sort_job *job, const struct exec *x) {
-    job->lookup_count = 0;
-    size_t wanted = job->to - job->from;
-    if (job->plan.get_count == 0 || wanted == 0)
-        return;
-    job->lookups = mem_realloc(job->lookups, wanted * (size_t)job->plan.get_count * sizeof *job->lookups);
-    for (size_t i = job->from; i < job->to; i++) {
-        for (int g = 0; g < job->plan.get_count; g++) {
-            struct sort_pattern pattern = sort_pattern_of(x->argv[job->plan.gets[g]]);
-            if (sort_pattern_has_keys(&pattern))
-                add_lookup(job, &pattern, job->items[i].text);
-        }
-    }
-}
-
 bool sort_job_sort(struct sort_job *job, struct exec *x) {
     if (!job->plan.is_unsorted) {
         if (!compute_weights(job)) {
@@ -278,44 +270,76 @@ bool sort_job_sort(struct sort_job *job, struct exec *x) {
         }
         sort_items(job);
     }
-    add_get_lookups(job, x);
     return true;
 }
 
 /* ---- output ---- */
 
 struct result_sink {
-    void (*put)(void *ctx, bool exists, struct bytes text);
+    bool (*put)(void *ctx, bool exists, struct bytes text); /* returns false to stop */
     void *ctx;
 };
 
-/* Passes each result value to `sink`, in order. */
-static void emit_results(const struct sort_job *job, const struct exec *x, struct result_sink sink) {
-    size_t next = 0;
-    for (size_t i = job->from; i < job->to; i++) {
-        if (job->plan.get_count == 0)
-            sink.put(sink.ctx, true, job->items[i].text);
-        for (int g = 0; g < job->plan.get_count; g++) {
-            struct sort_pattern pattern = sort_pattern_of(x->argv[job->plan.gets[g]]);
-            if (pattern.kind == SORT_ELEMENT) {
-                sink.put(sink.ctx, true, job->items[i].text);
-            } else if (pattern.kind == SORT_NOTHING) {
-                sink.put(sink.ctx, false, BYTES_NONE);
-            } else {
-                const struct sort_lookup *q = &job->lookups[next++];
-                sink.put(sink.ctx, q->has_value, q->value);
-            }
-        }
+/* Passes the value of one GET pattern for `element` to the sink. Returns false to stop. */
+static bool emit_pattern(struct sort_job *job, struct exec *x, struct sort_pattern pattern,
+                         struct bytes element, struct result_sink sink) {
+    char scratch[NUM_INT_TEXT_MAX];
+    bool exists = pattern.kind == SORT_ELEMENT;
+    struct bytes text = exists ? element : BYTES_NONE;
+    job->key.len = 0;
+    if (sort_pattern_has_keys(&pattern)) {
+        buf_reserve(&job->key, 1); /* an empty key needs a pointer too */
+        buf_put_bytes(&job->key, pattern.prefix);
+        buf_put_bytes(&job->key, element);
+        buf_put_bytes(&job->key, pattern.suffix);
+        struct sort_lookup lookup = {
+            .key = buf_bytes(&job->key), .field = pattern.field, .has_field = pattern.kind == SORT_FIELD};
+        exists = run_lookup(job, x, &lookup, scratch, &text);
     }
-    dcheck(next == job->lookup_count);
+    return sink.put(sink.ctx, exists, text) &&
+           exec_spend(x, CMD_ELEMENT_WORK + (int64_t)(job->key.len + text.len));
 }
 
-static void put_reply(void *ctx, bool exists, struct bytes text) {
+/* Passes each result value to `sink`, in order. Returns false if the sink or the command has stopped. */
+static bool emit_results(struct sort_job *job, struct exec *x, struct result_sink sink) {
+    for (size_t i = job->from; i < job->to; i++) {
+        if (job->plan.get_count == 0 && !sink.put(sink.ctx, true, job->items[i].text))
+            return false;
+        for (int g = 0; g < job->plan.get_count; g++)
+            if (!emit_pattern(job, x, sort_pattern_of(x->argv[job->plan.gets[g]]), job->items[i].text, sink))
+                return false;
+    }
+    return true;
+}
+
+static bool put_reply(void *ctx, bool exists, struct bytes text) {
     struct resp_out *out = ctx;
     if (exists)
         resp_bulk(out, text);
     else
         resp_null(out);
+    return true;
+}
+
+/* The list that STORE builds. GET patterns can make it far larger than all the keys that it is made of. */
+struct stored_list {
+    struct sort_elements_list list;
+    const struct exec *x;
+    uint64_t bytes;
+    uint64_t next_check_bytes; /* the size at which it is next compared with maxmemory */
+    bool is_too_large;
+};
+
+static bool put_stored(void *ctx, bool exists, struct bytes text) {
+    struct stored_list *stored = ctx;
+    stored->bytes += text.len + 1;
+    if (UNLIKELY(stored->bytes >= stored->next_check_bytes)) {
+        stored->next_check_bytes = stored->bytes + stored->bytes / 4;
+        stored->is_too_large = !cmd_memory_fits_limit(stored->x, stored->bytes);
+    }
+    if (!stored->is_too_large)
+        sort_elements_list_add(&stored->list, exists, text);
+    return !stored->is_too_large;
 }
 
 /* Redis 7.0 refuses a subnormal weight, and Valkey 9.1 a hexadecimal one. */
@@ -342,23 +366,28 @@ static bool is_reproducible(const struct sort_job *job) {
     return true;
 }
 
-/* Implements STORE. Returns false after replying with an OOM error. */
+/* Implements STORE. Returns false after replying with an OOM error, or if the command must stop. */
 static bool store(struct sort_job *job, struct exec *x, size_t count) {
     struct key_view kv;
-    bool existed = key_open_write(x, x->argv[job->plan.store_at], &kv);
+    struct bytes key = x->argv[job->plan.store_at];
     if (count == 0) {
-        if (existed)
+        if (key_open_write(x, key, &kv))
             cmd_delete(&kv);
         return true;
     }
-    struct sort_elements_list list;
-    sort_elements_list_begin(&list, x);
-    emit_results(job, x, (struct result_sink){sort_elements_list_add, &list});
-    struct entry *e = sort_elements_list_end(&list, kv.key);
+    struct stored_list stored = {.x = x, .next_check_bytes = job->plan.get_count != 0 ? 0 : UINT64_MAX};
+    sort_elements_list_begin(&stored.list, x);
+    if (!emit_results(job, x, (struct result_sink){put_stored, &stored}))
+        stored.list.has_failed = true;
+    struct entry *e = sort_elements_list_end(&stored.list, key);
     if (e == NULL) {
-        cmd_reply_no_memory(x);
+        if (stored.is_too_large)
+            resp_err(x->out, REPLY_ERR_OOM);
+        else
+            cmd_reply_no_memory(x);
         return false;
     }
+    (void)key_open_write(x, key, &kv);
     key_put(&kv, e);
     cmd_effect_store(&kv, is_reproducible(job));
     *effect_dirty_counter(&kv) += count - 1;
@@ -375,12 +404,13 @@ void sort_job_finish(struct sort_job *job, struct exec *x) {
         return;
     }
     resp_array(x->out, count);
-    emit_results(job, x, (struct result_sink){put_reply, x->out});
+    (void)emit_results(job, x, (struct result_sink){put_reply, x->out});
 }
 
 void sort_job_deinit(struct sort_job *job) {
     sort_plan_deinit(&job->plan);
     arena_deinit(&job->arena);
+    buf_deinit(&job->key);
     mem_free(job->items);
     mem_free(job->lookups);
     *job = (struct sort_job){0};

@@ -1,13 +1,11 @@
-/* sort_job.h: executes one SORT in stages, with the lookups of pattern keys in between.
+/* sort_job.h: executes one SORT in stages.
  *
- *   sort_job_begin        copies the elements and lists the BY keys in job->lookups
- *   sort_job_run_lookups
- *   sort_job_sort         sorts, applies LIMIT and lists the GET keys in job->lookups
- *   sort_job_run_lookups
- *   sort_job_finish       replies or stores
+ *   sort_job_begin   copies the elements, and the weights that BY names
+ *   sort_job_sort    sorts them
+ *   sort_job_finish  looks up the GET patterns for the elements within LIMIT, and replies or stores
  *
- * A stage that returns false has replied with an error. Call sort_job_deinit in every case. After sort_job_begin
- * returns, the job holds no pointers into the sorted value. */
+ * A stage that returns false has replied with an error, or has been told to stop (exec_spend). Call sort_job_deinit in
+ * every case. After sort_job_begin returns, the job holds no pointers into the sorted value. */
 #pragma once
 
 #include "core/base/arena.h"
@@ -33,20 +31,10 @@ struct sort_job {
     size_t to;
     struct sort_lookup *lookups;
     size_t lookup_count;
+    struct buf key; /* of the GET pattern that is being looked up */
 };
 
 bool sort_job_begin(struct sort_job *job, struct exec *x) ATTR_MUST_USE;
 bool sort_job_sort(struct sort_job *job, struct exec *x) ATTR_MUST_USE;
 void sort_job_finish(struct sort_job *job, struct exec *x);
 void sort_job_deinit(struct sort_job *job);
-
-/* Performs one lookup. Returns true if it finds a string; *text_out then points into the entry or `scratch` and is
- * valid until the key changes. */
-bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
-                     struct bytes *text_out);
-
-/* Copies `text` as the result of a lookup. */
-void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text);
-
-/* Performs all lookups in job->lookups. */
-void sort_job_run_lookups(struct sort_job *job, struct exec *x);

@@ -103,17 +103,18 @@ void cmd_hscan(struct exec *x) {
     if (!key_check_type(&kv, VALUE_HASH) || !scan_args_options(x, 3, &args))
         return;
     struct buf items;
-    struct resp_out out;
     buf_init(&items);
-    resp_out_init(&out, &items, x->out->proto);
+    struct resp_out out = resp_piece(x->out, &items);
     struct hash_scan scan = {.x = x, .args = &args, .out = &out};
     uint64_t next = hash_scan(kv.entry, args.cursor, args.count, (struct hash_visitor){scan_item, &scan});
     scan_args_reply(x, next, args.has_no_values ? scan.found : 2 * scan.found);
-    resp_raw(x->out, buf_bytes(&items));
+    resp_put_piece(x->out, &out);
     buf_deinit(&items);
 }
 
 /* ---- HRANDFIELD ---- */
+
+enum { SAMPLE_BATCH = 4096 }; /* each batch reads a small hash once */
 
 struct sample_reply {
     struct resp_out *out;
@@ -179,10 +180,16 @@ static void reply_samples(struct exec *x, const struct entry *hash, int64_t coun
     struct sample_reply reply = {x->out, has_values};
     struct hash_visitor visitor = {reply_sampled_item, &reply};
     resp_array(x->out, has_values && x->out->proto < 3 ? 2 * wanted : wanted);
-    if (is_distinct)
+    if (is_distinct) {
         hash_sample_distinct(hash, wanted, &x->engine->rng, visitor);
-    else
-        hash_sample(hash, wanted, &x->engine->rng, visitor);
+        return;
+    }
+    for (size_t batch; wanted > 0; wanted -= batch) {
+        batch = wanted < SAMPLE_BATCH ? wanted : SAMPLE_BATCH;
+        if (!exec_spend(x, (int64_t)batch * CMD_ELEMENT_WORK))
+            return;
+        hash_sample(hash, batch, &x->engine->rng, visitor);
+    }
 }
 
 /* HRANDFIELD key */

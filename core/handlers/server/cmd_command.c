@@ -70,9 +70,9 @@ static void reply_categories(struct exec *x, const struct command *c) {
     for (unsigned i = 0; i < CATEGORY_COUNT; i++) {
         if (!(bits >> i & 1))
             continue;
-        BUF_PUT_LIT(x->out->buf, "+@");
+        RESP_RAW_LIT(x->out, "+@");
         resp_raw(x->out, bytes_cstr(command_category_name((enum command_category)i)));
-        BUF_PUT_LIT(x->out->buf, "\r\n");
+        RESP_RAW_LIT(x->out, "\r\n");
     }
 }
 

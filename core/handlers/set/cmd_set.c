@@ -290,15 +290,14 @@ void cmd_sscan(struct exec *x) {
     if (!scan_args_options(x, 3, &args))
         return;
     struct buf members;
-    struct resp_out members_out;
     buf_init(&members);
-    resp_out_init(&members_out, &members, x->out->proto);
+    struct resp_out members_out = resp_piece(x->out, &members);
     struct sscan scan = {.args = &args, .out = &members_out};
     size_t steps = args.count; /* bounds the work when nodes are empty */
     do
         args.cursor = set_scan(set, args.cursor, (struct set_visitor){sscan_visit, &scan});
     while (args.cursor != 0 && scan.visited < args.count && --steps > 0);
     scan_args_reply(x, args.cursor, scan.found);
-    resp_raw(x->out, buf_bytes(&members));
+    resp_put_piece(x->out, &members_out);
     buf_deinit(&members);
 }

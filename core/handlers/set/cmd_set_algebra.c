@@ -14,6 +14,8 @@
  * Probing a large table misses the CPU cache. Members are therefore read in batches, and their lookups in the first
  * probed set are prefetched. If that set is a listpack, a finder reads it once for all lookups.
  *
+ * A key that is named again changes no result, so it is left out. The work is then linear in the sizes of the sets.
+ *
  * The destination is opened after all reads, because it may also be a source. */
 #include "core/handlers/set/cmd_set.h"
 
@@ -32,6 +34,7 @@ enum set_op {
 
 enum {
     UNION_PROBE_MAX = 4,   /* a union of more sets deduplicates with a temporary set */
+    REPEATS_KEPT_MAX = 4,  /* among this many operands, repeated keys are not looked for */
     MEMBER_ADD_COST = 3,   /* cost of an insert relative to a lookup */
     NUMBERS_MAX = 1 << 16, /* members of an array; a union counts all its inputs, once for each merge */
 };
@@ -56,9 +59,22 @@ struct sink {
 
 /* ---- operands ---- */
 
+/* A difference keeps the repetitions of its first key, which make it empty. */
+static void operands_drop_repeats(const struct exec *x, enum set_op op, int first,
+                                  struct operands *operands) {
+    uint32_t *firsts = cmd_find_repeats(x, first, operands->count);
+    size_t kept = 0;
+    for (size_t i = 0; i < operands->count; i++)
+        if (firsts[i] == i || (op == OP_DIFF && firsts[i] == 0))
+            operands->sets[kept++] = operands->sets[i];
+    operands->count = kept;
+    mem_free(firsts);
+}
+
 /* Opens `count` keys starting at argv[first]. Returns false after replying with an error. The caller frees
  * operands->sets in either case. */
-static bool operands_open(struct exec *x, int first, size_t count, struct operands *operands) {
+static bool operands_open(struct exec *x, enum set_op op, int first, size_t count,
+                          struct operands *operands) {
     bool is_error;
     operands->sets = mem_alloc(count * sizeof *operands->sets);
     operands->count = count;
@@ -67,6 +83,8 @@ static bool operands_open(struct exec *x, int first, size_t count, struct operan
         if (is_error)
             return false;
     }
+    if (count > REPEATS_KEPT_MAX)
+        operands_drop_repeats(x, op, first, operands);
     return true;
 }
 
@@ -88,6 +106,7 @@ static int compare_descending(const void *a, const void *b) {
 
 /* Iterates over `set` and prefetches each member's lookup in `probed`. */
 struct cursor {
+    struct exec *x;
     struct set set;
     const struct set *probed;       /* NULL: none */
     struct listpack_finder *finder; /* for `probed` */
@@ -98,7 +117,8 @@ struct cursor {
     struct listpack_finder room;
 };
 
-static void cursor_init(struct cursor *cursor, struct set set, const struct set *probed) {
+static void cursor_init(struct cursor *cursor, struct exec *x, struct set set, const struct set *probed) {
+    cursor->x = x;
     cursor->set = set;
     cursor->probed = probed;
     cursor->finder = listpack_finder_init(&cursor->room, set_count(set));
@@ -118,7 +138,7 @@ static bool cursor_refill(struct cursor *cursor) {
             texts[i] = set_member_bytes(&cursor->members[i], scratch[i]);
         set_prefetch_ahead(*cursor->probed, (struct value_elements){texts, cursor->count, 1}, 0);
     }
-    return cursor->count > 0;
+    return cursor->count > 0 && exec_spend(cursor->x, (int64_t)cursor->count * CMD_ELEMENT_WORK);
 }
 
 /* Looks up a member in any input set. */
@@ -136,7 +156,7 @@ static bool is_in_any(const struct cursor *cursor, const struct set *sets, size_
     return false;
 }
 
-/* The next member; NULL at the end. */
+/* The next member; NULL at the end, or if the command must stop. */
 static const struct set_member *cursor_next(struct cursor *cursor) {
     if (cursor->at == cursor->count && !cursor_refill(cursor))
         return NULL;
@@ -152,7 +172,7 @@ static bool compute_inter(struct operands *operands, struct sink *sink) {
     if (count_of(&sets[0]) == 0)
         return true;
     struct cursor cursor;
-    cursor_init(&cursor, sets[0], operands->count > 1 ? &sets[1] : NULL);
+    cursor_init(&cursor, sink->x, sets[0], operands->count > 1 ? &sets[1] : NULL);
     while ((member = cursor_next(&cursor)) != NULL) {
         size_t i = 1;
         while (i < operands->count &&
@@ -204,7 +224,7 @@ static bool compute_diff(struct operands *operands, struct sink *sink) {
         other_count = 1;
     }
     struct cursor cursor;
-    cursor_init(&cursor, *first, other_count > 0 ? others : NULL);
+    cursor_init(&cursor, sink->x, *first, other_count > 0 ? others : NULL);
     while (ok && (member = cursor_next(&cursor)) != NULL)
         if (!is_in_any(&cursor, others, other_count, member) && !sink->put(sink, member))
             break;
@@ -241,7 +261,7 @@ static bool compute_union(struct operands *operands, struct sink *sink) {
     size_t first = operands->count > 0 && copy_largest(&sets[0], sink) ? 1 : 0;
     for (size_t i = first; i < operands->count && should_continue; i++) {
         struct cursor cursor;
-        cursor_init(&cursor, sets[i], i == 0 ? NULL : probed);
+        cursor_init(&cursor, sink->x, sets[i], i == 0 ? NULL : probed);
         while (should_continue && (member = cursor_next(&cursor)) != NULL) {
             if (is_probing && is_in_any(&cursor, sets, i, member))
                 continue;
@@ -293,7 +313,7 @@ static void compute_numbers(enum set_op op, const struct operands *operands, siz
     mem_free(block);
 }
 
-/* Streams the result to the sink. Returns false if out of memory. */
+/* Streams the result to the sink. Returns false if out of memory, or if the command must stop. */
 static bool compute(enum set_op op, struct operands *operands, struct sink *sink) {
     bool ok = false;
     sink->rules = cmd_set_rules(sink->x);
@@ -309,7 +329,7 @@ static bool compute(enum set_op op, struct operands *operands, struct sink *sink
     case OP_UNION: ok = compute_union(operands, sink); break;
     case OP_DIFF: ok = compute_diff(operands, sink); break;
     }
-    return ok && !sink->is_out_of_memory;
+    return ok && !sink->is_out_of_memory && !exec_is_stopped(sink->x);
 }
 
 /* ---- SINTER, SUNION, SDIFF ---- */
@@ -323,7 +343,7 @@ static bool put_reply(struct sink *sink, const struct set_member *member) {
 static void reply_members(struct exec *x, enum set_op op) {
     struct operands operands;
     struct sink sink = {.put = put_reply, .x = x};
-    if (operands_open(x, 1, (size_t)x->argc - 1, &operands)) {
+    if (operands_open(x, op, 1, (size_t)x->argc - 1, &operands)) {
         size_t mark = resp_defer(x->out);
         if (compute(op, &operands, &sink)) {
             resp_defer_set(x->out, mark, sink.found);
@@ -383,7 +403,7 @@ static void store_members(struct exec *x, enum set_op op, const char *event) {
                         .x = x,
                         .is_deduping = true,
                         .finder = listpack_finder_init(&room, LISTPACK_FINDER_SLOTS)};
-    if (operands_open(x, 2, (size_t)x->argc - 2, &operands)) {
+    if (operands_open(x, op, 2, (size_t)x->argc - 2, &operands)) {
         if (compute(op, &operands, &sink)) {
             store_result(x, &sink, event);
         } else {
@@ -474,7 +494,7 @@ static void reply_card(struct exec *x, enum set_op op) {
     if (!card_args(x, op == OP_UNION, &keys, &limit, &is_approximate))
         return;
     sink.limit = (size_t)limit;
-    if (operands_open(x, 2, (size_t)keys, &operands)) {
+    if (operands_open(x, op, 2, (size_t)keys, &operands)) {
         if (is_approximate) {
             size_t count = approximate_union(&operands);
             resp_int(x->out, (int64_t)(sink.limit != 0 && count > sink.limit ? sink.limit : count));

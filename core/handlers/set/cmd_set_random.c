@@ -200,7 +200,7 @@ void cmd_spop(struct exec *x) {
 /* Replies with `count` members sampled with replacement. */
 static void reply_with_replacement(struct exec *x, struct set set, uint64_t count) {
     resp_array(x->out, count);
-    while (count-- > 0) {
+    while (count-- > 0 && exec_spend(x, CMD_ELEMENT_WORK)) {
         struct set_member member = set_random(set, &x->engine->rng);
         cmd_set_reply(x->out, &member);
     }

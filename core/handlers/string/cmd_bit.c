@@ -263,8 +263,8 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
 /* Computes a result of `len` > 0 bytes and stores it without a TTL. Returns false if out of memory.
  *
  * A destination of the same length is overwritten: the page faults of a new block cost more than the operation. */
-static bool store_result(struct key_view *kv, enum bitops_op op, const struct bytes *views, size_t len) {
-    size_t count = (size_t)kv->x->argc - 3;
+static bool store_result(struct key_view *kv, enum bitops_op op, struct bytes *views, size_t len) {
+    size_t count = bitops_reduce(views, (size_t)kv->x->argc - 3);
     char *old = kv->entry != NULL ? str_overwritable(kv->entry, len) : NULL;
     if (old != NULL) {
         bitops_combine(op, views, count, old, len);

@@ -126,7 +126,7 @@ static bool count_one(struct exec *x, struct key_view *kv, struct bytes hll, uin
     return true;
 }
 
-/* Merges the keys argv[1..] into `registers`. Returns false after replying with an error. */
+/* Merges the keys argv[1..] into `registers`. Returns false after an error reply, or if the command must stop. */
 static bool merge_all(struct exec *x, uint8_t *registers, bool *has_dense) {
     *has_dense = false;
     for (int i = 1; i < x->argc; i++) {
@@ -135,6 +135,8 @@ static bool merge_all(struct exec *x, uint8_t *registers, bool *has_dense) {
         if (!key_open_read(x, x->argv[i], &kv))
             continue;
         if (!pf_view(&kv, &hll))
+            return false;
+        if (!exec_spend(x, (int64_t)hll.len)) /* about a nanosecond per byte */
             return false;
         *has_dense |= hll_is_dense(hll);
         if (!hll_merge(registers, hll)) {

@@ -159,9 +159,7 @@ static void reply_float(struct exec *x, long double value) {
         resp_bulk_longdouble(x->out, value);
         return;
     }
-    resp_raw(x->out, BYTES_LIT(","));
-    resp_raw(x->out, bytes_of(text, num_from_longdouble(text, value)));
-    resp_raw(x->out, BYTES_LIT("\r\n"));
+    resp_double_text(x->out, bytes_of(text, num_from_longdouble(text, value)));
 }
 
 /* Computes the new value, writes the reply, and formats the value into `text`. */

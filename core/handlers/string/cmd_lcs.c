@@ -19,6 +19,8 @@ enum {
     LCS_WITHMATCHLEN = OPT_OWN << 3
 };
 
+enum { CELL_WORK = 2 }; /* estimated nanoseconds */
+
 struct lcs {
     struct bytes a;
     struct bytes b;
@@ -29,10 +31,13 @@ static uint32_t *cell(const struct lcs *l, size_t i, size_t j) {
     return &l->len[i * (l->b.len + 1) + j];
 }
 
-static void fill(struct lcs *l) {
+/* Returns false if the command must stop. */
+static bool fill(struct exec *x, struct lcs *l) {
     for (size_t j = 0; j <= l->b.len; j++)
         *cell(l, 0, j) = 0;
     for (size_t i = 1; i <= l->a.len; i++) {
+        if (!exec_spend(x, CELL_WORK * (int64_t)(l->b.len + 1)))
+            return false;
         uint32_t *row = cell(l, i, 0);
         const uint32_t *above = cell(l, i - 1, 0);
         row[0] = 0;
@@ -43,6 +48,7 @@ static void fill(struct lcs *l) {
                 row[j] = above[j] > row[j - 1] ? above[j] : row[j - 1];
         }
     }
+    return true;
 }
 
 /* A run of matching bytes, as inclusive offsets. */
@@ -113,7 +119,8 @@ static void backtrack(struct exec *x, const struct lcs *l, bool with_runs, bool 
 }
 
 static void reply_lcs(struct exec *x, struct lcs *l, uint32_t seen, int64_t min_len) {
-    fill(l);
+    if (!fill(x, l))
+        return;
     uint32_t len = *cell(l, l->a.len, l->b.len);
     if (seen & LCS_IDX) {
         resp_map(x->out, 2);

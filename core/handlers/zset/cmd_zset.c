@@ -175,9 +175,7 @@ static void reply_pair(struct resp_out *out, struct bytes name, struct bytes sco
     }
     resp_array(out, 2);
     resp_bulk(out, name);
-    buf_put_char(out->buf, RESP_DOUBLE);
-    buf_put_bytes(out->buf, score);
-    BUF_PUT_LIT(out->buf, "\r\n");
+    resp_double_text(out, score);
 }
 
 void cmd_zset_reply_current_pair(struct exec *x, const struct zset_iter *it) {

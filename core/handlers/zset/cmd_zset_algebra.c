@@ -43,6 +43,7 @@ struct zinput_iter {
 
 /* Parsed arguments. */
 struct zalgebra {
+    struct exec *x;
     enum zalgebra_op op;
     struct zinput *inputs;
     size_t input_count;
@@ -215,7 +216,7 @@ static bool read_options(struct exec *x, const struct zalgebra_variant *variant,
  * in either case. */
 static bool read_arguments(struct exec *x, const struct zalgebra_variant *variant, struct zalgebra *a) {
     int64_t numkeys;
-    *a = (struct zalgebra){.op = variant->op, .is_stored = variant->store_event != NULL};
+    *a = (struct zalgebra){.x = x, .op = variant->op, .is_stored = variant->store_event != NULL};
     if (!cmd_arg_int(x, variant->numkeys_at, &numkeys))
         return false;
     if (numkeys < 1) {
@@ -253,7 +254,7 @@ static double aggregate(const struct zalgebra *a, double sum, double score) {
     must(false);
 }
 
-/* The result being built. Functions that add to it return false if out of memory. */
+/* The result being built. Functions that add to it return false if out of memory, or if the command must stop. */
 struct zresult {
     struct zset z;
     struct zset_limits limits;
@@ -274,6 +275,8 @@ static bool make_union(const struct zalgebra *a, struct zresult *result) {
         struct zinput_iter it;
         input_iter_begin(&it, &a->inputs[i], &so_far);
         while (ok && input_iter_next(&it)) {
+            if (!exec_spend(a->x, CMD_ELEMENT_WORK))
+                return false;
             double score = weighted_score(a, &a->inputs[i], it.score);
             score = isnan(score) ? 0 : score;
             struct zset_pos pos = zset_lookup(&result->z, it.name);
@@ -303,6 +306,8 @@ static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_
     *count_out = 0;
     input_iter_begin(&it, &a->inputs[0], a->input_count > 1 ? &a->inputs[1] : NULL);
     while (input_iter_next(&it)) {
+        if (!exec_spend(a->x, CMD_ELEMENT_WORK * (int64_t)a->input_count))
+            return false;
         double score = weighted_score(a, &a->inputs[0], it.score);
         score = isnan(score) ? 0 : score;
         if (!is_in_all(a, &it, &score))
@@ -320,6 +325,8 @@ static bool make_diff(const struct zalgebra *a, struct zresult *result) {
     struct zinput_iter it;
     input_iter_begin(&it, &a->inputs[0], a->input_count > 1 ? &a->inputs[1] : NULL);
     while (input_iter_next(&it)) {
+        if (!exec_spend(a->x, CMD_ELEMENT_WORK * (int64_t)a->input_count))
+            return false;
         bool is_elsewhere = false;
         double score;
         for (size_t i = 1; i < a->input_count && !is_elsewhere; i++)

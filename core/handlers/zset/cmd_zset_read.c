@@ -167,7 +167,7 @@ static void reply_random(struct exec *x, const struct zset *z, int64_t count, bo
         return;
     if (count < 0) { /* sample with replacement */
         cmd_zset_reply_header(x, (size_t)-count, has_scores);
-        for (; count < 0; count++)
+        for (; count < 0 && exec_spend(x, CMD_ELEMENT_WORK); count++)
             reply_element_at(x, z, rng_below(&x->engine->rng, size), has_scores);
         return;
     }
@@ -263,11 +263,11 @@ void cmd_zscan(struct exec *x) {
         return;
     struct zscan scan = {.args = &args};
     buf_init(&elements);
-    resp_out_init(&scan.out, &elements, x->out->proto);
+    scan.out = resp_piece(x->out, &elements);
     uint64_t next = 0;
     if (found == CMD_ZSET_OPEN)
         next = zset_scan(&z, args.cursor, args.count, (struct zset_visitor){zscan_visit, &scan});
     scan_args_reply(x, next, scan.element_count);
-    resp_raw(x->out, buf_bytes(&elements));
+    resp_put_piece(x->out, &scan.out);
     buf_deinit(&elements);
 }

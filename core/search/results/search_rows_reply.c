@@ -37,6 +37,8 @@ static void write_sort_key(struct search_value value, struct resp_out *out) {
         resp_bulk(out, bytes_of(text, (size_t)snprintf(text, sizeof text, "#%.17g", value.number)));
     } else if (value.kind == SEARCH_VALUE_STRING) {
         char *text = resp_bulk_room(out, 1 + (size_t)value.len);
+        if (text == NULL)
+            return;
         text[0] = '$';
         bytes_copy_short(text + 1, bytes_of(value.text, value.len));
     } else {

@@ -9,7 +9,7 @@
 enum {
     PREDICATE_COUNT_MAX = 250,
     REGEX_BYTES_MAX = 2048,
-    STEPS_PER_COMMAND = 10 * 1000 * 1000,
+    STEP_WORK = 20, /* estimated nanoseconds */
     STEPS_PER_BYTE = 256,
     SHORT_TEXT_BYTES = 24, /* up to here a plain loop is faster than the setup of memmem */
 };
@@ -182,6 +182,8 @@ static void reply_matches(struct exec *x, struct search *s, uint64_t from, uint6
                            to == UINT64_MAX ? last : to);
     while (count < s->limit && s->steps_left != 0 && sparse_array_iter_next(&it)) {
         struct bytes text = array_cell_text(it.cell, scratch);
+        if (!exec_spend(x, s->count * (CMD_ELEMENT_WORK + (int64_t)text.len)))
+            return;
         if (!is_match(s, text))
             continue;
         if (s->has_values)
@@ -203,7 +205,8 @@ static void reply_matches(struct exec *x, struct search *s, uint64_t from, uint6
  *        [AND | OR] [LIMIT count] [WITHVALUES] [NOCASE] */
 void cmd_argrep(struct exec *x) {
     struct predicate predicates[PREDICATE_COUNT_MAX];
-    struct search s = {.limit = UINT64_MAX, .steps_left = STEPS_PER_COMMAND, .predicates = predicates};
+    struct search s = {
+        .limit = UINT64_MAX, .steps_left = (uint64_t)exec_work_max(x) / STEP_WORK, .predicates = predicates};
     uint64_t from, to;
     if (parse_bound(x, 2, &from) && parse_bound(x, 3, &to) && parse_search(x, &s) && prepare(x, &s))
         reply_matches(x, &s, from, to);

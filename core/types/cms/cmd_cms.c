@@ -106,7 +106,10 @@ void cmd_cms_info(struct exec *x) {
 
 /* ---- merging ---- */
 
-enum { FROZEN_COPIES = 2 }; /* of each changed page: for a snapshot and for the rollback of a script */
+enum {
+    FROZEN_COPIES = 2, /* of each changed page: for a snapshot and for the rollback of a script */
+    COUNTER_WORK = 4,  /* estimated nanoseconds for one counter of one source */
+};
 
 /* A merge may change every page. One across shards is propagated as its result. */
 static bool probe_memory(const struct cmd_sketch *c) {
@@ -132,6 +135,39 @@ static bool read_sources(struct exec *x, const struct cms *dest, struct cms_sour
     return true;
 }
 
+/* Adds the weight of a repeated source to that of its previous occurrence, unless their signs differ or the sum
+ * overflows: then a sum in between may overflow, which fails the merge. Returns the new count. *repeats_out is the
+ * number of repetitions that remain. */
+static size_t fold_repeats(const struct exec *x, struct cms_source *sources, size_t count,
+                           size_t *repeats_out) {
+    uint32_t *firsts = cmd_find_repeats(x, 3, count);
+    size_t kept = 0;
+    *repeats_out = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct cms_source *before = firsts[i] != i ? &sources[firsts[firsts[i]]] : NULL;
+        int64_t sum;
+        if (before != NULL && (before->weight < 0) == (sources[i].weight < 0) &&
+            num_add(before->weight, sources[i].weight, &sum)) {
+            before->weight = sum;
+            continue;
+        }
+        *repeats_out += before != NULL;
+        firsts[firsts[i]] =
+            (uint32_t)kept; /* the element of a first occurrence now locates the latest one kept */
+        sources[kept++] = sources[i];
+    }
+    mem_free(firsts);
+    return kept;
+}
+
+static bool merge(struct exec *x, struct cms *dest, struct cms_source *sources, size_t count) {
+    size_t repeats;
+    count = fold_repeats(x, sources, count, &repeats);
+    uint64_t source_work = COUNTER_WORK * cms_width(dest) * dest->sketch.depth;
+    return cmd_require(x, repeats <= (uint64_t)exec_work_max(x) / source_work, REPLY_ERR_WORK_LIMIT) &&
+           cmd_require(x, cms_merge(dest, sources, count), REPLY_ERR_CMS_MERGE_OVERFLOW);
+}
+
 /* CMS.MERGE destination numkeys source [source ...] [WEIGHTS weight [weight ...]]
  * No key can be opened unless numkeys is valid, because the command is routed by it. */
 void cmd_cms_merge(struct exec *x) {
@@ -150,7 +186,7 @@ void cmd_cms_merge(struct exec *x) {
         return;
     struct cms_source *sources = mem_alloc((size_t)count * sizeof *sources);
     if (read_sources(x, c.object, sources, (int)count) && probe_memory(&c) &&
-        cmd_require(x, cms_merge(c.object, sources, (size_t)count), REPLY_ERR_CMS_MERGE_OVERFLOW)) {
+        merge(x, c.object, sources, (size_t)count)) {
         cmd_sketch_commit(&c);
         cmd_effect_store(&c.kv, true);
         resp_ok(x->out);

@@ -9,9 +9,10 @@
 
 enum {
     CAPACITY_MAX = 1 << 30,
-    /* An item can cost 65,535 evictions in however small a filter. A command may make this many, and more per item. */
-    COMMAND_EVICTIONS_MAX = 1 << 22,
+    /* An item can cost 65,535 evictions in however small a filter. Beyond this many for each item, they count
+     * against the limit on a command's work. */
     ITEM_EVICTIONS_MAX = 512,
+    EVICTION_WORK = 48,     /* estimated nanoseconds */
     REDIS_CHAIN_BYTES = 40, /* CF.INFO reports the size that the filter has in Redis */
     REDIS_TABLE_BYTES = 16,
 };
@@ -144,9 +145,9 @@ static enum added add_item(struct cmd_sketch *c, struct bytes item, unsigned mod
 /* Replies for each item from argv[at] on. Returns the index of the first that was refused, or argc. */
 static int add_each(struct cmd_sketch *c, int at, unsigned mode) {
     struct exec *x = c->kv.x;
+    uint64_t evictions_max = (uint64_t)exec_work_max(x) / EVICTION_WORK;
     for (uint64_t evictions = 0; at < x->argc; at++) {
-        if (UNLIKELY(evictions > COMMAND_EVICTIONS_MAX + (uint64_t)at * ITEM_EVICTIONS_MAX) &&
-            !exec_is_replay(x)) {
+        if (UNLIKELY(evictions > evictions_max + (uint64_t)at * ITEM_EVICTIONS_MAX)) {
             c->refusal = REPLY_ERR_CUCKOO_FULL;
             break;
         }

@@ -41,7 +41,7 @@ bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key
         return false;
     call->doc = json_doc_of(call->kv.entry, call->doc.seed);
     call->matches.is_like_redis = exec_is_replay(x);
-    json_call_grant_steps(call, JSON_STEPS_BASE);
+    json_call_grant_steps(call, json_base_steps(x));
     return true;
 }
 
@@ -123,10 +123,23 @@ bool json_arg_format(struct exec *x, int i, const char *text_word, enum json_rep
     return json_reply_error(x, REPLY_ERR_JSON_REPLY_FORMAT);
 }
 
+struct json_writer json_reply_writer(const struct resp_out *out, struct buf *text, size_t len_max,
+                                     const struct json_format *format) {
+    size_t left = resp_bytes_left(out);
+    return (struct json_writer){text, left < len_max ? left : len_max, format, 0};
+}
+
+void json_reply_check_text(struct resp_out *out, const struct json_writer *w) {
+    if (UNLIKELY(w->out->len >= w->len_max) && w->out->len >= resp_bytes_left(out))
+        resp_drop(out, w->out->len + 1);
+}
+
 static bool reply_text(struct resp_out *out, const struct json_value *v, const struct json_format *format,
                        size_t len_max) {
     struct buf text = {0};
-    bool fits = json_write(&(struct json_writer){&text, len_max, format, 0}, v);
+    struct json_writer w = json_reply_writer(out, &text, len_max, format);
+    bool fits = json_write(&w, v);
+    json_reply_check_text(out, &w);
     if (fits)
         resp_bulk(out, buf_bytes(&text));
     buf_deinit(&text);
@@ -145,7 +158,7 @@ static void reply_items(struct resp_out *out, const struct json_value *v, enum j
     } else {
         resp_array(out, count);
     }
-    while (json_iter_next(&it)) {
+    while (!resp_is_dropped(out) && json_iter_next(&it)) {
         if (it.name != NULL)
             resp_bulk(out, json_value_string(it.name));
         (void)json_reply_value(out, it.value, as, NULL, 0);
@@ -179,6 +192,8 @@ size_t json_call_reply_max(const struct json_call *call) {
 }
 
 bool json_call_reply_fits(struct json_call *call, size_t mark) {
+    if (resp_is_dropped(call->x->out))
+        return false;
     if (resp_defer(call->x->out) - mark <= json_call_reply_max(call))
         return true;
     resp_undo(call->x->out, mark);

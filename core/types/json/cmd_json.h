@@ -3,13 +3,16 @@
  * A function that returns false has replied with an error, unless noted. */
 #pragma once
 
+#include "core/base/time_units.h"
 #include "core/handlers/cmd.h"
 #include "core/json/json_path.h"
 #include "core/json/json_write.h"
 #include "core/types/json/json.h"
 
 enum {
-    JSON_STEPS_BASE = 1 << 25,
+    JSON_STEP_WORK = 6, /* estimated nanoseconds */
+    JSON_STEPS_PER_MS =
+        167773, /* the same rate, rounded so that the default command-work-limit is 2^25 steps */
     JSON_STEPS_PER_BYTE = 16,   /* of the document, and of what is added to it */
     JSON_WRITE_DEPTH_MAX = 127, /* what Redis accepts */
     JSON_TEXT_GROWTH_MAX = 6,   /* of written text over the input: "1e15", or a control character in a name */
@@ -53,7 +56,12 @@ bool json_call_spend(struct json_call *call, uint64_t steps);
 /* About the length of the document's text; 0 if the key is missing. */
 uint64_t json_call_size(const struct json_call *call);
 
-/* Grants the steps that this size allows, and `base` more. Opening an existing key does so with JSON_STEPS_BASE. */
+/* The limit on a command's work (exec_work_max), in steps. */
+static inline uint64_t json_base_steps(const struct exec *x) {
+    return (uint64_t)exec_work_max(x) / NS_PER_MS * JSON_STEPS_PER_MS;
+}
+
+/* Grants the steps that this size allows, and `base` more. Opening an existing key does so with json_base_steps. */
 void json_call_grant_steps(struct json_call *call, uint64_t base);
 
 /* Parses a path and finds its matches. */
@@ -90,6 +98,13 @@ bool json_reply_value(struct resp_out *out, const struct json_value *v, enum jso
 
 /* The most bytes that the reply about this key may have. */
 size_t json_call_reply_max(const struct json_call *call);
+
+/* A writer for a text that will be one string of the reply. It stops at `len_max`, or at the client's output limit. */
+struct json_writer json_reply_writer(const struct resp_out *out, struct buf *text, size_t len_max,
+                                     const struct json_format *format);
+
+/* Call after writing with it, whatever the result. Drops the reply if the text has reached the client's limit. */
+void json_reply_check_text(struct resp_out *out, const struct json_writer *w);
 
 /* Returns true if the reply since `mark` is within that. Otherwise replaces it by an error. */
 bool json_call_reply_fits(struct json_call *call, size_t mark) ATTR_MUST_USE;

@@ -10,6 +10,8 @@
 
 #include <stdlib.h>
 
+enum { COPIED_BYTES_PER_STEP = 2 }; /* of a value that is added in several places */
+
 bool json_change_open(struct json_change *change, struct exec *x, struct bytes key, int path_at) {
     change->path_at = path_at < x->argc ? path_at : 0;
     change->name = BYTES_NONE;
@@ -129,12 +131,15 @@ bool json_change_fits(struct json_change *change, int first, int last, unsigned 
     change->repeated += change->count > 1 ? added + places : 0;
     if (!is_replay && change->repeated > exec_string_bytes_max(x))
         return json_reply_error(x, REPLY_ERR_JSON_GROWTH);
+    steps += change->count > 1 && !is_replay ? added / COPIED_BYTES_PER_STEP : 0;
     if (steps > JSON_STEPS_PER_BYTE * each && !json_call_spend(call, steps - JSON_STEPS_PER_BYTE * each))
         return json_reply_error(x, REPLY_ERR_JSON_STEPS);
     uint64_t len = json_call_size(call);
     if (change->added > JSON_DOC_TEXT_MAX ||
         len + change->added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
         return json_reply_error(x, REPLY_ERR_JSON_SIZE);
+    if (change->count > 1 && !cmd_memory_fits_limit(x, change->added))
+        return json_reply_error(x, REPLY_ERR_OOM);
     return cmd_memory_probe(x, added);
 }
 

@@ -82,7 +82,7 @@ static void reply_expanded(struct get *get) {
         is_ok = json_path_find(&call->path, json_doc_root(call->doc), &call->matches);
         resp_array(out, call->matches.count);
         for (size_t m = 0; is_ok && m < call->matches.count; m++) {
-            is_ok = resp_defer(out) - mark <= json_call_reply_max(call) &&
+            is_ok = !resp_is_dropped(out) && resp_defer(out) - mark <= json_call_reply_max(call) &&
                     json_reply_value(out, call->matches.at[m].value, get->as,
                                      get->has_format ? &get->format : NULL, json_call_reply_max(call));
             error = is_ok ? error : REPLY_ERR_JSON_REPLY_SIZE;
@@ -131,16 +131,24 @@ static bool read_arguments(struct exec *x, struct get *get) {
     return true;
 }
 
+static void reply_written(struct get *get, struct json_writer *w) {
+    bool is_complete = write_paths(get, w);
+    json_reply_check_text(get->call.x->out, w);
+    if (is_complete)
+        resp_bulk(get->call.x->out, buf_bytes(w->out));
+}
+
 static void reply_paths(struct get *get) {
     struct json_call *call = &get->call;
     struct buf text = {0};
-    struct json_writer w = {&text, json_call_reply_max(call), get->has_format ? &get->format : NULL, 0};
+    struct json_writer w = json_reply_writer(call->x->out, &text, json_call_reply_max(call),
+                                             get->has_format ? &get->format : NULL);
     if (call->doc.block == NULL)
         resp_null(call->x->out);
     else if (get->as != JSON_AS_TEXT)
         reply_expanded(get);
-    else if (write_paths(get, &w))
-        resp_bulk(call->x->out, buf_bytes(&text));
+    else
+        reply_written(get, &w);
     mem_free(text.ptr);
 }
 
@@ -169,7 +177,8 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
                           struct spare *spare) {
     size_t own_bytes =
         call->doc.is_large ? json_call_size(call) : JSON_WRITE_EXPANSION_MAX * json_call_size(call);
-    struct json_writer w = {text, own_bytes + BRACKET_BYTES + spare->reply_bytes, NULL, 0};
+    size_t len_max = own_bytes + BRACKET_BYTES + spare->reply_bytes;
+    struct json_writer w = json_reply_writer(call->x->out, text, len_max, NULL);
     call->matches.wants_one = path->is_legacy;
     text->len = 0;
     json_call_grant_steps(call, spare->steps);
@@ -181,7 +190,8 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
         resp_err(call->x->out, REPLY_ERR_JSON_REPLY_SIZE);
     else
         resp_bulk(call->x->out, buf_bytes(text));
-    size_t unused_bytes = w.len_max > text->len ? w.len_max - text->len : 0;
+    json_reply_check_text(call->x->out, &w);
+    size_t unused_bytes = len_max > text->len ? len_max - text->len : 0;
     spare->reply_bytes = unused_bytes < spare->reply_bytes ? unused_bytes : spare->reply_bytes;
     spare->steps = call->matches.steps_left < spare->steps ? call->matches.steps_left : spare->steps;
 }
@@ -190,15 +200,17 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
 void cmd_json_mget(struct exec *x) {
     struct json_path path;
     struct buf text = {0};
-    struct spare spare = {JSON_STEPS_BASE, x->engine->config->proto_max_bulk_len};
+    struct spare spare = {json_base_steps(x), x->engine->config->proto_max_bulk_len};
     bool is_valid = json_path_init(&path, x->argv[x->argc - 1], &text);
+    int64_t work = 0; /* of the previous key */
     resp_array(x->out, (size_t)x->argc - 2);
-    for (int i = 1; i < x->argc - 1; i++) {
+    for (int i = 1; i < x->argc - 1 && exec_spend(x, work); i++) {
         struct json_call call;
         if (json_call_try_open(&call, x, x->argv[i], false) && call.doc.block != NULL && is_valid)
             reply_one_key(&call, &path, &text, &spare);
         else
             resp_null(x->out);
+        work = CMD_ELEMENT_WORK + JSON_STEP_WORK * (int64_t)json_call_size(&call);
         json_call_close(&call);
     }
     json_path_deinit(&path);

@@ -217,17 +217,18 @@ void cmd_xautoclaim(struct exec *x) {
     if (c.group == NULL)
         return;
     /* The cursor comes first in the reply but is known last, so buffer the entries. */
-    struct buf *reply = x->out->buf;
+    struct resp_out *reply = x->out;
     struct buf claimed;
     buf_init(&claimed);
-    x->out->buf = &claimed;
+    struct resp_out piece = resp_piece(reply, &claimed);
+    x->out = &piece;
     claim_begin(&c, x->argv[3]);
     size_t claimed_count = autoclaim(&c, &at, count);
-    x->out->buf = reply;
+    x->out = reply;
     resp_array(x->out, 3);
     cmd_stream_reply_id(x, at);
     resp_array(x->out, claimed_count);
-    resp_raw(x->out, buf_bytes(&claimed));
+    resp_put_piece(x->out, &piece);
     resp_array(x->out, c.removed.count);
     for (size_t i = 0; i < c.removed.count; i++)
         cmd_stream_reply_id(x, c.removed.ids[i]);

@@ -278,7 +278,7 @@ static void serve_plain(struct exec *x, const struct read_args *args, int i, con
     size_t mark = resp_defer(x->out);
     stream_iter_init(&it, s, start, STREAM_ID_MAX, false);
     for (; (args->count == 0 || count < args->count) && is_within_limits(x, args, reply) &&
-           stream_iter_next(&it);
+           exec_spend(x, CMD_ELEMENT_WORK) && stream_iter_next(&it);
          count++) {
         cmd_stream_reply_entry(x, &it);
         reply->entries++;

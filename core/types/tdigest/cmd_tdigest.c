@@ -97,6 +97,12 @@ void cmd_tdigest_add(struct exec *x) {
 
 /* ---- merging ---- */
 
+enum {
+    CENTROID_WORK = 10, /* estimated nanoseconds to pass one centroid of the result */
+    SORTED_PASSES = 8,  /* a centroid of a source costs as much as this many passes */
+    FREE_PASSES = 32,   /* the first occurrence of a source justifies this many for each of its centroids */
+};
+
 struct merge {
     const struct tdigest **sources; /* the destination first, unless it is missing or overridden */
     size_t count;
@@ -134,6 +140,18 @@ static bool read_sources(struct exec *x, const struct tdigest *dest, int count, 
     return true;
 }
 
+/* Each source costs a pass over the result, however small it is and however often it has been named before. */
+static int64_t find_work_max(const struct exec *x, const struct merge *m, size_t named_count) {
+    size_t skipped = m->count - named_count; /* the destination */
+    uint32_t *firsts = cmd_find_repeats(x, 3, named_count);
+    int64_t work = exec_work_max(x);
+    for (size_t i = 0; i < m->count; i++)
+        if (i < skipped || firsts[i - skipped] == i - skipped)
+            work += (int64_t)m->sources[i]->count * FREE_PASSES * CENTROID_WORK;
+    mem_free(firsts);
+    return work;
+}
+
 static bool add_digest(struct cmd_sketch *c, const struct tdigest *from) {
     struct tdigest *t = c->object;
     if (from->count == 0)
@@ -148,11 +166,16 @@ static bool add_digest(struct cmd_sketch *c, const struct tdigest *from) {
 }
 
 /* The result replaces the destination, so as in Redis it is a new key, without a TTL. */
-static void store_merged(struct cmd_sketch *c, const struct merge *m) {
+static void store_merged(struct cmd_sketch *c, const struct merge *m, int64_t work_max) {
+    struct budget limit = budget_fixed(work_max);
     c->object = tdigest_new((uint32_t)m->compression);
     c->held_bytes = 0;
     for (size_t i = 0; i < m->count; i++) {
-        if (!add_digest(c, m->sources[i])) {
+        const struct tdigest *result = c->object;
+        int64_t passes =
+            m->sources[i]->count == 0 ? 0 : result->count + SORTED_PASSES * (int64_t)m->sources[i]->count;
+        c->refusal = REPLY_ERR_WORK_LIMIT;
+        if (!budget_spend(&limit, passes * CENTROID_WORK) || !add_digest(c, m->sources[i])) {
             cmd_sketch_refuse(c);
             return;
         }
@@ -181,7 +204,7 @@ void cmd_tdigest_merge(struct exec *x) {
         return;
     m.sources = mem_alloc(((size_t)count + 1) * sizeof *m.sources);
     if (read_sources(x, c.object, (int)count, &m))
-        store_merged(&c, &m);
+        store_merged(&c, &m, find_work_max(x, &m, (size_t)count));
     mem_free(m.sources);
 }
 

@@ -363,7 +363,7 @@ static bool parse_ranges(struct lookup *r, bool is_reverse, struct ts_filter *fi
 }
 
 static void reply_ranges(struct exec *x, bool is_reverse) {
-    struct lookup r = {.x = x, .empty_values_left = TS_EMPTY_VALUES_MAX};
+    struct lookup r = {.x = x, .empty_values_left = (uint64_t)exec_work_max(x) / TS_EMPTY_VALUE_WORK};
     struct ts_filter filter = {0};
     size_t mark = resp_defer(x->out);
     if (parse_ranges(&r, is_reverse, &filter) && search(&r, &filter) && !put_ranges(&r)) {

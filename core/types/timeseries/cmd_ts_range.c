@@ -140,7 +140,7 @@ bool cmd_ts_begin_range(const struct key_view *kv, const struct ts_query *query,
 bool cmd_ts_reply_range(struct resp_out *out, struct ts_range *range) {
     unsigned width = range->query->aggregator_count != 0 ? range->query->aggregator_count : 1;
     size_t mark = resp_defer(out), count = 0;
-    for (struct ts_row row; ts_range_next(range, &row); count++)
+    for (struct ts_row row; !resp_is_dropped(out) && ts_range_next(range, &row); count++)
         cmd_ts_reply_row(out, row.time, row.values, width);
     resp_defer_array(out, mark, count);
     ts_range_deinit(range);
@@ -154,7 +154,7 @@ static void reply_range(struct exec *x, bool is_reverse) {
     if (cmd_ts_series(&kv) == NULL ||
         !cmd_ts_parse_query((struct cmd_ts_args){x, 2, x->argc}, is_reverse, &query))
         return;
-    uint64_t empty_values_left = TS_EMPTY_VALUES_MAX;
+    uint64_t empty_values_left = (uint64_t)exec_work_max(x) / TS_EMPTY_VALUE_WORK;
     size_t mark = resp_defer(x->out);
     struct ts_range range;
     if (cmd_ts_begin_range(&kv, &query, &empty_values_left, &range) && !cmd_ts_reply_range(x->out, &range)) {

@@ -8,7 +8,7 @@
 
 enum {
     TS_AGGREGATORS_MAX = 16,
-    TS_EMPTY_VALUES_MAX = 1 << 22, /* the values of empty buckets in one reply */
+    TS_EMPTY_VALUE_WORK = 50, /* estimated nanoseconds for one value of an empty bucket */
 };
 
 struct ts_query {

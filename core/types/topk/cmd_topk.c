@@ -47,6 +47,8 @@ void cmd_topk_reserve(struct exec *x) {
 
 /* ---- adding ---- */
 
+enum { FREE_LEADERS = 1000 }; /* the work that an item justifies */
+
 static void reply_expelled(void *out, struct bytes item) {
     resp_bulk(out, item);
 }
@@ -55,9 +57,12 @@ static void reply_expelled(void *out, struct bytes item) {
 static void add_items(struct exec *x, int stride) {
     struct cmd_sketch c;
     struct topk *t = cmd_sketch_open_existing(x, VALUE_TOPK, REPLY_ERR_TOPK_MISSING, &c);
-    if (t == NULL)
+    int64_t item_count = (x->argc - 2) / stride;
+    /* Each item is looked for among all k leaders, at about a nanosecond each. */
+    if (t == NULL || !cmd_require(x, item_count * (t->k - (int64_t)FREE_LEADERS) <= exec_work_max(x),
+                                  REPLY_ERR_WORK_LIMIT))
         return;
-    resp_array(x->out, (size_t)((x->argc - 2) / stride));
+    resp_array(x->out, (size_t)item_count);
     int end = 2;
     for (; end < x->argc; end += stride) {
         int64_t increment = 1;
@@ -99,7 +104,7 @@ void cmd_topk_query(struct exec *x) {
     if (t == NULL)
         return;
     resp_array(x->out, (size_t)x->argc - 2);
-    for (int i = 2; i < x->argc; i++)
+    for (int i = 2; i < x->argc && exec_spend(x, t->k); i++)
         resp_bool(x->out, topk_has(t, x->argv[i]));
 }
 

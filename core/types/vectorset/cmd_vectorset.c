@@ -287,7 +287,7 @@ void cmd_vrandmember(struct exec *x) {
         reply_distinct(x, set, count < set->graph.count ? (uint32_t)count : set->graph.count);
     } else {
         resp_array(x->out, (size_t)-count);
-        for (; count < 0; count++)
+        for (; count < 0 && exec_spend(x, CMD_ELEMENT_WORK); count++)
             reply_random(x, set);
     }
 }

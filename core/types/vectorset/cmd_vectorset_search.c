@@ -46,16 +46,16 @@ static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *tas
     }
     if (!is_found)
         return false;
-    struct resp_out results;
-    resp_out_init(&results, &t->results, out->proto);
+    struct resp_out results = resp_piece(out, &t->results);
     while (t->written < hnsw_search_count(&t->search)) {
         struct hnsw_result result = hnsw_search_get(&t->search, t->written);
-        if (result.distance / 2 > (float)t->args.epsilon)
+        if (result.distance / 2 > (float)t->args.epsilon || resp_is_dropped(&results))
             break;
         size_t before = t->results.len;
         put_result(t, result, &results);
         t->written++;
-        if (!budget_spend(budget, RESULT_WORK + (int64_t)(t->results.len - before) / 8))
+        if (!resp_is_dropped(&results) &&
+            !budget_spend(budget, RESULT_WORK + (int64_t)(t->results.len - before) / 8))
             return false;
     }
     size_t extras = (size_t)t->args.has_scores + t->args.has_attributes;
@@ -63,7 +63,7 @@ static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *tas
         resp_map(out, t->written);
     else
         resp_array(out, t->written * (1 + extras));
-    resp_raw(out, buf_bytes(&t->results));
+    resp_put_piece(out, &results);
     return true;
 }
 

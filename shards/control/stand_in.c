@@ -1,0 +1,163 @@
+/* stand_in.c: nonblocking reads and writes on plain sockets, once per sample of the watchdog.
+ *
+ * Shard 0 may continue at any moment. So the listeners and the table of users are read only under their mutexes, and a
+ * client keeps the ID of its user, not a pointer. */
+#include "shards/control/stand_in.h"
+
+#include "core/acl/acl_check.h"
+#include "core/base/mem.h"
+#include "core/resp/resp_parse.h"
+#include "net/conn_user.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/clients/accept.h"
+#include "shards/clients/listeners.h"
+#include "shards/control/shutdown.h"
+#include "shards/runtime/server.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+enum {
+    CLIENTS_MAX = 256,
+    INPUT_BYTES_MAX = 16 << 10, /* of one command; a client that sends more is closed */
+    LOOPBACK_NETWORK = 127,
+};
+
+struct stand_in_client {
+    int fd;
+    uint32_t user_id; /* 0 until AUTH has succeeded */
+    struct buf input;
+    struct resp_parser parser;
+};
+
+/* Without `keeps_socket`, closes the connection. */
+static void client_remove(struct stand_in *stand_in, unsigned at, bool keeps_socket) {
+    struct stand_in_client *client = &stand_in->clients[at];
+    if (!keeps_socket)
+        close(client->fd);
+    buf_deinit(&client->input);
+    resp_parser_deinit(&client->parser);
+    memmove(client, client + 1, (--stand_in->count - at) * sizeof *client);
+}
+
+/* As conn_is_local. */
+static bool is_local(int fd) {
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } peer = {.v6 = {0}};
+    socklen_t len = sizeof peer;
+    if (getpeername(fd, &peer.any, &len) != 0)
+        return false;
+    if (peer.any.sa_family == AF_INET)
+        return ntohl(peer.v4.sin_addr.s_addr) >> 24 == LOOPBACK_NETWORK;
+    return peer.any.sa_family == AF_UNIX ||
+           (peer.any.sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&peer.v6.sin6_addr));
+}
+
+/* ---- commands ---- */
+
+static void run_auth(struct stand_in_client *client, const struct acl_users *users, struct resp_out *out) {
+    int argc = client->parser.argc;
+    const struct bytes *argv = client->parser.argv;
+    const struct acl_user *user = argc == 2 ? acl_users_default(users) : acl_users_find(users, argv[1]);
+    if (argc > 3 || user == NULL || !acl_user_authenticate(user, argv[argc - 1])) {
+        resp_err(out, REPLY_ERR_WRONGPASS);
+        return;
+    }
+    client->user_id = user->id;
+    resp_ok(out);
+}
+
+/* Returns true if the server is to exit. Otherwise appends the reply. */
+static bool run_command(struct stand_in_client *client, const struct server *server, struct resp_out *out) {
+    const struct acl_users *users = server->acl->users;
+    struct acl_call call = {.argc = client->parser.argc, .argv = client->parser.argv, .db_count = 1};
+    call.command = command_names_find(server->names, call.argc, call.argv);
+    bool is_valid = call.command != NULL && command_arity_ok(call.command, call.argc);
+    const struct acl_user *user = client->user_id != 0       ? acl_users_find_id(users, client->user_id)
+                                  : conn_user_is_open(users) ? acl_users_default(users)
+                                                             : NULL;
+    bool is_protected = atomic_load(&server->shutdown->is_protected_mode) &&
+                        acl_users_default(users)->is_nopass && !is_local(client->fd);
+    int denied_at;
+    if (is_valid && !is_protected && command_has(call.command, TRAIT_LOGS_IN))
+        run_auth(client, users, out);
+    else if (!is_valid || is_protected || !shutdown_is_nosave(call.command, call.argc, call.argv))
+        resp_error(out,
+                   BYTES_LIT("BUSY Redis is busy running a command. You can only call SHUTDOWN NOSAVE."));
+    else if (user == NULL)
+        resp_err(out, REPLY_ERR_NOAUTH);
+    else if (acl_check(user, &call, &denied_at) != ACL_ALLOWED)
+        resp_errorf(out, "NOPERM User %s has no permissions to run the 'shutdown' command", user->name);
+    else
+        return true;
+    return false;
+}
+
+/* Answers the complete commands in the input. Returns false after a protocol error. */
+static bool run_input(struct stand_in_client *client, struct server *server, struct resp_out *out) {
+    static const struct resp_limits limits = {INPUT_BYTES_MAX, INPUT_BYTES_MAX, INPUT_BYTES_MAX,
+                                              INPUT_BYTES_MAX, true};
+    enum resp_status status = RESP_MORE;
+    for (size_t used; client->input.len != 0; buf_consume(&client->input, used)) {
+        status = resp_parse(&client->parser, &limits, buf_bytes(&client->input), &used);
+        if (status != RESP_COMMAND)
+            break;
+        pthread_mutex_lock(&server->acl->mutex);
+        bool must_exit = client->parser.argc != 0 && run_command(client, server, out);
+        pthread_mutex_unlock(&server->acl->mutex);
+        if (must_exit) {
+            logger_log(&server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
+            shutdown_exit_now(server);
+        }
+    }
+    return status != RESP_ERROR;
+}
+
+/* Returns false if the client is to be closed, which includes one that does not read its replies. */
+static bool client_serve(struct stand_in_client *client, struct server *server) {
+    size_t room = INPUT_BYTES_MAX - client->input.len;
+    ssize_t got = room == 0 ? 0 : recv(client->fd, buf_room(&client->input, room), room, MSG_DONTWAIT);
+    if (got <= 0)
+        return got < 0 && (errno == EAGAIN || errno == EINTR);
+    buf_commit(&client->input, (size_t)got);
+    struct buf replies = {0};
+    struct resp_out out;
+    resp_out_init(&out, &replies, 2);
+    bool is_ok = run_input(client, server, &out) && send(client->fd, replies.ptr, replies.len,
+                                                         MSG_DONTWAIT | MSG_NOSIGNAL) == (ssize_t)replies.len;
+    buf_deinit(&replies);
+    return is_ok;
+}
+
+/* ---- connections ---- */
+
+void stand_in_serve(struct stand_in *stand_in, struct server *server) {
+    if (stand_in->clients == NULL)
+        stand_in->clients = mem_alloc(CLIENTS_MAX * sizeof *stand_in->clients);
+    /* Only a part of the places at a time, so that a client stays long enough for AUTH and SHUTDOWN. */
+    for (int i = 0, fd; i < CLIENTS_MAX / 8 && (fd = listeners_accept_waiting(server)) >= 0; i++) {
+        if (stand_in->count == CLIENTS_MAX)
+            client_remove(stand_in, 0, false);
+        struct stand_in_client *client = &stand_in->clients[stand_in->count++];
+        *client = (struct stand_in_client){.fd = fd};
+        resp_parser_init(&client->parser);
+    }
+    for (unsigned i = stand_in->count; i-- > 0;)
+        if (!client_serve(&stand_in->clients[i], server))
+            client_remove(stand_in, i, false);
+}
+
+void stand_in_end(struct stand_in *stand_in, struct server *server) {
+    while (stand_in->count != 0) {
+        const struct stand_in_client *client = &stand_in->clients[0];
+        bool is_like_new = client->user_id == 0 && client->input.len == 0;
+        client_remove(stand_in, 0, is_like_new && accept_post(server, client->fd));
+    }
+    mem_free(stand_in->clients);
+    stand_in->clients = NULL;
+}

@@ -1,0 +1,21 @@
+/* stand_in.h: answers new connections on the main thread while shard 0 is stuck (watchdog.h).
+ *
+ * It runs AUTH and SHUTDOWN NOSAVE, with the checks of ACL and protected mode, and replies BUSY to everything else. It
+ * serves neither TLS nor the shard ports. It never waits for a client. Main thread only. */
+#pragma once
+
+struct server;
+
+/* Zero it. Fields are private. */
+struct stand_in {
+    struct stand_in_client *clients; /* oldest first; NULL unless it is serving */
+    unsigned count;
+};
+
+/* Accepts the waiting connections, and answers what they have sent so far. May end the process. Beyond a few hundred
+ * connections it closes the oldest. */
+void stand_in_serve(struct stand_in *stand_in, struct server *server);
+
+/* Passes its connections to shard 0. One that has run AUTH, or has sent part of a command, is closed instead. Does
+ * nothing if it is not serving. */
+void stand_in_end(struct stand_in *stand_in, struct server *server);

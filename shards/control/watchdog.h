@@ -1,0 +1,31 @@
+/* watchdog.h: ends the server on request while a shard's thread is stuck.
+ *
+ * A long command normally lets its shard answer BUSY and accept SHUTDOWN NOSAVE (script_busy.h). One that never checks
+ * in, such as DEBUG SLEEP, leaves its thread *stuck*: it runs no event loop iteration for busy-reply-threshold plus
+ * WATCHDOG_MARGIN_MS. The main thread notices this, and then
+ *
+ *   - exits for a SHUTDOWN NOSAVE that another shard has received, and for a signal if nothing has to be saved;
+ *   - keeps new connections away from the stuck shard;
+ *   - takes new connections itself if shard 0, which accepts them, is stuck (stand_in.h).
+ *
+ * A shard that waits for the disk is not stuck; see disk_stall.h. */
+#pragma once
+
+#include "core/base/shard_set.h"
+#include "shards/control/stand_in.h"
+
+enum { WATCHDOG_MARGIN_MS = 2000 }; /* an idle shard wakes at least once a second */
+
+/* Used by the main thread only. Zero it and set `server`. The other fields are private. */
+struct watchdog {
+    struct server *server;
+    uint64_t heartbeats[SHARDS_MAX];    /* at the last sample */
+    int64_t silent_samples[SHARDS_MAX]; /* since each has last changed */
+    int64_t request_samples;            /* since a SHUTDOWN NOSAVE that may be waiting; 0: none */
+    struct stand_in stand_in;
+};
+
+/* Call every DISK_STALL_SAMPLE_MS with the watchdog. May end the process. */
+void watchdog_sample(void *watchdog);
+
+void watchdog_deinit(struct watchdog *watchdog);

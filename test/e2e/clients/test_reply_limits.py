@@ -1,0 +1,83 @@
+"""Output limits cover every kind of reply, and a command stops building a reply that its client will never get.
+
+Redis 8.8 closes a client whose reply passes client-output-buffer-limit, and still runs the rest of its transaction
+(networking.c, closeClientOnOutputBufferLimitReached; tests/unit/obuf-limits.tcl)."""
+
+import pytest
+
+from support.memory import growth_below
+from support.resp import Closed, Error
+
+LIMITS = {"client-output-buffer-limit": "normal 1mb 0 0", "maxmemory-clients": "4mb"}
+GROWTH_BYTES_MAX = 40 << 20  # without the limits, each case takes more than twice this
+SERIES = ["TS.ADD t 0 1.2345678", "TS.ADD t 3000000 2.345"]
+EMPTY_BUCKETS = "TS.RANGE t - + AGGREGATION twa 1 EMPTY".split()
+NESTED_ARRAYS = [("JSON.SET", "j", "$", "[" * 120 + "]" * 120)]
+INDENTED = ("JSON.GET", "j", "INDENT", " " * 15000)
+MANY = -(1 << 28)
+
+CASES = {
+    "time series": (SERIES, [EMPTY_BUCKETS]),
+    "json text": (NESTED_ARRAYS, [INDENTED]),
+    "json keys": ([("JSON.SET", "j", "$", '"%s"' % ("x" * 100000))], [("JSON.MGET", *["j"] * 3000, "$")]),
+    "scores": (["ZADD z 1.5 a"], [("ZRANDMEMBER", "z", MANY, "WITHSCORES")]),
+    "members": (["SADD s 1"], [("SRANDMEMBER", "s", MANY)]),
+    "fields": (["HSET h a 1"], [("HRANDFIELD", "h", MANY, "WITHVALUES")]),
+    "sort patterns": ([("RPUSH", "l", *[1] * 3000), ("SET", "v1", "x" * 100000)], [("SORT", "l", "GET", "v*")]),
+    "nulls in a transaction": (["ARSET a 0 x"], ["MULTI", *["ARGETRANGE a 0 999999"] * 100, "EXEC"]),
+    "keys in a transaction": ([("SET", "k" * 100000, 1)], ["MULTI", *["KEYS *"] * 1000, "EXEC"]),
+    "rows of a query": (["FT.CREATE i SCHEMA t TAG", ("HSET", "h", "t", "x" * 400000)],
+                        [("FT.AGGREGATE", "i", "*", "LOAD", 1, "@t", *[w for n in range(10) for w in ("APPLY", "@t", "AS", f"a{n}")])]),
+    "numbers of a script": ([], [("EVAL", "local t = 1 for i = 1, 25 do t = {t, t} end return t", 0)]),
+}
+
+
+@pytest.fixture(params=[1, 4])
+def limited(request, new_server):
+    return new_server(shards=request.param, args=LIMITS)
+
+
+@pytest.mark.parametrize("resp", [2, 3])
+@pytest.mark.parametrize("setup, commands", CASES.values(), ids=CASES.keys())
+def test_a_reply_ends_at_the_limit(limited, resp, setup, commands):
+    control, reader = limited.client(), limited.client(resp)
+    assert not any(isinstance(reply, Error) for reply in control.pipeline(*setup))
+    with growth_below(limited, GROWTH_BYTES_MAX), pytest.raises((Closed, ConnectionError)):
+        reader.pipeline(*commands)
+    assert control("PING") == "PONG"
+
+
+def test_a_transaction_that_loses_its_reply_still_writes(limited):
+    control, reader = limited.client(), limited.client()
+    control.pipeline(*SERIES)
+    with pytest.raises((Closed, ConnectionError)):
+        reader.pipeline("MULTI", "SET a 1", EMPTY_BUCKETS, "SET b 2", "SUNIONSTORE s none", "RPUSH c 3", "EXEC")
+    assert control.pipeline("MGET a b", "LLEN c") == [[b"1", b"2"], 1]
+
+
+@pytest.mark.parametrize("setup, command", [(SERIES, EMPTY_BUCKETS), (NESTED_ARRAYS, INDENTED)], ids=["series", "json"])
+def test_a_reply_to_a_script_ends_at_maxmemory_clients(limited, setup, command):
+    client = limited.client()
+    client.pipeline(*setup)
+    with growth_below(limited, GROWTH_BYTES_MAX):
+        assert "the reply is too large for a script" in client("EVAL", "return redis.call(unpack(ARGV))", 1, command[1], *command)
+
+
+def test_a_script_reads_more_than_its_client_may_get(limited):
+    """As in Redis 8.8. After a write no client limit applies, because an error would leave the script half done."""
+    client = limited.client()
+    client.pipeline("SETRANGE a 1999999 x", "SETRANGE b 5999999 x")
+    assert client("EVAL", "return #redis.call('GET', 'a')", 0) == 2000000
+    assert client("EVAL", "redis.call('SET', 'c', 1) return #redis.call('GET', 'b')", 0) == 6000000
+
+
+def test_the_messages_of_one_script_end_at_a_subscribers_limit(new_server):
+    """Redis 8.8 also stops at the limit, because it checks after each message."""
+    server = new_server(shards=1, args={"client-output-buffer-limit": "pubsub 128kb 0 0"})
+    publisher, *subscribers = [server.client() for _ in range(41)]
+    for subscriber in subscribers:
+        subscriber("SUBSCRIBE", "news")
+    with growth_below(server, GROWTH_BYTES_MAX):
+        publisher("EVAL", "for _ = 1, 600 do redis.call('PUBLISH', 'news', ARGV[1]) end", 0, "x" * 5000)
+    assert all(subscriber.is_closed() for subscriber in subscribers)
+    assert "client_output_buffer_limit_disconnections:40" in publisher("INFO", "stats").decode()

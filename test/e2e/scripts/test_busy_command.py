@@ -1,0 +1,143 @@
+"""Long transactions and commands: after busy-reply-threshold other clients get BUSY, and SCRIPT KILL ends them.
+
+Redis 8.8 has this for scripts only (script.c, scriptInterrupt). The commands here would run for half a minute or much longer."""
+
+import signal
+
+import pytest
+
+from support.resp import Error
+from support.wait import wait_until
+
+BUSY = "BUSY Redis is busy running a command. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
+KILLED = "ERR Command killed by user with SCRIPT KILL..."
+COPIES = 50000
+LONG_READ = ("ZUNION", COPIES, *["z"] * COPIES)
+LONG_WRITE = ("ZUNIONSTORE", "result", COPIES, *["z"] * COPIES)
+# A command that does not spend its budget, so that only the transaction can notice the time.
+SLOW_READ = ("BITCOUNT", "bits")
+
+
+def start(new_server, shards, **args):
+    server = new_server(shards=shards, args={"busy-reply-threshold": "50", "enable-debug-command": "yes", **args})
+    runner, other = server.client(), server.client()
+    assert runner("ZADD", "z", *[word for i in range(20000) for word in (1, i)]) == 20000
+    assert runner("SET", "result", "old") == "OK"
+    return server, runner, other
+
+
+def await_busy(client):
+    assert wait_until(lambda: (reply := client("PING")) != "PONG" and reply) == BUSY
+
+
+def send_transaction(runner, *commands):
+    assert set(runner.pipeline("MULTI", *commands)) == {"OK", "QUEUED"}
+    runner.send("EXEC")
+
+
+@pytest.fixture(params=[1, 4])
+def shards(request):
+    return request.param
+
+
+@pytest.mark.parametrize("command", [LONG_READ, LONG_WRITE], ids=["read", "write"])
+def test_a_long_command_is_killed_without_a_change(new_server, shards, command):
+    server, runner, other = start(new_server, shards)
+    runner.send(*command)
+    await_busy(other)
+    late = server.client()
+    assert late.pipeline("ZCARD z", "FUNCTION KILL", "SCRIPT KILL") == [BUSY, BUSY, "OK"]
+    assert runner.reply() == KILLED
+    assert other.pipeline("GET result", "ZINTERCARD 2 z z") == [b"old", 20000]
+    assert other("SCRIPT", "KILL").startswith("NOTBUSY")
+
+
+@pytest.mark.parametrize("extra", ["PING", "DBSIZE", "RENAME a a"], ids=["one phase", "global", "lent"])
+def test_a_killed_transaction_loses_its_reads_and_keeps_all_writes(new_server, shards, extra):
+    server, runner, other = start(new_server, shards, appendonly="yes")
+    send_transaction(runner, "SET a 1", extra, LONG_READ, "GET a", "ZUNIONSTORE copy 2 z z", "SET b 2")
+    await_busy(other)
+    assert server.client()("SCRIPT", "KILL") == "OK"
+    replies = runner.reply()
+    assert replies[0] == "OK" and replies[2] == KILLED and replies[4:] == [20000, "OK"]
+    assert replies[3] in (KILLED, b"1")  # another shard may have run it
+    assert other.pipeline("DEBUG LOADAOF", "MGET a b", "ZCARD copy") == ["OK", [b"1", b"2"], 20000]
+
+
+@pytest.mark.parametrize("command", [SLOW_READ, ("EVAL_RO", "return redis.call('BITCOUNT', KEYS[1])", 1, "bits")],
+                         ids=["commands", "scripts"])
+def test_the_short_commands_of_a_transaction_add_up(new_server, shards, command):
+    _, runner, other = start(new_server, shards)
+    runner("SETRANGE", "bits", 16 << 20, "x")
+    send_transaction(runner, *[command] * 10000)
+    wait_until(lambda: other("SCRIPT", "KILL") == "OK" and not runner.is_silent())
+    assert runner.reply()[-1] == KILLED
+
+
+def test_a_script_is_killed_inside_a_long_call(new_server, shards):
+    _, runner, other = start(new_server, shards)
+    runner.send("EVAL", "while true do redis.pcall('ZUNION', #ARGV, unpack(ARGV)) end", 1, "z", *["z"] * 5000)
+    assert "running a script" in wait_until(lambda: isinstance(reply := other("PING"), Error) and reply)
+    assert other("SCRIPT", "KILL") == "OK"
+    assert "Script killed by user" in runner.reply()
+
+
+def test_a_script_cannot_be_killed_inside_its_first_write(new_server, shards):
+    server, runner, other = start(new_server, shards)
+    runner.send("EVAL", "redis.call('ZUNIONSTORE', KEYS[2], #ARGV, unpack(ARGV))", 2, "z", "result", *["z"] * 7000)
+    wait_until(lambda: isinstance(other("PING"), Error))
+    assert other("SCRIPT", "KILL").startswith("UNKILLABLE")
+    other.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+
+
+def test_shutdown_nosave_leaves_no_part_of_a_transaction(new_server, shards):
+    server, runner, other = start(new_server, shards, appendonly="yes")
+    send_transaction(runner, "SET a 1", "SET b 1", LONG_WRITE, "SET c 1")
+    await_busy(other)
+    server.client().send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+    server.start()
+    assert server.client()("MGET", "a", "b", "c", "result") == [None, None, None, b"old"]
+
+
+def test_sigterm_kills_a_busy_command(new_server, shards):
+    server, runner, other = start(new_server, shards)
+    runner.send(*LONG_READ)
+    await_busy(other)
+    server.process.send_signal(signal.SIGTERM)
+    assert server.wait_for_exit() == 0
+
+
+# ---- queries ----
+
+TIMEOUT = "SEARCH_TIMEOUT Timeout limit was reached"
+# One document in 40^6 groups, which are all the same.
+LONG_QUERY = ("FT.AGGREGATE", "i", "*", "APPLY", 'split("%s")' % ",".join("a" * 40), "AS", "a",
+              *[word for name in "bcdef" for word in ("APPLY", "@a", "AS", name)],
+              "GROUPBY", 6, *["@" + name for name in "abcdef"], "TIMEOUT", 0)
+SHORT_QUERY = ("FT.SEARCH", "i", "*", "NOCONTENT")
+
+
+def start_with_index(new_server, shards, **args):
+    server, runner, other = start(new_server, shards, **args)
+    assert runner.pipeline("FT.CREATE i SCHEMA t TAG", "HSET k t x", SHORT_QUERY) == ["OK", 1, [1, b"k"]]
+    return server, runner, other
+
+
+def test_search_timeout_holds_for_a_whole_transaction_or_script(new_server, shards):
+    _, runner, _ = start_with_index(new_server, shards, **{"busy-reply-threshold": "0"})
+    assert runner.pipeline("MULTI", LONG_QUERY, SHORT_QUERY, "SET a 1", "EXEC")[-1] == [TIMEOUT, TIMEOUT, "OK"]
+    assert runner.pipeline("MULTI", SHORT_QUERY, "EXEC")[-1] == [[1, b"k"]]
+    script = "return {redis.pcall(unpack(ARGV)), redis.pcall('FT.SEARCH', 'i', '*', 'TIMEOUT', 0)}"
+    assert runner("EVAL", script, 0, *LONG_QUERY) == [TIMEOUT, TIMEOUT]
+    assert runner("EVAL", "return redis.call(unpack(ARGV))", 0, *SHORT_QUERY) == [1, b"k"]
+
+
+def test_a_query_in_a_transaction_can_be_killed(new_server, shards):
+    server, runner, other = start_with_index(new_server, shards, **{"search-timeout": "0"})
+    send_transaction(runner, LONG_QUERY, "SET a 1")
+    await_busy(other)
+    assert server.client()("SCRIPT", "KILL") == "OK"
+    assert runner.reply() == [KILLED, "OK"]
+    assert other(*SHORT_QUERY) == [1, b"k"]

@@ -1,0 +1,74 @@
+"""SHUTDOWN NOSAVE and SIGTERM end a server whose command never lets its shard answer. Redis 8.8 waits for the command."""
+
+import signal
+
+import pytest
+
+from support import stall
+from support.placement import client_on, shard_of
+from support.wait import wait_until
+
+BUSY = "BUSY Redis is busy running a command. You can only call SHUTDOWN NOSAVE."
+ARGS = {"busy-reply-threshold": "50", "enable-debug-command": "yes", **stall.ARGS}
+
+
+def await_stuck(server, shard=0):
+    wait_until(lambda: f"Shard {shard} is stuck" in server.log_since_start())
+
+
+@pytest.mark.parametrize("shards, backend", [(1, "io_uring"), (4, "epoll")])
+def test_a_later_client_shuts_down_with_permission_only(new_server, shards, backend):
+    server = new_server(shards=shards, backend=backend, args={**ARGS, "appendonly": "yes"})
+    runner = server.client()
+    runner.pipeline("SET a 1", "ACL SETUSER app on >p +@all -shutdown", "ACL SETUSER admin on >q +shutdown")
+    runner.pipeline("ACL SETUSER default off", "MULTI", "SET b 1", "DEBUG SLEEP 1000")
+    runner.send("EXEC")
+    await_stuck(server)
+    late = server.client()
+    assert late.pipeline("PING", "SHUTDOWN", "SHUTDOWN NOSAVE SAFE", "NOSUCH") == [BUSY] * 4
+    lines = ["SHUTDOWN NOSAVE", "AUTH admin p", "SHUTDOWN NOSAVE", "AUTH app p", "SHUTDOWN NOSAVE", "AUTH admin q"]
+    assert [reply.split()[0] for reply in late.pipeline(*lines)] == ["NOAUTH", "WRONGPASS", "NOAUTH", "OK", "NOPERM", "OK"]
+    late.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+    server.start()
+    assert server.client()("MGET", "a", "b") == [b"1", None]
+
+
+def test_a_client_of_another_shard_shuts_down(new_server):
+    server = new_server(shards=2, args=ARGS)
+    other = client_on(server, 1)
+    with stall.stalled(server, 0):
+        other.send("SHUTDOWN", "NOSAVE")
+        wait_until(lambda: "exiting immediately" in server.log_since_start())
+    assert server.wait_for_exit() == 0
+
+
+def test_new_clients_avoid_a_stuck_shard(new_server):
+    server = new_server(shards=2, args=ARGS)
+    with stall.stalled(server, 1):
+        await_stuck(server, 1)
+        assert [server.client()("PING") for _ in range(4)] == ["PONG"] * 4
+
+
+def test_a_connection_outlasts_the_stall(new_server):
+    server = new_server(shards=1, args=ARGS)
+    with stall.stalled(server, 0):
+        late = server.client()
+        assert late("PING") == BUSY
+    wait_until(lambda: late("PING") == "PONG")
+    assert shard_of(late) == 0
+
+
+@pytest.mark.parametrize("save", ["", "3600 1"])
+def test_sigterm_ends_a_stuck_server_only_if_nothing_has_to_be_saved(new_server, save):
+    server = new_server(shards=1, args={**ARGS, "save": save})
+    runner = server.client()
+    runner.send("DEBUG", "SLEEP", 1000)
+    await_stuck(server)
+    server.process.send_signal(signal.SIGTERM)
+    if save:
+        wait_until(lambda: "Received SIGTERM" in server.log_since_start())
+        late = server.client()
+        assert [late("PING"), late("PING")] == [BUSY, BUSY]
+        late.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0

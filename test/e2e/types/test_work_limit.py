@@ -1,0 +1,98 @@
+"""Commands whose work is the product of their arguments and a value: they are cheap, or under command-work-limit."""
+
+import functools
+import operator
+import random
+
+import pytest
+
+from support.memory import growth_below
+
+WORK_LIMIT = "ERR the command needs too much work; split it, or raise command-work-limit"
+COPIES = 100001  # each case would take minutes if a repetition cost the size of its value
+
+
+@pytest.fixture(params=[1, 4])
+def private(request, new_server):
+    return new_server(shards=request.param, args={"appendonly": "yes", "enable-debug-command": "yes"})
+
+
+def test_repeated_sets_cost_nothing(private):
+    """The replies are those of Redis 8.8."""
+    client = private.client()
+    client.pipeline(("SADD", "a", *[f"m{i}" for i in range(20000)]), ("SADD", "b", *[f"m{i}" for i in range(5, 20010)]))
+    keys = ["a", *["b"] * COPIES]
+    assert client("SUNIONSTORE", "d", *keys, "a") == 20010
+    assert client("SINTERSTORE", "d", *keys, "a") == 19995
+    assert client("SDIFFSTORE", "d", *keys) == 5
+    assert client("SDIFFSTORE", "d", *keys, "a") == 0
+
+
+def test_repeated_and_short_bitmaps_cost_nothing(private):
+    client = private.client()
+    client("SETRANGE", "long", (8 << 20) - 1, "x")
+    client("MSET", *[word for i in range(20000) for word in (f"{{long}}{i}", "y")])
+    assert client("BITOP", "XOR", "{long}d", *["long"] * COPIES, *[f"{{long}}{i}" for i in range(20000)]) == 8 << 20
+    assert client("BITCOUNT", "{long}d") == 4
+
+
+def test_bitop_with_repeated_keys(private, seed):
+    """The operators are defined as in Redis 8.8's bitops.c."""
+    client, rng = private.client(), random.Random(seed)
+    values = {"a": rng.randbytes(9000), "b": rng.randbytes(9000), "c": rng.randbytes(5000), "d": b"x", "none": b""}
+    client("MSET", *[word for key in "abcd" for word in (key, values[key])])
+    fold = functools.reduce
+    operators = {
+        "AND": lambda n: fold(operator.and_, n), "OR": lambda n: fold(operator.or_, n), "XOR": lambda n: fold(operator.xor, n),
+        "DIFF": lambda n: n[0] & ~fold(operator.or_, n[1:]), "DIFF1": lambda n: ~n[0] & fold(operator.or_, n[1:]),
+        "ANDOR": lambda n: n[0] & fold(operator.or_, n[1:]),
+        "ONE": lambda n: fold(operator.or_, (x & ~fold(operator.or_, n[:i] + n[i + 1:]) for i, x in enumerate(n))),
+    }
+    for name, compute in [*operators.items()] * 10:
+        keys = rng.choices(rng.sample(list(values), rng.randint(1, 5)), k=rng.randint(2, 14))
+        size = max(len(values[key]) for key in keys)
+        expected = compute([int.from_bytes(values[key], "little") for key in keys]).to_bytes(size, "little")
+        assert client.pipeline(("BITOP", name, "result", *keys), "GET result") == [size, expected or None], (name, keys)
+
+
+def test_cms_merge_adds_the_weights_of_a_repeated_source(private):
+    client = private.client()
+    client.pipeline("CMS.INITBYDIM a 500000 1", "CMS.INITBYDIM b 500000 1", "CMS.INCRBY a x 2", "CMS.INCRBY b x 1")
+    assert client("CMS.MERGE", "a", COPIES, *["a"] * COPIES) == "OK"
+    assert client.do("CMS.MERGE a 6 b a b b a b WEIGHTS 5 1 2 -3 1 -1") == "OK"
+    assert client("CMS.QUERY", "a", "x") == [4 * COPIES + 3]
+    assert client("CMS.MERGE", "b", 2000, *["a"] * 2000, "WEIGHTS", *[1, -1] * 1000) == WORK_LIMIT
+    assert client("CMS.QUERY", "b", "x") == [1]
+
+
+REPEATED_INDEXES = "$" + ("[" + ",".join("0" * 60) + "]") * 2
+LIMITED = {
+    "tdigest": (["TDIGEST.CREATE s COMPRESSION 1000", ("TDIGEST.ADD", "s", *range(1000))], ("TDIGEST.MERGE", "k", 200, *"s" * 200), WORK_LIMIT),
+    "topk": (["TOPK.RESERVE k 20000"], ("TOPK.ADD", "k", *range(100)), WORK_LIMIT),
+    "json": (["JSON.SET k $ [[[]]]"], ("JSON.ARRAPPEND", "k", REPEATED_INDEXES, '"%s"' % ("x" * 200)), "ERR the path needs too many steps"),
+}
+
+
+@pytest.mark.parametrize("setup, command, error", LIMITED.values(), ids=LIMITED.keys())
+def test_the_limit_refuses_a_client_but_not_a_replay(private, setup, command, error):
+    client = private.client()
+    client.pipeline(*setup, "CONFIG SET command-work-limit 1")
+    before = client("DUMP", "k")
+    assert client(*command).startswith(error)
+    assert client("DUMP", "k") == before
+    client.pipeline("CONFIG SET command-work-limit 0", command, "CONFIG SET command-work-limit 1")
+    after = client("DUMP", "k")
+    assert after != before
+    assert client.pipeline("DEBUG LOADAOF", "DUMP k") == ["OK", after]
+
+
+@pytest.mark.parametrize("setup, command", [
+    (["JSON.SET k $ [[[]]]"], ("JSON.ARRAPPEND", "k", REPEATED_INDEXES, '"%s"' % ("x" * 15000))),
+    ([("RPUSH", "l", *[1] * 3000), ("SET", "v1", "x" * 100000)], ("SORT", "l", "GET", "v*", "STORE", "k")),
+], ids=["json", "sort"])
+def test_what_repetitions_store_is_compared_with_maxmemory(new_server, setup, command):
+    server = new_server(shards=1, args={"maxmemory": "8mb"})
+    client = server.client()
+    client.pipeline(*setup)
+    with growth_below(server, 30 << 20):
+        assert client(*command).startswith("OOM")
