@@ -440,6 +440,26 @@ def stage_soak_pipelines(tier, tally):
           env=servers("release", tier))
 
 
+def search_with_generator(name, tally, server):
+    check(tally, PYTHON, "test/generators/run.py", name, "--minutes", SOAK_MINUTES, "--seed", seed(), "--server", server)
+
+
+def stage_round_trip(tier, tally):
+    """Generated writes give equal values on a replica, from the AOF and from DUMP, for a fixed time"""
+    search_with_generator("round-trip", tally, servers("release", tier)["BASALT_SERVER"])
+
+
+def stage_non_interference(tier, tally):
+    """Hidden keys decide no reply to generated commands, for a fixed time"""
+    search_with_generator("non-interference", tally, servers("release", tier)["BASALT_SERVER"])
+
+
+def stage_amplification(_tier, tally):
+    """No generated command takes work or memory out of proportion, for a fixed time"""
+    call(PYTHON, "test/generators/work_counter.py")
+    search_with_generator("amplification", tally, "build/counting/basalt-server")
+
+
 def stage_model(tier, tally):
     """The scaling model builds and runs"""
     build("model", tier, "basalt-model")
@@ -487,7 +507,8 @@ STAGES = {
                                 "--matrix=1", marks=SCALED, BASALT_LONG="10"),
     "soak-e2e": pytest_stage("Longer end-to-end tests, and those that are too slow for CI", "test/e2e", "--matrix=1",
                              marks=SCALED, BASALT_LONG="5"),
-    **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_model),
+    **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines),
+    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_model),
     **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
 }
 IDLE_BUILDS = ("asan", "tsan", "fuzz")

@@ -1,6 +1,7 @@
-/* shifted_clock.c: a wall clock that a test can set, preloaded into the server by test_clock.py.
+/* shifted_clock.c: a wall clock that a test can set, preloaded into the server by test_clock.py and by
+ * test/generators.
  *
- * The file that SHIFTED_CLOCK names holds one number, the seconds to add, and is read on every clock call. */
+ * The file that SHIFTED_CLOCK names holds a `struct setting`, or only its first field. It is read on every call. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -9,12 +10,17 @@
 #include <sys/mman.h>
 #include <time.h>
 
+struct setting {
+    int64_t shift_s;      /* added to the time */
+    int64_t stopped_at_s; /* if not 0, the clock always shows this Unix time */
+};
+
 static int (*real_gettime)(clockid_t clock, struct timespec *t);
-static volatile const int64_t *shift_s;
+static volatile const struct setting *setting;
 
 __attribute__((constructor)) static void begin(void) {
     int fd = open(getenv("SHIFTED_CLOCK"), O_RDONLY);
-    shift_s = mmap(NULL, sizeof *shift_s, PROT_READ, MAP_SHARED, fd, 0);
+    setting = mmap(NULL, sizeof *setting, PROT_READ, MAP_SHARED, fd, 0);
     *(void **)&real_gettime = dlsym(RTLD_NEXT, "clock_gettime");
 }
 
@@ -22,7 +28,9 @@ int clock_gettime(clockid_t clock, struct timespec *t) {
     if (real_gettime == NULL) /* another library's constructor */
         begin();
     int result = real_gettime(clock, t);
-    if (clock == CLOCK_REALTIME)
-        t->tv_sec += *shift_s;
+    if (clock == CLOCK_REALTIME && setting->stopped_at_s != 0)
+        *t = (struct timespec){.tv_sec = setting->stopped_at_s};
+    else if (clock == CLOCK_REALTIME)
+        t->tv_sec += setting->shift_s;
     return result;
 }

@@ -1,0 +1,237 @@
+"""Amplification: a few bytes do not buy much work in one step, or much memory.
+
+A step is what a shard does between two polls of its event loop; other clients wait that long. Each episode makes a short sequence
+larger, one mutation at a time, and keeps the mutations that bring it closer to a bound (hill climbing). There are three bounds:
+
+work         A step may take WORK_FLOOR, plus work that is linear in the request and in the stored data. Longer work must be sliced,
+             or must serve other clients after `busy-reply-threshold`. Both poll, and so end the step. This needs work_counter.py's build.
+memory       The process may grow by `maxmemory`, the output limit and MEMORY_FLOOR, plus memory that is linear in the request.
+full server  The commands that a full server allows may not take it much further over `maxmemory`.
+"""
+
+import collections
+import random
+import re
+from pathlib import Path
+
+from generators.search import Check, Finding
+from generators.session import LAST_REPLY, Abandoned, is_error
+from generators.work_counter import WorkCounter
+from support.resp import Closed
+
+MB = 1 << 20
+MAXMEMORY, OUTPUT_LIMIT = 16 * MB, 2 * MB
+LIMITS = {"maxmemory": MAXMEMORY, "client-output-buffer-limit": f"normal {OUTPUT_LIMIT} 0 0", "proto-max-bulk-len": MAXMEMORY,
+          "busy-reply-threshold": 1, "hz": 1}
+WORK_FLOOR, WORK_PER_SENT_BYTE, WORK_PER_STORED_BYTE = 20_000_000, 1000, 200  # in basic blocks
+MEMORY_FLOOR, MEMORY_PER_SENT_BYTE = 48 * MB, 200
+FULL_GROWTH_FLOOR, FULL_GROWTH_SHARE = MB, 0.25
+TOTAL_WORK_MAX = 150_000_000  # a sliced command that needs more is abandoned
+SETUP_STEPS_MAX = 6
+COPIES, COPIES_BYTES_MAX = 600, 8 * MB
+FILL, WHEN_FULL = "for many keys", "for each key of the full server"  # values of Step.who
+
+
+class OverBound(Exception):
+    """Ends the wait for a command that has exceeded a bound already."""
+
+
+def used_memory(server):
+    return int(re.search(rb"used_memory:(\d+)", server.admin("INFO", "memory"))[1])
+
+
+def stored_bytes(server, empty, keys):
+    """The growth of used_memory includes indexes, but is too low if memory of an earlier episode has been freed meanwhile."""
+    sizes = server.admin.pipeline(*(("MEMORY", "USAGE", key, "SAMPLES", 0) for key in list(keys)[:20]))
+    return max(used_memory(server) - empty, sum(size for size in sizes if isinstance(size, int)))
+
+
+def sent_bytes(step):
+    return sum(len(arg) + 6 for arg in step.args)
+
+
+class Meter:
+    """Measures one step. `scores` maps each bound to the share of it that the step has used."""
+
+    def __init__(self, server, counter):
+        self.counter, self.proc = counter, Path(f"/proc/{server.process.pid}")
+        self.scores = None
+
+    def resident(self, field):
+        found = re.search(rf"{field}:\s*(\d+)", (self.proc / "status").read_text())
+        return int(found[1]) << 10 if found else 0
+
+    def begin(self, step, stored):
+        (self.proc / "clear_refs").write_text("5")  # resets VmHWM
+        self.resident_before, self.total_before = self.resident("VmRSS"), self.counter.total
+        self.work_bound = WORK_FLOOR + WORK_PER_SENT_BYTE * sent_bytes(step) + WORK_PER_STORED_BYTE * stored
+        self.memory_bound = MAXMEMORY + OUTPUT_LIMIT + MEMORY_FLOOR + MEMORY_PER_SENT_BYTE * sent_bytes(step)
+        self.counter.clear_step_max()
+        self.scores = {}
+
+    def read(self, created_bytes=0):
+        self.work, self.memory = self.counter.step_max, self.resident("VmHWM") - self.resident_before
+        self.scores = {"work": self.work / (self.work_bound + WORK_PER_STORED_BYTE * created_bytes), "memory": self.memory / self.memory_bound}
+
+    def watch(self):
+        """While a command runs, it is not known yet how much it creates. The most that it may create is assumed."""
+        if self.scores is None:
+            return
+        self.read(min(MAXMEMORY, max(0, self.resident("VmHWM") - self.resident_before)))
+        if max(self.scores.values()) > 1:
+            raise OverBound
+        if self.counter.total - self.total_before > TOTAL_WORK_MAX:
+            raise Abandoned("long, but sliced")
+
+
+class Amplification(Check):
+    """`rounds` is the number of mutations that an episode tries."""
+
+    shrink_runs_max = 12  # each run is expensive, and the sequences are short
+
+    def __init__(self, lab, knowledge, rounds=40, full_server_tries=6):
+        super().__init__(lab, knowledge)
+        self.rounds, self.full_server_tries = rounds, full_server_tries
+        self.score, self.counter = 0, WorkCounter(lab.directory / "work")
+
+    @staticmethod
+    def is_focus(command):
+        return command.is_data and command.family != "scripting"  # a script may loop; it is under `busy-reply-threshold`
+
+    def start(self):
+        self.server = self.lab.start(1, LIMITS, environment=self.counter.environment, backend="epoll")
+        self.used_at_start = used_memory(self.server)
+
+    def run(self, generator):
+        generator.mutation_share /= 3
+        steps = self.attempt(self.accepted_sequence, generator)
+        if not isinstance(steps, list):
+            return generator.setup, steps
+        command = generator.focus
+        if command.may_write and "denyoom" not in command.flags and steps[-1].keys:
+            for _ in range(self.full_server_tries):
+                if finding := self.attempt(self.judge, filling := self.full_server_episode(generator, steps)):
+                    return filling, finding
+        return self.climb(generator, steps)
+
+    def accepted_sequence(self, generator):
+        """A few writes, and then a form of the focus that the server accepts after them."""
+        self.server.empty()
+        setup = [step for step in generator.setup if self.is_focus(step.command) and LAST_REPLY not in step.args]
+        first_of_each = list({(step.command.name, *step.keys[:1]): step for step in reversed(setup)}.values())
+        setup = [step for step in setup if any(step is other for other in first_of_each[-SETUP_STEPS_MAX:])]
+        with self.lab.session(self.server) as session:
+            setup = [step for step, reply in zip(setup, session.run(setup)) if not is_error(reply)]
+            for _ in range(30):
+                last = generator.unmutated(generator.focus)
+                if not is_error(session.run(last)[-1]):
+                    break
+        return setup + last
+
+    # ---- work and memory of one step ----
+
+    def climb(self, generator, steps):
+        best = 0
+        for turn in range(self.rounds):
+            candidate = self.changed(generator, steps) if turn else steps
+            self.score = 0
+            self.counts.update(steps=len(candidate))
+            if finding := self.attempt(self.judge, candidate):
+                return candidate, finding
+            if self.score > best * 1.1:
+                steps, best = candidate, self.score
+        return steps, None
+
+    @staticmethod
+    def changed(generator, steps):
+        """Changes the last step, an earlier one, or both: a large value costs nothing until a command repeats its work on it."""
+        steps = list(steps)
+        earlier = int(generator.chance() * (len(steps) - 1))
+        for at in generator.pick(([-1], [-1], [earlier], [earlier], [earlier, -1], [-1, -1])):
+            share = generator.chance()
+            if share < 0.8:
+                steps[at] = generator.grow(steps[at], generator.pick((4, 30, 30, 1000, 1000, 100000)))
+            elif share < 0.87:
+                steps[at] = generator.mutate(steps[at], 1)
+            elif share < 0.95:
+                steps[at] = generator.with_option(steps[at])
+            else:
+                steps[at] = steps[at]._replace(via="multi")  # where nothing can be sliced
+        return steps
+
+    @staticmethod
+    def send(session, step):
+        """Returns whether the step was accepted, and its reply was within the output limit."""
+        try:
+            return not is_error(session.run([step])[0])
+        except Closed:
+            return False
+
+    def judge(self, steps):
+        """Also sets `score`, which grows as the last step comes closer to a bound."""
+        self.server.empty()
+        if any(step.who for step in steps):
+            return self.judge_full_server(steps)
+        meter, empty = Meter(self.server, self.counter), used_memory(self.server)
+        stored, keys = 0, dict.fromkeys(key for step in steps for key in step.keys)
+        with self.lab.session(self.server, watch=meter.watch) as session:
+            for step in steps:
+                meter.begin(step, stored)
+                try:
+                    is_accepted = self.send(session, step)
+                    before, stored = stored, stored_bytes(self.server, empty, keys)
+                    meter.read(max(0, stored - before))
+                except OverBound:
+                    self.lab.stop_servers()
+                if meter.scores["work"] > 1:
+                    return Finding(f"{step.command.name} does too much work in one step",
+                                   f"{meter.work:,} blocks or more for {sent_bytes(step):,} bytes sent and {stored:,} stored")
+                if meter.scores["memory"] > 1:
+                    return Finding(f"{step.command.name} takes too much memory",
+                                   f"{meter.memory // MB} MB or more for {sent_bytes(step):,} bytes sent, with a maxmemory of {MAXMEMORY // MB} MB")
+                if not is_accepted:
+                    return None
+        self.score = meter.scores["work"] + max(0, meter.memory - MB) / meter.memory_bound
+        return None
+
+    # ---- a full server ----
+
+    @staticmethod
+    def full_server_episode(generator, steps):
+        """The writes that make one key, with long lists and long names, and the focus."""
+        length, width, key = generator.pick((30, 100, 100, 100)), generator.pick((0, 50, 50, 50)), steps[-1].keys[0]
+        setup = [step for step in steps[:-1] if key in step.keys and "denyoom" in step.command.flags]
+        with_lists = [step for step in generator.scene if "denyoom" in step.command.flags and any(role.repeat_width for role in step.roles)]
+        if with_lists and generator.chance() < 0.7:  # the most regular value, which is likely to have the most compact encoding
+            step = generator.pick(with_lists)
+            setup = [step._replace(args=tuple(key if role.kind == "key" else arg for arg, role in zip(step.args, step.roles)))]
+        setup = [generator.widen(step, length, width) for step in setup]
+        last = generator.widen(steps[-1], generator.pick((1, 3, 3, 10)), 0)
+        return [*(step._replace(who=FILL) for step in setup), last._replace(who=WHEN_FULL)]
+
+    def judge_full_server(self, steps):
+        """Fills the server with equal keys. Then the last step runs on each, with its own choice among the names that the keys have."""
+        *setup, last = steps
+        if last.who != WHEN_FULL or not setup:
+            return None
+        names, rng = collections.defaultdict(list), random.Random(0)
+        for step in setup:
+            for arg, role in zip(step.args, step.roles):
+                names[role.name] += [arg] * (role.kind == "string")
+
+        def on_copy(step, number, choices):
+            return step._replace(args=tuple(b"%s:%04d" % (arg, number) if role.kind == "key" else rng.choice(choices.get(role.name) or [arg])
+                                            for arg, role in zip(step.args, step.roles)))
+
+        request = b"".join(on_copy(step, 0, {}).encode() for step in setup)
+        copies = range(min(COPIES, COPIES_BYTES_MAX // len(request)))
+        with self.lab.session(self.server) as session:
+            session.send_unread(b"".join(request.replace(b":0000\r\n", b":%04d\r\n" % number) for number in copies))
+            full = used_memory(self.server)
+            self.server.do(("CONFIG", "SET", "maxmemory", full - 1))
+            session.run([on_copy(last, number, names) for number in copies])
+        growth = used_memory(self.server) - full
+        self.server.do(("CONFIG", "SET", "maxmemory", MAXMEMORY))
+        if growth <= FULL_GROWTH_FLOOR + FULL_GROWTH_SHARE * (full - self.used_at_start):
+            return None
+        return Finding(f"{last.command.name} grows a full server", f"{len(copies)} keys took {full - self.used_at_start:,} bytes, and then {growth:,} more")

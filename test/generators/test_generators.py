@@ -1,0 +1,117 @@
+"""Short runs of the three checks with fixed seeds, and tests of the generator itself. run.py searches with new seeds."""
+
+import pytest
+
+from generators import amplification
+from generators.amplification import Amplification
+from generators.examples import LEFT_OUT, Knowledge, is_left_out
+from generators.generator import Generator
+from generators.grammar import read_commands
+from generators.non_interference import NonInterference, read_exceptions
+from generators.round_trip import RoundTrip
+from generators.search import search, show_step
+from generators.session import Lab, is_error, plain
+from support.server import program_under_test
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(program_under_test() is None, reason="no server: build it or set BASALT_SERVER")]
+TRIES_MAX = 400
+
+
+@pytest.fixture(scope="module")
+def shared_lab():
+    with Lab(None, seconds_max=60) as lab:
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def knowledge(shared_lab):
+    return Knowledge(shared_lab)
+
+
+@pytest.fixture
+def lab(shared_lab):
+    yield shared_lab
+    shared_lab.stop_servers()
+
+
+def assert_nothing_is_found(check, seeds):
+    findings = [str(finding) for finding in search(check, seeds)]
+    assert not findings, "\n\n".join(findings)
+    assert sum(count for name, count in check.counts.items() if name.startswith("abandoned")) <= len(seeds) / 10, check.counts
+
+
+def refusal_of(lab, server, knowledge, command):
+    """Returns None if the server accepts a generated form of the command, else the last attempt and its reply."""
+    for seed in range(TRIES_MAX):
+        generator = Generator(knowledge, seed, command)
+        steps = generator.setup * command.is_data + generator.unmutated(command)
+        if command.is_data:
+            server.empty()
+        with lab.session(server) as session:
+            if not is_error(reply := session.run(steps)[-1]):
+                return None
+    return f"{show_step(steps[-1])}: {reply[:100]}"
+
+
+def test_every_command_is_generated_in_an_accepted_form(lab, knowledge):
+    """If this fails for a new command, complete its syntax in core/command/docs, or add a line to examples.txt."""
+    server, refusals = lab.start(), []
+    for command in sorted(knowledge.commands.values(), key=lambda command: not command.is_data):
+        refusals.append(refusal_of(lab, server, knowledge, command))
+        if "admin" in command.categories and "write" not in command.flags and command.nodes:  # it may have locked everybody out
+            lab.stop_servers()
+            server = lab.start()
+    assert not any(refusals), "\n".join(filter(None, refusals))
+
+
+def test_the_lists_of_exceptions_name_existing_commands(lab):
+    commands = read_commands(lab.start().client(3))
+    for pattern in " ".join(LEFT_OUT).split():
+        assert any(name.startswith(pattern.rstrip("*")) and is_left_out(name) for name in commands), pattern
+    first_words = {command.words[0] for command in commands.values()}
+    assert read_exceptions() and not [words for _, words in read_exceptions() if words[0] not in first_words]
+
+
+def test_round_trip(lab, knowledge):
+    assert_nothing_is_found(RoundTrip(lab, knowledge, batch=30, length=30), range(70))
+
+
+def test_round_trip_after_each_write(lab, knowledge):
+    assert_nothing_is_found(RoundTrip(lab, knowledge, batch=1, length=10), range(100, 108))
+
+
+def test_memory_amplification(lab, knowledge):
+    """An ordinary build counts no work, so this checks only the two bounds on memory."""
+    assert_nothing_is_found(Amplification(lab, knowledge, rounds=2, full_server_tries=1), range(60))
+
+
+def first_finding(check, name):
+    check.focuses = [check.knowledge.commands[name]]
+    return next(search(check, range(50)))
+
+
+def test_round_trip_notices_a_replica_that_differs(lab, knowledge):
+    check = RoundTrip(lab, knowledge)
+    check.start()
+    check.replica.do("CONFIG SET replica-read-only no")
+    compare = check.check_replica
+
+    def compare_after_damage(keys):
+        assert check.has_replica_kept_its_link()
+        check.replica.do("SELECT 0", "APPEND key x")
+        return compare(keys)
+
+    check.check_replica = compare_after_damage
+    assert check.judge([plain("SET", "key", "value")]).kind == "the replica gives another string"
+
+
+def test_non_interference_notices_a_command_that_is_not_excepted(lab, knowledge):
+    check = NonInterference(lab, knowledge, length=5, probes=0)
+    check.exceptions = [(access, words) for access, words in check.exceptions if words != [b"DBSIZE"]]
+    finding = first_finding(check, "dbsize")
+    assert finding.kind.startswith("the reply to dbsize") and len(finding.steps) <= 5, str(finding)
+
+
+def test_amplification_notices_memory_beyond_a_lowered_bound(lab, knowledge, monkeypatch):
+    monkeypatch.setattr(amplification, "MEMORY_FLOOR", 300_000 - amplification.MAXMEMORY - amplification.OUTPUT_LIMIT)
+    assert first_finding(Amplification(lab, knowledge), "setrange").kind == "setrange takes too much memory"
