@@ -33,7 +33,6 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->effects_db = -1;
     e->evict.model = mem_zalloc(sizeof *e->evict.model);
     rng_init(&e->rng, hash_seed ^ (0x9e3779b97f4a7c15u * (shard_index + 1)));
-    e->replay_string_bytes_max = UINT32_MAX;
     e->allowance = BUDGET_ALLOWANCE;
     exec_init_work(&e->work);
 }

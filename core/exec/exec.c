@@ -122,6 +122,6 @@ void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps)
 }
 
 uint64_t exec_string_bytes_max(const struct exec *x) {
-    uint64_t max = x->engine->config->proto_max_bulk_len, replay_max = x->engine->replay_string_bytes_max;
-    return exec_is_replay(x) && replay_max > max ? replay_max : max;
+    uint64_t max = x->engine->config->proto_max_bulk_len;
+    return exec_is_replay(x) && max < UINT32_MAX ? UINT32_MAX : max;
 }

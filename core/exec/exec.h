@@ -229,8 +229,6 @@ struct engine {
     bool is_active_expiry_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */
     bool is_script_denial_off; /* DEBUG SET-DISABLE-DENY-SCRIPTS 1 */
     size_t list_element_max;   /* DEBUG QUICKLIST-PACKED-THRESHOLD; 0: none */
-    /* Replayed commands may grow a string to this size, even if proto-max-bulk-len is lower. */
-    uint64_t replay_string_bytes_max;
     /* DEBUG SET-SKIP-CHECKSUM-VALIDATION 1: RESTORE accepts payloads with a bad checksum. */
     bool is_checksum_skipped;
     struct evict_rules evict; /* eviction policy and LRU/LFU clock; set by engine_set_clock */
