@@ -151,9 +151,8 @@ static bool reload_data(struct shard *shard) {
         recovery_free(server->recovery);
         server->recovery = recovery_new(server);
         recovery_set_serving(server->recovery);
-        if (server->reload->is_snapshot)
-            function_store_flush(server->functions);
-        else if (!server->config->appendonly)
+        function_store_flush(server->functions);
+        if (!server->reload->is_snapshot && !server->config->appendonly)
             recovery_set_read_only_aof(server->recovery);
     }
     loading_barrier(shard);

@@ -126,6 +126,15 @@ def test_loadaof_drops_data_that_is_not_in_the_aof(aof_server):
     assert client("DBSIZE") == 1 and client("GET", "logged") == b"1"
 
 
+def test_loadaof_begins_without_functions(aof_server):
+    """The AOF gives a function's name first to one library and then to another. Redis 8.8 also drops the functions before it loads."""
+    client = aof_server.client()
+    old, new = (("FUNCTION", "LOAD", f"#!lua name={name}\nredis.register_function('f', function() return 1 end)") for name in ("old", "new"))
+    assert client.pipeline(old, "FUNCTION DELETE old", new) == [b"old", "OK", b"new"]
+    assert client("DEBUG", "LOADAOF") == "OK"
+    assert client("FCALL", "f", 0) == 1
+
+
 def test_clients_stay_blocked_across_loadaof(aof_server):
     client = aof_server.client()
     client("XGROUP", "CREATE", "stream", "group", "$", "MKSTREAM")
