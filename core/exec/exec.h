@@ -27,6 +27,7 @@ struct engine_snapshot;
 struct exec;
 struct hash_names_pool;
 struct lent_set;
+struct exec_query_ops;
 struct function_store;
 struct undo;
 
@@ -163,8 +164,8 @@ struct engine_ops {
     enum exec_reach (*reach_key)(void *ctx, struct exec *x, struct bytes key, bool is_write);
     /* As keyspace_link_observer.on_link. Keyspaces keep it, so set it before the first key. */
     void (*on_link)(void *ctx, struct bytes key, struct bytes other);
-    /* True if the client may read a key that a command with TRAIT_FINDS_KEYS has found. If NULL, it may. */
-    bool (*may_read_key)(void *ctx, const struct exec *x, struct bytes key);
+    /* See exec_query_run. If NULL, the query runs in one piece on this engine. */
+    void (*run_query)(struct exec *x, const struct exec_query_ops *ops);
     /* What search indexes need from the shard (core/search/catalog). May be NULL. */
     const struct search_catalog_ops *search;
     /* An index from a file or the primary is left out, because of the error `why`. May be NULL. */

@@ -1,7 +1,9 @@
 /* term_index.c: an inverted index. Each term has a list of postings, and the postings of a key are in one block with
  * its name, so that removing it needs neither a search nor its old value.
  *
- *   I1  A term exists exactly while its list is not empty. */
+ *   I1  A term exists exactly while its list is not empty.
+ *   I2  A list is in the order in which its keys were added, so a key that is removed and added again moves to the end.
+ *       A walk can therefore continue at any key that has not moved. If its key has, it starts again. */
 #include "core/keyspace/term_index.h"
 
 #include "core/base/link.h"
@@ -23,6 +25,7 @@ struct posting {
 /* The key follows the postings. */
 struct member {
     struct hashtable_node node;
+    uint64_t serial; /* tells it from an earlier member with the same key */
     uint32_t key_len;
     uint32_t count;
     struct posting postings[];
@@ -32,6 +35,7 @@ struct term_index {
     struct hashtable terms;
     struct hashtable members;
     size_t block_bytes;
+    uint64_t last_serial;
 };
 
 static struct bytes key_of(const struct member *member) {
@@ -98,6 +102,7 @@ void term_index_add(struct term_index **slot, const struct entry *e, uint64_t ke
     struct bytes key = entry_key(e);
     struct member *member = add_block(index, &index->members, key_hash,
                                       sizeof *member + count * sizeof(struct posting) + key.len);
+    member->serial = ++index->last_serial;
     member->key_len = (uint32_t)key.len;
     member->count = count;
     (void)bytes_copy_short((char *)(member->postings + count), key);
@@ -142,14 +147,42 @@ size_t term_index_count(const struct term_index *index, uint64_t hash) {
     return term != NULL ? term->count : 0;
 }
 
-void term_index_visit(const struct term_index *index, uint64_t hash, struct term_index_visitor visitor) {
+void term_index_reset_cursor(struct term_index_cursor *cursor) {
+    buf_deinit(&cursor->key);
+    *cursor = (struct term_index_cursor){0};
+}
+
+/* I2 */
+static const struct link *find_place(const struct term_index *index, const struct term *term,
+                                     const struct term_index_cursor *cursor) {
+    const struct member *member =
+        cursor->serial != 0 ? find_member(index, buf_bytes(&cursor->key), cursor->key_hash) : NULL;
+    for (uint32_t i = 0; member != NULL && member->serial == cursor->serial && i < member->count; i++)
+        if (member->postings[i].term == term)
+            return &member->postings[i].link;
+    return term->postings.next;
+}
+
+bool term_index_walk(const struct term_index *index, uint64_t hash, struct term_index_cursor *cursor,
+                     struct term_index_visitor visitor) {
     const struct term *term = find_term(index, hash);
-    if (term == NULL)
-        return;
-    for (struct link *link = term->postings.next; link != &term->postings; link = link->next) {
-        const struct member *member = CONTAINER_OF(link, struct posting, link)->member;
-        visitor.visit(visitor.ctx, key_of(member), member->node.hash);
+    const struct link *link = term != NULL ? find_place(index, term, cursor) : NULL;
+    const struct member *previous = NULL;
+    term_index_reset_cursor(cursor);
+    for (bool may_go_on = true; link != NULL && link != &term->postings; link = link->next) {
+        const struct member *member = CONTAINER_OF(link, const struct posting, link)->member;
+        if (member == previous) /* it has the term several times */
+            continue;
+        if (!may_go_on) {
+            buf_put_bytes(&cursor->key, key_of(member));
+            cursor->key_hash = member->node.hash;
+            cursor->serial = member->serial;
+            return false;
+        }
+        may_go_on = visitor.visit(visitor.ctx, key_of(member), member->node.hash);
+        previous = member;
     }
+    return true;
 }
 
 bool term_index_check_entry(const struct term_index *index, const struct entry *e, uint64_t key_hash,

@@ -5,6 +5,7 @@
  * keyspace's. */
 #pragma once
 
+#include "core/base/buf.h"
 #include "core/value/entry.h"
 
 struct term_index;
@@ -20,16 +21,30 @@ size_t term_index_bytes(const struct term_index *index);
 
 size_t term_index_key_count(const struct term_index *index);
 
-/* The number of calls that term_index_visit would make. */
+/* How often the keys have the term, together. */
 size_t term_index_count(const struct term_index *index, uint64_t term);
 
 struct term_index_visitor {
-    void (*visit)(void *ctx, struct bytes key, uint64_t key_hash); /* must not change the index */
+    /* Must not change the index. Returns false to pause the walk after this key. */
+    bool (*visit)(void *ctx, struct bytes key, uint64_t key_hash);
     void *ctx;
 };
 
-/* Visits each key as many times as it has the term, in no particular order. */
-void term_index_visit(const struct term_index *index, uint64_t term, struct term_index_visitor visitor);
+/* Where a walk has paused. It holds no pointer into the index. All zero is the start. Fields are private. */
+struct term_index_cursor {
+    struct buf key; /* the next to visit */
+    uint64_t key_hash;
+    uint64_t serial; /* of that key in the index; 0: the start */
+};
+
+/* Makes the cursor all zero. */
+void term_index_reset_cursor(struct term_index_cursor *cursor);
+
+/* Visits the keys that have the term, from the cursor on, in no particular order. Returns true, and resets the cursor,
+ * when none is left. The index may change between calls: a key that has the term throughout is visited at least once,
+ * and without changes exactly once. */
+bool term_index_walk(const struct term_index *index, uint64_t term, struct term_index_cursor *cursor,
+                     struct term_index_visitor visitor);
 
 /* Asserts that the index has the entry's terms, and returns whether there are any. */
 bool term_index_check_entry(const struct term_index *index, const struct entry *e, uint64_t key_hash,

@@ -187,7 +187,7 @@ void resp_bignum(struct resp_out *o, struct bytes digits) {
 static void insert_header(struct resp_out *o, size_t mark, enum resp_type type, size_t count) {
     char header[RESP_HEADER_MAX];
     struct buf *b = o->buf;
-    must(mark <= b->len && (b->refs == NULL || b->refs->items[b->refs->count - 1].at < mark));
+    must(mark <= b->len);
     header[0] = (char)type;
     size_t len = 1 + num_from_uint(header + 1, count);
     header[len++] = '\r';
@@ -196,6 +196,8 @@ static void insert_header(struct resp_out *o, size_t mark, enum resp_type type, 
         return;
     memmove(b->ptr + mark + len, b->ptr + mark, b->len - mark);
     memcpy(b->ptr + mark, header, len);
+    for (size_t i = b->refs != NULL ? b->refs->count : 0; i != 0 && b->refs->items[i - 1].at >= mark; i--)
+        b->refs->items[i - 1].at += len;
     buf_commit(b, len);
 }
 

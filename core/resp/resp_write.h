@@ -149,8 +149,7 @@ static inline void resp_bulk(struct resp_out *o, struct bytes data) {
     b->len = (size_t)(end + 2 - b->ptr);
 }
 
-/* A bulk string that references `data`, which lies inside `blob`. Only if the client takes blobs, and not inside an
- * aggregate with a deferred length. */
+/* A bulk string that references `data`, which lies inside `blob`. Only if the client takes blobs. */
 void resp_bulk_ref(struct resp_out *o, struct blob *blob, struct bytes data);
 
 static inline void resp_bulk_cstr(struct resp_out *o, const char *text) {

@@ -185,15 +185,6 @@ static bool acl_enforce_deny_key(struct shard *shard, const struct acl_user *use
     return false;
 }
 
-bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key) {
-    struct shard *shard = ctx;
-    if (shard->current->user == 0)
-        return true;
-    const struct acl_user *user = acl_users_find_id(shard->host.users, shard->current->user);
-    struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
-    return (user != NULL && acl_may_read(user, &call, key)) || acl_enforce_deny_key(shard, user, x, key);
-}
-
 bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
                                 struct bytes prefix, bool is_write) {
     if (shard->current->user == 0)

@@ -83,9 +83,6 @@ static inline bool acl_version_is_same(struct acl_version a, struct acl_version 
     return a.id == b.id && a.rules_hash == b.rules_hash;
 }
 
-/* engine_ops.may_read_key. Records a denial in ACL LOG. */
-bool acl_enforce_may_read_key(void *ctx, const struct exec *x, struct bytes key);
-
 /* True if `users` allow the client to run x->command, and to read, or write, every key with a prefix. Records a denial
  * in ACL LOG. */
 bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,

@@ -1,4 +1,6 @@
-/* search_owner.c: each step checks that the query may go on, brings the index up to date, and then matches.
+/* search_owner.c: each step checks that the query may go on, and then works on this shard's keys.
+ *
+ * A query of an index brings the index up to date, and matches. That of a data type takes a step of its own.
  *
  * A task holds no lock between its steps, so anything may have happened since the last.
  *
@@ -52,13 +54,17 @@ bool search_check_memory(const struct shard *shard, size_t *counted, size_t byte
 }
 
 /* Fails unless this node has all keys. */
-static bool check_node(const struct shard *shard, struct buf *why) {
+static bool check_node(const struct shard *shard, const struct search_input *input, struct buf *why) {
     if (gate_is_loading(shard->server))
         buf_put_bytes(why, reply_err_text(REPLY_ERR_LOADING));
     else if (!slot_check_has_all_keys(shard))
-        BUF_PUT_LIT(why,
-                    "SEARCH_UNSUPPORTED A query is not supported in cluster mode with several primaries, "
-                    "or while a slot migrates");
+        buf_put_bytes(
+            why,
+            input->ops != NULL
+                ? reply_err_text(input->ops->cluster_error)
+                : BYTES_LIT(
+                      "SEARCH_UNSUPPORTED A query is not supported in cluster mode with several primaries, "
+                      "or while a slot migrates"));
     else if (shard->slots != NULL && !slots_view(shard)->is_ok &&
              !shard->engine.config->cluster_allow_reads_when_down)
         buf_put_bytes(why, reply_err_text(REPLY_ERR_CLUSTERDOWN));
@@ -95,7 +101,7 @@ static bool accepts_key(void *ctx, struct bytes key) {
     const struct request *r = owner->input->request;
     if (engine->hidden_slots != NULL && hidden_slots_has(engine, keyhash_slot(key)))
         return false;
-    struct acl_call call = {r->command, r->argc, r->argv, 0, engine->db_count};
+    struct acl_call call = {r->command, r->argc, r->argv, r->db, engine->db_count};
     return owner->input->user == NULL || acl_may_read(owner->input->user, &call, key);
 }
 
@@ -162,14 +168,8 @@ static bool is_freeing_memory(const struct shard *shard) {
     return engine_has_garbage(&shard->engine) || eviction_is_possible(shard);
 }
 
-static enum step_result step(struct shard *shard, struct search_owner *owner) {
+static enum step_result step_index(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
-    if (atomic_load_explicit(&input->is_cancelled, memory_order_relaxed))
-        return end_with(owner, SEARCH_OUTCOME_CANCELLED);
-    if (!check_node(shard, &owner->why) ||
-        !search_check_time(shard, input, owner->spent_ns, owner->timeout_ms, &owner->why))
-        return end_with(owner, SEARCH_OUTCOME_FAILED);
-    note_seen_writes(shard, owner);
     enum search_catalog_state state =
         search_catalog_catch_up(owner->handle, BUDGET_FIXED(shard->engine.allowance));
     if (state == SEARCH_CATALOG_CURRENT)
@@ -184,6 +184,34 @@ static enum step_result step(struct shard *shard, struct search_owner *owner) {
                                                 : "OOM Indexing of the existing keys is paused by maxmemory",
                (int)(100 * search_catalog_progress(owner->handle)));
     return end_with(owner, SEARCH_OUTCOME_FAILED);
+}
+
+/* A step is outside the serial order, so it must not delete the expired keys that it meets. */
+static enum step_result step_keys(struct shard *shard, struct search_owner *owner) {
+    const struct search_input *input = owner->input;
+    struct exec x = {.engine = &shard->engine,
+                     .command = input->request->command,
+                     .db = input->request->db,
+                     .is_no_touch = (input->request->flags & REQUEST_NO_TOUCH) != 0,
+                     .is_lazy_expiry_paused = true};
+    bool has_filter = input->user != NULL || shard->engine.hidden_slots != NULL;
+    struct exec_query_shard view = {&x, shard->index, has_filter ? accepts_key : NULL, owner};
+    bool is_done = input->ops->step_shard(input->query, &view, BUDGET_FIXED(shard->engine.allowance));
+    size_t bytes = input->ops->shard_bytes(input->query, shard->index);
+    if (!search_check_memory(shard, &owner->counted_bytes, bytes, &owner->why))
+        return end_with(owner, SEARCH_OUTCOME_FAILED);
+    return is_done ? end_with(owner, SEARCH_OUTCOME_ROWS) : STEP_WORKED;
+}
+
+static enum step_result step(struct shard *shard, struct search_owner *owner) {
+    const struct search_input *input = owner->input;
+    if (atomic_load_explicit(&input->is_cancelled, memory_order_relaxed))
+        return end_with(owner, SEARCH_OUTCOME_CANCELLED);
+    if (!check_node(shard, owner->input, &owner->why) ||
+        !search_check_time(shard, input, owner->spent_ns, owner->timeout_ms, &owner->why))
+        return end_with(owner, SEARCH_OUTCOME_FAILED);
+    note_seen_writes(shard, owner);
+    return input->ops != NULL ? step_keys(shard, owner) : step_index(shard, owner);
 }
 
 /* task.step. Each step has a fixed budget, so that its checks recur however long the slice is. */
@@ -207,11 +235,13 @@ static bool run_steps(struct shard *shard, struct task *task, struct budget *bud
 bool search_owner_begin_round(struct search_owner *owner) {
     struct shard *shard = owner->shard;
     const struct request *r = owner->input->request;
-    if (owner->task.step != NULL) /* the second round */
+    if (owner->input->ops == NULL && owner->task.step != NULL) /* the second round */
         return owner->outcome == SEARCH_OUTCOME_STATISTICS;
     owner->task = (struct task){.step = run_steps, .task_class = TASK_CLASS_QUERY};
+    if (owner->input->ops != NULL)
+        return true;
     note_seen_writes(shard, owner); /* definitions are writes too */
-    if (check_node(shard, &owner->why))
+    if (check_node(shard, owner->input, &owner->why))
         owner->handle = search_catalog_find(&shard->engine, r->db, r->argv[1], &owner->why);
     if (owner->handle == NULL) {
         (void)end_with(owner, SEARCH_OUTCOME_FAILED);

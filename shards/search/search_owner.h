@@ -1,6 +1,7 @@
 /* search_owner.h: the task that runs a query on the keys of one shard. The caller holds that shard's baton. */
 #pragma once
 
+#include "core/exec/exec_query.h"
 #include "core/search/results/search_part.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/task.h"
@@ -13,6 +14,9 @@ struct search_handle;
 /* What all tasks of a query read. Only the flag changes during a round. */
 struct search_input {
     const struct request *request;
+    /* For a query that a data type defines (exec_query.h). NULL for a query of an index, which has the next two. */
+    const struct exec_query_ops *ops;
+    void *query; /* what ops->begin has given for this attempt, or NULL */
     enum search_command command;
     struct search_limits limits;
     struct acl_user *user;                /* a copy; NULL if it may read all keys */
@@ -27,7 +31,7 @@ struct search_input {
 
 /* How a round has ended. The highest value of any shard decides what follows. */
 enum search_outcome {
-    SEARCH_OUTCOME_ROWS,
+    SEARCH_OUTCOME_ROWS, /* or, with search_input.ops, whatever the query keeps itself */
     SEARCH_OUTCOME_CANCELLED,
     SEARCH_OUTCOME_STALE, /* the query must start again, for example because its index has been replaced */
     SEARCH_OUTCOME_FAILED,

@@ -5,6 +5,9 @@
  * connection moves. Nothing waits for it either: if its index or its user changes, it starts again. That is possible
  * because its connection waits for it.
  *
+ * Queries of an index and those of a data type (exec_query.h) differ only in what a round leaves, and in how that
+ * becomes the reply.
+ *
  *   I1  During a round, each shard uses its own element of `owners`. Between rounds, all belongs to the coordinator.
  *   I2  `pending` counts the barrier and the tasks that have outlasted it. A shard adds its task before it leaves the
  *       barrier, and only the coordinator subtracts, so the count reaches 0 once.
@@ -88,12 +91,13 @@ static void round_on_exclusive(struct shard *shard, void *ctx) {
 }
 
 /* In EXEC or a script a task cannot pause, and all clients wait for it. So search-timeout limits the time of all their
- * queries together, whatever TIMEOUT says. `spent_ns` is where the task counts its execution time. */
+ * queries together, whatever TIMEOUT says. A data type's query has no timeout, and can be killed like other reads.
+ * `spent_ns` is where the task counts its execution time. */
 static void run_whole(struct search_run *run, struct shard *shard, struct task *task,
                       const int64_t *spent_ns) {
     shard_assert_baton(shard);
-    int64_t *total_ns = &run->nested->engine->work.query_ns,
-            limit_ms = run->nested->engine->config->search_timeout;
+    int64_t *total_ns = &run->nested->engine->work.query_ns;
+    int64_t limit_ms = run->input.ops == NULL ? run->nested->engine->config->search_timeout : 0;
     for (bool has_work = true; has_work;) {
         int64_t before_ns = *spent_ns;
         run->input.must_stop |= !exec_spend(run->nested, BUDGET_ALLOWANCE) ||
@@ -139,11 +143,37 @@ static void run_set_user(const struct shard *shard, struct search_run *run) {
     if (run->result.user.id == 0)
         return;
     const struct acl_user *user = acl_users_find_id(shard->host.users, run->result.user.id);
-    struct acl_call call = {r->command, r->argc, r->argv, 0, shard->engine.db_count};
+    struct acl_call call = {r->command, r->argc, r->argv, r->db, shard->engine.db_count};
     if (user == NULL)
         buf_put_bytes(&run->why, reply_err_text(REPLY_ERR_NOAUTH));
     else if (!acl_may_read_all(user, &call))
         run->input.user = acl_user_copy(user);
+}
+
+/* Lets a data type parse its query, from the copy of the arguments. */
+static void run_parse(struct shard *shard, struct search_run *run) {
+    const struct request *r = run->input.request;
+    struct buf error = {0};
+    struct resp_out out;
+    resp_out_init(&out, &error, r->proto);
+    struct exec x = {.engine = &shard->engine,
+                     .command = r->command,
+                     .argv = r->argv,
+                     .argc = r->argc,
+                     .db = r->db,
+                     .out = &out};
+    run->input.query = run->input.ops->begin(&x, run->owner_count);
+    if (run->input.query == NULL) /* the line is between the type byte and CR LF */
+        buf_put(&run->why, error.ptr + 1, error.len - 3);
+    buf_deinit(&error);
+}
+
+/* Prepares for a first round, or fails with false. */
+static bool run_begin(struct shard *shard, struct search_run *run) {
+    run_set_user(shard, run);
+    if (run->why.len == 0 && run->input.ops != NULL)
+        run_parse(shard, run);
+    return run->why.len == 0;
 }
 
 /* Frees all that an attempt has made, except for the reply. */
@@ -156,6 +186,9 @@ static void run_reset(const struct shard *shard, struct search_run *run) {
         search_statistics_free(run->input.statistics);
     if (run->result.rows != NULL)
         search_rows_free(run->result.rows);
+    if (run->input.query != NULL)
+        run->input.ops->free(run->input.query);
+    run->input.query = NULL;
     run->input.user = NULL;
     run->input.statistics = NULL;
     run->result.rows = NULL;
@@ -176,8 +209,8 @@ static bool run_restart(struct shard *shard, struct search_run *run) {
              io_fresh_ns(shard->io) - run->input.begun_ns >= run->input.wait_ns)
         BUF_PUT_LIT(&run->why, "TRYAGAIN The index or the user keeps changing during the query");
     else if (acl_enforce_recheck(shard, run->input.request, &run->why))
-        run_set_user(shard, run);
-    return run->why.len == 0;
+        return run_begin(shard, run);
+    return false;
 }
 
 /* ---- between rounds ---- */
@@ -221,7 +254,11 @@ static bool run_collect(struct shard *shard, struct search_run *run) {
     case SEARCH_OUTCOME_CANCELLED:
     case SEARCH_OUTCOME_STALE: return run_restart(shard, run);
     case SEARCH_OUTCOME_FAILED: buf_put_bytes(&run->why, buf_bytes(&decisive->why)); break;
-    case SEARCH_OUTCOME_ROWS: run_take_rows(shard, run); break;
+    case SEARCH_OUTCOME_ROWS:
+        if (run->input.ops != NULL)
+            return run->input.ops->end_round(run->input.query);
+        run_take_rows(shard, run);
+        break;
     }
     return false;
 }
@@ -229,11 +266,18 @@ static bool run_collect(struct shard *shard, struct search_run *run) {
 /* ---- merging and replying ---- */
 
 static bool run_has_cursor(const struct search_run *run) {
-    return search_rows_cursor_options(run->result.rows).is_wanted;
+    return run->result.rows != NULL && search_rows_cursor_options(run->result.rows).is_wanted;
 }
 
-/* Returns true when the reply is complete or has failed. */
-static bool reply_step(struct shard *shard, struct search_run *run) {
+/* This and the next return true when the reply is complete or has failed. */
+static bool reply_step_keys(struct shard *shard, struct search_run *run) {
+    run->deferred->client.takes_blobs = !run->is_in_handler; /* deferred_reply_now copies plain text */
+    return !search_check_time(shard, &run->input, run->spent_ns, 0, &run->why) ||
+           run->input.ops->step_reply(run->input.query, &run->deferred->out,
+                                      BUDGET_FIXED(shard->engine.allowance), &run->why);
+}
+
+static bool reply_step_rows(struct shard *shard, struct search_run *run) {
     struct search_rows *rows = run->result.rows;
     struct resp_out *out = &run->deferred->out;
     struct budget budget = budget_fixed(shard->engine.allowance);
@@ -256,7 +300,7 @@ static bool reply_run_steps(struct shard *shard, struct task *task, struct budge
     int64_t begun_ns = io_fresh_ns(shard->io), before_ns = run->spent_ns;
     bool has_ended;
     do {
-        has_ended = reply_step(shard, run);
+        has_ended = run->input.ops != NULL ? reply_step_keys(shard, run) : reply_step_rows(shard, run);
         run->spent_ns = before_ns + io_fresh_ns(shard->io) - begun_ns;
     } while (!has_ended && budget_spend(budget, BUDGET_ALLOWANCE));
     if (has_ended && run->is_reply_queued)
@@ -356,13 +400,18 @@ static void run_leave_handler(struct exec *x, struct search_run *run, bool has_e
     run_free(x->host, run);
 }
 
+static void run_start(struct exec *x, struct search_run *run) {
+    struct shard *shard = x->host;
+    int64_t wait_ms = shard->engine.config->search_indexing_wait;
+    run->input.wait_ns =
+        (x->is_nested && wait_ms > NESTED_WAIT_MS_MAX ? NESTED_WAIT_MS_MAX : wait_ms) * NS_PER_MS;
+    run_leave_handler(x, run, !run_begin(shard, run) || (round_start(shard, run) && run_proceed(shard, run)));
+}
+
 void search_run_query(struct exec *x, enum search_command command) {
     struct shard *shard = x->host;
     const struct config *config = shard->engine.config;
     struct search_run *run = run_new(x, shard->server->shard_count);
-    int64_t wait_ms = config->search_indexing_wait;
-    run->input.wait_ns =
-        (x->is_nested && wait_ms > NESTED_WAIT_MS_MAX ? NESTED_WAIT_MS_MAX : wait_ms) * NS_PER_MS;
     run->input.command = command;
     run->input.limits = (struct search_limits){
         .search_rows_max = (uint64_t)config->search_max_search_results,
@@ -371,8 +420,14 @@ void search_run_query(struct exec *x, enum search_command command) {
         .timeout_ms = config->search_timeout,
         .default_dialect = (unsigned)config->search_default_dialect,
     };
-    run_set_user(shard, run);
-    run_leave_handler(x, run, run->why.len != 0 || (round_start(shard, run) && run_proceed(shard, run)));
+    run_start(x, run);
+}
+
+void search_run_keys(struct exec *x, const struct exec_query_ops *ops) {
+    const struct shard *shard = x->host;
+    struct search_run *run = run_new(x, shard->server->shard_count);
+    run->input.ops = ops;
+    run_start(x, run);
 }
 
 void search_run_cursor(struct exec *x, const struct search_cursor *cursor) {

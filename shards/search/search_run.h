@@ -4,12 +4,15 @@
  * first slice and needs no other shard. Inside EXEC or a script, which then holds all shards, it never is. */
 #pragma once
 
-#include "core/exec/exec.h"
+#include "core/exec/exec_query.h"
 #include "core/search/results/search_part.h"
 #include "shards/search/search_shared.h"
 
 /* The index is argv[1]. */
 void search_run_query(struct exec *x, enum search_command command);
+
+/* engine_ops.run_query: the same for a query that a data type defines (ADR 192). */
+void search_run_keys(struct exec *x, const struct exec_query_ops *ops);
 
 /* Takes the cursor, replies with its next rows, and puts it back if any are left. */
 void search_run_cursor(struct exec *x, const struct search_cursor *cursor);

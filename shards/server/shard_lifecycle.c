@@ -19,6 +19,7 @@
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
+#include "shards/search/search_run.h"
 #include "shards/server/features.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/batch_run.h"
@@ -115,8 +116,8 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,
         .reach_key = nested_reach_key,
+        .run_query = search_run_keys,
         .on_link = linked_keys_note,
-        .may_read_key = acl_enforce_may_read_key,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
     features_init(shard);

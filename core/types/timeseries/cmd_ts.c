@@ -76,11 +76,7 @@ bool cmd_ts_find_latest(const struct key_view *kv, struct ts_sample *latest_out)
     if (!key_links_reach_all(kv, false))
         return false;
     const struct ts_series *source = key_links_peek(kv, 0, &other) ? entry_object(other.entry) : NULL;
-    for (size_t i = 0; source != NULL && i < source->links.count; i++) {
-        const struct ts_link *link = ts_series_link(source, i);
-        if (bytes_equal(ts_series_link_key(link), kv->key) && link->rule.open > ts_series_last(series).time)
-            *latest_out = ts_rule_latest(&link->rule);
-    }
+    *latest_out = ts_rule_add_open(series, ts_rule_find_open(source, kv->key));
     return true;
 }
 
@@ -96,16 +92,19 @@ void cmd_ts_reply_row(struct resp_out *out, int64_t time, const double *values, 
     }
 }
 
-bool cmd_ts_reply_last(const struct key_view *kv, bool is_latest) {
+void cmd_ts_reply_sample(struct resp_out *out, struct ts_sample sample) {
+    if (sample.time < 0)
+        resp_array(out, 0);
+    else
+        cmd_ts_reply_row(out, sample.time, &sample.value, 1);
+}
+
+/* The newest sample of an open series. Fails as key_links_reach does. */
+static bool reply_last(const struct key_view *kv, bool is_latest) {
     struct ts_sample sample = {.time = -1};
     if (is_latest && !cmd_ts_find_latest(kv, &sample))
         return false;
-    if (sample.time < 0)
-        sample = ts_series_last(entry_object(kv->entry));
-    if (sample.time < 0)
-        resp_array(kv->x->out, 0);
-    else
-        cmd_ts_reply_row(kv->x->out, sample.time, &sample.value, 1);
+    cmd_ts_reply_sample(kv->x->out, sample.time >= 0 ? sample : ts_series_last(entry_object(kv->entry)));
     return true;
 }
 
@@ -145,7 +144,7 @@ void cmd_ts_get(struct exec *x) {
     if (x->argc == 3 && !bytes_is_word(x->argv[2], "latest"))
         resp_err(x->out, REPLY_ERR_TS_GET_OPTION);
     else
-        (void)!cmd_ts_reply_last(&kv, x->argc == 3);
+        (void)reply_last(&kv, x->argc == 3);
 }
 
 /* ---- TS.INFO ---- */

@@ -51,8 +51,8 @@ bool cmd_ts_find_latest(const struct key_view *kv, struct ts_sample *latest_out)
 /* An array of the time and `count` values. */
 void cmd_ts_reply_row(struct resp_out *out, int64_t time, const double *values, unsigned count);
 
-/* The newest sample of an open series, as TS.GET replies it. Fails as key_links_reach does. */
-bool cmd_ts_reply_last(const struct key_view *kv, bool is_latest) ATTR_MUST_USE;
+/* A sample as TS.GET replies it: a row, or an empty array if its time is -1. */
+void cmd_ts_reply_sample(struct resp_out *out, struct ts_sample sample);
 
 /* The header of `count` named items: a map in RESP3, an array of arrays in RESP2. */
 void cmd_ts_reply_items(struct resp_out *out, size_t count);
@@ -79,9 +79,7 @@ bool cmd_ts_parse_aggregation(struct cmd_ts_args args, int at, struct ts_query *
 /* Parses a range and the options after it. On success the caller frees query_out->times. */
 bool cmd_ts_parse_query(struct cmd_ts_args args, bool is_reverse, struct ts_query *query_out) ATTR_MUST_USE;
 
-/* Starts the query on an open series. Fails as key_links_reach does. */
-bool cmd_ts_begin_range(const struct key_view *kv, const struct ts_query *query, uint64_t *empty_values_left,
-                        struct ts_range *range_out) ATTR_MUST_USE;
-
-/* Writes the rows as an array, and frees the range. Returns false, with an incomplete reply, if it is over budget. */
-bool cmd_ts_reply_range(struct resp_out *out, struct ts_range *range) ATTR_MUST_USE;
+/* How many values the empty buckets of one reply may have. */
+static inline uint64_t cmd_ts_empty_values_max(const struct exec *x) {
+    return (uint64_t)exec_work_max(x) / TS_EMPTY_VALUE_WORK;
+}

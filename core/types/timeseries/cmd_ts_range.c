@@ -128,23 +128,23 @@ bool cmd_ts_parse_query(struct cmd_ts_args args, bool is_reverse, struct ts_quer
            parse_value_filter(args, query) && parse_time_filter(args, query);
 }
 
-bool cmd_ts_begin_range(const struct key_view *kv, const struct ts_query *query, uint64_t *empty_values_left,
-                        struct ts_range *range_out) {
-    struct ts_sample latest = {.time = -1};
-    if (query->is_latest && !cmd_ts_find_latest(kv, &latest))
-        return false;
-    ts_range_init(range_out, query, entry_object(kv->entry), latest, empty_values_left);
-    return true;
-}
-
-bool cmd_ts_reply_range(struct resp_out *out, struct ts_range *range) {
-    unsigned width = range->query->aggregator_count != 0 ? range->query->aggregator_count : 1;
-    size_t mark = resp_defer(out), count = 0;
-    for (struct ts_row row; !resp_is_dropped(out) && ts_range_next(range, &row); count++)
-        cmd_ts_reply_row(out, row.time, row.values, width);
-    resp_defer_array(out, mark, count);
-    ts_range_deinit(range);
-    return !range->is_over_budget;
+static void put_rows(struct exec *x, const struct ts_query *query, struct ts_range_input input) {
+    uint64_t empty_values_left = cmd_ts_empty_values_max(x);
+    struct ts_range range;
+    ts_range_init(&range, query, input, &empty_values_left);
+    size_t mark = resp_defer(x->out), count = 0;
+    enum ts_step step = TS_STEP_ITEM;
+    struct budget *budget = exec_budget(x); /* it ends if the command is killed */
+    for (struct ts_row row;
+         !resp_is_dropped(x->out) && (step = ts_range_next(&range, budget, &row)) == TS_STEP_ITEM; count++)
+        cmd_ts_reply_row(x->out, row.time, row.values, ts_range_width(query));
+    ts_range_deinit(&range);
+    if (step == TS_STEP_REFUSED) {
+        resp_undo(x->out, mark);
+        resp_err(x->out, REPLY_ERR_TS_EMPTY_LIMIT);
+    } else {
+        resp_defer_array(x->out, mark, count);
+    }
 }
 
 static void reply_range(struct exec *x, bool is_reverse) {
@@ -154,13 +154,9 @@ static void reply_range(struct exec *x, bool is_reverse) {
     if (cmd_ts_series(&kv) == NULL ||
         !cmd_ts_parse_query((struct cmd_ts_args){x, 2, x->argc}, is_reverse, &query))
         return;
-    uint64_t empty_values_left = (uint64_t)exec_work_max(x) / TS_EMPTY_VALUE_WORK;
-    size_t mark = resp_defer(x->out);
-    struct ts_range range;
-    if (cmd_ts_begin_range(&kv, &query, &empty_values_left, &range) && !cmd_ts_reply_range(x->out, &range)) {
-        resp_undo(x->out, mark);
-        resp_err(x->out, REPLY_ERR_TS_EMPTY_LIMIT);
-    }
+    struct ts_range_input input = {.series = entry_object(kv.entry), .latest.time = -1};
+    if (!query.is_latest || cmd_ts_find_latest(&kv, &input.latest))
+        put_rows(x, &query, input);
     mem_free(query.times);
 }
 

@@ -1,7 +1,6 @@
 /* ts_filter.c: the matcher with the fewest keys in the index yields the candidates, and each is checked in full. */
 #include "core/types/timeseries/ts_filter.h"
 
-#include "core/keyspace/term_index.h"
 #include "core/types/timeseries/ts_policy.h"
 #include "core/types/timeseries/ts_series.h"
 
@@ -72,91 +71,113 @@ void ts_filter_deinit(struct ts_filter *filter) {
     buf_deinit(&filter->values);
 }
 
-/* ---- searching ---- */
+/* ---- matching ---- */
 
-struct search {
-    const struct ts_filter *filter;
-    const struct matcher *begin, *end;
-    const struct keyspace *ks;
-    uint64_t seed;
-    struct buf candidates; /* entries, once for each of their labels that has led to them */
-};
+enum { LABEL_WORK = 10, CANDIDATE_WORK = 100, TERM_WORK = 50 };
 
-static bool matches(const struct ts_filter *filter, const struct matcher *matcher,
-                    const struct ts_labels *labels) {
+static const struct matcher *matcher_at(const struct ts_filter *filter, size_t nth) {
+    return (const struct matcher *)(const void *)filter->matchers.ptr + nth;
+}
+
+static size_t matcher_count(const struct ts_filter *filter) {
+    return filter->matchers.len / sizeof(struct matcher);
+}
+
+/* Finds the first label that has the matcher's name and one of its values, if it has any. */
+static bool find_label(const struct ts_filter *filter, const struct matcher *matcher,
+                       const struct ts_labels *labels, struct budget *budget, struct ts_label *label_out) {
+    *label_out = (struct ts_label){0};
     for (size_t i = 0; i < ts_labels_count(labels); i++) {
-        struct ts_label label = ts_labels_get(labels, i);
+        struct ts_label label = *label_out = ts_labels_get(labels, i);
+        budget_charge(budget, LABEL_WORK);
         if (bytes_equal(label.name, matcher->name) &&
             (!matcher->has_values ||
              (matcher->count != 0 && bsearch(&label.value, values_of(filter, matcher), matcher->count,
                                              sizeof label.value, compare_values))))
-            return matcher->is_wanted;
+            return true;
     }
-    return !matcher->is_wanted;
+    return false;
 }
 
-static bool matches_all(const struct search *search, const struct entry *e) {
-    if (entry_type(e) != VALUE_TIMESERIES)
-        return false;
-    const struct ts_series *series = entry_object(e);
-    for (const struct matcher *matcher = search->begin; matcher < search->end; matcher++)
-        if (!matches(search->filter, matcher, series->labels))
+static const struct ts_labels *labels_of(const struct entry *e) {
+    return entry_type(e) == VALUE_TIMESERIES ? ((const struct ts_series *)entry_object(e))->labels : NULL;
+}
+
+/* A filter wants at least one label, so an entry without any never matches. */
+bool ts_filter_matches(const struct ts_filter *filter, const struct entry *e, struct budget *budget) {
+    struct ts_label label;
+    for (size_t i = 0; i < matcher_count(filter); i++)
+        if (find_label(filter, matcher_at(filter, i), labels_of(e), budget, &label) !=
+            matcher_at(filter, i)->is_wanted)
             return false;
     return true;
 }
 
-static void visit(void *ctx, struct bytes key, uint64_t hash) {
-    struct search *search = ctx;
-    const struct entry *e = keyspace_find(search->ks, key, hash);
-    buf_put(&search->candidates, &e, sizeof(struct entry *));
+/* ---- searching ---- */
+
+struct search {
+    const struct ts_filter *filter;
+    const struct ts_filter_walk *walk;
+    struct budget *budget;
+    const struct matcher *matcher;
+    struct bytes value; /* whose keys are being walked */
+    bool is_paused;
+};
+
+/* A series may have thousands of the matcher's values. It is checked only under the first of them. */
+static bool visit(void *ctx, struct bytes key, uint64_t hash) {
+    struct search *s = ctx;
+    const struct entry *e = keyspace_find(s->walk->ks, key, hash);
+    struct ts_label first;
+    if (find_label(s->filter, s->matcher, labels_of(e), s->budget, &first) &&
+        bytes_equal(first.value, s->value) && ts_filter_matches(s->filter, e, s->budget))
+        s->is_paused = !s->walk->visit(s->walk->ctx, e);
+    s->is_paused |= !budget_spend(s->budget, CANDIDATE_WORK);
+    return !s->is_paused;
 }
 
-static int compare_addresses(const void *a, const void *b) {
-    uintptr_t x = (uintptr_t)*(const struct entry *const *)a, y = (uintptr_t)*(const struct entry *const *)b;
-    return (x > y) - (x < y);
+static uint64_t term_of(const struct search *s, const struct matcher *matcher, size_t nth) {
+    budget_charge(s->budget, TERM_WORK);
+    return ts_labels_hash((struct ts_label){matcher->name, values_of(s->filter, matcher)[nth]},
+                          s->walk->seed);
 }
 
-/* Checks each candidate once. A series may repeat a label 65,535 times, and a check reads all its labels. */
-static void keep_matching(const struct search *search, struct buf *entries) {
-    const struct entry **candidates = (void *)search->candidates.ptr;
-    size_t count = search->candidates.len / sizeof(struct entry *);
-    if (count > 1)
-        qsort(candidates, count, sizeof(struct entry *), compare_addresses);
-    for (size_t i = 0; i < count; i++)
-        if ((i == 0 || candidates[i] != candidates[i - 1]) && matches_all(search, candidates[i]))
-            buf_put(entries, &candidates[i], sizeof(struct entry *));
-}
-
-/* Returns the number of the matcher's candidates, and visits them if asked to. */
-static size_t walk(struct search *search, const struct matcher *matcher, bool is_visiting) {
-    const struct term_index *index = keyspace_terms(search->ks);
-    size_t count = 0;
-    for (size_t i = 0; i < matcher->count; i++) {
-        const struct bytes *value = values_of(search->filter, matcher) + i;
-        if (i != 0 && bytes_equal(value[0], value[-1]))
-            continue;
-        uint64_t term = ts_labels_hash((struct ts_label){matcher->name, *value}, search->seed);
-        count += term_index_count(index, term);
-        if (is_visiting)
-            term_index_visit(index, term, (struct term_index_visitor){visit, search});
-    }
-    return count;
-}
-
-void ts_filter_find(const struct ts_filter *filter, const struct keyspace *ks, uint64_t seed,
-                    struct buf *entries) {
-    if (ks == NULL || keyspace_terms(ks) == NULL)
-        return;
-    const struct matcher *begin = (const void *)filter->matchers.ptr, *best = NULL;
-    struct search search = {filter, begin, begin + filter->matchers.len / sizeof *begin, ks, seed, {0}};
-    size_t fewest = SIZE_MAX;
-    for (const struct matcher *matcher = begin; matcher < search.end; matcher++) {
-        size_t count = matcher->has_values && matcher->is_wanted ? walk(&search, matcher, false) : SIZE_MAX;
-        best = count < fewest ? matcher : best;
+static size_t choose_matcher(const struct search *s) {
+    size_t best = 0, fewest = SIZE_MAX;
+    for (size_t i = 0; i < matcher_count(s->filter); i++) {
+        const struct matcher *matcher = matcher_at(s->filter, i);
+        size_t count = matcher->has_values && matcher->is_wanted ? 0 : SIZE_MAX;
+        for (size_t k = 0; count < fewest && k < matcher->count; k++)
+            count += term_index_count(keyspace_terms(s->walk->ks), term_of(s, matcher, k));
+        best = count < fewest ? i : best;
         fewest = count < fewest ? count : fewest;
     }
-    must(best != NULL);
-    (void)walk(&search, best, true);
-    keep_matching(&search, entries);
-    buf_deinit(&search.candidates);
+    must(fewest != SIZE_MAX);
+    return best;
+}
+
+void ts_filter_cursor_deinit(struct ts_filter_cursor *cursor) {
+    term_index_reset_cursor(&cursor->term);
+}
+
+bool ts_filter_step(const struct ts_filter *filter, struct ts_filter_cursor *cursor,
+                    const struct ts_filter_walk *walk, struct budget *budget) {
+    if (walk->ks == NULL)
+        return true;
+    struct search s = {.filter = filter, .walk = walk, .budget = budget};
+    if (cursor->ks != walk->ks) {
+        ts_filter_cursor_deinit(cursor);
+        *cursor = (struct ts_filter_cursor){.ks = walk->ks, .matcher = choose_matcher(&s)};
+    }
+    s.matcher = matcher_at(filter, cursor->matcher);
+    const struct bytes *values = values_of(filter, s.matcher);
+    while (cursor->value < s.matcher->count && !s.is_paused) {
+        s.value = values[cursor->value];
+        bool is_repeated = cursor->value != 0 && bytes_equal(s.value, values[cursor->value - 1]);
+        uint64_t term = term_of(&s, s.matcher, cursor->value);
+        cursor->value += is_repeated || term_index_walk(keyspace_terms(walk->ks), term, &cursor->term,
+                                                        (struct term_index_visitor){visit, &s});
+        s.is_paused |= !budget_has_left(budget);
+    }
+    return !s.is_paused;
 }

@@ -7,8 +7,9 @@
  * A filter needs a matcher of the first kind, which finds the candidates in the index. It borrows its arguments. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/budget.h"
 #include "core/keyspace/keyspace.h"
+#include "core/keyspace/term_index.h"
 #include "core/resp/reply_err.h"
 #include "core/types/timeseries/ts_labels.h"
 
@@ -25,7 +26,29 @@ enum reply_err ts_filter_parse(struct ts_filter *filter, const struct bytes *arg
                                size_t count) ATTR_MUST_USE;
 void ts_filter_deinit(struct ts_filter *filter);
 
-/* Appends the matching entries of a keyspace, which may be NULL, to an array of pointers. They may have expired.
- * `seed` is the keyspace's. */
-void ts_filter_find(const struct ts_filter *filter, const struct keyspace *ks, uint64_t seed,
-                    struct buf *entries);
+/* True if the entry is a series whose labels match. Charges the budget, but does not pause. */
+bool ts_filter_matches(const struct ts_filter *filter, const struct entry *e, struct budget *budget);
+
+/* Where a search has paused. It holds no pointer that it follows. All zero is the start. Fields are private. */
+struct ts_filter_cursor {
+    const struct keyspace *ks; /* that it has been searching */
+    size_t matcher;            /* the one that yields the candidates */
+    size_t value;              /* the one of its values that is being walked */
+    struct term_index_cursor term;
+};
+
+void ts_filter_cursor_deinit(struct ts_filter_cursor *cursor);
+
+struct ts_filter_walk {
+    const struct keyspace
+        *ks;       /* may be NULL; if it is another than in the last step, the search starts again */
+    uint64_t seed; /* the keyspace's */
+    /* Gets each matching entry, which may have expired. Must not add or delete keys. False pauses the search. */
+    bool (*visit)(void *ctx, const struct entry *e);
+    void *ctx;
+};
+
+/* Searches until the budget ends or `visit` returns false. Returns true if neither has happened and the search is done.
+ * The keys may change between steps. A series whose labels stay the same is then visited at least once. */
+bool ts_filter_step(const struct ts_filter *filter, struct ts_filter_cursor *cursor,
+                    const struct ts_filter_walk *walk, struct budget *budget);

@@ -37,6 +37,16 @@ struct ts_label ts_labels_get(const struct ts_labels *labels, size_t nth) {
                              bytes_of(text + ends[0], ends[1] - ends[0])};
 }
 
+bool ts_labels_find_nocase(const struct ts_labels *labels, struct bytes name, struct ts_label *label_out) {
+    *label_out = (struct ts_label){0};
+    for (size_t i = 0; i < ts_labels_count(labels); i++) {
+        *label_out = ts_labels_get(labels, i);
+        if (bytes_equal_nocase(label_out->name, name))
+            return true;
+    }
+    return false;
+}
+
 uint64_t ts_labels_hash(struct ts_label label, uint64_t seed) {
     return keyhash_hash(label.value, keyhash_hash(label.name, seed));
 }

@@ -29,5 +29,8 @@ static inline size_t ts_labels_count(const struct ts_labels *labels) {
 /* Borrows the nth label. */
 struct ts_label ts_labels_get(const struct ts_labels *labels, size_t nth);
 
+/* Borrows the first label with this name, in any case. False if there is none. */
+bool ts_labels_find_nocase(const struct ts_labels *labels, struct bytes name, struct ts_label *label_out);
+
 /* The label's term in the keyspace's index (value_ops.term). */
 uint64_t ts_labels_hash(struct ts_label label, uint64_t seed);

@@ -1,7 +1,10 @@
 /* ts_range.c: one pass in the direction of the query; "before" and "after" are meant in that direction.
  *
  * EMPTY yields the buckets between those with samples. With twa it yields all that lie between two numbers, also if
- * those are outside the range. The number after a bucket comes from a second scan, which only moves on. */
+ * those are outside the range. The number after a bucket comes from a second scan, which only moves on.
+ *
+ * A function that takes a budget returns false if it has paused. Calling it again continues it, and once it has
+ * returned true, calling it again changes nothing. So the phase is all that a pause has to remember. */
 #include "core/types/timeseries/ts_range.h"
 
 #include "core/base/num.h"
@@ -14,17 +17,23 @@ int ts_range_compare_times(const void *a, const void *b) {
     return (x > y) - (x < y);
 }
 
-static bool passes(const struct ts_query *query, struct ts_sample sample) {
+bool ts_range_passes(const struct ts_query *query, struct ts_sample sample) {
     return (!query->has_value_filter || (sample.value >= query->min && sample.value <= query->max)) &&
            (query->times == NULL || bsearch(&sample.time, query->times, query->time_count, sizeof sample.time,
                                             ts_range_compare_times));
 }
 
-static void advance(const struct ts_query *query, struct ts_range_source *source) {
-    do {
-        if (!ts_scan_next(&source->scan, &source->next))
+/* Makes source->next valid. To move on, clear source->has_next. */
+static inline bool peek(const struct ts_query *query, struct ts_range_source *source, struct budget *budget) {
+    while (!source->has_next) {
+        enum ts_step step = ts_scan_step(&source->scan, budget, &source->next);
+        if (UNLIKELY(step == TS_STEP_PAUSED))
+            return false;
+        if (UNLIKELY(step == TS_STEP_END))
             source->next.time = -1;
-    } while (source->next.time >= 0 && !passes(query, source->next));
+        source->has_next = step == TS_STEP_END || ts_range_passes(query, source->next);
+    }
+    return true;
 }
 
 struct span {
@@ -32,58 +41,57 @@ struct span {
     bool is_reverse;
 };
 
-static void open_source(struct ts_range_source *source, const struct ts_query *query,
-                        const struct ts_series *series, struct span span, struct ts_sample latest) {
+static void open_source(const struct ts_range *range, struct ts_range_source *source, struct span span) {
+    const struct ts_query *query = range->query;
+    span.from = span.from > range->input.kept_from ? span.from : range->input.kept_from;
     if (query->times != NULL) {
         span.from = span.from > query->times[0] ? span.from : query->times[0];
         span.to =
             span.to < query->times[query->time_count - 1] ? span.to : query->times[query->time_count - 1];
     }
-    ts_scan_init(&source->scan, series, span.from, span.to, span.is_reverse);
-    ts_scan_add(&source->scan, latest);
-    advance(query, source);
+    ts_scan_init(&source->scan, range->input.series, span.from, span.to, span.is_reverse);
+    ts_scan_add(&source->scan, range->input.latest);
+    source->has_next = false;
 }
 
-/* Moves to the first number that is not between `low` and `high`. */
-static struct ts_sample skip_to_number(const struct ts_query *query, struct ts_range_source *source,
-                                       int64_t low, int64_t high) {
-    while (source->next.time >= 0 &&
-           (isnan(source->next.value) || (source->next.time >= low && source->next.time <= high)))
-        advance(query, source);
-    return source->next;
+/* Moves range->ahead to the first number that is not between `low` and `high`. */
+static bool skip_to_number(struct ts_range *range, int64_t low, int64_t high, struct budget *budget) {
+    for (struct ts_range_source *source = &range->ahead; peek(range->query, source, budget);
+         source->has_next = false)
+        if (source->next.time < 0 ||
+            (!isnan(source->next.value) && (source->next.time < low || source->next.time > high)))
+            return true;
+    return false;
 }
 
-static void init_weights(struct ts_range *range, const struct ts_series *series, struct ts_sample latest) {
-    const struct ts_query *query = range->query;
-    struct span older = {0, query->is_reverse ? query->to : query->from, true};
-    struct span newer = {older.to, INT64_MAX, false};
-    struct ts_range_source behind;
-    open_source(&behind, query, series, query->is_reverse ? newer : older, latest);
-    range->before = skip_to_number(query, &behind, older.to, older.to);
-    ts_scan_deinit(&behind.scan);
-    open_source(&range->ahead, query, series, query->is_reverse ? older : newer, latest);
+/* The time at which the query enters its range. */
+static int64_t entry_time(const struct ts_query *query) {
+    return query->is_reverse ? query->to : query->from;
 }
 
-void ts_range_init(struct ts_range *range, const struct ts_query *query, const struct ts_series *series,
-                   struct ts_sample latest, uint64_t *empty_values_left) {
+/* Lets range->ahead read from the entry to one end of the series. */
+static void open_ahead(struct ts_range *range, bool is_reverse) {
+    int64_t entry = entry_time(range->query);
+    open_source(range, &range->ahead,
+                is_reverse ? (struct span){0, entry, true} : (struct span){entry, INT64_MAX, false});
+}
+
+void ts_range_init(struct ts_range *range, const struct ts_query *query, struct ts_range_input input,
+                   uint64_t *empty_values_left) {
     range->query = query;
+    range->input = input;
     range->rows_left = query->from <= query->to ? query->count_max : 0;
     range->empty_values_left = empty_values_left;
-    range->is_over_budget = range->is_weighted = false;
+    range->is_weighted = false;
     range->before.time = -1;
     for (unsigned i = 0; i < query->aggregator_count; i++) {
         range->states[i] = ts_aggregate_new(query->aggregators[i]);
         range->is_weighted |= query->aggregators[i] == TS_TWA;
     }
-    open_source(&range->samples, query, series, (struct span){query->from, query->to, query->is_reverse},
-                latest);
+    open_source(range, &range->samples, (struct span){query->from, query->to, query->is_reverse});
+    range->phase = range->is_weighted ? TS_RANGE_BEHIND : TS_RANGE_START;
     if (range->is_weighted)
-        init_weights(range, series, latest);
-    int64_t first = range->samples.next.time;
-    if (range->before.time >= 0 && query->has_empty && skip_to_number(query, &range->ahead, 0, -1).time >= 0)
-        first = query->is_reverse ? query->to : query->from;
-    range->has_bucket = first >= 0 && query->aggregator_count != 0;
-    range->bucket = range->has_bucket ? ts_aggregate_start(query->buckets, first) : 0;
+        open_ahead(range, !query->is_reverse);
 }
 
 void ts_range_deinit(struct ts_range *range) {
@@ -107,40 +115,64 @@ static struct bucket bucket_at(const struct ts_query *query, int64_t start) {
                            query->is_reverse ? low : high};
 }
 
-/* The first number after the part of the bucket that is in the range. Its time is -1 if there is none. */
-static struct ts_sample find_after(struct ts_range *range, struct bucket bucket) {
+/* Leads to TS_RANGE_BETWEEN. */
+static bool find_first_bucket(struct ts_range *range, struct budget *budget) {
     const struct ts_query *query = range->query;
-    if (query->is_reverse)
-        return skip_to_number(query, &range->ahead, bucket.exit, INT64_MAX);
-    return skip_to_number(query, &range->ahead, 0, bucket.last < query->to ? bucket.last : query->to);
+    if (range->phase == TS_RANGE_BEHIND) {
+        if (!skip_to_number(range, entry_time(query), entry_time(query), budget))
+            return false;
+        range->before = range->ahead.next;
+        ts_scan_deinit(&range->ahead.scan);
+        open_ahead(range, query->is_reverse);
+        range->phase = TS_RANGE_START;
+    }
+    bool may_begin_empty = range->before.time >= 0 && query->has_empty;
+    if (!peek(query, &range->samples, budget) || (may_begin_empty && !skip_to_number(range, 0, -1, budget)))
+        return false;
+    int64_t first =
+        may_begin_empty && range->ahead.next.time >= 0 ? entry_time(query) : range->samples.next.time;
+    range->has_bucket = first >= 0;
+    range->bucket = range->has_bucket ? ts_aggregate_start(query->buckets, first) : 0;
+    range->phase = TS_RANGE_BETWEEN;
+    return true;
 }
 
-/* Adds the bucket's samples to the states. Returns true if any aggregator has used one. */
-static bool fill(struct ts_range *range, struct bucket bucket) {
+/* Moves range->ahead to the first number after the part of the bucket that is in the range. */
+static bool find_after(struct ts_range *range, struct bucket bucket, struct budget *budget) {
+    const struct ts_query *query = range->query;
+    if (query->is_reverse)
+        return skip_to_number(range, bucket.exit, INT64_MAX, budget);
+    return skip_to_number(range, 0, bucket.last < query->to ? bucket.last : query->to, budget);
+}
+
+/* Adds the bucket's samples to the states. */
+static bool fill(struct ts_range *range, struct bucket bucket, struct budget *budget) {
     const struct ts_query *query = range->query;
     const struct ts_sample *next = &range->samples.next;
     struct ts_state *end = range->states + query->aggregator_count;
-    bool has_samples = false;
-    for (struct ts_state *state = range->states; state < end; state++) {
-        ts_aggregate_reset(state);
-        if (range->before.time >= 0)
-            ts_aggregate_enter(state, range->before, bucket.entry);
-    }
-    for (; next->time >= 0 && next->time >= bucket.start && next->time <= bucket.last;
-         advance(query, &range->samples)) {
+    for (; peek(query, &range->samples, budget); range->samples.has_next = false) {
+        if (next->time < 0 || next->time < bucket.start || next->time > bucket.last)
+            return true;
         for (struct ts_state *state = range->states; state < end; state++)
             ts_aggregate_add(state, *next);
         if (range->is_weighted && !isnan(next->value))
             range->before = *next;
     }
-    for (const struct ts_state *state = range->states; state < end; state++)
-        has_samples |= state->has_samples;
-    return has_samples;
+    return false;
 }
 
+/* True if any aggregator has used a sample of the bucket. */
+static bool has_samples(const struct ts_range *range) {
+    for (unsigned i = 0; i < range->query->aggregator_count; i++)
+        if (range->states[i].has_samples)
+            return true;
+    return false;
+}
+
+/* With twa, after find_after. */
 static void put_row(struct ts_range *range, struct bucket bucket, struct ts_row *row) {
     const struct ts_query *query = range->query;
-    struct ts_sample after = range->is_weighted ? find_after(range, bucket) : (struct ts_sample){.time = -1};
+    struct ts_sample after = range->is_weighted ? range->ahead.next : (struct ts_sample){.time = -1};
     if (!num_add(bucket.start > 0 ? bucket.start : 0, query->stamp_offset, &row->time))
         row->time = INT64_MAX;
     for (unsigned i = 0; i < query->aggregator_count; i++) {
@@ -155,12 +187,16 @@ static void put_row(struct ts_range *range, struct bucket bucket, struct ts_row 
     }
 }
 
-/* With EMPTY: true if the next bucket is to be shown. A gap that is too long is refused at its start. */
-static bool admit_bucket(struct ts_range *range) {
+/* With EMPTY: TS_STEP_ITEM if the next bucket is to be shown. A gap that is too long is refused at its start. */
+static enum ts_step admit_bucket(struct ts_range *range, struct budget *budget) {
     const struct ts_query *query = range->query;
     int64_t target = range->samples.next.time;
-    if (target < 0 && (range->before.time < 0 || find_after(range, bucket_at(query, range->bucket)).time < 0))
-        return false;
+    if (!range->has_bucket || (target < 0 && range->before.time < 0))
+        return TS_STEP_END;
+    if (target < 0 && !find_after(range, bucket_at(query, range->bucket), budget))
+        return TS_STEP_PAUSED;
+    if (target < 0 && range->ahead.next.time < 0)
+        return TS_STEP_END;
     bool is_tail = target < 0;
     int64_t start = ts_aggregate_start(query->buckets, !is_tail            ? target
                                                        : query->is_reverse ? query->from
@@ -169,48 +205,75 @@ static bool admit_bucket(struct ts_range *range) {
                                           : (uint64_t)start - (uint64_t)range->bucket;
     uint64_t gap = distance / (uint64_t)query->buckets.duration + is_tail;
     gap = gap < range->rows_left ? gap : range->rows_left;
-    range->is_over_budget = gap > *range->empty_values_left / query->aggregator_count;
-    if (gap != 0 && !range->is_over_budget)
+    if (gap > *range->empty_values_left / query->aggregator_count)
+        return TS_STEP_REFUSED;
+    if (gap != 0)
         *range->empty_values_left -= query->aggregator_count;
-    return !range->is_over_budget;
+    return TS_STEP_ITEM;
 }
 
-static bool next_bucket(struct ts_range *range, struct ts_row *row) {
+/* Chooses range->bucket and prepares the states. TS_STEP_ITEM leads to TS_RANGE_INSIDE. */
+static enum ts_step enter_bucket(struct ts_range *range, struct budget *budget) {
     const struct ts_query *query = range->query;
-    if (query->has_empty) {
-        if (!range->has_bucket || !admit_bucket(range))
-            return false;
-        struct bucket bucket = bucket_at(query, range->bucket);
-        (void)fill(range, bucket);
-        put_row(range, bucket, row);
-        range->has_bucket = query->is_reverse ? bucket.start > query->from : bucket.last < query->to;
-        if (range->has_bucket)
-            range->bucket = query->is_reverse ? bucket.start - query->buckets.duration : bucket.last + 1;
-        return true;
+    if (!budget_has_left(budget) || !peek(query, &range->samples, budget))
+        return TS_STEP_PAUSED;
+    int64_t time = range->samples.next.time;
+    enum ts_step step = query->has_empty ? admit_bucket(range, budget)
+                        : time >= 0      ? TS_STEP_ITEM
+                                         : TS_STEP_END;
+    if (step != TS_STEP_ITEM)
+        return step;
+    if (!query->has_empty)
+        range->bucket = ts_aggregate_start(query->buckets, time);
+    for (struct ts_state *state = range->states; state < range->states + query->aggregator_count; state++) {
+        ts_aggregate_reset(state);
+        if (range->before.time >= 0)
+            ts_aggregate_enter(state, range->before, bucket_at(query, range->bucket).entry);
     }
-    while (range->samples.next.time >= 0) {
-        struct bucket bucket = bucket_at(query, ts_aggregate_start(query->buckets, range->samples.next.time));
-        if (fill(range, bucket)) {
-            put_row(range, bucket, row);
-            return true;
-        }
-    }
-    return false;
+    budget_charge(budget, (int64_t)query->aggregator_count * TS_EMPTY_VALUE_WORK);
+    range->phase = TS_RANGE_INSIDE;
+    return TS_STEP_ITEM;
 }
 
-bool ts_range_next(struct ts_range *range, struct ts_row *row) {
-    if (range->rows_left == 0)
-        return false;
-    if (range->query->aggregator_count != 0) {
-        if (!next_bucket(range, row))
-            return false;
-    } else {
-        if (range->samples.next.time < 0)
-            return false;
-        row->time = range->samples.next.time;
-        row->values[0] = range->samples.next.value;
-        advance(range->query, &range->samples);
+static enum ts_step next_bucket(struct ts_range *range, struct budget *budget, struct ts_row *row) {
+    const struct ts_query *query = range->query;
+    if (UNLIKELY(range->phase < TS_RANGE_BETWEEN) && !find_first_bucket(range, budget))
+        return TS_STEP_PAUSED;
+    struct bucket bucket;
+    for (bool is_shown = false; !is_shown; range->phase = TS_RANGE_BETWEEN) {
+        enum ts_step step = range->phase == TS_RANGE_BETWEEN ? enter_bucket(range, budget) : TS_STEP_ITEM;
+        if (step != TS_STEP_ITEM)
+            return step;
+        bucket = bucket_at(query, range->bucket);
+        if (!fill(range, bucket, budget))
+            return TS_STEP_PAUSED;
+        is_shown = query->has_empty || has_samples(range);
+        if (is_shown && range->is_weighted && !find_after(range, bucket, budget))
+            return TS_STEP_PAUSED;
     }
-    range->rows_left--;
-    return true;
+    put_row(range, bucket, row);
+    range->has_bucket = query->is_reverse ? bucket.start > query->from : bucket.last < query->to;
+    if (range->has_bucket)
+        range->bucket = query->is_reverse ? bucket.start - query->buckets.duration : bucket.last + 1;
+    return TS_STEP_ITEM;
+}
+
+static enum ts_step next_sample(struct ts_range *range, struct budget *budget, struct ts_row *row) {
+    if (!peek(range->query, &range->samples, budget))
+        return TS_STEP_PAUSED;
+    if (range->samples.next.time < 0)
+        return TS_STEP_END;
+    row->time = range->samples.next.time;
+    row->values[0] = range->samples.next.value;
+    range->samples.has_next = false;
+    return TS_STEP_ITEM;
+}
+
+enum ts_step ts_range_next(struct ts_range *range, struct budget *budget, struct ts_row *row) {
+    if (range->rows_left == 0)
+        return TS_STEP_END;
+    enum ts_step step = range->query->aggregator_count != 0 ? next_bucket(range, budget, row)
+                                                            : next_sample(range, budget, row);
+    range->rows_left -= step == TS_STEP_ITEM;
+    return step;
 }

@@ -1,7 +1,7 @@
 /* ts_range.h: the rows of a range query on one series: its samples, filtered and aggregated.
  *
- * The work is proportional to the samples in the range plus the empty buckets, whose number has a budget. It borrows
- * the series and the query, which must not change. Thread: the series'. */
+ * The work is proportional to the samples in the range plus the empty buckets, whose number has a limit. It can pause
+ * after any sample. It borrows the series and the query, which must not change. Thread: the series'. */
 #pragma once
 
 #include "core/types/timeseries/ts_scan.h"
@@ -32,38 +32,62 @@ struct ts_row {
     double values[TS_AGGREGATORS_MAX]; /* one per aggregator, or the sample's */
 };
 
-/* A scan with the query's filters, and its next sample, whose time is -1 at the end. */
-struct ts_range_source {
-    struct ts_scan scan;
-    struct ts_sample next;
+/* What a range is read from. */
+struct ts_range_input {
+    const struct ts_series *series;
+    int64_t kept_from; /* older samples are hidden, in addition to those that the series' retention hides */
+    struct ts_sample latest; /* is added as the newest sample, unless its time is -1 */
 };
 
+/* A scan with the query's filters. */
+struct ts_range_source {
+    struct ts_scan scan;
+    struct ts_sample next; /* with has_next; its time is -1 at the end */
+    bool has_next;
+};
+
+enum ts_range_phase {
+    TS_RANGE_BEHIND,  /* with twa: `ahead` looks the other way, for the last number before the range */
+    TS_RANGE_START,   /* it looks for the first bucket */
+    TS_RANGE_BETWEEN, /* two buckets */
+    TS_RANGE_INSIDE,  /* `states` have a part of `bucket` */
+};
+
+/* Fields are private, except for `query`. */
 struct ts_range {
     const struct ts_query *query;
     struct ts_range_source samples;
     uint64_t rows_left;
     uint64_t *empty_values_left;
-    bool is_over_budget;
-    bool is_weighted;             /* it has twa, which needs the next two */
+    enum ts_range_phase phase;
+    bool is_weighted; /* it has twa, which needs `before` and `ahead` */
+    bool has_bucket;  /* with EMPTY: there is a next one */
+    int64_t bucket;   /* the start of the current one or, with EMPTY, of the next */
+    struct ts_range_input input;
     struct ts_sample before;      /* the last number before the bucket, in the direction of the query */
     struct ts_range_source ahead; /* finds the first one after it */
-    bool has_bucket;
-    int64_t bucket; /* with EMPTY: the start of the next one, if has_bucket */
     struct ts_state states[TS_AGGREGATORS_MAX];
 };
+
+/* The number of values in each row. */
+static inline unsigned ts_range_width(const struct ts_query *query) {
+    return query->aggregator_count != 0 ? query->aggregator_count : 1;
+}
 
 /* The part of a struct ts_range that this query uses; it need not have more memory. */
 static inline size_t ts_range_bytes(const struct ts_query *query) {
     return offsetof(struct ts_range, states) + query->aggregator_count * sizeof(struct ts_state);
 }
 
-/* `latest` is added as the newest sample unless its time is -1. Empty buckets are taken from *empty_values_left. */
-void ts_range_init(struct ts_range *range, const struct ts_query *query, const struct ts_series *series,
-                   struct ts_sample latest, uint64_t *empty_values_left);
+/* Reads nothing yet. Empty buckets are taken from *empty_values_left, which may be NULL without EMPTY. */
+void ts_range_init(struct ts_range *range, const struct ts_query *query, struct ts_range_input input,
+                   uint64_t *empty_values_left);
 void ts_range_deinit(struct ts_range *range);
 
-/* False at the end, or with is_over_budget. */
-bool ts_range_next(struct ts_range *range, struct ts_row *row_out);
+enum ts_step ts_range_next(struct ts_range *range, struct budget *budget, struct ts_row *row_out);
+
+/* True if the sample passes FILTER_BY_VALUE and FILTER_BY_TS. */
+bool ts_range_passes(const struct ts_query *query, struct ts_sample sample);
 
 /* Orders times for qsort. */
 int ts_range_compare_times(const void *a, const void *b);

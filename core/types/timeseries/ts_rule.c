@@ -113,3 +113,16 @@ void ts_rule_delete(struct ts_rule *rule, const struct ts_series *source, int64_
 struct ts_sample ts_rule_latest(const struct ts_rule *rule) {
     return (struct ts_sample){rule->state.has_samples ? rule->open : -1, ts_aggregate_result(&rule->state)};
 }
+
+struct ts_open_bucket ts_rule_find_open(const struct ts_series *source, struct bytes destination) {
+    for (size_t i = 0; source != NULL && i < ts_series_rule_count(source); i++) {
+        const struct ts_link *link = ts_series_link(source, i);
+        if (bytes_equal(ts_series_link_key(link), destination) && link->rule.open != TS_NO_BUCKET)
+            return (struct ts_open_bucket){link->rule.open, ts_rule_latest(&link->rule)};
+    }
+    return (struct ts_open_bucket){.start = TS_NO_BUCKET};
+}
+
+struct ts_sample ts_rule_add_open(const struct ts_series *destination, struct ts_open_bucket bucket) {
+    return bucket.start > ts_series_last(destination).time ? bucket.sample : (struct ts_sample){.time = -1};
+}

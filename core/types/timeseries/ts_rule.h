@@ -45,3 +45,15 @@ void ts_rule_delete(struct ts_rule *rule, const struct ts_series *source, int64_
 
 /* The open bucket as a sample, for LATEST. Its time is -1 if it has no value. */
 struct ts_sample ts_rule_latest(const struct ts_rule *rule);
+
+/* The bucket that a source is filling for one of its destinations. */
+struct ts_open_bucket {
+    int64_t start;           /* TS_NO_BUCKET: there is none */
+    struct ts_sample sample; /* as ts_rule_latest gives it */
+};
+
+/* That of the rule which leads to the key `destination`. `source` may be NULL, or have no such rule. */
+struct ts_open_bucket ts_rule_find_open(const struct ts_series *source, struct bytes destination);
+
+/* The sample that LATEST adds to the destination. Its time is -1 unless the bucket is newer than all its samples. */
+struct ts_sample ts_rule_add_open(const struct ts_series *destination, struct ts_open_bucket bucket);

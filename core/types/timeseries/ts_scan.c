@@ -2,7 +2,7 @@
  * where its runs of samples begin, then run by run. All its samples at once could take 64 times its memory. */
 #include "core/types/timeseries/ts_scan.h"
 
-enum { RUN_SAMPLES = 128 };
+enum { RUN_SAMPLES = 128, SAMPLE_WORK = 10 };
 
 void ts_scan_init(struct ts_scan *scan, const struct ts_series *series, int64_t from, int64_t to,
                   bool is_reverse) {
@@ -30,18 +30,21 @@ void ts_scan_add(struct ts_scan *scan, struct ts_sample sample) {
         scan->extra = sample;
 }
 
-static bool next_forwards(struct ts_scan *scan, struct ts_sample *sample_out) {
-    for (;;) {
-        while (scan->reader.chunk != NULL && ts_chunk_read(&scan->reader, sample_out))
+static enum ts_step next_forwards(struct ts_scan *scan, struct budget *budget, struct ts_sample *sample_out) {
+    while (budget_has_left(budget)) {
+        if (LIKELY(scan->reader.chunk != NULL) && ts_chunk_read(&scan->reader, sample_out)) {
+            budget_charge(budget, SAMPLE_WORK);
             if (LIKELY(sample_out->time >= scan->from))
-                return sample_out->time <= scan->to;
-        if (scan->chunk == scan->series->chunks.count)
-            break;
-        scan->reader = (struct ts_chunk_reader){.chunk = ts_series_chunk(scan->series, scan->chunk++)};
+                return sample_out->time <= scan->to ? TS_STEP_ITEM : TS_STEP_END;
+        } else if (scan->chunk != scan->series->chunks.count) {
+            scan->reader = (struct ts_chunk_reader){.chunk = ts_series_chunk(scan->series, scan->chunk++)};
+        } else {
+            *sample_out = scan->extra;
+            scan->extra.time = -1;
+            return sample_out->time >= 0 ? TS_STEP_ITEM : TS_STEP_END;
+        }
     }
-    *sample_out = scan->extra;
-    scan->extra.time = -1;
-    return sample_out->time >= 0;
+    return TS_STEP_PAUSED;
 }
 
 /* Replaces scan->samples with those of the next run that are in the range. False if no later run can have any. */
@@ -57,28 +60,43 @@ static bool read_run(struct ts_scan *scan, struct ts_chunk_reader *reader) {
     return reader->done != reader->chunk->count;
 }
 
-static bool next_backwards(struct ts_scan *scan, struct ts_sample *sample_out) {
-    while (scan->samples.len == 0) {
-        struct ts_chunk_reader reader;
-        if (scan->runs.len != 0) {
+/* Decodes one more run of a chunk that is new to the scan. Its last run stays in scan->samples. */
+static void find_run(struct ts_scan *scan) {
+    struct ts_chunk_reader start = scan->reader;
+    if (!read_run(scan, &scan->reader))
+        scan->reader.chunk = NULL;
+    else if (scan->samples.len != 0)
+        buf_put(&scan->runs, &start, sizeof start);
+}
+
+static enum ts_step next_backwards(struct ts_scan *scan, struct budget *budget,
+                                   struct ts_sample *sample_out) {
+    while (scan->samples.len == 0 || scan->reader.chunk != NULL) {
+        if (!budget_has_left(budget))
+            return TS_STEP_PAUSED;
+        if (scan->reader.chunk != NULL) {
+            find_run(scan);
+        } else if (scan->runs.len != 0) {
+            struct ts_chunk_reader reader;
             scan->runs.len -= sizeof reader;
             memcpy(&reader, scan->runs.ptr + scan->runs.len, sizeof reader);
             (void)read_run(scan, &reader);
-            continue;
+        } else if (scan->chunk != 0 &&
+                   ts_series_chunk(scan->series, scan->chunk - 1)->last.time >= scan->from) {
+            scan->reader = (struct ts_chunk_reader){.chunk = ts_series_chunk(scan->series, --scan->chunk)};
+            find_run(scan);
+        } else {
+            return TS_STEP_END;
         }
-        if (scan->chunk == 0 || ts_series_chunk(scan->series, scan->chunk - 1)->last.time < scan->from)
-            return false;
-        reader = (struct ts_chunk_reader){.chunk = ts_series_chunk(scan->series, --scan->chunk)};
-        for (struct ts_chunk_reader start = reader; read_run(scan, &reader); start = reader)
-            if (scan->samples.len != 0)
-                buf_put(&scan->runs, &start, sizeof start);
+        budget_charge(budget, (int64_t)RUN_SAMPLES * SAMPLE_WORK);
     }
     scan->samples.len -= sizeof *sample_out;
     memcpy(sample_out, scan->samples.ptr + scan->samples.len, sizeof *sample_out);
-    return true;
+    return TS_STEP_ITEM;
 }
 
-bool ts_scan_next(struct ts_scan *scan, struct ts_sample *sample_out) {
+enum ts_step ts_scan_step(struct ts_scan *scan, struct budget *budget, struct ts_sample *sample_out) {
     *sample_out = (struct ts_sample){.time = -1};
-    return scan->is_reverse ? next_backwards(scan, sample_out) : next_forwards(scan, sample_out);
+    return scan->is_reverse ? next_backwards(scan, budget, sample_out)
+                            : next_forwards(scan, budget, sample_out);
 }

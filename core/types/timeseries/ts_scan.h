@@ -4,14 +4,23 @@
  * 128 before them in their chunk. Thread: the series'. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/types/timeseries/ts_series.h"
+
+/* The result of asking for the next sample or row. */
+enum ts_step {
+    TS_STEP_ITEM,    /* it has been written */
+    TS_STEP_END,     /* there is none; do not ask again */
+    TS_STEP_PAUSED,  /* the budget has ended first; ask again with another */
+    TS_STEP_REFUSED, /* only for rows: there would be too many empty buckets; do not ask again */
+};
 
 struct ts_scan {
     const struct ts_series *series;
     int64_t from, to; /* inclusive */
     bool is_reverse;
     size_t chunk;                  /* the next one; backwards, the one after it */
-    struct ts_chunk_reader reader; /* forwards */
+    struct ts_chunk_reader reader; /* backwards, it has a chunk only while it looks for the runs */
     struct buf samples;            /* backwards: array of those still to come from a run */
     struct buf runs;               /* backwards: array of readers, at the start of the chunk's earlier runs */
     struct ts_sample extra;        /* time -1: none */
@@ -25,5 +34,10 @@ void ts_scan_deinit(struct ts_scan *scan);
 /* Before the first read: adds a sample that is newer than all of the series, if it is in the range. */
 void ts_scan_add(struct ts_scan *scan, struct ts_sample sample);
 
-/* False at the end. */
-bool ts_scan_next(struct ts_scan *scan, struct ts_sample *sample_out);
+/* Reads the next sample, and charges the budget for each that it decodes. */
+enum ts_step ts_scan_step(struct ts_scan *scan, struct budget *budget, struct ts_sample *sample_out);
+
+/* The same for a caller that cannot pause. False at the end. */
+static inline bool ts_scan_next(struct ts_scan *scan, struct ts_sample *sample_out) {
+    return ts_scan_step(scan, BUDGET_UNLIMITED, sample_out) == TS_STEP_ITEM;
+}

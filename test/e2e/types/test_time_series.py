@@ -381,19 +381,6 @@ def test_mutated_arguments_get_one_reply_each(new_server, seed):
         assert client.pipeline("FLUSHALL", *(mutate(line) for line in lines * 10), "PING")[-1] == "PONG"
 
 
-def test_label_queries_respect_key_permissions(new_server):
-    client = new_server(shards=SHARDS).client()
-    run(client, ["TS.CREATE mine LABELS kind a owner me", "TS.CREATE theirs LABELS kind a",
-                 "ACL SETUSER u on nopass +@all ~mine %W~theirs (+get ~theirs)", "AUTH u x"])
-    for query in "TS.QUERYINDEX", "TS.MGET FILTER", "TS.MRANGE - + FILTER", "TS.MREVRANGE - + FILTER":
-        assert len(client.do(f"{query} owner=me")) == 1
-        replies = client.pipeline(f"{query} kind=a", ("EVAL", "return redis.pcall(unpack(ARGV))", 0, *query.split(), "kind=a"),
-                                  "MULTI", f"{query} kind=a", "EXEC")
-        assert [reply.code for reply in (replies[0], replies[1], replies[-1][0])] == ["NOPERM"] * 3
-    log = [dict(zip(entry[::2], entry[1::2])) for entry in client.do("ACL LOG")]
-    assert [(entry[b"object"], entry[b"context"]) for entry in log] == [(b"theirs", context) for context in (b"multi", b"lua", b"toplevel")]
-
-
 def test_empty_buckets_and_rules_have_limits(new_server):
     client = new_server(shards=2).client()
     run(client, ["TS.ADD a 0 1 LABELS kind a", "TS.ADD a 4200000 2", "TS.ADD b 0 1", "TS.ADD b 9223372036854775807 2"])

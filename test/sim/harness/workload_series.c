@@ -2,8 +2,8 @@
  * whose destination is usually on another shard (ADR 180).
  *
  * A rule is made atomically with an empty source. So a destination that exists equals the compaction of its source:
- * for every reader, on a replica and after a crash. Each sample is 1, and the total that has been read never falls. No
- * command is refused because a rule is new. */
+ * for every reader, on a replica and after a crash. Each sample is 1, and the total that has been read never falls,
+ * also if a label query reads it. No command is refused because a rule is new. */
 #include "core/types/timeseries/ts_scan.h"
 #include "test/sim/harness/harness.h"
 
@@ -12,11 +12,11 @@
 
 enum { SERIES_MAX = 256, SERIES_OPERATIONS = 12, SERIES_BUCKET = 4, SERIES_WRITERS = 4, SERIES_ADDS_MAX = 5 };
 
-static const char link_script[] =
-    "if\tARGV[1]=='all'\tthen\tredis.call('dbsize')\tend\t"
-    "if\tredis.call('exists',KEYS[2])==1\tthen\treturn\tend\t"
-    "redis.call('del',KEYS[1])\tredis.call('ts.create',KEYS[1])\tredis.call('ts.create',KEYS[2])\t"
-    "redis.call('ts.createrule',KEYS[1],KEYS[2],'aggregation','sum',4)";
+static const char link_script[] = "if\tARGV[1]=='all'\tthen\tredis.call('dbsize')\tend\t"
+                                  "if\tredis.call('exists',KEYS[2])==1\tthen\treturn\tend\t"
+                                  "redis.call('del',KEYS[1])\tredis.call('ts.create',KEYS[1])\tredis.call('"
+                                  "ts.create',KEYS[2],'labels','name',KEYS[2])\t"
+                                  "redis.call('ts.createrule',KEYS[1],KEYS[2],'aggregation','sum',4)";
 
 static const char rename_script[] =
     "if\tredis.call('exists',KEYS[1])==1\tthen\t"
@@ -89,7 +89,10 @@ static void series_request(struct client *c) {
     if (is_writer)
         series_write(c, &names);
     own->total_at = c->due;
-    client_command(c, "TS.RANGE %s - + LATEST AGGREGATION sum 1000000000", names.dest);
+    if (client_pick(c, 3) == 0)
+        client_command(c, "TS.MRANGE - + LATEST AGGREGATION sum 1000000000 FILTER name=%s", names.dest);
+    else
+        client_command(c, "TS.RANGE %s - + LATEST AGGREGATION sum 1000000000", names.dest);
     own->compares = client_pick(c, 4) == 0;
     if (!own->compares)
         return;

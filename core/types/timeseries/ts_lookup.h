@@ -1,0 +1,56 @@
+/* ts_lookup.h: the part of a label query that runs on the shards: it finds the matching series and copies from them.
+ *
+ * The result is one list of *matches* per shard, in no particular order. A key may occur more than once. The threads
+ * are those of core/exec/exec_query.h. */
+#pragma once
+
+#include "core/exec/exec_query.h"
+#include "core/types/timeseries/ts_excerpt.h"
+#include "core/types/timeseries/ts_filter.h"
+
+enum { TS_LOOKUP_SELECTED_MAX = 50 };
+
+/* What the reply says about each series. */
+enum ts_lookup_kind {
+    TS_LOOKUP_KEYS,   /* TS.QUERYINDEX */
+    TS_LOOKUP_NEWEST, /* TS.MGET */
+    TS_LOOKUP_RANGES, /* TS.MRANGE and TS.MREVRANGE */
+};
+
+/* A parsed label query. It borrows the command's arguments, and is constant once the first round has begun. */
+struct ts_lookup_request {
+    enum ts_lookup_kind kind;
+    struct ts_filter filter;
+    struct ts_query query; /* with TS_LOOKUP_NEWEST, only is_latest */
+    bool has_all_labels;
+    const struct bytes *selected; /* the names after SELECTED_LABELS */
+    size_t selected_count;
+    struct bytes group_name;
+    enum ts_aggregator reducer; /* TS_AGGREGATOR_NONE without GROUPBY */
+};
+
+/* One series. It owns all that it points to. */
+struct ts_match {
+    struct bytes key;
+    struct bytes group;         /* the value of the label of GROUPBY; else empty */
+    struct ts_labels *labels;   /* those that the reply shows */
+    struct ts_sample newest;    /* with TS_LOOKUP_NEWEST; its time is -1 if there is none */
+    struct ts_excerpt *excerpt; /* with TS_LOOKUP_RANGES */
+};
+
+/* NULL is allowed. */
+void ts_lookup_free_match(struct ts_match *match);
+
+struct ts_lookup;
+
+/* Gives a lookup that borrows the request. */
+struct ts_lookup *ts_lookup_new(const struct ts_lookup_request *request, unsigned shard_count);
+void ts_lookup_free(struct ts_lookup *lookup);
+
+/* As step_shard, shard_bytes and end_round of struct exec_query_ops. */
+bool ts_lookup_step(struct ts_lookup *lookup, const struct exec_query_shard *shard, struct budget *budget);
+size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index);
+bool ts_lookup_end_round(struct ts_lookup *lookup);
+
+/* After the last round: appends the matches of all shards to an array of struct ts_match *, and gives them. */
+void ts_lookup_take_matches(struct ts_lookup *lookup, struct buf *matches);

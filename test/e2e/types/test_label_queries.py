@@ -1,0 +1,151 @@
+"""Label queries of time series run in slices, and leave out what the user may not read (docs/guides/TIME_SERIES.md)."""
+
+import pytest
+
+from support.resp import Error, info_dict
+
+SHARDS = [1, 4]
+QUERIES = ["TS.QUERYINDEX kind=a", "TS.MGET WITHLABELS FILTER kind=a", "TS.MRANGE - + FILTER kind=a",
+           "TS.MREVRANGE - + AGGREGATION sum 1 EMPTY FILTER kind=a GROUPBY kind REDUCE count"]
+
+
+def run(client, commands):
+    replies = client.pipeline(*commands)
+    assert not [reply for reply in replies if isinstance(reply, Error)]
+    return replies
+
+
+def load(client, series, samples):
+    run(client, ["TS.CREATE s0 LABELS kind a", ("TS.MADD", *(word for time in range(samples) for word in ("s0", time, time % 7))),
+                 *(("COPY", "s0", f"s{i}") for i in range(1, series))])
+
+
+def in_every_context(client, query):
+    replies = client.pipeline(query, "MULTI", query, "EXEC", ("EVAL", "return redis.pcall(unpack(ARGV))", 0, *query.split()))
+    return [replies[0], replies[3][0], replies[4]]
+
+
+@pytest.mark.parametrize("shards", SHARDS)
+@pytest.mark.parametrize("options", ["FILTER kind=a GROUPBY kind REDUCE sum", "AGGREGATION sum 100000 FILTER kind=a"])
+def test_a_later_command_of_another_client_overtakes_a_long_query(new_server, shards, options):
+    """The query follows a PUBLISH in one packet, so it has begun when the message arrives. Its own next command marks its end."""
+    server = new_server(shards=shards)
+    client, neighbour, listener = server.client(), server.client(), server.client()
+    load(client, 400, 8000)
+    listener("SUBSCRIBE", "begun")
+    keys = [f"key:{i}" for i in range(12)]
+    for attempt in range(20):  # the server may finish first if this process is not scheduled
+        client("DEL", "ended")
+        client.send_raw(f"PUBLISH begun 1\r\nTS.MRANGE - + {options}\r\nSET ended 1\r\n".encode())
+        listener.reply()
+        rounds = 0
+        while rounds < 10 and neighbour("MGET", "ended", *keys)[0] is None:
+            rounds += 1
+        _, reply, _ = client.reply(), client.reply(), client.reply()
+        assert len(reply) == (1 if "GROUPBY" in options else 400)
+        if rounds == 10:
+            break
+    assert rounds == 10
+
+
+def test_label_queries_stop_no_shard(new_server):
+    client = new_server(shards=4).client()
+    load(client, 10, 10)
+
+    def stops():
+        return {name: value for name, value in info_dict(client("INFO", "everything")).items() if "global_stop" in name}
+
+    before = stops()
+    assert all(run(client, QUERIES))
+    assert before and stops() == before
+
+
+@pytest.mark.parametrize("shards", SHARDS)
+def test_hidden_series_change_no_reply(new_server, shards):
+    """RedisTimeSeries 8.8.0 replies NOPERM instead, which tells that a hidden series has the label."""
+    server = new_server(shards=shards)
+    admin, user = server.client(), server.client()
+    run(admin, ["TS.ADD mine 1 1 LABELS kind a", "ACL SETUSER u on nopass +@all ~mine %W~theirs* (+get ~theirs*)"])
+    user("AUTH", "u", "x")
+    before = [in_every_context(user, query) for query in QUERIES]
+    assert all(len(reply) == 1 for replies in before for reply in replies)
+    # The gap in these has more empty buckets than a reply may have.
+    run(admin, [f"TS.ADD theirs{i} {time} 1 LABELS kind a" for i in range(8) for time in (1, 10**12)])
+    assert "too many empty buckets" in admin.do(QUERIES[-1])
+    assert [in_every_context(user, query) for query in QUERIES] == before
+    assert admin("ACL", "LOG") == []
+
+
+def test_permissions_are_those_of_the_selected_database(new_server):
+    client = new_server(shards=2).client()
+    run(client, ["SELECT 1", "TS.CREATE mine LABELS kind a", "TS.CREATE theirs LABELS kind a",
+                 "ACL SETUSER u on nopass +@all ~* db=0 (+@all ~mine db=1)", "AUTH u x"])
+    assert client.do("TS.QUERYINDEX kind=a") == [b"mine"]
+
+
+@pytest.mark.parametrize("resp", [2, 3])
+@pytest.mark.parametrize("shards", SHARDS)
+def test_long_replies_equal_those_of_a_transaction(new_server, shards, resp):
+    """Outside a transaction, these replies are built from several blobs."""
+    client = new_server(shards=shards).client(resp=resp)
+    load(client, 3, 22000)
+    run(client, [f"TS.ADD small{i} {i} 0.5 LABELS kind a other {'x' * 1000}" for i in range(300)])
+    for query in "TS.MRANGE - + WITHLABELS FILTER kind=a", "TS.MREVRANGE - + FILTER kind=a GROUPBY kind REDUCE avg":
+        sliced = client.call_raw(*query.split())[1]
+        client.pipeline("MULTI", query)
+        assert len(sliced) > 300000 and b"*1\r\n" + sliced == client.call_raw("EXEC")[1]
+
+
+def test_latest_reads_sources_on_other_shards(new_server):
+    client = new_server(shards=4).client()
+    for i in range(12):
+        run(client, [f"TS.CREATE source{i}", f"TS.CREATE sum{i:02} LABELS kind a", f"TS.CREATERULE source{i} sum{i:02} AGGREGATION sum 10",
+                     f"TS.MADD source{i} 1 1 source{i} 11 {i}"])
+    client("DEL", "source5")
+    wanted = [[[0, "1"]] + [[10, str(i)]] * (i != 5) for i in range(12)]
+    for reply in in_every_context(client, "TS.MRANGE - + LATEST FILTER kind=a"):
+        assert [rows for _, _, rows in reply] == wanted
+    assert [row for _, _, row in client.do("TS.MGET LATEST FILTER kind=a")] == [rows[-1] for rows in wanted]
+
+
+@pytest.mark.parametrize("shards", SHARDS)
+def test_a_series_that_matches_throughout_appears_once(new_server, shards):
+    """Meanwhile other series come and go, and a write that lends its keys takes them out of the index and puts them back."""
+    server = new_server(shards=shards)
+    client, writer = server.client(), server.client()
+    load(client, 3000, 1)
+    wanted = sorted(f"s{i}".encode() for i in range(3000))
+    for round_ in range(6):
+        client.send("TS.QUERYINDEX", "kind=(a,b)")
+        run(writer, [command for i in range(round_, 3000, 20) for command in (f"COPY s{i} t{i}", f"TS.ALTER s{i} LABELS kind a", f"DEL t{i}")])
+        assert [key for key in client.reply() if key.startswith(b"s")] == wanted
+
+
+def test_the_copies_of_a_query_count_towards_its_memory_limit(new_server):
+    client = new_server(shards=2).client()
+    load(client, 100, 8000)
+    client("CONFIG", "SET", "search-max-query-memory", "64kb")
+    assert client.do("TS.MRANGE - + FILTER kind=a GROUPBY kind REDUCE sum").code == "SEARCH_OOM"
+    assert len(client.do("TS.MRANGE - + AGGREGATION avg 1000 FILTER kind=a")) == 100
+
+
+def test_a_reply_over_the_output_limit_closes_its_client(new_server):
+    server = new_server(shards=2)
+    admin, client = server.client(), server.client()
+    load(admin, 40, 8000)
+    admin("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
+    client.send("TS.MRANGE", "-", "+", "FILTER", "kind=a")
+    assert client.is_closed() and admin("PING") == "PONG"
+
+
+def test_a_query_whose_user_changes_replies_with_the_old_or_the_new_permissions(new_server):
+    server = new_server(shards=2)
+    admin, client, leaving = server.client(), server.client(), server.client()
+    load(admin, 100, 8000)
+    admin("ACL", "SETUSER", "u", "on", "nopass", "+@all", "~*")
+    client("AUTH", "u", "x")
+    for sender in client, leaving:
+        sender.send(*"TS.MRANGE - + FILTER kind=a GROUPBY kind REDUCE count".split())
+    leaving.close()
+    admin("ACL", "SETUSER", "u", "resetkeys", "~s1?")
+    assert {count for _, count in client.reply()[0][-1]} in ({"10"}, {"100"})
