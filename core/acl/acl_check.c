@@ -94,6 +94,30 @@ static unsigned required_permissions(uint16_t key_flags) {
     return key_flags & (KEY_INSERT | KEY_UPDATE | KEY_DELETE) ? permissions | ACL_WRITE : permissions;
 }
 
+static bool has_option(const struct call *call, int from, int end, const char *word) {
+    for (int i = from; i < end; i++)
+        if (bytes_is_word(call->argv[i], word))
+            return true;
+    return false;
+}
+
+/* True for the writes whose reply has stored values although their key specifications, which COMMAND must print as
+ * Redis does, lack KEY_ACCESS. */
+static bool returns_values(const struct call *call) {
+    enum { CLAIM_IDS_AT = 5 };
+    switch (call->command->id) {
+    case COMMAND_XCLAIM:
+    case COMMAND_XAUTOCLAIM: return !has_option(call, CLAIM_IDS_AT, call->argc, "justid");
+    case COMMAND_ZADD: {
+        int scores_at = 2;
+        while (scores_at < call->argc && !num_parse_double(call->argv[scores_at], &(double){0}))
+            scores_at++;
+        return has_option(call, 2, scores_at, "incr");
+    }
+    default: return false;
+    }
+}
+
 static bool allows_key(const struct acl_selector *selector, struct bytes key, unsigned permissions) {
     for (size_t i = 0; i < selector->keys.count; i++) {
         const struct acl_pattern *p = &selector->keys.items[i];
@@ -111,10 +135,11 @@ static bool allows_keys(const struct acl_selector *selector, struct call *call) 
         if (!command_keys_find(call->command, call->argc, call->argv, &call->keys))
             return true;
     }
+    unsigned also = returns_values(call) ? ACL_READ : 0;
     for (int i = 0; i < call->keys.count; i++) {
         int at = call->keys.index[i];
         if ((call->keys.flags[i] & KEY_NOT_KEY) || /* a shard channel */
-            allows_key(selector, call->argv[at], required_permissions(call->keys.flags[i])))
+            allows_key(selector, call->argv[at], required_permissions(call->keys.flags[i]) | also))
             continue;
         call->at = at;
         return false;

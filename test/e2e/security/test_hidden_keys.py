@@ -110,6 +110,15 @@ def test_the_ignore_option_needs_read_access(new_server):
         assert user.do(f"{command} IGNORE 100 3").code == "NOPERM" and not isinstance(user.do(command), Error), command
 
 
+def test_a_write_that_returns_stored_values_needs_read_access(new_server):
+    """The key does not exist: only the permission is checked."""
+    user = log_in(new_server(), "%W~k +@all")
+    for command in "XCLAIM k g justid 0 1-1", "XAUTOCLAIM k g c 0 0", "ZADD k XX INCR 1 m":
+        assert user.do(command).code == "NOPERM", command
+    assert user.do("XCLAIM k g c 0 1-1 JUSTID").code == user.do("XAUTOCLAIM k g c 0 0 JUSTID").code == "NOGROUP"
+    assert user.do("ZADD k XX 1 incr 2 m") == 0
+
+
 def test_describing_a_probabilistic_value_needs_read_access(new_server):
     user = log_in(new_server(), "%W~k +@all")
     for command in "BF.CARD", "BF.INFO", "BF.DEBUG", "CF.INFO", "CF.DEBUG", "CMS.INFO", "TDIGEST.INFO", "TOPK.INFO":
