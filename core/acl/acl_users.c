@@ -72,18 +72,19 @@ const struct acl_user *acl_users_next(const struct acl_users *users, const struc
 }
 
 /* A node that both tables have is the root of a subtree without changes. */
-static bool visit_changed(const struct acl_users_node *node, const struct acl_users *after,
-                          bool (*visit)(void *ctx, uint32_t id), void *ctx) {
+static void list_changed(const struct acl_users_node *node, const struct acl_users *after, struct buf *ids) {
     const struct acl_users_node *now =
         node != NULL ? find(after->by_id, (struct probe){.id = node->id}) : NULL;
-    return now == node || (((now != NULL && now->user == node->user) || visit(ctx, node->id)) &&
-                           visit_changed(node->children[0], after, visit, ctx) &&
-                           visit_changed(node->children[1], after, visit, ctx));
+    if (now == node)
+        return;
+    if (now == NULL || now->user != node->user)
+        buf_put(ids, &node->id, sizeof node->id);
+    list_changed(node->children[0], after, ids);
+    list_changed(node->children[1], after, ids);
 }
 
-bool acl_users_visit_changed(const struct acl_users *before, const struct acl_users *after,
-                             bool (*visit)(void *ctx, uint32_t id), void *ctx) {
-    return visit_changed(before->by_id, after, visit, ctx);
+void acl_users_list_changed(const struct acl_users *before, const struct acl_users *after, struct buf *ids) {
+    list_changed(before->by_id, after, ids);
 }
 
 /* ---- lifecycle ---- */

@@ -32,10 +32,9 @@ const struct acl_user *acl_users_default(const struct acl_users *users);
 /* Iterates in the bytewise order of the names. Pass NULL to start; returns NULL at the end. */
 const struct acl_user *acl_users_next(const struct acl_users *users, const struct acl_user *previous);
 
-/* Calls `visit` with the ID of each user of `before` that `after` has replaced or removed. Stops and returns false when
- * `visit` does. If `after` is a changed copy of `before`, this takes O(log^2 n) for each change. */
-bool acl_users_visit_changed(const struct acl_users *before, const struct acl_users *after,
-                             bool (*visit)(void *ctx, uint32_t id), void *ctx);
+/* Appends, as uint32_t, the ID of each user of `before` that `after` has replaced or removed. If `after` is a changed
+ * copy of `before`, this takes O(log^2 n) for each change. */
+void acl_users_list_changed(const struct acl_users *before, const struct acl_users *after, struct buf *ids);
 
 /* ---- building a table, before it is shared ---- */
 

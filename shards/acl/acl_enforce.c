@@ -261,49 +261,41 @@ static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *
     buf_deinit(&error);
 }
 
-static bool acl_enforce_has_no_conns(void *host, uint32_t user_id) {
-    return conn_user_first(host, user_id) == NULL;
+/* A connection that still has the former version of the nth changed user, or NULL. Rebinding moves a connection behind
+ * those. */
+static struct conn *acl_enforce_find_stale(const struct shard *shard, const struct acl_change *change,
+                                           size_t nth) {
+    uint32_t id = ((const uint32_t *)(const void *)change->changed_ids.ptr)[nth];
+    struct conn *conn = conn_user_first(&shard->host, id);
+    return conn != NULL && conn->user != acl_users_find_id(change->users, id) ? conn : NULL;
 }
 
-bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_users *users) {
-    return !acl_users_visit_changed(shard->host.users, users, acl_enforce_has_no_conns, (void *)&shard->host);
+bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_change *change) {
+    for (size_t i = 0; i < change->changed_ids.len / sizeof(uint32_t); i++)
+        if (acl_enforce_find_stale(shard, change, i) != NULL)
+            return true;
+    return false;
 }
 
-struct acl_installation {
-    struct shard *shard;
-    const struct acl_users *users;
-    uint64_t caller_id;
-};
-
-static void acl_enforce_rebind_conn(const struct acl_installation *installation, struct conn *conn) {
+static void acl_enforce_rebind(struct shard *shard, const struct acl_change *change, struct conn *conn) {
     const struct acl_user *before = conn->user;
-    if (conn_user_rebind(conn, installation->users) && acl_enforce_allows_subscriptions(conn, before)) {
-        acl_enforce_recheck_blocked(installation->shard, conn);
+    if (conn_user_rebind(conn, change->users) && acl_enforce_allows_subscriptions(conn, before)) {
+        acl_enforce_recheck_blocked(shard, conn);
         return;
     }
     if (conn->blocked_client) /* closing does not wait for an owner that is trying to serve it */
-        blocking_refuse(installation->shard, conn->blocked_client, reply_err_text(REPLY_ERR_UNBLOCKED),
-                        false);
-    if (conn->id == installation->caller_id)
+        blocking_refuse(shard, conn->blocked_client, reply_err_text(REPLY_ERR_UNBLOCKED), false);
+    if (conn->id == change->caller_id)
         conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
     else
         conn_close(conn, CONN_CLOSED_BY_KILL);
 }
 
-/* Rebinding moves a connection behind those that still have the old user. */
-static bool acl_enforce_rebind_conns(void *ctx, uint32_t user_id) {
-    const struct acl_installation *installation = ctx;
-    const struct acl_user *user = acl_users_find_id(installation->users, user_id);
-    for (struct conn *conn;
-         (conn = conn_user_first(&installation->shard->host, user_id)) != NULL && conn->user != user;)
-        acl_enforce_rebind_conn(installation, conn);
-    return true;
-}
-
-void acl_enforce_install(struct shard *shard, const struct acl_users *users, uint64_t caller_id) {
-    (void)acl_users_visit_changed(shard->host.users, users, acl_enforce_rebind_conns,
-                                  &(struct acl_installation){shard, users, caller_id});
-    shard->host.users = users;
+void acl_enforce_install(struct shard *shard, const struct acl_change *change) {
+    for (size_t i = 0; i < change->changed_ids.len / sizeof(uint32_t); i++)
+        for (struct conn *conn; (conn = acl_enforce_find_stale(shard, change, i)) != NULL;)
+            acl_enforce_rebind(shard, change, conn);
+    shard->host.users = change->users;
     shard->host.output_check_bytes =
-        output_limit_check_bytes(shard->engine.config, !conn_user_is_open(users));
+        output_limit_check_bytes(shard->engine.config, !conn_user_is_open(change->users));
 }

@@ -94,11 +94,17 @@ void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct by
 /* conn_host.on_secured: applies tls-auth-clients-user. */
 void acl_enforce_on_secured(struct conn *conn);
 
-/* True if `users` has changed or deleted the user of any connection of the shard. */
-bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_users *users);
+/* The step from one user table to the next. */
+struct acl_change {
+    const struct acl_users *users; /* the new table */
+    struct buf changed_ids;        /* uint32_t: the users that it has replaced or removed */
+    uint64_t caller_id;            /* the connection that has asked for the change, or 0 */
+};
 
-/* Switches the shard to `users`, borrowed until the next call. Closes connections whose user was deleted or lost
- * access to a subscribed channel; connection `caller_id` gets its reply first. Blocked clients that lost a needed
- * permission get NOPERM. Only the connections of changed users are visited. On the shard's own thread if there are
- * any. */
-void acl_enforce_install(struct shard *shard, const struct acl_users *users, uint64_t caller_id);
+/* True if the shard has a connection of a changed user. */
+bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_change *change);
+
+/* Switches the shard from the previous table to the new one, which it borrows until the next call. Closes connections
+ * whose user was deleted or lost access to a subscribed channel; the caller's connection gets its reply first. Blocked
+ * clients that lost a needed permission get NOPERM. On the shard's own thread if acl_enforce_affects_conns. */
+void acl_enforce_install(struct shard *shard, const struct acl_change *change);

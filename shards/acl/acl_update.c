@@ -30,21 +30,20 @@ bool acl_update_has_file(const struct server *server) {
 
 struct acl_update {
     struct acl_users *before;
-    const struct acl_users *after; /* NULL: only waits for the earlier updates */
-    uint64_t caller_id;
-    int64_t count; /* the reply; negative: +OK */
+    struct acl_change step; /* without a table, the update only waits for the earlier ones */
+    int64_t count;          /* the reply; negative: +OK */
 };
 
 static void acl_update_collect(struct shard *shard, const void *input, void *result) {
     const struct acl_update *change = input;
     (void)result;
-    if (change->after)
-        acl_enforce_install(shard, change->after, change->caller_id);
+    if (change->step.users)
+        acl_enforce_install(shard, &change->step);
 }
 
 static bool acl_update_may_visit(const struct shard *shard, const void *input) {
     const struct acl_update *change = input;
-    return change->after == NULL || !acl_enforce_affects_conns(shard, change->after);
+    return !acl_enforce_affects_conns(shard, &change->step);
 }
 
 static void acl_update_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
@@ -60,6 +59,7 @@ static void acl_update_free(void *input) {
     struct acl_update *change = input;
     if (change->before)
         acl_users_free(change->before); /* I1 */
+    buf_deinit(&change->step.changed_ids);
     mem_free(change);
 }
 
@@ -77,8 +77,9 @@ static struct acl_update *acl_update_new(struct server *server, struct acl_users
     struct acl_update *change = mem_zalloc(sizeof *change);
     change->before = server->acl->users;
     pthread_mutex_lock(&server->acl->mutex);
-    change->after = server->acl->users = users;
+    change->step.users = server->acl->users = users;
     pthread_mutex_unlock(&server->acl->mutex);
+    acl_users_list_changed(change->before, users, &change->step.changed_ids);
     return change;
 }
 
@@ -101,7 +102,7 @@ void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) 
     const struct conn *caller = shard->current->to.conn; /* alive until it gets the reply */
     struct acl_update *change = acl_update_new(shard->server, users);
     dcheck(shard->index == 0);
-    change->caller_id = caller ? caller->id : 0;
+    change->step.caller_id = caller ? caller->id : 0;
     change->count = count;
     scatter_gather_start(x, &acl_update_ops, change);
 }

@@ -121,13 +121,6 @@ Test(acl_users, all_errors_in_a_file_are_reported_together) {
     }
 }
 
-static bool count_visit(void *ctx, uint32_t id) {
-    uint32_t *visits = ctx;
-    visits[0]++;
-    visits[1] = id;
-    return true;
-}
-
 /* A user has one reference for each node that holds it, so the references show which nodes a change has copied. */
 Test(acl_users, a_change_among_many_users_copies_few) {
     struct acl_users *old = begin();
@@ -151,9 +144,11 @@ Test(acl_users, a_change_among_many_users_copies_few) {
             count++;
         }
         cr_assert(count == 10001 && copied < 100, "%u nodes were copied", copied);
-        uint32_t visits[2] = {0};
-        cr_assert(acl_users_visit_changed(old, new, count_visit, visits));
-        cr_assert(visits[0] == 1 && visits[1] == acl_users_find(old, bytes_cstr(name))->id);
+        struct buf ids = {0};
+        acl_users_list_changed(old, new, &ids);
+        cr_assert(bytes_equal(buf_bytes(&ids),
+                              bytes_of(&acl_users_find(old, bytes_cstr(name))->id, sizeof(uint32_t))));
+        buf_deinit(&ids);
         acl_users_free(new);
     }
     acl_users_free(old);
