@@ -19,7 +19,10 @@ static bool read_options(struct exec *x, bool is_create, struct group_args *args
         } else if (bytes_is_word(x->argv[i], "entriesread") && i + 1 < x->argc) {
             if (!cmd_arg_int(x, ++i, &args->entries_read))
                 return false;
-            if (args->entries_read < 0 && args->entries_read != STREAM_ENTRIES_READ_UNKNOWN) {
+            bool is_negative = args->entries_read < 0 && args->entries_read != STREAM_ENTRIES_READ_UNKNOWN;
+            if (is_negative && exec_is_replay(x)) { /* the counter has overflowed in Basalt 0.1.0 or a peer */
+                args->entries_read = STREAM_COUNTER_MAX;
+            } else if (is_negative) {
                 resp_error(x->out, BYTES_LIT("ERR value for ENTRIESREAD must be positive or -1"));
                 return false;
             }

@@ -312,14 +312,15 @@ static int64_t read_number(struct rdb_reader *r) {
     return rdb_reader_has_failed(r) ? 0 : (int64_t)n;
 }
 
-/* For entries_added and entries_read, which Basalt 0.1.0 could increment beyond their limit. */
+/* For entries_added, entries_read and deliveries, which the peers or Basalt 0.1.0 can increment beyond their limit. */
 static uint64_t saturate(uint64_t counter) {
     return counter < STREAM_COUNTER_MAX ? counter : STREAM_COUNTER_MAX;
 }
 
 /* Reads and appends a node. Its IDs must follow *last, the last live ID so far, which it updates.
  *
- * Tombstones may be out of order: XSETID can lower the last ID below them, and Basalt 0.1.0 then left them in place. */
+ * Tombstones may be out of order: XSETID can lower the last ID below them, and Basalt 0.1.0 then left them in place.
+ * A node that has only tombstones is left out. Redis 7.0 and Valkey can keep one. */
 static void load_node(struct rdb_reader *r, struct stream *s, struct stream_id *last) {
     struct rdb_string id;
     struct rdb_string lp;
@@ -333,7 +334,7 @@ static void load_node(struct rdb_reader *r, struct stream *s, struct stream_id *
     if (rdb_reader_has_failed(r) || id.bytes.len != ID_BYTES || !is_behind ||
         !stream_node_is_valid(stored, lp.bytes.len, first, &node)) {
         rdb_reader_fail(r);
-    } else {
+    } else if (node.live != 0) {
         struct stream_id before = first;
         (void)stream_id_decrement(&before);
         stream_drop_tombstones_after(s, before);
@@ -432,7 +433,7 @@ static struct pending_list load_pending(struct rdb_reader *r) {
         }
         struct stream_id id = read_raw_id(r);
         int64_t delivery_ms = read_time(r, 0);
-        list.items[i] = (struct pending){id, delivery_ms, read_number(r), false};
+        list.items[i] = (struct pending){id, delivery_ms, (int64_t)saturate(rdb_reader_length(r)), false};
         if (i > 0 && stream_id_compare(list.items[i - 1].id, id) >= 0)
             rdb_reader_fail(r);
     }

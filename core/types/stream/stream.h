@@ -115,7 +115,7 @@ int64_t stream_count_until(const struct stream *s, struct stream_id id);
 
 /* What stream_node_is_valid finds. */
 struct stream_node_summary {
-    uint64_t live; /* entries; at least one */
+    uint64_t live; /* entries; 0 if it has only tombstones, and then it must not be stored */
     struct stream_id last_live;
     struct stream_id last; /* deleted or not */
     bool is_ordered; /* the IDs of the tombstones are ascending too; else it needs stream_node_compact */

@@ -242,7 +242,7 @@ bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id
         return false;
     struct validator s = {lp, listpack_first(lp), listpack_count(lp)};
     if (!take_count(&s, &live) || !take_count(&s, &deleted) || !take_count(&s, &field_count) ||
-        !take_any(&s, field_count) || !take_int(&s, &zero) || zero != 0 || live == 0)
+        !take_any(&s, field_count) || !take_int(&s, &zero) || zero != 0 || live + deleted == 0)
         return false;
     size_t seen_deleted = 0;
     for (size_t i = 0; i < live + deleted; i++) {

@@ -113,3 +113,36 @@ def test_an_aof_of_0_1_0_with_a_json_path_named_format(new_server):
     assert server.terminate() == 0
     replace_effect(server, "JSON.ARRPOP k tamrof 0", "JSON.ARRPOP k format 0")
     assert server.start().client().do("JSON.GET k .format") == b"[2,3]"
+
+
+def test_an_aof_of_0_1_0_with_an_overflowed_entries_read(new_server):
+    """Its XREADGROUP incremented the counter beyond the largest number, and propagated the result."""
+    server = new_server(args={"appendonly": "yes"})
+    written = f"XGROUP SETID s gg 0-0 ENTRIESREAD {INT64_MAX}"
+    server.client().pipeline("XGROUP CREATE s g 0 MKSTREAM", "XGROUP CREATE s gg 0", f"XSETID s 1 ENTRIESADDED {INT64_MAX}", written)
+    assert server.terminate() == 0
+    replace_effect(server, written, f"XGROUP SETID s g 0-0 ENTRIESREAD {-INT64_MAX - 1}")
+    client = server.start().client()
+    assert client.do("XINFO GROUPS s")[0][8:10] == [b"entries-read", INT64_MAX]
+    assert "must be positive" in client.do("XGROUP SETID s g 0 ENTRIESREAD -2")
+
+
+# ---- what the peers write ----
+
+def test_a_stream_with_a_node_whose_entries_are_all_deleted(new_server):
+    """The DUMP is of Redis 7.0.15, which restores it, as Valkey 9.1.0 does."""
+    dump = bytes.fromhex(
+        "1302100000000000000001000000000000000028280000000f00000102010101816602000103010001000181760204010301010100018176020401ff1000000000"
+        "0000000300000000000000001d1d0000000a0001010001010181660200010201000100018176020401ff0103000300020003000a00735e0bdf9cb98839")
+    client = new_server().client()
+    assert client.pipeline(("RESTORE", "s", 0, dump), "XADD s 4 f v", "XRANGE s - +") == ["OK", b"4-0", entries(3, 4)]
+    assert client("RESTORE", "copy", 0, client("DUMP", "s")) == "OK"
+
+
+def test_a_delivery_count_beyond_the_largest_number(new_server):
+    """Redis 7.0.15 and Valkey 9.1.0 count deliveries in 64 unsigned bits."""
+    client = new_server().client()
+    client.pipeline("XADD s 1 f v", "XGROUP CREATE s g 0", f"XCLAIM s g c 0 1 FORCE RETRYCOUNT {INT64_MAX}")
+    before, after = client("DUMP", "s")[:-len(FOOTER)].split(struct.pack(">Q", INT64_MAX))
+    assert client("RESTORE", "copy", 0, before + struct.pack(">Q", INT64_MAX + 1) + after + FOOTER) == "OK"
+    assert client.do("XPENDING copy g - + 1")[0][3] == INT64_MAX
