@@ -7,12 +7,8 @@
 
 #include <string.h>
 
-static int fix_aof(int argc, char **argv, FILE *answers) {
-    return tool_fix_aof(argv[2], answers) ? tool_verify_aof(argc, argv) : 1;
-}
-
 static int run_fix_aof(int argc, char **argv) {
-    return fix_aof(argc, argv, NULL);
+    return tool_verify_fixed_aof(argc, argv, NULL);
 }
 
 static const struct {
@@ -46,7 +42,7 @@ static int run_as_check_aof(int argc, char **argv) {
     if (argc == 2)
         return tool_verify_aof(3, (char *[]){argv[0], argv[0], argv[1], NULL});
     if (argc == 3 && strcmp(argv[1], "--fix") == 0)
-        return fix_aof(argc, argv, stdin);
+        return tool_verify_fixed_aof(argc, argv, stdin);
     if (argc == 4 && strcmp(argv[1], "--truncate-to-timestamp") == 0)
         return tool_cut_aof(argc, argv);
     return -1;

@@ -34,5 +34,7 @@ int tool_with_server(struct config *config, const char *program,
 int tool_check_config(int argc, char **argv);
 int tool_verify_rdb(int argc, char **argv);
 int tool_verify_aof(int argc, char **argv);
+/* Repairs the AOF with tool_fix_aof, which gets `answers`, and then checks it. */
+int tool_verify_fixed_aof(int argc, char **argv, FILE *answers);
 int tool_export_rdb(int argc, char **argv);
 int tool_export_aof(int argc, char **argv);

@@ -1,59 +1,97 @@
-/* tool_verify.c: --check-rdb and --check-aof, each followed by a path and by optional server options.
+/* tool_verify.c: --check-rdb, --check-aof and --fix-aof, each followed by one path and by optional server options.
  *
  * A first pass looks for damage (persist/tools/tool_check.h). Undamaged files are then loaded by the code of the start
- * itself, so that the check refuses what a start would. The path alone says what to load. No file is changed or locked,
- * so the server may be running. */
+ * itself, so that the check refuses what a start would. The path alone says what to load. A check changes and locks no
+ * file, so the server may be running.
+ *
+ * The options are read before anything else. Otherwise a second path, as from `*.seg`, could be ignored, and the tool
+ * would report success for a file that it has not read. */
 #include "persist/tools/tool_check.h"
+#include "persist/tools/tool_fix.h"
+#include "shards/recovery/loading.h"
 #include "shards/recovery/recovery.h"
 #include "shards/runtime/server.h"
 #include "shards/server/export.h"
 #include "shards/server/tool.h"
 
-/* Without options it is unknown how many databases the server has, and a low guess would refuse good files. */
+#include <string.h>
+
+/* Without a configuration file it is unknown how many databases the server has. A low guess would refuse good files. */
 enum { ASSUMED_DATABASES = 1 << 16 };
 
-static int try_load(struct server *server, const void *check) {
-    return export_try_load(server, check);
-}
+#define NO_ERRORS "No errors found."
 
-static int conclude(int code) {
+struct verification {
+    struct config config;
+    const char *program;
+    char *path;
+    FILE *answers; /* for tool_fix_aof */
+};
+
+static int try_load(struct server *server, const void *check) {
+    int code = export_try_load(server, check);
     if (code == 0)
-        puts("No errors found.");
+        puts(atomic_load(&server->loading->skipped) == 0 ? NO_ERRORS
+                                                         : "All that was not skipped can be loaded.");
     return code;
 }
 
-static int load(int argc, char **argv, struct recovery_check check) {
-    struct config config;
-    int code = 1;
+static int load(struct verification *v, struct recovery_check check) {
     fflush(stdout); /* the log does not go through its buffer */
-    config_init_defaults(&config);
-    if (argc == 3)
-        config.databases = ASSUMED_DATABASES;
-    if (tool_read_options(argc, argv, &config)) {
-        config.loglevel = LOGLEVEL_WARNING;
-        config.io_backend = IO_BACKEND_EPOLL; /* there are no clients, and this one needs no permission */
-        code = tool_with_server(&config, argv[0], try_load, &check);
-    }
-    config_deinit(&config);
-    return conclude(code);
+    v->config.loglevel = LOGLEVEL_WARNING;
+    v->config.io_backend = IO_BACKEND_EPOLL; /* there are no clients, and this one needs no permission */
+    return tool_with_server(&v->config, v->program, try_load, &check);
 }
 
-int tool_verify_rdb(int argc, char **argv) {
+static int check_rdb(struct verification *v) {
     uint64_t end;
-    return tool_check_rdb_file(argv[2], &end) ? load(argc, argv, (struct recovery_check){.file = argv[2]})
-                                              : 1;
+    return tool_check_rdb_file(v->path, &end) ? load(v, (struct recovery_check){.file = v->path}) : 1;
 }
 
-int tool_verify_aof(int argc, char **argv) {
+static int check_aof(struct verification *v) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct recovery_check check = {.is_aof = true};
-    switch (tool_check_aof(argv[2], dir, name, &check.location)) {
+    switch (tool_check_aof(v->path, dir, name, &check.location)) {
     case TOOL_CHECK_FAILED: return 1;
     case TOOL_CHECK_PART:
         puts("This is one part of an AOF, so its commands were not replayed. For that, give the manifest.");
-        return conclude(0);
-    case TOOL_CHECK_FILE: check.file = argv[2]; break;
+        puts(NO_ERRORS);
+        return 0;
+    case TOOL_CHECK_FILE: check.file = v->path; break;
     case TOOL_CHECK_DIRECTORY: break;
     }
-    return load(argc, argv, check);
+    return load(v, check);
+}
+
+static int fix_and_check_aof(struct verification *v) {
+    return tool_fix_aof(v->path, v->answers) ? check_aof(v) : 1;
+}
+
+/* Returns the exit code. */
+static int run_with_options(int argc, char **argv, FILE *answers, int (*run)(struct verification *v)) {
+    struct verification v = {.program = argv[0], .path = argv[2], .answers = answers};
+    bool has_config_file = argc > 3 && strncmp(argv[3], "--", 2) != 0;
+    int code = 1;
+    config_init_defaults(&v.config);
+    if (!has_config_file)
+        v.config.databases = ASSUMED_DATABASES;
+    if (tool_read_options(argc, argv, &v.config))
+        code = run(&v);
+    else if (has_config_file)
+        fprintf(stderr, "%s takes one path. What follows it is read as the server's configuration.\n",
+                argv[1]);
+    config_deinit(&v.config);
+    return code;
+}
+
+int tool_verify_rdb(int argc, char **argv) {
+    return run_with_options(argc, argv, NULL, check_rdb);
+}
+
+int tool_verify_aof(int argc, char **argv) {
+    return run_with_options(argc, argv, NULL, check_aof);
+}
+
+int tool_verify_fixed_aof(int argc, char **argv, FILE *answers) {
+    return run_with_options(argc, argv, answers, fix_and_check_aof);
 }

@@ -56,6 +56,7 @@ def test_keys_and_libraries_of_a_snapshot(new_server, shards):
         assert named in output and OPTION in output
     path.write_bytes(data)
     listed = tool("--check-rdb", path, *OPTION.split())
+    assert "No errors found" not in listed
     client = server.start(args=SKIP).client()
     for output in listed, server.log_since_start():
         assert named in output and "key 'large'" in output and "function library" in output
@@ -139,3 +140,15 @@ def test_the_checks_take_the_options_of_the_server(new_server):
     for check, name in ("--check-rdb", "dump.rdb"), ("--check-aof", "appendonlydir"):
         assert "No errors found" in tool(check, server.data_dir / name)
         assert "more databases than are configured" in tool(check, server.data_dir / name, "--databases", 16, code=1)
+        assert "No errors found" in tool(check, server.data_dir / name, *OPTION.split())
+        (server.data_dir / "empty.conf").touch()
+        assert "more databases than are configured" in tool(check, server.data_dir / name, server.data_dir / "empty.conf", code=1)
+
+
+@pytest.mark.parametrize("name", ["--check-aof", "--fix-aof"])
+def test_a_second_path_is_not_ignored(new_server, name):
+    """`--check-aof appendonlydir/*.seg` must not report success after reading only the first file."""
+    server = new_server(shards=2, args=AOF)
+    server.client().pipeline("SET a 1", "SET b 1")
+    assert server.terminate() == 0
+    assert tool(name, *sorted(server.data_dir.glob("appendonlydir/*.seg")), code=1) == ""
