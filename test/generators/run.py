@@ -50,6 +50,8 @@ def main():
         seeds = (seed for seed in range(options.seed, options.seed + options.episodes) if fnmatch.fnmatch(check.focus_of(seed).name, options.focus))
         for found, finding in enumerate(search(check, seeds, 60 * options.minutes), 1):
             print(f"\nFOUND after {time.monotonic() - started:.0f} s, {finding}\n", flush=True)
+    for reason, unjudged in check.unjudged.items():
+        print(f"{len(unjudged)} episodes were {reason}; seeds", *sorted(unjudged)[:10])
     print(f"{time.monotonic() - started:.0f} s: {found} findings, " + ", ".join(f"{count:,} {name}" for name, count in check.counts.items() if count))
     return 1 if found else 0
 

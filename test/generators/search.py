@@ -65,6 +65,7 @@ class Check:
 
     def __init__(self, lab, knowledge):
         self.lab, self.knowledge, self.counts, self.reported = lab, knowledge, collections.Counter(), set()
+        self.seed, self.unjudged = None, collections.defaultdict(set)  # the current seed; reason -> seeds
         self.focuses = [command for command in knowledge.commands.values() if self.is_focus(command)]
 
     def focus_of(self, seed):
@@ -79,7 +80,8 @@ class Check:
             return action(*arguments)
         except (Abandoned, Closed, OSError) as trouble:
             finding = next(filter(None, map(death_of, self.lab.servers)), None)
-            self.counts[f"abandoned ({trouble})"[:60]] += finding is None
+            if not finding:
+                self.unjudged[f"abandoned: {trouble}"[:60]].add(self.seed)
             self.lab.stop_servers()
             return finding
 
@@ -140,13 +142,14 @@ def search(check, seeds, seconds=float("inf")):
     """Yields the first finding of each kind, shrunk. Later ones are only counted."""
     deadline = time.monotonic() + seconds
     for seed in itertools.takewhile(lambda _: time.monotonic() < deadline, seeds):
+        check.seed = seed
         steps, finding = check.run(Generator(check.knowledge, seed, check.focus_of(seed)))
         steps = finding and finding.steps or steps
         check.counts.update(episodes=1)
         if finding and finding.kind in check.reported:
             check.counts.update(duplicates=1)
         elif finding and not finding.kind.startswith(DEATH) and not (check.repeats(finding, steps) and check.repeats(finding, steps)):
-            check.counts[f"not repeatable ({finding.kind})"] += 1  # for example, a key expired after a slow command
+            check.unjudged[f"not repeatable: {finding.kind}"].add(seed)  # for example, a key expired after a slow command
         elif finding:
             finding.steps, finding.seed = steps, seed
             shrink(check, finding)

@@ -37,7 +37,7 @@ def lab(shared_lab):
 def assert_nothing_is_found(check, seeds):
     findings = [str(finding) for finding in search(check, seeds)]
     assert not findings, "\n\n".join(findings)
-    assert sum(count for name, count in check.counts.items() if name.startswith("abandoned")) <= len(seeds) / 10, check.counts
+    assert sum(map(len, check.unjudged.values())) <= 1 + len(seeds) / 10, check.unjudged
 
 
 def refusal_of(lab, server, knowledge, command):
@@ -78,6 +78,10 @@ def test_round_trip(lab, knowledge):
 
 def test_round_trip_after_each_write(lab, knowledge):
     assert_nothing_is_found(RoundTrip(lab, knowledge, batch=1, length=10), range(100, 108))
+
+
+def test_non_interference(lab, knowledge):
+    assert_nothing_is_found(NonInterference(lab, knowledge, length=30, probes=2), range(200))
 
 
 def test_memory_amplification(lab, knowledge):
