@@ -47,4 +47,14 @@ def rule_effects_from_results(tree):
                     yield source.path, source.line_of(match.start()), "a copy of argv: build the effect from the result"
 
 
-RULES = [rule_effects_from_results, rule_one_call, rule_command_ids, rule_handler_clock]
+def rule_turns(tree):
+    """Only turn.c decides how long a connection runs, and a loop that routes a replication stream asks it."""
+    for source in tree:
+        if source.is_c and source.path.startswith("shards/") and not source.path.startswith("shards/runtime/turn."):
+            for match in re.finditer(r"->turns?\.\w+", source.code):
+                yield source.path, source.line_of(match.start()), f"{match[0]}: use a function of shards/runtime/turn.h"
+            if (match := re.search(r"->route_replicated\(", source.code)) and "turn_may_continue(" not in source.code:
+                yield source.path, source.line_of(match.start()), "route_replicated: bound the loop with turn_may_continue"
+
+
+RULES = [rule_effects_from_results, rule_one_call, rule_turns, rule_command_ids, rule_handler_clock]

@@ -144,6 +144,10 @@ CASES += [
     (rules_commands.rule_effects_from_results, "core/types/a.c", "plain[i] = x->argv[i + skipped]; effect_put(kv, n, plain);", 1),
     (rules_commands.rule_effects_from_results, "core/types/a.c", "memcpy(argv + n, x->argv + values_at, n); effect_put(kv);", 0),
     (rules_commands.rule_effects_from_results, "core/types/a.c", "memcpy(a, x->argv, n);\n}\neffect_put(kv);", 0),
+    (rules_commands.rule_turns, "shards/route/a.c", "conn->turn.is_waiting = shard->turns.has_waiting;", 2),
+    (rules_commands.rule_turns, "shards/runtime/turn.c", "conn->turn.is_waiting = true;", 0),
+    (rules_commands.rule_turns, "shards/migration/a.c", "while (hooks->route_replicated(conn, r)) {}", 1),
+    (rules_commands.rule_turns, "shards/migration/a.c", "while (hooks->route_replicated(c, r) && turn_may_continue(s, c)) {}", 0),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = x->engine->now_ms;", 1),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = exec_now_ms(x);", 0),
 ]

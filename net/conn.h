@@ -48,6 +48,7 @@ struct conn_window {
     int count;
     int arg_count;
     bool has_slow_parse; /* resp_parse was used, so limits were applied */
+    bool is_timed;       /* set by on_prefetch if the cost of a command with a key is not known in advance */
     bool may_be_large;   /* set if a request may have CONN_LARGE_REQUEST_BYTES; cleared by the host */
     struct conn_request requests[CONN_WINDOW];
     struct bytes args[CONN_WINDOW_ARGS];
@@ -76,6 +77,8 @@ struct conn_host {
      * how many it has routed. 0 refuses the first for now (too many commands in flight, or the client is blocked); it
      * is offered again after conn_resume. */
     int (*on_commands)(struct conn *conn, const struct conn_request *requests, int count);
+    /* A window has been routed, and input remains. Returns false to leave it until conn_resume. May be NULL. */
+    bool (*on_more_input)(struct conn *conn);
     /* Input processing was deferred; the host must call conn_resume in a later iteration. */
     void (*on_deferred)(struct conn *conn);
     /* Optional. Debug builds call it before each use of a socket. */
@@ -177,7 +180,8 @@ enum {
     CONN_SEND_EARLY_BYTES = 128 << 10,     /* per-shard total that triggers early sends */
     CONN_OUTPUT_BLOCK_BYTES = 1 << 20,     /* output size at which a new block starts */
     CONN_REPLY_INITIAL_ESTIMATE_BYTES = 256 << 10,
-    CONN_READ_AHEAD_MAX_BYTES = 1 << 20, /* read-ahead limit after a slow command or during CLIENT PAUSE */
+    CONN_READ_AHEAD_MAX_BYTES = 1 << 20,   /* read-ahead limit after a slow command or during CLIENT PAUSE */
+    CONN_TURN_READ_AHEAD_BYTES = 64 << 10, /* read-ahead limit while it waits for its turn */
 };
 
 /* What a connection contributes to used_memory (conn_memory.c). */
@@ -201,6 +205,19 @@ struct conn_votes {
 struct conn_login {
     struct link link;    /* in conn_host.conns_by_user */
     bool is_provisional; /* it is authenticated only while `default` needs no password */
+};
+
+enum { CONN_TURN_ESTIMATES = 32 };
+
+/* What a connection's commands cost, and its place in the queue for a turn (shards/runtime/turn.h). */
+struct conn_turn {
+    bool is_waiting;       /* is_blocked only because its turn is over; cleared by conn_resume */
+    bool has_filled_owner; /* it has sent a command to shard `owner` that left no room there */
+    uint16_t owner;
+    int64_t work_in_flight; /* the estimates in batches on their way; unless 0, it holds one `in_flight` */
+    int64_t txn_work;       /* the estimates of cross-shard transactions since it last waited for them */
+    uint64_t ticket;        /* its order of arrival in the queue */
+    uint16_t estimates[CONN_TURN_ESTIMATES]; /* recent durations, by a hash of the command; 0: unknown */
 };
 
 struct conn {
@@ -251,11 +268,10 @@ struct conn {
     struct conn_counted counted;
 
     /* routing; maintained by shards/ */
-    uint64_t output_iteration; /* last iteration that accepted a command despite pending output */
-    size_t output_before;      /* pending output bytes at its start */
     uint64_t routed_iteration; /* last iteration that routed a command to another shard */
     int routed_first;          /* its destination shard; -1: several */
     struct conn_votes votes;
+    struct conn_turn turn;
     bool is_pinned;   /* another shard knows which shard it is on, so it must not move */
     uint64_t barrier; /* accept no command until order.head reaches this position */
     /* If equal to `barrier`, it is enough that the command before that has run: its reply may still be held. */
@@ -409,7 +425,8 @@ static inline void conn_release_pushes(struct conn *conn) {
 void conn_mark_blocked(struct conn *conn, uint64_t position);
 
 /* Flushes all pending output, with at most one send per connection. Call at the end of an iteration. may_wait:
- * output may be delayed a few iterations to share a send with outstanding cross-shard replies. */
+ * output may be delayed a few iterations to share a send with outstanding cross-shard replies, or with those of the
+ * connection's next turn. */
 void conn_flush_all(struct conn_host *host, bool may_wait);
 
 /* Accounts for a large output buffer. Large buffers are sent immediately once they total CONN_SEND_EARLY_BYTES or

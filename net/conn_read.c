@@ -6,7 +6,8 @@
  *   I1  If query is not empty, it holds all unparsed input, in order, except for the large arguments of its
  *       first command (large_args.h).
  *   I2  While is_blocked, nothing is parsed and new input is appended to query. The socket is paused, except that a
- *       client in BLPOP or CLIENT PAUSE is read up to a limit, to detect a disconnect.
+ *       client in BLPOP or CLIENT PAUSE is read up to a limit, to detect a disconnect. So is one that waits for its
+ *       turn, because pausing and resuming would cost more than a short pipeline does.
  *   I3  A long script may poll for other clients. Events on its own connection are deferred until the outer read
  *       returns.
  *   I4  A command is judged by the limits in force when all earlier ones have run, although it is parsed before: AUTH,
@@ -232,8 +233,11 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
             return data.len;
         if (conn->is_blocked || status == RESP_MORE)
             break;
-        if (status != RESP_ERROR)
+        if (status != RESP_ERROR) {
+            conn->is_blocked =
+                at < data.len && conn->host->on_more_input != NULL && !conn->host->on_more_input(conn);
             continue;
+        }
         if (!conn_is_behind_barrier(conn)) {
             conn_read_protocol_error(conn);
             return data.len;
@@ -326,10 +330,14 @@ static bool conn_defer_for_eviction(struct conn *conn) {
 static size_t conn_read_ahead_bytes(const struct conn *conn) {
     if (conn->blocked_client)
         return conn->host->query_max_bytes;
+    if (conn->turn.is_waiting)
+        return CONN_TURN_READ_AHEAD_BYTES;
     return conn->is_postponed || conn_is_behind_barrier(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
 }
 
 void conn_apply_backpressure(struct conn *conn) {
+    if (conn->is_blocked)
+        io_stream_expect_backlog(&conn->stream);
     if (conn->is_blocked &&
         conn->query.len - conn->query_start + conn_large_arg_bytes(conn) >= conn_read_ahead_bytes(conn))
         io_stream_pause(conn_host_io(conn->host), &conn->stream);
@@ -423,7 +431,7 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
 void conn_resume(struct conn *conn) {
     if (!conn->is_blocked || conn->is_reading || conn->close_asap)
         return;
-    conn->is_blocked = conn->is_postponed = false;
+    conn->is_blocked = conn->is_postponed = conn->turn.is_waiting = false;
     conn->last_ms = conn->host->now_ms;
     conn->is_reading = true;
     conn_read_query(conn);

@@ -90,12 +90,12 @@ static void conn_take_output(struct conn *conn) {
 /* True if output should wait for the rest of a pipeline's replies, to save a send. It does not wait for commands that
  * arrive later, so a client that sends continuously is not held up. */
 static bool conn_should_delay_send(struct conn *conn) {
-    if (reply_order_is_idle(&conn->order) || conn->blocked_client != NULL || conn->close_after_reply ||
-        conn->waiting.count != 0 || conn->out.len >= CONN_LONG_OUTPUT_BYTES)
+    if ((reply_order_is_idle(&conn->order) && !conn->turn.is_waiting) || conn->blocked_client != NULL ||
+        conn->close_after_reply || conn->waiting.count != 0 || conn->out.len >= CONN_LONG_OUTPUT_BYTES)
         return false;
     int64_t now_ns = io_now_ns(conn->host->io);
     if (conn->delay_until_position == 0) {
-        conn->delay_until_position = conn->order.next;
+        conn->delay_until_position = conn->turn.is_waiting ? UINT64_MAX : conn->order.next;
         conn->delay_deadline_ns = now_ns + OUTPUT_DELAY_NS;
     }
     return conn->order.head < conn->delay_until_position && now_ns < conn->delay_deadline_ns;

@@ -6,7 +6,7 @@
     bench/compare/instructions.py --keep DIR            keeps the profiles for callgrind_annotate
 
 The counts exclude cache misses and system calls. The server runs about fifty times slower, so its batches are as large
-as the clients allow. Basalt uses epoll here because callgrind does not support io_uring."""
+as the clients allow. Basalt uses epoll here because callgrind does not support io_uring, and turns that are fifty times as long."""
 
 import json
 import pathlib
@@ -23,6 +23,7 @@ from lib import launch, load, report  # noqa: E402
 from compare import SCENARIOS, ServerPool, cases_of, variants_of  # noqa: E402
 
 REQUESTS = 20_000
+SLOWDOWN = 50
 WARM_UP = 2  # warm-up requests, as a multiple of the counted requests
 
 
@@ -31,6 +32,8 @@ def use_callgrind(program, directory):
     program.wrapper = ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={directory}/out.%p"]
     if program.is_basalt:
         program.extra += ["--io-backend", "epoll"]
+        if b"client-turn-us" in pathlib.Path(program.path).read_bytes():  # an older build would refuse it
+            program.extra += ["--client-turn-us", str(250 * SLOWDOWN)]
 
 
 def control(server, *args):

@@ -103,6 +103,7 @@ static struct server *open_server(struct config *config, struct io_sim *sim) {
         struct shard *shard = opened->shards[i];
         shard->thread = (pthread_t)(uintptr_t)machine_add(run_shard, shard);
         shard_set_heap(shard, heap_new());
+        shard->turns.tick_work = 1 << TURN_TICK_SHIFT; /* a modelled tick is a nanosecond */
         server_set_up_shard(shard);
         must(event_loop_open(shard, why, sizeof why));
         shard->is_open = true;

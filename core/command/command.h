@@ -101,6 +101,7 @@ enum command_trait {
     TRAIT_FINDS_KEYS = 1 << 19,  /* it has no keys, but reads those that the indexes of all shards name */
     TRAIT_WAITS_UNORDERED = 1 << 20, /* it may wait for a long command, or be one, and restart (ADR 181) */
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* from argv[2] on it has pairs of a directive and its value */
+    TRAIT_CONSTANT_COST = 1 << 22,   /* it is fast whatever the data, so turns need not time it (ADR 189) */
     TRAIT_STOPS_SERVER = 1 << 23,    /* it has the options of SHUTDOWN */
     TRAIT_LOGS_IN = 1 << 24,         /* its arguments are an optional user name and a password */
 };

@@ -211,6 +211,10 @@ void io_stream_resume(struct io *io, struct io_stream *stream) {
     io->ops->stream_resume(io, stream);
 }
 
+void io_stream_expect_backlog(struct io_stream *stream) {
+    stream->flags |= IO_STREAM_HAS_BACKLOG;
+}
+
 void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes) {
     dcheck(bytes != 0);
     if (stream->undelivered != 0 || stream->tls) /* other data comes first, or needs decrypting */

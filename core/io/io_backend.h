@@ -70,6 +70,8 @@ enum {
     IO_STREAM_BROKEN = 1 << 3,      /* the socket failed: nothing can be sent */
     IO_STREAM_CLOSING = 1 << 4,     /* by io_stream_close; only on_closed may be called */
     IO_STREAM_HANDSHAKING = 1 << 5, /* TLS: the owner cannot send yet */
+    IO_STREAM_HAS_BACKLOG =
+        1 << 6, /* by io_stream_expect_backlog; only io_uring reads without a bound otherwise */
 
     /* io_uring: operations in flight. */
     IO_STREAM_RECV_ARMED = 1 << 8,

@@ -134,6 +134,7 @@ static void uring_listener_stop(struct io *io, struct io_listener *listener) {
 static enum err uring_stream_start(struct io *io, struct io_stream *stream) {
     struct uring *u = uring_of(io);
     stream->backend_slot = io_uring_ring__take_slot(u, stream);
+    io_stream_expect_backlog(stream);
     io_uring_recv__arm(u, stream);
     return ERR_OK;
 }

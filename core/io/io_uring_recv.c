@@ -15,6 +15,8 @@
  *       receives reuse a few cached pages instead of cycling through all buffers.
  *
  * A planned receive (io_stream_plan_receive) is a single-shot request; the multishot one is cancelled first.
+ * A stream with a backlog (io_stream_expect_backlog) also uses single-shot requests, because a multishot one would take
+ * megabytes in one poll, and leave no buffer for the other streams.
  *
  * A request ends on -ENOBUFS or completion queue overflow. It is re-armed when its last completion is handled, and
  * submitted after the recycled buffers are published. */
@@ -34,6 +36,8 @@
 #define INCREMENTAL_BYTES (1U << 20)
 #define WHOLE_COUNT       256
 #define WHOLE_BYTES       (64U << 10)
+
+#define BACKLOG_RECV_BYTES (256U << 10)
 
 #define BUF_COUNT_MAX (1U << 15)
 #define BUF_ALIGNMENT 4096
@@ -166,7 +170,9 @@ void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
         sqe->addr = (uint64_t)(uintptr_t)stream->recv_to;
         return;
     }
-    sqe->ioprio = stream->recv_bytes == 0 ? IORING_RECV_MULTISHOT : IORING_RECVSEND_POLL_FIRST;
+    if (sqe->len == 0 && (stream->flags & IO_STREAM_HAS_BACKLOG))
+        sqe->len = BACKLOG_RECV_BYTES;
+    sqe->ioprio = sqe->len == 0 ? IORING_RECV_MULTISHOT : IORING_RECVSEND_POLL_FIRST;
     sqe->flags = IOSQE_BUFFER_SELECT;
     sqe->buf_group = BUF_GROUP;
 }
@@ -266,8 +272,11 @@ void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {
 
     struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
     dcheck(stream);
-    if (!(cqe->flags & IORING_CQE_F_MORE))
+    if (!(cqe->flags & IORING_CQE_F_MORE)) {
         stream->flags &= ~(uint32_t)(IO_STREAM_RECV_ARMED | IO_STREAM_RECV_CANCEL); /* I3 */
+        if (cqe->res > 0 && !(cqe->flags & IORING_CQE_F_SOCK_NONEMPTY))
+            stream->flags &= ~(uint32_t)IO_STREAM_HAS_BACKLOG;
+    }
     deliver_view(u, stream, cqe, data);
 
     stream = io_uring_ring__object(u, cqe->user_data);

@@ -276,6 +276,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->shard.command_ticks += a->shard.command_ticks;
     sum->shard.coalesced_wakes += a->shard.coalesced_wakes;
     sum->shard.writer_holds += a->shard.writer_holds;
+    sum->shard.cut_turns += a->shard.cut_turns;
     sum->shard.expiry_ns += a->shard.expiry_ns;
     sum->shard.expiry_overruns += a->shard.expiry_overruns;
     sum->reads += a->reads;

@@ -117,7 +117,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
     struct moved_conn *moved = CONTAINER_OF(message, struct moved_conn, message);
     struct conn *conn = moved->conn;
     conn_set_host(conn, &shard->host);
-    conn->routed_iteration = conn->output_iteration = 0;
+    conn->routed_iteration = 0;
     conn->votes = (struct conn_votes){0}; /* they name this shard as a remote one */
     if (!INJECTED(MOVE_LISTED_LATE))
         accept_add_conn(shard, conn); /* I1 */

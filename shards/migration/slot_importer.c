@@ -22,7 +22,6 @@
 #include <stdio.h>
 
 enum {
-    ITERATION_COMMANDS_MAX = 1024,
     PRESIZE_KEYS_MAX = 2 << 20, /* per shard; limits the delay, and the effect of a wrong count */
     PRESIZE_KEY_BYTES = 64,     /* of maxmemory, per key */
     SNAPSHOT_BUFFER_BYTES = 256 << 10,
@@ -118,6 +117,7 @@ static void begin_presizing(struct shard *shard, struct slot_importer *importer)
 static struct repl_stream *routable_input(struct shard *shard, struct slot_importer *importer) {
     bool can_route = !importer->is_presizing && reply_has_capacity(importer->conn) &&
                      !writer_hold_has(shard, importer->conn->id) &&
+                     !turn_awaits_owner(shard, importer->conn) &&
                      gate_check(shard, GATE_FOR_IMPORT, CMD_WRITE, NULL) == GATE_RUN;
     return can_route ? slot_import_input(&importer->import) : NULL;
 }
@@ -155,14 +155,16 @@ void migration_apply(struct shard *shard) {
         return;
     struct conn_window *window = &importer->conn_host.window;
     struct repl_stream *input;
-    for (int count = 0; count < ITERATION_COMMANDS_MAX && (input = routable_input(shard, importer)) &&
-                        has_memory(shard, importer);
-         count += window->count) {
+    turn_begin_stream(shard, importer->conn);
+    while (turn_may_continue(shard, importer->conn) && (input = routable_input(shard, importer)) &&
+           has_memory(shard, importer)) {
         repl_stream_parse(input, window);
         shard->host.on_prefetch(importer->conn, window);
         for (int i = 0; i < window->count; i++)
             if (slot_import_input(&importer->import) != input ||
-                !route_one(shard, importer, &window->requests[i]))
+                !route_one(shard, importer, &window->requests[i]) ||
+                (turn_is_timed(importer->conn, &window->requests[i]) &&
+                 !turn_may_continue(shard, importer->conn)))
                 return;
     }
 }

@@ -16,7 +16,7 @@
 
 #include <stdio.h>
 
-enum { ITERATION_COMMANDS_MAX = 1024, REPLIES_KEEP_BYTES = 64 << 10 };
+enum { REPLIES_KEEP_BYTES = 64 << 10 };
 
 bool replica_apply__can_evict(const struct config *config) {
     return !config->replica_ignore_maxmemory && config->maxmemory != 0;
@@ -106,7 +106,7 @@ bool replica_apply__can_route(struct shard *shard) {
     const struct replica *replica = server->replica;
     if (replica->conn == NULL || replica->stream.is_starved || replica->stream.is_corrupt ||
         replica->is_halted || replica->has_lost_round || replica_rounds__are_started(replica->rounds) ||
-        !reply_has_capacity(replica->conn))
+        !reply_has_capacity(replica->conn) || turn_awaits_owner(shard, replica->conn))
         return false;
     return replica->state == REPLICA_LINK_TAIL ||
            (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
@@ -203,17 +203,21 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
 static void route_input(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct conn_window *window = &replica->conn_host.window;
-    for (int count = 0; count < ITERATION_COMMANDS_MAX && replica_apply__can_route(shard);
-         count += window->count) {
+    if (!replica_apply__can_route(shard))
+        return;
+    turn_begin_stream(shard, replica->conn);
+    do {
         if (replica_apply__can_evict(shard->engine.config))
             eviction_enforce(shard);
         repl_stream_parse(&replica->stream, window);
         shard->host.on_prefetch(replica->conn, window);
         replica->conn->last_ms = shard->host.now_ms;
         for (int i = 0; i < window->count; i++)
-            if (replica->is_halted || !route_one(shard, &window->requests[i]))
+            if (replica->is_halted || !route_one(shard, &window->requests[i]) ||
+                (turn_is_timed(replica->conn, &window->requests[i]) &&
+                 !turn_may_continue(shard, replica->conn)))
                 return;
-    }
+    } while (replica_apply__can_route(shard) && turn_may_continue(shard, replica->conn));
 }
 
 void replica_apply__run(struct shard *shard) {

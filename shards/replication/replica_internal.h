@@ -69,9 +69,10 @@ struct replica {
     struct replica_streams *streams; /* of this link, or NULL */
     struct replica_rounds *rounds;   /* whose references have been read, until they are applied; or NULL */
     unsigned last_coordinator;
-    bool has_lost_round;   /* one cannot be applied, so the link must close */
-    bool has_stream_start; /* whatever the streams hold follows the offset, or `merged_end` */
-    int64_t merged_end;    /* of the last rounds that were merged into `stream` */
+    int64_t rounds_bytes_max; /* of the rounds that are applied together, unless there is only one */
+    bool has_lost_round;      /* one cannot be applied, so the link must close */
+    bool has_stream_start;    /* whatever the streams hold follows the offset, or `merged_end` */
+    int64_t merged_end;       /* of the last rounds that were merged into `stream` */
     /* Writes that the last link's streams had received beyond the offset, as a standard stream. A primary may have
      * acknowledged them, but they are no prefix of its order, so only a promotion applies them. */
     struct buf tail;

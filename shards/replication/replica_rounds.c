@@ -17,13 +17,16 @@
 #include "shards/replication/replica_route.h"
 #include "shards/replication/replica_streams.h"
 #include "shards/runtime/batch.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
 
 #include <stdlib.h>
 
-/* Readers wait while their shard applies, so a replica that is behind takes only this much at once. */
-enum { SHARD_BYTES_MAX = 256 << 10, ROUNDS_MAX = 256 };
+/* Readers wait while their shard applies. A replica that is behind therefore takes only as many rounds at once as fit
+ * into a few slices (turn.h), judging by the previous ones. With fewer, the messages of the steps would cost more than
+ * the commands. A single round is never divided. */
+enum { APPLY_SLICES = 4, SHARD_BYTES_MAX = 256 << 10, ROUNDS_MAX = 256 };
 
 enum step { STEP_NEW, STEP_CHECK, STEP_ROUTE, STEP_APPLY, STEP_DONE };
 
@@ -54,6 +57,7 @@ struct replica_task {
     struct buf batches; /* array of struct replica_batch, by destination */
     struct shard_set destinations;
     struct replica_outcome outcome;
+    uint64_t busy_ticks;                 /* on a host: the longer of routing and applying (cycles.h) */
     struct commit_member *commit_member; /* NULL: there is no AOF, or the shard has no batches */
 };
 
@@ -131,6 +135,7 @@ static int compare_destinations(const void *a, const void *b) {
 
 static void route_parts(struct shard *shard, struct replica_task *task) {
     const struct replica_rounds *rounds = task->rounds;
+    uint64_t begun = cycles_now();
     for (unsigned at = 0; at < ITEM_COUNT(unsigned, task->parts); at++) {
         struct part *part = part_of(task, at);
         struct replica_place place = {.round = part->round, .part = ITEMS(unsigned, task->parts)[at]};
@@ -145,6 +150,7 @@ static void route_parts(struct shard *shard, struct replica_task *task) {
         qsort(batches, count, sizeof *batches, compare_destinations);
     for (unsigned i = 0; i < count; i++)
         shard_set_add(&task->destinations, batches[i].to);
+    task->busy_ticks = cycles_now() - begun;
 }
 
 /* Appends the batches that `from` has for shard `to`. Those for others may be in use or freed. */
@@ -196,13 +202,18 @@ static void on_apply(struct shard *shard, struct message *message) {
     }
     for (unsigned at = 0; at < ITEM_COUNT(unsigned, task->parts); at++)
         repl_feed__put(shard, rounds->number, buf_bytes(&part_of(task, at)->records));
-    if (task->parts.len != 0)
+    bool is_host = task->parts.len != 0;
+    if (is_host)
         on_task(shard, message);
     struct replica_batch *batches = ITEMS(struct replica_batch, list);
     unsigned count = ITEM_COUNT(struct replica_batch, list);
     if (count > 1 && !INJECTED(UNSORTED_BATCHES))
         qsort(batches, count, sizeof *batches, replica_route__compare); /* I3 */
+    uint64_t begun = cycles_now();
     run_batches(shard, task, batches, count);
+    uint64_t ticks = cycles_now() - begun;
+    if (is_host && ticks > task->busy_ticks) /* only a host may still use its task (I4) */
+        task->busy_ticks = ticks;
     buf_deinit(&list);
 }
 
@@ -358,7 +369,8 @@ bool replica_rounds__add(struct shard *shard, const struct repl_reference *refer
             mem_zalloc_aligned(sizeof *rounds + shard_count * sizeof rounds->tasks[0], CACHE_LINE_BYTES);
     unsigned number = ITEM_COUNT(struct round, rounds->rounds),
              first = ITEM_COUNT(struct part, rounds->parts);
-    if (number == ROUNDS_MAX || rounds->bytes >= (int64_t)shard_count * SHARD_BYTES_MAX)
+    if (number == ROUNDS_MAX || rounds->bytes >= (int64_t)shard_count * SHARD_BYTES_MAX ||
+        (number != 0 && rounds->bytes + reference->extent.bytes > replica->rounds_bytes_max))
         return false;
     buf_put(&rounds->rounds, &(struct round){reference->extent, first, reference->count, 0},
             sizeof(struct round));
@@ -469,6 +481,16 @@ static void free_rounds(struct replica_rounds *rounds) {
     mem_free(rounds);
 }
 
+/* Sizes the next rounds by the time that these have taken. */
+static void note_duration(struct shard *shard, const struct replica_rounds *rounds) {
+    uint64_t ticks = 0;
+    EACH_SHARD(host, &rounds->hosts) {
+        ticks = rounds->tasks[host].busy_ticks > ticks ? rounds->tasks[host].busy_ticks : ticks;
+    }
+    shard->server->replica->rounds_bytes_max =
+        APPLY_SLICES * turn_fit_into_slice(shard, rounds->bytes, ticks);
+}
+
 void replica_rounds__collect(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct replica_rounds *rounds = replica->rounds;
@@ -476,6 +498,7 @@ void replica_rounds__collect(struct shard *shard) {
         return;
     replica->rounds = NULL;
     if (rounds->check == REPLICA_CHECK_PARALLEL) {
+        note_duration(shard, rounds);
         keep_applied(shard, rounds);
     } else if (rounds->check == REPLICA_CHECK_SERIAL) {
         repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));

@@ -71,7 +71,8 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
         .is_simple = (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
                      command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)) &&
                      !command_has(c, TRAIT_FOLLOWS_LINKS | TRAIT_WAITS_UNORDERED),
-        .has_elements = prefetch_element_at(c) != 0,
+        .needs = (uint8_t)((command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
+                           (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0)),
     };
     return kind;
 }
@@ -142,14 +143,14 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     const struct conn_request *local_end =
         conn->routed_iteration == shard->iteration ? window->requests : end;
     bool has_slots = shard->slots != NULL || shard->server->shard_count > 1;
-    bool has_elements = false;
+    uint8_t needs = 0;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
     for (struct conn_request *p = window->requests; p != end; p++) {
         const struct prefetch_kind *kind = prefetch_resolve(shard, p);
         if (kind == NULL)
             continue;
-        has_elements |= kind->has_elements;
+        needs |= kind->needs;
         p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
         p->owner = 0;
         if (has_slots) {
@@ -160,10 +161,11 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         if (p < local_end)
             keyspace_plan_add(&plan, p->hash, prefetch_touches_much(kind, p));
     }
+    window->is_timed = needs & PREFETCH_NEEDS_TIMING;
     const struct keyspace *ks = prefetch_fetch(shard, conn->db, &plan);
     if (ks == NULL)
         (void)prefetch_fetch(shard, shard->prefetch->db, &shard->prefetch->plan);
-    else if (has_elements)
+    else if (needs & PREFETCH_NEEDS_ELEMENTS)
         prefetch_elements(ks, window, (int)(local_end - window->requests));
     keyspace_plan_init(&shard->prefetch->plan);
     if (UNLIKELY(atomic_load(&shard->server->is_replica)) && !conn->is_primary)

@@ -12,6 +12,11 @@
 
 enum { PREFETCH_KIND_BITS = 6 };
 
+enum prefetch_need {
+    PREFETCH_NEEDS_TIMING = 1 << 0,   /* it lacks TRAIT_CONSTANT_COST */
+    PREFETCH_NEEDS_ELEMENTS = 1 << 1, /* it looks up a field, member or index */
+};
+
 /* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */
 struct prefetch_kind {
     struct command_words name;
@@ -19,7 +24,7 @@ struct prefetch_kind {
     int argc; /* 0, which matches no request, if `name` does not cover the whole name */
     uint8_t name_len;
     bool is_simple;
-    bool has_elements; /* it looks up a field, member or index */
+    uint8_t needs; /* enum prefetch_need */
     bool is_write;
 };
 

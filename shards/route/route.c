@@ -346,19 +346,6 @@ static bool route_is_barrier(const struct request *r) {
     return false;
 }
 
-/* Small requests can produce large replies. Limits the unsent output that a connection adds per iteration, so that
- * other clients are served. */
-static bool route_must_yield(struct shard *shard, struct conn *conn) {
-    if (conn->output_iteration != shard->iteration) {
-        conn->output_iteration = shard->iteration;
-        conn->output_before = conn->waiting.bytes;
-    }
-    if (conn->waiting.bytes < conn->output_before + ROUTE_ITERATION_OUTPUT_BYTES)
-        return false;
-    conn_resume_soon(conn);
-    return true;
-}
-
 static bool route_is_ordered(const struct conn *conn, const struct command *command) {
     const struct multi_batch *queued = multi_executed(conn, command);
     return queued != NULL ? queued->is_ordered
@@ -447,6 +434,8 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     if (route_is_barrier(r))
         conn->barrier = conn->order.next;
     else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_BARRIER) && !request_may_write(r)))
+        conn->barrier = conn->run_barrier = conn->order.next;
+    if (turn_take_txn_limit(shard, conn) && conn->barrier != conn->order.next)
         conn->barrier = conn->run_barrier = conn->order.next;
     if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
         conn->events_until = conn->order.next;
@@ -564,9 +553,7 @@ static bool route_postpones(struct shard *shard, struct conn *conn, const struct
 /* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
-    if (UNLIKELY(!reply_has_capacity(conn)))
-        return false;
-    if (UNLIKELY(conn->waiting.count) && route_must_yield(shard, conn))
+    if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
         return false;
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && parsed->command &&
         memory_reclaim_must_wait(shard, conn, parsed->command, route_may_grow(parsed->command)))
@@ -579,6 +566,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     buf_init(&error);
     const struct command *command = parsed->command;
     struct request r = route_request_of(conn, parsed);
+    r.flags |= REQUEST_IS_TIMED;
     if (UNLIKELY(!route_admit(shard, conn, parsed, &r)))
         return true;
     if (route_postpones(shard, conn, parsed))
@@ -626,9 +614,9 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
            atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
 }
 
-/* The limits that must be checked per command: reply positions, output and memory. */
+/* The limits that must be checked per command: reply positions and memory. */
 ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *conn) {
-    return reply_has_capacity(conn) && conn->waiting.count == 0 &&
+    return reply_has_capacity(conn) &&
            (shard->engine.config->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
 }
 
@@ -645,10 +633,12 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
     return agrees || !admission_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
 }
 
-/* Routes simple commands, at least the first, for as long as there is capacity. Returns their number. */
-ATTR_NOINLINE static int route_fast_path(struct shard *shard, struct conn *conn,
-                                         const struct conn_request *requests, int count) {
+/* Routes simple commands, at least the first, for as long as there is capacity and the turn lasts. Returns their
+ * number. */
+ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const struct conn_request *requests,
+                                 int count, bool is_timed) {
     struct request r = route_request_of(conn, requests);
+    r.flags |= is_timed ? REQUEST_IS_TIMED : 0;
     const struct conn_request *parsed = requests;
     do {
         dcheck(route_slow_path_agrees(shard, conn, parsed));
@@ -663,8 +653,20 @@ ATTR_NOINLINE static int route_fast_path(struct shard *shard, struct conn *conn,
         if (!route_try_batch(shard, conn, parsed->owner, &r))
             route_execute(shard, conn, &r);
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
-             LIKELY(route_has_capacity(shard, conn)));
+             LIKELY(route_has_capacity(shard, conn)) &&
+             (!is_timed || LIKELY(turn_may_continue(shard, conn))));
     return (int)(parsed - requests);
+}
+
+/* For a window of commands with TRAIT_CONSTANT_COST, which pay nothing for turns. */
+ATTR_NOINLINE static int route_fast_path(struct shard *shard, struct conn *conn,
+                                         const struct conn_request *requests, int count) {
+    return route_simple(shard, conn, requests, count, false);
+}
+
+ATTR_NOINLINE static int route_timed_fast_path(struct shard *shard, struct conn *conn,
+                                               const struct conn_request *requests, int count) {
+    return turn_admit(shard, conn) ? route_simple(shard, conn, requests, count, true) : 0;
 }
 
 int route_commands(struct conn *conn, const struct conn_request *requests, int count) {
@@ -672,7 +674,8 @@ int route_commands(struct conn *conn, const struct conn_request *requests, int c
     if (writer_hold_has(shard, conn->id) && writer_hold_suspend(shard, conn))
         return 0;
     if (requests->is_simple && route_allows_fast_path(shard, conn) && LIKELY(route_has_capacity(shard, conn)))
-        return route_fast_path(shard, conn, requests, count);
+        return shard->host.window.is_timed ? route_timed_fast_path(shard, conn, requests, count)
+                                           : route_fast_path(shard, conn, requests, count);
     bool is_routed = UNLIKELY(conn->is_asking || conn->migrate_job) ? route_with_state(shard, conn, requests)
                                                                     : route_slow_path(shard, conn, requests);
     return is_routed ? 1 : 0;
@@ -706,6 +709,6 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
         conn->barrier = conn->order.next;
         return false;
     }
-    route_from_primary(conn, parsed, 0);
+    route_from_primary(conn, parsed, turn_is_timed(conn, parsed) ? REQUEST_IS_TIMED : 0);
     return true;
 }

@@ -10,10 +10,7 @@
 #include "net/conn.h"
 #include "shards/runtime/request.h"
 
-enum {
-    ROUTE_GROWTH_ESTIMATE_BYTES = 1 << 20,  /* memory that a command in flight is assumed to add */
-    ROUTE_ITERATION_OUTPUT_BYTES = 8 << 20, /* output per connection and iteration */
-};
+enum { ROUTE_GROWTH_ESTIMATE_BYTES = 1 << 20 }; /* memory that a command in flight is assumed to add */
 
 struct shard;
 

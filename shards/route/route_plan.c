@@ -284,6 +284,7 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     } else {
         route_open_ordered(shard, conn, r);
         start(shard, &p, plan.method);
+        turn_note_txn(shard, r, p.needs.owner);
         plan.is_barrier |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
     }
     if (plan.is_barrier && !(INJECTED(NO_RETRY_BARRIER) && r->command->group == GROUP_SCRIPTING))

@@ -52,6 +52,15 @@ struct batch_result {
 
 #define BATCH_DEFERRED SIZE_MAX
 
+/* The expected and the real duration of an item, for the turns of its connection (turn.h). */
+struct batch_timing {
+    struct conn *conn;
+    uint32_t item; /* index in the batch; it never falls from one timing to the next */
+    uint32_t estimated_work;
+    uint64_t ticks; /* set by the owner (cycles.h); valid with has_run */
+    bool has_run;   /* the item has run to its reply */
+};
+
 struct batch {
     struct message message;
     struct batch *next_free;
@@ -71,6 +80,9 @@ struct batch {
     bool is_prefetched;     /* together with an earlier message (batch_prefetch.h) */
     bool has_large_replies; /* they count in conn->undelivered_bytes, and may reference blobs */
     struct buf replies;
+    int64_t estimated_work; /* the sum over `timings`; 0 exactly if there are none */
+    struct buf timings;     /* array of struct batch_timing */
+    uint32_t timings_done;  /* how many of them the owner has filled in */
 };
 
 struct batch *batch_new(unsigned from);

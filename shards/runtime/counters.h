@@ -26,6 +26,7 @@ struct shard_counters {
     uint64_t wakes;           /* wake-ups of other shards */
     uint64_t coalesced_wakes; /* sleeps for several events (wake_coalescing.h) */
     uint64_t writer_holds;    /* placed by this shard (writer_hold.h) */
+    uint64_t cut_turns;       /* turns that ended with input left (turn.h) */
     uint64_t expiry_ns;       /* spent in active expiry */
     uint64_t expiry_overruns; /* expiry slices that ran out of time */
     uint64_t expiry_keys;     /* removed by active expiry */

@@ -11,9 +11,9 @@ static double cycles_clock_us(void) {
 
 double cycles_per_us(void) {
     double from_us = cycles_clock_us();
-    uint64_t from = cycles_now();
+    uint64_t from = cycles_read_counter();
     struct timespec pause = {.tv_nsec = 2000000};
     nanosleep(&pause, NULL);
     double us = cycles_clock_us() - from_us;
-    return us > 0 ? (double)(cycles_now() - from) / us : 1.0;
+    return us > 0 ? (double)(cycles_read_counter() - from) / us : 1.0;
 }

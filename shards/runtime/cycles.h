@@ -2,10 +2,12 @@
  * tick; cycles_per_us gives the rate. Do not use it for wall-clock time or deadlines. Any thread. */
 #pragma once
 
+#include "shards/runtime/yield.h"
+
 #include <stdint.h>
 #include <time.h>
 
-static inline uint64_t cycles_now(void) {
+static inline uint64_t cycles_read_counter(void) {
 #if defined(__x86_64__)
     return __builtin_ia32_rdtsc();
 #elif defined(__aarch64__)
@@ -17,6 +19,10 @@ static inline uint64_t cycles_now(void) {
     clock_gettime(CLOCK_MONOTONIC, &t);
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 #endif
+}
+
+static inline uint64_t cycles_now(void) {
+    return YIELD_TICKS(cycles_read_counter());
 }
 
 /* Ticks per microsecond; takes about 2 ms. */

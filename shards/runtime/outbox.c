@@ -10,7 +10,7 @@
 
 static size_t outbox_batch_bytes(const struct batch *batch) {
     return sizeof *batch + batch->cap * (sizeof *batch->items + sizeof *batch->results) + batch->args.cap +
-           batch->replies.cap;
+           batch->replies.cap + batch->timings.cap;
 }
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,
@@ -55,13 +55,11 @@ ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
     shard_set_add(&outbox->filled, to);
 }
 
-/* Returns this iteration's batch for shard `to`. `flags` are those of the item to be added. */
-static inline struct batch *outbox_get_batch(struct shard *shard, unsigned to, uint16_t flags) {
+/* Returns this iteration's batch for shard `to`. */
+static inline struct batch *outbox_get_batch(struct shard *shard, unsigned to) {
     struct outbox *outbox = &shard->outbox;
     if (UNLIKELY(outbox->to[to] == NULL))
         outbox_begin_batch(shard, to);
-    if (UNLIKELY(flags & REQUEST_MAY_BE_LONG))
-        shard_set_add(&outbox->to_wake, to);
     shard->counters.hops += to != shard->index;
     return outbox->to[to];
 }
@@ -77,10 +75,20 @@ static void outbox_note_part(struct outbox *outbox, unsigned to, bool may_write)
         shard_set_add(&outbox->writing, to);
 }
 
+ATTR_NOINLINE static void outbox_note_cost(struct shard *shard, struct batch *batch,
+                                           const struct request *request) {
+    if (request->flags & REQUEST_MAY_BE_LONG)
+        shard_set_add(&shard->outbox.to_wake, batch->to);
+    if (request->flags & REQUEST_IS_TIMED)
+        turn_note_request(shard, batch, request);
+}
+
 void outbox_add(struct shard *shard, unsigned to, const struct request *request) {
-    struct batch *batch = outbox_get_batch(shard, to, request->flags);
+    struct batch *batch = outbox_get_batch(shard, to);
     batch_add(batch, request, shard->host.arg_blobs);
     outbox_number_last(&shard->outbox, batch, request->to.part);
+    if (UNLIKELY(request->flags & (REQUEST_MAY_BE_LONG | REQUEST_IS_TIMED)))
+        outbox_note_cost(shard, batch, request);
 }
 
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request) {
@@ -91,7 +99,9 @@ void outbox_add_part(struct shard *shard, unsigned to, const struct request *req
 void outbox_add_callback(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
                          uint16_t flags) {
     shard_assert_own_thread(shard);
-    struct batch *batch = outbox_get_batch(shard, to, flags);
+    struct batch *batch = outbox_get_batch(shard, to);
+    if (flags & REQUEST_MAY_BE_LONG)
+        shard_set_add(&shard->outbox.to_wake, to);
     batch_add_callback(batch, callback);
     outbox_number_last(&shard->outbox, batch, part);
     outbox_note_part(&shard->outbox, to, flags & REQUEST_MAY_WRITE);
@@ -118,6 +128,7 @@ static struct message *outbox_take_batch(struct shard *shard, unsigned to, int64
     outbox->outstanding++;
     batch->sent_ns = now_ns;
     shard->counters.batches++;
+    turn_note_pushed(shard, batch);
     return &batch->message;
 }
 
@@ -172,20 +183,29 @@ void outbox_push(struct shard *shard) {
         outbox_push_ordered(shard, &ordered, &writing);
 }
 
+/* Wake-ups come before visits, so that the woken shards work meanwhile. */
+ATTR_NOINLINE static void outbox_wake_first(struct shard *shard) {
+    struct outbox *outbox = &shard->outbox;
+    struct shard_set to_wake = outbox->to_wake;
+    outbox->to_wake = (struct shard_set){{0}};
+    for (unsigned to = shard_set_next(&to_wake, 0); to < SHARDS_MAX; to = shard_set_next(&to_wake, to + 1)) {
+        if (to != shard->index && shard_set_has(&outbox->notifying, to))
+            visit_wake(shard, shard->server->shards[to]);
+        shard_set_remove(&outbox->notifying, to);
+    }
+}
+
 void outbox_notify(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
     while (!shard_set_is_empty(&outbox->to_notify)) { /* visits can send further messages */
         struct shard_set *set = &outbox->notifying;
-        struct shard_set to_wake = outbox->to_wake;
         *set = outbox->to_notify;
-        outbox->to_notify = outbox->to_wake = (struct shard_set){{0}};
+        outbox->to_notify = (struct shard_set){{0}};
+        if (UNLIKELY(!shard_set_is_empty(&outbox->to_wake)))
+            outbox_wake_first(shard);
         for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
             shard_set_remove(set, to);
-            if (to == shard->index)
-                continue;
-            if (UNLIKELY(shard_set_has(&to_wake, to)))
-                visit_wake(shard, shard->server->shards[to]);
-            else
+            if (to != shard->index)
                 visit(shard, shard->server->shards[to]);
         }
     }

@@ -40,6 +40,7 @@ enum request_flag {
         1 << 8, /* later commands wait for it, because it may need linked keys (linked_keys.h) */
     REQUEST_HOLDS_CLIENTS = 1 << 9,     /* it changes how commands are routed; see txn_global.h */
     REQUEST_HAS_LINK_EFFECTS = 1 << 10, /* as exec.has_link_effects */
+    REQUEST_IS_TIMED = 1 << 15,         /* its work counts against its connection's turns; see turn.h */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */

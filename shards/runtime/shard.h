@@ -18,6 +18,7 @@
 #include "shards/runtime/request.h"
 #include "shards/runtime/sequencer.h"
 #include "shards/runtime/task.h"
+#include "shards/runtime/turn.h"
 #include "shards/runtime/wake_coalescing.h"
 
 #include <pthread.h>
@@ -81,6 +82,7 @@ struct shard {
     uint64_t last_stamp; /* the number of its latest multicast */
     struct engine engine;
     struct outbox outbox;
+    struct turns turns;
     struct key_locks locks;
     /* The key locks of the running command, if it had to wait for them; else NULL. */
     const struct lock_waiter *holder;

@@ -4,10 +4,12 @@
  * messages they send and handles them in a loop, so visits never nest. Work that needs the target's own thread
  * (socket output, fsync) sets wants_owner, and the visitor wakes that thread once, after releasing the baton.
  *
- * A target whose inbox keeps refilling is woken after a few rounds, so that the visitor's own clients are served. */
+ * A target whose inbox keeps refilling is woken after a few rounds or one slice (turn.h), so that the visitor's own
+ * clients are served. */
 #include "shards/runtime/visit.h"
 
 #include "core/base/heap.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
@@ -28,7 +30,7 @@ void visit_finish(struct shard *shard, struct shard *target) {
         target->outbox.to_notify.words[w] = 0;
     }
     if (!link_is_empty(&target->host.with_output) || !link_is_empty(&target->resume) || task_is_due(target) ||
-        has_pending_io)
+        has_pending_io || (turn_has_waiting(&target->turns) && turn_is_due(target, false)))
         atomic_store_explicit(&target->wants_owner, true, memory_order_release);
 }
 
@@ -88,6 +90,8 @@ void visit(struct shard *shard, struct shard *target) {
         visit_wake_owner(shard, target);
         if (!has_work)
             return;
+        if (turn_is_slice_over(shard, shard->ticks, cycles_now()))
+            break;
     }
     visit_wake(shard, target);
 }

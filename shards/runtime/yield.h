@@ -9,6 +9,7 @@
  *   YIELD_SPIN()     in every unbounded spin loop: progress depends on another thread
  *   YIELD_SLEEP()    before the shard's thread sleeps in the kernel
  *   YIELD_RANDOM(r)  the kernel's random value r, or a seeded one in the simulator
+ *   YIELD_TICKS(t)   the CPU's tick count t, or in the simulator the number of times that it has been read
  *   YIELD_THREAD(t)  the thread's ID t, or that of the simulator's running task
  *   YIELD_EXIT()     where the process would exit immediately */
 #pragma once
@@ -25,6 +26,7 @@ __attribute__((weak)) void yield_point(void);
 __attribute__((weak)) void yield_spin(void);
 __attribute__((weak)) void yield_sleep(void);
 __attribute__((weak)) uint64_t yield_random(void);
+__attribute__((weak)) uint64_t yield_ticks(void);
 __attribute__((weak)) uintptr_t yield_thread(void);
 __attribute__((weak)) void yield_exit(void);
 
@@ -33,6 +35,7 @@ __attribute__((weak)) void yield_exit(void);
 #define YIELD_SPIN()       (YIELD_IS_ON ? yield_spin() : (void)0)
 #define YIELD_SLEEP()      (YIELD_IS_ON ? yield_sleep() : (void)0)
 #define YIELD_RANDOM(real) (YIELD_IS_ON ? yield_random() : (real))
+#define YIELD_TICKS(real)  (YIELD_IS_ON ? yield_ticks() : (real))
 #define YIELD_THREAD(real) (YIELD_IS_ON ? yield_thread() : (real))
 #define YIELD_EXIT()       (YIELD_IS_ON ? yield_exit() : (void)0)
 #else
@@ -41,6 +44,7 @@ __attribute__((weak)) void yield_exit(void);
 #define YIELD_SPIN()       ((void)0)
 #define YIELD_SLEEP()      ((void)0)
 #define YIELD_RANDOM(real) (real)
+#define YIELD_TICKS(real)  (real)
 #define YIELD_THREAD(real) (real)
 #define YIELD_EXIT()       ((void)0)
 #endif

@@ -216,6 +216,8 @@ static void run_iteration(struct shard *shard) {
     if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
         script_wait_poll(shard);
     client_pause_resume_held(shard);
+    if (turn_has_waiting(&shard->turns))
+        turn_serve_queue(shard, true);
     conn_resume_due(shard);
     io_dispatch(shard->io);
     serve_aof(shard);

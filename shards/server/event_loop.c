@@ -1,7 +1,8 @@
 /* event_loop.c: the steps of an event loop iteration.
  *
  *   1. Poll: submit, sleep if nothing is due, reap completions.
- *   2. Process the inbox, and continue the work that waited for the shard's own thread.
+ *   2. Process the inbox, and continue the work that waited for the shard's own thread, including the
+ *      connections that wait for their turn.
  *   3. Dispatch the completions: parse commands, and run them or add them to the outbox.
  *   4. Push the outbox, visit or wake the destinations, and process immediate replies.
  *   5. Run cron and incremental tasks, within a budget.
@@ -82,8 +83,13 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
     return true;
 }
 
+static inline bool event_loop_has_due_turn(const struct shard *shard) {
+    return turn_has_waiting(&shard->turns) && turn_is_due(shard, busy_is_any(shard->server));
+}
+
 static bool event_loop_is_busy(const struct shard *shard) {
-    return !link_is_empty(&shard->resume) || sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
+    return event_loop_has_due_turn(shard) || !link_is_empty(&shard->resume) ||
+           sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
            !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->retries) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
@@ -186,6 +192,8 @@ static void event_loop_resume_conns(struct shard *shard) {
     if (conn_suspend_has_any(shard, SUSPEND_SCRIPT))
         script_wait_poll(shard);
     gate_request_resume(shard);
+    if (turn_has_waiting(&shard->turns))
+        turn_serve_queue(shard, busy_is_any(shard->server));
     conn_resume_due(shard);
     publish_txn_after_resume(shard);
 }
@@ -218,14 +226,18 @@ static void event_loop_run_input(struct shard *shard) {
     monitor_flush(shard);
 }
 
-/* Step 4. A visited shard's replies arrive immediately; processing them now saves an iteration. */
+/* Step 4. A visited shard's replies arrive immediately; processing them now saves an iteration. Requests from other
+ * shards may keep arriving too, so this ends after one slice (turn.h). */
 static void event_loop_exchange(struct shard *shard) {
+    uint64_t begun = shard->ticks;
     for (int round = 0; round < EVENT_LOOP_LOCAL_ROUNDS; round++) {
         outbox_push(shard);
         outbox_notify(shard);
         if (!sequencer_has_work(&shard->sequencer))
             return;
         shard_run_inbox(shard);
+        if (turn_is_slice_over(shard, begun, shard->ticks))
+            break;
     }
     outbox_push(shard);
     outbox_notify(shard);
@@ -266,7 +278,8 @@ static void event_loop_flush(struct shard *shard) {
     eviction_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);
-    conn_flush_all(&shard->host, shard->outbox.outstanding != 0 && !shard->has_spun_for_replies);
+    conn_flush_all(&shard->host, event_loop_has_due_turn(shard) ||
+                                     (shard->outbox.outstanding != 0 && !shard->has_spun_for_replies));
     migration_run(shard);
     replication_run(shard);
     client_eviction_enforce(shard); /* after the flush, which may close clients and free memory */

@@ -133,6 +133,7 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_lookahead = prefetch_lookahead;
     shard->host.on_prefetch = prefetch_window;
     shard->host.on_commands = route_commands;
+    shard->host.on_more_input = turn_admit_window;
     shard->host.on_deferred = conn_resume_soon;
     shard->host.assert_own_thread = server_assert_own_thread;
     shard->host.on_gone = server_conn_gone;

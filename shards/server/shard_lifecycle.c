@@ -87,6 +87,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
                 server->handlers);
     shard->engine.functions = server->functions;
     outbox_init(&shard->outbox, server->shard_count, batch_run, batch_run_while_busy);
+    turn_init(shard);
     key_locks_init(&shard->locks);
     shard->locks.baton = &shard->baton;
     hashtable_init(&shard->conns_by_id);
@@ -129,6 +130,7 @@ void shard_free(struct shard *shard) {
     must(link_is_empty(&shard->conns));
     engine_deinit(&shard->engine);
     outbox_deinit(&shard->outbox, shard->server->shard_count);
+    turn_deinit(shard);
     features_deinit(shard);
     key_locks_deinit(&shard->locks);
     hashtable_deinit(&shard->conns_by_id);

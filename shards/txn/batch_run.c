@@ -20,6 +20,8 @@
 
 enum { BATCH_DELIVER_BYTES = 16 * 1024 }; /* a local batch delivers after this many reply bytes */
 
+#define BATCH_NO_TIMING UINT32_MAX
+
 static const char *batch_get_u32(const char *at, uint32_t *value_out) {
     memcpy(value_out, at, sizeof *value_out);
     return at + sizeof *value_out;
@@ -147,7 +149,34 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
     result->reply_bytes = batch->replies.len - before;
 }
 
+/* Call before item `at` runs, or with batch->count after the last one. Ends the timing of the previous item and begins
+ * that of this one. Returns the `at` of the next call, or BATCH_NO_TIMING. */
+ATTR_NOINLINE static uint32_t batch_time(const struct shard *shard, struct batch *batch, uint32_t at) {
+    struct batch_timing *timings = (void *)batch->timings.ptr;
+    for (size_t count = batch->timings.len / sizeof *timings; batch->timings_done < count;
+         batch->timings_done++) {
+        struct batch_timing *timing = &timings[batch->timings_done];
+        if (timing->item > at)
+            return timing->item;
+        timing->ticks = shard->ticks - timing->ticks; /* from 0 to the beginning, then to the duration */
+        if (timing->item == at)
+            return at + 1;
+        timing->has_run = batch->results[timing->item].reply_bytes != BATCH_DEFERRED;
+    }
+    return BATCH_NO_TIMING;
+}
+
+/* The shards that earlier messages have replied to need not wait for a long batch. Returns the first `at` for
+ * batch_time. */
+ATTR_NOINLINE static uint32_t batch_begin_timing(struct shard *shard, const struct batch *batch) {
+    if (turn_is_long_batch(shard, batch) && !shard_set_is_empty(&shard->outbox.to_notify) &&
+        batch->from != shard->index)
+        outbox_wake(shard);
+    return 0;
+}
+
 static void batch_recycle(struct shard *shard, struct batch *batch) {
+    turn_note_returned(shard, batch);
     batch_reset(batch);
     outbox_recycle(&shard->outbox, batch);
 }
@@ -191,6 +220,8 @@ void batch_run(struct shard *shard, struct message *message) {
         repl_log_begin_group(shard->repl_log, batch->writers, batch->writers ? commit_cut(shard) : 0);
     if (batch->commit_member)
         commit_begin_group(shard, batch->commit_member);
+    uint32_t timed_at =
+        UNLIKELY(batch->estimated_work != 0) ? batch_begin_timing(shard, batch) : BATCH_NO_TIMING;
     bool has_events = shard->engine.ops.on_event != NULL;
     if (UNLIKELY(has_events))
         notify_begin_batch(shard);
@@ -204,8 +235,12 @@ void batch_run(struct shard *shard, struct message *message) {
             buf_truncate(&batch->replies, 0);
             delivered = i;
         }
+        if (UNLIKELY(i == timed_at))
+            timed_at = batch_time(shard, batch, i);
         batch_run_item(shard, batch, i, &args);
     }
+    if (UNLIKELY(timed_at != BATCH_NO_TIMING))
+        (void)batch_time(shard, batch, batch->count);
     if (UNLIKELY(has_events))
         notify_end_batch(shard);
     shard->host.arg_blobs = outer_blobs;

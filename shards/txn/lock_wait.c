@@ -101,8 +101,9 @@ static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
     shard->holder = &p->waiter;
     if (lock_wait_make_room(shard, p)) {
         effect_reservation_enter(shard, &p->reservation, REPL_PHASE_COMMAND);
-        shard->ticks = cycles_now();
+        uint64_t begun = shard->ticks = cycles_now();
         is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->lsn);
+        p->ticks = shard->ticks - begun;
         effect_reservation_leave(shard);
     }
     shard->holder = NULL;

@@ -390,6 +390,7 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_
     must(result == CALL_DONE || (result == CALL_RETRY && txn->stop.is_partial));
     txn_global_set_cause(shard, txn, (struct push_cause){0});
     *ticks_out = shard->ticks - begun;
+    turn_learn(shard, r, *ticks_out);
     return result == CALL_DONE;
 }
 

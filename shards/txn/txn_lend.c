@@ -318,8 +318,10 @@ static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, stru
     effect_reservation_enter_txn(shard, &none, &txn->lends[0]->reservation);
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &txn->blobs;
-    shard->ticks = cycles_now();
+    uint64_t begun = shard->ticks = cycles_now();
     enum call_result result = call_run(shard, &call);
+    if (wait == NULL)
+        turn_learn(shard, &txn->request, shard->ticks - begun);
     shard->host.arg_blobs = outer_blobs;
     effect_reservation_leave(shard);
     return result;

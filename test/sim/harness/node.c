@@ -3,6 +3,7 @@
 
 #include "core/base/heap.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/io/io_sim_internal.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/clients/accept.h"
@@ -88,7 +89,10 @@ static void node_listen(struct node *node) {
     server->listeners->polled_count++;
 }
 
-static void node_open_shards(struct node *node) {
+static void node_open_shards(struct node *node, unsigned tick_us) {
+    static const unsigned ticks_us[] = {0, 0, 5, 30, 300}; /* from unlimited turns to single commands */
+    if (tick_us == 0)
+        tick_us = ticks_us[rng_below(&node->sched->rng, COUNT_OF(ticks_us))];
     char why[256] = "";
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
@@ -96,6 +100,7 @@ static void node_open_shards(struct node *node) {
         shard->defrag->mode = MEM_DEFRAG_ALL;
         server_set_up_shard(shard);
         shard->engine.allowance = 10; /* so that commands on a few vectors are long */
+        shard->turns.tick_work = (uint64_t)tick_us * NS_PER_US << TURN_TICK_SHIFT;
         must(event_loop_open(shard, why, sizeof why));
         shard->is_open = true;
     }
@@ -114,7 +119,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     node->server->sim = sim;
     node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
-    node_open_shards(node);
+    node_open_shards(node, options->tick_us);
     if (options->has_aof) {
         node->server->recovery = recovery_new(node->server);
         if (!recovery_run_single_thread(node->server->recovery))
@@ -147,7 +152,7 @@ const char *node_find_lost_wakeup(const struct node *node) {
             return "all shards sleep, and one has messages";
         if (!link_is_empty(&shard->host.with_output))
             return "all shards sleep, and one has replies to send";
-        if (!link_is_empty(&shard->resume) || atomic_load(&shard->wants_owner))
+        if (!link_is_empty(&shard->resume) || atomic_load(&shard->wants_owner) || turn_is_due(shard, false))
             return "all shards sleep, and one has work for its thread";
         if (!shard_set_is_empty(&shard->outbox.filled))
             return "all shards sleep in the middle of a flush";
@@ -168,7 +173,7 @@ bool node_is_quiet(const struct node *node) {
             return false;
         for (const struct link *l = shard->conns.next; l != &shard->conns; l = l->next) {
             const struct conn *conn = CONTAINER_OF(l, struct conn, all_link);
-            if (conn->in_flight || !reply_order_is_idle(&conn->order))
+            if (conn->in_flight || conn->turn.is_waiting || !reply_order_is_idle(&conn->order))
                 return false;
         }
     }
@@ -208,6 +213,8 @@ void node_check(const struct node *node) {
         must(shard->eviction->lent_bytes == 0);
         must(shard->conn_count != 0 || shard->host.conn_bytes == 0);
         must(shard_set_is_empty(&shard->outbox.filled) && shard_set_is_empty(&shard->outbox.to_notify));
+        for (unsigned to = 0; to < node->server->shard_count; to++)
+            must(shard->turns.owners[to].sent_work == shard->turns.owners[to].returned_work);
         key_locks_check(&shard->locks);
         for (int db = 0; db < shard->engine.db_count; db++) {
             const struct keyspace *ks = engine_find_db(&shard->engine, db);

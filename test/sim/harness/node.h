@@ -17,6 +17,7 @@ struct node_options {
     bool has_aof;
     enum appendfsync appendfsync;
     bool is_ticking_fast; /* hz 500 and continuous AOF rewrites */
+    unsigned tick_us; /* what turns are charged for each reading of the tick counter; 0: chosen by the seed */
 };
 
 struct node {

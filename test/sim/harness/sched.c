@@ -149,6 +149,10 @@ uint64_t yield_random(void) {
     return rng_next(&sched_active->rng);
 }
 
+uint64_t yield_ticks(void) {
+    return sched_active != NULL ? ++sched_active->ticks : 0;
+}
+
 uintptr_t yield_thread(void) {
     return (uintptr_t)sched_running;
 }

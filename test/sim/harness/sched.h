@@ -26,6 +26,7 @@ struct sched {
     struct io_sim *sim;
     struct rng rng;
     uint64_t step;
+    uint64_t ticks;         /* calls of cycles_now, which has one call per command */
     unsigned switch_one_in; /* preempt at one in N yield points */
     unsigned stall_one_in;  /* stall at one in N yield points */
     unsigned stall_steps_max;

@@ -1,0 +1,316 @@
+/* turn.c: the budget of a turn, the queue of waiting connections, and the estimates of work on other shards.
+ *
+ * An owner cannot interrupt a batch to serve another client: that client may have seen a later command of the same
+ * pipeline on another shard. So the sender limits what it has in flight, as TCP does, by what it has measured.
+ *
+ * The queue is one list per owner, so that passing over a full owner takes one step. Tickets give the order across the
+ * lists. A connection that has only run out of time is on the list of its own shard. */
+#include "shards/runtime/turn.h"
+
+#include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "shards/runtime/batch.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/server.h"
+
+enum {
+    MINIMUM_PER_SLICE = 5,
+    ESTIMATE_UNIT_WORK = 128, /* of conn_turn.estimates, which can therefore reach 8 ms */
+    ESTIMATE_WEIGHT = 4,      /* a measurement moves an estimate by this fraction of the difference */
+    OVERRUN_SLICES = 4,       /* see has_overrun */
+};
+
+void turn_init(struct shard *shard) {
+    const struct server *server = shard->server;
+    struct turns *turns = &shard->turns;
+    if (server->ticks_per_us > 0)
+        turns->tick_work = (uint64_t)((double)(NS_PER_US << TURN_TICK_SHIFT) / server->ticks_per_us);
+    turns->owners = mem_zalloc(server->shard_count * sizeof *turns->owners);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        link_init_head(&turns->owners[i].waiting);
+}
+
+void turn_deinit(struct shard *shard) {
+    mem_free(shard->turns.owners);
+}
+
+static inline int64_t slice_work(const struct shard *shard) {
+    return (int64_t)shard->engine.config->client_turn_us * NS_PER_US;
+}
+
+static inline int64_t minimum_work(const struct shard *shard) {
+    return (int64_t)shard->engine.config->client_turn_us * (NS_PER_US / MINIMUM_PER_SLICE);
+}
+
+static inline int64_t work_of(const struct turns *turns, uint64_t ticks) {
+    return (int64_t)(ticks * turns->tick_work >> TURN_TICK_SHIFT);
+}
+
+bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_t now_ticks) {
+    return work_of(&shard->turns, now_ticks - begun_ticks) >= slice_work(shard);
+}
+
+int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks) {
+    double fitting = (double)amount * (double)slice_work(shard) / (double)(work_of(&shard->turns, ticks) + 1);
+    return fitting < INT32_MAX ? (int64_t)fitting : INT32_MAX;
+}
+
+/* ---- owners ---- */
+
+static inline int64_t batch_work(const struct batch *batch) {
+    return batch->estimated_work + (int64_t)batch->count * TURN_REQUEST_WORK;
+}
+
+/* All work that has ever been routed to the owner, including the batch that is being filled. */
+static inline int64_t routed_work_of(const struct shard *shard, unsigned owner) {
+    const struct batch *filling = shard->outbox.to[owner];
+    return shard->turns.owners[owner].sent_work + (filling != NULL ? batch_work(filling) : 0);
+}
+
+static inline bool is_full(const struct shard *shard, unsigned owner) {
+    return routed_work_of(shard, owner) - shard->turns.owners[owner].returned_work >= slice_work(shard);
+}
+
+/* I2 */
+ATTR_LINK_INLINE bool turn_awaits_owner(const struct shard *shard, const struct conn *conn) {
+    return UNLIKELY(conn->turn.has_filled_owner) && conn->turn.work_in_flight >= minimum_work(shard) &&
+           is_full(shard, conn->turn.owner);
+}
+
+/* ---- turns ---- */
+
+/* Begins a turn at shard->ticks (I1). */
+static void begin_turn(struct shard *shard, const struct conn *conn, int64_t least_work) {
+    struct turns *turns = &shard->turns;
+    if (turns->iteration != shard->iteration) {
+        turns->iteration = shard->iteration;
+        turns->slice_ticks = shard->ticks;
+        turns->routed_work = 0;
+    }
+    int64_t left = slice_work(shard) - work_of(turns, shard->ticks - turns->slice_ticks);
+    turns->conn = conn;
+    turns->charged_ticks = shard->ticks;
+    turns->budget = budget_fixed(left > least_work ? left : least_work);
+}
+
+static inline void enter_turn(struct shard *shard, const struct conn *conn) {
+    if (shard->turns.conn != conn || shard->turns.iteration != shard->iteration)
+        begin_turn(shard, conn, minimum_work(shard));
+}
+
+void turn_begin_stream(struct shard *shard, struct conn *conn) {
+    shard->ticks = cycles_now();
+    begin_turn(shard, conn, slice_work(shard));
+}
+
+ATTR_LINK_INLINE bool turn_may_continue(struct shard *shard, struct conn *conn) {
+    struct turns *turns = &shard->turns;
+    int64_t work = work_of(turns, shard->ticks - turns->charged_ticks);
+    turns->charged_ticks = shard->ticks;
+    return budget_spend(&turns->budget, work) && !turn_awaits_owner(shard, conn);
+}
+
+/* I3 */
+ATTR_NOINLINE static void join_queue(struct shard *shard, struct conn *conn, unsigned owner) {
+    struct turns *turns = &shard->turns;
+    struct turn_owner *awaited = &turns->owners[owner];
+    shard_assert_own_thread(shard);
+    if (link_is_empty(&awaited->waiting))
+        awaited->round_trip_end = routed_work_of(shard, owner);
+    link_remove(&conn->paused_link);
+    link_push_back(&awaited->waiting, &conn->paused_link);
+    conn->turn.is_waiting = true;
+    conn->turn.ticket = ++turns->tickets;
+    shard_set_add(&turns->awaited, owner);
+    turns->has_waiting = true;
+    shard->counters.cut_turns++;
+}
+
+bool turn_admit(struct shard *shard, struct conn *conn) {
+    enter_turn(shard, conn);
+    if (LIKELY(turn_may_continue(shard, conn)))
+        return true;
+    join_queue(shard, conn, turn_awaits_owner(shard, conn) ? conn->turn.owner : shard->index);
+    return false;
+}
+
+/* Commands of constant cost are not counted one by one, so the last of the window stands for all of them (I2). */
+bool turn_admit_window(struct conn *conn) {
+    struct shard *shard = conn->host->ctx;
+    const struct conn_window *window = &conn->host->window;
+    const struct conn_request *last = &window->requests[window->count != 0 ? window->count - 1 : 0];
+    if (window->count != 0 && last->has_hash && conn->routed_iteration == shard->iteration &&
+        (int64_t)reply_order_outstanding(&conn->order) * TURN_REQUEST_WORK >= minimum_work(shard) &&
+        is_full(shard, last->owner)) {
+        join_queue(shard, conn, last->owner);
+        return false;
+    }
+    shard->ticks = cycles_now();
+    return turn_admit(shard, conn);
+}
+
+/* ---- the queue ---- */
+
+/* The connection that has waited longest among those that may go on (I4), or NULL. */
+static struct conn *find_next(const struct shard *shard, bool is_script_busy, unsigned *owner_out) {
+    const struct turns *turns = &shard->turns;
+    struct conn *oldest = NULL;
+    *owner_out = 0;
+    for (unsigned i = shard_set_next(&turns->awaited, 0); i < SHARDS_MAX;
+         i = shard_set_next(&turns->awaited, i + 1)) {
+        const struct turn_owner *owner = &turns->owners[i];
+        if (link_is_empty(&owner->waiting) ||
+            (is_full(shard, i) && owner->returned_work < owner->round_trip_end && !is_script_busy))
+            continue;
+        struct conn *first = CONTAINER_OF(owner->waiting.next, struct conn, paused_link);
+        if (oldest == NULL || first->turn.ticket < oldest->turn.ticket) {
+            oldest = first;
+            *owner_out = i;
+        }
+    }
+    return oldest;
+}
+
+bool turn_is_due(const struct shard *shard, bool is_script_busy) {
+    unsigned owner;
+    return find_next(shard, is_script_busy, &owner) != NULL;
+}
+
+/* A connection that closes leaves its list without notice. */
+static void forget_empty_lists(struct turns *turns) {
+    for (unsigned i = shard_set_next(&turns->awaited, 0); i < SHARDS_MAX;
+         i = shard_set_next(&turns->awaited, i + 1))
+        if (link_is_empty(&turns->owners[i].waiting))
+            shard_set_remove(&turns->awaited, i);
+    turns->has_waiting = !shard_set_is_empty(&turns->awaited);
+}
+
+/* True if the previous iteration served the queue and was long, usually because of one slow command. The input that
+ * has arrived meanwhile is then answered in an iteration of its own, instead of waiting for a second such command. */
+static bool has_overrun(const struct shard *shard) {
+    const struct turns *turns = &shard->turns;
+    return turns->served_iteration + 1 == shard->iteration &&
+           work_of(turns, shard->ticks - turns->served_ticks) >= OVERRUN_SLICES * slice_work(shard);
+}
+
+void turn_serve_queue(struct shard *shard, bool is_script_busy) {
+    struct turns *turns = &shard->turns;
+    uint64_t iteration = shard->iteration, begun_ticks = shard->ticks = cycles_now();
+    shard_assert_own_thread(shard);
+    if (has_overrun(shard))
+        return;
+    struct conn *conn;
+    unsigned owner;
+    /* After a nested event loop, the waiting connections may have input that is newer than the last inbox run. */
+    while (shard->iteration == iteration && (conn = find_next(shard, is_script_busy, &owner)) != NULL) {
+        link_remove(&conn->paused_link);
+        if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+            continue;
+        turns->served_iteration = iteration;
+        turns->served_ticks = begun_ticks;
+        turns->conn = NULL; /* with the next line: nothing can refuse the first command */
+        conn->turn.has_filled_owner = false;
+        conn_resume(conn);
+        turns->owners[owner].round_trip_end = routed_work_of(shard, owner);
+        shard->ticks = cycles_now();
+        if (turn_is_slice_over(shard, begun_ticks, shard->ticks))
+            break;
+    }
+    forget_empty_lists(turns);
+}
+
+/* ---- estimates ---- */
+
+static inline uint16_t *estimate_of(struct conn *conn, unsigned command_id) {
+    return &conn->turn.estimates[command_id % CONN_TURN_ESTIMATES];
+}
+
+static inline int64_t expected_work(const struct shard *shard, uint16_t estimate) {
+    return estimate != 0 ? (int64_t)estimate * ESTIMATE_UNIT_WORK : slice_work(shard);
+}
+
+/* A moving average. It starts from a slice, so that a few cheap commands do not let a thousand slow ones through. */
+static void learn(const struct shard *shard, struct conn *conn, unsigned command_id, uint64_t ticks) {
+    uint16_t *estimate = estimate_of(conn, command_id);
+    int64_t sum = expected_work(shard, *estimate) * (ESTIMATE_WEIGHT - 1) + work_of(&shard->turns, ticks);
+    uint64_t units = (uint64_t)sum / ESTIMATE_WEIGHT / ESTIMATE_UNIT_WORK;
+    *estimate = units == 0 ? 1 : units < UINT16_MAX ? (uint16_t)units : UINT16_MAX;
+}
+
+void turn_learn(const struct shard *shard, const struct request *request, uint64_t ticks) {
+    if ((request->flags & REQUEST_IS_TIMED) && request->to.coordinator == shard->index)
+        learn(shard, request->to.conn, request->command->id, ticks);
+}
+
+/* Adds the estimate of a request to the batch, and returns it. A visit is time on this thread, so once the iteration
+ * has routed a slice, the owners of further work are woken instead. */
+static int64_t add_estimate(struct shard *shard, struct batch *batch, const struct request *request) {
+    struct conn *conn = request->to.conn;
+    int64_t work = expected_work(shard, *estimate_of(conn, request->command->id));
+    if (shard->turns.routed_work >= slice_work(shard))
+        shard_set_add(&shard->outbox.to_wake, batch->to);
+    shard->turns.routed_work += work;
+    batch->estimated_work += work;
+    conn->in_flight += conn->turn.work_in_flight == 0;
+    conn->turn.work_in_flight += work;
+    if (is_full(shard, batch->to)) {
+        conn->turn.has_filled_owner = true;
+        conn->turn.owner = (uint16_t)batch->to;
+    }
+    *(struct batch_timing *)(void *)buf_room(&batch->timings, sizeof(struct batch_timing)) =
+        (struct batch_timing){.conn = conn, .item = batch->count - 1, .estimated_work = (uint32_t)work};
+    buf_commit(&batch->timings, sizeof(struct batch_timing));
+    return work;
+}
+
+void turn_note_request(struct shard *shard, struct batch *batch, const struct request *request) {
+    (void)add_estimate(shard, batch, request);
+}
+
+void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner) {
+    struct batch *batch = shard->outbox.to[owner];
+    struct conn *conn = request->to.conn;
+    if (!(request->flags & REQUEST_IS_TIMED) || batch == NULL ||
+        batch->items[batch->count - 1].kind != BATCH_CALLBACK)
+        return;
+    if (reply_order_outstanding(&conn->order) == 1)
+        conn->turn.txn_work = 0;
+    conn->turn.txn_work += add_estimate(shard, batch, request);
+}
+
+bool turn_take_txn_limit(const struct shard *shard, struct conn *conn) {
+    if (LIKELY(conn->turn.txn_work < slice_work(shard)))
+        return false;
+    conn->turn.txn_work = 0;
+    return true;
+}
+
+ATTR_LINK_INLINE void turn_note_pushed(struct shard *shard, const struct batch *batch) {
+    shard->turns.owners[batch->to].sent_work += batch_work(batch);
+}
+
+/* An item without a reply has not run, or not completely, so its time says nothing. */
+ATTR_NOINLINE static void read_timings(struct shard *shard, const struct batch *batch) {
+    const struct batch_timing *timing = (const void *)batch->timings.ptr;
+    for (size_t left = batch->timings.len / sizeof *timing; left != 0; left--, timing++) {
+        struct conn *conn = timing->conn;
+        if (timing->has_run)
+            learn(shard, conn, batch->items[timing->item].command, timing->ticks);
+        conn->turn.work_in_flight -= timing->estimated_work;
+        dcheck(conn->turn.work_in_flight >= 0);
+        if (conn->turn.work_in_flight == 0) {
+            conn->turn.has_filled_owner = false;
+            conn_release(conn, 1);
+        }
+    }
+}
+
+ATTR_LINK_INLINE void turn_note_returned(struct shard *shard, const struct batch *batch) {
+    shard->turns.owners[batch->to].returned_work += batch_work(batch);
+    if (UNLIKELY(batch->estimated_work != 0))
+        read_timings(shard, batch);
+}
+
+bool turn_is_long_batch(const struct shard *shard, const struct batch *batch) {
+    return batch->estimated_work >= minimum_work(shard);
+}

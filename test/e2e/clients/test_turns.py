@@ -1,0 +1,157 @@
+"""A client that streams commands does not keep the others waiting (ADR 189).
+
+Redis 8.8.0 reads 16 kB from a client and then serves the others: beside a stream of SINTERCARD and INCR, it runs at most
+754 pairs before a GET. The tests count commands too. The server is suspended while all clients send, so the order
+of execution does not depend on how fast they are."""
+
+import contextlib
+import itertools
+import signal
+import socket
+
+import pytest
+
+from support.placement import client_on, keys_of
+from support.resp import encode, info_dict
+from support.wait import suspend, wait_until
+
+TURN_US = 20  # a slow command takes longer in any build, so each turn has one
+MEMBERS = 3000
+PAIRS = 60
+ARGS = {"client-turn-us": TURN_US, "move-clients": "no"}
+TRANSPORTS = {"io_uring": {}, "epoll": {"backend": "epoll"}, "tls": {"tls": True}}
+SCRIPT = "redis.call('SINTERCARD', 2, KEYS[1], KEYS[1])"
+
+
+@contextlib.contextmanager
+def suspended(server):
+    suspend(server.process)
+    try:
+        yield
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+
+
+def make_set(server, shard):
+    """Returns a hash tag of that shard. The key TAGs holds a large set."""
+    tag = "{" + keys_of(shard, server.shards)[0] + "}"
+    with server.client() as client:
+        client("SADD", tag + "s", *range(10**6, 10**6 + MEMBERS))
+    return tag
+
+
+def slow_command(kind, tag, other_tag=None):
+    if kind == "script":
+        return encode("EVAL", SCRIPT, 1, tag + "s")
+    return encode("SINTERCARD", 2, tag + "s", (other_tag or tag) + "s")
+
+
+def positions(server, clients, pair, pairs=PAIRS):
+    """Each client sends the pair many times. Returns, for each, the replies to the second command: a shared counter."""
+    with suspended(server):
+        for client in clients:
+            client.send_raw(pair * pairs)
+    return [[client.reply() for _ in range(2 * pairs)][1::2] for client in clients]
+
+
+def longest_run(lists):
+    """The most consecutive positions of one client, before the first client has finished."""
+    end = min(own[-1] for own in lists)
+    order = sorted((position, number) for number, own in enumerate(lists) for position in own if position <= end)
+    return max(len(list(run)) for _, run in itertools.groupby(number for _, number in order))
+
+
+@pytest.mark.parametrize("transport", TRANSPORTS)
+@pytest.mark.parametrize("kind", ["command", "script"])
+def test_a_get_does_not_wait_for_a_stream_on_its_shard(new_server, transport, kind):
+    server = new_server(args=ARGS, **TRANSPORTS[transport])
+    tag = make_set(server, 0)
+    streamer, neighbour = server.client(), server.client()
+    assert streamer("SET", "n", 0) == "OK" and neighbour("PING") == "PONG"
+    with suspended(server):
+        streamer.send_raw((slow_command(kind, tag) + encode("INCR", "n")) * PAIRS)
+        neighbour.send("GET", "n")
+    assert int(neighbour.reply()) <= 3
+    assert [streamer.reply() for _ in range(2 * PAIRS)][1::2] == list(range(1, PAIRS + 1))
+
+
+@pytest.mark.parametrize("backend", ["io_uring", "epoll"])
+def test_a_get_does_not_wait_for_a_stream_of_cheap_commands(new_server, backend):
+    server = new_server(args=ARGS | {"client-turn-us": 1}, backend=backend)
+    streamer, neighbour = server.client(), server.client()
+    assert streamer("SET", "n", 0) == "OK" and neighbour("PING") == "PONG"
+    with suspended(server):
+        streamer.send_raw(encode("INCR", "n") * 2000)
+        neighbour.send("GET", "n")
+    assert int(neighbour.reply()) <= 200
+    assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
+
+
+@pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
+@pytest.mark.parametrize("kind", ["command", "script"])
+def test_streams_take_turns(new_server, owner, kind):
+    server = new_server(shards=4, args=ARGS)
+    tag = make_set(server, owner)
+    clients = [client_on(server, 0) for _ in range(5)]
+    lists = positions(server, clients, slow_command(kind, tag) + encode("INCR", tag + "n"))
+    assert longest_run(lists) <= 4
+    assert min(own[-1] for own in lists) > 4 * PAIRS  # all end at about the same time
+
+
+def test_streams_of_cross_shard_transactions_take_turns(new_server):
+    server = new_server(shards=4, args=ARGS)
+    tags = make_set(server, 1), make_set(server, 2)
+    clients = [client_on(server, 0) for _ in range(2)]
+    assert longest_run(positions(server, clients, slow_command("command", *tags) + encode("INCR", tags[0] + "n"))) <= 10
+
+
+def test_a_slow_command_is_not_estimated_from_the_cheap_ones_before_it(new_server):
+    server = new_server(shards=4, args=ARGS)
+    tag = make_set(server, 2)
+    clients = [client_on(server, 0) for _ in range(2)]
+    for client in clients:
+        client.pipeline(*[("HSET", tag + "h", "f", 1)] * 200)
+    assert longest_run(positions(server, clients, slow_command("command", tag) + encode("INCR", tag + "n"))) <= 4
+
+
+@pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
+def test_a_waiting_stream_runs_to_its_end_after_fin(new_server, owner):
+    server = new_server(shards=4, args=ARGS)
+    tag = make_set(server, owner)
+    client = client_on(server, 0)
+    with suspended(server):
+        client.send_raw((slow_command("command", tag) + encode("INCR", tag + "n")) * PAIRS)
+        client.sock.shutdown(socket.SHUT_WR)
+    assert [client.reply() for _ in range(2 * PAIRS)][-1] == PAIRS
+    assert client.is_closed()
+
+
+@pytest.mark.parametrize("backend", ["io_uring", "epoll"])
+def test_the_backlog_of_a_stream_stays_in_the_socket(new_server, backend):
+    server = new_server(args=ARGS, backend=backend)
+    tag = make_set(server, 0)
+    streamer, admin = server.client(), server.client()
+    streamer("CLIENT", "SETNAME", "streamer")
+    commands = slow_command("command", tag) * 2000
+    with suspended(server):
+        streamer.send_raw(commands[:70_000])  # more than is read ahead
+    streamer.reply()
+    streamer.sock.setblocking(False)
+    rest = memoryview((commands * 100)[70_000:])
+    with suspended(server), contextlib.suppress(BlockingIOError):
+        while rest:
+            rest = rest[streamer.sock.send(rest):]
+    fields = dict(field.split("=") for field in admin("CLIENT", "LIST", "NAME", "streamer").decode().split())
+    assert int(fields["qbuf"]) <= 700_000  # the read-ahead and one receive, and as much that has already run
+
+
+def test_script_kill_is_served_although_it_waits_for_a_full_owner(new_server):
+    server = new_server(shards=4, args=ARGS | {"busy-reply-threshold": 50})
+    key = keys_of(2, 4)[0]
+    looping, killer = client_on(server, 0), client_on(server, 0)
+    with suspended(server):
+        looping.send("EVAL", "while true do end", 1, key)
+    wait_until(lambda: killer("GET", key) is not None)
+    replies = killer.pipeline(("HGET", key, "f"), ("HLEN", key), ("SCRIPT", "KILL"))
+    assert [reply.split()[0] for reply in replies] == ["BUSY", "BUSY", "OK"]
+    assert "killed" in looping.reply()
