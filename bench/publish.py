@@ -28,6 +28,7 @@ RUNS = {
     "memtier": f"compare/memtier.py {ALL} --rounds 7",
     "defaults": f"compare/defaults.py {ALL} --rounds 9",
     "latency": f"compare/latency.py {ALL}",
+    "noisy_neighbour": f"compare/noisy_neighbour.py {REDIS_ONLY}",
     "suite": f"suite/suite.py {{suite}} {ALL} --seconds 0.3 --state {{state}}",
     "everysec": f"compare/compare.py everysec {ALL}",
     "scripts": f"compare/compare.py scripts {ALL}",

@@ -118,6 +118,18 @@ def block_latency():
     return comparison("Job, location", by_row("latency", {"p99 during, ms": "p99, ms", "duration, s": "duration, s"}))
 
 
+def block_noisy_neighbour():
+    table = data("noisy_neighbour")
+    redis, basalt = (next(column for column in table["header"] if server_of(column) == SERVERS[name]) for name in ("redis", "basalt"))
+    alone = [column for column in table["header"] if column.startswith("throughput")]
+    lines = []
+    for title, shards, *cells in table["rows"]:
+        row = dict(zip(table["header"][2:], cells))
+        ratio = ratio_cell(value_of(row[basalt]) / value_of(row[redis])) if row[redis] else ""
+        lines.append([title, shards, row[redis], row[basalt], ratio, *(ratio_cell(value_of(row[column]), True) for column in alone)])
+    return report.table(["Worst GET, ms", "Shards", SERVERS["redis"], "Basalt", RATIO, *["Alone"] * len(alone)], lines)
+
+
 def block_features():
     tls = {"CPU per operation, SET:GET 1:10, 32 B (µs)": "TLS, SET:GET 1:10, 50 x 1", "the same at pipeline 16 (µs)": "TLS, SET:GET 1:10, 50 x 16",
            "CPU per GET of 64 KiB (µs)": "TLS, GET of 64 KiB", "CPU per handshake (µs)": "TLS handshake"}  # fmt: skip

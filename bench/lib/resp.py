@@ -4,6 +4,15 @@ import select
 import socket
 
 
+def encode(args):
+    """One command in RESP. An argument is bytes, or anything that str() accepts."""
+    parts = [f"*{len(args)}\r\n".encode()]
+    for arg in args:
+        data = arg if isinstance(arg, bytes) else str(arg).encode()
+        parts.append(b"$%d\r\n%s\r\n" % (len(data), data))
+    return b"".join(parts)
+
+
 class Client:
     """A connection to 127.0.0.1:port. Replies: str, int, None, list, or an Error."""
 
@@ -25,12 +34,12 @@ class Client:
         self.close()
 
     def call(self, *args):
-        self.socket.sendall(self._request(args))
+        self.socket.sendall(encode(args))
         return self._reply()
 
     def call_and_repeat(self, args, action):
         """Like call, but calls `action` until the reply begins, and at least once."""
-        self.socket.sendall(self._request(args))
+        self.socket.sendall(encode(args))
         action()
         while not select.select([self.socket], [], [], 0)[0]:
             action()
@@ -38,13 +47,13 @@ class Client:
 
     def pipeline(self, commands):
         """Sends all commands, then returns their replies."""
-        self.socket.sendall(b"".join(map(self._request, commands)))
+        self.socket.sendall(b"".join(map(encode, commands)))
         return [self._reply() for _ in commands]
 
     def call_and_discard(self, *args):
         """Like call, but does not parse a reply that is no error: much faster for a large one."""
         marker = "end of a discarded reply"
-        self.socket.sendall(self._request(args) + self._request(["ECHO", marker]))
+        self.socket.sendall(encode(args) + encode(["ECHO", marker]))
         first = tail = self.file.readline()
         while not tail.endswith(f"{marker}\r\n".encode()):
             if not (data := self.file.read1(1 << 20)):
@@ -52,14 +61,6 @@ class Client:
             tail = tail[-64:] + data
         if first.startswith(b"-"):
             raise Client.Error(first[1:-2].decode("utf-8", "replace"))
-
-    @staticmethod
-    def _request(args):
-        parts = [f"*{len(args)}\r\n".encode()]
-        for arg in args:
-            data = arg if isinstance(arg, bytes) else str(arg).encode()
-            parts.append(b"$%d\r\n%s\r\n" % (len(data), data))
-        return b"".join(parts)
 
     def _reply(self):
         line = self.file.readline()
