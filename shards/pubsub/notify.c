@@ -131,7 +131,9 @@ static void notify_messages(struct shard *shard, const struct key_event *e, stru
 static void notify_deliver(struct shard *shard, const struct key_event *e) {
     shard->pubsub->skips_ports =
         shard->engine.config->shard_ports && shard_of_key(shard->server, e->key) != shard->index;
+    shard->pubsub->event = e->name;
     notify_messages(shard, e, NULL);
+    shard->pubsub->event = NULL;
     shard->pubsub->skips_ports = false;
 }
 
@@ -227,6 +229,7 @@ void notify_end_batch(struct shard *shard) {
 static void notify_publish(struct shard *shard, const struct key_event *event) {
     struct shard_set subscribed = {{0}};
     notify_messages(shard, event, &subscribed);
+    notify_pace_note_sent(&shard->pubsub->pace, &subscribed);
     struct notify_event header = {.name = event->name, .db = event->db};
     bool must_send = !shard->pubsub->is_collecting;
     for (unsigned to = shard_set_next(&subscribed, 0); to < SHARDS_MAX;

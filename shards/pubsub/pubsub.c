@@ -243,6 +243,8 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
         if (!shard_push(shard, conn, buf_span_all(text)))
             reply_order_fence(&conn->order); /* all subscribers see one order */
+        if (UNLIKELY(shard->pubsub->event != NULL))
+            notify_pace_note_delivered(shard, conn, shard->pubsub->event);
     }
     buf_clear(text, PUBSUB_KEEP_BYTES);
 }

@@ -3,7 +3,7 @@
  * Each shard stores the subscriptions of its own connections. A message goes once to each shard that may have
  * subscribers (subscriber_index.h), as an ordered fan-out, so a subscriber that receives it also sees all of the
  * publisher's earlier writes. Each shard encodes it once and copies it to its subscribers. A slow subscriber delays
- * nobody; it reaches its output buffer limit.
+ * no client; it reaches its output buffer limit. It can only slow down active expiry (notify_pace.h).
  *
  * Each topic has a *home* shard, chosen by hash, which counts the shards with subscribers. PUBSUB and INFO use it to
  * count each topic once.
@@ -14,6 +14,7 @@
 #include "core/base/buf.h"
 #include "core/base/shard_set.h"
 #include "core/command/command.h"
+#include "shards/pubsub/notify_pace.h"
 #include "shards/pubsub/topics.h"
 
 #include <pthread.h>
@@ -33,8 +34,10 @@ struct pubsub {
     /* The subscribed topics whose home is this shard. Any thread may use them while it holds home_mutex. */
     pthread_mutex_t home_mutex;
     struct topics home[CONN_TOPIC_KINDS];
-    uint32_t clients; /* local connections with subscriptions */
-    bool skips_ports; /* while delivering an event about another shard's key: not to shard ports */
+    uint32_t clients;  /* local connections with subscriptions */
+    bool skips_ports;  /* while delivering an event about another shard's key: not to shard ports */
+    const char *event; /* the name of the keyspace event that is being delivered, or NULL */
+    struct notify_pace pace;
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
     struct link announcing;
     struct link unannounced;

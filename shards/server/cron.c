@@ -26,6 +26,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/notify.h"
+#include "shards/pubsub/notify_pace.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/repl_commit.h"
 #include "shards/replication/replication.h"
@@ -42,25 +43,35 @@
 #include "shards/txn/txn_retry.h"
 
 enum {
-    CRON_SLICE_NS = 500 * NS_PER_US, /* times active-expire-effort */
+    CRON_SLICE_NS = 500 * NS_PER_US,      /* times active-expire-effort */
+    CRON_PACED_SLICE_NS = 25 * NS_PER_US, /* while a subscriber lags (notify_pace.h) */
     CRON_PAUSE_NS = 3 * CRON_SLICE_NS,
     CRON_CLIENTS_MIN = 50, /* per tick; more if needed to check all in a second */
     CRON_CLIENTS_MAX = 1000,
     CRON_QUIET_MS = 2000, /* idle time before a client's buffers are freed */
 };
 
+static uint64_t cron_count_expired(const struct shard *shard) {
+    return shard->counters.expiry_keys + shard->counters.expiry_fields;
+}
+
 void cron_remove_keys(struct shard *shard) {
     shard->next_removal_ns = shard->next_tick_ns;
     if (shard->is_cron_paused || gate_check(shard, GATE_FOR_EXPIRY, CMD_WRITE, NULL) != GATE_RUN)
         return;
     int64_t begun_ns = io_fresh_ns(shard->io);
-    struct task_slice slice = task_slice_until(
-        shard, begun_ns + (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort);
+    uint64_t expired_before = cron_count_expired(shard);
+    bool is_paced = notify_pace_begin_cycle(shard);
+    int64_t slice_ns =
+        is_paced ? CRON_PACED_SLICE_NS : (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort;
+    struct task_slice slice = task_slice_until(shard, begun_ns + slice_ns);
     notify_begin_batch(shard);
     bool is_behind =
         !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, &slice.budget);
     notify_end_batch(shard);
-    int64_t again_ns = io_fresh_ns(shard->io) + CRON_PAUSE_NS;
+    notify_pace_end_cycle(shard, is_behind);
+    int64_t pause_ns = is_paced ? notify_pace_pause_ns(shard, cron_count_expired(shard) - expired_before) : 0;
+    int64_t again_ns = io_fresh_ns(shard->io) + (pause_ns > CRON_PAUSE_NS ? pause_ns : CRON_PAUSE_NS);
     if (is_behind && again_ns < shard->next_tick_ns)
         shard->next_removal_ns = again_ns;
 }

@@ -1,0 +1,78 @@
+/* notify_pace.c: sends the probe around, and decides whether a subscriber lags.
+ *
+ * A subscriber is examined only when it gets an event, so there is no list to maintain. Slowed expiry keeps producing
+ * events, and so finds out when the subscriber has caught up or left. */
+#include "shards/pubsub/notify_pace.h"
+
+#include "core/base/time_units.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/runtime/server.h"
+
+enum {
+    LAG_BYTES = 1 << 20,   /* unsent output from which a subscriber lags */
+    LAG_LIMIT_DIVISOR = 4, /* or this fraction of its output limit, if that is less */
+    LAG_VALID_MS = 10, /* the probe directly follows the events, so an older observation is of other ones */
+};
+
+/* ---- the subscribers' shard ---- */
+
+static uint64_t lower_to_limit(uint64_t bytes, uint64_t limit_bytes) {
+    return limit_bytes != 0 && limit_bytes / LAG_LIMIT_DIVISOR < bytes ? limit_bytes / LAG_LIMIT_DIVISOR
+                                                                       : bytes;
+}
+
+void notify_pace_note_delivered(struct shard *shard, const struct conn *subscriber, const char *event) {
+    const struct config_output_limit *limit =
+        &shard->engine.config->client_output_buffer_limit.of[CONFIG_CLASS_PUBSUB];
+    /* Not conn_output_bytes: during a visit, the stream belongs to another thread. */
+    size_t bytes = subscriber->waiting.bytes + buf_size(&subscriber->out) + subscriber->order.stored_bytes;
+    if (bytes >= lower_to_limit(lower_to_limit(LAG_BYTES, limit->hard_bytes), limit->soft_bytes) &&
+        (strcmp(event, "expired") == 0 || strcmp(event, "hexpired") == 0))
+        shard->pubsub->pace.lag_seen_ms = shard->engine.now_ms;
+}
+
+static bool has_lagging_subscriber(const struct shard *shard) {
+    return (uint64_t)(shard->engine.now_ms - shard->pubsub->pace.lag_seen_ms) <= LAG_VALID_MS;
+}
+
+/* Asks this shard if it is among the remaining ones, and passes the probe on (I3). */
+static void probe_advance(struct shard *shard, struct message *message) {
+    struct notify_probe *probe = CONTAINER_OF(message, struct notify_probe, message);
+    probe->has_found_lag |= shard_set_has(&probe->remaining, shard->index) && has_lagging_subscriber(shard);
+    shard_set_remove(&probe->remaining, shard->index);
+    if (!probe->has_found_lag && !shard_set_is_empty(&probe->remaining)) {
+        shard_send(shard, shard_set_next(&probe->remaining, 0), message);
+    } else if (probe->origin != shard->index) {
+        shard_send(shard, probe->origin, message);
+    } else {
+        shard->pubsub->pace.is_probing = false;
+        shard->pubsub->pace.has_lag = probe->has_found_lag;
+    }
+}
+
+/* ---- the shard whose keys expire ---- */
+
+bool notify_pace_begin_cycle(struct shard *shard) {
+    struct notify_pace *pace = &shard->pubsub->pace;
+    pace->is_in_cycle = true;
+    return (pace->is_probing || pace->has_lag) &&
+           (pace->behind_since_ms == 0 || shard->engine.now_ms - pace->behind_since_ms < NOTIFY_PACE_MS_MAX);
+}
+
+void notify_pace_end_cycle(struct shard *shard, bool is_behind) {
+    struct notify_pace *pace = &shard->pubsub->pace;
+    pace->is_in_cycle = false;
+    if (!is_behind || pace->behind_since_ms == 0)
+        pace->behind_since_ms = is_behind ? shard->engine.now_ms : 0;
+    if (pace->is_probing)
+        return;
+    pace->is_probing = true;
+    pace->probe = (struct notify_probe){
+        .message.run = probe_advance, .origin = shard->index, .remaining = pace->receivers};
+    pace->receivers = (struct shard_set){{0}};
+    probe_advance(shard, &pace->probe.message);
+}
+
+int64_t notify_pace_pause_ns(const struct shard *shard, uint64_t count) {
+    return (int64_t)count * shard->server->shard_count * (NS_PER_S / NOTIFY_PACE_KEYS_PER_S);
+}
