@@ -26,6 +26,14 @@ def rule_handler_clock(tree):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use exec_now_ms or exec_local_ms"
 
 
+def rule_limited_replies(tree):
+    """Handlers append to a reply only through core/resp, and build its parts with resp_piece, so that output limits hold."""
+    for source in tree:
+        if source.is_c and source.path.startswith(("core/handlers/", "core/types/")):
+            for match in re.finditer(r"\bresp_out_init\b|\b(?:buf_(?:put|v?printf|room)|BUF_PUT)\w*\s*\([\w>.-]*\bout(?:->|\.)buf\b", source.code):
+                yield source.path, source.line_of(match.start()), "output without the client's limit: use resp_raw or resp_piece"
+
+
 def rule_one_call(tree):
     """In shards/, only call_run runs a handler, so that statistics and tracking cannot be forgotten."""
     for source in tree:
@@ -57,4 +65,4 @@ def rule_turns(tree):
                 yield source.path, source.line_of(match.start()), "route_replicated: bound the loop with turn_may_continue"
 
 
-RULES = [rule_effects_from_results, rule_one_call, rule_turns, rule_command_ids, rule_handler_clock]
+RULES = [rule_effects_from_results, rule_one_call, rule_turns, rule_command_ids, rule_handler_clock, rule_limited_replies]

@@ -150,6 +150,8 @@ CASES += [
     (rules_commands.rule_turns, "shards/migration/a.c", "while (hooks->route_replicated(c, r) && turn_may_continue(s, c)) {}", 0),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = x->engine->now_ms;", 1),
     (rules_commands.rule_handler_clock, "core/handlers/a.c", "t = exec_now_ms(x);", 0),
+    (rules_commands.rule_limited_replies, "core/types/a.c", "buf_put_char(x->out->buf, c); resp_out_init(&o, &b, 2);", 2),
+    (rules_commands.rule_limited_replies, "core/types/a.c", "resp_raw(out, text); n = out->buf->len;", 0),
 ]
 
 # Documentation

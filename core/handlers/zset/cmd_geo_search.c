@@ -243,6 +243,8 @@ static bool read_query(struct exec *x, struct geo_query *q) {
 
 /* ---- searching ---- */
 
+enum { VERTEX_WORK = 3 }; /* estimated nanoseconds to test a point against one edge of a polygon */
+
 static void list_add(struct geo_list *list, struct geo_point *point, struct bytes name) {
     point->name_at = list->names.len;
     point->name_len = name.len;
@@ -251,8 +253,8 @@ static void list_add(struct geo_list *list, struct geo_point *point, struct byte
     buf_put(&list->points, point, sizeof(*point));
 }
 
-/* Collects up to `max` members that lie inside the shape. */
-static void search(const struct geo_query *q, size_t max, struct geo_list *list) {
+/* Collects up to `max` members that lie inside the shape. Ends early if the command must stop. */
+static void search(struct exec *x, const struct geo_query *q, size_t max, struct geo_list *list) {
     struct geohash_range ranges[GEOHASH_CELLS_MAX];
     struct geohash_shape shape = q->shape; /* in metres */
     shape.radius *= q->metres;
@@ -264,6 +266,8 @@ static void search(const struct geo_query *q, size_t max, struct geo_list *list)
         struct zset_iter it;
         zset_iter_begin(&it, q->z, zset_find(q->z, &from), false);
         while (list->count < max && zset_iter_next(&it) && it.score < (double)ranges[i].to) {
+            if (!exec_spend(x, CMD_ELEMENT_WORK + VERTEX_WORK * (int64_t)shape.vertex_count))
+                return;
             struct geo_point point = {.coords = cmd_geo_decode(it.score), .score = it.score};
             if (geohash_is_inside(&shape, point.coords, &point.distance))
                 list_add(list, &point, it.name);
@@ -352,17 +356,15 @@ static void run(struct exec *x, const struct geo_variant *variant) {
     buf_init(&list.points);
     buf_init(&list.names);
     if (q.z != NULL)
-        search(&q, q.is_any ? (size_t)q.count : SIZE_MAX, &list);
+        search(x, &q, q.is_any ? (size_t)q.count : SIZE_MAX, &list);
     if (q.count != 0 && q.order == GEO_UNSORTED && !q.is_any)
         q.order = GEO_ASC; /* COUNT without ANY returns the nearest */
     if (q.order != GEO_UNSORTED && list.count > 0)
         qsort(list.points.ptr, list.count, sizeof(struct geo_point),
               q.order == GEO_ASC ? compare_ascending : compare_descending);
     size_t count = q.count != 0 && (uint64_t)q.count < list.count ? (size_t)q.count : list.count;
-    if (q.store_at != 0)
-        store_points(x, &q, &list, count);
-    else
-        reply_points(x, &q, &list, count);
+    if (!exec_is_stopped(x))
+        (q.store_at != 0 ? store_points : reply_points)(x, &q, &list, count);
     buf_deinit(&list.points);
     buf_deinit(&list.names);
     mem_free(q.vertices);

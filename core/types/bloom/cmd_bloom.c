@@ -204,7 +204,8 @@ void cmd_bf_insert(struct exec *x) {
 /* BF.EXISTS key item */
 void cmd_bf_exists(struct exec *x) {
     const struct bloom *b = cmd_sketch_find(x, VALUE_BLOOM);
-    for (int i = 2; i < x->argc; i++)
+    int64_t work = b != NULL ? b->sketch.count * (int64_t)CMD_ELEMENT_WORK : 0;
+    for (int i = 2; i < x->argc && exec_spend(x, work); i++)
         resp_bool(x->out, b != NULL && bloom_has(b, x->argv[i]));
 }
 

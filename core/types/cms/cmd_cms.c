@@ -89,7 +89,8 @@ void cmd_cms_query(struct exec *x) {
     if (s == NULL)
         return;
     resp_array(x->out, (size_t)x->argc - 2);
-    for (int i = 2; i < x->argc; i++)
+    for (int i = 2;
+         i < x->argc && exec_spend(x, s->sketch.depth * (CMD_ELEMENT_WORK + (int64_t)x->argv[i].len)); i++)
         resp_int(x->out, cms_query(s, x->argv[i]));
 }
 

@@ -270,7 +270,9 @@ void cmd_cf_compact(struct exec *x) {
 /* CF.EXISTS key item */
 void cmd_cf_exists(struct exec *x) {
     const struct cuckoo *filter = cmd_sketch_find(x, VALUE_CUCKOO);
-    for (int i = 2; i < x->argc; i++)
+    int64_t work =
+        filter != NULL ? filter->sketch.count * (int64_t)(CMD_ELEMENT_WORK + filter->shape.bucket_size) : 0;
+    for (int i = 2; i < x->argc && exec_spend(x, work); i++)
         resp_bool(x->out, filter != NULL && cuckoo_has(filter, cuckoo_hash(x->argv[i])));
 }
 

@@ -17,6 +17,7 @@ struct addition {
     struct bytes text;          /* of the value or increment */
     const char *increment_name; /* the command, if `text` is an increment; else NULL */
     const char *event;
+    bool is_late; /* set by `add`: the series had a sample at or after this time */
 };
 
 /* ---- effects ---- */
@@ -143,6 +144,7 @@ static void add(struct addition *a) {
     struct ts_sample last = ts_series_last(series);
     bool is_newest = a->sample.time > last.time;
     double old;
+    a->is_late = !is_newest;
     if (a->duplicates == TS_DUPLICATES_DEFAULT)
         a->duplicates = series->options.duplicates;
     if (UNLIKELY(a->duplicates == TS_DUPLICATES_DEFAULT))
@@ -243,6 +245,9 @@ static void add_all(struct exec *x) {
         cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 3), (size_t)at / 3);
         if (parse_addition(x, at, &kv, &a) && ((void)key_open_write(x, x->argv[at], &kv), check_series(&kv)))
             add(&a);
+        if (UNLIKELY(
+                a.is_late)) /* it has cost a pass over a chunk; the samples before it cannot be taken back */
+            (void)exec_check_in(x);
     }
     if (x->needs_retry) { /* in a script, which is rolled back */
         dcheck(x->undo != NULL);

@@ -70,7 +70,7 @@ def test_the_short_commands_of_a_transaction_add_up(new_server, shards, command)
     _, runner, other = start(new_server, shards)
     runner("SETRANGE", "bits", 16 << 20, "x")
     send_transaction(runner, *[command] * 10000)
-    wait_until(lambda: other("SCRIPT", "KILL") == "OK" and not runner.is_silent())
+    wait_until(lambda: other("SCRIPT", "KILL") == "OK")
     assert runner.reply()[-1] == KILLED
 
 
@@ -141,3 +141,25 @@ def test_a_query_in_a_transaction_can_be_killed(new_server, shards):
     assert server.client()("SCRIPT", "KILL") == "OK"
     assert runner.reply() == [KILLED, "OK"]
     assert other(*SHORT_QUERY) == [1, b"k"]
+
+
+# ---- other commands that multiply their arguments by a value ----
+
+def test_a_search_in_a_polygon_can_be_killed(new_server):
+    _, runner, other = start(new_server, 1)
+    runner("GEOADD", "g", *[word for i in range(50000) for word in (1, 1, i)])
+    runner.send("GEOSEARCHSTORE", "result", "g", "BYPOLYGON", 60000, *[0, 0, 0, 3, 3, 0] * 20000)
+    await_busy(other)
+    assert other("SCRIPT", "KILL") == "OK"
+    assert runner.reply() == KILLED
+    assert other("GET", "result") == b"old"
+
+
+def test_many_late_samples_let_the_server_shut_down(new_server):
+    server, runner, other = start(new_server, 1)
+    runner.do("TS.CREATE t CHUNK_SIZE 1048576 DUPLICATE_POLICY LAST")
+    runner("TS.MADD", *[word for time in range(30000) for word in ("t", time, 1)])
+    runner.send("TS.MADD", *[word for value in range(30000) for word in ("t", 0, value)])
+    await_busy(other)
+    other.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
