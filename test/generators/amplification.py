@@ -96,7 +96,8 @@ class Amplification(Check):
 
     @staticmethod
     def is_focus(command):
-        return command.is_data and command.family != "scripting"  # a script may loop; it is under `busy-reply-threshold`
+        """A script may loop for as long as it likes, and an administrator is trusted."""
+        return command.is_data and command.family != "scripting" and "admin" not in command.categories
 
     def start(self):
         self.server = self.lab.start(1, LIMITS, environment=self.counter.environment, backend="epoll")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import random_commands
 from generators.grammar import KEYWORD, find_command, read_commands
-from generators.session import LAST_REPLY, Step, is_error
+from generators.session import LAST_REPLY, Session, Step, is_error
 from script import read_script
 from support.data_types import Sample, type_names
 from support.guides import BLOCK_OR_HEADING, GUIDES
@@ -34,6 +34,7 @@ LEFT_OUT = {
 TEMPLATE_SCENES_PER_FAMILY = 3
 TEMPLATE_STEPS = 50
 EXAMPLE_BYTES_MAX = 2000
+SCENE_SECONDS_MAX = 300
 
 
 def is_left_out(name):
@@ -93,7 +94,7 @@ class Knowledge:
             self.learn([step for step in steps if not step.command.is_data])  # these are not safe to run
             if data := [step for step in steps if step.command.is_data]:
                 server.empty()
-                with lab.session(server) as session:
+                with Session(server, SCENE_SECONDS_MAX) as session:
                     self.add_scene(self.learn([step for step, reply in zip(data, session.run(data)) if not is_error(reply)]))
         lab.stop_servers()
 

@@ -34,6 +34,7 @@ for db = 0, ARGV[1] - 1 do
 end
 return all"""
 LINK_DOWN = re.compile(r"The link to primary \S+ is down: (.*)")
+LARGE_REPLIES = {"client-output-buffer-limit": "normal 256mb 0 0"}  # the DUMP of all keys
 ENCODING_LIMIT = rb".*-(max-listpack-entries|max-intset-entries|node-max-entries)"
 
 
@@ -66,9 +67,9 @@ class RoundTrip(Check):
         return command.is_data and command.may_write
 
     def start(self):
-        self.primary = self.lab.start(2, {"appendonly": "yes", "appendfsync": "no", "auto-aof-rewrite-percentage": 0})
-        self.replica = self.lab.start(3, {"replicaof": ["127.0.0.1", self.primary.port]}, NOW_SECONDS - 1)
-        self.spare = self.lab.start(1, {"maxmemory": 0, "proto-max-bulk-len": "512mb"})
+        self.primary = self.lab.start(2, LARGE_REPLIES | {"appendonly": "yes", "appendfsync": "no", "auto-aof-rewrite-percentage": 0})
+        self.replica = self.lab.start(3, LARGE_REPLIES | {"replicaof": ["127.0.0.1", self.primary.port]}, NOW_SECONDS - 1)
+        self.spare = self.lab.start(1, LARGE_REPLIES | {"maxmemory": 0, "proto-max-bulk-len": "512mb"})
         self.samples = {name: Sample(prefix, name, 10, random.Random(0)) for prefix, name in type_names(self.primary.admin).items()}
         wait_for_info(self.replica.admin, "replication", "master_link_status", "up")
 
