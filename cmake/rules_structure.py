@@ -86,6 +86,7 @@ def rule_tenant_loops(tree):
 # The only files that may keep memory out of used_memory, or add to it by hand (core/base/mem.h), and why.
 UNCOUNTED_MEMORY = [
     (r"core/base/(mem|buf|buf_ref|blob)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
+    (r"shards/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
     (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
     (r"shards/(runtime/(batch|request)|request/(deferred|fanout|pending_replies)|pubsub/notify)\.c", "requests and replies in transit"),

@@ -33,6 +33,9 @@ void intset_free(unsigned char *is);
 /* Size in bytes, including the header. */
 size_t intset_bytes(const unsigned char *is);
 
+/* The bytes that the present integers would gain, because adding `value` needs a greater width. */
+size_t intset_widening_bytes(const unsigned char *is, int64_t value);
+
 size_t intset_count(const unsigned char *is);
 
 /* The integer at `index`, which must be in range. */

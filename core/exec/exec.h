@@ -151,8 +151,9 @@ struct engine_ops {
     struct blob *(*find_arg_blob)(void *ctx, struct bytes arg);
     /* True if replay may find other values in the command's keys than it did. May be NULL. */
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
-    /* The bytes that maxmemory allows one command to add, if need be after evictions. If NULL, there is no limit. */
-    uint64_t (*room_bytes)(void *ctx);
+    /* The bytes that one command may add, if need be after evictions, if the limit were `overdraft_bytes` above
+     * maxmemory. If NULL, there is no limit. */
+    uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes);
     /* See exec_check_in; the result is the same. If NULL, commands are never killed. */
     bool (*on_check_in)(void *ctx, struct exec *x);
     /* A command that has checked in has ended, and is not part of EXEC or a script. Set it with on_check_in. */
@@ -286,8 +287,8 @@ static inline bool engine_has_garbage(const struct engine *e) {
 bool engine_free_step(struct engine *e, struct budget *budget);
 
 /* engine_ops.room_bytes; UINT64_MAX without a limit. */
-static inline uint64_t engine_room_bytes(const struct engine *e) {
-    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx) : UINT64_MAX;
+static inline uint64_t engine_room_bytes(const struct engine *e, uint64_t overdraft_bytes) {
+    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, overdraft_bytes) : UINT64_MAX;
 }
 
 /* Estimates what evicting every key would free. It visits all databases, so it is not for use per command. used_memory

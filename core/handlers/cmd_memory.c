@@ -5,17 +5,30 @@
 
 enum {
     UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
+    OVERDRAFT_DIVISOR = 32,         /* the overdraft is maxmemory divided by this */
+    OVERDRAFT_BYTES_MIN = 128 << 10,
     PROBE_BYTES_MIN = 1 << 20,
     PAYLOAD_COPIES = 3, /* the payload, its effect, and the buffer of the AOF or the replicas */
 };
 
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes) {
-    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine);
+    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine, 0);
 }
 
 bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
-    return cmd_require(x, bytes == 0 || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine),
+    return cmd_require(x, bytes == 0 || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine, 0),
                        REPLY_ERR_OOM);
+}
+
+uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {
+    uint64_t overdraft = x->engine->config->maxmemory / OVERDRAFT_DIVISOR;
+    if (overdraft < OVERDRAFT_BYTES_MIN)
+        overdraft = OVERDRAFT_BYTES_MIN;
+    return exec_is_replay(x) ? UINT64_MAX : engine_room_bytes(x->engine, overdraft);
+}
+
+bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
+    return cmd_require(x, bytes == 0 || bytes <= cmd_memory_room_with_overdraft(x), REPLY_ERR_OOM);
 }
 
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {

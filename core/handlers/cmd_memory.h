@@ -11,6 +11,17 @@ bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes);
  * stops a series of such commands. A replay always passes. */
 bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
 
+/* Some work needs a little memory before it can free any: a consumer reads a message before it deletes it. Such work
+ * may take the server above maxmemory by the *overdraft*, which is 1/32 of it and at least 128 KiB, for all clients
+ * together. Returns the bytes that it may still add; UINT64_MAX without a limit and in a replay. */
+uint64_t cmd_memory_room_with_overdraft(const struct exec *x);
+
+/* Like cmd_memory_may_grow, for such work. */
+bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
+
+/* Where a full server must accept a new name, such as that of a renamed key, it accepts one of this length. */
+enum { CMD_MEMORY_SHORT_NAME_BYTES = 128 };
+
 /* For work whose allocations abort if they fail: tries to allocate their total first. Reserves nothing, so another
  * shard may still take it. Returns false after replying with an error. */
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) ATTR_MUST_USE;

@@ -244,14 +244,31 @@ static enum set_added add_to_intset(struct set *set, const struct set_member *me
     return add_unchecked(set, member);
 }
 
+static inline bool has_room_for(const unsigned char *lp, struct bytes text, const struct set_rules *rules) {
+    return listpack_count(lp) < rules->listpack_max && text.len <= rules->listpack_value_max &&
+           listpack_fits(lp, text.len, 1);
+}
+
+size_t set_conversion_bytes(struct set set, const struct set_member *member, const struct set_rules *rules) {
+    enum { MEMBER_BYTES = 16 }; /* an estimate of what each member gains */
+    char scratch[NUM_INT_TEXT_MAX];
+    int64_t number;
+    size_t count = set_count(set);
+    if (set.encoding == SET_INTSET && count < intset_max(rules) && set_member_is_number(member, &number))
+        return intset_widening_bytes(set.object, number);
+    if (set.encoding == SET_TABLE ||
+        (set.encoding == SET_LISTPACK && has_room_for(set.object, set_member_bytes(member, scratch), rules)))
+        return 0;
+    return set_has(set, member) ? 0 : count * MEMBER_BYTES;
+}
+
 static enum set_added add_to_listpack(struct set *set, const struct set_member *member,
                                       const struct set_rules *rules, struct listpack_finder *finder) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = set_member_bytes(member, scratch);
     if (listpack_finder_find(finder, set->object, text, 0) != NULL)
         return SET_PRESENT;
-    if (listpack_count(set->object) < rules->listpack_max && text.len <= rules->listpack_value_max &&
-        listpack_fits(set->object, text.len, 1)) {
+    if (has_room_for(set->object, text, rules)) {
         set->object = listpack_append(set->object, text);
         return SET_ADDED;
     }

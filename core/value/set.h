@@ -125,6 +125,9 @@ ATTR_MUST_USE static inline enum set_added set_add(struct set *set, const struct
     return set_add_with(set, member, rules, NULL);
 }
 
+/* About how much memory the present members would gain, because adding this one converts or widens the set. */
+size_t set_conversion_bytes(struct set set, const struct set_member *member, const struct set_rules *rules);
+
 /* Removes a member. Returns false if it was not present. */
 bool set_remove(struct set *set, const struct set_member *member);
 

@@ -69,6 +69,7 @@ static struct blocked_client *make(const struct request *request, int argc, cons
 
     w->request.argc = argc;
     w->request.argv = w->argv = request_copy_args(argc, argv);
+    mem_adjust_count((int64_t)mem_usable(w->argv)); /* no longer in transit: it may be kept for ever */
     timer_node_init(&w->timer);
     return w;
 }
@@ -103,6 +104,7 @@ void blocked_client_free(struct blocked_client *w) {
         mem_free(w->parts[0].entries);
     mem_free(w->parts);
     buf_deinit(&w->reply);
+    mem_adjust_count(-(int64_t)mem_usable(w->argv));
     mem_free(w->argv);
     mem_free(w);
 }

@@ -151,12 +151,13 @@ bool eviction_fits(struct shard *shard, uint64_t bytes) {
            eviction_total_bytes(shard) + bytes <= shard->engine.config->maxmemory;
 }
 
-uint64_t eviction_room_bytes(struct shard *shard) {
+uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     if (!eviction_has_limit(shard))
         return UINT64_MAX;
     uint64_t total = eviction_total_bytes(shard), limit = shard->engine.config->maxmemory;
     if (eviction_is_possible(shard))
         limit += limit / EVICTION_ONE_COMMAND_DIVISOR;
+    limit += overdraft_bytes;
     return limit > total ? limit - total : 0;
 }
 

@@ -86,8 +86,9 @@ bool eviction_has_limit(const struct shard *shard);
 bool eviction_fits(struct shard *shard, uint64_t bytes);
 
 /* The bytes that one command may add: the free memory and, if keys can be evicted, a quarter of maxmemory. UINT64_MAX
- * if no limit applies. It is for commands that add much more than the size of their arguments. */
-uint64_t eviction_room_bytes(struct shard *shard);
+ * if no limit applies. It is for commands that add much more than the size of their arguments. `overdraft_bytes` is
+ * added to the limit first. */
+uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);

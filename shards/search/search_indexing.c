@@ -26,10 +26,9 @@
 enum {
     IMMEDIATE_ALLOWANCES = 4, /* of changes that are read without a task */
     OVERDRAFT_DIVISOR = 32,   /* a scan may exceed maxmemory by this fraction, which makes it evict */
-    LOADED_OVERDRAFT_DIVISOR =
-        4,            /* a full server is over the limit by what its last pipelines have indexed */
-    DROPS_MAX = 64,   /* per tick */
-    CHECKS_MAX = 256, /* indexes whose idle time is checked per tick */
+    CEILING_DIVISOR = 4, /* a full server may be over the limit by this fraction after indexing its backlog */
+    DROPS_MAX = 64,      /* per tick */
+    CHECKS_MAX = 256,    /* indexes whose idle time is checked per tick */
     GROWTH_FACTOR =
         32, /* times the size of a document; each distinct word takes over 100 bytes in an index */
     GROWTH_BYTES_MIN = 16 << 10, /* a document may always add this much to an index */
@@ -62,19 +61,26 @@ static bool may_be_lent(void *ctx, uint64_t hash) {
 static bool may_scan(void *ctx, bool is_loaded) {
     struct shard *shard = ctx;
     uint64_t limit = shard->engine.config->maxmemory;
-    uint64_t overdraft = limit / (is_loaded ? LOADED_OVERDRAFT_DIVISOR : OVERDRAFT_DIVISOR);
+    uint64_t overdraft = limit / (is_loaded ? CEILING_DIVISOR : OVERDRAFT_DIVISOR);
     return !eviction_has_limit(shard) || eviction_total_bytes(shard) <= limit + overdraft;
 }
 
 /* A document that fails must not cost the cache its keys. So it may cause evictions only in proportion to its size, or
- * up to the overdraft. Its own size is added for the copy that indexing makes of its values. */
+ * up to the overdraft. The overdraft is added to the free memory, because after a restart a full server has only as
+ * much free as the document takes, and the estimate may be higher. Its own size is added for the copy that indexing
+ * makes of its values.
+ *
+ * A backlog has hundreds of documents whose writes were admitted while there was room. Without eviction, their
+ * overdrafts would add up, so they end at a ceiling. It is high, because ordinary documents should not reach it. */
 static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
     struct shard *shard = ctx;
     if (!eviction_has_limit(shard))
         return SIZE_MAX;
     uint64_t limit = shard->engine.config->maxmemory, total = eviction_total_bytes(shard);
-    uint64_t room = eviction_room_bytes(shard), proportional = document_bytes * GROWTH_FACTOR;
-    uint64_t choices[] = {limit / OVERDRAFT_DIVISOR, limit > total ? limit - total : 0,
+    if (total > limit + limit / CEILING_DIVISOR && !eviction_is_possible(shard))
+        return GROWTH_BYTES_MIN / index_count + document_bytes;
+    uint64_t room = eviction_room_bytes(shard, 0), proportional = document_bytes * GROWTH_FACTOR;
+    uint64_t choices[] = {limit / OVERDRAFT_DIVISOR + (limit > total ? limit - total : 0),
                           proportional < room ? proportional : room, GROWTH_BYTES_MIN * index_count};
     uint64_t most = 0;
     for (size_t i = 0; i < COUNT_OF(choices); i++)

@@ -55,8 +55,8 @@ static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
     return may_differ;
 }
 
-static uint64_t shard_room_bytes(void *ctx) {
-    return eviction_room_bytes(ctx);
+static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
+    return eviction_room_bytes(ctx, overdraft_bytes);
 }
 
 static bool shard_is_shard_only(void *ctx) {

@@ -90,6 +90,13 @@ static void effect_move(struct key_view *from, struct key_view *to) {
     cmd_effect_full_value(to);
 }
 
+/* A full server allows RENAME. The new name is stored for the key, and again in each key that is linked to it. Returns
+ * false after replying with the OOM error if a long one does not fit. */
+static bool check_room_for_name(const struct key_view *from, struct bytes name) {
+    return name.len <= from->key.len || name.len <= CMD_MEMORY_SHORT_NAME_BYTES ||
+           cmd_memory_may_overdraw(from->x, (name.len - from->key.len) * (1 + key_links_count(from->entry)));
+}
+
 static void rename_key(struct exec *x, bool is_nx) {
     struct key_view from;
     struct key_view to;
@@ -100,7 +107,7 @@ static void rename_key(struct exec *x, bool is_nx) {
     bool is_same = bytes_equal(x->argv[1], x->argv[2]);
     bool dest_exists = is_same || key_open_write(x, x->argv[2], &to);
     bool is_renamed = !is_same && !(is_nx && dest_exists);
-    if (is_renamed && !key_links_rename(&from, x->argv[2]))
+    if (is_renamed && (!check_room_for_name(&from, x->argv[2]) || !key_links_rename(&from, x->argv[2])))
         return;
     if (is_nx)
         resp_int(x->out, dest_exists ? 0 : 1);

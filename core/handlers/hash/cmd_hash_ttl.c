@@ -79,7 +79,7 @@ void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_vi
     cmd_hash_effect_begin(&update->effect, kv, name, fields.count + EFFECT_EXTRA_ARGS);
     /* As in Redis, a time in the past changes the encoding too, but not if that needs memory that is not there. */
     if (has_ttl &&
-        (!update->is_past || hash_shared_name_bytes(kv->entry) <= engine_room_bytes(kv->x->engine)))
+        (!update->is_past || hash_shared_name_bytes(kv->entry) <= engine_room_bytes(kv->x->engine, 0)))
         hash_enable_ttls(kv->entry);
     cmd_hash_batch_begin(&update->batch, kv, CMD_HASH_WRITE, fields);
     if (update->is_past)

@@ -7,6 +7,7 @@
 #include "core/handlers/set/cmd_set.h"
 
 #include "core/base/mem.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/scan_args.h"
 
 struct set_rules cmd_set_rules(struct exec *x) {
@@ -167,6 +168,16 @@ static void take_member(struct key_view *kv, const struct set_member *member) {
         exec_event(kv, EVENT_GENERIC, "del");
 }
 
+/* A full server allows SMOVE, and workers use it to take jobs from a set. Returns false after replying with the OOM
+ * error if the destination needs memory that is not there. */
+static bool check_room(const struct key_view *to, const struct set_member *member) {
+    enum { KEY_BYTES = 64 }; /* of a small set, without its name */
+    if (to->entry == NULL)
+        return cmd_memory_may_overdraw(to->x, KEY_BYTES + to->key.len);
+    struct set_rules rules = cmd_set_rules(to->x);
+    return cmd_memory_may_overdraw(to->x, set_conversion_bytes(set_of(to->entry), member, &rules));
+}
+
 /* SMOVE source destination member. Propagated as SREM and SADD, since the keys may have different owners. */
 void cmd_smove(struct exec *x) {
     struct key_view from;
@@ -185,6 +196,8 @@ void cmd_smove(struct exec *x) {
         resp_int(x->out, exists);
         return;
     }
+    if (!check_room(&to, &member))
+        return;
     if (!put_member(x, &to, &member, &is_added)) {
         cmd_reply_no_memory(x);
         return;

@@ -45,10 +45,11 @@ struct search_update {
     bool is_running;
     bool has_document; /* the key belongs in the index, and the reader has its values */
     bool have_words_changed;
-    bool is_too_large;            /* the draft is over the limit on growth */
-    size_t added_bytes;           /* an estimate of what the new terms and vectors of the draft take */
-    uint32_t number;              /* of the document, once the draft is complete */
-    uint64_t hash;                /* of the key */
+    bool is_too_large;     /* the draft is over the limit on growth */
+    size_t added_bytes;    /* an estimate of what the new terms and vectors of the draft take */
+    size_t repeated_bytes; /* of the draft: words that their field has had before, and that add no posting */
+    uint32_t number;       /* of the document, once the draft is complete */
+    uint64_t hash;         /* of the key */
     struct search_record *old;    /* NULL for an addition */
     struct search_record *record; /* NULL for a removal, and until the draft is complete */
     unsigned stage, field, pass;

@@ -135,7 +135,9 @@ static bool draft_fits(struct search_index *index) {
     struct search_update *update = &index->update;
     size_t record_bytes = index->draft.len + index->slot.len,
            old_bytes = update->old ? mem_usable(update->old) : 0;
-    size_t posting_bytes = record_bytes > old_bytes ? (record_bytes - old_bytes) * POSTING_BYTES_PER_BYTE : 0;
+    size_t growth = record_bytes > old_bytes ? record_bytes - old_bytes : 0;
+    size_t repeated = update->repeated_bytes < growth ? update->repeated_bytes : growth;
+    size_t posting_bytes = repeated + (growth - repeated) * POSTING_BYTES_PER_BYTE;
     update->is_too_large =
         update->is_too_large ||
         !search_reader_check_growth(&index->reader,
@@ -154,13 +156,21 @@ static void begin_text(struct search_index *index, struct bytes text, struct bud
         put_term(index, open_term(index, &index->words, text, budget));
 }
 
+static void put_word(struct search_index *index, struct search_term *word) {
+    size_t len_before = index->slot.len;
+    put_term(index, word);
+    if (word->visit == index->visit)
+        index->update.repeated_bytes += index->slot.len - len_before;
+    word->visit = index->visit;
+}
+
 /* Takes a word from `text`, or sets that to a NULL pointer if it has none. */
 static void put_next_word(struct search_index *index, struct bytes *text, struct budget *budget) {
     struct bytes word = search_text_next_word(text, &index->word);
     if (word.len == 0)
         *text = BYTES_NONE;
     else if (!search_stop_words_has(index->schema->stop_words, word))
-        put_term(index, open_term(index, &index->words, word, budget));
+        put_word(index, open_term(index, &index->words, word, budget));
 }
 
 static void put_tag(struct search_index *index, struct bytes text, struct budget *budget) {

@@ -107,6 +107,19 @@ void cmd_stream_reply_subcommand(struct exec *x);
 struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct stream_group *g,
                                                   struct bytes name);
 
+/* About how much memory a new PEL entry takes, with its items in the consumer's PEL and in the order by time. */
+enum {
+    CMD_STREAM_PENDING_BYTES =
+        sizeof(struct stream_pending) + sizeof(struct stream_id) + sizeof(struct stream_delivery),
+};
+
+/* The memory that cmd_stream_touch_consumer would add. It is also 0 for the first consumer of a group, if its name is
+ * short, so that a full server can always begin to deliver. */
+size_t cmd_stream_new_consumer_bytes(const struct stream_group *g, struct bytes name);
+
+/* The memory of the PEL entries that the option FORCE may create for these IDs. */
+size_t cmd_stream_forced_bytes(const struct stream_group *g, const struct stream_ids *ids);
+
 /* Batches new and updated PEL entries into XCLAIM effects. */
 struct stream_claims {
     struct key_view *kv;

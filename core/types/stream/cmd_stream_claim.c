@@ -4,6 +4,8 @@
  * propagated as XACK. Claims are propagated as XCLAIM with explicit time and count (cmd_stream.c). */
 #include "core/types/stream/cmd_stream.h"
 
+#include "core/handlers/cmd_memory.h"
+
 enum {
     AUTOCLAIM_COUNT = 100, /* default COUNT of XAUTOCLAIM */
     AUTOCLAIM_TRIES = 10,  /* at most COUNT times this many PEL entries are scanned */
@@ -123,6 +125,9 @@ static bool read_claim(struct exec *x, int i, struct claim *c, struct stream_id 
 
 static void claim_ids(struct claim *c, const struct stream_ids *ids, struct stream_id last) {
     struct exec *x = c->kv->x;
+    size_t forced_bytes = c->is_force ? cmd_stream_forced_bytes(c->group, ids) : 0;
+    if (!cmd_memory_may_overdraw(x, cmd_stream_new_consumer_bytes(c->group, x->argv[3]) + forced_bytes))
+        return;
     bool is_moved = stream_id_compare(last, c->group->last_id) > 0;
     if (is_moved)
         c->group->last_id = last;
@@ -214,7 +219,7 @@ void cmd_xautoclaim(struct exec *x) {
     if (!read_autoclaim(x, &c, &at, &count))
         return;
     c.group = cmd_stream_group_of(&kv);
-    if (c.group == NULL)
+    if (c.group == NULL || !cmd_memory_may_overdraw(x, cmd_stream_new_consumer_bytes(c.group, x->argv[3])))
         return;
     /* The cursor comes first in the reply but is known last, so buffer the entries. */
     struct resp_out *reply = x->out;

@@ -4,6 +4,8 @@
  * possible delivery time, so that it is claimed first. */
 #include "core/types/stream/cmd_stream.h"
 
+#include "core/handlers/cmd_memory.h"
+
 /* ---- XACK ---- */
 
 /* Opens argv[1] for writing and looks up the group argv[2]; *g_out is NULL if either is missing. Returns false after
@@ -192,7 +194,8 @@ void cmd_xnack(struct exec *x) {
     cmd_stream_ids_init(&ids);
     (void)key_open_write(x, x->argv[1], &kv);
     struct stream_group *g = cmd_stream_group_of(&kv);
-    if (g != NULL && !read_nack(x, &args, &ids))
+    if (g != NULL && (!read_nack(x, &args, &ids) ||
+                      (args.is_force && !cmd_memory_may_overdraw(x, cmd_stream_forced_bytes(g, &ids)))))
         g = NULL;
     for (size_t i = 0; g != NULL && i < ids.count; i++) {
         struct stream_id id = ids.ids[i];

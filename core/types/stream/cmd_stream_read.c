@@ -4,8 +4,13 @@
  * and XGROUP SETID, never verbatim.
  *
  * XREAD and XREADGROUP validate all streams before serving any, so they open each key twice; only the first time
- * counts a hit or miss. Blocked clients are served by running the same handlers again. */
+ * counts a hit or miss. Blocked clients are served by running the same handlers again.
+ *
+ * A full server must let consumers drain a stream, but PEL entries can take many times the memory of their messages.
+ * XREADGROUP therefore delivers only as many new messages as fit into the overdraft (cmd_memory.h). A consumer without
+ * pending messages always gets one. */
 #include "core/base/mem.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/types/stream/cmd_stream.h"
 
 /* ---- XRANGE ---- */
@@ -233,7 +238,9 @@ static bool read_stream(struct exec *x, const struct read_args *args, int i, str
 struct read_reply {
     size_t mark;
     size_t served;
-    uint64_t entries; /* total over all streams */
+    uint64_t entries;    /* total over all streams */
+    uint64_t room_bytes; /* XREADGROUP: what new consumers and PEL entries may still take */
+    bool lacks_memory;   /* a stream has been skipped for lack of that */
 };
 
 /* True if MAXCOUNT and MAXSIZE allow another entry. The first entry is always allowed, or a large one could never be
@@ -378,7 +385,7 @@ static uint64_t serve_claimable(struct key_view *kv, const struct read_args *arg
     return count;
 }
 
-/* Serves up to `max` entries (0: all) after the group's last delivered ID and returns their number. */
+/* Serves up to `max` entries after the group's last delivered ID and returns their number. */
 static uint64_t serve_new(struct key_view *kv, const struct read_args *args, struct stream_group *g,
                           struct stream_consumer *c, uint64_t max, struct read_reply *reply) {
     struct exec *x = kv->x;
@@ -390,7 +397,7 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
         return 0;
     cmd_stream_claims_init(&claims, kv, g, c->name, exec_now_ms(x));
     stream_iter_init(&it, cmd_stream(kv), start, STREAM_ID_MAX, false);
-    while ((max == 0 || count < max) && is_within_limits(x, args, reply) && stream_iter_next(&it)) {
+    while (count < max && is_within_limits(x, args, reply) && stream_iter_next(&it)) {
         stream_group_deliver(cmd_stream(kv), g, it.id);
         if (args->has_claim)
             reply_claimed(x, &it, 0, 0);
@@ -410,6 +417,17 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
     return count;
 }
 
+/* The number of new messages that may be delivered to the consumer. */
+static uint64_t count_fitting(const struct read_args *args, const struct stream_consumer *c,
+                              const struct read_reply *reply) {
+    uint64_t count = args->is_noack ? UINT64_MAX : reply->room_bytes / CMD_STREAM_PENDING_BYTES;
+    return count == 0 && c->pel.count == 0 ? 1 : count;
+}
+
+static void take_room(struct read_reply *reply, uint64_t bytes) {
+    reply->room_bytes -= bytes < reply->room_bytes ? bytes : reply->room_bytes;
+}
+
 /* Serves the ID ">": idle messages if CLAIM is given, then new ones. */
 static void serve_claimable_and_new(struct key_view *kv, const struct read_args *args, struct stream_group *g,
                                     struct stream_consumer *c, struct read_reply *reply) {
@@ -418,14 +436,17 @@ static void serve_claimable_and_new(struct key_view *kv, const struct read_args 
     bool has_new = s->length > 0 && stream_id_compare(stream_last_entry_id(s), g->last_id) > 0;
     const struct stream_delivery *due =
         args->has_claim ? find_claimable(s, g, NULL, exec_now_ms(x) - args->min_idle_ms) : NULL;
-    if (!has_new && due == NULL)
+    uint64_t fitting = has_new ? count_fitting(args, c, reply) : 0;
+    reply->lacks_memory |= has_new && fitting == 0;
+    if (fitting == 0 && due == NULL)
         return;
     begin_stream(x, reply, kv->key);
     size_t mark = resp_defer(x->out);
     uint64_t count = due != NULL ? serve_claimable(kv, args, g, c, due, reply) : 0;
-    if (has_new && (args->count == 0 || count < args->count))
-        count += serve_new(kv, args, g, c, args->count == 0 ? 0 : args->count - count, reply);
-    resp_defer_array(x->out, mark, count);
+    uint64_t max = args->count != 0 && args->count - count < fitting ? args->count - count : fitting;
+    uint64_t new_count = max != 0 ? serve_new(kv, args, g, c, max, reply) : 0;
+    take_room(reply, args->is_noack ? 0 : new_count * CMD_STREAM_PENDING_BYTES);
+    resp_defer_array(x->out, mark, count + new_count);
 }
 
 static void serve_group(struct exec *x, const struct read_args *args, int i, const struct read_from *from,
@@ -435,6 +456,12 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
         return;
     kv.is_metadata_only = true;
     struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
+    size_t consumer_bytes = cmd_stream_new_consumer_bytes(g, x->argv[args->group_at + 1]);
+    if (consumer_bytes > reply->room_bytes) {
+        reply->lacks_memory = true;
+        return;
+    }
+    take_room(reply, consumer_bytes);
     struct stream_consumer *c = cmd_stream_touch_consumer(&kv, g, x->argv[args->group_at + 1]);
     uint64_t changes = *effect_dirty_counter(&kv);
     size_t served = reply->served;
@@ -503,7 +530,7 @@ static void read_streams_of(struct exec *x, bool is_group) {
     enum { FROMS_INLINE = 8 };
     struct read_args args = {.is_group = is_group};
     struct read_from inline_items[FROMS_INLINE];
-    struct read_reply reply = {0, 0, 0};
+    struct read_reply reply = {.room_bytes = is_group ? cmd_memory_room_with_overdraft(x) : 0};
     if (!read_args(x, &args))
         return;
     struct read_from *froms =
@@ -519,6 +546,8 @@ static void read_streams_of(struct exec *x, bool is_group) {
     }
     if (ok && reply.served > 0)
         end_reply(x, &reply);
+    else if (ok && reply.lacks_memory)
+        resp_err(x->out, REPLY_ERR_OOM);
     else if (ok && args.has_block)
         block_on_streams(x, &args, froms);
     else if (ok)

@@ -4,6 +4,7 @@
  * comes first. Redis, as a replica, then writes the destinations itself, and their effects write the same again. */
 #include "core/types/timeseries/cmd_ts.h"
 
+#include "core/handlers/cmd_memory.h"
 #include "core/types/timeseries/ts_rule.h"
 #include "core/types/timeseries/ts_value.h"
 
@@ -349,6 +350,11 @@ void cmd_ts_del(struct exec *x) {
         return;
     if (!can_compute_from(series, from) && !exec_is_replay(x)) {
         resp_err(x->out, REPLY_ERR_TS_DELETE_OLD);
+        return;
+    }
+    /* The test encodes a chunk, so only a server without any room makes it. */
+    if (cmd_memory_room_with_overdraft(x) == 0 && ts_series_grows_by_deleting(series, from, to)) {
+        resp_err(x->out, REPLY_ERR_OOM);
         return;
     }
     uint64_t removed = ts_series_delete(series, from, to);

@@ -3,6 +3,7 @@
  * Both keys' AOF segments get the command, and replay applies it, unchecked, to whichever key the segment has. */
 #include "core/types/timeseries/cmd_ts.h"
 
+#include "core/handlers/cmd_memory.h"
 #include "core/types/timeseries/ts_rule.h"
 
 static bool is_series(const struct key_view *kv) {
@@ -94,6 +95,8 @@ void cmd_ts_createrule(struct exec *x) {
     (void)key_open_write(x, x->argv[1], &source);
     (void)key_open_write(x, x->argv[2], &dest);
     if (key_links_are_followed(x) && !check_ends(&source, &dest))
+        return;
+    if (!cmd_memory_may_grow(x, 2 * sizeof(struct ts_link) + source.key.len + dest.key.len))
         return;
     cmd_ts_add_rule(&source, &dest, &rule);
     exec_event(&source, EVENT_MODULE, "ts.createrule:src");

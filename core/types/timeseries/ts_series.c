@@ -156,24 +156,31 @@ static void replace_by_pieces(struct ts_series *series, size_t at, struct ts_chu
     mem_free(whole);
 }
 
-/* Writes a chunk again without the samples from `from` to `to`, and with `added` in their place unless that is NULL.
- * Returns the number of samples that it has left out. */
-static uint32_t rewrite(struct ts_series *series, size_t at, int64_t from, int64_t to,
-                        const struct ts_sample *added) {
-    struct ts_chunk_reader reader = {.chunk = ts_series_chunk(series, at)};
+/* Gives a copy of a chunk without the samples from `from` to `to`, and with `added` in their place unless that is NULL.
+ * `added` is not newer than the last sample. Gives NULL if no sample is left. */
+static struct ts_chunk *encode_without(const struct ts_chunk *old, int64_t from, int64_t to,
+                                       const struct ts_sample *added) {
+    struct ts_chunk_reader reader = {.chunk = old};
     struct ts_chunk *chunk = NULL;
-    uint32_t size = reader.chunk->size, removed = 0;
-    bool is_addition = added != NULL;
     for (struct ts_sample sample; ts_chunk_read(&reader, &sample);) {
         if (added != NULL && sample.time >= from) {
             chunk = ts_chunk_append(chunk, *added);
             added = NULL;
         }
-        if (sample.time >= from && sample.time <= to)
-            removed++;
-        else
+        if (sample.time < from || sample.time > to)
             chunk = ts_chunk_append(chunk, sample);
     }
+    must(added == NULL);
+    return chunk;
+}
+
+/* Replaces a chunk by the result of encode_without. Returns the number of samples that it has left out. */
+static uint32_t rewrite(struct ts_series *series, size_t at, int64_t from, int64_t to,
+                        const struct ts_sample *added) {
+    const struct ts_chunk *old = ts_series_chunk(series, at);
+    struct ts_chunk *chunk = encode_without(old, from, to, added);
+    bool is_addition = added != NULL;
+    uint32_t size = old->size, removed = old->count + is_addition - (chunk != NULL ? chunk->count : 0);
     if (removed == 0 && !is_addition) { /* I3: such a deletion is not propagated */
         mem_free(chunk);
         return 0;
@@ -216,6 +223,17 @@ uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to) {
     if (from <= last && last <= to)
         remove_hidden(series); /* I4 */
     return remove_range(series, from > kept_from ? from : kept_from, to);
+}
+
+bool ts_series_grows_by_deleting(const struct ts_series *series, int64_t from, int64_t to) {
+    size_t at = ts_series_find_chunk(series, from);
+    const struct ts_chunk *old = at < series->chunks.count ? ts_series_chunk(series, at) : NULL;
+    if (old == NULL || from <= old->first.time || to >= old->last.time)
+        return false;
+    struct ts_chunk *chunk = encode_without(old, from, to, NULL);
+    bool is_larger = chunk->last.bits > old->last.bits;
+    mem_free(chunk);
+    return is_larger;
 }
 
 void ts_series_set_options(struct ts_series *series, const struct ts_options *options) {

@@ -166,3 +166,106 @@ def test_keys_are_evicted_from_many_databases_alike(new_server):
     limit(client, "allkeys-random", -3 * MB)
     wait_until(lambda: info(client, "used_memory") <= info(client, "maxmemory"))
     assert 0.4 < (3000 - client("DBSIZE")) / info(client, "evicted_keys") < 0.6
+
+
+def test_the_arguments_of_a_blocked_command_are_counted(new_server):
+    """As in Redis 8.8.0."""
+    server = new_server(shards=2)
+    client, blocked = server.client(), server.client()
+    before = info(client, "used_memory")
+    blocked.send("BLMOVE", "empty", "k" * 4 * MB, "LEFT", "LEFT", 0)
+    wait_until(lambda: info(client, "blocked_clients") == 1 and info(client, "mem_clients_normal") < MB)
+    wait_until(lambda: info(client, "used_memory") > before + 3 * MB)
+    blocked.close()
+    wait_until(lambda: info(client, "used_memory") < before + MB)
+
+
+def test_an_unread_reply_is_counted_once(new_server):
+    server = new_server(shards=1)
+    client, reader = server.client(), server.client()
+    run(client, [("XADD", "s", "*", "f", bytes(10000))] * 2000)
+    before = info(client, "used_memory")
+    reader.send("XRANGE", "s", "-", "+")
+    wait_until(lambda: info(client, "mem_clients_normal") > 4 * MB)
+    assert info(client, "used_memory") < before + info(client, "mem_clients_normal") + 8 * MB
+
+
+def test_the_documents_of_a_backlog_do_not_each_get_an_overdraft(new_server):
+    client = new_server(shards=1, args={"maxmemory": "8mb"}).client()
+    writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" for i in range(16))) for d in range(150)]
+    run(client, [("FT.CREATE", "i", "SCHEMA", *aliases(64)), "MULTI", *writes, "EXEC"])
+    assert 40 < client("FT.SEARCH", "i", "*", "LIMIT", 0, 0)[0] < 150
+    assert info(client, "used_memory") < 11 * MB
+
+
+@pytest.mark.parametrize("distinct_words, words", [(100, 100000), (8000, 8000)])
+def test_a_document_is_still_indexed_after_a_full_server_has_loaded_it(new_server, distinct_words, words):
+    server = new_server(shards=1, args={"slowlog-log-slower-than": -1})
+    client = server.client()
+    run(client, ["FT.CREATE i PREFIX 1 d SCHEMA f TEXT", *[("SET", f"k{i}", bytes(10000)) for i in range(1200)],
+                 ("HSET", "d", "f", " ".join(f"w{i % distinct_words}" for i in range(words)))])
+    assert client.do("FT.SEARCH i * NOCONTENT") == [1, b"d"]
+    run(client, ["SAVE"])
+    wait_until(lambda: info(client, "mem_clients_normal") < MB // 16)
+    used = info(client, "used_memory")
+    server.kill()
+    server.start(args={"maxmemory": used - MB // 16})
+    client = server.client()
+    wait_until(lambda: not isinstance(client.do("FT.SEARCH i * NOCONTENT"), Error))
+    assert client.do("FT.SEARCH i * NOCONTENT") == [1, b"d"]
+
+
+IDS = [f"1-{i}" for i in range(1, 1001)]
+STREAM = [*[("XADD", "s", id, "f", 1) for id in IDS], *[("XGROUP", "CREATE", "s", group, 0) for group in range(20)]]
+SETS = [*[("SADD", f"s{i}", *range(500)) for i in range(200)], ("SADD", "jobs", "kept", "text", 1 << 40)]
+LONG = "n" * 50000
+
+# The data of a full server, and commands that it allows. Without a bound they would add at least 400 kB.
+OVERDRAWING = {
+    "XREADGROUP": (STREAM, [("XREADGROUP", "GROUP", group, "c", "STREAMS", "s", ">") for group in range(20)] * 2),
+    "XREADGROUP's consumers": (STREAM, [("XREADGROUP", "GROUP", 0, f"{i}{LONG}", "STREAMS", "s", 0) for i in range(20)]),
+    "XAUTOCLAIM's consumers": (STREAM, [("XAUTOCLAIM", "s", 0, f"{i}{LONG}", 0, 0) for i in range(20)]),
+    "XCLAIM": (STREAM, [("XCLAIM", "s", group, "c", 0, *IDS, "FORCE", "JUSTID") for group in range(20)]),
+    "XNACK": (STREAM, [("XNACK", "s", group, "FAIL", "IDS", len(IDS), *IDS, "FORCE") for group in range(20)]),
+    **{f"SMOVE of {member}": (SETS, [("SMOVE", *keys, member) for i in range(200) for keys in (("jobs", f"s{i}"), (f"s{i}", "jobs"))])
+       for member in ("text", 1 << 40)},
+    "SMOVE to new keys": (SETS, [("SMOVE", "s0", f"{i}{LONG}", i) for i in range(20)]),
+    "RENAME": (SETS, [("RENAME", f"s{i}", f"{i}{LONG}") for i in range(20)]),
+    "RENAME with rules": (["TS.CREATE t", *[line for i in range(20) for line in (f"TS.CREATE d{i}", f"TS.CREATERULE t d{i} AGGREGATION sum 1")]],
+                          [("RENAME", "t", LONG)]),
+    "TS.CREATERULE": ([("TS.CREATE", name) for name in (LONG, *range(20))], [("TS.CREATERULE", LONG, i, "AGGREGATION", "sum", 1) for i in range(20)]),
+    "TS.DEL": (["TS.CREATE t CHUNK_SIZE 48", *[("TS.MADD", *[word for i in range(at, at + 1000) for word in ("t", i << 36, 1)]) for at in range(0, 40000, 1000)]],
+               [("TS.DEL", "t", i << 36, i << 36) for i in range(1, 40000, 3)]),
+}
+
+
+@pytest.mark.parametrize("case", OVERDRAWING)
+def test_a_full_server_grows_by_no_more_than_the_overdraft(new_server, case):
+    client = new_server(shards=2, args={"slowlog-log-slower-than": -1}).client()
+    run(client, OVERDRAWING[case][0])
+    limit(client, "noeviction", -1)
+    errors = {reply.code for reply in send(client, OVERDRAWING[case][1]) if isinstance(reply, Error)}
+    wait_until(lambda: info(client, "used_memory") < info(client, "maxmemory") + MB // 4)
+    assert errors == {"OOM"}
+
+
+def test_a_server_far_over_its_limit_can_be_drained(new_server):
+    client = new_server(shards=2).client()
+    run(client, [("SET", "large", bytes(MB)), *STREAM[:3], "XGROUP CREATE s g 0", "SADD jobs a b", "SADD taken c", "TS.CREATE t",
+                 "TS.MADD t 1 1 t 2 1 t 3 1", "CONFIG SET maxmemory 1"])
+    read = "XREADGROUP GROUP g c COUNT 10 BLOCK 0 STREAMS s >"
+    for id in IDS[:3]:
+        assert client.do(read) == client.do("XREADGROUP GROUP g c STREAMS s 0") == [[b"s", [[id.encode(), [b"f", b"1"]]]]]
+        assert id == IDS[2] or client.do(read).code == "OOM"
+        run(client, [f"XCLAIM s g c 0 {id} FORCE", "XAUTOCLAIM s g c 0 0", f"XACKDEL s g IDS 1 {id}"])
+    assert run(client, ["SMOVE jobs taken a", "RENAME jobs garbage:jobs", "TS.DEL t 0 2"]) == [1, "OK", 2]
+
+
+def test_a_replay_is_not_limited_by_the_overdraft(new_server):
+    client = new_server(shards=2, args={"appendonly": "yes", "enable-debug-command": "yes"}).client()
+    run(client, [("SET", "large", bytes(MB)), *STREAM[:100], "XGROUP CREATE s g 0", "XREADGROUP GROUP g a COUNT 50 STREAMS s >",
+                 "XREADGROUP GROUP g b STREAMS s >", "TS.CREATE t", "TS.CREATE d", "TS.CREATERULE t d AGGREGATION sum 1", ("RENAME", "t", LONG)])
+    digest = client.do("DEBUG DIGEST")
+    run(client, ["CONFIG SET maxmemory 1", "DEBUG LOADAOF"])
+    assert client.do("XPENDING s g")[0] == 100
+    assert client.do("DEBUG DIGEST") == digest
