@@ -2,7 +2,9 @@
 
 import pytest
 
+from support.cluster import create_cluster
 from support.resp import Error, info_dict
+from support.wait import wait_until
 
 SHARDS = [1, 4]
 QUERIES = ["TS.QUERYINDEX kind=a", "TS.MGET WITHLABELS FILTER kind=a", "TS.MRANGE - + FILTER kind=a",
@@ -149,3 +151,15 @@ def test_a_query_whose_user_changes_replies_with_the_old_or_the_new_permissions(
     leaving.close()
     admin("ACL", "SETUSER", "u", "resetkeys", "~s1?")
     assert {count for _, count in client.reply()[0][-1]} in ({"10"}, {"100"})
+
+
+def test_label_queries_are_reads_while_the_cluster_is_down(new_server):
+    node, = create_cluster(new_server, primaries=1)
+    client = node.server.client()
+    load(client, 1, 10)
+    before = run(client, QUERIES)
+    assert node("CLUSTER", "DELSLOTS", 0) == "OK"
+    wait_until(lambda: isinstance(client.do(QUERIES[0]), Error))
+    assert client.pipeline(*QUERIES) == ["CLUSTERDOWN The cluster is down"] * len(QUERIES)
+    assert node("CONFIG", "SET", "cluster-allow-reads-when-down", "yes") == "OK"
+    assert run(client, QUERIES) == before
