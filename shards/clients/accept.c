@@ -6,9 +6,9 @@
 
 #include "core/base/mem.h"
 #include "net/conn_user.h"
-#include "shards/clients/shard_loads.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/shard_loads.h"
 
 #include <limits.h>
 #include <stdio.h>

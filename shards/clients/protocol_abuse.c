@@ -38,8 +38,12 @@ static bool protocol_abuse_may_log(atomic_int_fast64_t *last_ms, int64_t now_ms,
                                                    memory_order_relaxed);
 }
 
+bool protocol_abuse_is_http_word(struct bytes word) {
+    return bytes_is_word(word, "post") || bytes_is_word(word, "host:");
+}
+
 bool protocol_abuse_is_http(struct conn *conn, struct bytes word) {
-    if (!bytes_is_word(word, "post") && !bytes_is_word(word, "host:"))
+    if (!protocol_abuse_is_http_word(word))
         return false;
     struct shard *shard = conn->host->ctx;
     if (protocol_abuse_may_log(&shard->server->abuse->attack_logged_ms, conn->host->now_ms,

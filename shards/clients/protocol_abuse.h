@@ -16,7 +16,10 @@ struct protocol_abuse {
 /* conn_host.on_client_error: logs a protocol error or query buffer overflow. */
 void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *detail);
 
-/* Detects cross-protocol scripting: if the command name `word` is POST or Host:, closes the connection, logs it at
+/* True if the command name `word` is POST or Host:, which an HTTP request has before its body. Any thread. */
+bool protocol_abuse_is_http_word(struct bytes word);
+
+/* Detects cross-protocol scripting: if the command name `word` is such a word, closes the connection, logs it at
  * most once a minute and returns true. */
 bool protocol_abuse_is_http(struct conn *conn, struct bytes word);
 

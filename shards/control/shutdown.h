@@ -70,6 +70,6 @@ bool shutdown_must_save(const struct server *server, unsigned options);
 /* True if SAFE forbids the shutdown: this cluster node owns slots, and FORCE is not set. The caller holds the baton. */
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options);
 
-/* SHUTDOWN NOSAVE during a busy script or command: kills them all and stops the server. If one writes, the process
- * exits immediately so that its partial writes stay out of the AOF. Any thread. */
+/* SHUTDOWN NOSAVE during a busy script or command: kills them all and stops the server. If one writes or is part
+ * of a transaction, the process exits immediately so that partial writes stay out of the AOF. Any thread. */
 void shutdown_while_busy(struct server *server);

@@ -11,6 +11,7 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
+#include "shards/clients/protocol_abuse.h"
 #include "shards/control/shutdown.h"
 #include "shards/runtime/server.h"
 
@@ -27,7 +28,8 @@ enum {
 
 struct stand_in_client {
     int fd;
-    uint32_t user_id; /* 0 until AUTH has succeeded */
+    uint32_t user_id;          /* 0 until AUTH has succeeded */
+    bool has_lost_transaction; /* MULTI or WATCH has been refused, so its later commands must not run */
     struct buf input;
     struct resp_parser parser;
 };
@@ -84,6 +86,7 @@ static bool run_command(struct stand_in_client *client, const struct server *ser
     bool is_protected = atomic_load(&server->shutdown->is_protected_mode) &&
                         acl_users_default(users)->is_nopass && !is_local(client->fd);
     int denied_at;
+    client->has_lost_transaction |= is_valid && call.command->group == GROUP_TRANSACTIONS;
     if (is_valid && !is_protected && command_has(call.command, TRAIT_LOGS_IN))
         run_auth(client, users, out);
     else if (!is_valid || is_protected || !shutdown_is_nosave(call.command, call.argc, call.argv))
@@ -98,7 +101,7 @@ static bool run_command(struct stand_in_client *client, const struct server *ser
     return false;
 }
 
-/* Answers the complete commands in the input. Returns false after a protocol error. */
+/* Answers the complete commands in the input. Returns false after a protocol error or an HTTP request. */
 static bool run_input(struct stand_in_client *client, struct server *server, struct resp_out *out) {
     static const struct resp_limits limits = {INPUT_BYTES_MAX, INPUT_BYTES_MAX, INPUT_BYTES_MAX,
                                               INPUT_BYTES_MAX, true};
@@ -107,6 +110,8 @@ static bool run_input(struct stand_in_client *client, struct server *server, str
         status = resp_parse(&client->parser, &limits, buf_bytes(&client->input), &used);
         if (status != RESP_COMMAND)
             break;
+        if (client->parser.argc != 0 && protocol_abuse_is_http_word(client->parser.argv[0]))
+            return false;
         pthread_mutex_lock(&server->acl->mutex);
         bool must_exit = client->parser.argc != 0 && run_command(client, server, out);
         pthread_mutex_unlock(&server->acl->mutex);
@@ -155,7 +160,7 @@ void stand_in_serve(struct stand_in *stand_in, struct server *server) {
 void stand_in_end(struct stand_in *stand_in, struct server *server) {
     while (stand_in->count != 0) {
         const struct stand_in_client *client = &stand_in->clients[0];
-        bool is_like_new = client->user_id == 0 && client->input.len == 0;
+        bool is_like_new = client->user_id == 0 && !client->has_lost_transaction && client->input.len == 0;
         client_remove(stand_in, 0, is_like_new && accept_post(server, client->fd));
     }
     mem_free(stand_in->clients);

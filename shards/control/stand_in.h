@@ -16,6 +16,6 @@ struct stand_in {
  * connections it closes the oldest. */
 void stand_in_serve(struct stand_in *stand_in, struct server *server);
 
-/* Passes its connections to shard 0. One that has run AUTH, or has sent part of a command, is closed instead. Does
- * nothing if it is not serving. */
+/* Passes its connections to shard 0. One that has run AUTH, has tried to begin a transaction, or has sent part of a
+ * command, is closed instead. Does nothing if it is not serving. */
 void stand_in_end(struct stand_in *stand_in, struct server *server);

@@ -8,10 +8,10 @@
  *       the server when a shard gets stuck later. */
 #include "shards/control/watchdog.h"
 
-#include "shards/clients/shard_loads.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/shard_loads.h"
 #include "shards/suspend/busy.h"
 
 #include <signal.h>

@@ -63,9 +63,10 @@ void client_pause_release(struct shard *shard) {
     client_pause_recheck_retries(shard);            /* wakes the shard, also for client_pause_resume_held */
 }
 
-/* A hold does not apply while a script is busy, because it must be possible to kill the script. */
+/* A hold does not apply while a script is busy, because it must be possible to kill the script. While a shard is
+ * stuck, it does not apply to AUTH and SHUTDOWN. */
 void client_pause_resume_held(struct shard *shard) {
     if (conn_suspend_has_any(shard, SUSPEND_HOLD) &&
-        (shard->gate->hold_count == 0 || busy_is_any(shard->server)))
+        (shard->gate->hold_count == 0 || busy_is_any(shard->server) || busy_is_any_stuck(shard->server)))
         conn_suspend_end_now(shard, SUSPEND_HOLD);
 }

@@ -92,6 +92,9 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, const struct 
     /* These may last as long as a busy script does. Its clients get BUSY instead, and must be able to kill it. */
     if (busy_is_any(shard->server))
         exempt |= SERVER_PAUSES | GATE_BIT(GATE_HOLD);
+    /* A hold waits for every shard, so it would keep the operator from ending a server that has a stuck one. */
+    if (command_has(request->command, TRAIT_LOGS_IN | TRAIT_STOPS_SERVER) && busy_is_any_stuck(shard->server))
+        exempt |= GATE_BIT(GATE_HOLD);
     uint32_t waits = find_waits(shard, GATE_FOR_COMMAND, request, exempt);
     if (waits == 0)
         return false;

@@ -116,7 +116,7 @@ static void busy_announce_script(struct shard *shard, const struct script_run *r
         busy_describe(shard, run);
     busy_announce(shard, run->x,
                   (run->has_written ? BUSY_HAS_WRITTEN : BUSY_MAY_BE_KILLED) |
-                      (run->is_function ? BUSY_IS_FUNCTION : 0));
+                      (run->is_function ? BUSY_IS_FUNCTION : 0) | (run->x->is_in_exec ? BUSY_MAY_WRITE : 0));
     logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
         "Slow script detected: still in execution after %lld milliseconds. You can try killing the script "
@@ -183,12 +183,17 @@ static int64_t busy_elapsed_ms(struct script_busy *busy, int64_t now_ns) {
     return (now_ns - busy->seen_ns) / NS_PER_MS;
 }
 
+/* Once the server is stopping, no client can send SCRIPT KILL. A script is then stopped unless that could leave it or
+ * its transaction half applied. Otherwise it stops serving clients, so that the watchdog ends an endless one. */
+static bool busy_may_stop_for_shutdown(const struct script_run *run) {
+    return !run->has_written && !(run->x->is_in_exec && command_may_write(run->x->command));
+}
+
 bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     struct script_busy *busy = busy_of(shard);
     int64_t now_ns = io_fresh_ns(shard->io);
-    if (UNLIKELY(atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) &&
-        !run->has_written)
-        return true; /* no client can send SCRIPT KILL any more */
+    if (UNLIKELY(atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)))
+        return busy_may_stop_for_shutdown(run);
     int64_t elapsed_ms = busy_elapsed_ms(busy, now_ns);
     if (!busy->is_script_noticed) {
         busy->is_script_noticed = true;
@@ -328,11 +333,12 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
         resp_err(out, REPLY_ERR_NOTBUSY);
 }
 
+/* A transaction is left alone. If its script were killed, the rest of it could reach the AOF before the exit. */
 bool script_busy_kill_all(struct server *server) {
     bool has_written = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
         uint_fast64_t word = atomic_load_explicit(&server->shards[i]->busy->word, memory_order_acquire);
-        has_written |= word != 0 && (!busy_kill(server->shards[i], word) || (word & BUSY_MAY_WRITE));
+        has_written |= word != 0 && ((word & BUSY_MAY_WRITE) || !busy_kill(server->shards[i], word));
     }
     return !has_written;
 }

@@ -75,5 +75,5 @@ void script_busy_add_shards(struct shard *shard, const struct request *request, 
 /* Returns true, with the -BUSY text in `error`, if the request needs a busy shard. */
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error);
 
-/* Kills all that is busy. Returns false if something that writes may go on all the same. Any thread. */
+/* Kills what is busy, except for writes and transactions. Returns false if there is such a one. Any thread. */
 bool script_busy_kill_all(struct server *server);

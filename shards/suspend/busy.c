@@ -3,6 +3,7 @@
 
 #include "core/base/buf.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/shard_loads.h"
 
 uint64_t busy_word(const struct server *server, unsigned index) {
     uint64_t found = 0;
@@ -23,6 +24,13 @@ uint64_t busy_any_word(const struct server *server) {
 
 bool busy_is_any(const struct server *server) {
     return atomic_load_explicit(&server->busy_shards, memory_order_relaxed) != 0;
+}
+
+bool busy_is_any_stuck(const struct server *server) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (atomic_load_explicit(&server->loads->is_stuck[i], memory_order_relaxed))
+            return true;
+    return false;
 }
 
 bool busy_is_caller(const struct server *server, const struct conn *conn) {

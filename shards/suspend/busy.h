@@ -21,7 +21,7 @@ enum busy_state {
     BUSY_IS_FUNCTION = 4, /* flag, combined with a state */
     BUSY_IS_GLOBAL = 8,   /* uses lent keys or a global transaction: all shards are busy */
     BUSY_IS_COMMAND = 16, /* EXEC or a single command, and not a script. It can always be killed. */
-    BUSY_MAY_WRITE = 32,  /* with BUSY_IS_COMMAND: it may still run for long after it has been killed */
+    BUSY_MAY_WRITE = 32,  /* a write, or part of a transaction: writes may follow or precede a kill */
     BUSY_RUN_SHIFT = 6,
 };
 
@@ -40,6 +40,9 @@ static inline void busy_beat(struct busy *busy) {
 
 /* Is any script busy? */
 bool busy_is_any(const struct server *server);
+
+/* Has the watchdog (watchdog.h) found a shard stuck? Looks at every shard, so ask rarely. */
+bool busy_is_any_stuck(const struct server *server);
 
 /* True if this connection called a busy script. Its later commands wait instead of getting -BUSY, as in Redis. */
 bool busy_is_caller(const struct server *server, const struct conn *conn);

@@ -101,6 +101,27 @@ def test_shutdown_nosave_leaves_no_part_of_a_transaction(new_server, shards):
     assert server.client()("MGET", "a", "b", "c", "result") == [None, None, None, b"old"]
 
 
+def test_shutdown_nosave_leaves_no_part_of_a_transaction_whose_script_has_not_written(new_server, shards):
+    """Redis 8.8 exits inside the script, before the transaction reaches the AOF."""
+    server, runner, other = start(new_server, shards, appendonly="yes")
+    send_transaction(runner, "SET a 1", ("EVAL", "for i = 1, 1e15 do end redis.call('SET', KEYS[1], 1)", 1, "b"))
+    wait_until(lambda: "running a script" in other("PING"))
+    other.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+    server.start()
+    assert server.client()("MGET", "a", "b") == [None, None]
+
+
+def test_a_label_query_in_a_transaction_can_be_killed(new_server, shards):
+    server, runner, other = start(new_server, shards, **{"command-work-limit": "0"})
+    assert runner.pipeline("TS.ADD s 0 1 LABELS kind a", f"TS.ADD s {1 << 40} 1") == [0, 1 << 40]
+    send_transaction(runner, "TS.MRANGE - + AGGREGATION sum 1 EMPTY FILTER kind=a", "SET a 1")
+    await_busy(other)
+    assert server.client()("SCRIPT", "KILL") == "OK"
+    assert runner.reply() == [KILLED, "OK"]
+    assert other.do("TS.QUERYINDEX kind=a") == [b"s"]
+
+
 def test_sigterm_kills_a_busy_command(new_server, shards):
     server, runner, other = start(new_server, shards)
     runner.send(*LONG_READ)

@@ -5,7 +5,8 @@ import signal
 import pytest
 
 from support import stall
-from support.placement import client_on, shard_of
+from support.placement import client_on, keys_of, shard_of
+from support.resp import Closed
 from support.wait import wait_until
 
 BUSY = "BUSY Redis is busy running a command. You can only call SHUTDOWN NOSAVE."
@@ -43,6 +44,34 @@ def test_a_client_of_another_shard_shuts_down(new_server):
     assert server.wait_for_exit() == 0
 
 
+def test_a_transaction_that_holds_all_clients_does_not_delay_the_shutdown(new_server):
+    """A transaction with an administrative command makes other clients wait until it has run on all shards."""
+    server = new_server(shards=2, args=ARGS)
+    holder = client_on(server, 0)
+    assert holder.pipeline("ACL SETUSER admin on >q +shutdown", "MULTI", "ACL SETUSER app on", "SET a 1")[-1] == "QUEUED"
+    with stall.stalled(server, 1):
+        holder.send("EXEC")
+        await_stuck(server, 1)
+        late = server.client()
+        assert late("AUTH", "admin", "q") == "OK"
+        late.send("SHUTDOWN", "NOSAVE")
+        wait_until(lambda: "exiting immediately" in server.log_since_start())
+    assert server.wait_for_exit() == 0
+
+
+def test_a_writing_script_that_is_not_yet_busy_does_not_outlast_the_shutdown(new_server):
+    """The busy script lets the shutdown begin, and the server then accepts no second SHUTDOWN."""
+    server = new_server(shards=2, args={**ARGS, "busy-reply-threshold": "500"})
+    reader, writer, admin = client_on(server, 0), client_on(server, 1), client_on(server, 0)
+    reader.send("EVAL", "while true do end", 1, *keys_of(0, 2))
+    wait_until(lambda: admin("PING") != "PONG")
+    script = "redis.call('SET', KEYS[1], 1) redis.log(redis.LOG_WARNING, 'it has written') while true do end"
+    writer.send("EVAL", "#!lua\n" + script, 1, *keys_of(1, 2))
+    wait_until(lambda: "it has written" in server.log_since_start())
+    admin.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+
+
 def test_new_clients_avoid_a_stuck_shard(new_server):
     server = new_server(shards=2, args=ARGS)
     with stall.stalled(server, 1):
@@ -50,11 +79,25 @@ def test_new_clients_avoid_a_stuck_shard(new_server):
         assert [server.client()("PING") for _ in range(4)] == ["PONG"] * 4
 
 
-def test_a_connection_outlasts_the_stall(new_server):
+def test_an_http_request_is_closed_before_its_body(new_server):
+    """As at any other time, and as in Redis 8.8 (networking.c, securityWarningCommand)."""
     server = new_server(shards=1, args=ARGS)
     with stall.stalled(server, 0):
-        late = server.client()
+        for head in b"POST / HTTP/1.1", b"Host: localhost":
+            browser = server.client()
+            browser.send_raw(head + b"\r\n\r\nPING\r\n")
+            with pytest.raises(Closed):
+                browser.reply()
+
+
+def test_a_connection_outlasts_the_stall_unless_it_has_lost_its_multi(new_server):
+    """The rest of that transaction would run as single commands."""
+    server = new_server(shards=1, args=ARGS)
+    with stall.stalled(server, 0):
+        late, queueing = server.client(), server.client()
         assert late("PING") == BUSY
+        assert queueing.pipeline("MULTI", "SET a 1") == [BUSY, BUSY]
+    assert queueing.is_closed()
     wait_until(lambda: late("PING") == "PONG")
     assert shard_of(late) == 0
 
