@@ -20,7 +20,7 @@ static void exchange_block(struct heap_run *run, struct rng *rng) {
     size_t *block = mem_alloc(words * sizeof *block);
     block[0] = block[words - 1] = words;
     block = atomic_exchange(&run->slots[rng_below(rng, SLOTS)], block);
-    block = mem_defrag(&(struct mem_defrag){.mode = MEM_DEFRAG_SPARSE}, block);
+    block = mem_defrag(&(struct mem_defrag){.mode = MEM_DEFRAG_SPARSE, .budget = BUDGET_UNLIMITED}, block);
     must(!block || block[block[0] - 1] == block[0]);
     mem_free(block);
 }

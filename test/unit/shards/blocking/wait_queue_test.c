@@ -67,11 +67,14 @@ static void begin(struct model *t, int shards, uint64_t seed) {
         struct model_client *c = &t->clients[i];
         c->home = t->server->shards[i % shards];
         c->conn = (struct conn){.host = &c->home->host, .proto = 2, .id = (uint64_t)i + 1, .in_flight = 1};
+        c->conn.id_node.hash = c->conn.id;
+        hashtable_add(&c->home->conns_by_id, &c->conn.id_node); /* for CLIENT UNBLOCK */
     }
 }
 
 static void end(struct model *t) {
     for (int i = 0; i < CLIENTS; i++) {
+        hashtable_remove(&t->clients[i].home->conns_by_id, &t->clients[i].conn.id_node);
         link_remove(&t->clients[i].conn.output_link);
         buf_deinit(&t->clients[i].conn.out);
         reply_order_deinit(&t->clients[i].conn.order);
