@@ -173,9 +173,10 @@ def flood(server, client):
 
 
 def test_output_buffers_cause_key_eviction(server, client):
-    fill(client, "k", 200)
+    """The list has no TTL, so it stays until all replies have been made from it."""
+    fill(client, "k", 200, options=("EX", 1000))
     client("RPUSH", "big", "x" * 1_000_000)
-    client("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
+    client("CONFIG", "SET", "maxmemory-policy", "volatile-random")
     limit_near_usage(client, 5_000_000)
     non_reading = flood(server, client)
     deadline = time.monotonic() + 30

@@ -61,6 +61,8 @@ def test_names_types_and_labels_are_those_of_redis_exporter(new_server, tmp_path
     expected = {name: (kind, set(labels)) for name, kind, *labels in (line.split() for line in lines if line[0] != "#")}
     del expected["redis_db_keys_cached"]  # it takes Redis's subexpiry for a field of KeyDB
     expected["redis_instance_info"][1].add("basalt_version")
+    for mode in ("sys", "user"):  # the recorded server lacked their fields; the exporter has these names for Redis 8.8.0
+        expected[f"redis_cpu_{mode}_main_thread_seconds_total"] = ("counter", set())
     found = families(map(metrics_text, vars(start_all_kinds(new_server, tmp_path)).values()))
     assert {name: found[name] for name in found if name.startswith("redis_")} == expected
 

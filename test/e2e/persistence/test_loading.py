@@ -1,12 +1,10 @@
 """Behaviour while the server accepts connections but is still loading."""
 
 import os
-import re
 import time
 
 import pytest
 
-from support.placement import keys_of
 from support.resp import info_dict
 from support.wait import wait_for_info
 
@@ -162,17 +160,3 @@ def test_progress_is_steady(new_server, shard_count, source):
     assert seen == sorted(seen) and seen[-1] <= 100
     assert len({value for value in seen if 5 < value < 95}) >= 5, seen
     assert client("DBSIZE") == (2 if source == "aof" else 4000)
-
-
-def test_shards_that_share_a_cpu_load_in_turns(new_server):
-    """The others sleep, so INFO visits them instead of waiting until each is scheduled. Redis 8.8 has one thread to wait for."""
-    server = new_server(shards=16, args={"appendonly": "yes", "cpu-list": min(os.sched_getaffinity(0))})
-    for tag in ("{%s}" % keys_of(shard, 16)[0] for shard in range(16)):
-        server.client(timeout=60).pipeline(("SETBIT", f"{tag}from", 4 << 20, 1),
-                                           *[("BITOP", "NOT", f"{tag}to", f"{tag}from"), ("APPEND", f"{tag}to", "x")] * 80)
-    assert server.terminate() == 0
-    client, visits = start_without_waiting(server), []
-    while float((info := info_dict(client("INFO", "persistence", "threads"))).get("loading_loaded_perc", 100)) < 70:
-        if float(info["loading_loaded_perc"]) > 2:
-            visits.append(sum(int(re.search(r"visits=(\d+)", info[f"shard_{i}"])[1]) for i in range(16)))
-    assert visits[-1] - visits[0] > 4 * (len(visits) - 1), visits

@@ -122,14 +122,15 @@ def change_count(info):
 
 @pytest.mark.parametrize("change", STOP_COPYING)
 def test_commands_that_wait_for_locks_have_run_when_a_change_replies(site, change):
-    user = site.user()
-    user("SET", site.keys[1], "v")
+    """Each user sends one command, because the rest of a pipeline may wait for its turn and is then not admitted yet."""
+    users = [site.user() for _ in range(20)]
+    users[0]("SET", site.keys[1], "v")
     with stalled(site.server, 2):
-        start_copying(site, user)
-        settle(*site.witnesses)
+        for user in users:
+            site.send(user, "COPY", site.keys[1], site.keys[2], "REPLACE")
         await_reply = revoke(site, change)
     await_reply()
-    assert change_count(site.admin("INFO", "persistence")) == 101
+    assert change_count(site.admin("INFO", "persistence")) == 1 + len(users)
 
 
 @pytest.mark.parametrize("change", STOP_COPYING)
