@@ -176,6 +176,8 @@ def test_unauthenticated_clients_have_lower_limits(new_server):
         long.send_raw(b"*2\r\n$4\r\nECHO\r\n$20000\r\n")
         assert long.read() == Error("ERR Protocol error: unauthenticated bulk length")
         assert long.is_closed()
+        admin = server.client()  # after a short turn, the socket would take the few replies, and none would be pending
+        assert admin.pipeline("AUTH secret", "CONFIG SET client-turn-us 1000000") == ["OK", "OK"]
         non_reader = server.client()
         try:
             for _ in range(300):
