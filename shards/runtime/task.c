@@ -19,12 +19,17 @@ static const struct task_share {
     bool lists_keys;
     bool is_cut_at_random; /* the simulator's clock hardly moves, so there a slice would never end early */
 } SHARES[TASK_CLASS_COUNT] = {
-    [TASK_CLASS_BACKGROUND] = {TASK_SLICE_NS},
-    [TASK_CLASS_DEFRAG] = {TASK_LONG_SLICE_NS}, /* it pauses after each slice; this limits the wake-ups */
-    [TASK_CLASS_COMMAND] = {TASK_SLICE_NS},
-    [TASK_CLASS_QUERY] = {TASK_SLICE_NS, .lists_keys = true, .is_cut_at_random = true},
-    [TASK_CLASS_INDEX_SCAN] = {TASK_SLICE_NS, TASK_LONG_SLICE_NS, .lists_keys = true},
-    [TASK_CLASS_INDEXING] = {2 * TASK_SLICE_NS, TASK_LONG_SLICE_NS, .is_cut_at_random = true},
+    [TASK_CLASS_BACKGROUND] = {.slice_ns = TASK_SLICE_NS},
+    /* Defragmentation pauses after each slice, so long slices mean fewer wake-ups. */
+    [TASK_CLASS_DEFRAG] = {.slice_ns = TASK_LONG_SLICE_NS},
+    [TASK_CLASS_COMMAND] = {.slice_ns = TASK_SLICE_NS},
+    [TASK_CLASS_QUERY] = {.slice_ns = TASK_SLICE_NS, .lists_keys = true, .is_cut_at_random = true},
+    [TASK_CLASS_INDEX_SCAN] = {.slice_ns = TASK_SLICE_NS,
+                               .extension_ns_max = TASK_LONG_SLICE_NS,
+                               .lists_keys = true},
+    [TASK_CLASS_INDEXING] = {.slice_ns = 2 * TASK_SLICE_NS,
+                             .extension_ns_max = TASK_LONG_SLICE_NS,
+                             .is_cut_at_random = true},
 };
 
 /* ---- slices ---- */
