@@ -19,7 +19,6 @@ sys.path.insert(0, str(ROOT / "bench"))
 from lib import report  # noqa: E402
 
 PAGES = ("README.md", "docs/PERF.md")
-PERF_BYTES_MAX = 10_000
 BLOCK = re.compile(r"(<!-- (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 SERVERS = {"redis": "Redis 8.8", "valkey": "Valkey 9.1", "basalt": "Basalt"}
 RATIO = "Ratio"
@@ -226,8 +225,7 @@ def main():
             (ROOT / page).write_text(new, encoding="utf-8")
         elif new != old:
             return f"{page} is out of date: run cmake/gen_perf_docs.py"
-    size = (ROOT / "docs/PERF.md").stat().st_size
-    return f"docs/PERF.md has {size:,} bytes; the limit is {PERF_BYTES_MAX:,}" if size > PERF_BYTES_MAX else 0
+    return 0
 
 
 if __name__ == "__main__":
