@@ -163,9 +163,9 @@ enum err io_stream_start(struct io *io, struct io_stream *stream, const struct i
 void io_stream_pause(struct io *io, struct io_stream *stream);
 void io_stream_resume(struct io *io, struct io_stream *stream);
 
-/* A hint that much input may pile up in the kernel. Until the socket is next found empty, each poll then receives at
- * most 256 KiB from it, so that copying the backlog does not delay other streams. A receive that is already under
- * way ignores this. A new stream starts with the hint. */
+/* A hint that much input may pile up in the kernel. Until a short receive empties the socket, each poll then
+ * receives at most 256 KiB from it, so that copying the backlog does not delay other streams. A receive that is already
+ * under way ignores this. A new stream starts with the hint. */
 void io_stream_expect_backlog(struct io_stream *stream);
 
 /* Asks that the next receive takes at most `bytes` (not 0) and, unless `to` is NULL, stores them there. A receive that

@@ -38,6 +38,8 @@
 #define WHOLE_BYTES       (64U << 10)
 
 #define BACKLOG_RECV_BYTES (256U << 10)
+#define BACKLOG_END_BYTES                                                                                    \
+    (16U << 10) /* a longer receive may have emptied the socket only by outrunning the sender */
 
 #define BUF_COUNT_MAX (1U << 15)
 #define BUF_ALIGNMENT 4096
@@ -274,7 +276,8 @@ void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {
     dcheck(stream);
     if (!(cqe->flags & IORING_CQE_F_MORE)) {
         stream->flags &= ~(uint32_t)(IO_STREAM_RECV_ARMED | IO_STREAM_RECV_CANCEL); /* I3 */
-        if (cqe->res > 0 && !(cqe->flags & IORING_CQE_F_SOCK_NONEMPTY))
+        if (cqe->res > 0 && (unsigned)cqe->res < BACKLOG_END_BYTES &&
+            !(cqe->flags & IORING_CQE_F_SOCK_NONEMPTY))
             stream->flags &= ~(uint32_t)IO_STREAM_HAS_BACKLOG;
     }
     deliver_view(u, stream, cqe, data);
