@@ -77,7 +77,14 @@ def vector_load(server):
     for vector in vectors:
         vector[3::4] = vector[3::4].translate(signs)
     data = joined([*(["HSET", f"d:{n}", "v", bytes(vector)] for n, vector in enumerate(vectors)), CATCH_UP])
-    return lambda: stream(server, data)
+
+    def run():
+        """Vectors are linked into the graph after the reply. Each build must have done all of that."""
+        stream(server, data)
+        while (info := server.call("FT.INFO", "i"))[info.index("unlinked_vectors") + 1] != 0:
+            time.sleep(0.005)
+
+    return run
 
 
 def text_expiry(server):
