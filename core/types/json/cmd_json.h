@@ -114,13 +114,14 @@ bool json_call_reply_fits(struct json_call *call, size_t mark) ATTR_MUST_USE;
 /* The matches that a command changes, in an order in which no change moves a later one. */
 struct json_change {
     struct json_call call;
-    int path_at;          /* in argv; 0 if there is none */
-    struct bytes name;    /* if set, the places are this member of each match */
-    bool is_new;          /* it creates the key, and has no matches */
-    bool is_by_value;     /* it is propagated as JSON.SET of the results */
-    uint64_t added;       /* bytes of input that the command adds, so far */
-    uint64_t repeated;    /* those for several matches, with their places */
-    uint64_t visits;      /* how often it goes to each place after the first time */
+    int path_at;       /* in argv; 0 if there is none */
+    struct bytes name; /* if set, the places are this member of each match */
+    bool is_new;       /* it creates the key, and has no matches */
+    bool is_by_value;  /* it is propagated as JSON.SET of the results */
+    uint64_t added;    /* bytes of input that the command adds, so far */
+    uint64_t repeated; /* those for several matches, with their places */
+    uint64_t widened;  /* the most by which the text of the changed numbers or booleans grows, all together */
+    uint64_t visits;   /* how often it goes to each place after the first time */
     uint64_t inner_steps; /* its work below each place */
     uint32_t *order;      /* numbers of matches */
     size_t count;

@@ -20,7 +20,7 @@ bool json_change_open(struct json_change *change, struct exec *x, struct bytes k
     change->is_new = change->is_by_value = false;
     change->order = NULL;
     change->count = 0;
-    change->added = change->repeated = change->visits = change->inner_steps = 0;
+    change->added = change->repeated = change->widened = change->visits = change->inner_steps = 0;
     return json_call_open(&change->call, x, key, true);
 }
 
@@ -134,7 +134,7 @@ bool json_change_fits(struct json_change *change, int first, int last, unsigned 
     steps += change->count > 1 && !is_replay ? added / COPIED_BYTES_PER_STEP : 0;
     if (steps > JSON_STEPS_PER_BYTE * each && !json_call_spend(call, steps - JSON_STEPS_PER_BYTE * each))
         return json_reply_error(x, REPLY_ERR_JSON_STEPS);
-    uint64_t len = json_call_size(call);
+    uint64_t len = json_call_size(call) + change->widened;
     if (change->added > JSON_DOC_TEXT_MAX ||
         len + change->added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
         return json_reply_error(x, REPLY_ERR_JSON_SIZE);

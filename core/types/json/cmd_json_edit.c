@@ -16,6 +16,8 @@ struct edit {
     enum reply_err no_match; /* of a legacy path */
     int path_at;
     bool moves_elements;
+    unsigned
+        widening_max; /* by how many bytes the text of a match can grow, apart from the values that are added */
     bool (*check)(struct edit *e); /* may be NULL; called if there is a match */
     /* Changes the value `v` at the place, and records a result. Returns false if it has not changed it. */
     bool (*apply)(struct edit *e, const struct json_place *place, const struct json_value *v);
@@ -127,6 +129,7 @@ static void edit_matches(struct edit *e) {
         resp_err(x->out, e->no_match);
         return;
     }
+    change->widened = change->count * e->widening_max;
     change->visits = e->value_count > 1 ? e->value_count - 1 : 0;
     if (change->count != 0 && ((e->check != NULL && !e->check(e)) ||
                                !json_change_fits(change, e->values_at, e->values_at + (int)e->value_count - 1,
@@ -329,6 +332,7 @@ void cmd_json_toggle(struct exec *x) {
                        .kinds = JSON_KIND(BOOLEAN),
                        .no_match = REPLY_ERR_JSON_NO_BOOLEAN,
                        .path_at = 2,
+                       .widening_max = sizeof "false" - sizeof "true",
                        .apply = apply_toggle,
                        .reply = reply_toggle},
         true);
@@ -404,6 +408,7 @@ static void run_arithmetic(struct exec *x, enum arithmetic arithmetic, const cha
                        .kinds = JSON_KIND(INTEGER) | JSON_KIND(DOUBLE),
                        .no_match = REPLY_ERR_JSON_NO_NUMBER,
                        .path_at = 2,
+                       .widening_max = sizeof "-1.7976931348623157e-308" - sizeof "0",
                        .check = compute_all,
                        .apply = apply_number,
                        .as = x->out->proto >= 3 ? JSON_AS_EXPAND : JSON_AS_TEXT,
