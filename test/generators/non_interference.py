@@ -14,6 +14,7 @@ from support.server import ROOT
 
 NUMBER = re.compile(rb"(?<![\w[])\d+")  # neither in a name nor an index
 OTHER_DIGITS = bytes.maketrans(b"123456789", b"214365987")
+SIZES = ("error", "error_rate", "probability")  # the names of the doubles from which a sketch computes its size
 # A reply that is random, or depends on the process, is unlikely to follow the hidden data so many times.
 CONFIRMATIONS = 8
 USERS = {"admin": "default", "hidden": "owner", "hidden, first server only": "owner", "user": "user"}  # by Step.who
@@ -34,8 +35,8 @@ def patterns(access, keys):
 
 
 def with_other_digits(step):
-    args = (NUMBER.sub(lambda match: match[0].translate(OTHER_DIGITS), arg) if role.kind in ("string", "double") else arg
-            for arg, role in zip(step.args, step.roles))
+    args = (NUMBER.sub(lambda match: match[0].translate(OTHER_DIGITS), arg) if role.kind in ("string", "double") and role.name not in SIZES
+            else arg for arg, role in zip(step.args, step.roles))
     return step._replace(args=tuple(args))
 
 

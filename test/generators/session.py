@@ -97,7 +97,8 @@ class Session:
             readable, writable, _ = select.select([sock], [sock] if unsent else [], [], 0.01)
             self.watch()
             if time.monotonic() > deadline:
-                raise Abandoned("no reply")
+                self.server.admin.send("PING")
+                raise Abandoned("no reply, nor to another client" if self.server.admin.is_silent(2) else "no reply, but other clients are served")
             try:
                 if writable:
                     unsent = unsent[sock.send(unsent):]
