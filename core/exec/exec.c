@@ -63,6 +63,12 @@ void exec_init_work(struct engine_work *work) {
     work->budget = budget_renewable(BUDGET_ALLOWANCE, renew_work);
 }
 
+void exec__renew_unstoppable(struct exec *x) {
+    dcheck(!exec_is_stopped(x));
+    (void)exec_check_in(x);
+    exec_init_work(&x->engine->work);
+}
+
 int64_t exec_work_max(const struct exec *x) {
     int64_t limit_ms = x->engine->config->command_work_limit;
     return limit_ms == 0 || exec_is_replay(x) ? EXEC_WORK_UNLIMITED : limit_ms * NS_PER_MS;

@@ -327,7 +327,7 @@ struct exec {
     bool is_in_script : 1; /* called by a script */
     bool is_implicit : 1;  /* inside effect_put_implicit */
     bool may_retry;        /* key_links_reach asks for a retry, without a rollback, instead of refusing */
-    bool has_link_effects; /* from a stream that also has the effects on linked keys (key_links.h) */
+    bool is_streamed;      /* from a shard stream, which only a Basalt primary sends */
     uint8_t
         omitted_sinks; /* enum effect_sink: these do not get the effects, except expiry (redis.set_repl) */
 
@@ -362,6 +362,12 @@ static inline bool exec_is_replay(const struct exec *x) {
     return x->engine->is_replaying || x->is_from_primary;
 }
 
+/* True if the replayed effect is known to be Basalt's. It then states the exact result, and each key that the original
+ * command has changed has an effect of its own. Redis may propagate what its client has asked for instead. */
+static inline bool exec_is_basalt_effect(const struct exec *x) {
+    return x->is_own_effect || x->is_streamed;
+}
+
 /* The size to which the command may grow a string. A replayed one has passed another server's or an earlier limit. */
 uint64_t exec_string_bytes_max(const struct exec *x);
 
@@ -392,8 +398,8 @@ void exec_set_failures(struct exec *x, uint64_t failures);
  *
  * A false result tells the handler to stop: the command has been killed, or its reply has been dropped. The handler
  * must then free what it has built and return without changing anything. It need not complete its reply, which
- * exec_run replaces. So a write may spend only before its first change. A write inside EXEC or a script is never told
- * to stop, and neither is a replayed command. */
+ * exec_run replaces. So a write may call exec_spend only before its first change, and exec_spend_unstoppable after it.
+ * A write inside EXEC or a script is never told to stop, and neither is a replayed command. */
 
 /* The running command's budget, for lower layers. Valid until the handler returns. */
 static inline struct budget *exec_budget(struct exec *x) {
@@ -404,6 +410,16 @@ static inline struct budget *exec_budget(struct exec *x) {
 /* Records `work`, in estimated nanoseconds. Once false, the result stays false for this command. */
 static inline bool exec_spend(struct exec *x, int64_t work) {
     return budget_spend(exec_budget(x), work);
+}
+
+void exec__renew_unstoppable(struct exec *x);
+
+/* Records `work` of a write that must run to its end. Other clients get BUSY as with exec_spend, but killing the
+ * command has no effect on it. */
+static inline void exec_spend_unstoppable(struct exec *x, int64_t work) {
+    budget_charge(&x->engine->work.budget, work);
+    if (UNLIKELY(budget_allowance(&x->engine->work.budget) <= 0))
+        exec__renew_unstoppable(x);
 }
 
 /* True if exec_spend has returned false. */

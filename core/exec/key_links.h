@@ -13,7 +13,7 @@
 
 /* False if the changes to linked keys arrive as effects of their own. The command must then open only its own keys. */
 static inline bool key_links_are_followed(const struct exec *x) {
-    return !x->is_own_effect && !x->has_link_effects;
+    return !exec_is_basalt_effect(x);
 }
 
 bool key_links_has_any(const struct entry *e);

@@ -63,6 +63,11 @@ void cmd_sketch_effect(struct cmd_sketch *c, int argc, bool is_changed);
 
 enum { CMD_SKETCH_DEPTH_MAX = 1024 }; /* rows of a new sketch; an item is hashed for each */
 
+/* The estimated nanoseconds for visiting an item's counter in each row of a sketch. */
+static inline int64_t cmd_sketch_item_work(const struct sketch *s, struct bytes item) {
+    return s->depth * (CMD_ELEMENT_WORK + (int64_t)item.len);
+}
+
 /* A limit that Redis lacks, and that therefore does not apply to a replay. */
 static inline int64_t cmd_sketch_limit(const struct exec *x, int64_t max) {
     return exec_is_replay(x) ? UINT32_MAX : max;

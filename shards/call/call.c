@@ -122,7 +122,7 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
         x.is_no_touch = r->flags & REQUEST_NO_TOUCH;
         x.is_from_primary = r->flags & REQUEST_FROM_PRIMARY;
         x.may_retry = r->flags & REQUEST_MAY_RETRY;
-        x.has_link_effects = r->flags & REQUEST_HAS_LINK_EFFECTS;
+        x.is_streamed = r->flags & REQUEST_IS_STREAMED;
         out.client = x.is_from_primary ? NULL : out.client;
     }
     const struct request *previous = shard->current;

@@ -698,7 +698,7 @@ static void route_from_primary(struct conn *conn, const struct conn_request *par
 }
 
 void route_streamed(struct conn *conn, const struct conn_request *parsed) {
-    route_from_primary(conn, parsed, REQUEST_HAS_LINK_EFFECTS); /* only Basalt sends shard streams */
+    route_from_primary(conn, parsed, REQUEST_IS_STREAMED);
 }
 
 bool route_replicated(struct conn *conn, const struct conn_request *parsed) {

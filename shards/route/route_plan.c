@@ -57,7 +57,7 @@ ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p
                                     const struct command *command, int argc, const struct bytes *argv) {
     struct request *r = p->request;
     struct plan_needs *needs = &p->needs;
-    if (needs->shard_count == 1 || (r->flags & REQUEST_HAS_LINK_EFFECTS))
+    if (needs->shard_count == 1 || (r->flags & REQUEST_IS_STREAMED))
         return;
     enum linked linked = linked_keys_route(shard, command, argc, argv);
     needs->uses_owners |= linked == LINKED_LOCAL;

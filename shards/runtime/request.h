@@ -38,9 +38,9 @@ enum request_flag {
     REQUEST_SHARES_CLOCK = 1 << 7, /* a part of EXEC that reports its time; see txn_one_phase.h */
     REQUEST_MAY_RETRY =
         1 << 8, /* later commands wait for it, because it may need linked keys (linked_keys.h) */
-    REQUEST_HOLDS_CLIENTS = 1 << 9,     /* it changes how commands are routed; see txn_global.h */
-    REQUEST_HAS_LINK_EFFECTS = 1 << 10, /* as exec.has_link_effects */
-    REQUEST_IS_TIMED = 1 << 15,         /* its work counts against its connection's turns; see turn.h */
+    REQUEST_HOLDS_CLIENTS = 1 << 9, /* it changes how commands are routed; see txn_global.h */
+    REQUEST_IS_STREAMED = 1 << 10,  /* as exec.is_streamed */
+    REQUEST_IS_TIMED = 1 << 15,     /* its work counts against its connection's turns; see turn.h */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */

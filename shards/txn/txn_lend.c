@@ -254,7 +254,7 @@ static void txn_return_keys(struct shard *shard, struct txn_lend *txn, struct le
     unsigned at = 0;
     uint8_t effects = txn->lends[0]->reservation.effects;
     /* Only a shard stream links lent keys. The next command may be routed before their owners have marked them. */
-    bool may_link = txn->request.flags & REQUEST_HAS_LINK_EFFECTS;
+    bool may_link = txn->request.flags & REQUEST_IS_STREAMED;
     for (unsigned i = 0; i < txn->lend_count; i++) {
         struct lend *lend = txn->lends[i];
         for (unsigned k = 0; k < lend->key_count; k++) {

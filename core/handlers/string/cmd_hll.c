@@ -54,6 +54,7 @@ static void copy_or_create(struct buf *hll_out, struct bytes present) {
 /* Adds argv[2..] to `hll`. Returns false after replying with an error. */
 static bool add_all(struct exec *x, struct buf *hll, uint64_t *changes) {
     for (int i = 2; i < x->argc; i++) {
+        exec_spend_unstoppable(x, hll_is_dense(buf_bytes(hll)) ? CMD_ELEMENT_WORK : (int64_t)hll->len);
         switch (hll_add(hll, x->argv[i], sparse_max(x))) {
         case HLL_CHANGED: ++*changes; break;
         case HLL_SAME: break;

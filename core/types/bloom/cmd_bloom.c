@@ -110,6 +110,12 @@ static bool grow(struct cmd_sketch *c) {
     return f.bits.data != NULL;
 }
 
+/* The estimated nanoseconds for adding or finding an item. A filter that lacks it is left after a bit or two, and none
+ * has more hashes than the last. */
+static int64_t item_work(const struct bloom *b) {
+    return ((int64_t)b->sketch.count + bloom_filter_get(b, b->sketch.count - 1)->hashes) * CMD_ELEMENT_WORK;
+}
+
 /* Replies for each item from argv[at] on, until one cannot be added. Returns the index of that one, or argc. */
 static int add_each(struct cmd_sketch *c, int at) {
     struct exec *x = c->kv.x;
@@ -121,6 +127,7 @@ static int add_each(struct cmd_sketch *c, int at) {
             added = bloom_add(c->object, x->argv[at]);
         }
         resp_bool(x->out, added == BLOOM_ADDED);
+        exec_spend_unstoppable(x, item_work(c->object));
     }
     return at;
 }
@@ -204,7 +211,7 @@ void cmd_bf_insert(struct exec *x) {
 /* BF.EXISTS key item */
 void cmd_bf_exists(struct exec *x) {
     const struct bloom *b = cmd_sketch_find(x, VALUE_BLOOM);
-    int64_t work = b != NULL ? b->sketch.count * (int64_t)CMD_ELEMENT_WORK : 0;
+    int64_t work = b != NULL ? item_work(b) : 0;
     for (int i = 2; i < x->argc && exec_spend(x, work); i++)
         resp_bool(x->out, b != NULL && bloom_has(b, x->argv[i]));
 }

@@ -78,6 +78,7 @@ void cmd_cms_incrby(struct exec *x) {
             cmd_sketch_reply_item_error(x, REPLY_ERR_CMS_INCRBY_OVERFLOW);
         else
             resp_int(x->out, count);
+        exec_spend_unstoppable(x, cmd_sketch_item_work(c.object, x->argv[i - 1]));
     }
     cmd_sketch_commit(&c);
     effect_put_verbatim(&c.kv);
@@ -89,8 +90,7 @@ void cmd_cms_query(struct exec *x) {
     if (s == NULL)
         return;
     resp_array(x->out, (size_t)x->argc - 2);
-    for (int i = 2;
-         i < x->argc && exec_spend(x, s->sketch.depth * (CMD_ELEMENT_WORK + (int64_t)x->argv[i].len)); i++)
+    for (int i = 2; i < x->argc && exec_spend(x, cmd_sketch_item_work(&s->sketch, x->argv[i])); i++)
         resp_int(x->out, cms_query(s, x->argv[i]));
 }
 

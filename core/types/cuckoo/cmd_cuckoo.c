@@ -128,6 +128,11 @@ enum add_mode { ADD_UNIQUE = 1, ADD_ARRAY = 2 };
 /* The first three are replies of CF.INSERTNX. */
 enum added { FULL = -1, PRESENT, ADDED, REFUSED };
 
+/* The estimated nanoseconds for looking at an item's buckets in each table. */
+static int64_t item_work(const struct cuckoo *filter) {
+    return filter->sketch.count * (int64_t)(CMD_ELEMENT_WORK + filter->shape.bucket_size);
+}
+
 static enum added add_item(struct cmd_sketch *c, struct bytes item, unsigned mode, uint64_t *evictions) {
     struct cuckoo *filter = c->object;
     uint64_t hash = cuckoo_hash(item);
@@ -151,7 +156,9 @@ static int add_each(struct cmd_sketch *c, int at, unsigned mode) {
             c->refusal = REPLY_ERR_CUCKOO_FULL;
             break;
         }
+        uint64_t before = evictions;
         enum added added = add_item(c, x->argv[at], mode, &evictions);
+        exec_spend_unstoppable(x, item_work(c->object) + (int64_t)(evictions - before) * EVICTION_WORK);
         if (added == REFUSED)
             break;
         if (mode == (ADD_ARRAY | ADD_UNIQUE) || (added == FULL && x->out->proto < 3))
@@ -270,8 +277,7 @@ void cmd_cf_compact(struct exec *x) {
 /* CF.EXISTS key item */
 void cmd_cf_exists(struct exec *x) {
     const struct cuckoo *filter = cmd_sketch_find(x, VALUE_CUCKOO);
-    int64_t work =
-        filter != NULL ? filter->sketch.count * (int64_t)(CMD_ELEMENT_WORK + filter->shape.bucket_size) : 0;
+    int64_t work = filter != NULL ? item_work(filter) : 0;
     for (int i = 2; i < x->argc && exec_spend(x, work); i++)
         resp_bool(x->out, filter != NULL && cuckoo_has(filter, cuckoo_hash(x->argv[i])));
 }

@@ -388,8 +388,10 @@ void cmd_xdel(struct exec *x) {
     cmd_stream_ids_init(&ids);
     if (cmd_stream_arg_ids(x, 2, x->argc, &ids)) {
         int64_t deleted = 0;
-        for (size_t i = 0; i < ids.count; i++)
+        for (size_t i = 0; i < ids.count; i++) {
+            cmd_stream_spend_lookup(&kv);
             deleted += stream_delete(cmd_stream(&kv), ids.ids[i]) ? 1 : 0;
+        }
         cmd_stream_changed(&kv);
         if (deleted != 0) {
             effect_put_verbatim(&kv);
@@ -407,7 +409,9 @@ enum {
     DELEX_REFERENCED = 2, /* still referenced by a consumer group */
 };
 
-static int64_t delete_one(struct stream *s, struct stream_id id, enum stream_refs refs, bool *has_acked) {
+static int64_t delete_one(struct key_view *kv, struct stream_id id, enum stream_refs refs, bool *has_acked) {
+    struct stream *s = cmd_stream(kv);
+    cmd_stream_spend_lookup(kv);
     if (refs == STREAM_DELREF && stream_ack_all_groups(s, id))
         *has_acked = true;
     if (refs == STREAM_ACKED && stream_is_referenced(s, id))
@@ -428,7 +432,7 @@ void cmd_xdelex(struct exec *x) {
     if (key_check_type(&kv, VALUE_STREAM) && cmd_stream_arg_refs_ids(x, 2, exists, &refs, &ids)) {
         resp_array(x->out, ids.count);
         for (size_t i = 0; i < ids.count; i++) {
-            int64_t result = exists ? delete_one(cmd_stream(&kv), ids.ids[i], refs, &has_acked) : DELEX_NONE;
+            int64_t result = exists ? delete_one(&kv, ids.ids[i], refs, &has_acked) : DELEX_NONE;
             resp_int(x->out, result);
             if (result == DELEX_DELETED)
                 cmd_stream_ids_put(&removed, ids.ids[i]);

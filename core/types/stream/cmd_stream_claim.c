@@ -36,6 +36,7 @@ static bool is_idle_enough(const struct claim *c, const struct stream_pending *p
 static bool claim_one(struct claim *c, struct stream_id id, const struct stream_pending *p) {
     struct exec *x = c->kv->x;
     struct stream_iter it;
+    cmd_stream_spend_lookup(c->kv);
     stream_iter_init(&it, cmd_stream(c->kv), id, id, false);
     if (!stream_iter_next(&it)) {
         if (p != NULL && stream_ack(c->group, id))

@@ -79,9 +79,10 @@ static bool arg_last_id(struct exec *x, const struct key_view *kv, bool is_bound
     return false;
 }
 
-/* A group cannot have read more entries than were ever added. An effect restores the counter as it was. */
+/* A client cannot set the counter above the number of entries that were ever added. As in Redis, it can still get
+ * there, by reading on or through XSETID. So Basalt's effects restore it as it was. */
 static int64_t clamp_entries_read(const struct exec *x, const struct stream *s, int64_t entries_read) {
-    if (x->is_own_effect)
+    if (exec_is_basalt_effect(x))
         return entries_read;
     return entries_read > 0 && (uint64_t)entries_read > s->entries_added ? (int64_t)s->entries_added
                                                                          : entries_read;

@@ -60,10 +60,12 @@ struct ackdel {
     struct stream_ids deleted;
 };
 
-static int64_t ackdel_one(struct stream *s, struct stream_group *g, struct stream_id id,
+static int64_t ackdel_one(struct key_view *kv, struct stream_group *g, struct stream_id id,
                           enum stream_refs refs, struct ackdel *done) {
+    struct stream *s = cmd_stream(kv);
     if (!stream_ack(g, id))
         return ACKDEL_NONE;
+    cmd_stream_spend_lookup(kv);
     cmd_stream_ids_put(&done->acked, id);
     if (refs == STREAM_ACKED && stream_is_referenced(s, id))
         return ACKDEL_REFERENCED;
@@ -89,8 +91,7 @@ void cmd_xackdel(struct exec *x) {
     if (cmd_stream_arg_refs_ids(x, 3, g != NULL, &refs, &ids)) {
         resp_array(x->out, ids.count);
         for (size_t i = 0; i < ids.count; i++)
-            resp_int(x->out,
-                     g == NULL ? ACKDEL_NONE : ackdel_one(cmd_stream(&kv), g, ids.ids[i], refs, &done));
+            resp_int(x->out, g == NULL ? ACKDEL_NONE : ackdel_one(&kv, g, ids.ids[i], refs, &done));
         if (g != NULL)
             cmd_stream_changed(&kv);
         kv.is_metadata_only = done.deleted.count == 0;
@@ -200,6 +201,7 @@ void cmd_xnack(struct exec *x) {
     for (size_t i = 0; g != NULL && i < ids.count; i++) {
         struct stream_id id = ids.ids[i];
         const struct stream_pending *p = stream_find_pending(g, id);
+        cmd_stream_spend_lookup(&kv);
         if (p == NULL && !(args.is_force && stream_has(cmd_stream(&kv), id)))
             continue;
         stream_set_pending(g, id, NULL, STREAM_RELEASED_MS,

@@ -308,6 +308,7 @@ static void serve_history(struct key_view *kv, const struct read_args *args, str
          count++) {
         struct stream_id id = *at;
         reply->entries++;
+        cmd_stream_spend_lookup(kv);
         if (cmd_stream_reply_one(x, cmd_stream(kv), id)) {
             int64_t deliveries = stream_find_pending(g, id)->deliveries;
             deliveries += deliveries < INT64_MAX ? 1 : 0;
@@ -343,14 +344,16 @@ static void reply_claimed(struct exec *x, struct stream_iter *it, int64_t idle_m
 
 /* Returns the longest-idle pending message delivered by `latest_ms`, starting at `from` (NULL: the first), or NULL.
  * Skips messages whose entry was deleted; as in Redis, they stay in the PEL. */
-static const struct stream_delivery *find_claimable(const struct stream *s, struct stream_group *g,
+static const struct stream_delivery *find_claimable(const struct key_view *kv, struct stream_group *g,
                                                     const struct stream_delivery *from, int64_t latest_ms) {
     struct ordset_iter pos;
     const struct stream_delivery *due = from == NULL ? ordset_seek_first(stream_by_time(g), &pos)
                                                      : ordset_seek_ge(stream_by_time(g), from, &pos);
-    for (; due != NULL && (int64_t)due->delivery_ms <= latest_ms; due = ordset_next(&pos))
-        if (stream_has(s, due->id))
+    for (; due != NULL && (int64_t)due->delivery_ms <= latest_ms; due = ordset_next(&pos)) {
+        cmd_stream_spend_lookup(kv);
+        if (stream_has(cmd_stream(kv), due->id))
             return due;
+    }
     return NULL;
 }
 
@@ -379,7 +382,7 @@ static uint64_t serve_claimable(struct key_view *kv, const struct read_args *arg
         c->active_ms = now_ms;
         reply->entries++;
         count++;
-        due = find_claimable(cmd_stream(kv), g, &claimed, now_ms - args->min_idle_ms);
+        due = find_claimable(kv, g, &claimed, now_ms - args->min_idle_ms);
     }
     cmd_stream_claims_end(&claims);
     return count;
@@ -435,7 +438,7 @@ static void serve_claimable_and_new(struct key_view *kv, const struct read_args 
     const struct stream *s = cmd_stream(kv);
     bool has_new = s->length > 0 && stream_id_compare(stream_last_entry_id(s), g->last_id) > 0;
     const struct stream_delivery *due =
-        args->has_claim ? find_claimable(s, g, NULL, exec_now_ms(x) - args->min_idle_ms) : NULL;
+        args->has_claim ? find_claimable(kv, g, NULL, exec_now_ms(x) - args->min_idle_ms) : NULL;
     uint64_t fitting = has_new ? count_fitting(args, c, reply) : 0;
     reply->lacks_memory |= has_new && fitting == 0;
     if (fitting == 0 && due == NULL)
@@ -489,7 +492,7 @@ static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
         if (!key_open_no_effects(x, x->argv[args->first_key + i], &kv))
             continue;
         struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
-        const struct stream_delivery *due = find_claimable(cmd_stream(&kv), g, NULL, now_ms);
+        const struct stream_delivery *due = find_claimable(&kv, g, NULL, now_ms);
         if (due != NULL && (int64_t)due->delivery_ms + args->min_idle_ms < next_ms)
             next_ms = (int64_t)due->delivery_ms + args->min_idle_ms;
     }

@@ -175,7 +175,8 @@ static void store_merged(struct cmd_sketch *c, const struct merge *m, int64_t wo
         int64_t passes =
             m->sources[i]->count == 0 ? 0 : result->count + SORTED_PASSES * (int64_t)m->sources[i]->count;
         c->refusal = REPLY_ERR_WORK_LIMIT;
-        if (!budget_spend(&limit, passes * CENTROID_WORK) || !add_digest(c, m->sources[i])) {
+        if (!budget_spend(&limit, passes * CENTROID_WORK) || !exec_spend(c->kv.x, passes * CENTROID_WORK) ||
+            !add_digest(c, m->sources[i])) {
             cmd_sketch_refuse(c);
             return;
         }

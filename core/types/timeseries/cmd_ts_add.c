@@ -246,9 +246,8 @@ static void add_all(struct exec *x) {
         cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 3), (size_t)at / 3);
         if (parse_addition(x, at, &kv, &a) && ((void)key_open_write(x, x->argv[at], &kv), check_series(&kv)))
             add(&a);
-        if (UNLIKELY(
-                a.is_late)) /* it has cost a pass over a chunk; the samples before it cannot be taken back */
-            (void)exec_check_in(x);
+        if (UNLIKELY(a.is_late)) /* it has cost a pass over a chunk of unknown size */
+            exec_spend_unstoppable(x, BUDGET_ALLOWANCE);
     }
     if (x->needs_retry) { /* in a script, which is rolled back */
         dcheck(x->undo != NULL);

@@ -72,6 +72,8 @@ static void add_items(struct exec *x, int stride) {
         uint32_t count = topk_add(t, x->argv[end], (uint32_t)increment);
         if (!topk_rank(t, x->argv[end], count, reply_expelled, x->out))
             resp_null(x->out);
+        exec_spend_unstoppable(x, t->k + t->sketch.depth * increment +
+                                      cmd_sketch_item_work(&t->sketch, x->argv[end]));
     }
     for (int i = end; i < x->argc; i += stride)
         cmd_sketch_reply_item_error(x, REPLY_ERR_TOPK_INCREMENT);
@@ -114,7 +116,7 @@ void cmd_topk_count(struct exec *x) {
     if (t == NULL)
         return;
     resp_array(x->out, (size_t)x->argc - 2);
-    for (int i = 2; i < x->argc; i++)
+    for (int i = 2; i < x->argc && exec_spend(x, cmd_sketch_item_work(&t->sketch, x->argv[i])); i++)
         resp_int(x->out, topk_count(t, x->argv[i]));
 }
 

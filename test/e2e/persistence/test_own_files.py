@@ -2,6 +2,7 @@
 
 Each case is a few ordinary writes that once broke this. The expected values follow from the guides."""
 
+import json
 import struct
 
 import pytest
@@ -43,6 +44,11 @@ CASES = {
                       f"XGROUP CREATE {{k}} g 1 ENTRIESREAD {INT64_MAX}", "XREADGROUP GROUP g c NOACK STREAMS {k} >"],
                      "XINFO GROUPS {k}", [[b"name", b"g", b"consumers", 1, b"pending", 0, b"last-delivered-id", b"2-0",
                                            b"entries-read", INT64_MAX, b"lag", 0]]),
+    # Redis 8.8.0 also counts on from the clamped value.
+    "read_more_than_added": (["XADD {k} 1 f v", "XADD {k} 2 f v", "XGROUP CREATE {k} g 1 ENTRIESREAD 9", "XREADGROUP GROUP g c NOACK STREAMS {k} >",
+                              "XADD {k} 3 f v"],
+                             "XINFO GROUPS {k}", [[b"name", b"g", b"consumers", 1, b"pending", 0, b"last-delivered-id", b"2-0",
+                                                   b"entries-read", 3, b"lag", 0]]),
     "last_id_below_a_tombstone": (["XADD {k} 1 f v", "XADD {k} 9 f v", *lower_last_id("{k}", 9, 1)], "XRANGE {k} - +", entries(1)),
     "id_of_a_tombstone_used_again": (["XADD {k} 1 f v", "XADD {k} 9 f v", *lower_last_id("{k}", 9, 1), "XADD {k} 2 f v", "XADD {k} 9 f v"],
                                      "XRANGE {k} 2 +", entries(2, 9)),
@@ -80,6 +86,24 @@ def test_writes_reach_the_aof_a_replica_and_restore(new_server, shards):
 
 def test_ts_del_does_not_count_samples_behind_the_retention(new_server):
     assert new_server().client().pipeline("TS.ADD t 1 1 RETENTION 10", "TS.ADD t 50 1", "TS.DEL t 0 10", "TS.DEL t - +") == [1, 50, 0, 1]
+
+
+def test_numbers_and_booleans_cannot_widen_a_document_beyond_what_loads(new_server, long):
+    """The limit of 4 GiB is on the text, in which a control character takes six bytes."""
+    if long < 2:
+        pytest.skip("takes 1 GB of memory: runs in the long tier")
+    client, too_large = new_server(shards=1).client(timeout=300), "ERR the document would exceed 4 GiB"
+    document = {"flags": [True] * 1000, "numbers": [99] * 1000, "spare": "x" * 13000, "texts": [""] * 1024}
+    assert client("JSON.SET", "k", "$", json.dumps(document)) == "OK"
+    for path in ("$.texts[*]", "$.texts[0]"):
+        for length in (1 << shift for shift in reversed(range(16))):
+            while not isinstance(reply := client("JSON.STRAPPEND", "k", path, json.dumps("\1" * length)), Error):
+                pass
+    assert reply == too_large
+    assert client.do("JSON.TOGGLE k $.flags[*]") == too_large  # 1,000 bytes more
+    assert client.do("JSON.DEL k $.spare") == 1
+    assert client.do("JSON.NUMPOWBY k $.numbers[*] 9") == too_large  # 16,000 bytes more
+    assert client.do("JSON.TOGGLE k $.flags[*]") == [0] * 1000
 
 
 # ---- what version 0.1.0 wrote, and could not load itself ----

@@ -184,3 +184,45 @@ def test_many_late_samples_let_the_server_shut_down(new_server):
     await_busy(other)
     other.send("SHUTDOWN", "NOSAVE")
     assert server.wait_for_exit() == 0
+
+
+WIDE_ITEMS = [b"%01000d" % i for i in range(1000)]
+FULL_NODE = ["CONFIG SET stream-node-max-bytes 0 stream-node-max-entries 1000", *(f"XADD s {i} f v" for i in range(1, 1001)), "XGROUP CREATE s g 0"]
+MISSING_IDS = ["999-1"] * 10000
+# The setup, and a command that would take many times as long as the server needs to notice it.
+MULTIPLYING = {
+    "cms.incrby": (["CMS.INITBYDIM s 10 1024"], ("CMS.INCRBY", "s", *[word for item in WIDE_ITEMS for word in (item, 1)])),
+    "topk.add": (["TOPK.RESERVE s 1 10 1024 0.9"], ("TOPK.ADD", "s", *WIDE_ITEMS)),
+    "topk.count": (["TOPK.RESERVE s 1 10 1024 0.9"], ("TOPK.COUNT", "s", *WIDE_ITEMS)),
+    "bf.madd": (["BF.RESERVE s 1e-300 50000"], ("BF.MADD", "s", *range(50000))),
+    "cf.insert": (["CF.RESERVE s 4 MAXITERATIONS 65535 EXPANSION 0"], ("CF.INSERT", "s", "ITEMS", *range(1000))),
+    "tdigest.merge": (["TDIGEST.CREATE s COMPRESSION 1000", ("TDIGEST.ADD", "s", *range(1000))], ("TDIGEST.MERGE", "s", 20000, *["s"] * 20000)),
+    "pfadd": (["CONFIG SET hll-sparse-max-bytes 100000"], ("PFADD", "s", *range(8000), *range(8000), *range(8000))),
+    "json.mset": (["JSON.SET s $ [1%s]" % (",0" * 10000)], ("JSON.MSET", *["s", "$[?(@>0)]", 1] * 2000)),
+    "xdel": (FULL_NODE, ("XDEL", "s", *MISSING_IDS)),
+    "xdelex": (FULL_NODE, ("XDELEX", "s", "IDS", len(MISSING_IDS), *MISSING_IDS)),
+    "xclaim": (FULL_NODE, ("XCLAIM", "s", "g", "c", 0, *MISSING_IDS)),
+    "xnack": (FULL_NODE, ("XNACK", "s", "g", "FAIL", "IDS", len(MISSING_IDS), *MISSING_IDS, "FORCE")),
+    "xreadgroup": ([*FULL_NODE, "XREADGROUP GROUP g c STREAMS s >"], ("XREADGROUP", "GROUP", "g", "c", "STREAMS", *["s"] * 50, *[0] * 50)),
+}
+
+
+def send_multiplying(new_server, name):
+    server, (setup, command) = new_server(shards=1, args={"busy-reply-threshold": "1", "command-work-limit": "0"}), MULTIPLYING[name]
+    runner, other = server.client(), server.client()
+    assert not any(isinstance(reply, Error) for reply in runner.pipeline(*setup))
+    runner.send(*command)
+    wait_until(lambda: f"Command name is: {name}." in server.log_since_start())
+    return server, runner, other
+
+
+@pytest.mark.parametrize("name", MULTIPLYING)
+def test_a_command_with_many_costly_arguments_becomes_busy(new_server, name):
+    send_multiplying(new_server, name)[0].kill()
+
+
+def test_a_write_that_has_begun_runs_to_its_end_when_it_is_killed(new_server):
+    _, runner, other = send_multiplying(new_server, "cms.incrby")
+    other("SCRIPT", "KILL")
+    assert len(replies := runner.reply()) == len(WIDE_ITEMS) and all(isinstance(reply, int) for reply in replies)
+    assert runner.do("CMS.INFO s")[-1] == len(WIDE_ITEMS)
