@@ -239,6 +239,8 @@ static bool read_arguments(struct exec *x, const struct zalgebra_variant *varian
 
 /* ---- results ---- */
 
+enum { HASHED_BYTES_PER_NS = 8 };
+
 static double weighted_score(const struct zalgebra *a, const struct zinput *input, double score) {
     return a->aggregate == ZAGGREGATE_COUNT ? input->weight : input->weight * score;
 }
@@ -264,6 +266,11 @@ static bool result_put(struct zresult *result, const struct zset_pos *pos, struc
     return zset_set(&result->z, &result->limits, pos, name, score);
 }
 
+/* Spends the work of one lookup of the current member, which hashes or compares its name. */
+static bool spend_lookup(const struct zalgebra *a, const struct zinput_iter *it) {
+    return exec_spend(a->x, CMD_ELEMENT_WORK + (int64_t)(it->name.len / HASHED_BYTES_PER_NS));
+}
+
 static bool make_union(const struct zalgebra *a, struct zresult *result) {
     const struct zinput so_far = {.kind = ZINPUT_ZSET, .zset = result->z}; /* a zset index does not move */
     size_t largest = a->inputs[a->input_count - 1].count;
@@ -275,7 +282,7 @@ static bool make_union(const struct zalgebra *a, struct zresult *result) {
         struct zinput_iter it;
         input_iter_begin(&it, &a->inputs[i], &so_far);
         while (ok && input_iter_next(&it)) {
-            if (!exec_spend(a->x, CMD_ELEMENT_WORK))
+            if (!spend_lookup(a, &it))
                 return false;
             double score = weighted_score(a, &a->inputs[i], it.score);
             score = isnan(score) ? 0 : score;
@@ -289,11 +296,11 @@ static bool make_union(const struct zalgebra *a, struct zresult *result) {
     return ok;
 }
 
-/* True if the member is in all of inputs[1..]; *score is then the aggregated score. */
+/* True if the member is in all of inputs[1..]; *score is then the aggregated score. False if the command must stop. */
 static bool is_in_all(const struct zalgebra *a, const struct zinput_iter *it, double *score) {
     for (size_t i = 1; i < a->input_count; i++) {
         double other;
-        if (!input_find(it, &a->inputs[i], &other))
+        if (!spend_lookup(a, it) || !input_find(it, &a->inputs[i], &other))
             return false;
         *score = aggregate(a, *score, weighted_score(a, &a->inputs[i], other));
     }
@@ -306,7 +313,7 @@ static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_
     *count_out = 0;
     input_iter_begin(&it, &a->inputs[0], a->input_count > 1 ? &a->inputs[1] : NULL);
     while (input_iter_next(&it)) {
-        if (!exec_spend(a->x, CMD_ELEMENT_WORK * (int64_t)a->input_count))
+        if (!spend_lookup(a, &it))
             return false;
         double score = weighted_score(a, &a->inputs[0], it.score);
         score = isnan(score) ? 0 : score;
@@ -318,19 +325,22 @@ static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_
         if (result != NULL && !result_put(result, &(struct zset_pos){.is_found = false}, it.name, score))
             return false;
     }
-    return true;
+    return !exec_is_stopped(a->x);
 }
 
 static bool make_diff(const struct zalgebra *a, struct zresult *result) {
     struct zinput_iter it;
     input_iter_begin(&it, &a->inputs[0], a->input_count > 1 ? &a->inputs[1] : NULL);
     while (input_iter_next(&it)) {
-        if (!exec_spend(a->x, CMD_ELEMENT_WORK * (int64_t)a->input_count))
+        if (!spend_lookup(a, &it))
             return false;
         bool is_elsewhere = false;
         double score;
-        for (size_t i = 1; i < a->input_count && !is_elsewhere; i++)
+        for (size_t i = 1; i < a->input_count && !is_elsewhere; i++) {
+            if (!spend_lookup(a, &it))
+                return false;
             is_elsewhere = input_find(&it, &a->inputs[i], &score);
+        }
         if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_found = false}, it.name, it.score))
             return false;
     }

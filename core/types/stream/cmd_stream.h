@@ -107,11 +107,13 @@ void cmd_stream_reply_subcommand(struct exec *x);
 struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct stream_group *g,
                                                   struct bytes name);
 
-/* For each ID that a write looks up in the stream. That takes a pass over a node, and at most a look at each group. */
+/* For exec_spend: the estimated nanoseconds to find an ID, which takes a pass over a node. */
+enum { CMD_STREAM_SEEK_WORK = 3000 };
+
+/* For each ID that a write looks up in the stream, and possibly in each group. */
 static inline void cmd_stream_spend_lookup(const struct key_view *kv) {
-    enum { NODE_WORK = 3000 }; /* estimated nanoseconds */
     const struct stream *s = entry_object(kv->entry);
-    exec_spend_unstoppable(kv->x, NODE_WORK + (int64_t)s->groups.count * CMD_ELEMENT_WORK);
+    exec_spend_unstoppable(kv->x, CMD_STREAM_SEEK_WORK + (int64_t)s->groups.count * CMD_ELEMENT_WORK);
 }
 
 /* About how much memory a new PEL entry takes, with its items in the consumer's PEL and in the order by time. */

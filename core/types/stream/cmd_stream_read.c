@@ -285,7 +285,7 @@ static void serve_plain(struct exec *x, const struct read_args *args, int i, con
     size_t mark = resp_defer(x->out);
     stream_iter_init(&it, s, start, STREAM_ID_MAX, false);
     for (; (args->count == 0 || count < args->count) && is_within_limits(x, args, reply) &&
-           exec_spend(x, CMD_ELEMENT_WORK) && stream_iter_next(&it);
+           stream_iter_next(&it) && exec_spend(x, (int64_t)it.pair_count * CMD_ELEMENT_WORK);
          count++) {
         cmd_stream_reply_entry(x, &it);
         reply->entries++;
@@ -458,6 +458,7 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
     if (!key_open_write(x, x->argv[args->first_key + i], &kv))
         return;
     kv.is_metadata_only = true;
+    cmd_stream_spend_lookup(&kv);
     struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
     size_t consumer_bytes = cmd_stream_new_consumer_bytes(g, x->argv[args->group_at + 1]);
     if (consumer_bytes > reply->room_bytes) {
@@ -540,11 +541,11 @@ static void read_streams_of(struct exec *x, bool is_group) {
         args.streams <= FROMS_INLINE ? inline_items : mem_alloc((size_t)args.streams * sizeof(*froms));
     bool ok = true;
     for (int i = 0; ok && i < args.streams; i++)
-        ok = read_stream(x, &args, i, &froms[i]);
+        ok = exec_spend(x, CMD_STREAM_SEEK_WORK) && read_stream(x, &args, i, &froms[i]);
     for (int i = 0; ok && i < args.streams && is_within_limits(x, &args, &reply); i++) {
         if (is_group)
             serve_group(x, &args, i, &froms[i], &reply);
-        else
+        else if ((ok = exec_spend(x, CMD_STREAM_SEEK_WORK)))
             serve_plain(x, &args, i, &froms[i], &reply);
     }
     if (ok && reply.served > 0)
