@@ -13,7 +13,7 @@
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
 
-enum { DELETE_SCAN_KEYS = 256 };
+enum { DELETE_SCAN_KEYS = 256, DELETE_KEY_WORK = 1000 };
 
 struct prefix_length {
     size_t len, count;
@@ -198,10 +198,13 @@ void search_catalog_backlog_step(struct search_catalog *catalog, struct budget *
     } while (search_catalog_has_backlog(catalog) && budget_spend(budget, work));
 }
 
-/* ---- deleting the documents ---- */
+/* ---- deleting the documents ----
+ *
+ * This is one atomic write, so it can neither pause nor be killed. It only lets the shard become busy. */
 
 static void delete_key(struct exec *x, struct bytes key) {
     struct key_view kv;
+    exec_spend_unstoppable(x, DELETE_KEY_WORK);
     if (!key_open_write_db(x, 0, key, &kv))
         return;
     key_delete(&kv);
@@ -216,6 +219,7 @@ struct deletion {
 };
 
 static void delete_if_accepted(struct exec *x, const struct search_handle *handle, struct bytes key) {
+    exec_spend_unstoppable(x, BUDGET_ALLOWANCE); /* the cost of a FILTER is unknown */
     if (search_index_accepts(handle->index, key, search_catalog_find_document(x->engine, key)))
         delete_key(x, key);
 }
@@ -239,6 +243,7 @@ static void delete_unscanned(struct exec *x, const struct search_handle *handle,
             delete_if_accepted(x, handle, keys[i]);
         deletion.keys.len = 0;
         arena_clear(&deletion.names);
+        exec_spend_unstoppable(x, DELETE_SCAN_KEYS * SEARCH_KEY_WORK);
     }
     buf_deinit(&deletion.keys);
     arena_deinit(&deletion.names);
