@@ -55,13 +55,9 @@ bool conn_user_login(struct conn *conn, struct bytes command_name, struct bytes 
     return true;
 }
 
-bool conn_user_login_certified(struct conn *conn, struct bytes name) {
-    const struct acl_user *user = acl_users_find(conn->host->users, name);
-    if (!user || !user->is_on)
-        return false;
+void conn_user_login_certified(struct conn *conn, const struct acl_user *user) {
     conn->login.is_provisional = false;
     conn_user_set(conn, user, true);
-    return true;
 }
 
 bool conn_user_login_internal(struct conn *conn, struct bytes secret) {

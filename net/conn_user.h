@@ -29,9 +29,8 @@ void conn_user_begin(struct conn *conn);
 bool conn_user_login(struct conn *conn, struct bytes command_name, struct bytes name,
                      struct bytes password) ATTR_MUST_USE;
 
-/* Authenticates as the user that the client's certificate names. False, without a change, if it does not exist or is
- * disabled. */
-bool conn_user_login_certified(struct conn *conn, struct bytes name) ATTR_MUST_USE;
+/* Authenticates as the user that the client's certificate names, an enabled one of the host's table. */
+void conn_user_login_certified(struct conn *conn, const struct acl_user *user);
 
 /* Rebinds the connection to its user in a new table. Returns false if the user was deleted, even if recreated; the
  * caller must then close the connection. */

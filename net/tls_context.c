@@ -10,6 +10,7 @@
 #include "core/base/crc64.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/io/io_tls_direct.h"
 #include "core/log/logger.h"
 
 #include <dirent.h>
@@ -375,8 +376,8 @@ struct tls_cert tls_context_cert(struct tls_context *context, const struct confi
     return uses_tls(config) ? cert : (struct tls_cert){0};
 }
 
-void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
-                        enum tls_role role) {
+/* Gives a connection with the current settings, or NULL. */
+static SSL *new_connection(struct tls_context *context, enum tls_role role, unsigned *steps_max_out) {
     pthread_mutex_lock(&context->mutex);
     struct tls_settings settings = context->current; /* I1 */
     SSL_CTX *ctx = role == TLS_ROLE_CONNECT && settings.connect ? settings.connect : settings.accept;
@@ -391,7 +392,19 @@ void tls_context_secure(struct tls_context *context, struct io *io, struct io_st
         SSL_set_session_id_context(ssl, &(unsigned char){(unsigned char)role}, 1); /* I2 */
         (role == TLS_ROLE_CONNECT ? SSL_set_connect_state : SSL_set_accept_state)(ssl);
     }
-    io_stream_secure(io, stream, ssl, settings.steps_max);
+    *steps_max_out = settings.steps_max;
+    return ssl;
+}
+
+void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
+                        enum tls_role role) {
+    unsigned steps_max;
+    SSL *ssl = new_connection(context, role, &steps_max);
+    io_stream_secure(io, stream, ssl, steps_max);
+}
+
+bool tls_context_secure_direct(struct tls_context *context, struct io_stream *stream) {
+    return io_tls_direct_begin(stream, new_connection(context, TLS_ROLE_ACCEPT_CLIENT, &(unsigned){0}));
 }
 
 void tls_context_report(struct tls_context *context, const struct io_stream *stream, const char *peer) {

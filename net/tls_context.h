@@ -57,6 +57,9 @@ struct tls_cert tls_context_cert(struct tls_context *context, const struct confi
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
                         enum tls_role role);
 
+/* The same for a client's socket that has no event loop (io_tls_direct_begin). */
+bool tls_context_secure_direct(struct tls_context *context, struct io_stream *stream) ATTR_MUST_USE;
+
 /* Logs why TLS failed, if it ended the stream. Call from on_end. One failure in ten seconds is a warning; the others
  * are logged as verbose. */
 void tls_context_report(struct tls_context *context, const struct io_stream *stream, const char *peer);

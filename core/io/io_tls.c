@@ -18,7 +18,9 @@
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"
+#include "core/io/io_tls_direct.h"
 
+#include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
@@ -443,6 +445,37 @@ void io_tls__close(struct io_stream *stream) {
 void io_tls__detach(struct io_tls_stream *t) {
     link_remove(&t->due_link);
     t->stream = NULL;
+}
+
+/* ---- io_tls_direct.h: here OpenSSL uses the socket itself ---- */
+
+bool io_tls_direct_begin(struct io_stream *stream, struct ssl_st *ssl) {
+    stream->tls = mem_zalloc(sizeof *stream->tls);
+    stream->tls->ssl = ssl;
+    bool is_ok =
+        ssl != NULL && fcntl(stream->fd, F_SETFL, O_NONBLOCK) == 0 && SSL_set_fd(ssl, stream->fd) == 1;
+    ERR_clear_error(); /* I4 */
+    return is_ok;
+}
+
+void io_tls_direct_end(struct io_stream *stream) {
+    if (stream->tls != NULL)
+        io_tls__free_stream(stream->tls);
+    stream->tls = NULL;
+}
+
+bool io_tls_direct_read(struct io_stream *stream, char *to, size_t size, size_t *count_out) {
+    SSL *ssl = stream->tls->ssl;
+    *count_out = 0;
+    int status = SSL_get_error(ssl, SSL_read_ex(ssl, to, size, count_out));
+    ERR_clear_error(); /* I4 */
+    return status == SSL_ERROR_NONE || status == SSL_ERROR_WANT_READ || status == SSL_ERROR_WANT_WRITE;
+}
+
+bool io_tls_direct_write(struct io_stream *stream, struct bytes data) {
+    bool is_sent = SSL_write_ex(stream->tls->ssl, data.ptr, data.len, &(size_t){0}) == 1;
+    ERR_clear_error(); /* I4 */
+    return is_sent;
 }
 
 /* ---- io.h ---- */

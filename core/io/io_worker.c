@@ -1,7 +1,10 @@
 /* io_worker.c: a queue, a mutex and a condition variable. Disk operations are far slower than the lock.
  *
- * I1. `queue` and `is_stopping` are accessed under the lock, which also publishes a task's fields to the thread.
- * I2. Only the thread writes busy_since_ns. It is nonzero while a task runs and publishes no other data. */
+ * I1. The fields from `queue` to `is_decided` are accessed under the lock, which also publishes a task's fields to the
+ *     thread.
+ * I2. Only the thread writes busy_since_ns. It is nonzero while a task runs and publishes no other data.
+ * I3. When an abandonable call returns, the thread and io_worker_abandon race to set one flag on the thread's stack.
+ *     The thread goes on only if it wins. Otherwise the worker and its task may be freed, and it sleeps for good. */
 #include "core/io/io_worker.h"
 
 #include "core/base/mem.h"
@@ -11,6 +14,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <unistd.h>
 
 struct io_worker {
     io_worker_run *run;
@@ -19,7 +23,11 @@ struct io_worker {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     struct link queue;
+    struct link *running; /* the task that the thread has taken last */
     bool is_stopping;
+    bool is_abandoned;
+    bool has_lost_thread;
+    atomic_bool *is_decided; /* I3; NULL outside an abandonable call */
     atomic_int_fast64_t busy_since_ns;
 };
 
@@ -28,7 +36,7 @@ static struct link *wait_for_task(struct io_worker *worker) {
     pthread_mutex_lock(&worker->lock);
     while (link_is_empty(&worker->queue) && !worker->is_stopping)
         pthread_cond_wait(&worker->changed, &worker->lock);
-    struct link *task = link_pop_front(&worker->queue);
+    struct link *task = worker->running = link_pop_front(&worker->queue);
     pthread_mutex_unlock(&worker->lock);
     return task;
 }
@@ -87,7 +95,10 @@ void io_worker_free(struct io_worker *worker) {
     worker->is_stopping = true;
     pthread_mutex_unlock(&worker->lock);
     pthread_cond_signal(&worker->changed);
-    pthread_join(worker->thread, NULL);
+    if (worker->has_lost_thread)
+        pthread_detach(worker->thread);
+    else
+        pthread_join(worker->thread, NULL);
     destroy(worker);
 }
 
@@ -96,6 +107,33 @@ void io_worker_submit(struct io_worker *worker, struct link *task) {
     link_push_back(&worker->queue, task);
     pthread_mutex_unlock(&worker->lock);
     pthread_cond_signal(&worker->changed); /* after unlocking: the thread often preempts the caller */
+}
+
+void io_worker_call_abandonable(struct io_worker *worker, void (*call)(void *arg), void *arg) {
+    atomic_bool is_decided = false;
+    pthread_mutex_lock(&worker->lock);
+    bool is_abandoned = worker->is_abandoned;
+    worker->is_decided = is_abandoned ? NULL : &is_decided;
+    pthread_mutex_unlock(&worker->lock);
+    if (is_abandoned)
+        return;
+    call(arg);
+    while (atomic_exchange(&is_decided, true)) /* I3 */
+        pause();
+    pthread_mutex_lock(&worker->lock);
+    worker->is_decided = NULL;
+    pthread_mutex_unlock(&worker->lock);
+}
+
+void io_worker_abandon(struct io_worker *worker, struct link *unfinished) {
+    pthread_mutex_lock(&worker->lock);
+    worker->is_abandoned = true;
+    if (worker->is_decided != NULL && !atomic_exchange(worker->is_decided, true)) { /* I3 */
+        worker->has_lost_thread = true;
+        for (struct link *task = worker->running; task != NULL; task = link_pop_front(&worker->queue))
+            link_push_back(unfinished, task);
+    }
+    pthread_mutex_unlock(&worker->lock);
 }
 
 int64_t io_worker_busy_ns(const struct io_worker *worker) {

@@ -202,12 +202,12 @@ void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct by
 }
 
 /* Sets `name` to the n-th user name that the certificate offers. If there is none, it keeps the previous one. */
-static bool acl_enforce_certified_name(const struct conn *conn, enum tls_user_field field, unsigned n,
+static bool acl_enforce_certified_name(const struct io_stream *stream, enum tls_user_field field, unsigned n,
                                        struct buf *name) {
     struct buf next = {0};
     bool is_found = field == TLS_USER_URI
-                        ? io_stream_peer_uri(&conn->stream, n, &next)
-                        : field == TLS_USER_CN && n == 0 && io_stream_peer_name(&conn->stream, &next);
+                        ? io_stream_peer_uri(stream, n, &next)
+                        : field == TLS_USER_CN && n == 0 && io_stream_peer_name(stream, &next);
     if (is_found) {
         buf_deinit(name);
         *name = next;
@@ -215,15 +215,25 @@ static bool acl_enforce_certified_name(const struct conn *conn, enum tls_user_fi
     return is_found;
 }
 
+const struct acl_user *acl_enforce_find_certified(const struct acl_users *users,
+                                                  const struct io_stream *stream, enum tls_user_field field,
+                                                  struct buf *name) {
+    for (unsigned n = 0; acl_enforce_certified_name(stream, field, n, name); n++) {
+        const struct acl_user *user = acl_users_find(users, buf_bytes(name));
+        if (user != NULL && user->is_on)
+            return user;
+    }
+    return NULL;
+}
+
 void acl_enforce_on_secured(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     struct buf name = {0};
-    bool is_logged_in = false;
-    for (unsigned n = 0; !is_logged_in && acl_enforce_certified_name(
-                                              conn, shard->engine.config->tls_auth_clients_user, n, &name);
-         n++)
-        is_logged_in = conn_user_login_certified(conn, buf_bytes(&name));
-    if (!is_logged_in && name.len != 0)
+    const struct acl_user *user = acl_enforce_find_certified(
+        conn->host->users, &conn->stream, shard->engine.config->tls_auth_clients_user, &name);
+    if (user != NULL)
+        conn_user_login_certified(conn, user);
+    else if (name.len != 0)
         acl_log_record(shard, conn,
                        &(struct acl_denial){.reason = ACL_DENIED_CERTIFICATE,
                                             .context = ACL_CONTEXT_TOPLEVEL,

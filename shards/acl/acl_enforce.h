@@ -8,12 +8,14 @@
 
 #include "core/acl/acl_check.h"
 #include "core/acl/acl_users.h"
+#include "core/config/config.h"
 #include "shards/runtime/request.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
 
 struct exec;
+struct io_stream;
 struct shard;
 
 /* The context of a command; selects the error text. */
@@ -90,6 +92,12 @@ bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *use
 
 /* conn_host.on_auth_failure: records a failed AUTH or HELLO in ACL LOG. */
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user);
+
+/* Returns the first enabled user that `field` of the peer's certificate names, or NULL. Sets `name` to the last name
+ * that it has tried, if any. Requires a completed handshake. Any thread that may read `users`. */
+const struct acl_user *acl_enforce_find_certified(const struct acl_users *users,
+                                                  const struct io_stream *stream, enum tls_user_field field,
+                                                  struct buf *name);
 
 /* conn_host.on_secured: applies tls-auth-clients-user. */
 void acl_enforce_on_secured(struct conn *conn);

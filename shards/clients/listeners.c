@@ -138,13 +138,15 @@ void listeners_close(struct server *server) {
     pthread_mutex_unlock(&server->listeners->mutex);
 }
 
-int listeners_accept_waiting(struct server *server) {
+int listeners_accept_waiting(struct server *server, bool *is_tls_out) {
     struct listeners *all = server->listeners;
     int fd = -1;
+    *is_tls_out = false;
     pthread_mutex_lock(&all->mutex);
-    for (unsigned i = 0; i < all->count && fd < 0; i++)
-        if (!all->items[i].is_tls)
-            fd = accept4(all->items[i].io.fd, NULL, NULL, SOCK_CLOEXEC);
+    for (unsigned i = 0; i < all->count && fd < 0; i++) {
+        fd = accept4(all->items[i].io.fd, NULL, NULL, SOCK_CLOEXEC);
+        *is_tls_out = all->items[i].is_tls;
+    }
     pthread_mutex_unlock(&all->mutex);
     return fd;
 }

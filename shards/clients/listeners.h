@@ -31,9 +31,9 @@ bool listeners_open(struct server *server);
 /* Closes all of them and removes the Unix socket file. Connections stay open. */
 void listeners_close(struct server *server);
 
-/* Accepts one waiting connection on a socket without TLS, other than a shard port, and gives it. Returns -1 if there is
- * none. Never waits for one. Any thread. */
-int listeners_accept_waiting(struct server *server);
+/* Accepts one waiting connection on a socket other than a shard port, and gives it. Returns -1 if there is none. Never
+ * waits for one. Any thread. */
+int listeners_accept_waiting(struct server *server, bool *is_tls_out);
 
 /* Reports readiness to the log and to systemd. */
 void listeners_report_ready(const struct server *server);

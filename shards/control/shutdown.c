@@ -139,6 +139,7 @@ void shutdown_publish(struct server *server, const struct config *config) {
     struct shutdown *shutdown = server->shutdown;
     atomic_store(&shutdown->busy_threshold_ms, config->busy_reply_threshold);
     atomic_store(&shutdown->is_protected_mode, config->protected_mode);
+    atomic_store(&shutdown->certified_user_field, config->tls_auth_clients_user);
     atomic_store(&shutdown->may_exit_on_sigint,
                  has_nothing_to_save(server, config, config->shutdown_on_sigint));
     atomic_store(&shutdown->may_exit_on_sigterm,

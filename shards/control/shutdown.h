@@ -23,7 +23,8 @@ struct shutdown {
     /* What the watchdog (watchdog.h) needs to know while shard 0 is stuck; see shutdown_publish. */
     _Atomic int64_t busy_threshold_ms;
     atomic_bool is_protected_mode;
-    atomic_bool may_exit_on_sigint; /* the shutdown that the signal starts has nothing to save */
+    atomic_uint certified_user_field; /* enum tls_user_field: tls-auth-clients-user */
+    atomic_bool may_exit_on_sigint;   /* the shutdown that the signal starts has nothing to save */
     atomic_bool may_exit_on_sigterm;
     atomic_bool has_nosave_request; /* a shard has admitted SHUTDOWN NOSAVE; the watchdog clears it */
     struct link stops;              /* pending shutdown requests; owned by shard 0 */

@@ -1,4 +1,4 @@
-/* stand_in.c: nonblocking reads and writes on plain sockets, once per sample of the watchdog.
+/* stand_in.c: nonblocking reads and writes on sockets, once per sample of the watchdog.
  *
  * Shard 0 may continue at any moment. So the listeners and the table of users are read only under their mutexes, and a
  * client keeps the ID of its user, not a pointer. */
@@ -6,8 +6,10 @@
 
 #include "core/acl/acl_check.h"
 #include "core/base/mem.h"
+#include "core/io/io_tls_direct.h"
 #include "core/resp/resp_parse.h"
 #include "net/conn_user.h"
+#include "net/tls_context.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
@@ -27,8 +29,9 @@ enum {
 };
 
 struct stand_in_client {
-    int fd;
-    uint32_t user_id;          /* 0 until AUTH has succeeded */
+    struct io_stream stream; /* only its `fd` and `tls` are used */
+    uint32_t user_id;        /* 0 until AUTH has succeeded */
+    bool has_failed_auth;
     bool has_lost_transaction; /* MULTI or WATCH has been refused, so its later commands must not run */
     struct buf input;
     struct resp_parser parser;
@@ -37,8 +40,9 @@ struct stand_in_client {
 /* Without `keeps_socket`, closes the connection. */
 static void client_remove(struct stand_in *stand_in, unsigned at, bool keeps_socket) {
     struct stand_in_client *client = &stand_in->clients[at];
+    io_tls_direct_end(&client->stream);
     if (!keeps_socket)
-        close(client->fd);
+        close(client->stream.fd);
     buf_deinit(&client->input);
     resp_parser_deinit(&client->parser);
     memmove(client, client + 1, (--stand_in->count - at) * sizeof *client);
@@ -67,11 +71,25 @@ static void run_auth(struct stand_in_client *client, const struct acl_users *use
     const struct bytes *argv = client->parser.argv;
     const struct acl_user *user = argc == 2 ? acl_users_default(users) : acl_users_find(users, argv[1]);
     if (argc > 3 || user == NULL || !acl_user_authenticate(user, argv[argc - 1])) {
+        client->has_failed_auth = true;
         resp_err(out, REPLY_ERR_WRONGPASS);
         return;
     }
     client->user_id = user->id;
     resp_ok(out);
+}
+
+/* Returns NULL if the client has not authenticated. */
+static const struct acl_user *find_user(const struct stand_in_client *client, const struct server *server) {
+    const struct acl_users *users = server->acl->users;
+    if (client->user_id != 0)
+        return acl_users_find_id(users, client->user_id);
+    struct buf name = {0};
+    enum tls_user_field field = atomic_load(&server->shutdown->certified_user_field);
+    const struct acl_user *user =
+        client->stream.tls != NULL ? acl_enforce_find_certified(users, &client->stream, field, &name) : NULL;
+    buf_deinit(&name);
+    return user == NULL && conn_user_is_open(users) ? acl_users_default(users) : user;
 }
 
 /* Returns true if the server is to exit. Otherwise appends the reply. */
@@ -80,11 +98,9 @@ static bool run_command(struct stand_in_client *client, const struct server *ser
     struct acl_call call = {.argc = client->parser.argc, .argv = client->parser.argv, .db_count = 1};
     call.command = command_names_find(server->names, call.argc, call.argv);
     bool is_valid = call.command != NULL && command_arity_ok(call.command, call.argc);
-    const struct acl_user *user = client->user_id != 0       ? acl_users_find_id(users, client->user_id)
-                                  : conn_user_is_open(users) ? acl_users_default(users)
-                                                             : NULL;
+    const struct acl_user *user = find_user(client, server);
     bool is_protected = atomic_load(&server->shutdown->is_protected_mode) &&
-                        acl_users_default(users)->is_nopass && !is_local(client->fd);
+                        acl_users_default(users)->is_nopass && !is_local(client->stream.fd);
     int denied_at;
     client->has_lost_transaction |= is_valid && call.command->group == GROUP_TRANSACTIONS;
     if (is_valid && !is_protected && command_has(call.command, TRAIT_LOGS_IN))
@@ -123,18 +139,44 @@ static bool run_input(struct stand_in_client *client, struct server *server, str
     return status != RESP_ERROR;
 }
 
+/* Appends what has arrived. Returns false if the connection has ended, or its input is full. */
+static bool client_read(struct stand_in_client *client) {
+    size_t room = INPUT_BYTES_MAX - client->input.len, count;
+    if (room == 0)
+        return false;
+    char *to = buf_room(&client->input, room);
+    bool is_open;
+    if (client->stream.tls != NULL) {
+        is_open = io_tls_direct_read(&client->stream, to, room, &count);
+    } else {
+        ssize_t got = recv(client->stream.fd, to, room, MSG_DONTWAIT);
+        is_open = got > 0 || (got < 0 && (errno == EAGAIN || errno == EINTR));
+        count = got > 0 ? (size_t)got : 0;
+    }
+    buf_commit(&client->input, count);
+    return is_open;
+}
+
+/* Returns false unless the socket takes all of it. */
+static bool client_write(struct stand_in_client *client, struct bytes data) {
+    if (client->stream.tls != NULL)
+        return io_tls_direct_write(&client->stream, data);
+    return send(client->stream.fd, data.ptr, data.len, MSG_DONTWAIT | MSG_NOSIGNAL) == (ssize_t)data.len;
+}
+
 /* Returns false if the client is to be closed, which includes one that does not read its replies. */
 static bool client_serve(struct stand_in_client *client, struct server *server) {
-    size_t room = INPUT_BYTES_MAX - client->input.len;
-    ssize_t got = room == 0 ? 0 : recv(client->fd, buf_room(&client->input, room), room, MSG_DONTWAIT);
-    if (got <= 0)
-        return got < 0 && (errno == EAGAIN || errno == EINTR);
-    buf_commit(&client->input, (size_t)got);
+    if (!client_read(client))
+        return false;
+    bool had_failed_auth = client->has_failed_auth;
     struct buf replies = {0};
     struct resp_out out;
     resp_out_init(&out, &replies, 2);
-    bool is_ok = run_input(client, server, &out) && send(client->fd, replies.ptr, replies.len,
-                                                         MSG_DONTWAIT | MSG_NOSIGNAL) == (ssize_t)replies.len;
+    bool is_ok = run_input(client, server, &out);
+    if (client->has_failed_auth && !had_failed_auth) /* ACL LOG belongs to the shards */
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "AUTH has failed on a new connection while shard 0 is stuck. ACL LOG will not show it.");
+    is_ok = is_ok && (replies.len == 0 || client_write(client, buf_bytes(&replies)));
     buf_deinit(&replies);
     return is_ok;
 }
@@ -145,12 +187,15 @@ void stand_in_serve(struct stand_in *stand_in, struct server *server) {
     if (stand_in->clients == NULL)
         stand_in->clients = mem_alloc(CLIENTS_MAX * sizeof *stand_in->clients);
     /* Only a part of the places at a time, so that a client stays long enough for AUTH and SHUTDOWN. */
-    for (int i = 0, fd; i < CLIENTS_MAX / 8 && (fd = listeners_accept_waiting(server)) >= 0; i++) {
+    bool is_tls;
+    for (int i = 0, fd; i < CLIENTS_MAX / 8 && (fd = listeners_accept_waiting(server, &is_tls)) >= 0; i++) {
         if (stand_in->count == CLIENTS_MAX)
             client_remove(stand_in, 0, false);
         struct stand_in_client *client = &stand_in->clients[stand_in->count++];
-        *client = (struct stand_in_client){.fd = fd};
+        *client = (struct stand_in_client){.stream.fd = fd};
         resp_parser_init(&client->parser);
+        if (is_tls && !tls_context_secure_direct(server->tls, &client->stream))
+            client_remove(stand_in, stand_in->count - 1, false);
     }
     for (unsigned i = stand_in->count; i-- > 0;)
         if (!client_serve(&stand_in->clients[i], server))
@@ -160,8 +205,9 @@ void stand_in_serve(struct stand_in *stand_in, struct server *server) {
 void stand_in_end(struct stand_in *stand_in, struct server *server) {
     while (stand_in->count != 0) {
         const struct stand_in_client *client = &stand_in->clients[0];
-        bool is_like_new = client->user_id == 0 && !client->has_lost_transaction && client->input.len == 0;
-        client_remove(stand_in, 0, is_like_new && accept_post(server, client->fd));
+        bool is_like_new = client->stream.tls == NULL && client->user_id == 0 &&
+                           !client->has_lost_transaction && client->input.len == 0;
+        client_remove(stand_in, 0, is_like_new && accept_post(server, client->stream.fd));
     }
     mem_free(stand_in->clients);
     stand_in->clients = NULL;

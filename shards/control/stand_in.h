@@ -1,7 +1,7 @@
 /* stand_in.h: answers new connections on the main thread while shard 0 is stuck (watchdog.h).
  *
  * It runs AUTH and SHUTDOWN NOSAVE, with the checks of ACL and protected mode, and replies BUSY to everything else. It
- * serves neither TLS nor the shard ports. It never waits for a client. Main thread only. */
+ * does not serve the shard ports. It never waits for a client. Main thread only. */
 #pragma once
 
 struct server;
@@ -16,6 +16,6 @@ struct stand_in {
  * connections it closes the oldest. */
 void stand_in_serve(struct stand_in *stand_in, struct server *server);
 
-/* Passes its connections to shard 0. One that has run AUTH, has tried to begin a transaction, or has sent part of a
- * command, is closed instead. Does nothing if it is not serving. */
+/* Passes its connections to shard 0. One that uses TLS, has run AUTH, has tried to begin a transaction, or has sent
+ * part of a command, is closed instead. Does nothing if it is not serving. */
 void stand_in_end(struct stand_in *stand_in, struct server *server);

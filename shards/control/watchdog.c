@@ -16,7 +16,7 @@
 
 #include <signal.h>
 
-enum { THRESHOLD_MS_IF_OFF = 5000 }; /* with busy-reply-threshold 0, which turns only the BUSY replies off */
+enum { THRESHOLD_MS_IF_OFF = 5000 }; /* busy-reply-threshold 0 does not turn the watchdog off */
 
 /* Returns the most samples for which a shard has been silent. */
 static int64_t count_silence(struct watchdog *watchdog) {
@@ -73,7 +73,7 @@ void watchdog_sample(void *ctx) {
         note_stuck(server, i, watchdog->silent_samples[i] >= stuck_samples);
     if (silence >= stuck_samples && is_exit_wanted(watchdog))
         shutdown_exit_now(server);
-    if (watchdog->silent_samples[0] >= stuck_samples && threshold_ms != 0)
+    if (watchdog->silent_samples[0] >= stuck_samples)
         stand_in_serve(&watchdog->stand_in, server);
     else
         stand_in_end(&watchdog->stand_in, server);

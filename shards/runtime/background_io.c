@@ -58,3 +58,12 @@ void background_io_submit(struct shard *shard, struct background_io *op) {
     op->work(op);
     shard_send(shard, 0, &op->message);
 }
+
+void background_io_abandon(struct shard *shard, enum background_queue queue) {
+    struct link unfinished;
+    link_init_head(&unfinished);
+    if (shard->server->background_workers[queue] != NULL)
+        io_worker_abandon(shard->server->background_workers[queue], &unfinished);
+    for (struct link *task; (task = link_pop_front(&unfinished)) != NULL;)
+        background_io_arrive(shard, &CONTAINER_OF(task, struct background_io, link)->message);
+}

@@ -39,5 +39,9 @@ void background_io_stop(struct server *server);
 /* Queues an operation. Those of one queue run one at a time, in order. Shard 0 only. */
 void background_io_submit(struct shard *shard, struct background_io *op);
 
+/* For a server that is stopping: no longer waits for the queue's abandonable calls (io_worker.h). Their operations
+ * still get `done`, without a result. Submit nothing to the queue afterwards. Shard 0 only. */
+void background_io_abandon(struct shard *shard, enum background_queue queue);
+
 /* Sends a message to shard 0 from a non-shard thread. Returns false, without sending, if its event loop is closed. */
 bool background_io_post(struct server *server, struct message *message);

@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/io/io_worker.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
@@ -55,9 +56,28 @@ void resolver_find_blocking(const char *host, char *ip_out) {
     freeaddrinfo(found);
 }
 
+/* A copy that stays valid if the thread is abandoned. */
+struct question {
+    char host[RESOLVER_HOST_SIZE];
+    char ip[INET6_ADDRSTRLEN];
+};
+
+static void ask(void *arg) {
+    struct question *question = arg;
+    resolver_find_blocking(question->host, question->ip);
+}
+
 static void lookup_work(struct background_io *task) {
     struct lookup *entry = CONTAINER_OF(task, struct lookup, task);
-    resolver_find_blocking(entry->host, entry->result);
+    struct io_worker *worker = entry->resolver->shard->server->background_workers[BACKGROUND_LOOKUPS];
+    struct question question;
+    memcpy(question.host, entry->host, sizeof question.host);
+    memcpy(question.ip, entry->result, sizeof question.ip);
+    if (worker != NULL)
+        io_worker_call_abandonable(worker, ask, &question);
+    else
+        ask(&question);
+    memcpy(entry->result, question.ip, sizeof entry->result);
 }
 
 static void lookup_done(struct shard *shard, struct background_io *task) {
@@ -106,6 +126,7 @@ void resolver_find_cached(struct resolver *resolver, const char *host, char *ip_
     if (entry->ip[0])
         memcpy(ip_out, entry->ip, sizeof entry->ip);
     if (entry->is_pending || resolver->pending == PENDING_MAX ||
+        atomic_load(&resolver->shard->server->is_stopping) ||
         io_now_ns(resolver->shard->io) < entry->refresh_at_ns)
         return;
     entry->is_pending = true;

@@ -331,6 +331,7 @@ void server_end_shard(struct shard *shard) {
     if (shard->index == 0)
         listeners_close(server);
     if (shard->index == 0) {
+        background_io_abandon(shard, BACKGROUND_LOOKUPS);
         metrics_http_stop(CONTAINER_OF(server, struct server_block, server)->http, shard);
         if (server->gossip)
             gossip_host_stop(shard, server->shutdown->wants_failover);

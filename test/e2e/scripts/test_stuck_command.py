@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
-from support import stall
+from support import stall, tls
 from support.placement import client_on, keys_of, shard_of
-from support.resp import Closed
+from support.resp import Client, Closed
 from support.wait import wait_until
 
 BUSY = "BUSY Redis is busy running a command. You can only call SHUTDOWN NOSAVE."
@@ -114,4 +114,37 @@ def test_sigterm_ends_a_stuck_server_only_if_nothing_has_to_be_saved(new_server,
         late = server.client()
         assert [late("PING"), late("PING")] == [BUSY, BUSY]
         late.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+
+
+def test_a_server_with_only_a_tls_port_shuts_down(new_server):
+    server = new_server(shards=1, tls=True, args={**ARGS, "tls-auth-clients-user": "CN"})
+    runner = server.client()
+    rules = ["ACL SETUSER alice on +shutdown", "ACL SETUSER bob on +@all -shutdown", "ACL SETUSER default off"]
+    assert runner.pipeline("CONFIG SET port 0", *rules) == ["OK"] * 4
+    runner.send("DEBUG", "SLEEP", 1000)
+    await_stuck(server)
+    with pytest.raises((OSError, Closed)):
+        Client(server.tls_port, tls=tls.context(None))("PING")
+    assert [reply.split()[0] for reply in server.client().pipeline("SHUTDOWN NOSAVE", "AUTH bob x", "AUTH x x")] == ["NOAUTH", "WRONGPASS", "WRONGPASS"]
+    assert server.log_since_start().count("AUTH has failed") == 1
+    with Client(server.tls_port, tls=tls.context("bob")) as bob, Client(server.tls_port, tls=tls.context("alice")) as alice:
+        assert bob("SHUTDOWN", "NOSAVE").code == "NOPERM"
+        alice.send("SHUTDOWN", "NOSAVE")
+        assert server.wait_for_exit() == 0
+
+
+def test_a_tls_connection_is_closed_after_the_stall(new_server):
+    server = new_server(shards=1, tls=True, args=ARGS)
+    with stall.stalled(server, 0):
+        late = server.client()
+        assert late("PING") == BUSY
+    assert late.is_closed() and server.client()("PING") == "PONG"
+
+
+def test_shutdown_nosave_works_without_a_busy_threshold(new_server):
+    server = new_server(shards=1, args={**ARGS, "busy-reply-threshold": "0"})
+    server.client().send("DEBUG", "SLEEP", 1000)
+    await_stuck(server)
+    server.client().send("SHUTDOWN", "NOSAVE")
     assert server.wait_for_exit() == 0

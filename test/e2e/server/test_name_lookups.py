@@ -3,14 +3,21 @@
 import time
 from pathlib import Path
 
+import pytest
+
 from support.preload import build_library
 from support.wait import wait_until
 
 
-def test_a_slow_lookup_is_not_a_stalled_disk(new_server, monkeypatch, tmp_path):
-    held = tmp_path / "held"
-    monkeypatch.setenv("HELD_LOOKUP", str(held))
+@pytest.fixture
+def held(monkeypatch, tmp_path):
+    """The file that exists while a lookup of held.test waits."""
+    monkeypatch.setenv("HELD_LOOKUP", str(tmp_path / "held"))
     monkeypatch.setenv("LD_PRELOAD", str(build_library(Path(__file__).with_name("held_lookups.c"), tmp_path)))
+    return tmp_path / "held"
+
+
+def test_a_slow_lookup_is_not_a_stalled_disk(new_server, held):
     server = new_server(args={"save": "3600 1"})
     client = server.client()
     assert client("REPLICAOF", "held.test", 6379) == "OK"
@@ -19,3 +26,16 @@ def test_a_slow_lookup_is_not_a_stalled_disk(new_server, monkeypatch, tmp_path):
     time.sleep(2)  # the age from which a lookup is logged
     held.unlink()
     wait_until(lambda: "DNS is slow: looking up 'held.test' took" in server.log())
+
+
+def test_a_shutdown_does_not_wait_for_lookups(new_server, held):
+    server = new_server(args={"appendonly": "yes"})
+    client = server.client()
+    assert client("SET", "k", "v") == "OK"
+    assert client("MIGRATE", "held.test", 6379, "k", 0, 1).code == "IOERR"
+    wait_until(held.exists)
+    assert client("MIGRATE", "queued.test", 6379, "k", 0, 1).code == "IOERR"
+    assert client("REPLICAOF", "held.test", 6379) == "OK"
+    client.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0 and "exiting immediately" not in server.log()
+    assert server.start().client()("GET", "k") == b"v"
