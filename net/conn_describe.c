@@ -40,7 +40,7 @@ void conn_describe_flags(const struct conn *conn, struct buf *text) {
         buf_put_char(text, 'P');
     if (conn->is_queueing)
         buf_put_char(text, 'x');
-    if (conn->blocked_client || link_is_linked(&conn->paused_link))
+    if (conn->blocked_client || (link_is_linked(&conn->paused_link) && !conn->turn.is_waiting))
         buf_put_char(text, 'b');
     if (conn->tracking)
         buf_put_char(text, 't');

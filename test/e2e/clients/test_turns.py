@@ -145,6 +145,33 @@ def test_the_backlog_of_a_stream_stays_in_the_socket(new_server, backend):
     assert int(fields["qbuf"]) <= 700_000  # the read-ahead and one receive, and as much that has already run
 
 
+def test_a_client_that_waits_for_its_turn_is_not_shown_as_blocked(new_server):
+    server = new_server(args=ARGS)
+    tag = make_set(server, 0)
+    streamer, admin = server.client(), server.client()
+    assert streamer("CLIENT", "SETNAME", "streamer") == "OK" and admin("PING") == "PONG"
+    with suspended(server):
+        streamer.send_raw(slow_command("command", tag) * PAIRS)
+        admin.send_raw((encode("CLIENT", "LIST", "NAME", "streamer") + encode("INFO", "clients")) * 3)
+    for _ in range(3):
+        assert b" flags=N " in admin.reply() and info_dict(admin.reply())["blocked_clients"] == "0"
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_replica_applies_its_stream_beside_a_streaming_client(new_server, shards):
+    """The reader's pipeline shows how far the replica has got between its commands."""
+    primary = new_server(shards=shards, args={"repl-diskless-sync-delay": 0})
+    tag = make_set(primary, 0)
+    replica = new_server(shards=shards, args=ARGS | {"replicaof": ["127.0.0.1", primary.port]})
+    writer, streamer = primary.client(), client_on(replica, 0)
+    assert writer("SET", tag + "n", 0) == "OK"
+    wait_until(lambda: streamer("GET", tag + "n") == b"0")
+    with suspended(replica):
+        streamer.send_raw((slow_command("command", tag) + encode("GET", tag + "n")) * 5 * PAIRS)
+        assert writer.pipeline(*[("INCR", tag + "n")] * 100)[-1] == 100
+    assert [streamer.reply() for _ in range(10 * PAIRS)][-1] == b"100"
+
+
 def test_script_kill_is_served_although_it_waits_for_a_full_owner(new_server):
     server = new_server(shards=4, args=ARGS | {"busy-reply-threshold": 50})
     key = keys_of(2, 4)[0]

@@ -2,8 +2,9 @@
 
 import pytest
 
+from support.cluster import create_cluster
 from support.replication import DEBUG, wait_for_replicas
-from support.resp import info_dict
+from support.resp import Error, info_dict
 from support.search_catalog import as_dict, index_info, run
 from support.wait import wait_until
 
@@ -77,3 +78,21 @@ def test_a_replica_holds_its_stream_and_catches_up(new_server, streams):
     wait_until(lambda: holds(replica) > 0)
     run(writer, ("HSET", "doc:last", "t", "last"))
     wait_until(lambda: count(replica) == 1501)
+
+
+def test_an_importer_is_held_and_its_migration_completes(new_server):
+    home, other = create_cluster(new_server, primaries=2, args={"search-timeout": 0, "cluster-allow-replica-migration": "no"})
+    slot = home("CLUSTER", "KEYSLOT", "b")
+
+    def move(target, first, last, key):
+        wait_until(lambda: not isinstance(target("CLUSTER", "MIGRATION", "IMPORT", first, last), Error))
+        wait_until(lambda: not isinstance(target("EXISTS", key), Error))
+
+    move(home, 8192, 16383, "a")
+    run(home.client, CREATE)
+    move(other, slot, slot, "b")
+    other("EVAL", "for i = 1, 1500 do redis.call('HSET', 'doc:{b}' .. i, 't', ARGV[1]) end", 1, "b", TEXT)
+    assert holds(home) == 0
+    move(home, slot, slot, "b")
+    assert holds(home) > 0
+    wait_until(lambda: count(home, "w149") == 1500)
