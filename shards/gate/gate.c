@@ -85,7 +85,7 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
     /* A script cannot wait. It has waited as a command or a retry. */
     [GATE_FOR_SCRIPT] = {
         [GATE_DEMOTED] = REFUSE(APPENDS, READONLY),
-        [GATE_SUPERSEDED] = REFUSE_UNLESS(CMD_STALE, MASTERDOWN),
+        [GATE_SUPERSEDED] = REFUSE(ANY, SUPERSEDED),
         [GATE_STALE] = REFUSE_UNLESS(CMD_STALE, MASTERDOWN),
         REFUSE_NEW_WRITES,
     },

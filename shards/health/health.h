@@ -9,6 +9,7 @@
 #pragma once
 
 #include "core/base/shard_set.h"
+#include "core/command/command.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -66,12 +67,18 @@ void health_set(struct server *server, enum health_reason reason, bool is_presen
 /* Begins or ends one shard's part of INDEXING. The caller holds its baton. */
 void health_set_indexing(struct shard *shard, bool is_indexing);
 
-/* Call while a script runs, and when one that has made this call ends. The caller holds the shard's baton. A delay
- * holds back the replication stream, so writes on all shards then wait: a failover would lose them. */
+/* Call while a script runs, with its own run time, and when one that has made this call ends. The caller holds the
+ * shard's baton. A delay holds back the replication stream, so writes on all shards then wait: a failover would lose
+ * them. */
 void health_note_script(struct shard *shard, int64_t elapsed_ms);
 void health_end_script(struct shard *shard);
 
 /* ---- commands ---- */
+
+/* True for the command whose reply tells sentinels whether the server can serve. */
+static inline bool health_is_probe(const struct command *command) {
+    return command->id == COMMAND_PING;
+}
 
 /* Returns false, and appends the error line without CR LF, if PING must fail. The caller holds the shard's baton. */
 bool health_admit_ping(struct shard *shard, struct buf *error);

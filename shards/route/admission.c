@@ -194,17 +194,21 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
     return admission_allows_write(shard, admission_find_flags(shard, conn, request).of_any, error);
 }
 
-/* Refuses reads too on a stale replica or a superseded primary. Scripts are looked up only there. */
+/* Refuses reads too on a stale replica or a superseded primary. Scripts are looked up only there. One that could not
+ * start is refused here, because on its shard even that reply might have to wait for replicas (commit.h). */
 static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    return LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)) ||
-           !admission_gate_refuses(shard, CMD_STALE, admission_find_flags(shard, conn, request).of_all,
-                                   error);
+    if (LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)))
+        return true;
+    if (admission_gate_refuses(shard, CMD_STALE, admission_find_flags(shard, conn, request).of_all, error))
+        return false;
+    return !command_has(request->command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA | TRAIT_CALLS_FUNCTION) ||
+           !gate_refuses(shard, GATE_FOR_SCRIPT, CMD_STALE, error);
 }
 
 bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    if (UNLIKELY(request->command->id == COMMAND_PING) && !health_admit_ping(shard, error))
+    if (UNLIKELY(health_is_probe(request->command)) && !health_admit_ping(shard, error))
         return false;
     return admission_write(shard, conn, request, error) &&
            admission_check_subscriber(conn, request->command, error) &&

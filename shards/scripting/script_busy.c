@@ -8,8 +8,9 @@
  * The write and the kill both compare-and-swap the whole word, so a script is never killed after writing, and a kill
  * never hits the next script.
  *
- * The word describes the running script once that has been checked, and otherwise the client's command, which may be
- * EXEC. The clock is that of the command, so many short scripts or commands in one EXEC add up.
+ * The word describes the running script once that alone has run for the threshold, and otherwise the client's command,
+ * which may be EXEC. So many short scripts or commands in one EXEC add up. Only a script's own time counts for the
+ * server's health: a long command is load, which a failover would only move (health.h).
  *
  * A script or command in a global transaction holds its shards' batons. It periodically yields to them
  * (txn_global_yield), so that they, without accessing keys, can receive SCRIPT KILL. */
@@ -95,13 +96,21 @@ static void busy_announce(struct shard *shard, const struct exec *x, uint64_t fl
     busy_refuse_waiting(shard);
 }
 
+static void busy_note_kill(struct shard *shard) {
+    if (busy_of(shard)->killed_ns == 0)
+        busy_of(shard)->killed_ns = io_fresh_ns(shard->io);
+}
+
 /* Undoes busy_announce, if that has been called. A command stays killed. */
 static void busy_withdraw(struct shard *shard) {
     struct script_busy *busy = busy_of(shard);
     uint64_t word = atomic_exchange_explicit(&shard->busy->word, 0, memory_order_acq_rel);
     if (word == 0)
         return;
-    busy->is_command_killed |= (word & BUSY_IS_COMMAND) && (word & BUSY_STATE_BITS) == BUSY_KILLED;
+    if ((word & BUSY_STATE_BITS) == BUSY_KILLED) {
+        busy_note_kill(shard);
+        busy->is_command_killed |= (word & BUSY_IS_COMMAND) != 0;
+    }
     if (busy->host)
         shard->server->hooks->busy_loop.end(busy->host, shard);
     busy->host = NULL;
@@ -173,14 +182,17 @@ static bool busy_serve(struct shard *shard, const struct exec *x, int64_t now_ns
         busy->next_yield_ns = now_ns + BUSY_YIELD_INTERVAL_NS;
     }
     busy->is_serving = false;
-    return (atomic_load_explicit(&shard->busy->word, memory_order_acquire) & BUSY_STATE_BITS) == BUSY_KILLED;
+    if ((atomic_load_explicit(&shard->busy->word, memory_order_acquire) & BUSY_STATE_BITS) != BUSY_KILLED)
+        return false;
+    busy_note_kill(shard);
+    return true;
 }
 
-/* The time since the first check of the client's command. */
-static int64_t busy_elapsed_ms(struct script_busy *busy, int64_t now_ns) {
-    if (busy->seen_ns == 0)
-        busy->seen_ns = now_ns;
-    return (now_ns - busy->seen_ns) / NS_PER_MS;
+/* The time since the first check. If this is the first, it is stored in `seen_ns`. */
+static int64_t busy_elapsed_ms(int64_t *seen_ns, int64_t now_ns) {
+    if (*seen_ns == 0)
+        *seen_ns = now_ns;
+    return (now_ns - *seen_ns) / NS_PER_MS;
 }
 
 /* Once the server is stopping, no client can send SCRIPT KILL. A script is then stopped unless that could leave it or
@@ -189,37 +201,17 @@ static bool busy_may_stop_for_shutdown(const struct script_run *run) {
     return !run->has_written && !(run->x->is_in_exec && command_may_write(run->x->command));
 }
 
-bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
-    struct script_busy *busy = busy_of(shard);
-    int64_t now_ns = io_fresh_ns(shard->io);
-    if (UNLIKELY(atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)))
-        return busy_may_stop_for_shutdown(run);
-    int64_t elapsed_ms = busy_elapsed_ms(busy, now_ns);
-    if (!busy->is_script_noticed) {
-        busy->is_script_noticed = true;
-        return false;
-    }
-    if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) & BUSY_IS_COMMAND)
-        busy_withdraw(shard);
-    uint64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
-    int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
-    health_note_script(shard, elapsed_ms);
-    if (run->x->undo != NULL && (word != 0 || elapsed_ms >= BUSY_HOLD_LOG_MS))
-        undo_write_log_lines(run->x->undo); /* it may never end */
-    if (word != 0)
-        return busy_serve(shard, run->x, now_ns);
-    if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
-        script_wait_note_slow(shard, run->x);
-    if (threshold_ms > 0 && elapsed_ms >= threshold_ms)
-        busy_announce_script(shard, run, elapsed_ms);
-    return false;
+/* A transaction goes on after a kill. Where it would become busy again, it is killed again without being asked. */
+static bool busy_is_kill_repeated(struct shard *shard, int64_t now_ns) {
+    int64_t killed_ns = busy_of(shard)->killed_ns;
+    return killed_ns != 0 && (now_ns - killed_ns) / NS_PER_MS >= shard->engine.config->busy_reply_threshold;
 }
 
-/* The check of a command outside scripts. A shutdown signal kills a busy one, so that the shutdown can begin. */
-static bool busy_is_command_killed(struct shard *shard, const struct exec *x) {
+/* Makes the client's command as a whole busy once it is due, and then serves the clients. Returns true if it has been
+ * killed. A shutdown signal kills a busy command, so that the shutdown can begin. */
+static bool busy_is_command_killed(struct shard *shard, const struct exec *x, int64_t now_ns) {
     const struct server *server = shard->server;
-    int64_t now_ns = io_fresh_ns(shard->io);
-    int64_t elapsed_ms = busy_elapsed_ms(busy_of(shard), now_ns);
+    int64_t elapsed_ms = busy_elapsed_ms(&busy_of(shard)->seen_ns, now_ns);
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
     if (atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
         return true;
@@ -227,11 +219,40 @@ static bool busy_is_command_killed(struct shard *shard, const struct exec *x) {
         script_wait_note_slow(shard, x);
     if (threshold_ms == 0 || elapsed_ms < threshold_ms)
         return false;
-    health_note_script(shard, elapsed_ms);
     if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) == 0)
         busy_announce_command(shard, x, elapsed_ms);
-    return busy_serve(shard, x, now_ns) ||
+    return busy_serve(shard, x, now_ns) || busy_is_kill_repeated(shard, now_ns) ||
            atomic_load_explicit(&server->stop_signal, memory_order_relaxed) != 0;
+}
+
+bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
+    struct script_busy *busy = busy_of(shard);
+    int64_t now_ns = io_fresh_ns(shard->io);
+    if (UNLIKELY(atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)))
+        return busy_may_stop_for_shutdown(run);
+    bool is_first_check = busy->script_seen_ns == 0;
+    int64_t elapsed_ms = busy_elapsed_ms(&busy->script_seen_ns, now_ns);
+    (void)busy_elapsed_ms(&busy->seen_ns, now_ns);
+    if (is_first_check)
+        return false;
+    if (!run->has_written && busy_is_kill_repeated(shard, now_ns))
+        return true;
+    uint64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
+    int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
+    health_note_script(shard, elapsed_ms);
+    if (run->x->undo != NULL && (word != 0 || elapsed_ms >= BUSY_HOLD_LOG_MS))
+        undo_write_log_lines(run->x->undo); /* it may never end */
+    if (word != 0 && !(word & BUSY_IS_COMMAND))
+        return busy_serve(shard, run->x, now_ns);
+    if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
+        script_wait_note_slow(shard, run->x);
+    if (threshold_ms > 0 && elapsed_ms >= threshold_ms) {
+        busy_withdraw(shard);
+        busy_announce_script(shard, run, elapsed_ms);
+    } else if (run->x->is_in_exec) {
+        busy->is_command_killed |= busy_is_command_killed(shard, run->x, now_ns);
+    }
+    return false;
 }
 
 /* The check of a command that a script has called. It is the script that becomes busy, and can be killed. */
@@ -256,7 +277,8 @@ bool script_busy_check_command(void *ctx, struct exec *x) {
     bool is_killed = false;
     if (UNLIKELY(script_busy_is_due(shard)) && x->host != NULL && shard->server->sim == NULL) {
         struct heap *heap = mem_use_heap(shard->engine.heap);
-        is_killed = busy->script != NULL ? busy_is_call_killed(shard, x) : busy_is_command_killed(shard, x);
+        is_killed = busy->script != NULL ? busy_is_call_killed(shard, x)
+                                         : busy_is_command_killed(shard, x, io_fresh_ns(shard->io));
         mem_use_heap(heap);
     }
     if (busy->script != NULL)
@@ -271,9 +293,8 @@ void script_busy_end_command(void *ctx) {
     if (LIKELY(busy->seen_ns == 0) || busy->is_serving)
         return;
     busy_withdraw(shard);
-    health_end_script(shard);
     script_wait_end(shard);
-    busy->seen_ns = busy->next_yield_ns = 0;
+    busy->seen_ns = busy->killed_ns = busy->next_yield_ns = 0;
     busy->is_command_killed = false;
 }
 
@@ -289,13 +310,12 @@ bool script_busy_may_write(struct shard *shard) {
 }
 
 void script_busy_end(struct shard *shard, struct exec *x) {
-    busy_of(shard)->is_script_noticed = false;
+    busy_of(shard)->script_seen_ns = 0;
     busy_of(shard)->polled_ticks = 0; /* the checks of its scripts must not crowd out those of EXEC */
     x->out->needs_review = true;      /* for script_busy_end_command */
-    if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) & BUSY_IS_COMMAND)
-        return;
     health_end_script(shard);
-    busy_withdraw(shard);
+    if (!(atomic_load_explicit(&shard->busy->word, memory_order_relaxed) & BUSY_IS_COMMAND))
+        busy_withdraw(shard);
 }
 
 /* ---- other shards ---- */
@@ -360,7 +380,7 @@ bool script_busy_show(struct server *server, struct resp_out *out) {
         resp_map(out, 3);
         resp_raw(out, buf_bytes(&shown->description));
         resp_bulk_cstr(out, "duration_ms");
-        resp_int(out, (io_fresh_ns(server->shards[0]->io) - shown->seen_ns) / NS_PER_MS);
+        resp_int(out, (io_fresh_ns(server->shards[0]->io) - shown->script_seen_ns) / NS_PER_MS);
     } else {
         resp_null(out);
     }
@@ -397,7 +417,7 @@ void script_busy_add_shards(struct shard *shard, const struct request *r, struct
         shard_set_add(shards, i);
 }
 
-/* Returns the word of a busy shard that the request needs, or 0. Connection commands check all shards, so PING gets
+/* Returns the word of a busy shard that the request needs, or 0. Connection commands check all shards, so they get
  * -BUSY as in Redis. */
 static uint64_t busy_word_for_request(struct shard *shard, const struct request *r) {
     if (r->command->scope == SCOPE_CONN)
@@ -418,8 +438,27 @@ static bool busy_stops_all_shards(const struct shard *shard, const struct reques
            GATE_RUN;
 }
 
+/* A sentinel counts -BUSY as no reply, so PING gets it only from a script, as in Redis. */
+static bool busy_allows(const struct server *server, const struct command *command) {
+    if (!health_is_probe(command))
+        return (command->flags & CMD_ALLOW_BUSY) != 0;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        uint64_t word = atomic_load_explicit(&server->shards[i]->busy->word, memory_order_relaxed);
+        if (word != 0 && !(word & BUSY_IS_COMMAND))
+            return false;
+    }
+    return true;
+}
+
+bool script_busy_admit(struct shard *shard, const struct command *command, struct buf *error) {
+    if (busy_allows(shard->server, command))
+        return !health_is_probe(command) || health_admit_ping(shard, error);
+    busy_put_error(shard->server, error);
+    return false;
+}
+
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error) {
-    if (request->command->flags & CMD_ALLOW_BUSY)
+    if (busy_allows(shard->server, request->command))
         return false;
     uint64_t word = busy_stops_all_shards(shard, request) ? busy_any_word(shard->server)
                                                           : busy_word_for_request(shard, request);

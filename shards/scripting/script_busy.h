@@ -26,11 +26,12 @@ struct script_busy {
     uint64_t run;              /* number of busy scripts so far */
     uint64_t polled_ticks;     /* cycles_now() when script_busy_is_due last returned true */
     int64_t seen_ns;           /* time of the first check during the client's command; 0: none yet */
+    int64_t script_seen_ns;    /* the same during the running script */
+    int64_t killed_ns;         /* when a kill was first noticed during the client's command; 0: never */
     int64_t next_yield_ns;     /* when a global script next lets the other shards run */
     struct shard *host;        /* the shard whose thread runs it; NULL: no restricted loop */
     struct buf description;    /* RESP name and command for FUNCTION STATS; under busy_mutex */
     struct script_run *script; /* the script that runs, borrowed; NULL: none */
-    bool is_script_noticed;    /* that script has been checked */
     bool is_command_killed;    /* the client's command has been killed, as opposed to a script in it */
     bool is_serving;           /* the restricted loop runs, so a command that ends is not the busy one */
 };
@@ -58,7 +59,7 @@ bool script_busy_check_command(void *ctx, struct exec *x);
 void script_busy_end_command(void *ctx);
 
 static inline bool script_busy_is_noticed(const struct script_busy *busy) {
-    return UNLIKELY(busy->is_script_noticed);
+    return UNLIKELY(busy->script_seen_ns != 0);
 }
 
 /* Writes the map header and `running_script` of FUNCTION STATS. Returns false after writing -BUSY if an EVAL script
@@ -74,6 +75,10 @@ void script_busy_add_shards(struct shard *shard, const struct request *request, 
 
 /* Returns true, with the -BUSY text in `error`, if the request needs a busy shard. */
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error);
+
+/* For the restricted loop, which accesses no keys. Returns false, with the reply's text in `error`, unless the command
+ * may run there. */
+bool script_busy_admit(struct shard *shard, const struct command *command, struct buf *error);
 
 /* Kills what is busy, except for writes and transactions. Returns false if there is such a one. Any thread. */
 bool script_busy_kill_all(struct server *server);

@@ -94,7 +94,7 @@ static bool postpone_ping(struct shard *shard, struct conn *conn) {
 }
 
 bool script_wait_postpone(struct shard *shard, struct conn *conn, const struct request *r, bool is_busy) {
-    if (UNLIKELY(r->command->id == COMMAND_PING))
+    if (UNLIKELY(health_is_probe(r->command)))
         return postpone_ping(shard, conn);
     bool allows_busy = r->command->flags & CMD_ALLOW_BUSY;
     bool is_about_scripts = allows_busy && r->command->group == GROUP_SCRIPTING;

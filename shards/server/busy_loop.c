@@ -1,6 +1,6 @@
 /* busy_loop.c: an event loop iteration nested inside a command.
  *
- *   I1  Only CMD_ALLOW_BUSY handlers run, and they access no keys.
+ *   I1  Only PING and CMD_ALLOW_BUSY handlers run, and they access no keys.
  *   I2  The state that the outer command uses (struct saved_state) is restored before returning to it.
  *   I3  Earlier output of the connection being read is not sent: the outer command may be writing to it.
  *   I4  Postponed messages keep their order. Only a message that its run_while_busy takes overtakes them. */
@@ -21,6 +21,7 @@
 #include "shards/route/route.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
+#include "shards/scripting/script_busy.h"
 #include "shards/scripting/script_wait.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
@@ -80,10 +81,8 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
     const struct command *command = admission_check_client(shard, conn, parsed, &error);
     if (command && !admission_check_subscriber(conn, command, &error))
         command = NULL;
-    if (command && !(command->flags & CMD_ALLOW_BUSY)) {
-        busy_put_error(shard->server, &error);
+    if (command && !script_busy_admit(shard, command, &error))
         command = NULL;
-    }
     if (!command) {
         route_reject(shard, conn, parsed->command, &error);
         return true;

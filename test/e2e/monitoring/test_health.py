@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import time
 
 import pytest
 
@@ -216,6 +217,32 @@ def test_a_long_command_causes_no_failover(new_server):
     assert "asking the replicas" not in primary.server.log() and other.info("cluster_state") == "ok"
 
 
+def test_a_busy_transaction_causes_no_failover(new_server):
+    primary, other, _, _ = cluster_with(new_server, 1, args={"busy-reply-threshold": 100})
+    probe, key = primary.server.client(), "{%s}z" % KEY
+    primary("ZADD", key, *[word for i in range(20000) for word in (1, i)])
+    set_timeout([primary], 500)
+    primary.client.pipeline("MULTI", ("ZUNION", 50000, *[key] * 50000))
+    primary.client.send("EXEC")
+    wait_until(lambda: probe("ECHO", 1) != b"1")
+    wait_for_heartbeats(other, 30)
+    assert "asking the replicas" not in primary.server.log() and other.info("cluster_state") == "ok"
+    assert probe.pipeline("PING", "SCRIPT KILL") == ["PONG", "OK"] and "killed" in primary.client.reply()[0]
+
+
+def test_a_superseded_primary_refuses_scripts_like_reads(new_server):
+    """Their replies would otherwise wait for replicas, which no longer acknowledge anything."""
+    nodes = primary, _ = cluster.create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
+    for node in nodes:
+        wait_for_info(node, "replication", "witness_replicas", 1)
+    primary.server.kill()
+    primary.start()
+    wait_for_info(primary, "server", "health_status", "superseded")
+    assert (refusal := primary("DBSIZE")).startswith("MASTERDOWN This primary")
+    for flags in ("#!lua flags=allow-stale,no-writes\n", ""):
+        assert primary("EVAL", flags + "return redis.call('GET', 'a')", 0) == refusal
+
+
 def test_a_stopped_replica_is_elected_only_when_it_applies_again(new_server):
     """Redis 8.8 exits instead."""
     primary, *others, replica = cluster_with(new_server, 1, args={"appendonly": "yes"})
@@ -269,6 +296,18 @@ def site():
     deployment = Deployment()
     yield deployment
     deployment.stop()
+
+
+def test_a_sentinel_hears_from_a_primary_with_a_busy_command(site):
+    primary = site.add_data("busy-reply-threshold 100", "shards 1", program=None)
+    sentinel = site.add_sentinel(quorum=1)
+    runner, probe = primary.client(), primary.client()
+    runner("ZADD", "z", *[word for i in range(20000) for word in (1, i)])
+    runner.send("ZUNION", 50000, *["z"] * 50000)
+    wait_until(lambda: probe("ECHO", 1) != b"1")
+    busy_since = time.monotonic()
+    wait_until(lambda: (time.monotonic() - busy_since) * 1000 - 300 > int(sentinel.master()["last-ok-ping-reply"]))
+    assert probe("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
 
 
 def test_a_sentinel_on_a_mounted_file_fails_over(site):

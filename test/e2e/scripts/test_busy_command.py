@@ -27,7 +27,7 @@ def start(new_server, shards, **args):
 
 
 def await_busy(client):
-    assert wait_until(lambda: (reply := client("PING")) != "PONG" and reply) == BUSY
+    assert wait_until(lambda: (reply := client("ECHO", 1)) != b"1" and reply) == BUSY
 
 
 def send_transaction(runner, *commands):
@@ -72,6 +72,31 @@ def test_the_short_commands_of_a_transaction_add_up(new_server, shards, command)
     send_transaction(runner, *[command] * 10000)
     wait_until(lambda: other("SCRIPT", "KILL") == "OK")
     assert runner.reply()[-1] == KILLED
+
+
+@pytest.mark.parametrize("command", [LONG_READ, ("EVAL", "for i = 1, 5e5 do end", 0)], ids=["command", "short scripts"])
+def test_ping_is_answered_because_a_busy_command_is_only_load(new_server, shards, command):
+    """A sentinel would count BUSY as no reply (Redis 8.8, sentinel.c, sentinelPingReplyCallback)."""
+    server, runner, other = start(new_server, shards, **{"busy-reply-threshold": "300"})
+    clients = [server.client() for _ in range(shards)]
+    send_transaction(runner, *[command] * (1 if command is LONG_READ else 20000))
+    await_busy(other)
+    for client in clients:
+        wait_until(lambda: client.pipeline(*["PING", "ECHO 1"] * 3) == ["PONG", BUSY] * 3)
+    server.kill()
+
+
+@pytest.mark.parametrize("first", [LONG_READ, ("EVAL", "while true do end", 0)], ids=["command", "script"])
+def test_one_kill_ends_all_endless_scripts_of_a_transaction(new_server, shards, first):
+    """Redis 8.8 needs a SCRIPT KILL for each. Short scripts, and those that have written, run to their end."""
+    _, runner, other = start(new_server, shards)
+    endless = [("EVAL", "while true do end", 0), ("EVAL_RO", "while true do end", 0)] * 5
+    writing = ("EVAL", "redis.call('SET', KEYS[1], 1) for i = 1, 1e6 do end return 7", 1, "b")
+    send_transaction(runner, first, *endless, ("EVAL", "return redis.call('INCR', KEYS[1])", 1, "a"), writing)
+    wait_until(lambda: other("SCRIPT", "KILL") == "OK")
+    *killed, short, written = runner.reply()
+    assert all("killed by user" in reply for reply in killed) and (short, written) == (1, 7)
+    assert runner("EVAL", "for i = 1, 1e6 do end return 1", 0) == 1
 
 
 def test_a_script_is_killed_inside_a_long_call(new_server, shards):
@@ -137,6 +162,8 @@ TIMEOUT = "SEARCH_TIMEOUT Timeout limit was reached"
 LONG_QUERY = ("FT.AGGREGATE", "i", "*", "APPLY", 'split("%s")' % ",".join("a" * 40), "AS", "a",
               *[word for name in "bcdef" for word in ("APPLY", "@a", "AS", name)],
               "GROUPBY", 6, *["@" + name for name in "abcdef"], "TIMEOUT", 0)
+DOCUMENTS = 3000
+SLOW_FILTER = " && ".join(['strlen(upper("%s")) > 0' % ("x" * 2000)] * 20)
 SHORT_QUERY = ("FT.SEARCH", "i", "*", "NOCONTENT")
 
 
@@ -162,6 +189,36 @@ def test_a_query_in_a_transaction_can_be_killed(new_server, shards):
     assert server.client()("SCRIPT", "KILL") == "OK"
     assert runner.reply() == [KILLED, "OK"]
     assert other(*SHORT_QUERY) == [1, b"k"]
+
+
+def fill(count, words):
+    text = " ".join(f"w{i}" for i in range(words))
+    return ("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', ARGV[2]) end", 0, count, text)
+
+
+def test_a_query_in_a_transaction_can_be_killed_while_it_indexes_the_backlog(new_server, shards):
+    server, runner, other = start(new_server, shards, **{"search-timeout": "0"})
+    assert runner.do("FT.CREATE i SCHEMA t TEXT") == "OK"
+    send_transaction(runner, fill(400, 20000), SHORT_QUERY)
+    wait_until(lambda: other("ECHO", 1) == BUSY and other("SCRIPT", "KILL") == "OK")
+    assert runner.reply() == [None, KILLED]
+    server.kill()
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_deleting_the_documents_of_an_index_becomes_busy_and_is_completed(new_server, shards, in_transaction):
+    """key-load-delay stops the index's scan, so the deletion evaluates the slow FILTER for each key."""
+    server, runner, other = start(new_server, shards, appendonly="yes")
+    runner(*fill(DOCUMENTS, 1))
+    assert runner.do("CONFIG SET key-load-delay 1 busy-reply-threshold 1") == runner("FT.CREATE", "i", "FILTER", SLOW_FILTER, "SCHEMA", "t", "TAG") == "OK"
+    if in_transaction:
+        send_transaction(runner, "FT.DROPINDEX i DD")
+    else:
+        runner.send("FT.DROPINDEX", "i", "DD")
+    while runner.is_silent(0.01):
+        other("SCRIPT", "KILL")
+    assert runner.reply() in ("OK", ["OK"]) and "Slow command detected" in server.log()
+    assert runner.pipeline("CONFIG SET key-load-delay 0", "DEBUG LOADAOF", "DBSIZE") == ["OK", "OK", 2]
 
 
 # ---- other commands that multiply their arguments by a value ----

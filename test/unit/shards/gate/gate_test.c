@@ -181,7 +181,7 @@ Test(gate, the_first_reason_supplies_the_error_and_waiting_comes_first) {
     assert_error(GATE_FOR_SCRIPT_CALL, "MISCONF Redis is configured to save RDB snapshots");
     gate_close(server, GATE_SUPERSEDED);
     assert_error(GATE_FOR_COMMAND, "MASTERDOWN This primary");
-    assert_error(GATE_FOR_SCRIPT, "MASTERDOWN Link");
+    assert_error(GATE_FOR_SCRIPT, "MASTERDOWN This primary");
     assert_error(GATE_FOR_SCRIPT_CALL, "ERR Can not execute");
     client_pause_begin(shard, INT64_MAX, false);
     assert_error(GATE_FOR_RETRY, "NOREPLICAS");
