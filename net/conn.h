@@ -287,6 +287,7 @@ struct conn {
     int watch_count;
     size_t multi_bytes;
     size_t watched_bytes; /* memory of the watched keys */
+    size_t blocked_bytes; /* memory of the blocked command */
 
     /* Pub/Sub and tracking; maintained by shards/ */
     struct subscriptions *subscriptions; /* NULL: none since the last RESET */

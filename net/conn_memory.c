@@ -35,8 +35,8 @@ static size_t conn_text_memory(const char *text) {
 
 static size_t conn_state_memory(const struct conn *conn) {
     return sizeof *conn + resp_parser_memory(&conn->parser) + conn->multi_bytes + conn->watched_bytes +
-           conn->subscribed_bytes + conn->fieldset_bytes + conn_text_memory(conn->name) +
-           conn_text_memory(conn->lib_name) + conn_text_memory(conn->lib_ver) +
+           conn->blocked_bytes + conn->subscribed_bytes + conn->fieldset_bytes +
+           conn_text_memory(conn->name) + conn_text_memory(conn->lib_name) + conn_text_memory(conn->lib_ver) +
            (conn->stream.tls ? io_stream_tls_bytes(&conn->stream) : 0);
 }
 

@@ -11,8 +11,35 @@ enum {
     PAYLOAD_COPIES = 3, /* the payload, its effect, and the buffer of the AOF or the replicas */
 };
 
+/* `allocated_bytes` of the server's total are for this command, and would be freed if it were refused. */
+static bool fits_limit(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
+    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) ||
+           bytes <= engine_room_bytes(x->engine, allocated_bytes);
+}
+
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes) {
-    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine, 0);
+    return fits_limit(x, bytes, 0);
+}
+
+static bool may_replace(const struct key_view *kv, uint64_t new_bytes, uint64_t allocated_bytes) {
+    if (LIKELY(new_bytes <= UNCHECKED_BYTES_MAX))
+        return true;
+    uint64_t old_bytes = kv->entry != NULL ? entry_bytes(kv->entry) : 0;
+    return cmd_require(kv->x,
+                       new_bytes <= old_bytes || fits_limit(kv->x, new_bytes - old_bytes, allocated_bytes),
+                       REPLY_ERR_OOM);
+}
+
+bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
+    return may_replace(kv, new_bytes, 0);
+}
+
+bool cmd_memory_may_store(const struct key_view *kv, struct entry *e) {
+    uint64_t bytes = entry_bytes(e);
+    if (may_replace(kv, bytes, bytes))
+        return true;
+    entry_free(e);
+    return false;
 }
 
 bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {

@@ -6,6 +6,14 @@
 /* True if maxmemory allows `bytes` more. A small amount and a replay always pass. Does not reply. */
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes);
 
+/* The same before an open key, which need not exist, gets a value of `new_bytes`. The size of its present value is
+ * subtracted. Returns false after replying with the OOM error. */
+bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) ATTR_MUST_USE;
+
+/* Like cmd_memory_may_resize, for a value whose size is known only after it has been built. Frees `e` if it returns
+ * false. */
+bool cmd_memory_may_store(const struct key_view *kv, struct entry *e) ATTR_MUST_USE;
+
 /* For a command without CMD_DENYOOM, which also runs on a full server, before it makes a value larger by `bytes`.
  * Returns false after replying with the OOM error. Unlike above, small amounts are checked too, because nothing else
  * stops a series of such commands. A replay always passes. */

@@ -99,6 +99,10 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
     return w;
 }
 
+size_t blocked_client_bytes(const struct blocked_client *w) {
+    return sizeof *w + mem_usable(w->argv) + (w->parts != NULL ? mem_usable(w->parts[0].entries) : 0);
+}
+
 void blocked_client_free(struct blocked_client *w) {
     if (w->parts != NULL)
         mem_free(w->parts[0].entries);

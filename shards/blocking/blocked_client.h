@@ -143,6 +143,9 @@ struct blocked_client *blocked_client_new_for_acks(const struct request *request
                                                    const struct blocked_client_ack_ops *ack_ops,
                                                    int64_t deadline_ms);
 
+/* The memory that it holds for its client: mostly the arguments, and an entry for each key. */
+size_t blocked_client_bytes(const struct blocked_client *w);
+
 void blocked_client_free(struct blocked_client *w);
 
 /* True if the client has this mode and must be retried at retry_at_ms even if no key changes. Constant while

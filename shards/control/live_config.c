@@ -24,6 +24,7 @@
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/commandlog.h"
+#include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 
 #include <errno.h>
@@ -52,6 +53,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     slot_stats_configure(shard);
     notify_configure(shard);
     client_eviction_configure(shard);
+    shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
     eviction_configure(shard);
     tracking_enforce_limit(shard);
     commandlog_configure(shard);

@@ -151,12 +151,19 @@ bool eviction_fits(struct shard *shard, uint64_t bytes) {
            eviction_total_bytes(shard) + bytes <= shard->engine.config->maxmemory;
 }
 
+/* The limit, or the inherited total if that is higher. */
+static uint64_t eviction_accepted_bytes(const struct shard *shard) {
+    uint64_t limit = shard->engine.config->maxmemory, inherited = shard->eviction->inherited_bytes;
+    return limit > inherited ? limit : inherited;
+}
+
+/* Publishes nothing: the total may include a value that is about to be refused, and no shard must evict for that. */
 uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     if (!eviction_has_limit(shard))
         return UINT64_MAX;
-    uint64_t total = eviction_total_bytes(shard), limit = shard->engine.config->maxmemory;
+    uint64_t total = eviction_peek_total_bytes(shard), limit = shard->engine.config->maxmemory;
     if (eviction_is_possible(shard))
-        limit += limit / EVICTION_ONE_COMMAND_DIVISOR;
+        limit = eviction_accepted_bytes(shard) + limit / EVICTION_ONE_COMMAND_DIVISOR;
     limit += overdraft_bytes;
     return limit > total ? limit - total : 0;
 }
@@ -168,9 +175,7 @@ static uint64_t eviction_margin_bytes(const struct shard *shard) {
 
 /* The bytes above both the limit and the inherited total. */
 static uint64_t eviction_excess_bytes(struct shard *shard) {
-    uint64_t total = eviction_total_bytes(shard), accepted = shard->engine.config->maxmemory;
-    if (accepted < shard->eviction->inherited_bytes)
-        accepted = shard->eviction->inherited_bytes;
+    uint64_t total = eviction_total_bytes(shard), accepted = eviction_accepted_bytes(shard);
     return total > accepted && eviction_has_limit(shard) ? total - accepted : 0;
 }
 

@@ -154,6 +154,13 @@ bool memory_reclaim_allows_fast_path(struct shard *shard) {
     return reclaim_is_active(shard->reclaim) ? eviction_has_headroom(shard, 0) : eviction_fits(shard, 0);
 }
 
+bool memory_reclaim_allows_growth(struct shard *shard) {
+    if (LIKELY(eviction_fits(shard, 0)) || !eviction_is_allowed(shard))
+        return true;
+    (void)memory_reclaim_start(shard);
+    return !reclaim_is_active(shard->reclaim) || !eviction_is_behind(shard);
+}
+
 bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const struct command *command,
                               bool may_grow) {
     struct memory_reclaim *reclaim = shard->reclaim;

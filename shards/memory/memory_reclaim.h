@@ -44,6 +44,10 @@ void memory_reclaim_continue(struct shard *shard);
 /* True if simple commands need neither memory_reclaim_must_wait nor eviction_free_memory. */
 bool memory_reclaim_allows_fast_path(struct shard *shard);
 
+/* For background work that adds memory, before each slice. Starts a run if memory is over the limit. Returns false if
+ * the work must wait for eviction, as a write would; it then asks again in a later iteration. */
+bool memory_reclaim_allows_growth(struct shard *shard);
+
 /* Starts a run if memory is over the limit. Returns true if the connection's next command must wait for it; the
  * connection is resumed automatically. */
 bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const struct command *command,

@@ -66,14 +66,23 @@ size_t output_limit_of_all_clients(const struct shard *shard, const struct conn 
     return bytes == 0 || conn == NULL || conn->is_primary || conn->is_no_evict ? SIZE_MAX : bytes;
 }
 
+/* The lower of the class's hard limit and `clients_bytes`. */
+static size_t output_limit_lower(const struct shard *shard, enum config_client_class client_class,
+                                 size_t clients_bytes) {
+    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[client_class].hard_bytes;
+    return hard_bytes != 0 && hard_bytes < clients_bytes ? (size_t)hard_bytes : clients_bytes;
+}
+
+size_t output_limit_of_normal_clients(const struct shard *shard) {
+    size_t bytes = shard->client_eviction->limit_bytes;
+    return output_limit_lower(shard, CONFIG_CLASS_NORMAL, bytes != 0 ? bytes : SIZE_MAX);
+}
+
 /* The output size at which the hard limit or maxmemory-clients closes the connection, or SIZE_MAX. */
 static size_t output_limit_hard_bytes(const struct shard *shard, const struct conn *conn) {
     if (conn == NULL || conn->is_primary)
         return SIZE_MAX;
-    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
-    size_t bytes = hard_bytes ? (size_t)hard_bytes : SIZE_MAX;
-    size_t clients_bytes = output_limit_of_all_clients(shard, conn);
-    return clients_bytes < bytes ? clients_bytes : bytes;
+    return output_limit_lower(shard, conn->client_class, output_limit_of_all_clients(shard, conn));
 }
 
 size_t output_limit_of_current(const struct resp_client *client) {

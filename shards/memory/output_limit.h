@@ -38,6 +38,9 @@ size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, st
 /* maxmemory-clients in bytes, or SIZE_MAX if it does not apply to the connection, which may be NULL. */
 size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn);
 
+/* The output size at which the hard limit or maxmemory-clients closes a normal client, or SIZE_MAX. */
+size_t output_limit_of_normal_clients(const struct shard *shard);
+
 /* resp_client.limit_bytes of shard->reply_client. */
 size_t output_limit_of_current(const struct resp_client *client);
 

@@ -81,9 +81,7 @@ static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g)
         scatter_gather_free(shard, g);
         return;
     }
-    struct resp_out out;
-    resp_out_init(&out, &g->deferred->reply, g->deferred->request.proto);
-    g->ops->finish(shard, g, &out);
+    g->ops->finish(shard, g, &g->deferred->out);
     if (g->deferred && !g->is_inline)
         deferred_reply(shard, g->deferred);
     scatter_gather_free(shard, g);

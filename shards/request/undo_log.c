@@ -54,7 +54,8 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
                           .owners = undo_owners(x),
                           .random = {x->engine->rng, shard->script_random},
                           .reply_bytes = x->out->buf->len,
-                          .monitor_bytes = shard->monitor->lines.len};
+                          .monitor_bytes = shard->monitor->lines.len,
+                          .had_dropped_lines = shard->monitor->has_dropped};
     x->undo = undo;
     shard->undo = undo;
     shard->stats->journal = &undo->stats_journal;
@@ -125,6 +126,12 @@ bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count && !undo->has_refused; i++)
         undo->has_refused = !undo_save_key(undo, &keys->items[i]);
     return !undo->has_refused;
+}
+
+bool undo_may_hold_messages(struct undo *undo) {
+    bool is_full = undo->messages.len > UNDO_MESSAGE_BYTES_MAX;
+    undo->has_refused |= is_full;
+    return !is_full;
 }
 
 /* All keys are deleted first, because a large value may have been renamed to any of them. */
@@ -202,6 +209,7 @@ static void undo_output(const struct undo *undo) {
     resp_undo(out, undo->reply_bytes);
     out->errors = out->dropped_bytes = 0;
     shard->monitor->lines.len = undo->monitor_bytes;
+    shard->monitor->has_dropped = undo->had_dropped_lines;
 }
 
 void undo_rollback(struct undo *undo) {

@@ -16,6 +16,7 @@
 enum {
     UNDO_JOURNAL_BYTES_MIN = 4096,      /* smaller values are copied */
     UNDO_BYTES_MAX = 64 << 20,          /* of all copies */
+    UNDO_MESSAGE_BYTES_MAX = 8 << 20,   /* of the messages and events that are held */
     UNDO_LOG_LINE_BYTES_MAX = 64 << 10, /* of the lines that are held */
 };
 
@@ -24,7 +25,7 @@ struct undo {
     uint64_t subject;      /* identifies the scripts in escalations.h */
     struct hashtable keys; /* the saved values */
     size_t bytes;
-    bool has_refused;                    /* undo_save_keys has returned false */
+    bool has_refused;                    /* undo_save_keys or undo_may_hold_messages has returned false */
     bool has_missed_keys;                /* a command could not run here */
     bool has_diverged;                   /* a reply was guessed (nested_call.h), or a script cut short */
     bool needs_all_shards;               /* whatever its keys are */
@@ -42,6 +43,7 @@ struct undo {
     size_t repl_savepoint;
     size_t reply_bytes; /* this and the next: lengths at the start */
     size_t monitor_bytes;
+    bool had_dropped_lines; /* monitor.has_dropped at the start */
 };
 
 /* Starts an undo log before the first write or reply, and sets x->undo, and shard->undo on each shard whose
@@ -56,6 +58,10 @@ static inline bool undo_has_failed(const struct undo *undo) {
 /* Saves the values of keys that are about to be written. Returns false if the command must stop all shards
  * instead: the copies exceed UNDO_BYTES_MAX. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
+
+/* Call before each command. Returns false if it must stop all shards instead: the held messages exceed
+ * UNDO_MESSAGE_BYTES_MAX. Messages are then delivered at once, under their subscribers' output limits. */
+bool undo_may_hold_messages(struct undo *undo) ATTR_MUST_USE;
 
 /* Holds a line for the server's log until undo_end or the limit. A failed attempt drops it. */
 void undo_hold_log_line(struct undo *undo, enum loglevel level, struct bytes text);

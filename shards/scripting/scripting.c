@@ -110,7 +110,10 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     run->x->omitted_sinks = 0;
     if (UNLIKELY(reply->refs != NULL))
         scripting_replace_gap(run, reply);
-    run->is_due |= script_busy_is_due(shard);
+    if (UNLIKELY(script_busy_is_due(shard))) {
+        run->is_due = true;
+        outbox_wake(shard); /* its keyspace events must not pile up in the inbox of a sleeping shard */
+    }
     run->may_skip = end == NESTED_SKIPPED;
     if (end == NESTED_DONE && (command->flags & CMD_WRITE))
         run->has_written = true;

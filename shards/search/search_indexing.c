@@ -16,6 +16,7 @@
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/memory_reclaim.h"
 #include "shards/request/fanout.h"
 #include "shards/runtime/server.h"
 #include "shards/search/search_shared.h"
@@ -71,13 +72,20 @@ static bool may_scan(void *ctx, bool is_loaded) {
  * makes of its values.
  *
  * A backlog has hundreds of documents whose writes were admitted while there was room. Without eviction, their
- * overdrafts would add up, so they end at a ceiling. It is high, because ordinary documents should not reach it. */
+ * overdrafts would add up, so they end at a ceiling. It is high, because ordinary documents should not reach it.
+ *
+ * A replica that ignores maxmemory has no ceiling, and always allows the growth in proportion. It still leaves out what
+ * a primary with its maxmemory would: otherwise one small write could exhaust the memory of all replicas. It counts
+ * with more free memory than it has, so that it accepts what its primary has accepted. */
 static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
     struct shard *shard = ctx;
-    if (!eviction_has_limit(shard))
+    uint64_t limit = shard->engine.config->maxmemory;
+    if (limit == 0)
         return SIZE_MAX;
-    uint64_t limit = shard->engine.config->maxmemory, total = eviction_total_bytes(shard);
-    if (total > limit + limit / CEILING_DIVISOR && !eviction_is_possible(shard))
+    uint64_t total = eviction_total_bytes(shard), ceiling = limit + limit / CEILING_DIVISOR;
+    if (!eviction_has_limit(shard))
+        limit = ceiling;
+    else if (total > ceiling && !eviction_is_possible(shard))
         return GROWTH_BYTES_MIN / index_count + document_bytes;
     uint64_t room = eviction_room_bytes(shard, 0), proportional = document_bytes * GROWTH_FACTOR;
     uint64_t choices[] = {limit / OVERDRAFT_DIVISOR + (limit > total ? limit - total : 0),
@@ -143,7 +151,7 @@ static bool has_scans(const struct shard *shard) {
 }
 
 static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
-    if (has_backlog(shard))
+    if (has_backlog(shard) && memory_reclaim_allows_growth(shard))
         search_catalog_backlog_step(shard->engine.indexes.catalog, budget);
     return has_backlog(shard);
 }

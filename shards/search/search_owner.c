@@ -14,6 +14,7 @@
 #include "shards/durability/commit.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/memory_reclaim.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
 #include "shards/search/search_shared.h"
@@ -170,6 +171,9 @@ static bool is_freeing_memory(const struct shard *shard) {
 
 static enum step_result step_index(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
+    if (!input->is_nested && search_catalog_has_backlog(shard->engine.indexes.catalog) &&
+        !memory_reclaim_allows_growth(shard))
+        return STEP_INDEXED;
     enum search_catalog_state state =
         search_catalog_catch_up(owner->handle, BUDGET_FIXED(shard->engine.allowance));
     if (state == SEARCH_CATALOG_CURRENT)

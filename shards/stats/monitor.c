@@ -4,7 +4,9 @@
  * the output buffer limits and never delays other clients.
  *   I1  A shard's count is the length of its list, and monitor_count is their sum. Other threads use both only as
  *       hints: lines that reach a shard without monitors are dropped.
- *   I2  Lines are queued after the client's outstanding replies, so the +OK of MONITOR comes first. */
+ *   I2  Lines are queued after the client's outstanding replies, so the +OK of MONITOR comes first.
+ *   I3  One script can cause any number of lines before they are sent. Once they exceed the output limit, further
+ *       lines are dropped, and the monitors get a gap (buf_ref.h) instead, which closes them. */
 #include "shards/stats/monitor.h"
 
 #include "core/base/mem.h"
@@ -25,6 +27,7 @@ struct monitor_lines {
 void monitor_init(struct monitor *monitor) {
     link_init_head(&monitor->clients);
     buf_init(&monitor->lines);
+    monitor->limit_bytes = SIZE_MAX;
 }
 
 void monitor_deinit(struct monitor *monitor) {
@@ -83,6 +86,10 @@ static void monitor_put_line(struct shard *shard, const struct conn *conn, int d
     if (command->flags & CMD_ADMIN)
         return;
     struct buf *line = &shard->monitor->lines;
+    if (line->len > MONITOR_KEEP_BYTES && line->len >= shard->monitor->limit_bytes) {
+        shard->monitor->has_dropped = true; /* I3 */
+        return;
+    }
     int64_t now_us = shard->engine.now_us;
     int shown = redact_from(command, argc, argv);
     buf_printf(line, "+%" PRId64 ".%06d ", now_us / US_PER_S, (int)(now_us % US_PER_S));
@@ -109,17 +116,17 @@ void monitor_feed_script_call(struct shard *shard, int db, const struct command 
 
 /* ---- delivery ---- */
 
-static void monitor_deliver(struct shard *shard, struct bytes text) {
+static void monitor_deliver(struct shard *shard, const struct buf *text) {
     struct link *node;
     for (node = shard->monitor->clients.next; node != &shard->monitor->clients; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, monitor_link);
-        conn_push(conn, text); /* I2 */
+        conn_push_span(conn, buf_span_all(text)); /* I2 */
     }
 }
 
 static void monitor_on_lines(struct shard *shard, struct message *message) {
     struct monitor_lines *lines = CONTAINER_OF(message, struct monitor_lines, message);
-    monitor_deliver(shard, buf_bytes(&lines->text));
+    monitor_deliver(shard, &lines->text);
     buf_deinit(&lines->text);
     mem_free(lines);
 }
@@ -128,15 +135,18 @@ void monitor_flush(struct shard *shard) {
     struct buf *text = &shard->monitor->lines;
     if (LIKELY(text->len == 0))
         return;
+    if (shard->monitor->has_dropped)
+        buf_replace_with_gap(text, 0, 0); /* I3 */
+    shard->monitor->has_dropped = false;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         struct shard *other = shard->server->shards[i];
         if (other == shard || atomic_load_explicit(&other->monitor->count, memory_order_acquire) == 0)
             continue;
         struct monitor_lines *lines = mem_zalloc(sizeof *lines);
         lines->message.run = monitor_on_lines;
-        buf_put_bytes(&lines->text, buf_bytes(text));
+        buf_put_span(&lines->text, buf_span_all(text));
         shard_send(shard, i, &lines->message);
     }
-    monitor_deliver(shard, buf_bytes(text));
+    monitor_deliver(shard, text);
     buf_clear(text, MONITOR_KEEP_BYTES);
 }

@@ -20,7 +20,10 @@ struct conn;
 struct monitor {
     struct link clients; /* connections of this shard, by monitor_link */
     struct buf lines;    /* not sent yet */
-    atomic_uint count;   /* length of `clients`; any thread may read it */
+    size_t
+        limit_bytes; /* the output size at which a monitor is closed, or SIZE_MAX; follows the configuration */
+    bool has_dropped;  /* lines are missing, because `lines` has reached the output limit */
+    atomic_uint count; /* length of `clients`; any thread may read it */
 };
 
 void monitor_init(struct monitor *monitor);

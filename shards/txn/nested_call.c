@@ -123,6 +123,8 @@ static enum access nested_access(const struct shard *shard, const struct exec *o
                                  const struct nested_call *call) {
     if (nested_can_access_all(shard, outer))
         return ACCESS_HERE;
+    if (outer->undo != NULL && !undo_may_hold_messages(outer->undo))
+        return ACCESS_NEEDS_ALL;
     switch ((enum command_scope)call->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:

@@ -21,7 +21,7 @@ from support.resp import Closed
 
 MB = 1 << 20
 MAXMEMORY, OUTPUT_LIMIT = 16 * MB, 2 * MB
-LIMITS = {"maxmemory": MAXMEMORY, "client-output-buffer-limit": f"normal {OUTPUT_LIMIT} 0 0", "proto-max-bulk-len": MAXMEMORY,
+LIMITS = {"maxmemory": MAXMEMORY, "client-output-buffer-limit": f"normal {OUTPUT_LIMIT} 0 0",
           "busy-reply-threshold": 1, "command-work-limit": 1, "hz": 1}
 WORK_FLOOR, WORK_PER_SENT_BYTE, WORK_PER_STORED_BYTE = 20_000_000, 1000, 200  # in basic blocks
 MEMORY_FLOOR, MEMORY_PER_SENT_BYTE = 48 * MB, 200

@@ -228,13 +228,16 @@ void cmd_restore(struct exec *x) {
     struct entry *e = read_payload(x, &args);
     if (e == NULL)
         return;
-    resp_ok(x->out);
     if (entry_is_expired(e, exec_now_ms(x)) && !exec_is_replay(x)) {
+        resp_ok(x->out);
         entry_free(e);
         if (dest_exists)
             cmd_delete(&kv);
         return;
     }
+    if (!cmd_memory_may_store(&kv, e))
+        return;
+    resp_ok(x->out);
     bool is_unlinked = drop_links(x, e);
     enum key_overwrite overwrite = key_put_as_new(&kv, e);
     cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);

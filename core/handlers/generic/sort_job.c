@@ -1,8 +1,9 @@
 /* sort_job.c: the stages of SORT: collect elements, compute weights, sort, output.
  *
- *   I1  Strings are stored in an arena, so they stay valid for the life of the job.
- *   I2  job->lookups has one lookup per item for BY, or none. The values of GET patterns are not kept: there can be as
- *       many as items times patterns, so each goes straight to the reply or the new list.
+ *   I1  Elements and short weights are copied to an arena, so they stay valid for the life of the job.
+ *   I2  Nothing else is copied for each element, because a list can name one large value any number of times. A long
+ *       weight points into its value, and is valid until STORE replaces a key. The value of a GET pattern goes straight
+ *       to the reply or the new list.
  *
  * The sort is a stable merge sort, which matches Redis built with glibc. Equal numeric weights are ordered by
  * element, so the result does not depend on the encoding. ALPHA compares bytewise, like Redis in the "C" locale.
@@ -19,6 +20,8 @@
 #include <math.h>
 #include <stdlib.h>
 
+enum { COMPARED_BYTES_PER_NS = 16 };
+
 struct sort_item {
     struct bytes text;
     struct bytes weight; /* sort key with ALPHA */
@@ -32,27 +35,14 @@ struct sort_key {
     const struct sort_item *item;
 };
 
-static struct bytes concatenate(struct sort_job *job, struct bytes a, struct bytes b, struct bytes c) {
-    const struct bytes parts[3] = {a, b, c};
-    char *at = arena_alloc(&job->arena, a.len + b.len + c.len);
-    size_t len = 0;
-    for (int i = 0; i < 3; i++) {
-        if (parts[i].len)
-            memcpy(at + len, parts[i].ptr, parts[i].len);
-        len += parts[i].len;
-    }
-    return bytes_of(at, len);
-}
-
 /* ---- pattern lookups ---- */
 
-static void add_lookup(struct sort_job *job, const struct sort_pattern *pattern, struct bytes element) {
-    job->lookups[job->lookup_count++] = (struct sort_lookup){
-        .key = concatenate(job, pattern->prefix, element, pattern->suffix),
-        .field = pattern->field,
-        .has_field = pattern->kind == SORT_FIELD,
-    };
-}
+/* A key or hash field named by a BY or GET pattern. */
+struct sort_lookup {
+    struct bytes key;
+    struct bytes field; /* valid if has_field */
+    bool has_field;
+};
 
 /* Returns true if the lookup finds a string. *text_out then points into the entry or `scratch`. */
 static bool read_lookup(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
@@ -83,25 +73,32 @@ static bool read_lookup(struct exec *x, const struct sort_lookup *lookup, char s
     return true;
 }
 
-/* The same, noting whether the effect of STORE can be the command itself. */
-static bool run_lookup(const struct sort_job *job, struct exec *x, const struct sort_lookup *lookup,
-                       char scratch[NUM_INT_TEXT_MAX], struct bytes *text_out) {
+/* The same for what `pattern` names for `element`. Notes whether the effect of STORE can be the command itself. */
+static bool run_lookup(struct sort_job *job, struct exec *x, const struct sort_pattern *pattern,
+                       struct bytes element, char scratch[NUM_INT_TEXT_MAX], struct bytes *text_out) {
     const struct placement *placement = &x->engine->placement;
+    job->key.len = 0;
+    buf_reserve(&job->key, 1); /* an empty key needs a pointer too */
+    buf_put_bytes(&job->key, pattern->prefix);
+    buf_put_bytes(&job->key, element);
+    buf_put_bytes(&job->key, pattern->suffix);
+    struct sort_lookup lookup = {
+        .key = buf_bytes(&job->key), .field = pattern->field, .has_field = pattern->kind == SORT_FIELD};
     if (job->plan.store_at && !x->has_remote_source)
-        x->has_remote_source = placement_owner(placement, lookup->key) !=
-                               placement_owner(placement, x->argv[job->plan.store_at]);
-    return read_lookup(x, lookup, scratch, text_out);
+        x->has_remote_source =
+            placement_owner(placement, lookup.key) != placement_owner(placement, x->argv[job->plan.store_at]);
+    return read_lookup(x, &lookup, scratch, text_out);
 }
 
-/* Copies the weights that BY names. Returns false if the command must stop. */
-static bool run_lookups(struct sort_job *job, struct exec *x) {
+/* Finds the weights that BY names. Returns false if the command must stop. */
+static bool find_weights(struct sort_job *job, struct exec *x) {
+    struct sort_pattern by = sort_pattern_of(x->argv[job->plan.by_at]);
     char scratch[NUM_INT_TEXT_MAX];
-    struct bytes text;
-    for (struct sort_lookup *lookup = job->lookups; lookup < job->lookups + job->lookup_count; lookup++) {
-        lookup->has_value = run_lookup(job, x, lookup, scratch, &text);
-        if (lookup->has_value)
-            lookup->value = arena_copy(&job->arena, text);
-        if (!exec_spend(x, CMD_ELEMENT_WORK + (int64_t)(lookup->key.len + text.len)))
+    for (struct sort_item *item = job->items; item < job->items + job->item_count; item++) {
+        item->has_weight = run_lookup(job, x, &by, item->text, scratch, &item->weight);
+        if (item->has_weight && item->weight.len <= sizeof scratch) /* I1, I2 */
+            item->weight = arena_copy(&job->arena, item->weight);
+        if (!exec_spend(x, CMD_ELEMENT_WORK + (int64_t)(job->key.len + item->weight.len)))
             return false;
     }
     return true;
@@ -111,7 +108,8 @@ static bool run_lookups(struct sort_job *job, struct exec *x) {
 
 static void add_element(void *ctx, struct bytes text) {
     struct sort_job *job = ctx;
-    job->items[job->item_count++] = (struct sort_item){.text = arena_copy(&job->arena, text)};
+    text = arena_copy(&job->arena, text);
+    job->items[job->item_count++] = (struct sort_item){.text = text, .weight = text, .has_weight = true};
 }
 
 /* Applies LIMIT to `count` elements, setting job->from and job->to. */
@@ -166,30 +164,25 @@ bool sort_job_begin(struct sort_job *job, struct exec *x) {
         }
         collect(job, x, kv.entry);
     }
-    if (job->plan.by_at == 0 || job->plan.is_unsorted)
-        return true;
-    struct sort_pattern by = sort_pattern_of(x->argv[job->plan.by_at]);
-    job->lookups = mem_alloc((job->item_count + 1) * sizeof *job->lookups);
-    for (size_t i = 0; i < job->item_count; i++)
-        add_lookup(job, &by, job->items[i].text); /* I2 */
-    return run_lookups(job, x);
+    return job->plan.by_at == 0 || job->plan.is_unsorted || find_weights(job, x);
 }
 
 /* ---- sorting ---- */
 
-/* Returns false if a numeric weight is invalid. A missing weight is 0, or sorts first with ALPHA. */
-static bool compute_weights(struct sort_job *job) {
-    bool is_by = job->lookup_count != 0;
-    for (size_t i = 0; i < job->item_count; i++) {
-        struct sort_item *item = &job->items[i];
-        item->has_weight = !is_by || job->lookups[i].has_value;
-        item->weight = is_by ? job->lookups[i].value : item->text;
-        if (item->has_weight && !job->plan.is_alpha && !num_parse_double(item->weight, &item->number))
+/* Returns false after replying that a weight is not a number, or if the command must stop. A missing weight is 0. */
+static bool parse_weights(struct sort_job *job, struct exec *x) {
+    for (struct sort_item *item = job->items; item < job->items + job->item_count; item++) {
+        if (item->has_weight && !num_parse_double(item->weight, &item->number)) {
+            resp_errorf(x->out, "ERR One or more scores can't be converted into double");
+            return false;
+        }
+        if (!exec_spend(x, (int64_t)item->weight.len))
             return false;
     }
     return true;
 }
 
+/* With ALPHA, a missing weight sorts first. */
 static int compare_items(const struct sort_plan *plan, const struct sort_item *a, const struct sort_item *b) {
     int order;
     if (!plan->is_alpha) {
@@ -218,37 +211,42 @@ static uint64_t prefix_of(const struct sort_plan *plan, const struct sort_item *
     return plan->is_desc ? ~bits : bits;
 }
 
-static bool is_in_order(const struct sort_plan *plan, const struct sort_key *a, const struct sort_key *b) {
-    return a->prefix != b->prefix ? a->prefix < b->prefix : compare_items(plan, a->item, b->item) <= 0;
+/* Always true once the command must stop, which ends the sort soon. */
+static bool is_in_order(const struct sort_plan *plan, struct exec *x, const struct sort_key *a,
+                        const struct sort_key *b) {
+    if (a->prefix != b->prefix)
+        return a->prefix < b->prefix;
+    return !exec_spend(x, (int64_t)(a->item->weight.len / COMPARED_BYTES_PER_NS)) ||
+           compare_items(plan, a->item, b->item) <= 0;
 }
 
 /* Sorts keys[0..count). `spare` must hold count / 2 keys. */
-static void merge_sort(const struct sort_plan *plan, struct sort_key *keys, struct sort_key *spare,
-                       size_t count) {
+static void merge_sort(const struct sort_plan *plan, struct exec *x, struct sort_key *keys,
+                       struct sort_key *spare, size_t count) {
     if (count < 2)
         return;
     size_t half = count / 2;
-    merge_sort(plan, keys, spare, half);
-    merge_sort(plan, keys + half, spare, count - half);
-    if (is_in_order(plan, &keys[half - 1], &keys[half]))
+    merge_sort(plan, x, keys, spare, half);
+    merge_sort(plan, x, keys + half, spare, count - half);
+    if (is_in_order(plan, x, &keys[half - 1], &keys[half]))
         return;
     memcpy(spare, keys, half * sizeof *keys);
     size_t left = 0;
     size_t right = half;
     for (size_t to = 0; left < half; to++) {
-        bool is_left = right == count || is_in_order(plan, &spare[left], &keys[right]);
+        bool is_left = right == count || is_in_order(plan, x, &spare[left], &keys[right]);
         keys[to] = is_left ? spare[left++] : keys[right++];
     }
 }
 
-static void sort_items(struct sort_job *job) {
+static void sort_items(struct sort_job *job, struct exec *x) {
     size_t count = job->item_count;
     if (count < 2)
         return;
     struct sort_key *keys = mem_alloc((count + count / 2) * sizeof *keys);
     for (size_t i = 0; i < count; i++)
         keys[i] = (struct sort_key){prefix_of(&job->plan, &job->items[i]), &job->items[i]};
-    merge_sort(&job->plan, keys, keys + count, count);
+    merge_sort(&job->plan, x, keys, keys + count, count);
     /* Moves the items along each cycle of the permutation. A key that points to its own place is done. */
     for (size_t start = 0; start < count; start++) {
         struct sort_item first = job->items[start];
@@ -263,14 +261,12 @@ static void sort_items(struct sort_job *job) {
 }
 
 bool sort_job_sort(struct sort_job *job, struct exec *x) {
-    if (!job->plan.is_unsorted) {
-        if (!compute_weights(job)) {
-            resp_errorf(x->out, "ERR One or more scores can't be converted into double");
-            return false;
-        }
-        sort_items(job);
-    }
-    return true;
+    if (job->plan.is_unsorted)
+        return true;
+    if (!job->plan.is_alpha && !parse_weights(job, x))
+        return false;
+    sort_items(job, x);
+    return !exec_is_stopped(x);
 }
 
 /* ---- output ---- */
@@ -287,15 +283,8 @@ static bool emit_pattern(struct sort_job *job, struct exec *x, struct sort_patte
     bool exists = pattern.kind == SORT_ELEMENT;
     struct bytes text = exists ? element : BYTES_NONE;
     job->key.len = 0;
-    if (sort_pattern_has_keys(&pattern)) {
-        buf_reserve(&job->key, 1); /* an empty key needs a pointer too */
-        buf_put_bytes(&job->key, pattern.prefix);
-        buf_put_bytes(&job->key, element);
-        buf_put_bytes(&job->key, pattern.suffix);
-        struct sort_lookup lookup = {
-            .key = buf_bytes(&job->key), .field = pattern.field, .has_field = pattern.kind == SORT_FIELD};
-        exists = run_lookup(job, x, &lookup, scratch, &text);
-    }
+    if (sort_pattern_has_keys(&pattern))
+        exists = run_lookup(job, x, &pattern, element, scratch, &text);
     return sink.put(sink.ctx, exists, text) &&
            exec_spend(x, CMD_ELEMENT_WORK + (int64_t)(job->key.len + text.len));
 }
@@ -387,9 +376,12 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
             cmd_reply_no_memory(x);
         return false;
     }
+    bool can_repeat = is_reproducible(job); /* I2 */
     (void)key_open_write(x, key, &kv);
+    if (!cmd_memory_may_store(&kv, e))
+        return false;
     key_put(&kv, e);
-    cmd_effect_store(&kv, is_reproducible(job));
+    cmd_effect_store(&kv, can_repeat);
     *effect_dirty_counter(&kv) += count - 1;
     exec_event(&kv, EVENT_LIST, "sortstore");
     return true;
@@ -412,6 +404,5 @@ void sort_job_deinit(struct sort_job *job) {
     arena_deinit(&job->arena);
     buf_deinit(&job->key);
     mem_free(job->items);
-    mem_free(job->lookups);
     *job = (struct sort_job){0};
 }

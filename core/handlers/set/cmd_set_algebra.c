@@ -17,6 +17,7 @@
  * A key that is named again changes no result, so it is left out. The work is then linear in the sizes of the sets.
  *
  * The destination is opened after all reads, because it may also be a source. */
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/set/cmd_set.h"
 
 #include "core/base/keyhash.h"
@@ -390,7 +391,10 @@ static void store_result(struct exec *x, struct sink *sink, const char *event) {
         return;
     }
     set_compact(&sink->set, &sink->rules);
-    key_put(&kv, entry_new_object(kv.key, VALUE_SET, (uint8_t)sink->set.encoding, sink->set.object));
+    struct entry *e = entry_new_object(kv.key, VALUE_SET, (uint8_t)sink->set.encoding, sink->set.object);
+    if (!cmd_memory_may_store(&kv, e))
+        return;
+    key_put(&kv, e);
     cmd_effect_store(&kv, true);
     exec_event(&kv, EVENT_SET, event);
     resp_int(x->out, (int64_t)set_count(sink->set));

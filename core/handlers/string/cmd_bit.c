@@ -7,6 +7,7 @@
 #include "core/base/copy.h"
 #include "core/base/mem.h"
 #include "core/ds/bitops.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
 bool cmd_bit_offset(struct exec *x, int i, unsigned width, uint64_t *offset_out) {
@@ -32,8 +33,10 @@ char *cmd_bit_open(struct key_view *kv, struct bytes key, struct exec *x, uint64
     bool exists = key_open_write(x, key, kv);
     if (!key_check_type(kv, VALUE_STRING))
         return NULL;
+    size_t old_len = exists ? str_len(kv->entry) : 0;
+    if (need > old_len && !cmd_memory_may_resize(kv, need))
+        return NULL;
     struct entry *e = exists ? kv->entry : entry_new_str(key, BYTES_NONE, ENTRY_NO_EXPIRE);
-    size_t old_len = str_len(e);
     char *bits = str_extend(&e, need, &len);
     if (bits == NULL) {
         if (!exists)
@@ -260,7 +263,7 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
     return sources;
 }
 
-/* Computes a result of `len` > 0 bytes and stores it without a TTL. Returns false if out of memory.
+/* Computes a result of `len` > 0 bytes and stores it without a TTL. Returns false after replying with an OOM error.
  *
  * A destination of the same length is overwritten: the page faults of a new block cost more than the operation. */
 static bool store_result(struct key_view *kv, enum bitops_op op, struct bytes *views, size_t len) {
@@ -272,8 +275,10 @@ static bool store_result(struct key_view *kv, enum bitops_op op, struct bytes *v
         key_publish_overwrite(kv, KEY_OVERWRITTEN);
         return true;
     }
+    if (!cmd_memory_may_resize(kv, len))
+        return false;
     struct blob *block = blob_try_new(len);
-    if (block == NULL)
+    if (!cmd_require(kv->x, block != NULL, REPLY_ERR_OOM))
         return false;
     copy_prefault(block->data, len);
     bitops_combine(op, views, count, block->data, len);
@@ -307,8 +312,6 @@ void cmd_bitop(struct exec *x) {
         cmd_effect_store(&kv, true);
         exec_event(&kv, EVENT_STRING, "set");
         resp_int(x->out, (int64_t)len);
-    } else {
-        cmd_reply_no_memory(x);
     }
     mem_free(sources);
 }

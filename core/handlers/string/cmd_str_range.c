@@ -2,6 +2,7 @@
  *
  * Clients may send any 64-bit offset, so offsets are clamped or checked before any arithmetic. As in Redis,
  * modifying an int or embstr value changes its OBJECT ENCODING to raw. */
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
 /* STRLEN key */
@@ -48,7 +49,8 @@ void cmd_setrange(struct exec *x) {
         resp_int(x->out, exists ? (int64_t)str_len(kv.entry) : 0);
         return;
     }
-    if (!cmd_str_fits(x, (uint64_t)offset, patch.len))
+    /* Only the padding is compared with maxmemory. The client has sent the patch, as it sends the value of a SET. */
+    if (!cmd_str_fits(x, (uint64_t)offset, patch.len) || !cmd_memory_may_resize(&kv, (uint64_t)offset))
         return;
     struct entry *e = exists ? kv.entry : entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE);
     struct entry *changed = str_set_range(e, (size_t)offset, patch);

@@ -335,9 +335,9 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
     }
     struct key_view target;
     key_open_write(x, x->argv[q->store_at], &target);
-    cmd_zset_store(&target, &result, q->variant->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore",
-                   is_reproducible(q, list, count));
-    *effect_dirty_counter(&target) += count > 0 ? count - 1 : 0;
+    const char *event = q->variant->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore";
+    if (cmd_zset_store(&target, &result, event, is_reproducible(q, list, count)))
+        *effect_dirty_counter(&target) += count > 0 ? count - 1 : 0;
 }
 
 static void run(struct exec *x, const struct geo_variant *variant) {

@@ -4,6 +4,8 @@
  * work on ranks only. */
 #include "core/handlers/zset/cmd_zset.h"
 
+#include "core/handlers/cmd_memory.h"
+
 #include <math.h>
 
 /* ---- keys ---- */
@@ -46,7 +48,7 @@ bool cmd_zset_close(struct key_view *kv, const struct zset *z) {
     return true;
 }
 
-void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool is_reproducible) {
+bool cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool is_reproducible) {
     struct exec *x = kv->x;
     size_t count = zset_count(z);
     if (count == 0) {
@@ -54,12 +56,16 @@ void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool
         if (kv->entry != NULL)
             cmd_delete(kv);
         resp_int(x->out, 0);
-        return;
+        return true;
     }
-    key_put(kv, zset_entry(kv->key, z));
+    struct entry *e = zset_entry(kv->key, z);
+    if (!cmd_memory_may_store(kv, e))
+        return false;
+    key_put(kv, e);
     cmd_effect_store(kv, is_reproducible);
     exec_event(kv, EVENT_ZSET, event);
     resp_int(x->out, (int64_t)count);
+    return true;
 }
 
 bool cmd_zset_arg_score(struct exec *x, int i, double *score_out) {

@@ -25,8 +25,9 @@ struct zset_limits cmd_zset_limits(const struct exec *x);
 bool cmd_zset_close(struct key_view *kv, const struct zset *z);
 
 /* Takes `z` and stores it in an open key, replacing any value, or deletes the key if `z` is empty. Emits the effect
- * and event, and replies with the cardinality. For `is_reproducible` see cmd_effect_store. */
-void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool is_reproducible);
+ * and event, and replies with the cardinality. For `is_reproducible` see cmd_effect_store. Returns false after
+ * replying with the OOM error, if maxmemory does not allow it. */
+bool cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool is_reproducible);
 
 /* Parses argv[i] as a score. Returns false after replying with an error. */
 bool cmd_zset_arg_score(struct exec *x, int i, double *score_out) ATTR_MUST_USE;

@@ -18,7 +18,8 @@ struct search_change {
     struct link in_queue;
     struct link in_awaited; /* in search_scan.found or search_catalog.evicted, or in none */
     struct search_handle *handle;
-    bool is_written; /* it is not in the queue `other` */
+    bool is_written;      /* it is not in the queue `other` */
+    unsigned index_count; /* indexes that cover the key; 0: not counted yet */
     size_t key_bytes;
     char key[];
 };

@@ -164,21 +164,38 @@ static void continue_update(struct search_handle *handle, struct budget *budget)
 
 static void count_handle(void *count, ATTR_UNUSED struct search_handle *handle, ATTR_UNUSED struct bytes key,
                          ATTR_UNUSED uint64_t hash) {
-    ++*(size_t *)count;
+    ++*(unsigned *)count;
+}
+
+static void share_count(void *count, struct search_handle *handle, struct bytes key, uint64_t hash) {
+    struct search_change *change = search_changes__find(handle, key, hash);
+    if (change != NULL)
+        change->index_count = *(unsigned *)count;
+}
+
+/* The first index that reads a key counts for all of them. Otherwise n indexes would take n * n steps. */
+static unsigned count_indexes(const struct search_change *change, struct budget *budget) {
+    struct search_catalog *catalog = change->handle->catalog;
+    unsigned count = change->index_count;
+    if (count != 0)
+        return count;
+    search_catalog__visit_handles(catalog, search_change_key(change), change->node.hash, count_handle,
+                                  &count);
+    if (count > 1)
+        search_catalog__visit_handles(catalog, search_change_key(change), change->node.hash, share_count,
+                                      &count);
+    budget_charge(budget, (int64_t)count * VISIT_WORK);
+    return count != 0 ? count : 1;
 }
 
 /* All indexes of a key share what one write may add, so that many small additions cannot make up a large one. */
 static void limit_growth(const struct search_change *change, const struct entry *e, struct budget *budget) {
-    struct search_catalog *catalog = change->handle->catalog;
-    const struct engine_ops *ops = &catalog->engine->ops;
-    size_t count = 0, bytes = SIZE_MAX;
+    const struct engine *engine = change->handle->catalog->engine;
+    const struct engine_ops *ops = &engine->ops;
+    size_t bytes = SIZE_MAX;
     if (e != NULL && ops->search != NULL && ops->search->growth_bytes_max != NULL &&
-        catalog->engine->config->maxmemory != 0) {
-        search_catalog__visit_handles(catalog, search_change_key(change), change->node.hash, count_handle,
-                                      &count);
-        budget_charge(budget, (int64_t)count * VISIT_WORK);
-        bytes = ops->search->growth_bytes_max(ops->ctx, entry_bytes(e), count != 0 ? count : 1);
-    }
+        engine->config->maxmemory != 0)
+        bytes = ops->search->growth_bytes_max(ops->ctx, entry_bytes(e), count_indexes(change, budget));
     search_index_limit_growth(change->handle->index, bytes);
 }
 

@@ -28,6 +28,7 @@ CASES = {
     "keys in a transaction": ([("SET", "k" * 100000, 1)], ["MULTI", *["KEYS *"] * 1000, "EXEC"]),
     "rows of a query": (["FT.CREATE i SCHEMA t TAG", ("HSET", "h", "t", "x" * 400000)],
                         [("FT.AGGREGATE", "i", "*", "LOAD", 1, "@t", *[w for n in range(10) for w in ("APPLY", "@t", "AS", f"a{n}")])]),
+    "clients in a transaction": ([("CLIENT", "SETNAME", "n" * 500000)], ["MULTI", *["CLIENT LIST"] * 200, "EXEC"]),
     "numbers of a script": ([], [("EVAL", "local t = 1 for i = 1, 25 do t = {t, t} end return t", 0)]),
 }
 
@@ -81,3 +82,53 @@ def test_the_messages_of_one_script_end_at_a_subscribers_limit(new_server):
         publisher("EVAL", "for _ = 1, 600 do redis.call('PUBLISH', 'news', ARGV[1]) end", 0, "x" * 5000)
     assert all(subscriber.is_closed() for subscriber in subscribers)
     assert "client_output_buffer_limit_disconnections:40" in publisher("INFO", "stats").decode()
+
+
+LONG = "x" * 100000
+
+
+def repeated(call, *keys):
+    """A script that makes 100 MB of calls with LONG."""
+    return ("EVAL", f"for _ = 1, 1000 do redis.call({call}) end return 1", len(keys), *keys, LONG)
+
+
+def test_the_monitor_lines_of_one_script_end_at_the_limit(limited):
+    client, *monitors = [limited.client() for _ in range(4)]
+    for monitor in monitors:
+        assert monitor("MONITOR") == "OK"
+    with growth_below(limited, GROWTH_BYTES_MAX):
+        assert client(*repeated("'ECHO', ARGV[1]")) == 1
+        assert all(monitor.is_closed() for monitor in monitors)
+    monitor = limited.client()
+    assert monitor("MONITOR") == "OK" and client("ECHO", "later") == b"later"
+    assert "later" in monitor.read()
+
+
+@pytest.mark.parametrize("call", ["'PUBLISH', 'news', ARGV[1]", "'INCR', KEYS[1] .. ''"], ids=["messages", "events"])
+@pytest.mark.parametrize("count", [1, 4])
+def test_the_large_messages_of_one_script_take_little_memory(new_server, count, call):
+    """With several shards, the script holds its messages for as long as it can be rolled back."""
+    server = new_server(shards=count, args={"client-output-buffer-limit": "pubsub 1mb 0 0", "notify-keyspace-events": "E$"})
+    client, subscriber = server.client(), server.client()
+    subscriber("PSUBSCRIBE", "*")
+    with growth_below(server, GROWTH_BYTES_MAX):
+        assert client(*repeated(call, LONG)) == 1
+    assert subscriber.is_closed()
+    assert client("GET", LONG) == (b"1000" if "INCR" in call else None)
+
+
+def test_a_script_with_many_messages_delivers_each_once(new_server):
+    server = new_server(shards=4)
+    client, subscriber = server.client(), server.client()
+    subscriber("SUBSCRIBE", "news")
+    client("EVAL", "for i = 1, 120 do redis.call('PUBLISH', 'news', i .. ARGV[1]) end redis.call('PUBLISH', 'news', 'end')", 0, LONG)
+    assert [subscriber.read()[2].rstrip(b"x") for _ in range(121)] == [b"%d" % i for i in range(1, 121)] + [b"end"]
+
+
+@pytest.mark.parametrize("by", ["w*", LONG + "*"], ids=["weight", "pattern"])
+def test_sort_does_not_copy_a_long_weight_or_pattern_for_each_element(limited, by):
+    client = limited.client()
+    client.pipeline(("RPUSH", "l", *[1, 2] * 500), ("MSET", by[:-1] + "1", LONG + "b", by[:-1] + "2", LONG + "a"))
+    with growth_below(limited, GROWTH_BYTES_MAX):
+        assert client("SORT", "l", "BY", by, "ALPHA", "STORE", by[:-1] + "1") == 1000
+    assert client("LRANGE", by[:-1] + "1", 499, 500) == [b"2", b"1"]

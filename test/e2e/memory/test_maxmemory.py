@@ -58,7 +58,7 @@ def test_writes_that_waited_for_a_key_lock_are_refused(server, new_server, appen
     client = new_server(shards=server.shards, backend=server.backend, args={"appendonly": appendonly}).client()
     client.pipeline(*[("SET", "b", 1)] * 200)
     maxmemory = limit(client, "noeviction", 2 * MB)
-    client.pipeline(("RENAME", "b", "a"), *(("SETRANGE", "a", i * MB, "x") for i in range(16)))
+    client.pipeline(("RENAME", "b", "a"), *(("SETRANGE", "a", i * 60000, "x") for i in range(280)))
     assert used_memory(client) < maxmemory + 3 * MB
     assert client("DEL", "a") == 1
 
@@ -87,7 +87,7 @@ def test_deleting_a_key_admits_the_next_write(server):
     client = server.client()
     limit(client, "volatile-lru", MB)
     for key in "abcd":
-        assert client("SETRANGE", key, 2 * MB, "x") == 2 * MB + 1
+        assert client("EVAL", "return redis.call('SET', KEYS[1], string.rep('x', ARGV[1]))", 1, key, 2 * MB) == "OK"
         assert client("SET", "other", 1).code == "OOM"
         client("DEL", key)
 

@@ -78,6 +78,71 @@ def test_an_empty_filter_does_not_empty_the_cache(new_server):
     assert client.do("BF.RESERVE small 0.01 500000") == "OK"
 
 
+def sources(size):
+    """Keys of at least `size` bytes. A set of text takes over 20 bytes for each member."""
+    members = [f"member{i}" for i in range(size // 20)]
+    return [("SETRANGE", "string", size, "x"), ("SADD", "set", *members), ("ZADD", "zset", *[word for m in members for word in (1, m)]),
+            ("RPUSH", "list", *["e" * 1000] * (size // 1000))]
+
+
+# Each adds over 800 kB to the key "new", given sources(MB). Redis 8.8.0 runs them all, whatever the size.
+AMPLIFYING = [f"SETBIT new {8 * MB} 0", f"SETRANGE new {MB} x", f"BITFIELD new SET u8 #{MB} 1", "BITOP NOT new string",
+              "COPY string new REPLACE", "SUNIONSTORE new set none", "ZUNIONSTORE new 1 zset", "ZRANGESTORE new zset 0 -1",
+              "GEOSEARCHSTORE new zset FROMLONLAT 0 0 BYRADIUS 30000 km", "SORT list BY nosort STORE new"]
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_short_command_is_refused_if_what_it_adds_does_not_fit(new_server, shards):
+    server = new_server(shards=shards, args={"slowlog-log-slower-than": -1})
+    client, loader = server.client(), server.client()
+    *_, payload = run(loader, [*sources(MB), "DUMP string"])
+    loader.close()
+    wait_until(lambda: info(client, "connected_clients") == 1 and info(client, "mem_clients_normal") < MB // 8)
+    without_new = info(client, "used_memory")
+    for command in [*AMPLIFYING, ("RESTORE", "new", 0, payload, "REPLACE")]:
+        run(client, ["DEL new", ("CONFIG", "SET", "maxmemory", without_new + MB // 2)])
+        wait_until(lambda: info(client, "used_memory") < without_new + MB // 4)
+        refusal, *_, in_transaction, exists = client.pipeline(command, "MULTI", command, "EXEC", "EXISTS new")
+        assert (str(refusal)[:3], str(in_transaction[0])[:3], exists) == ("OOM", "OOM", 0), str(command)[:40]
+        run(client, ["CONFIG SET maxmemory 0", command])
+        limit(client, "noeviction", MB // 2)
+        run(client, [command])  # it replaces a value of the same size
+
+
+def test_a_large_value_does_not_empty_the_cache_and_a_modest_one_is_stored(new_server):
+    client = new_server(shards=4, args={"enable-debug-command": "yes"}).client()
+    run(client, [("SETRANGE", "large", 16 * MB, "x")])
+    payload = client("DUMP", "large")
+    run(client, ["DEL large", "DEBUG POPULATE 8000 k 1000"])
+    wait_until(lambda: info(client, "used_memory") < 12 * MB)
+    limit(client, "allkeys-lru", MB)
+    for command in ["SETBIT new 900000000 0", f"SETRANGE new {8 * MB} x", ("RESTORE", "new", 0, payload)]:
+        assert client.pipeline(command)[0].code == "OOM"
+    assert client("DBSIZE") == 8000
+    run(client, (command for i in range(100) for command in (("SETRANGE", i, 200000, "x"), ("APPEND", i, "y"))))
+
+
+def test_a_cache_that_shrinks_to_a_lower_limit_accepts_a_modest_value(new_server):
+    client = new_server(shards=1, args={"enable-debug-command": "yes", "maxmemory-eviction-tenacity": 0}).client()
+    run(client, ["DEBUG POPULATE 20000 k 1000", "CONFIG SET maxmemory-policy allkeys-lru maxmemory 4mb", "SETRANGE new 200000 x"])
+
+
+def test_a_replay_stores_values_that_do_not_fit(new_server):
+    client = new_server(shards=2, args={"appendonly": "yes", "enable-debug-command": "yes"}).client()
+    run(client, [*sources(MB // 8), *[command.replace("new", f"{{{i}}}new") for i, command in enumerate(AMPLIFYING)]])
+    digest = client.do("DEBUG DIGEST")
+    run(client, ["CONFIG SET maxmemory 1", "DEBUG LOADAOF"])
+    assert client.do("DEBUG DIGEST") == digest
+
+
+def test_a_ttl_enlarges_a_key_of_a_full_server_only_once(new_server):
+    client = new_server(shards=1, args={"slowlog-log-slower-than": -1}).client()
+    run(client, [("EXPIRE", "none", 1), *[("SET", i, "v" * 100) for i in range(5000)]])
+    limit(client, "noeviction", -1)
+    run(client, (("EXPIRE", i, 1000 * turn + i) for turn in range(1, 4) for i in range(5000)))
+    wait_until(lambda: info(client, "used_memory") < info(client, "maxmemory") + 5000 * 16)
+
+
 def aliases(count):
     return [word for i in range(count) for word in ("f", "AS", f"a{i}", "TAG")]
 
@@ -174,10 +239,21 @@ def test_the_arguments_of_a_blocked_command_are_counted(new_server):
     client, blocked = server.client(), server.client()
     before = info(client, "used_memory")
     blocked.send("BLMOVE", "empty", "k" * 4 * MB, "LEFT", "LEFT", 0)
-    wait_until(lambda: info(client, "blocked_clients") == 1 and info(client, "mem_clients_normal") < MB)
-    wait_until(lambda: info(client, "used_memory") > before + 3 * MB)
+    wait_until(lambda: info(client, "blocked_clients") == 1 and 4 * MB < info(client, "mem_clients_normal") < 6 * MB)
+    wait_until(lambda: before + 3 * MB < info(client, "used_memory") < before + 6 * MB)
     blocked.close()
     wait_until(lambda: info(client, "used_memory") < before + MB)
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_maxmemory_clients_covers_blocked_commands(new_server, shards):
+    """As in Redis 8.8.0, which counts them as argv-mem."""
+    server = new_server(shards=shards, args={"maxmemory-clients": "8mb"})
+    client = server.client()
+    for count in range(1, 21):
+        server.client().send("BLPOP", "k" * MB, 0)
+        wait_until(lambda: info(client, "blocked_clients") + info(client, "evicted_clients") == count)
+    wait_until(lambda: info(client, "blocked_clients") < 8)
 
 
 def test_an_unread_reply_is_counted_once(new_server):
@@ -196,6 +272,28 @@ def test_the_documents_of_a_backlog_do_not_each_get_an_overdraft(new_server):
     run(client, [("FT.CREATE", "i", "SCHEMA", *aliases(64)), "MULTI", *writes, "EXEC"])
     assert 40 < client("FT.SEARCH", "i", "*", "LIMIT", 0, 0)[0] < 150
     assert info(client, "used_memory") < 11 * MB
+
+
+@pytest.mark.parametrize("has_query", [False, True])
+def test_indexing_waits_for_eviction(new_server, has_query):
+    server = new_server(shards=1, args={"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"})
+    client = server.client()
+    run(client, ["DEBUG POPULATE 6000 k 1000", ("FT.CREATE", "i", "PREFIX", 1, "d", "SCHEMA", *aliases(64))])
+    writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" for i in range(12))) for d in range(190)]
+    run(client, [*writes, *["FT.SEARCH i * LIMIT 0 0"] * has_query])
+    wait_until(lambda: info(client, "evicted_keys") > 6000)
+    assert info(client, "used_memory_peak") < 10 * MB
+
+
+def test_a_replica_leaves_out_the_document_that_its_primary_has_left_out(new_server):
+    primary, replica = [new_server(shards=2, args={"maxmemory": "8mb", "repl-diskless-sync-delay": 0}) for _ in range(2)]
+    writer, reader = primary.client(), replica.client()
+    run(reader, [("REPLICAOF", "127.0.0.1", primary.port)])
+    wait_until(lambda: b"master_link_status:up" in reader("INFO", "replication"))
+    run(writer, [("FT.CREATE", "i", "SCHEMA", *aliases(256)), ("HSET", "large", "f", ",".join(f"{i:x}" for i in range(2000))),
+                 ("HSET", "fits", "f", ",".join(f"{i:x}" for i in range(50)))])
+    wait_until(lambda: reader("EXISTS", "large", "fits") == 2)
+    assert reader.do("FT.SEARCH i * NOCONTENT") == writer.do("FT.SEARCH i * NOCONTENT") == [1, b"fits"]
 
 
 @pytest.mark.parametrize("distinct_words, words", [(100, 100000), (8000, 8000)])

@@ -18,7 +18,7 @@ static void cache_command(struct client *c) {
                *any = c->harness->keys[client_pick(c, HARNESS_KEYS)];
     unsigned n = client_pick(c, CACHE_KEYS);
     switch (client_pick(c, 16)) {
-    case 0: client_command(c, "SETRANGE %s%u 100000 x", any, n); return;
+    case 0: client_command(c, "SETRANGE %s%u 56000 x", any, n); return; /* over 64 KiB may be refused */
     case 1:
     case 2: client_command(c, "COPY %s%u %scopy%u REPLACE", own, n, any, n); return;
     case 3: client_command(c, "MSET %ssmall%u 1 %ssmall%u 2", own, n, any, n); return;

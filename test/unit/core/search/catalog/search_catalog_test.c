@@ -11,6 +11,7 @@ struct fixture {
     bool is_write;
     bool is_held;
     unsigned scan_batches;
+    size_t index_count; /* as last passed to growth_bytes_max */
 };
 
 static void on_changed(void *ctx, ATTR_UNUSED int db, struct bytes key, uint64_t hash) {
@@ -31,6 +32,11 @@ static bool may_scan(void *ctx, ATTR_UNUSED bool is_loaded) {
     return true;
 }
 
+static size_t growth_bytes_max(void *ctx, ATTR_UNUSED size_t document_bytes, size_t index_count) {
+    ((struct fixture *)ctx)->index_count = index_count;
+    return SIZE_MAX;
+}
+
 static void hold_writer(void *ctx, ATTR_UNUSED struct link *writers) {
     ((struct fixture *)ctx)->is_held = true;
 }
@@ -43,6 +49,7 @@ static void init(struct fixture *f) {
     static const struct search_catalog_ops ops = {.on_defined = on_defined,
                                                   .may_be_lent = may_be_lent,
                                                   .may_scan = may_scan,
+                                                  .growth_bytes_max = growth_bytes_max,
                                                   .hold_writer = hold_writer,
                                                   .release_writers = release_writers};
     *f = (struct fixture){0};
@@ -255,4 +262,25 @@ static unsigned scan_batches_for(unsigned index_count) {
 
 Test(search_catalog, one_scan_serves_all_indexes_that_are_defined_together) {
     cr_assert_eq(scan_batches_for(50), scan_batches_for(1));
+}
+
+static int64_t work_of_one_write(unsigned index_count) {
+    struct fixture f;
+    char definition[32];
+    init(&f);
+    f.h.config.maxmemory = 1 << 30;
+    for (unsigned i = 0; i < index_count; i++) {
+        (void)snprintf(definition, sizeof definition, "i%u SCHEMA f TAG", i);
+        (void)define_empty(&f, definition);
+    }
+    change(&f, 0, 0, BYTES_LIT("tag"));
+    struct budget budget = budget_fixed(INT32_MAX);
+    search_catalog_read_changes(f.h.engine.indexes.catalog, &budget);
+    cr_assert_eq(f.index_count, index_count);
+    harness_deinit(&f.h);
+    return budget_spent(&budget);
+}
+
+Test(search_catalog, the_work_of_a_write_under_maxmemory_is_linear_in_the_indexes_of_its_key) {
+    cr_assert_leq(work_of_one_write(400), 11 * work_of_one_write(40));
 }
