@@ -40,6 +40,10 @@ COMMAND_SECONDS_MAX = 3600
 FUZZ_SECONDS = 60  # per target
 SOAK_SEEDS = 3000  # per simulator
 SOAK_MINUTES = "10"
+TSAN_E2E_TESTS = [f"test/e2e/{name}.py" for name in (
+    "clients/test_turns", "memory/test_expiry_pace", "persistence/test_skip_unloadable", "scripts/test_busy_command",
+    "scripts/test_stuck_command", "search/test_search_indexing", "server/test_name_lookups", "server/test_write_gate",
+    "shards/test_tenants", "types/test_label_queries")]
 
 
 class StageFailed(Exception):
@@ -351,6 +355,15 @@ def stage_tsan(tier, tally):
     ctest("build/tsan", "stress", tally, jobs="1")
 
 
+def stage_tsan_e2e(tier, tally):
+    """TSan: the end-to-end tests of features whose threads the stress tests cannot run"""
+    build("tsan", tier, "basalt-server")
+    # The watchdog ends the process without joining a stuck shard, which TSan would report as a leaked thread.
+    options = f"suppressions={ROOT}/cmake/sanitizers/tsan.supp:report_thread_leaks=0"
+    pytest(tally, *TSAN_E2E_TESTS, "--matrix=1",
+           env=servers("dev", tier) | {"BASALT_SERVER": str(ROOT / "build/tsan/basalt-server"), "TSAN_OPTIONS": options})
+
+
 def stage_spin(tier, tally):
     """Model checking: the models hold and their injected bugs are found"""
     counted(tally, "test/model/run.sh", *tier.model_arguments)
@@ -495,7 +508,7 @@ SCALED = "scaled and not injected and not long_tools"
 CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e, stage_spin, stage_asan, stage_tsan)
 STAGES = {
     **CI_STAGES,
-    **by_name(stage_fuzz, stage_clang, stage_tidy, stage_hostile, stage_coverage, stage_tools),
+    **by_name(stage_fuzz, stage_clang, stage_tidy, stage_hostile, stage_tsan_e2e, stage_coverage, stage_tools),
     "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",
                                 "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),
