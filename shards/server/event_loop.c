@@ -51,6 +51,7 @@
 #include "shards/stats/monitor.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
+#include "shards/suspend/writer_hold.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_lend.h"
 
@@ -278,6 +279,7 @@ static void event_loop_flush(struct shard *shard) {
     eviction_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);
+    writer_hold_delay_replies(shard);
     conn_flush_all(&shard->host, event_loop_has_due_turn(shard) ||
                                      (shard->outbox.outstanding != 0 && !shard->has_spun_for_replies));
     migration_run(shard);

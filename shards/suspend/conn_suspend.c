@@ -44,9 +44,13 @@ static unsigned count_list(const struct link *head) {
 static void resume_list(struct shard *shard, struct link *list) {
     shard_assert_own_thread(shard);
     struct link *node;
-    for (unsigned left = count_list(list); left > 0 && (node = link_pop_front(list)) != NULL; left--)
+    for (unsigned left = count_list(list); left > 0 && (node = link_pop_front(list)) != NULL; left--) {
+        struct conn *conn = CONTAINER_OF(node, struct conn, paused_link);
+        if (conn->out.len != 0) /* writer_hold.h delays replies too */
+            conn_link_output(conn);
         if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
-            conn_resume(CONTAINER_OF(node, struct conn, paused_link));
+            conn_resume(conn);
+    }
 }
 
 void conn_suspend_end_now(struct shard *shard, enum suspend_reason reason) {

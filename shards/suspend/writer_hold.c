@@ -79,6 +79,28 @@ bool writer_hold_suspend(struct shard *shard, struct conn *conn) {
     return true;
 }
 
+/* True if the client is open, and everything that it has sent has been answered. */
+static bool is_between_requests(const struct conn *conn) {
+    return !conn->is_blocked && !conn->is_reading && conn->query.len == 0 &&
+           reply_order_is_idle(&conn->order) && !link_is_linked(&conn->paused_link) &&
+           !conn_is_closing(conn) && !conn_has_peer_left(conn);
+}
+
+/* Resuming a connection schedules its output again (conn_suspend.c). So does any further output, such as a Pub/Sub
+ * message, which is then sent: nothing piles up unseen by the output limits. */
+void writer_hold__delay_replies(struct shard *shard) {
+    struct link *head = &shard->host.with_output;
+    for (struct link *node = head->next, *next; node != head; node = next) {
+        struct conn *conn = CONTAINER_OF(node, struct conn, output_link);
+        next = node->next;
+        if (conn->out.len == 0 || !is_between_requests(conn) || !writer_hold__has(shard, conn->id) ||
+            !writer_hold_suspend(shard, conn))
+            continue;
+        conn->is_blocked = true;
+        link_remove(node);
+    }
+}
+
 /* ---- on the owner ---- */
 
 static void send_change(struct shard *shard, const struct placed_hold *hold, int change) {

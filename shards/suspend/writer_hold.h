@@ -2,7 +2,8 @@
  *
  * A write to an indexed key is answered at once, and indexed later. When such work piles up, the key's owner *holds*
  * the connection that has caused it: its next commands stay in its input until the owner releases it. Commands that
- * have been routed already still run, and all replies are sent. Other connections are not affected.
+ * have been routed already still run. If there is no next command, its last replies wait instead, so that a client
+ * that opens a connection for each write is slowed too. Other connections are not affected.
  *
  * A connection may be held by several shards, and for several backlogs. All streams from a primary count as one
  * connection of shard 0. The caller holds the shard's baton. */
@@ -43,3 +44,12 @@ static inline bool writer_hold_has(const struct shard *shard, uint64_t conn_id) 
 
 /* Suspends a client that is held and returns true, unless a script is busy: its next command may be SCRIPT KILL. */
 bool writer_hold_suspend(struct shard *shard, struct conn *conn);
+
+void writer_hold__delay_replies(struct shard *shard);
+
+/* Takes the held clients that have no further command off the list of those with output, and suspends them. Call on the
+ * shard's own thread, before it sends replies. */
+static inline void writer_hold_delay_replies(struct shard *shard) {
+    if (UNLIKELY(shard->writer_hold->held.count != 0))
+        writer_hold__delay_replies(shard);
+}

@@ -4,13 +4,15 @@ import pytest
 
 from support.cluster import create_cluster
 from support.replication import DEBUG, wait_for_replicas
-from support.resp import Error, info_dict
+from support.resp import Error, encode, info_dict
 from support.search_catalog import as_dict, index_info, run
 from support.wait import wait_until
 
 ARGS = DEBUG | {"search-timeout": 0, "repl-diskless-sync-delay": 0, "save": ""}
 CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA t TEXT NOSTEM"
 TEXT = " ".join(f"w{i}" for i in range(150))
+
+COPY = "for i = 1, ARGV[1] do redis.call('HSET', ARGV[3] .. i, 't', ARGV[2]) end"
 
 
 def holds(client):
@@ -22,8 +24,9 @@ def count(client, query="*"):
 
 
 def copy_document(client, copies):
-    """One command that writes many documents."""
-    client("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', ARGV[2]) end", 0, copies, TEXT)
+    """One command that writes many documents. The PING behind it is held, so the reply is not; read its PONG later."""
+    client.send_raw(encode("EVAL", COPY, 0, copies, TEXT, "doc:") + encode("PING"))
+    client.reply()
 
 
 @pytest.mark.parametrize("shards", [1, 2])
@@ -34,8 +37,18 @@ def test_a_writer_waits_for_its_documents_and_the_count_is_exact_meanwhile(new_s
     copy_document(writer, 1500)
     assert as_dict(neighbour("FT.INFO", "idx"))["num_docs"] == 1500
     assert holds(neighbour) == shards
-    assert writer("PING") == "PONG"
+    assert writer.reply() == "PONG"
     assert count(neighbour, "w149") == 1500
+
+
+@pytest.mark.parametrize("prefix", ["doc:{a}", "doc:{b}"])
+def test_a_writer_without_a_next_command_waits_for_its_reply(new_server, prefix):
+    """Otherwise a client that opens a connection for each write would never wait. Each shard owns one of the prefixes."""
+    node = new_server(shards=2, args=ARGS)
+    writer, neighbour = node.client(), node.client()
+    run(writer, CREATE)
+    writer("EVAL", COPY, 1, prefix, 1500, TEXT, prefix)
+    assert as_dict(neighbour("FT.INFO", "idx"))["num_records"] >= (1500 - 256) * 150
 
 
 def test_a_transaction_on_lent_keys_holds_its_client(new_server):
@@ -63,6 +76,7 @@ def test_a_held_writer_goes_on_when_its_index_is_dropped(new_server):
     run(writer, CREATE)
     copy_document(writer, 3000)
     assert admin("FT.DROPINDEX", "idx", "DD") == "OK"
+    assert writer.reply() == "PONG"
     assert writer("DBSIZE") == 0
 
 
@@ -75,6 +89,7 @@ def test_a_replica_holds_its_stream_and_catches_up(new_server, streams):
     run(writer, CREATE)
     wait_for_replicas(writer)
     copy_document(writer, 1500)
+    assert writer.reply() == "PONG"
     wait_until(lambda: holds(replica) > 0)
     run(writer, ("HSET", "doc:last", "t", "last"))
     wait_until(lambda: count(replica) == 1501)
