@@ -46,8 +46,16 @@ uint64_t eviction_published_bytes(const struct server *server) {
     return at_least_zero(atomic_load_explicit(&server->used_bytes, memory_order_relaxed));
 }
 
+static int64_t unpublished_bytes(const struct shard *shard) {
+    return eviction_used_bytes(shard) - shard->eviction->published_bytes;
+}
+
+/* A global transaction allocates from the heap of whichever key it has opened last, so all its shards count. */
 uint64_t eviction_peek_total_bytes(const struct shard *shard) {
-    int64_t change = eviction_used_bytes(shard) - shard->eviction->published_bytes;
+    int64_t change = unpublished_bytes(shard);
+    for (unsigned i = 0; shard->stop != NULL && i < shard->server->shard_count; i++)
+        if (i != shard->index && shard_is_held_with(shard, i))
+            change += unpublished_bytes(shard->server->shards[i]);
     return at_least_zero(atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) + change);
 }
 
@@ -162,8 +170,9 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     if (!eviction_has_limit(shard))
         return UINT64_MAX;
     uint64_t total = eviction_peek_total_bytes(shard), limit = shard->engine.config->maxmemory;
+    bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION; /* to a limit that has been lowered */
     if (eviction_is_possible(shard))
-        limit = eviction_accepted_bytes(shard) + limit / EVICTION_ONE_COMMAND_DIVISOR;
+        limit = (may_shrink ? eviction_accepted_bytes(shard) : limit) + limit / EVICTION_ONE_COMMAND_DIVISOR;
     limit += overdraft_bytes;
     return limit > total ? limit - total : 0;
 }

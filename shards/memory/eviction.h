@@ -74,7 +74,7 @@ uint64_t eviction_published_bytes(const struct server *server);
 /* The server's accounted bytes. Exact for this shard; each other shard's part may be off by its slack. */
 uint64_t eviction_total_bytes(struct shard *shard);
 
-/* The same, without publishing anything. */
+/* The same, without publishing anything. In a global transaction it is exact for all shards that it holds. */
 uint64_t eviction_peek_total_bytes(const struct shard *shard);
 
 /* The remaining functions may be called whether or not maxmemory is set. */

@@ -176,8 +176,9 @@ void search_indexing__run(struct shard *shard) {
     dcheck(shard->undo == NULL);
     /* A global transaction ends on its coordinator's heap. */
     struct heap *outer = mem_use_heap(shard->engine.heap);
-    search_catalog_read_changes(shard->engine.indexes.catalog,
-                                BUDGET_FIXED(IMMEDIATE_ALLOWANCES * shard->engine.allowance));
+    if (shard->engine.indexes.count == 0 || memory_reclaim_allows_growth(shard))
+        search_catalog_read_changes(shard->engine.indexes.catalog,
+                                    BUDGET_FIXED(IMMEDIATE_ALLOWANCES * shard->engine.allowance));
     if (shard->engine.indexes.count != 0)
         eviction_enforce(shard); /* admission has not seen this growth */
     mem_use_heap(outer);

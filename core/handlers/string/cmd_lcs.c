@@ -10,6 +10,7 @@
  *
  * Cost: O(a.len * b.len) time and memory. The table is limited to proto-max-bulk-len bytes. */
 #include "core/base/mem.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
 enum {
@@ -148,6 +149,11 @@ static bool make_table(struct exec *x, struct lcs *l) {
         bytes > x->engine->config->proto_max_bulk_len) {
         resp_error(x->out, BYTES_LIT("ERR Insufficient memory, transient memory for LCS exceeds "
                                      "proto-max-bulk-len"));
+        return false;
+    }
+    /* A full server must still serve reads, so the table need not fit into the free memory. */
+    if (bytes > x->engine->config->maxmemory && !cmd_memory_fits_limit(x, bytes)) {
+        resp_error(x->out, BYTES_LIT("ERR Insufficient memory, transient memory for LCS exceeds maxmemory"));
         return false;
     }
     l->len = mem_try_alloc(bytes);

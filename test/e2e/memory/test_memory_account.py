@@ -79,10 +79,11 @@ def test_an_empty_filter_does_not_empty_the_cache(new_server):
 
 
 def sources(size):
-    """Keys of at least `size` bytes. A set of text takes over 20 bytes for each member."""
-    members = [f"member{i}" for i in range(size // 20)]
-    return [("SETRANGE", "string", size, "x"), ("SADD", "set", *members), ("ZADD", "zset", *[word for m in members for word in (1, m)]),
-            ("RPUSH", "list", *["e" * 1000] * (size // 1000))]
+    """Keys of about `size` bytes or more. The commands are short, because a shard keeps the buffers of long ones for a while."""
+    parts = [[f"member{i}" for i in range(at, at + 500)] for at in range(0, size // 20, 500)]
+    return [("SETRANGE", "string", size, "x"), *[("SADD", "set", *part) for part in parts],
+            *[("ZADD", "zset", *[word for member in part for word in (1, member)]) for part in parts],
+            *[("RPUSH", "list", "e" * 10000)] * (size // 10000)]
 
 
 # Each adds over 800 kB to the key "new", given sources(MB). Redis 8.8.0 runs them all, whatever the size.
@@ -95,15 +96,17 @@ AMPLIFYING = [f"SETBIT new {8 * MB} 0", f"SETRANGE new {MB} x", f"BITFIELD new S
 def test_a_short_command_is_refused_if_what_it_adds_does_not_fit(new_server, shards):
     server = new_server(shards=shards, args={"slowlog-log-slower-than": -1})
     client, loader = server.client(), server.client()
-    *_, payload = run(loader, [*sources(MB), "DUMP string"])
+    *_, payload = [loader(*command) for command in [*sources(MB), ("DUMP", "string")]]
     loader.close()
     wait_until(lambda: info(client, "connected_clients") == 1 and info(client, "mem_clients_normal") < MB // 8)
     without_new = info(client, "used_memory")
     for command in [*AMPLIFYING, ("RESTORE", "new", 0, payload, "REPLACE")]:
-        run(client, ["DEL new", ("CONFIG", "SET", "maxmemory", without_new + MB // 2)])
-        wait_until(lambda: info(client, "used_memory") < without_new + MB // 4)
-        refusal, *_, in_transaction, exists = client.pipeline(command, "MULTI", command, "EXEC", "EXISTS new")
-        assert (str(refusal)[:3], str(in_transaction[0])[:3], exists) == ("OOM", "OOM", 0), str(command)[:40]
+        run(client, ["DEL new"])
+        wait_until(lambda: info(client, "lazyfree_pending_objects") == 0 and info(client, "used_memory") < without_new + MB // 4)
+        run(client, [("CONFIG", "SET", "maxmemory", without_new + MB // 2)])
+        replies = [client.pipeline(command)[0], client.pipeline("MULTI", command, "EXEC")[-1][0],
+                   client.pipeline("MULTI", command, "DBSIZE", "EXEC")[-1][0]]  # DBSIZE makes it a global transaction
+        assert ([str(reply)[:3] for reply in replies], client("EXISTS", "new")) == (["OOM"] * 3, 0), str(command)[:40]
         run(client, ["CONFIG SET maxmemory 0", command])
         limit(client, "noeviction", MB // 2)
         run(client, [command])  # it replaces a value of the same size
@@ -133,6 +136,13 @@ def test_a_replay_stores_values_that_do_not_fit(new_server):
     digest = client.do("DEBUG DIGEST")
     run(client, ["CONFIG SET maxmemory 1", "DEBUG LOADAOF"])
     assert client.do("DEBUG DIGEST") == digest
+
+
+def test_the_table_of_lcs_may_not_exceed_maxmemory(new_server):
+    client = new_server(shards=1).client()
+    run(client, [("SET", "large", bytes(4 * MB)), ("MSET", "long", "x" * 2000, "short", "x" * 500), "CONFIG SET maxmemory 2mb"])
+    assert "transient memory for LCS exceeds maxmemory" in client.do("LCS long long LEN")
+    assert client.do("LCS short short LEN") == 500
 
 
 def test_a_ttl_enlarges_a_key_of_a_full_server_only_once(new_server):
