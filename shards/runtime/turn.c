@@ -111,10 +111,9 @@ ATTR_LINK_INLINE bool turn_may_continue(struct shard *shard, struct conn *conn) 
 }
 
 /* I3 */
-ATTR_NOINLINE static void join_queue(struct shard *shard, struct conn *conn, unsigned owner) {
+static void join_queue(struct shard *shard, struct conn *conn, unsigned owner) {
     struct turns *turns = &shard->turns;
     struct turn_owner *awaited = &turns->owners[owner];
-    shard_assert_own_thread(shard);
     if (link_is_empty(&awaited->waiting))
         awaited->round_trip_end = routed_work_of(shard, owner);
     link_remove(&conn->paused_link);
@@ -123,14 +122,24 @@ ATTR_NOINLINE static void join_queue(struct shard *shard, struct conn *conn, uns
     conn->turn.ticket = ++turns->tickets;
     shard_set_add(&turns->awaited, owner);
     turns->has_waiting = true;
+}
+
+ATTR_NOINLINE static void end_turn(struct shard *shard, struct conn *conn, unsigned owner) {
+    shard_assert_own_thread(shard);
+    join_queue(shard, conn, owner);
     shard->counters.cut_turns++;
+}
+
+void turn_enqueue(struct shard *shard, struct conn *conn) {
+    shard_assert_baton(shard);
+    join_queue(shard, conn, shard->index);
 }
 
 bool turn_admit(struct shard *shard, struct conn *conn) {
     enter_turn(shard, conn);
     if (LIKELY(turn_may_continue(shard, conn)))
         return true;
-    join_queue(shard, conn, turn_awaits_owner(shard, conn) ? conn->turn.owner : shard->index);
+    end_turn(shard, conn, turn_awaits_owner(shard, conn) ? conn->turn.owner : shard->index);
     return false;
 }
 
@@ -142,7 +151,7 @@ bool turn_admit_window(struct conn *conn) {
     if (window->count != 0 && last->has_hash && conn->routed_iteration == shard->iteration &&
         (int64_t)reply_order_outstanding(&conn->order) * TURN_REQUEST_WORK >= minimum_work(shard) &&
         is_full(shard, last->owner)) {
-        join_queue(shard, conn, last->owner);
+        end_turn(shard, conn, last->owner);
         return false;
     }
     shard->ticks = cycles_now();

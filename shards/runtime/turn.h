@@ -80,6 +80,10 @@ bool turn_may_continue(struct shard *shard, struct conn *conn);
 /* conn_host.on_more_input: turn_admit between two windows. */
 bool turn_admit_window(struct conn *conn);
 
+/* Moves a suspended connection (conn_suspend.h) to the end of the queue, which resumes it. For the baton holder, who
+ * must also wake the shard. */
+void turn_enqueue(struct shard *shard, struct conn *conn);
+
 /* Serves the queue; once per iteration, after the inbox. `is_script_busy` suspends I4's passing over, because an owner
  * that runs a busy script stays full, and the next command may be SCRIPT KILL. */
 void turn_serve_queue(struct shard *shard, bool is_script_busy);

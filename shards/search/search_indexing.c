@@ -166,9 +166,20 @@ static bool run_scans(struct shard *shard, ATTR_UNUSED struct task *task, struct
     return has_scans(shard);
 }
 
+/* A transaction changes the keys of other shards without a request there. It counts as a write whatever it runs. */
+static enum search_cause find_cause(const struct shard *shard) {
+    const struct command *command = shard->current != NULL ? shard->current->command : NULL;
+    if (!writer_hold_is_possible(shard))
+        return SEARCH_CAUSE_OTHER;
+    if (command == NULL || (command->flags & CMD_DENYOOM))
+        return SEARCH_CAUSE_WRITE;
+    bool keeps_key = command->keyspec_count != 0 && !(command->keys[0].flags & KEY_RM);
+    return (command->flags & CMD_WRITE) && keeps_key ? SEARCH_CAUSE_EDIT : SEARCH_CAUSE_OTHER;
+}
+
 void search_indexing_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
     if (shard->engine.indexes.count != 0 && db == 0)
-        search_catalog_note_changed(shard->engine.indexes.catalog, key, hash, writer_hold_is_possible(shard));
+        search_catalog_note_changed(shard->engine.indexes.catalog, key, hash, find_cause(shard));
 }
 
 void search_indexing__run(struct shard *shard) {

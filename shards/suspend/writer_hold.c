@@ -21,6 +21,7 @@ struct placed_hold {
 struct held_conn {
     struct hashtable_node node; /* likewise */
     int count;
+    bool is_suspended; /* by writer_hold_suspend, at its latest call for this connection */
 };
 
 struct hold_message {
@@ -44,6 +45,20 @@ void writer_hold_deinit(struct writer_hold *holds) {
 
 /* ---- on the coordinator ---- */
 
+/* An index releases all its writers at once. They join the queue for turns, so that they cannot all run before the next
+ * command of another client. */
+static void resume(struct shard *shard, uint64_t conn_id) {
+    struct conn *conn = shard_find_conn(shard, conn_id);
+    if (conn == NULL || !link_is_linked(&conn->paused_link))
+        return;
+    if (conn->out.len != 0)
+        conn_link_output(conn);
+    if (conn->is_blocked)
+        turn_enqueue(shard, conn);
+    else /* something else has resumed it, which leaves it on the list */
+        link_remove(&conn->paused_link);
+}
+
 static void count_hold(struct shard *shard, uint64_t conn_id, int change) {
     struct hashtable *table = &shard->writer_hold->held;
     struct held_conn *held = (struct held_conn *)hashtable_find(table, conn_id);
@@ -57,8 +72,9 @@ static void count_hold(struct shard *shard, uint64_t conn_id, int change) {
     if (held->count != 0)
         return;
     hashtable_remove(table, &held->node); /* I1 */
+    if (held->is_suspended)
+        resume(shard, conn_id);
     mem_free(held);
-    conn_suspend_end(shard, SUSPEND_WRITER_HOLD);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* streams are polled */
 }
 
@@ -73,10 +89,13 @@ bool writer_hold__has(const struct shard *shard, uint64_t conn_id) {
 }
 
 bool writer_hold_suspend(struct shard *shard, struct conn *conn) {
-    if (busy_is_any(shard->server))
-        return false;
-    conn_suspend(conn, SUSPEND_WRITER_HOLD);
-    return true;
+    struct held_conn *held = (struct held_conn *)hashtable_find(&shard->writer_hold->held, conn->id);
+    if (held->is_suspended) /* a reply may have resumed it, which leaves it on the list */
+        link_remove(&conn->paused_link);
+    held->is_suspended = !busy_is_any(shard->server);
+    if (held->is_suspended)
+        conn_suspend(conn, SUSPEND_WRITER_HOLD);
+    return held->is_suspended;
 }
 
 /* True if the client is open, and everything that it has sent has been answered. */
@@ -113,10 +132,10 @@ static void send_change(struct shard *shard, const struct placed_hold *hold, int
     shard_send(shard, hold->coordinator, &message->message);
 }
 
-/* A transaction changes the keys of other shards without a request there. It counts whatever its commands are. */
+/* A transaction changes the keys of other shards without a request there. */
 bool writer_hold_is_possible(const struct shard *shard) {
     const struct request *r = shard->current;
-    return r != NULL ? r->to.conn != NULL && (r->command->flags & CMD_DENYOOM) : shard->cause.conn_id != 0;
+    return r != NULL ? r->to.conn != NULL : shard->cause.conn_id != 0;
 }
 
 static struct push_cause writer_of(const struct shard *shard) {

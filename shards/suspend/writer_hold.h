@@ -24,7 +24,7 @@ void writer_hold_deinit(struct writer_hold *holds);
 
 /* ---- on the owner ---- */
 
-/* True if a key is being changed by a command that may add data, and so has a connection that can be held. */
+/* True if a key is being changed by a command, and so there is a connection that can be held. */
 bool writer_hold_is_possible(const struct shard *shard);
 
 /* Holds that connection, and records this in `writers`, a list for one backlog. Does nothing if it is there already. */

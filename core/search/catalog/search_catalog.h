@@ -87,10 +87,19 @@ struct search_catalog_ops {
 
 /* The following need engine->indexes.catalog. */
 
-/* Records that a key of database 0 has changed, or is about to. `is_write`: by a command that may add documents. Other
- * changes, such as deletions, are limited by the documents that exist, and so need no back-pressure. */
+/* What has changed a key, which decides whether its client is held. */
+enum search_cause {
+    /* Deletion, expiry, or anything else without a client. Removals end when no document is left, so nobody is held. */
+    SEARCH_CAUSE_OTHER,
+    /* A command that adds no document, such as EXPIRE. The existing documents bound its backlog, but it can be repeated
+     * without end. Its client is held only while a query waits. */
+    SEARCH_CAUSE_EDIT,
+    SEARCH_CAUSE_WRITE, /* a command that may add documents */
+};
+
+/* Records that a key of database 0 has changed, or is about to. */
 void search_catalog_note_changed(struct search_catalog *catalog, struct bytes key, uint64_t hash,
-                                 bool is_write);
+                                 enum search_cause cause);
 
 /* Indexes such keys until the budget ends, except those that may be lent. The indexes take turns. Not while a command
  * that may be rolled back is running. */

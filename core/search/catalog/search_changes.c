@@ -10,7 +10,8 @@
  * from one round to the next. Changes that are not writes raise that level by as much as they raise the backlog: after
  * a million keys have expired, a writer waits for one step of the work and not for all of it.
  *
- * A query needs a moment without any change. While one waits, writers are therefore held whatever the backlog is.
+ * A query needs a moment without any change. While one waits, writers are therefore held whatever the backlog is, and
+ * edits such as EXPIRE count as writes.
  *
  *   I1  A change is either in the table and in one queue, or it is `reading`.
  *   I2  A handle that is not retired is `changed` if it has an update in progress or a change that may be read, and
@@ -131,9 +132,16 @@ static void note_write(ATTR_UNUSED void *ctx, struct search_handle *handle, stru
     hold_if_behind(handle);
 }
 
+static void note_edit(void *ctx, struct search_handle *handle, struct bytes key, uint64_t hash) {
+    (handle->changes.is_awaited ? note_write : note_other)(ctx, handle, key, hash);
+}
+
 void search_catalog_note_changed(struct search_catalog *catalog, struct bytes key, uint64_t hash,
-                                 bool is_write) {
-    search_catalog__visit_handles(catalog, key, hash, is_write ? note_write : note_other, NULL);
+                                 enum search_cause cause) {
+    static search_handle_visitor *const notes[] = {[SEARCH_CAUSE_OTHER] = note_other,
+                                                   [SEARCH_CAUSE_EDIT] = note_edit,
+                                                   [SEARCH_CAUSE_WRITE] = note_write};
+    search_catalog__visit_handles(catalog, key, hash, notes[cause], NULL);
 }
 
 /* ---- reading ---- */

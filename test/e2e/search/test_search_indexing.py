@@ -1,12 +1,14 @@
 """Indexing slows the client that has caused it, and no other. The correct values follow from docs/guides/SEARCH.md."""
 
+import signal
+
 import pytest
 
 from support.cluster import create_cluster
 from support.replication import DEBUG, wait_for_replicas
 from support.resp import Error, encode, info_dict
 from support.search_catalog import as_dict, index_info, run
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 ARGS = DEBUG | {"search-timeout": 0, "repl-diskless-sync-delay": 0, "save": ""}
 CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA t TEXT NOSTEM"
@@ -68,6 +70,42 @@ def test_other_clients_are_served_while_one_document_is_indexed_and_removed(new_
         assert (info["indexing"], info["num_docs"]) == (1, documents)
         assert count(client, "w49999") == documents
         assert index_info(client)["num_records"] == 50000 * documents
+
+
+def send_together(node, *batches):
+    """Each batch is a client and its commands. The server finds all of them in one iteration."""
+    suspend(node.process)
+    try:
+        for client, commands in batches:
+            client.send_raw(b"".join(encode(*command) for command in commands))
+    finally:
+        node.process.send_signal(signal.SIGCONT)
+
+
+def test_released_writers_take_turns(new_server):
+    node = new_server(shards=1, args=ARGS | {"client-turn-us": 1})
+    writers = [node.client() for _ in range(4)]
+    for writer in writers:
+        writer("PING")
+    run(writers[0], CREATE)
+    write = ("EVAL", "for i = 1, 300 do redis.call('HSET', 'doc:' .. i, 't', ARGV[1]) end", 0, TEXT)
+    send_together(node, *[(writer, [write, ("INFO", "stats")]) for writer in writers])
+    stats = [info_dict([writer.reply(), writer.reply()][1]) for writer in writers]
+    assert len({own["eventloop_cycles"] for own in stats}) == len(writers)
+
+
+@pytest.mark.parametrize("command, is_held", [(("EXPIRE", "doc:1", 1000), True), (("RENAME", "doc:1", "doc:0"), True), (("DEL", "doc:1"), False)])
+def test_an_edit_is_held_while_a_query_waits(new_server, command, is_held):
+    """Otherwise a stream of edits would keep the index behind, and the query would never be answered."""
+    node = new_server(shards=1, args=ARGS | {"client-turn-us": 1})
+    reader, editor = node.client(), node.client()
+    run(editor, CREATE, ("HSET", "doc:1", "t", "small"))
+    assert count(reader) == 1
+    write = ("EVAL", "local t = {} for i = 1, 40000 do t[i] = 'w' .. i end redis.call('HSET', 'doc:2', 't', table.concat(t, ' '))", 0)
+    delay = [("INFO", "server")] * 6  # one iteration each: the query has begun, and the document needs many more
+    send_together(node, (reader, [write, ("FT.SEARCH", "idx", "w40000", "LIMIT", 0, 0)]), (editor, delay + [command]))
+    assert [reader.reply(), reader.reply()] == [None, [1]]
+    assert holds(reader) == is_held
 
 
 def test_a_held_writer_goes_on_when_its_index_is_dropped(new_server):

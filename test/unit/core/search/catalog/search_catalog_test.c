@@ -8,7 +8,8 @@ enum { STEP_WORK_MAX = 4 * BUDGET_ALLOWANCE, DIMENSION = 8 };
 
 struct fixture {
     struct harness h;
-    bool is_write;
+    enum search_cause cause;
+    bool is_editing; /* change() passes its HSET off as an edit */
     bool is_held;
     unsigned scan_batches;
     size_t index_count; /* as last passed to growth_bytes_max */
@@ -17,7 +18,7 @@ struct fixture {
 static void on_changed(void *ctx, ATTR_UNUSED int db, struct bytes key, uint64_t hash) {
     struct fixture *f = ctx;
     if (f->h.engine.indexes.count != 0)
-        search_catalog_note_changed(f->h.engine.indexes.catalog, key, hash, f->is_write);
+        search_catalog_note_changed(f->h.engine.indexes.catalog, key, hash, f->cause);
 }
 
 static void on_defined(ATTR_UNUSED void *ctx) {
@@ -82,9 +83,11 @@ static void change(struct fixture *f, unsigned prefix, unsigned id, struct bytes
     struct bytes argv[] = {bytes_cstr(value.ptr ? "HSET" : "DEL"),
                            bytes_of(key, (size_t)snprintf(key, sizeof key, "%u:%u", prefix, id)),
                            BYTES_LIT("f"), value};
-    f->is_write = value.ptr != NULL;
+    f->cause = value.ptr == NULL ? SEARCH_CAUSE_OTHER
+               : f->is_editing   ? SEARCH_CAUSE_EDIT
+                                 : SEARCH_CAUSE_WRITE;
     f->h.reply.len = 0;
-    harness_exec(&f->h.engine, &f->h.db, 2, f->is_write ? 4 : 2, argv, &f->h.reply);
+    harness_exec(&f->h.engine, &f->h.db, 2, value.ptr != NULL ? 4 : 2, argv, &f->h.reply);
 }
 
 static struct buf words(unsigned first, unsigned count) {
@@ -214,6 +217,28 @@ Test(search_catalog, writers_cannot_starve_a_query) {
         for (unsigned i = 0; i < 10 && !f.is_held; i++)
             change(&f, 0, id++, buf_bytes(&text));
         cr_assert_lt(id, 300);
+    }
+    cr_assert(!f.is_held);
+    search_catalog_release(handle);
+    buf_deinit(&text);
+    harness_deinit(&f.h);
+}
+
+Test(search_catalog, edits_hold_their_client_only_while_a_query_waits_and_cannot_starve_it) {
+    enum { DOCUMENTS = SEARCH_BACKLOG_HIGH + 50 };
+    struct fixture f;
+    init(&f);
+    f.is_editing = true;
+    struct search_handle *handle = define_empty(&f, "i SCHEMA f TEXT");
+    struct buf text = words(0, 100);
+    for (unsigned id = 0; id < DOCUMENTS; id++)
+        change(&f, 0, id, buf_bytes(&text));
+    cr_assert(!f.is_held);
+    search_catalog_hold(handle);
+    for (unsigned edits = 0; search_catalog_catch_up(handle, BUDGET_FIXED(1)) != SEARCH_CATALOG_CURRENT;) {
+        for (unsigned i = 0; i < 10 && !f.is_held; i++)
+            change(&f, 0, edits++ % DOCUMENTS, buf_bytes(&text));
+        cr_assert_lt(edits, DOCUMENTS);
     }
     cr_assert(!f.is_held);
     search_catalog_release(handle);
