@@ -17,11 +17,13 @@
 /* The reasons that any thread may open. Each shard polls for their end. */
 #define SERVER_PAUSES (GATE_BIT(GATE_BACKPRESSURE) | GATE_BIT(GATE_STREAM_PAUSED) | GATE_BIT(GATE_PROMOTION))
 
-/* A script has CMD_MAY_REPLICATE exactly if its own flags let it write. */
+/* A script has CMD_MAY_REPLICATE if its own flags let it write. Otherwise it is a read, like EVAL_RO. */
 static uint32_t find_command_flags(struct shard *shard, const struct command *command,
                                    const struct bytes *argv) {
-    uint32_t flags = command->flags & ~(uint32_t)CMD_MAY_REPLICATE;
-    return shard->server->hooks->may_write(shard, command, argv) ? flags | CMD_MAY_REPLICATE : flags;
+    if (shard->server->hooks->may_write(shard, command, argv))
+        return command->flags | CMD_MAY_REPLICATE;
+    uint32_t flags = command->flags & ~(uint32_t)(CMD_MAY_REPLICATE | CMD_MAY_WRITE);
+    return command->flags & CMD_MAY_WRITE ? flags | CMD_READONLY : flags;
 }
 
 static uint32_t find_flags(struct shard *shard, const struct gate_request *request) {

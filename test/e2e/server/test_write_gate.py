@@ -3,12 +3,14 @@
 The error codes are those of Redis 8.8.0: processCommand in server.c, and scriptVerifyWriteCommandAllow in script.c."""
 
 import os
+import signal
 
 import pytest
 
+from support.replication import wait_for_replicas
 from support.resp import Error
 from support.server import free_port
-from support.wait import wait_for_info
+from support.wait import suspend, wait_for_info
 
 KEYS = [f"key:{i}" for i in range(8)]
 SET = "return redis.call('set', KEYS[1], 1)"
@@ -98,3 +100,23 @@ def test_an_unblocked_client_is_refused_and_takes_nothing(new_server, shards, di
     assert blocked.reply().code == code
     assert client("LRANGE", "list", 0, -1) == [b"x"]
     client(*reopen)
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_script_without_writes_runs_while_a_failover_waits_for_its_replica(new_server, shards):
+    """Redis 8.8.0 pauses only writes, and a script with the flag no-writes is none (getCommandFlags in server.c)."""
+    server, replica = new_server(shards=shards, args={"repl-diskless-sync-delay": 0}), new_server(shards=1)
+    client, writer = server.client(), server.client()
+    replica.client()("REPLICAOF", "127.0.0.1", server.port)
+    wait_for_replicas(client)
+    script = ("EVAL", "#!lua flags=no-writes\nreturn redis.call('get', KEYS[1])", 1, "a")
+    suspend(replica.process)
+    try:
+        assert client.pipeline(("SET", "a", "old"), ("FAILOVER",)) == ["OK", "OK"]
+        writer.send(*WRITES["script with flags"])
+        assert client(*script) == b"old"
+        assert client.pipeline(("MULTI",), script, ("EXEC",))[-1] == [b"old"]
+        assert client("FAILOVER", "ABORT") == "OK"
+        assert writer.reply() == "OK"
+    finally:
+        replica.process.send_signal(signal.SIGCONT)
