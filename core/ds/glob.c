@@ -64,7 +64,19 @@ static bool match_one(struct bytes pattern, size_t at, char c, bool nocase, size
     return fold(pattern.ptr[at], nocase) == fold(c, nocase);
 }
 
-bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags flags, uint64_t *steps_left) {
+/* Returns the position after the run of '*' at pattern[at]. Only a repeated one costs a step. */
+static size_t skip_stars(struct bytes pattern, size_t at, struct budget *budget) {
+    size_t end = at;
+    while (end < pattern.len && pattern.ptr[end] == '*')
+        end++;
+    if (end - at > 1)
+        (void)budget_spend(budget,
+                           (int64_t)(end - at - 1)); /* a match that goes on notices if it has ended */
+    return end;
+}
+
+bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flags flags,
+                         struct budget *budget) {
     const bool nocase = flags == GLOB_NOCASE;
     if (text.len == 0)
         return pattern.len == 0;
@@ -76,8 +88,7 @@ bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags 
     unsigned stars = 0;        /* runs of '*' so far */
     while (done < text.len) {
         if (at < pattern.len && pattern.ptr[at] == '*') {
-            while (at < pattern.len && pattern.ptr[at] == '*')
-                at++;
+            at = skip_stars(pattern, at, budget);
             star_at = at;
             star_done = done;
             if (at == pattern.len)
@@ -88,11 +99,8 @@ bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags 
         }
         size_t next = at + 1;
         bool is_match = at < pattern.len && match_one(pattern, at, text.ptr[done], nocase, &next);
-        if (*steps_left < next - at) {
-            *steps_left = 0;
+        if (!budget_spend(budget, (int64_t)(next - at)))
             return false;
-        }
-        *steps_left -= next - at;
         if (is_match) {
             at = next;
             done++;
@@ -103,14 +111,19 @@ bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags 
             return false;
         }
     }
-    while (at < pattern.len && pattern.ptr[at] == '*')
-        at++;
-    return at == pattern.len;
+    return skip_stars(pattern, at, budget) == pattern.len;
+}
+
+bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags flags, uint64_t *steps_left) {
+    /* One more, because a budget ends with its last unit. */
+    struct budget budget = budget_fixed(*steps_left < INT64_MAX ? (int64_t)*steps_left + 1 : INT64_MAX);
+    bool is_match = glob_match_spending(pattern, text, flags, &budget);
+    *steps_left = budget_has_ended(&budget) ? 0 : *steps_left - (uint64_t)budget_spent(&budget);
+    return is_match && !budget_has_ended(&budget);
 }
 
 bool glob_match(struct bytes pattern, struct bytes text, enum glob_flags flags) {
-    uint64_t steps = UINT64_MAX;
-    return glob_match_within(pattern, text, flags, &steps);
+    return glob_match_spending(pattern, text, flags, BUDGET_UNLIMITED);
 }
 
 bool glob_is_literal(struct bytes pattern) {

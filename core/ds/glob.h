@@ -8,6 +8,7 @@
  * and a trailing '\' is literal. Pure, with no allocation or recursion. Worst case O(pattern * text). */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/bytes.h"
 
 enum { GLOB_STARS_MAX = 1000 }; /* limit on runs of '*' in one match; see glob.c */
@@ -17,8 +18,12 @@ enum glob_flags { GLOB_CASE = 0, GLOB_NOCASE = 1 };
 /* True if all of `text` matches all of `pattern`. */
 bool glob_match(struct bytes pattern, struct bytes text, enum glob_flags flags) ATTR_PURE;
 
-/* glob_match with a work budget, for untrusted patterns on long strings. Each pattern byte examined costs one of
- * *steps_left. If the budget runs out, returns false and sets it to 0. */
+/* glob_match for untrusted patterns on long strings. Each pattern byte examined costs one unit of work. The result
+ * means nothing if the budget has ended. */
+bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flags flags,
+                         struct budget *budget);
+
+/* The same for a caller that counts steps. If they run out, returns false and sets *steps_left to 0. */
 bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags flags, uint64_t *steps_left);
 
 /* True if the pattern has no special byte, so that it matches exactly its own text. */

@@ -58,6 +58,7 @@ bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
     bool is_parsed =
         opts_parse(x, from, options, COUNT_OF(options) - (x->command->id != COMMAND_SCAN), &opts);
     args->pattern = BYTES_NONE;
+    args->budget = exec_budget(x);
     args->has_no_values = (opts.seen & (SCAN_ARGS_NOVALUES | SCAN_ARGS_NOSCORES)) != 0;
     for (int at = 0; count >= 1 && opts_next_value(x, &opts, SCAN_ARGS_COUNT, &at);)
         if (!cmd_arg_int(x, at, &count))
@@ -82,7 +83,7 @@ bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
 }
 
 bool scan_args_match(const struct scan_args *args, struct bytes text) {
-    return args->pattern.ptr == NULL || glob_match(args->pattern, text, GLOB_CASE);
+    return args->pattern.ptr == NULL || glob_match_spending(args->pattern, text, GLOB_CASE, args->budget);
 }
 
 void scan_args_reply(struct exec *x, uint64_t cursor, size_t count) {

@@ -8,9 +8,10 @@
 struct scan_args {
     uint64_t cursor;
     size_t count;
-    struct bytes pattern; /* a NULL ptr matches everything */
-    struct bytes type;    /* SCAN TYPE; a NULL ptr matches everything */
-    bool has_no_values;   /* HSCAN NOVALUES, ZSCAN NOSCORES */
+    struct bytes pattern;  /* a NULL ptr matches everything */
+    struct bytes type;     /* SCAN TYPE; a NULL ptr matches everything */
+    struct budget *budget; /* the command's, which matching spends */
+    bool has_no_values;    /* HSCAN NOVALUES, ZSCAN NOSCORES */
 };
 
 /* Parses a cursor without replying. As in Redis 8.8, it has the syntax of strtoull: it ends at a zero byte, may begin
@@ -23,7 +24,7 @@ bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) ATTR_MUST_USE
 /* Parses the options of the running command from argv[from..]. Does not set args->cursor. */
 bool scan_args_options(struct exec *x, int from, struct scan_args *args) ATTR_MUST_USE;
 
-/* True if `text` matches the MATCH pattern, or there is none. */
+/* True if `text` matches the MATCH pattern, or there is none. The result means nothing once the command must stop. */
 bool scan_args_match(const struct scan_args *args, struct bytes text);
 
 /* Normalizes a MATCH pattern: "*" becomes BYTES_NONE, which skips matching. */

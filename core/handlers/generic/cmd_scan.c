@@ -27,8 +27,9 @@ enum {
 
 struct scan {
     const struct engine *engine;
-    struct bytes pattern; /* ptr NULL: any */
-    struct bytes type;    /* ptr NULL: any */
+    struct bytes pattern;  /* ptr NULL: any */
+    struct bytes type;     /* ptr NULL: any */
+    struct budget *budget; /* for matching */
     struct resp_out *out;
     size_t visited;
     size_t found;
@@ -58,7 +59,7 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     (void)hash;
     scan->visited++;
     struct bytes key = entry_key(e);
-    if (scan->pattern.ptr != NULL && !glob_match(scan->pattern, key, GLOB_CASE))
+    if (scan->pattern.ptr != NULL && !glob_match_spending(scan->pattern, key, GLOB_CASE, scan->budget))
         return;
     if (scan->type.ptr != NULL &&
         !bytes_equal_nocase(scan->type, bytes_cstr(data_type_get(entry_type(e))->name)))
@@ -122,7 +123,11 @@ void cmd_scan(struct exec *x) {
     buf_init(&keys);
     buf_init(&expired);
     struct resp_out keys_out = resp_piece(x->out, &keys);
-    struct scan scan = {.pattern = args.pattern, .type = args.type, .out = &keys_out, .expired = &expired};
+    struct scan scan = {.pattern = args.pattern,
+                        .type = args.type,
+                        .budget = args.budget,
+                        .out = &keys_out,
+                        .expired = &expired};
     scan_shards(x, &scan, &args);
     scan_delete_expired(x, &expired);
     if (x->part != NULL) {
@@ -157,6 +162,7 @@ static bool keys_step(struct engine *engine, struct exec_task *task, struct resp
     struct scan scan = {.engine = engine,
                         .out = &keys_out,
                         .pattern = scan_args_pattern(buf_bytes(&keys->pattern)),
+                        .budget = BUDGET_UNLIMITED, /* a match cannot pause */
                         .part = &task->part,
                         .found = keys->found};
     while (ks != NULL && keys->position < KEYSPACE_POSITION_END) {

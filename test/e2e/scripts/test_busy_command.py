@@ -233,6 +233,17 @@ def test_a_search_in_a_polygon_can_be_killed(new_server):
     assert other("GET", "result") == b"old"
 
 
+@pytest.mark.parametrize("scan", ["SCAN", "HSCAN h", "SSCAN s", "ZSCAN y"])
+def test_a_scan_is_killed_inside_one_long_match(new_server, shards, scan):
+    _, runner, other = start(new_server, shards)
+    name = "a" * 400000
+    assert runner.pipeline(("SET", name, 1), ("HSET", "h", name, 1), ("SADD", "s", name), ("ZADD", "y", 1, name)) == ["OK", 1, 1, 1]
+    runner.send(*scan.split(), 0, "MATCH", "*" + "a" * 200000 + "b", "COUNT", 100)
+    wait_until(lambda: other("SCRIPT", "KILL") == "OK")
+    assert runner.reply() == KILLED
+    assert runner.do("SSCAN s 0 MATCH a*") == [b"0", [name.encode()]]
+
+
 def test_many_late_samples_let_the_server_shut_down(new_server):
     server, runner, other = start(new_server, 1)
     runner.do("TS.CREATE t CHUNK_SIZE 1048576 DUPLICATE_POLICY LAST")
