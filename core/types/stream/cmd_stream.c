@@ -215,8 +215,11 @@ struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct st
     return c;
 }
 
-size_t cmd_stream_new_consumer_bytes(const struct stream_group *g, struct bytes name) {
-    bool is_exempt = g->consumers.count == 0 && name.len <= CMD_MEMORY_SHORT_NAME_BYTES;
+size_t cmd_stream_new_consumer_bytes(const struct stream *s, const struct stream_group *g,
+                                     struct bytes name) {
+    enum { ENTRIES_PER_CONSUMER = 64 }; /* so the exempt consumers are smaller than the entries */
+    bool is_exempt = g->consumers.count <= s->length / ENTRIES_PER_CONSUMER / s->groups.count &&
+                     name.len <= CMD_MEMORY_SHORT_NAME_BYTES;
     return is_exempt || stream_find_consumer(g, name) != NULL ? 0 : sizeof(struct stream_consumer) + name.len;
 }
 

@@ -122,9 +122,9 @@ enum {
         sizeof(struct stream_pending) + sizeof(struct stream_id) + sizeof(struct stream_delivery),
 };
 
-/* The memory that cmd_stream_touch_consumer would add. It is also 0 for the first consumer of a group, if its name is
- * short, so that a full server can always begin to deliver. */
-size_t cmd_stream_new_consumer_bytes(const struct stream_group *g, struct bytes name);
+/* The memory that cmd_stream_touch_consumer would add. `g` is a group of `s`. It is also 0 for a short name if the
+ * group has few consumers for the length of the stream, so that new workers can drain a full server. */
+size_t cmd_stream_new_consumer_bytes(const struct stream *s, const struct stream_group *g, struct bytes name);
 
 /* The memory of the PEL entries that the option FORCE may create for these IDs. */
 size_t cmd_stream_forced_bytes(const struct stream_group *g, const struct stream_ids *ids);

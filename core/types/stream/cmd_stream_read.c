@@ -460,7 +460,7 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
     kv.is_metadata_only = true;
     cmd_stream_spend_lookup(&kv);
     struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
-    size_t consumer_bytes = cmd_stream_new_consumer_bytes(g, x->argv[args->group_at + 1]);
+    size_t consumer_bytes = cmd_stream_new_consumer_bytes(cmd_stream(&kv), g, x->argv[args->group_at + 1]);
     if (consumer_bytes > reply->room_bytes) {
         reply->lacks_memory = true;
         return;

@@ -357,6 +357,15 @@ def test_a_full_server_grows_by_no_more_than_the_overdraft(new_server, case):
     assert errors == {"OOM"}
 
 
+def test_new_workers_can_drain_a_queue_that_is_far_over_the_limit(new_server):
+    """Redis 8.8 delivers to any new consumer on a full server. Workers often have a new name after each restart."""
+    client = new_server(shards=1).client()
+    run(client, [*[("XADD", "s", id, "f", "v" * 1000) for id in IDS], "XGROUP CREATE s g 0", "XREADGROUP GROUP g old COUNT 1 STREAMS s >"])
+    limit(client, "noeviction", -MB // 2)
+    replies = send(client, [("XREADGROUP", "GROUP", "g", f"new{i}", "STREAMS", "s", ">") for i in range(20)])
+    assert [isinstance(reply, Error) for reply in replies] == [False] * (1000 // 64) + [True] * 5
+
+
 def test_a_server_far_over_its_limit_can_be_drained(new_server):
     client = new_server(shards=2).client()
     run(client, [("SET", "large", bytes(MB)), *STREAM[:3], "XGROUP CREATE s g 0", "SADD jobs a b", "SADD taken c", "TS.CREATE t",
