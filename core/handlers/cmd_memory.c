@@ -11,22 +11,21 @@ enum {
     PAYLOAD_COPIES = 3, /* the payload, its effect, and the buffer of the AOF or the replicas */
 };
 
-/* `allocated_bytes` of the server's total are for this command, and would be freed if it were refused. */
-static bool fits_limit(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
+static bool fits_limit(const struct exec *x, uint64_t bytes, uint64_t overdraft_bytes) {
     return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) ||
-           bytes <= engine_room_bytes(x->engine, allocated_bytes);
+           bytes <= engine_room_bytes(x->engine, overdraft_bytes);
 }
 
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes) {
     return fits_limit(x, bytes, 0);
 }
 
-static bool may_replace(const struct key_view *kv, uint64_t new_bytes, uint64_t allocated_bytes) {
+static bool may_replace(const struct key_view *kv, uint64_t new_bytes, uint64_t overdraft_bytes) {
     if (LIKELY(new_bytes <= UNCHECKED_BYTES_MAX))
         return true;
     uint64_t old_bytes = kv->entry != NULL ? entry_bytes(kv->entry) : 0;
     return cmd_require(kv->x,
-                       new_bytes <= old_bytes || fits_limit(kv->x, new_bytes - old_bytes, allocated_bytes),
+                       new_bytes <= old_bytes || fits_limit(kv->x, new_bytes - old_bytes, overdraft_bytes),
                        REPLY_ERR_OOM);
 }
 
@@ -34,9 +33,20 @@ bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
     return may_replace(kv, new_bytes, 0);
 }
 
-bool cmd_memory_may_store(const struct key_view *kv, struct entry *e) {
+/* A transaction goes on after an error, and a script keeps its earlier writes. If they move data, as with SUNIONSTORE
+ * and then DEL, a refusal would lose it. So they get room for a second copy of all data. */
+static uint64_t copy_overdraft_bytes(const struct exec *x) {
+    return x->is_in_exec || x->is_in_script ? x->engine->config->maxmemory : 0;
+}
+
+bool cmd_memory_may_copy(const struct key_view *kv, uint64_t new_bytes) {
+    return may_replace(kv, new_bytes, copy_overdraft_bytes(kv->x));
+}
+
+/* The server's total includes `e` already, so its size is added to the room. */
+bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t sent_bytes) {
     uint64_t bytes = entry_bytes(e);
-    if (may_replace(kv, bytes, bytes))
+    if (bytes <= sent_bytes || may_replace(kv, bytes - sent_bytes, bytes + copy_overdraft_bytes(kv->x)))
         return true;
     entry_free(e);
     return false;

@@ -10,9 +10,13 @@ bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes);
  * subtracted. Returns false after replying with the OOM error. */
 bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) ATTR_MUST_USE;
 
-/* Like cmd_memory_may_resize, for a value whose size is known only after it has been built. Frees `e` if it returns
- * false. */
-bool cmd_memory_may_store(const struct key_view *kv, struct entry *e) ATTR_MUST_USE;
+/* Like cmd_memory_may_resize, for a value that is made from existing data. Inside a transaction or script, the total
+ * may grow by another maxmemory. */
+bool cmd_memory_may_copy(const struct key_view *kv, uint64_t new_bytes) ATTR_MUST_USE;
+
+/* Like cmd_memory_may_copy, for a value whose size is known only after it has been built. The client has sent
+ * `sent_bytes` of it, which are subtracted. Frees `e` if it returns false. */
+bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t sent_bytes) ATTR_MUST_USE;
 
 /* For a command without CMD_DENYOOM, which also runs on a full server, before it makes a value larger by `bytes`.
  * Returns false after replying with the OOM error. Unlike above, small amounts are checked too, because nothing else

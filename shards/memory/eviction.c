@@ -173,7 +173,8 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION; /* to a limit that has been lowered */
     if (eviction_is_possible(shard))
         limit = (may_shrink ? eviction_accepted_bytes(shard) : limit) + limit / EVICTION_ONE_COMMAND_DIVISOR;
-    limit += overdraft_bytes;
+    if (__builtin_add_overflow(limit, overdraft_bytes, &limit))
+        return UINT64_MAX;
     return limit > total ? limit - total : 0;
 }
 

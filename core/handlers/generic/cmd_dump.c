@@ -235,7 +235,7 @@ void cmd_restore(struct exec *x) {
             cmd_delete(&kv);
         return;
     }
-    if (!cmd_memory_may_store(&kv, e))
+    if (!cmd_memory_may_store(&kv, e, x->argv[3].len))
         return;
     resp_ok(x->out);
     bool is_unlinked = drop_links(x, e);

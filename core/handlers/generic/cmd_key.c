@@ -167,7 +167,7 @@ void cmd_copy(struct exec *x) {
     size_t bytes = entry_bytes(from.entry);
     bool is_module =
         data_type_get(entry_type(from.entry))->module != NULL; /* Redis cannot copy most of them */
-    if (!cmd_memory_may_resize(&to, bytes) || !cmd_memory_probe_store(&to, bytes, is_module ? bytes : 0))
+    if (!cmd_memory_may_copy(&to, bytes) || !cmd_memory_probe_store(&to, bytes, is_module ? bytes : 0))
         return;
     struct entry *e = entry_dup(from.entry, x->argv[2]);
     if (e == NULL) {

@@ -378,7 +378,7 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
     }
     bool can_repeat = is_reproducible(job); /* I2 */
     (void)key_open_write(x, key, &kv);
-    if (!cmd_memory_may_store(&kv, e))
+    if (!cmd_memory_may_store(&kv, e, 0))
         return false;
     key_put(&kv, e);
     cmd_effect_store(&kv, can_repeat);

@@ -392,7 +392,7 @@ static void store_result(struct exec *x, struct sink *sink, const char *event) {
     }
     set_compact(&sink->set, &sink->rules);
     struct entry *e = entry_new_object(kv.key, VALUE_SET, (uint8_t)sink->set.encoding, sink->set.object);
-    if (!cmd_memory_may_store(&kv, e))
+    if (!cmd_memory_may_store(&kv, e, 0))
         return;
     key_put(&kv, e);
     cmd_effect_store(&kv, true);

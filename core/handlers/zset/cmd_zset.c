@@ -59,7 +59,7 @@ bool cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool
         return true;
     }
     struct entry *e = zset_entry(kv->key, z);
-    if (!cmd_memory_may_store(kv, e))
+    if (!cmd_memory_may_store(kv, e, 0))
         return false;
     key_put(kv, e);
     cmd_effect_store(kv, is_reproducible);

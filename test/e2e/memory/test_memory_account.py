@@ -87,9 +87,9 @@ def sources(size):
 
 
 # Each adds over 800 kB to the key "new", given sources(MB). Redis 8.8.0 runs them all, whatever the size.
-AMPLIFYING = [f"SETBIT new {8 * MB} 0", f"SETRANGE new {MB} x", f"BITFIELD new SET u8 #{MB} 1", "BITOP NOT new string",
-              "COPY string new REPLACE", "SUNIONSTORE new set none", "ZUNIONSTORE new 1 zset", "ZRANGESTORE new zset 0 -1",
-              "GEOSEARCHSTORE new zset FROMLONLAT 0 0 BYRADIUS 30000 km", "SORT list BY nosort STORE new"]
+PADDING = [f"SETBIT new {8 * MB} 0", f"SETRANGE new {MB} x", f"BITFIELD new SET u8 #{MB} 1"]
+AMPLIFYING = [*PADDING, "BITOP NOT new string", "COPY string new REPLACE", "SUNIONSTORE new set none", "ZUNIONSTORE new 1 zset",
+              "ZRANGESTORE new zset 0 -1", "GEOSEARCHSTORE new zset FROMLONLAT 0 0 BYRADIUS 30000 km", "SORT list BY nosort STORE new"]
 
 
 @pytest.mark.parametrize("shards", [1, 4])
@@ -104,12 +104,41 @@ def test_a_short_command_is_refused_if_what_it_adds_does_not_fit(new_server, sha
         run(client, ["DEL new"])
         wait_until(lambda: info(client, "lazyfree_pending_objects") == 0 and info(client, "used_memory") < without_new + MB // 4)
         run(client, [("CONFIG", "SET", "maxmemory", without_new + MB // 2)])
-        replies = [client.pipeline(command)[0], client.pipeline("MULTI", command, "EXEC")[-1][0],
-                   client.pipeline("MULTI", command, "DBSIZE", "EXEC")[-1][0]]  # DBSIZE makes it a global transaction
-        assert ([str(reply)[:3] for reply in replies], client("EXISTS", "new")) == (["OOM"] * 3, 0), str(command)[:40]
+        assert (str(client.pipeline(command)[0])[:3], client("EXISTS", "new")) == ("OOM", 0), str(command)[:40]
+        is_refused = str(client.pipeline("MULTI", command, "EXEC")[-1][0]).startswith("OOM")
+        assert is_refused == (command in PADDING), str(command)[:40]
         run(client, ["CONFIG SET maxmemory 0", command])
         limit(client, "noeviction", MB // 2)
         run(client, [command])  # it replaces a value of the same size
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+@pytest.mark.parametrize("move", [["MULTI", "SUNIONSTORE new set", "DEL set", "EXEC"],
+                                  [("EVAL", "redis.pcall('COPY', 'set', 'new') redis.call('DEL', 'set')", 0)]], ids=["multi", "script"])
+def test_a_transaction_that_moves_data_on_a_nearly_full_server_keeps_it(new_server, shards, move):
+    """As in Redis 8.8.0, which refuses a transaction for lack of memory only as a whole."""
+    client = new_server(shards=shards).client()
+    run(client, [("SADD", "set", *[f"member{i}" for i in range(at, at + 500)]) for at in range(0, 40000, 500)])
+    limit(client, "noeviction", MB // 4)
+    client.pipeline(*move)
+    assert client.pipeline("SCARD new", "EXISTS set") == [40000, 0]
+
+
+@pytest.mark.parametrize("last", ["EXISTS string", "DBSIZE"])  # DBSIZE makes it a global transaction
+def test_the_copies_of_a_transaction_end_at_twice_maxmemory(new_server, last):
+    client = new_server(shards=4, args={"maxmemory": "8mb"}).client()
+    run(client, [("SETRANGE", "string", MB // 2, "x")])
+    *_, replies = client.pipeline("MULTI", *[("COPY", "string", i) for i in range(60)], last, "EXEC")
+    assert (replies[0], replies[59].code) == (1, "OOM") and info(client, "used_memory") < 17 * MB
+
+
+@pytest.mark.parametrize("policy, maxmemory", [("noeviction", "16mb"), ("allkeys-lru", "12mb")])
+def test_restore_may_add_what_the_client_has_sent(new_server, policy, maxmemory):
+    """As SET may, and as in Redis 8.8.0. Otherwise MIGRATE could not move a key to a node that has room for it."""
+    source = new_server(shards=1, args={"rdbcompression": "no"}).client()
+    target = new_server(shards=1, args={"maxmemory": maxmemory, "maxmemory-policy": policy})
+    run(source, [("SETRANGE", "large", 8 * MB, "x"), ("MIGRATE", "127.0.0.1", target.port, "large", 0, 60000)])
+    assert source("EXISTS", "large") == 0
 
 
 def test_a_large_value_does_not_empty_the_cache_and_a_modest_one_is_stored(new_server):
