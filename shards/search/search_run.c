@@ -416,7 +416,7 @@ void search_run_query(struct exec *x, enum search_command command) {
     run->input.limits = (struct search_limits){
         .search_rows_max = (uint64_t)config->search_max_search_results,
         .aggregate_rows_max = (uint64_t)config->search_max_aggregate_results,
-        .bytes_max = config->search_max_query_memory,
+        .bytes_max = search_shared_query_bytes_max(shard),
         .timeout_ms = config->search_timeout,
         .default_dialect = (unsigned)config->search_default_dialect,
     };

@@ -63,6 +63,16 @@ static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
            eviction_peek_total_bytes(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
 
+uint64_t search_shared_query_bytes_max(const struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    if (!eviction_has_limit(shard))
+        return config->search_max_query_memory;
+    uint64_t total = eviction_peek_total_bytes(shard), share = config->maxmemory / MAXMEMORY_DIVISOR;
+    uint64_t free_bytes = config->maxmemory > total ? config->maxmemory - total : 0;
+    uint64_t room = (free_bytes > share ? free_bytes : share) + 2 * COUNTED_UNIT_BYTES;
+    return room < config->search_max_query_memory ? room : config->search_max_query_memory;
+}
+
 static bool is_within_limit(const struct shard *shard, size_t total_bytes) {
     return total_bytes / SEARCH_SHARED_QUERIES <= shard->engine.config->search_max_query_memory;
 }

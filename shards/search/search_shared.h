@@ -26,6 +26,10 @@ struct search_shared {
 void search_shared_init(struct search_shared *shared);
 void search_shared_deinit(struct search_shared *shared);
 
+/* The most that one query could take now. search_shared_count is asked only between its steps, so a step must keep to
+ * this. */
+uint64_t search_shared_query_bytes_max(const struct shard *shard);
+
 /* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must end at
  * 0. False if the job has grown and all together are over their limit or maxmemory. */
 bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes);

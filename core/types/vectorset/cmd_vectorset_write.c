@@ -118,6 +118,9 @@ static struct vectorset *new_set(struct exec *x, const struct add_args *args) {
         resp_err(x->out, REPLY_ERR_VECTORSET_PROJECTION_SIZE);
         return NULL;
     }
+    if (!cmd_require(x, cmd_memory_fits_limit(x, (uint64_t)input->count * input->reduced * sizeof(float)),
+                     REPLY_ERR_OOM))
+        return NULL;
     struct flat *projection =
         input->reduced != 0 ? vectorset_try_new_projection(input->count, input->reduced) : NULL;
     if (input->reduced != 0 && projection == NULL) {

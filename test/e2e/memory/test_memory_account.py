@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from support.memory import growth_below
 from support.resp import Error, info_dict
 from support.wait import wait_until
 
@@ -76,6 +77,21 @@ def test_an_empty_filter_does_not_empty_the_cache(new_server):
     assert client.do("BF.RESERVE large 0.01 5000000").code == "OOM"
     assert client("DBSIZE") == 8000
     assert client.do("BF.RESERVE small 0.01 500000") == "OK"
+
+
+def test_a_projection_matrix_does_not_empty_the_cache(new_server):
+    client = new_server(shards=1, args={"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru"}).client()
+    assert client("VADD", "large", "REDUCE", 2000, "VALUES", 2000, *[1] * 2000, "e").code == "OOM"
+    assert client("VADD", "small", "REDUCE", 100, "VALUES", 2000, *[1] * 2000, "e") == 1
+
+
+@pytest.mark.parametrize("query", [("FT.SEARCH", "i", "*", "RETURN"), ("FT.AGGREGATE", "i", "*", "LOAD")])
+def test_one_row_of_a_query_is_compared_with_maxmemory(new_server, query):
+    server = new_server(shards=1, args={"maxmemory": "8mb"})
+    client = server.client()
+    run(client, ["FT.CREATE i SCHEMA t TAG", ("HSET", "h", "t", "a", "f", "x" * 200000)])
+    with growth_below(server, 60 * MB):
+        assert client(*query, 2700, *[word for i in range(900) for word in ("f", "AS", f"a{i}")]).code == "SEARCH_OOM"
 
 
 def sources(size):
