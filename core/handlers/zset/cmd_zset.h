@@ -57,6 +57,10 @@ bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
 size_t cmd_zset_range_ranks(const struct zset *z, const struct cmd_zset_range *range, bool is_reverse,
                             size_t *from_out);
 
+/* True if all members of `z`, which is not empty, have the same score. Otherwise a range of names depends on the
+ * encoding, so a write that uses one cannot be propagated unchanged. */
+bool cmd_zset_has_one_score(const struct zset *z);
+
 /* ---- replies ---- */
 
 /* Writes the array header for `count` members. Member-score pairs are flattened in RESP2 and nested in RESP3. */

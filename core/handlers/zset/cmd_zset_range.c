@@ -146,8 +146,7 @@ void cmd_zrevrangebylex(struct exec *x) {
     reply_range(x, &(struct zrange_variant){ZRANGE_LEX, true, 1, false});
 }
 
-/* `z` must not be empty. */
-static bool has_one_score(const struct zset *z) {
+bool cmd_zset_has_one_score(const struct zset *z) {
     struct zset_iter first;
     struct zset_iter last;
     zset_iter_begin(&first, z, 0, false);
@@ -170,7 +169,7 @@ void cmd_zrangestore(struct exec *x) {
     size_t first = 0;
     size_t count = found == CMD_ZSET_OPEN ? limited_ranks(&z, &r, &first) : 0;
     /* With different scores, the result of BYLEX depends on the encoding. */
-    bool is_reproducible = count > 0 && (r.range.by != CMD_ZSET_BY_LEX || has_one_score(&z));
+    bool is_reproducible = count > 0 && (r.range.by != CMD_ZSET_BY_LEX || cmd_zset_has_one_score(&z));
     struct zset result;
     if (count == 0) {
         result = zset_new(&limits, 0, 0);

@@ -186,6 +186,14 @@ void cmd_zrem(struct exec *x) {
     resp_int(x->out, removed);
 }
 
+static void put_ranks_effect(struct key_view *kv, size_t from, size_t count) {
+    char first[NUM_INT_TEXT_MAX], last[NUM_INT_TEXT_MAX];
+    const struct bytes argv[] = {BYTES_LIT("ZREMRANGEBYRANK"), kv->x->argv[1],
+                                 bytes_of(first, num_from_uint(first, from)),
+                                 bytes_of(last, num_from_uint(last, from + count - 1))};
+    effect_put(kv, COUNT_OF(argv), argv);
+}
+
 static void remove_range(struct exec *x, enum cmd_zset_by by, const char *event) {
     struct key_view kv;
     struct zset z;
@@ -199,13 +207,17 @@ static void remove_range(struct exec *x, enum cmd_zset_by by, const char *event)
     size_t count = found == CMD_ZSET_NONE ? 0 : cmd_zset_range_ranks(&z, &range, false, &from);
     if (count > 0) {
         bool is_deleted = count == zset_count(&z);
+        bool is_reproducible = by != CMD_ZSET_BY_LEX || cmd_zset_has_one_score(&z);
         if (is_deleted) { /* deleting the key allows lazy free */
             key_delete(&kv);
         } else {
             zset_remove_range(&z, from, count);
             cmd_zset_close(&kv, &z);
         }
-        effect_put_verbatim(&kv);
+        if (is_reproducible)
+            effect_put_verbatim(&kv);
+        else
+            put_ranks_effect(&kv, from, count);
         *effect_dirty_counter(&kv) += count - 1;
         exec_event(&kv, EVENT_ZSET, event);
         if (is_deleted)

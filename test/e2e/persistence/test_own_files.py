@@ -84,6 +84,15 @@ def test_writes_reach_the_aof_a_replica_and_restore(new_server, shards):
     assert read_all(client) == expected
 
 
+def test_a_range_of_names_among_different_scores_is_removed_alike_with_another_encoding(new_server):
+    """Redis leaves such a range unspecified, and its two encodings find different members."""
+    server = new_server(args={"appendonly": "yes"})
+    *_, removed, left = server.client().pipeline("CONFIG SET zset-max-listpack-entries 4", "ZADD z 3 a -inf b 2 c 0 d 9 g",
+                                                 "ZREMRANGEBYLEX z (a [c", "ZRANGE z 0 -1")
+    assert removed > 0 and server.terminate() == 0
+    assert server.start().client().do("ZRANGE z 0 -1") == left
+
+
 def test_ts_del_does_not_count_samples_behind_the_retention(new_server):
     assert new_server().client().pipeline("TS.ADD t 1 1 RETENTION 10", "TS.ADD t 50 1", "TS.DEL t 0 10", "TS.DEL t - +") == [1, 50, 0, 1]
 
