@@ -99,10 +99,10 @@ def test_a_script_or_a_pause_blocks_clients(new_server):
     client.send("SET", "k", "v")
     assert admin("GET", "k") is None and admin("CLIENT", "UNPAUSE") == client.reply() == "OK"
     client.send("EVAL", "while true do end", 0)
-    wait_until(lambda: shows(admin("GET", "k"), "BUSY"))
+    wait_until(lambda: shows(admin("GET", "k"), "busy running a script"))
     assert logs(server, "Slow script") and admin("SCRIPT", "KILL") == "OK" and "killed" in client.reply()
     client.send("EVAL", "redis.call('del', KEYS[1]) while true do end", 1, "k")
-    wait_until(lambda: shows(admin("GET", "k"), "BUSY"))
+    wait_until(lambda: shows(admin("GET", "k"), "busy running a script"))
     assert admin("SCRIPT", "KILL").code == "UNKILLABLE"
     admin.send("SHUTDOWN", "NOSAVE")
     assert server.wait_for_exit() == 0
