@@ -12,7 +12,8 @@ root=$(dirname "$0")/..
 directory=$(realpath -m "${1:-$root/data/ha}")
 . "$root/cmake/local_nodes.sh"
 
-data=("shards 2" "appendonly yes" "repl-diskless-sync-delay 0" "shutdown-on-sigterm force")
+# busy-reply-threshold is below down-after-milliseconds, so that a long command causes no failover.
+data=("shards 2" "appendonly yes" "repl-diskless-sync-delay 0" "shutdown-on-sigterm force" "busy-reply-threshold 2000")
 start "${ports[0]}" "" "${data[@]}"
 for port in "${ports[@]:1:2}"; do
     start "$port" "" "${data[@]}" "replicaof 127.0.0.1 ${ports[0]}"

@@ -50,6 +50,7 @@ replicas: 2
 sentinel:
   count: 3  # the quorum is a majority
   primaryName: mymaster
+  # This equals the servers' busy-reply-threshold. If commands can take that long, raise it, or lower the threshold in server.config.
   downAfterMilliseconds: 5000
   failoverTimeoutMilliseconds: 30000
   cpus: 100m
