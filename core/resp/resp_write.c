@@ -47,6 +47,7 @@ void resp_check_nested(struct resp_out *o, size_t mark) {
 }
 
 void resp_put_piece(struct resp_out *whole, const struct resp_out *piece) {
+    whole->needs_review |= piece->needs_review; /* the piece may have been the handler's output for a while */
     if (resp_is_dropped(piece))
         resp_drop(whole, piece->buf->len + piece->dropped_bytes);
     else

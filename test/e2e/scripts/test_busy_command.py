@@ -52,6 +52,15 @@ def test_a_long_command_is_killed_without_a_change(new_server, shards, command):
     assert other("SCRIPT", "KILL").startswith("NOTBUSY")
 
 
+def test_busy_ends_with_a_command_that_builds_its_reply_in_pieces(new_server):
+    client = new_server(shards=1).client()
+    fill = "for i = 1, 50000 do redis.call('XADD', 's', '*', 'f', 1) end redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>')"
+    assert client.pipeline("XGROUP CREATE s g 0 MKSTREAM", ("EVAL", fill, 0), "CONFIG SET busy-reply-threshold 1") == ["OK", None, "OK"]
+    for consumer in "ab":
+        assert len(client("XAUTOCLAIM", "s", "g", consumer, 0, 0, "COUNT", 50000, "JUSTID")[1]) == 50000
+        assert client("ECHO", 1) == b"1"
+
+
 @pytest.mark.parametrize("extra", ["PING", "DBSIZE", "RENAME a a"], ids=["one phase", "global", "lent"])
 def test_a_killed_transaction_loses_its_reads_and_keeps_all_writes(new_server, shards, extra):
     server, runner, other = start(new_server, shards, appendonly="yes")
