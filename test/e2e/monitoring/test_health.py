@@ -310,6 +310,19 @@ def test_a_sentinel_hears_from_a_primary_with_a_busy_command(site):
     assert probe("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
 
 
+def test_a_sentinel_hears_from_a_primary_beside_a_streaming_client(site):
+    """Redis 8.8.0 answers PING between two reads of a stream. This one has many seconds of work in 60 kB."""
+    primary = site.add_data("shards 1", program=None)
+    sentinel = site.add_sentinel(quorum=1)
+    warmer, probe = primary.client(), primary.client()
+    warmer("ZADD", "z", *[word for i in range(50000) for word in (1, i)])
+    warmer.send_raw(b"ZUNIONSTORE u 2 z z\r\nINCR n\r\n" * 2000)
+    wait_until(lambda: probe("EXISTS", "n"))
+    streaming_since = time.monotonic()
+    wait_until(lambda: (time.monotonic() - streaming_since) * 1000 - 300 > int(sentinel.master()["last-ok-ping-reply"]))
+    assert int(probe("GET", "n")) < 2000
+
+
 def test_a_sentinel_on_a_mounted_file_fails_over(site):
     """As Redis 8.8 does with `docker run -v ./sentinel.conf:/etc/sentinel.conf`."""
     if subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode != 0:
