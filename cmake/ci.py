@@ -41,9 +41,9 @@ FUZZ_SECONDS = 60  # per target
 SOAK_SEEDS = 3000  # per simulator
 SOAK_MINUTES = "10"
 TSAN_E2E_TESTS = [f"test/e2e/{name}.py" for name in (
-    "clients/test_turns", "memory/test_expiry_pace", "persistence/test_skip_unloadable", "scripts/test_busy_command",
-    "scripts/test_stuck_command", "search/test_search_indexing", "server/test_name_lookups", "server/test_write_gate",
-    "shards/test_tenants", "types/test_label_queries")]
+    "clients/test_reply_limits", "clients/test_turns", "memory/test_expiry_pace", "persistence/test_skip_unloadable",
+    "scripts/test_busy_command", "scripts/test_stuck_command", "search/test_search_indexing", "server/test_name_lookups",
+    "server/test_write_gate", "shards/test_tenants", "types/test_label_queries")]
 
 
 class StageFailed(Exception):
@@ -357,11 +357,9 @@ def stage_tsan(tier, tally):
 
 def stage_tsan_e2e(tier, tally):
     """TSan: the end-to-end tests of features whose threads the stress tests cannot run"""
-    build("tsan", tier, "basalt-server")
     # The watchdog ends the process without joining a stuck shard, which TSan would report as a leaked thread.
     options = f"suppressions={ROOT}/cmake/sanitizers/tsan.supp:report_thread_leaks=0"
-    pytest(tally, *TSAN_E2E_TESTS, "--matrix=1",
-           env=servers("dev", tier) | {"BASALT_SERVER": str(ROOT / "build/tsan/basalt-server"), "TSAN_OPTIONS": options})
+    pytest(tally, *TSAN_E2E_TESTS, "--matrix=1", env=servers("tsan", tier) | {"TSAN_OPTIONS": options})
 
 
 def stage_spin(tier, tally):
