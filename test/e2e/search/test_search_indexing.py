@@ -142,10 +142,10 @@ def test_an_importer_is_held_and_its_migration_completes(new_server):
         wait_until(lambda: not isinstance(target("EXISTS", key), Error))
 
     move(home, 8192, 16383, "a")
-    run(home.client, CREATE)
+    run(home.client, CREATE, *[CREATE.replace("idx", f"more{i}") for i in range(11)])  # so indexing is far slower than moving
     move(other, slot, slot, "b")
-    other("EVAL", "for i = 1, 1500 do redis.call('HSET', 'doc:{b}' .. i, 't', ARGV[1]) end", 1, "b", TEXT)
+    other("EVAL", "for i = 1, 600 do redis.call('HSET', 'doc:{b}' .. i, 't', ARGV[1]) end", 1, "b", TEXT)
     assert holds(home) == 0
     move(home, slot, slot, "b")
     assert holds(home) > 0
-    wait_until(lambda: count(home, "w149") == 1500)
+    wait_until(lambda: count(home, "w149") == 600)
