@@ -8,6 +8,7 @@ The user must get the same replies from both, apart from the exceptions in SECUR
 import itertools
 import re
 
+from generators.grammar import UNKNOWN
 from generators.search import Check, Finding, first_difference
 from generators.session import LAST_REPLY, is_error, plain, without_details
 from support.server import ROOT
@@ -35,8 +36,10 @@ def patterns(access, keys):
 
 
 def with_other_digits(step):
-    args = (NUMBER.sub(lambda match: match[0].translate(OTHER_DIGITS), arg) if role.kind in ("string", "double") and role.name not in SIZES
-            else arg for arg, role in zip(step.args, step.roles))
+    """The key must keep its size, so arguments that set it stay, and so do those whose meaning is unknown."""
+    args = (NUMBER.sub(lambda match: match[0].translate(OTHER_DIGITS), arg)
+            if role.kind in ("string", "double") and role.name not in SIZES and role is not UNKNOWN else arg
+            for arg, role in zip(step.args, step.roles))
     return step._replace(args=tuple(args))
 
 
