@@ -129,6 +129,12 @@ def block_noisy_neighbour():
     return report.table(["Worst GET, ms", "Shards", SERVERS["redis"], "Basalt", RATIO, *["Alone"] * len(alone)], lines)
 
 
+def block_tenants():
+    header = ["CPU per command, µs", "Server", "Tenants", "With one", "With many", RATIO]
+    return report.table(header, [[command, server.replace("basalt", "Basalt"), tenants, one, many, ratio]
+                                 for server, command, tenants, one, many, ratio in data("tenants")["rows"]])  # fmt: skip
+
+
 def block_features():
     tls = {"CPU per operation, SET:GET 1:10, 32 B (µs)": "TLS, SET:GET 1:10, 50 x 1", "the same at pipeline 16 (µs)": "TLS, SET:GET 1:10, 50 x 16",
            "CPU per GET of 64 KiB (µs)": "TLS, GET of 64 KiB", "CPU per handshake (µs)": "TLS handshake"}  # fmt: skip
