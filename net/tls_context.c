@@ -7,7 +7,7 @@
  *       of a client without a certificate must not be accepted on the cluster bus. */
 #include "net/tls_context.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/io_tls_direct.h"

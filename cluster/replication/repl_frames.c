@@ -1,7 +1,7 @@
 /* repl_frames.c: payloads are received straight into one buffer, and count as records once their frame is verified. */
 #include "cluster/replication/repl_frames.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 
 enum { KEEP_BYTES = 256 << 10, TRUSTED_BYTES = 64 << 20 };
 

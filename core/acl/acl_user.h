@@ -6,7 +6,7 @@
 
 #include "core/acl/acl_selector.h"
 #include "core/base/buf.h"
-#include "core/base/sha256.h"
+#include "core/base/digest/sha256.h"
 
 /* Server-wide context for applying rules. */
 struct acl_rules {

@@ -2,7 +2,7 @@
  * zeroed block, are left for the parser to refuse. */
 #include "core/config/config_journal.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 
 #include <endian.h>
 #include <string.h>

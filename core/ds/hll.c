@@ -10,7 +10,7 @@
  * Cost: a dense add is O(1), a sparse add O(sparse_max). Whole dense values go through the kernels of simd.h. */
 #include "core/ds/hll.h"
 
-#include "core/base/murmur.h"
+#include "core/base/digest/murmur.h"
 #include "core/base/simd.h"
 
 #include <math.h>

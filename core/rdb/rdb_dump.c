@@ -3,7 +3,7 @@
  * The checksum detects only accidental corruption, so the body is always validated. */
 #include "core/rdb/rdb_dump.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 
 #include <endian.h>
 

@@ -4,7 +4,7 @@
  * know. */
 #include "core/rdb/rdb_file_writer.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/num.h"
 
 #include <stdio.h>

@@ -9,7 +9,7 @@
  * The file is read rather than mapped, like AOF segments. */
 #include "core/rdb/rdb_window.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 
 enum { READ_BYTES = 128 << 10, CHUNK_BYTES = READ_BYTES + RDB_READER_REFILL_BYTES_MAX };

@@ -2,9 +2,9 @@
  *
  * redis.call is the hot path: its arguments are views into Lua's own strings, which the stack keeps alive; only
  * numbers need a text made for them. The reply goes into the VM's buffer and from there into Lua. */
+#include "core/base/digest/sha1.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
-#include "core/base/sha1.h"
 #include "core/command/command_names.h"
 #include "core/script/lua_internals.h"
 #include "core/script/script_lua.h"

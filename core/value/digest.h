@@ -4,7 +4,7 @@
  * Use digest_mix for ordered data and digest_xor for unordered data. */
 #pragma once
 
-#include "core/base/sha1.h"
+#include "core/base/digest/sha1.h"
 
 struct digest {
     uint8_t of[SHA1_DIGEST_BYTES]; /* initially zero */

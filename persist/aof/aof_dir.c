@@ -2,7 +2,7 @@
  * numbers cannot be reused. */
 #include "persist/aof/aof_dir.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/segment.h"
 

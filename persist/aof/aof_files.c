@@ -5,7 +5,7 @@
  * backup, a Redis AOF) that a new, empty AOF would eventually overwrite. */
 #include "persist/aof/aof_files.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/io/io_fs_at.h"
 #include "persist/aof/segment.h"
 #include "persist/aof/tail_table.h"

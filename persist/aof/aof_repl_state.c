@@ -1,7 +1,7 @@
 /* aof_repl_state.c: the file holds the state, followed by a CRC64. */
 #include "persist/aof/aof_repl_state.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 
 #include <fcntl.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /* snapshot_frame.c: writes the RDB header and trailer. The header's checksum is combined like that of a block. */
 #include "persist/rdb/snapshot_frame.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "persist/rdb/rdb_index.h"
 #include "persist/rdb/snapshot_writer.h"
 

@@ -21,7 +21,7 @@
  * computes. */
 #include "persist/rdb/snapshot_writer.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"

@@ -1,7 +1,7 @@
 /* migrate_dump.c: serializes the keys of a MIGRATE on their owners, in time slices.
  *
  * The keys are locked meanwhile, so their entries are neither lent nor changed. No lock is held during network I/O. */
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "shards/migration/migrate_internal.h"
 

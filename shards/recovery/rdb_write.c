@@ -4,7 +4,7 @@
  * block is serialized twice: to measure it and reserve a range, then to write it in chunks. */
 #include "shards/recovery/rdb_write.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_access.h"

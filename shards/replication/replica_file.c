@@ -4,7 +4,7 @@
  * is not mistaken for a stalled disk. */
 #include "shards/replication/replica_file.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/io/io.h"
 #include "shards/runtime/server.h"
 

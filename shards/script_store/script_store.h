@@ -8,8 +8,8 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/base/digest/sha1.h"
 #include "core/base/link.h"
-#include "core/base/sha1.h"
 #include "core/ds/hashtable.h"
 #include "core/script/script_keys.h"
 

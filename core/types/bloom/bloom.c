@@ -3,7 +3,7 @@
  *   I1  Only the last filter gains items, so the parts are constant. */
 #include "core/types/bloom/bloom.h"
 
-#include "core/base/murmur.h"
+#include "core/base/digest/murmur.h"
 
 #include <math.h>
 

@@ -1,7 +1,7 @@
 /* cms.c: an item's column in a row is its hash, with the row's number as the seed, modulo the width. */
 #include "core/types/cms/cms.h"
 
-#include "core/base/murmur.h"
+#include "core/base/digest/murmur.h"
 #include "core/base/num.h"
 
 enum { PAGE_CELLS = COW_PAGE_BYTES / sizeof(uint32_t) };

@@ -4,7 +4,7 @@
  *   I1  No table has fewer buckets than an earlier one. A bucket's index thus contains its index in earlier tables. */
 #include "core/types/cuckoo/cuckoo.h"
 
-#include "core/base/murmur.h"
+#include "core/base/digest/murmur.h"
 
 #define BUCKETS_MAX (UINT64_C(1) << 56) /* so that the slots can be counted */
 #define NO_SLOT     SIZE_MAX

@@ -6,7 +6,7 @@
  *   I1  Names are constant, so the reader of a frozen value uses them directly. They count in sketch.bytes. */
 #include "core/types/topk/topk.h"
 
-#include "core/base/murmur.h"
+#include "core/base/digest/murmur.h"
 
 #include <math.h>
 

@@ -1,7 +1,7 @@
 /* cmd_vectorset.c: the arguments that vector set commands share, and the reads other than VSIM. */
 #include "core/types/vectorset/cmd_vectorset.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 
 #include <math.h>
 

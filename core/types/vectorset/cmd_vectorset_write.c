@@ -5,7 +5,7 @@
  * same graph on a replica and from the AOF.
  *
  * As in Redis 8.8.0, a write with valid arguments counts as a change for WATCH even if it changes nothing. */
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 

@@ -1,5 +1,5 @@
 /* DUMP and RESTORE. Payloads contain NUL bytes, so they are built in code instead of step tables. */
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/rdb/rdb_dump.h"
 #include "test/unit/core/handlers/cmd_harness.h"
 

@@ -1,7 +1,7 @@
 /* DUMP payloads: byte equality with Redis 7.0, round trips and invalid input. */
 #include "core/rdb/rdb_dump.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "core/value/str.h"
 

@@ -1,7 +1,7 @@
 /* RDB files larger than the read window: parallel readers, truncation, corruption and unsupported types. */
 #include "core/rdb/rdb_file_reader.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "test/unit/core/rdb/rdb_samples.h"
 #include "test/unit/seed.h"

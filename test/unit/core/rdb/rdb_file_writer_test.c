@@ -1,7 +1,7 @@
 /* A small file, byte for byte as stock Redis reads it. */
 #include "core/rdb/rdb_file_writer.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/value/str.h"
 
 #include <criterion/criterion.h>

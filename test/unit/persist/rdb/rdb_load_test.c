@@ -2,7 +2,7 @@
  * result does not depend on the index. */
 #include "persist/rdb/rdb_load.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "persist/rdb/rdb_index.h"
 #include "test/unit/seed.h"
 

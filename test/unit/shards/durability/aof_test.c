@@ -1,7 +1,7 @@
 /* aof_test.c: LSNs, reservations and backpressure of a shard's AOF. */
 #include "shards/durability/aof.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/base/rng.h"
 #include "persist/aof/segment_reader.h"
 #include "shards/durability/aof_internal.h"

@@ -1,7 +1,7 @@
 /* recovery_redis_test.c: importing Redis files, with a process crash or power loss at every step. */
 #include "shards/recovery/recovery.h"
 
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 #include "core/io/io_fs_ops.h"
 #include "core/rdb/rdb_file_writer.h"
 #include "test/unit/shards/aof_fixture.h"

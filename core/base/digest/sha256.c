@@ -1,6 +1,6 @@
 /* sha256.c: SHA-256 from libcrypto. sha1.c explains why the EVP interface is not used. */
 #define OPENSSL_SUPPRESS_DEPRECATED
-#include "core/base/sha256.h"
+#include "core/base/digest/sha256.h"
 
 #include "core/base/num.h"
 

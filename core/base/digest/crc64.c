@@ -13,7 +13,7 @@
  *
  * crc64_combine: since the initial value is 0, crc(A followed by B) = crc(A) * x^(8 * len(B)) + crc(B). The power is
  * computed by repeated squaring. */
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 
 #include "core/base/simd.h"
 

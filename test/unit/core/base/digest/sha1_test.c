@@ -1,5 +1,5 @@
 /* SHA-1 against published digests. */
-#include "core/base/sha1.h"
+#include "core/base/digest/sha1.h"
 
 #include "core/base/mem.h"
 

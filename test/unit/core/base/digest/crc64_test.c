@@ -1,5 +1,5 @@
 /* Tests CRC-64 against the published check value and a bitwise reference. */
-#include "core/base/crc64.h"
+#include "core/base/digest/crc64.h"
 
 #include "core/base/bytes.h"
 #include "core/base/rng.h"

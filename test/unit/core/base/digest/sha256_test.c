@@ -1,5 +1,5 @@
 /* SHA-256 against published digests, and every length around the ends of blocks. */
-#include "core/base/sha256.h"
+#include "core/base/digest/sha256.h"
 
 #include "core/base/mem.h"
 

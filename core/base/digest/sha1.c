@@ -3,7 +3,7 @@
  * This uses the SHA1_* functions, which OpenSSL 3 deprecates in favour of EVP. EVP allocates, can fail, depends on
  * openssl.cnf and updates a reference count that all threads share; none of that suits a per-command path. */
 #define OPENSSL_SUPPRESS_DEPRECATED
-#include "core/base/sha1.h"
+#include "core/base/digest/sha1.h"
 
 #include "core/base/num.h"
 
