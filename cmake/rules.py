@@ -10,6 +10,7 @@ which is enforced by the build (layers.cmake).
 
 import argparse
 import ast
+import functools
 import re
 import subprocess
 import sys
@@ -83,6 +84,7 @@ class Function:
 DIRECTIVE = re.compile(r"^[ \t]*#(?:[^\n]*\\\n)*[^\n]*", re.MULTILINE)
 
 
+@functools.cache
 def functions_of(source):
     """The function definitions of a C file, found by counting braces outside of directives."""
     code = DIRECTIVE.sub(lambda match: re.sub(r"[^\n]", " ", match[0]), source.code)

@@ -69,7 +69,7 @@ def rule_one_budget(tree):
                 yield source.path, source.line_of(match.start()), "bound the step with a struct budget (core/base/budget.h)"
 
 
-TENANT_LOOP = re.compile(r"\bfor \([^(){]*?(?:< [\w.>-]*(?:\bdb_count|\bdb_end|>databases)\b|->conns\.next)")
+TENANT_LOOP = re.compile(r"\bfor \([^(){]*?(?:< [\w.>-]*(?:\bdb_count|\bdb_end|>databases)\b|->conns\.next)|\bLINK_FOR_EACH\w* \([^()]*->conns,")
 # What every command, loop iteration or tick runs.
 FREQUENT_CODE = ("net/", "shards/acl/", "shards/blocking/", "shards/call/", "shards/route/", "shards/runtime/", "shards/txn/",
                  "shards/memory/active_expire.c", "shards/server/cron.c")
@@ -85,7 +85,7 @@ def rule_tenant_loops(tree):
 
 # The only files that may keep memory out of used_memory, or add to it by hand (core/base/mem.h), and why.
 UNCOUNTED_MEMORY = [
-    (r"core/base/(mem|buf|buf_ref|blob)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
+    (r"core/base/(mem|buf|buf_ref|blob|dynarray)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
     (r"shards/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
     (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
@@ -96,7 +96,7 @@ UNCOUNTED_MEMORY = [
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
     (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),
 ]
-UNCOUNTED_CALL = re.compile(r"\b(mem_\w+_uncounted|mem_adjust_count|buf__grow|buf__reserve)\s*\(")
+UNCOUNTED_CALL = re.compile(r"\b(mem_\w+_uncounted|mem_adjust_count|(?:buf|dynarray)__(?:grow|reserve))\s*\(")
 
 
 def rule_counted_memory(tree):

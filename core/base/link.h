@@ -63,3 +63,39 @@ static inline void link_move_all(struct link *head, struct link *from) {
     while ((node = link_pop_front(from)) != NULL)
         link_push_back(head, node);
 }
+
+/* The object whose link at `offset` is `node`, or NULL if `node` is the head of the list or NULL. */
+static inline void *link__object(const struct link *head, struct link *node, size_t offset) {
+    return node == head || node == NULL ? NULL : (char *)node - offset;
+}
+
+/* The first object of a list, or NULL if it is empty. The objects have the type `type` and are linked by `member`. */
+#define LINK_FIRST(type, head, member) ((type *)link__object(head, (head)->next, offsetof(type, member)))
+
+/* The object that follows `object` on its list, or NULL if it is the last. */
+#define LINK_NEXT(type, object, head, member)                                                                \
+    ((type *)link__object(head, (object)->member.next, offsetof(type, member)))
+
+/* Unlinks and returns the first object of a list, or NULL if it is empty. */
+#define LINK_POP(type, head, member)                                                                         \
+    ((type *)link__object(NULL, link_pop_front(head), offsetof(type, member)))
+
+/* Loops over a list from front to back, and declares `object` as a pointer to `type`:
+ *
+ *     LINK_FOR_EACH (struct conn, conn, &shard->conns, in_shard)
+ *         total += conn->input.len;
+ *
+ * The body must not unlink `object` unless it then leaves the loop. It may unlink or append other objects. */
+#define LINK_FOR_EACH(type, object, head, member)                                                            \
+    for (type *object = LINK_FIRST(type, head, member); object != NULL;                                      \
+         object = LINK_NEXT(type, object, head, member))
+
+/* Like LINK_FOR_EACH, but the body may unlink or free `object`. It must not unlink the object that follows. */
+#define LINK_FOR_EACH_SAFE(type, object, head, member)                                                       \
+    for (type *object = LINK_FIRST(type, head, member), *object##__next;                                     \
+         object != NULL && (object##__next = LINK_NEXT(type, object, head, member), true);                   \
+         object = object##__next)
+
+/* Unlinks the first object and runs the body, until the list is empty. The body may change the list in any way. */
+#define LINK_POP_EACH(type, object, head, member)                                                            \
+    for (type * object; (object = LINK_POP(type, head, member)) != NULL;)

@@ -1,0 +1,44 @@
+"""Rules that keep the code uniform: the shared basics are used, and comments make sense on their own."""
+
+import re
+
+OPERAND = r"[\w.>*\[\]()+ -]+?"
+# `a < b ? a : b` and its mirror images. Enumerators and macros need constant expressions, which MIN_OF is not.
+CONDITIONAL = re.compile(rf"(?:^|[=(,?:]|\breturn) *({OPERAND}) [<>]=? ({OPERAND})\s+\? (?:\1\s+: \2|\2\s+: \1) *[;,)}}]", re.MULTILINE)
+CONSTANT_CONTEXT = re.compile(r"\s*(?:#|enum\b|_Static_assert|[A-Z][A-Z0-9_]* =)")
+LIST_LOOP = re.compile(r"\bfor \((?:const )?struct link \*\w+(?: = [^;]*(?:\.|->)next\b[^;]*; \w+ != |; \(\w+ = link_pop_front)")
+ITEM_COUNT = re.compile(r"(?:\.|->)len / sizeof\b")
+BASICS = ("core/base/min_max.h", "core/base/link.h")
+# Files that read typed items from bytes that a client or a file has sent, and so cannot use a dynarray.
+ITEMS_IN_BYTES = ()
+
+
+def rule_basics(tree):
+    """Minimum, maximum, growable arrays and list loops are written with the macros of core/base."""
+    for source in tree:
+        if not (source.is_c and source.in_layer) or source.path in BASICS:
+            continue
+        for match in CONDITIONAL.finditer(source.code) if "?" in source.code else ():
+            line = source.line_of(match.start(1))
+            if not CONSTANT_CONTEXT.match(source.lines[line - 1]):
+                yield source.path, line, "use MIN_OF or MAX_OF (core/base/min_max.h)"
+        for match in LIST_LOOP.finditer(source.code):
+            yield source.path, source.line_of(match.start()), "use a loop of core/base/link.h, such as LINK_FOR_EACH"
+        for match in ITEM_COUNT.finditer(source.code) if source.path not in ITEMS_IN_BYTES else ():
+            yield source.path, source.line_of(match.start()), "use a typed array (core/base/dynarray.h)"
+
+
+# Openings that point to the previous comment or declaration, which a reader who arrives by a search has not seen.
+BACK_REFERENCE = re.compile(r"/\* (the same\b(?! \w+ (?:as|is|can|may|must|has)\b)|likewise|ditto|(?:as|see|like) (?:above|below)|"
+                            r"(?:of|for|in|to|with|from|by|among) (?:those|these|them|it|that)\b(?! \w)|they\b|their\b|its\b)", re.IGNORECASE)
+
+
+def rule_comments_stand_alone(tree):
+    """A comment names its subject, instead of beginning with words such as "the same" or "for them"."""
+    for source in tree:
+        if source.is_c and source.in_layer:
+            for match in BACK_REFERENCE.finditer(source.text):
+                yield source.path, source.line_of(match.start()), f'a comment that begins with "{match[1]}": name the subject'
+
+
+RULES = [rule_basics, rule_comments_stand_alone]
