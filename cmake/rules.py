@@ -197,7 +197,7 @@ INCLUDERS = [
     (r"ck_\w+\.h", r"shards/runtime/inbox\.c"),
     (r"shards/runtime/stamp\.h", r"shards/runtime/.*"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
-    (r"openssl/.*", r"core/base/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
+    (r"openssl/.*", r"core/base/digest/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
     (r"microhttpd\.h", r"shards/metrics/metrics_http\.c"),
     (r"hwloc.*\.h", r"core/os/topology\.c"),
     (r"systemd/.*", r"core/os/process\.c"),
