@@ -16,8 +16,7 @@
 #include <unistd.h>
 
 /* Half a second in all. */
-#define LISTENER_TRIES_MAX 100
-#define LISTENER_RETRY_NS  5000000
+enum { LISTENER_TRIES_MAX = 100, LISTENER_RETRY_NS = 5000000 };
 
 enum { LISTENER_GROUP_BYTES = 64 << 10 }; /* for a group's entry, with the names of its members */
 

@@ -128,6 +128,13 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
     },
     [GATE_FOR_EXPIRY] = {[GATE_LOADING] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)},
 };
+#undef WAIT
+#undef REFUSE
+#undef REFUSE_UNLESS
+#undef REFUSE_ON_DISK_ERRORS
+#undef REFUSE_NEW_WRITES
+#undef WAIT_FOR_CLIENT_PAUSE
+#undef WAIT_FOR_ALL_PAUSES
 /* clang-format on */
 
 uint32_t gate__select(uint32_t reasons, enum gate_asker asker, uint32_t flags, enum gate_verdict verdict) {
@@ -358,3 +365,5 @@ enum gate_verdict gate_check(const struct shard *shard, enum gate_asker asker, u
         return GATE_WAIT;
     return refuse(word, reasons, asker, flags, error) ? GATE_REFUSE : GATE_RUN;
 }
+
+#undef FLAG_REASONS

@@ -140,3 +140,5 @@ enum gate_verdict gate_request_check(struct shard *shard, enum gate_asker asker,
     uint32_t flags = r->command->flags | (command_has(r->command, TRAIT_WAITS_UNORDERED) ? 0 : CMD_LOADING);
     return gate_refuses(shard, asker, flags, error) ? GATE_REFUSE : GATE_RUN;
 }
+
+#undef SERVER_PAUSES

@@ -267,3 +267,5 @@ void *scatter_gather_input(const struct scatter_gather *g) {
 const struct request *scatter_gather_request(const struct scatter_gather *g) {
     return g->deferred ? &g->deferred->request : NULL;
 }
+
+#undef GATE_EXCLUSION

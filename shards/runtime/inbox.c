@@ -103,3 +103,7 @@ struct message *inbox_take(struct inbox *inbox) {
 bool inbox_is_empty(const struct inbox *inbox) {
     return ck_pr_load_ptr(&inbox->stack.head) == NULL;
 }
+
+#undef INBOX_TSAN
+#undef INBOX_RELEASE
+#undef INBOX_ACQUIRE

@@ -83,3 +83,7 @@ void features_tick(struct shard *shard) {
 #include "shards/runtime/features.def"
 #undef FEATURE
 }
+
+#undef FEATURE_POINTER
+#undef NONE
+#undef CALL

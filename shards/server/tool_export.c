@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { EXPORT_PATH_MAX = PATH_MAX + NAME_MAX + 32 };
+enum { AOF_FILE_PATH_MAX = PATH_MAX + NAME_MAX + 32 };
 
 /* Makes the path absolute, so that it survives chdir. */
 static bool make_absolute(const char *path, char *to, size_t size) {
@@ -51,7 +51,7 @@ static enum err write_file(const char *path, struct bytes text) {
 
 /* Writes the empty incremental file and the manifest. */
 static enum err write_incr_and_manifest(const char *dir, const char *name) {
-    char path[EXPORT_PATH_MAX];
+    char path[AOF_FILE_PATH_MAX];
     struct buf manifest;
     buf_init(&manifest);
     buf_printf(&manifest, "file %s.1.base.rdb seq 1 type b\nfile %s.1.incr.aof seq 1 type i\n", name, name);
@@ -65,7 +65,7 @@ static enum err write_incr_and_manifest(const char *dir, const char *name) {
 }
 
 static int export_aof(struct config *config, char *program, const char *dir) {
-    char path[EXPORT_PATH_MAX];
+    char path[AOF_FILE_PATH_MAX];
     if (mkdir(dir, 0755) != 0) {
         fprintf(stderr, "Can't create the directory '%s': %s\n", dir, err_explain_errno(errno));
         return 1;

@@ -95,3 +95,5 @@ int tool_verify_aof(int argc, char **argv) {
 int tool_verify_fixed_aof(int argc, char **argv, FILE *answers) {
     return run_with_options(argc, argv, answers, fix_and_check_aof);
 }
+
+#undef NO_ERRORS

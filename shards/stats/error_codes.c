@@ -41,3 +41,5 @@ unsigned error_codes_find_or_add(struct error_stats *errors, unsigned *count, st
         memcpy(errors[(*count)++].code, code.ptr, code.len);
     return i;
 }
+
+#undef OVERFLOW_CODE

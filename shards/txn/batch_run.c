@@ -316,3 +316,5 @@ bool batch_run_while_busy(struct shard *shard, struct message *message, const st
     batch_finish(shard, batch);
     return true;
 }
+
+#undef BATCH_NO_TIMING
