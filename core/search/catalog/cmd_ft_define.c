@@ -62,7 +62,7 @@ static bool may_take_name(const struct exec *x, struct bytes name) {
 }
 
 /* I1 and I3. At most once per command. */
-static bool check_access(const struct exec *x, bool is_allowed_here, struct buf *why) {
+static bool check_access_on_all_shards(const struct exec *x, bool is_allowed_here, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
     return exec_is_replay(x) || ops->search == NULL ||
            ops->search->agree(ops->ctx, SEARCH_IS_ALLOWED, is_allowed_here) ||
@@ -70,12 +70,13 @@ static bool check_access(const struct exec *x, bool is_allowed_here, struct buf 
 }
 
 static bool check_change(struct exec *x, bool is_allowed_here, struct buf *why) {
-    return check_access(x, is_allowed_here, why) && search_definitions_check_node(x, why); /* I4 */
+    return check_access_on_all_shards(x, is_allowed_here, why) &&
+           search_definitions_check_node(x, why); /* I4 */
 }
 
 static bool check_definition(struct exec *x, const struct search_schema *schema, bool is_allowed_here,
                              struct buf *why) {
-    bool is_allowed = check_access(x, is_allowed_here && may_define(x, schema), why);
+    bool is_allowed = check_access_on_all_shards(x, is_allowed_here && may_define(x, schema), why);
     if (!is_allowed && schema->idle_ms_max != 0)
         BUF_PUT_LIT(why, ", or to delete them with FT.DROPINDEX, as TEMPORARY does");
     return is_allowed && search_definitions_check_node(x, why); /* I4 */
@@ -296,7 +297,7 @@ static bool drop(struct exec *x, struct buf *why) {
         deletes = true;
     else if (option.len != 0)
         return search_fail(why, "SEARCH_ARG_UNRECOGNIZED Unknown argument");
-    if (!check_access(x, search_definitions_may_use(x, schema, deletes), why) ||
+    if (!check_access_on_all_shards(x, search_definitions_may_use(x, schema, deletes), why) ||
         (deletes && !search_definitions_check_node(x, why)))
         return false;
     search_definitions_drop(x, definition, deletes);

@@ -64,7 +64,7 @@ static void add_shard(struct totals *t, struct search_handle *handle) {
 }
 
 /* The counts and the last error describe the values of all keys in the index. */
-static bool check_access(const struct exec *x, struct buf *why) {
+static bool check_read_access(const struct exec *x, struct buf *why) {
     const struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
     return definition == NULL || search_definitions_may_use(x, definition->handle->schema, false) ||
            search_fail(why, SEARCH_NOPERM_PREFIXES);
@@ -179,7 +179,7 @@ static void put_errors(struct resp_out *out, const struct totals *t) {
 void cmd_ft_info(struct exec *x) {
     struct totals t = {0};
     struct buf why = {0};
-    if (!check_access(x, &why) || !add_shards(x, &t, &why)) {
+    if (!check_read_access(x, &why) || !add_shards(x, &t, &why)) {
         resp_error(x->out, buf_bytes(&why));
         buf_deinit(&why);
         return;

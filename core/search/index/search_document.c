@@ -24,7 +24,7 @@ enum {
     GEO_BYTES_MAX = 128,
     QUOTED_BYTES_MAX = 128,
     FIELD_WORK = 80,
-    STEP_WORK = 10,
+    READ_STEP_WORK = 10,
     JSON_BYTE_WORK = 3,
 };
 
@@ -62,7 +62,7 @@ static bool find_in_json(struct search_reader *reader, struct search_document do
     matches->count_max = reader->path_steps_max / PATH_STEPS_PER_BYTE;
     reader->is_over_limit = !json_path_find(path, json_doc_root(json_doc_of(document.entry, 0)), matches);
     reader->path_steps += steps - matches->steps_left;
-    reader->work += (int64_t)(steps - matches->steps_left) * STEP_WORK;
+    reader->work += (int64_t)(steps - matches->steps_left) * READ_STEP_WORK;
     return !reader->is_over_limit;
 }
 
@@ -197,7 +197,7 @@ static bool begin_vector(struct search_reader *reader, const struct search_field
     if (count != field->vector.dimension)
         return fail(reader, "SEARCH_VECTOR_LEN_BAD Invalid vector length. Expected %u, got %zu",
                     field->vector.dimension, count);
-    reader->work += (int64_t)count * STEP_WORK;
+    reader->work += (int64_t)count * READ_STEP_WORK;
     return has_room(reader, field->vector.blob_bytes);
 }
 
@@ -226,7 +226,7 @@ static const struct json_rule {
 static bool put_json(struct search_reader *reader, const struct search_field *field,
                      const struct json_value *value) {
     enum json_kind kind = json_value_kind(value);
-    reader->work += STEP_WORK;
+    reader->work += READ_STEP_WORK;
     if (!has_room(reader, 1))
         return false;
     if (kind == JSON_NULL)
@@ -329,7 +329,7 @@ static float read_score(struct search_reader *reader, struct search_document doc
 /* A hash ends with its last field, whether that is indexed or not. The first live field stands for all. */
 static bool has_live_field(struct search_reader *reader, struct search_document document) {
     struct hash_iter iter = hash_iter_begin(document.entry);
-    for (struct hash_item item; hash_iter_next(&iter, &item); reader->work += STEP_WORK)
+    for (struct hash_item item; hash_iter_next(&iter, &item); reader->work += READ_STEP_WORK)
         if (is_live(reader, document, &item))
             return true;
     return false;

@@ -10,10 +10,10 @@
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
 
-enum { FREE_WORK = 150, FREQUENCY_MAX = 1 << 20, STEM_WEIGHT_DIVISOR = 5 };
+enum { FREE_DOCUMENT_WORK = 150, FREQUENCY_MAX = 1 << 20, STEM_WEIGHT_DIVISOR = 5 };
 
 /* As in RediSearch, a weight counts in whole occurrences. */
-static uint32_t frequency_of(double weight) {
+static uint32_t frequency_of_weight(double weight) {
     return weight >= FREQUENCY_MAX ? FREQUENCY_MAX : weight >= 1 ? (uint32_t)weight : 1;
 }
 
@@ -23,9 +23,9 @@ static void init_field(struct search_index *index, unsigned nth) {
     switch (definition->kind) {
     case SEARCH_TEXT:
         field->terms = &index->words;
-        field->frequency = frequency_of(definition->weight);
+        field->frequency = frequency_of_weight(definition->weight);
         if (!(definition->flags & SEARCH_NOSTEM))
-            field->stem_frequency = frequency_of(definition->weight / STEM_WEIGHT_DIVISOR);
+            field->stem_frequency = frequency_of_weight(definition->weight / STEM_WEIGHT_DIVISOR);
         break;
     case SEARCH_TAG:
         field->terms = arena_alloc(&index->arena, sizeof *field->terms);
@@ -85,7 +85,7 @@ bool search_index_free_step(struct search_index *index, struct budget *budget) {
         struct search_record *record = search_index__record(index, index->documents.end - 1);
         search_table_remove(&index->documents, index->documents.end - 1);
         search_memory_free(&index->document_bytes, record);
-        if (!budget_spend(budget, FREE_WORK))
+        if (!budget_spend(budget, FREE_DOCUMENT_WORK))
             return false;
     }
     dcheck(index->document_bytes + index->posting_bytes == 0); /* I3 */

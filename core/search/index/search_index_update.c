@@ -22,12 +22,12 @@ enum {
     TERM_TABLE_BYTES = 48,       /* of a term's places in the tables of its dictionary */
     POSTING_BYTES_PER_BYTE = 16, /* of the postings for one byte of a record */
     UPDATE_WORK = 1000,
-    VISIT_WORK = 10, /* of a term in a pass over a slot */
-    BYTE_WORK = 4,   /* of splitting a text */
-    LOOKUP_WORK = 250,
+    VISIT_WORK = 10,     /* of a term in a pass over a slot */
+    SPLIT_BYTE_WORK = 4, /* of splitting a text */
+    TERM_LOOKUP_WORK = 250,
     APPEND_WORK = 200,
     POSTING_WORK = 1100,
-    TERM_WORK = 2500,
+    TERM_CHANGE_WORK = 2500,
 };
 
 /* ---- terms ---- */
@@ -36,7 +36,7 @@ static struct search_term *open_term(struct search_index *index, struct search_t
                                      struct bytes text, struct budget *budget) {
     uint64_t hash = search_terms_hash(terms, text);
     struct search_term *term = search_terms_find(terms, text, hash);
-    budget_charge(budget, term ? LOOKUP_WORK : TERM_WORK);
+    budget_charge(budget, term ? TERM_LOOKUP_WORK : TERM_CHANGE_WORK);
     if (term != NULL) {
         prefetch_line(term->list.postings.tail);
         prefetch_line(term->list.next);
@@ -66,7 +66,7 @@ static void free_if_unused(struct search_index *index, struct search_terms *term
     }
     dcheck(term->document_count == 0);
     search_terms_remove(terms, term);
-    budget_charge(budget, TERM_WORK);
+    budget_charge(budget, TERM_CHANGE_WORK);
 }
 
 static uint32_t saturating_add(uint32_t a, uint32_t b) {
@@ -213,7 +213,7 @@ static bool put_terms(struct search_index *index, struct bytes *values, struct b
         }
         size_t len_before = text->len;
         (is_text ? put_next_word : put_next_tag)(index, text, budget);
-        if (!budget_spend(budget, (int64_t)(1 + len_before - text->len) * BYTE_WORK))
+        if (!budget_spend(budget, (int64_t)(1 + len_before - text->len) * SPLIT_BYTE_WORK))
             return false;
     }
     return true;

@@ -23,7 +23,7 @@
 
 #include <math.h>
 
-enum { HIT_WORK = 20, PAGE_WORK = 150 };
+enum { HIT_WORK = 20, RESULT_PAGE_WORK = 150 };
 
 /* Post-filtering needs so many expected matches, in all and for each result, and one in so many documents. */
 enum { POST_FILTER_MATCHES_MIN = 2000, POST_FILTER_MATCHES_PER_HIT_MIN = 200, OVERSAMPLING_MAX = 4 };
@@ -125,7 +125,7 @@ static void begin(struct search_match *match) {
     }
 }
 
-static struct bytes key_of(const void *index, uint32_t number) {
+static struct bytes document_key(const void *index, uint32_t number) {
     return search_index_key(index, number);
 }
 
@@ -135,7 +135,7 @@ static uint64_t begin_knn(struct search_match *match, double oversampling) {
         .number_end = match->watch.end,
         .filter_count = match->found.count,
         .oversampling = oversampling,
-        .key_of = key_of,
+        .key_of = document_key,
         .ctx = match->index,
     };
     return search_probe_begin_knn(match->probes[match->options.query->vector_count - 1], &options);
@@ -313,7 +313,7 @@ static bool complete_candidates(struct search_match *match, struct budget *budge
         const uint64_t *found = search_bitmap_page(&match->found, page);
         for (uint32_t i = 0; match->knn_filter != NULL && i < SEARCH_BITMAP_PAGE_WORDS; i++)
             match->knn_filter[first + i] = found ? found[i] : 0;
-        if ((changed != NULL || match->knn_filter != NULL) && !budget_spend(budget, PAGE_WORK))
+        if ((changed != NULL || match->knn_filter != NULL) && !budget_spend(budget, RESULT_PAGE_WORK))
             return false;
     }
     match->cursor = 0;

@@ -10,14 +10,14 @@ enum {
     CLAUSE_WORK = 200,
     STEM_WORK = 1000,
     RANGE_WORK = 1000,
-    TERM_WORK = 50,
+    PLAN_TERM_WORK = 50,
     PATTERN_WORK_MIN = 4000, /* in a step, so that it overtakes terms that are added meanwhile */
     GLOB_STEP_WORK = 3,
     EDIT_WORK = 5,
     GRAPH_DISTANCES = 2000, /* that a search of the graph computes, roughly */
 };
 
-static void read_field(struct search_match *match, unsigned field) {
+static void mark_field_read(struct search_match *match, unsigned field) {
     if (field >= match->slot_count)
         match->slot_count = field + 1;
 }
@@ -30,7 +30,7 @@ static void read_words(struct search_match *match) {
     for (unsigned i = 0; i < match->index->schema->field_count; i++) {
         if (match->index->fields[i].terms == &match->index->words) {
             match->is_scanned[i] = true;
-            read_field(match, i);
+            mark_field_read(match, i);
         }
     }
 }
@@ -57,7 +57,7 @@ static void init_leaf(struct search_match *match, struct search_clause *clause,
     }
     if (clause->kind == SEARCH_NODE_TAG) {
         match->is_scanned[clause->node->field] = true;
-        read_field(match, clause->node->field);
+        mark_field_read(match, clause->node->field);
     } else if (match->word_filter == NULL) {
         read_words(match);
     }
@@ -87,7 +87,7 @@ static void add_expansion(struct search_match *match, struct search_clause *clau
 
 static void add_term(struct search_match *match, struct search_clause *clause, const struct search_term *term,
                      struct budget *budget) {
-    budget_charge(budget, 2 * TERM_WORK);
+    budget_charge(budget, 2 * PLAN_TERM_WORK);
     if (match->own != NULL)
         search_statistics_put(match->own, term->node.hash, term->document_count);
     if (clause->leaf.terms != &match->index->stems) {
@@ -97,7 +97,7 @@ static void add_term(struct search_match *match, struct search_clause *clause, c
     struct search_posting words[SEARCH_POSTINGS_READ_MAX];
     struct search_posting cursor = {0};
     for (size_t count; (count = search_postings_read(&term->list.postings, &cursor, words)) > 0;)
-        for (size_t i = 0; i < count; i++, budget_charge(budget, TERM_WORK))
+        for (size_t i = 0; i < count; i++, budget_charge(budget, PLAN_TERM_WORK))
             add_expansion(match, clause, search_terms_at(&match->index->words, words[i].number));
 }
 
@@ -153,7 +153,7 @@ static bool prepare_leaf(struct search_match *match, struct search_clause *claus
         search_match__allow(match, term->len);
         if (search_match__is_expansion(match, leaf, term))
             add_term(match, clause, term, budget);
-        budget_charge(budget, TERM_WORK + match->work);
+        budget_charge(budget, PLAN_TERM_WORK + match->work);
     }
     return true;
 }
@@ -176,7 +176,7 @@ static void prepare_ranges(struct search_match *match, struct search_clause *cla
             search_postings_estimate(clause->postings, clause->ranges[i].from, clause->ranges[i].to - 1);
     clause->collect_work = clause->estimate * (is_geo ? SEARCH_POINT_WORK : 2 * SEARCH_POSTING_WORK);
     clause->test_work += is_geo ? SEARCH_POINT_WORK : 0;
-    read_field(match, node->field);
+    mark_field_read(match, node->field);
 }
 
 static bool prepare_keys(struct search_match *match, struct search_clause *clause, struct budget *budget) {

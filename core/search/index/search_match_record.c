@@ -18,8 +18,8 @@ enum {
     VALUE_GAP = 99, /* unused positions between the values of an array */
     CACHE_BITS_MIN = 4,
     CACHE_BITS_MAX = 12,
-    LOOKUP_WORK = 30,
-    BYTE_WORK = 2,
+    LEAF_LOOKUP_WORK = 30,
+    RECORD_BYTE_WORK = 2,
     COMPARED_BYTES_PER_WORK = 32,
 };
 
@@ -82,7 +82,7 @@ static void scan_for_few(struct search_match *match, unsigned field) {
 static int64_t scan_words(struct search_match *match, unsigned field, int64_t position) {
     const uint8_t *at = (const uint8_t *)match->slots[field].ptr;
     const uint8_t *end = at + match->slots[field].len;
-    match->work += (int64_t)size_of_slot(match, field) * BYTE_WORK;
+    match->work += (int64_t)size_of_slot(match, field) * RECORD_BYTE_WORK;
     while (at < end) {
         const uint8_t *from = at;
         uint32_t code = match->is_read_by_text ? (uint32_t)search_varint_read(&at) : 0;
@@ -102,7 +102,7 @@ static bool has_few_terms(const struct search_match *match) {
     return match->term_count <= SEARCH_FEW_TERMS_MAX && !match->is_read_by_text && !match->wants_positions;
 }
 
-static void scan(struct search_match *match) {
+static void scan_record(struct search_match *match) {
     int64_t position = 0;
     for (unsigned field = 0; field < match->slot_count; field++) {
         struct bytes slot = match->slots[field];
@@ -130,7 +130,7 @@ static inline void open_record(struct search_match *match, const struct search_r
         search_match__is_filtered(match) || search_bitmap_has(&match->watch.changed, record->number);
     match->sightings.len = 0;
     search_match__allow(match, size);
-    match->work = SEARCH_RECORD_WORK + match->slot_count * BYTE_WORK;
+    match->work = SEARCH_RECORD_WORK + match->slot_count * RECORD_BYTE_WORK;
 }
 
 /* ---- marking ---- */
@@ -186,7 +186,7 @@ static inline void note(struct search_match *match, struct search_clause *clause
 static void note_equal(struct search_match *match, const struct search_terms *terms,
                        const struct search_term *term, const struct sighting *seen) {
     struct hashtable_node *node = hashtable_find(&match->leaves, term->node.hash);
-    for (; search_match__spend(match, LOOKUP_WORK) && node != NULL; node = hashtable_find_next(node)) {
+    for (; search_match__spend(match, LEAF_LOOKUP_WORK) && node != NULL; node = hashtable_find_next(node)) {
         struct search_clause *clause = CONTAINER_OF(node, struct search_clause, leaf.node);
         match->work += term->len / COMPARED_BYTES_PER_WORK;
         if (clause->leaf.terms == terms && bytes_equal(clause->leaf.text, search_term_text(term)))
@@ -202,7 +202,7 @@ static void look_up(struct search_match *match, const struct sighting *seen) {
     if (term->stem != SEARCH_NO_STEM && match->leaves.count > 0)
         note_equal(match, stems, search_terms_at(stems, term->stem), seen);
     for (struct search_clause *clause = match->patterns;
-         clause != NULL && search_match__spend(match, BYTE_WORK); clause = clause->leaf.next_pattern)
+         clause != NULL && search_match__spend(match, RECORD_BYTE_WORK); clause = clause->leaf.next_pattern)
         if (clause->leaf.terms == terms && search_match__is_expansion(match, &clause->leaf, term))
             note(match, clause, term, seen);
 }
@@ -231,7 +231,7 @@ static double idf_of(struct search_match *match, uint64_t hash) {
     uint64_t count = search_statistics_count(match->statistics, hash);
     uint64_t documents = match->statistics->documents;
     count += count == 0;
-    match->work += 4 * LOOKUP_WORK;
+    match->work += 4 * LEAF_LOOKUP_WORK;
     return match->options.scorer->idf(documents > count ? documents : count, count);
 }
 
@@ -242,10 +242,11 @@ static double score_term(const struct search_match *match, const struct search_c
 }
 
 /* Of the word that a pattern is scored by, which is known only after all sightings. */
-static uint64_t frequency_of(struct search_match *match, const struct search_clause *clause) {
+static uint64_t clause_frequency(struct search_match *match, const struct search_clause *clause) {
     uint64_t frequency = 0;
     bool has_few = has_few_terms(match);
-    for (size_t at = 0; at < match->sightings.len; at += sizeof(struct sighting), match->work += BYTE_WORK) {
+    for (size_t at = 0; at < match->sightings.len;
+         at += sizeof(struct sighting), match->work += RECORD_BYTE_WORK) {
         const struct sighting *seen = (const void *)(match->sightings.ptr + at);
         uint32_t number = has_few ? match->few[seen->number].number : seen->number;
         if (number == clause->leaf.term->number && (!has_few || match->few[seen->number].clause == clause))
@@ -262,7 +263,7 @@ static double score_leaf(struct search_match *match, struct search_clause *claus
         if (cached->key != hash)
             *cached = (struct search_cached_score){hash, idf_of(match, hash)};
         leaf->idf = cached->value;
-        leaf->frequency = frequency_of(match, clause);
+        leaf->frequency = clause_frequency(match, clause);
     } else if (isnan(leaf->idf)) {
         leaf->idf = idf_of(match, leaf->node.hash);
     }
@@ -386,7 +387,7 @@ bool search_match__test(struct search_match *match, struct search_clause *clause
     bool is_match = may_have_pair(match, clause);
     if (is_match) {
         if (clause->has_leaf)
-            scan(match);
+            scan_record(match);
         mark_active(match);
         is_match = evaluate(match, clause, &(double){0});
     }
@@ -401,7 +402,7 @@ static void scan_to_score(struct search_match *match, const struct search_record
     match->wants_positions =
         match->has_optional_phrase || (match->options.scorer->flags & SEARCH_SCORER_BY_DISTANCE);
     open_record(match, record);
-    scan(match);
+    scan_record(match);
 }
 
 static double sum_clauses(struct search_match *match) {

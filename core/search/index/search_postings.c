@@ -24,7 +24,7 @@ enum {
     INSERT_BYTES_MAX = 224, /* blocks that change in the middle are kept shorter */
     MERGE_BELOW_BYTES = 32,
     ESTIMATE_BLOCKS_MAX = 128,
-    FREE_WORK = 100,
+    FREE_BLOCK_WORK = 100,
 };
 
 _Static_assert((int)APPEND_BYTES_MAX <= (int)SEARCH_POSTINGS_READ_MAX, "a block can be read at once");
@@ -51,7 +51,7 @@ static inline bool is_before(struct search_posting a, struct search_posting b) {
     return a.value != b.value ? a.value < b.value : a.number < b.number;
 }
 
-static struct ordset_id key_of(struct search_posting posting) {
+static struct ordset_id posting_key(struct search_posting posting) {
     return (struct ordset_id){posting.value, posting.number};
 }
 
@@ -148,7 +148,7 @@ static void link_block(struct search_postings *set, struct search_block *block, 
         set->blocks = search_memory_count(bytes, mem_alloc(sizeof *set->blocks));
         ordset_init(set->blocks, &block_type, bytes);
     }
-    struct block_item item = {key_of(last_of(block)), block}; /* I2 */
+    struct block_item item = {posting_key(last_of(block)), block}; /* I2 */
     ordset_add(set->blocks, &item.key, &item);
 }
 
@@ -169,7 +169,7 @@ static void drop_tail(struct search_postings *set, size_t *bytes) {
 /* Where a posting belongs; NULL for the tail. */
 static struct block_item *find_item(const struct search_postings *set, struct search_posting posting,
                                     struct ordset_iter *iter) {
-    struct ordset_id key = key_of(posting);
+    struct ordset_id key = posting_key(posting);
     return set->blocks ? ordset_seek_ge(set->blocks, &key, iter) : NULL;
 }
 
@@ -285,7 +285,7 @@ bool search_postings_remove(struct search_postings *set, struct search_posting p
 bool search_postings_clear_step(struct search_postings *set, size_t *bytes, struct budget *budget) {
     while (set->tail != NULL) {
         drop_tail(set, bytes);
-        if (!budget_spend(budget, FREE_WORK) && set->tail != NULL)
+        if (!budget_spend(budget, FREE_BLOCK_WORK) && set->tail != NULL)
             return false;
     }
     set->count = 0;

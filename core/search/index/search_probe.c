@@ -26,7 +26,7 @@ enum {
     BATCH_WORK = 20000,
     AHEAD = 4, /* vectors that a scan prefetches */
     AHEAD_BYTES = 1024,
-    STEP_WORK = 20,
+    PROBE_STEP_WORK = 20,
 };
 
 enum phase {
@@ -113,17 +113,17 @@ static size_t best_count(const struct search_probe *probe) {
     return probe->best.len / sizeof(struct search_neighbor);
 }
 
-static struct bytes key_of(const struct search_probe *probe, uint32_t number) {
+static struct bytes key_of_vector(const struct search_probe *probe, uint32_t number) {
     bool has_vector = search_vectors__slot(probe->vectors, number).uses != NULL;
     return has_vector ? probe->options.key_of(probe->options.ctx, number) : BYTES_NONE;
 }
 
 static bool is_nearer(const struct search_probe *probe, struct search_neighbor a, struct search_neighbor b,
                       struct budget *budget) {
-    budget_charge(budget, a.distance != b.distance ? STEP_WORK / 4 : 4 * STEP_WORK);
+    budget_charge(budget, a.distance != b.distance ? PROBE_STEP_WORK / 4 : 4 * PROBE_STEP_WORK);
     if (a.distance != b.distance)
         return a.distance < b.distance;
-    return bytes_compare(key_of(probe, a.number), key_of(probe, b.number)) < 0;
+    return bytes_compare(key_of_vector(probe, a.number), key_of_vector(probe, b.number)) < 0;
 }
 
 static void replace_top(struct search_probe *probe, struct search_neighbor neighbor, struct budget *budget) {
@@ -181,12 +181,12 @@ static size_t take_batch(struct search_probe *probe, struct budget *budget, uint
             work += distance_work(probe);
         }
     }
-    budget_charge(budget, (int64_t)(count * STEP_WORK + (next - probe->next) / 32));
+    budget_charge(budget, (int64_t)(count * PROBE_STEP_WORK + (next - probe->next) / 32));
     probe->next = next;
     return count;
 }
 
-static void scan(struct search_probe *probe, struct budget *budget) {
+static void scan_vectors(struct search_probe *probe, struct budget *budget) {
     uint32_t numbers[BATCH];
     const struct vector *ahead[BATCH];
     size_t count = take_batch(probe, budget, numbers), bytes = search_vectors__size(&probe->vectors->space);
@@ -211,13 +211,13 @@ static uint32_t number_of(struct link *use) {
 }
 
 static enum hnsw_verdict accepts(void *ctx, const void *item, struct budget *budget) {
-    budget_charge(budget, STEP_WORK);
+    budget_charge(budget, PROBE_STEP_WORK);
     if ((uintptr_t)item % 2 == 1)
         return is_eligible(ctx, (uint32_t)((uintptr_t)item / 2)) ? HNSW_ACCEPTED : HNSW_REJECTED;
     const struct search_point *point = item;
     unsigned tested = 0;
     for (struct link *use = point->uses.next; use != &point->uses; use = use->next) {
-        budget_charge(budget, 2 * STEP_WORK);
+        budget_charge(budget, 2 * PROBE_STEP_WORK);
         if (tested++ == USES_TESTED_MAX || is_eligible(ctx, number_of(use)))
             return HNSW_ACCEPTED;
     }
@@ -293,9 +293,9 @@ static struct search_point *take_point(struct search_probe *probe, struct budget
     return measure(probe, search_vectors__vector(vectors, point), budget) <= probe->horizon ? point : NULL;
 }
 
-static void collect(struct search_probe *probe, struct budget *budget) {
+static void collect_graph_results(struct search_probe *probe, struct budget *budget) {
     struct search_vectors *vectors = probe->vectors;
-    budget_charge(budget, 2 * STEP_WORK);
+    budget_charge(budget, 2 * PROBE_STEP_WORK);
     if (probe->point == NULL || vectors->next_use == &probe->point->uses) {
         probe->point = take_point(probe, budget);
         vectors->next_use = probe->point != NULL ? probe->point->uses.next : NULL;
@@ -321,7 +321,7 @@ void search_probe__advance(struct search_vectors *vectors, struct budget *budget
     if (probe->phase == SEARCHING)
         search(probe, budget);
     else
-        collect(probe, budget);
+        collect_graph_results(probe, budget);
 }
 
 /* ---- rounds ---- */
@@ -347,7 +347,7 @@ static void plan(struct search_probe *probe) {
     double search_cost = ((double)breadth_of(probe) / share + DESCENT_BREADTH) * vectors->space.graph.degree +
                          (double)vectors->backlog_count;
     probe->is_exact = probe->is_exact || scan_cost <= fmax(search_cost, SCANNED_COUNT);
-    probe->search_budget = budget_fixed((int64_t)scan_cost * (distance_work(probe) + STEP_WORK));
+    probe->search_budget = budget_fixed((int64_t)scan_cost * (distance_work(probe) + PROBE_STEP_WORK));
     probe->phase = probe->is_exact ? SCANNING : WAITING;
     if (!probe->is_exact)
         link_push_back(&vectors->probes, &probe->in_queue);
@@ -357,7 +357,7 @@ static void advance(struct search_probe *probe, struct budget *budget) {
     if (link_is_linked(&probe->in_queue))
         search_vectors__advance(probe->vectors, budget);
     else if (probe->phase == SCANNING)
-        scan(probe, budget);
+        scan_vectors(probe, budget);
     else if (probe->phase == SORTING)
         sort(probe, budget);
     else
@@ -417,7 +417,7 @@ static bool try_yield(struct search_probe *probe, struct budget *budget,
     for (; is_within && at + 1 < best_count(probe) && best[at + 1].distance < neighbor.distance; at++)
         best[at] = best[at + 1];
     *neighbor_out = best[at] = neighbor;
-    budget_charge(budget, STEP_WORK + (int64_t)(at - probe->next));
+    budget_charge(budget, PROBE_STEP_WORK + (int64_t)(at - probe->next));
     if (at != probe->next)
         return false;
     probe->next++;

@@ -10,7 +10,7 @@
 #include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
 
-enum { FREE_WORK = 300 };
+enum { FREE_TERM_WORK = 300 };
 
 struct term_item {
     uint64_t head;
@@ -22,7 +22,7 @@ struct term_key {
     struct bytes text;
 };
 
-static struct term_key key_of(struct bytes text) {
+static struct term_key term_key_of(struct bytes text) {
     uint64_t head = 0;
     for (size_t i = 0; i < sizeof head; i++)
         head = head << 8 | (i < text.len ? (uint8_t)text.ptr[i] : 0u);
@@ -43,7 +43,7 @@ static struct search_term *term_of(const struct term_item *item) {
 
 static int compare_items(const void *a, const void *b) {
     const struct term_item *item = a;
-    struct term_key key = key_of(search_term_text(item->term));
+    struct term_key key = term_key_of(search_term_text(item->term));
     return compare(&key, b);
 }
 
@@ -69,13 +69,13 @@ struct search_term *search_terms_add(struct search_terms *terms, struct bytes te
     *term = (struct search_term){.node.hash = hash, .stem = SEARCH_NO_STEM, .len = (uint32_t)text.len};
     bytes_copy_short(term->text, text);
     term->number = search_table_add(&terms->table, &term->node);
-    struct term_key key = key_of(text);
+    struct term_key key = term_key_of(text);
     ordset_add(&terms->by_text, &key, &(struct term_item){key.head, term}); /* I1 */
     return term;
 }
 
 void search_terms_remove(struct search_terms *terms, struct search_term *term) {
-    struct term_key key = key_of(search_term_text(term));
+    struct term_key key = term_key_of(search_term_text(term));
     ordset_remove(&terms->by_text, &key, NULL); /* I1 */
     search_table_remove(&terms->table, term->number);
     search_memory_free(terms->table.bytes, term);
@@ -130,7 +130,7 @@ bool search_terms_clear_step(struct search_terms *terms, struct budget *budget) 
             drop_list(terms, NULL, &term->list);
         else
             search_terms_remove(terms, term);
-        if (!budget_spend(budget, FREE_WORK))
+        if (!budget_spend(budget, FREE_TERM_WORK))
             return false;
     }
     return true;
@@ -138,7 +138,7 @@ bool search_terms_clear_step(struct search_terms *terms, struct budget *budget) 
 
 struct search_term *search_terms_seek(const struct search_terms *terms, struct bytes text,
                                       struct ordset_iter *iter_out) {
-    struct term_key key = key_of(text);
+    struct term_key key = term_key_of(text);
     return term_of(ordset_seek_ge(&terms->by_text, &key, iter_out));
 }
 

@@ -117,7 +117,7 @@ static void begin_update(struct search_vectors *vectors) {
     report_bytes(vectors);
 }
 
-static void end_update(struct search_vectors *vectors) {
+static void end_graph_update(struct search_vectors *vectors) {
     hnsw_update_deinit(&vectors->update);
     vectors->update = (struct hnsw_update){0};
     vectors->is_updating = false;
@@ -126,7 +126,7 @@ static void end_update(struct search_vectors *vectors) {
 void search_vectors__advance(struct search_vectors *vectors, struct budget *budget) {
     if (vectors->is_updating) {
         if (hnsw_update_step(&vectors->update, budget))
-            end_update(vectors);
+            end_graph_update(vectors);
     } else if (vectors->is_update_next || link_is_empty(&vectors->probes)) { /* I2 */
         begin_update(vectors);
         budget_charge(budget, POINT_WORK * (int64_t)vectors->space.graph.degree);
@@ -381,7 +381,7 @@ bool search_vectors_free_step(struct search_vectors *vectors, struct budget *bud
     }
     dcheck(vectors->block_bytes == 0);
     *vectors->total_bytes -= vectors->reported_bytes;
-    end_update(vectors);
+    end_graph_update(vectors);
     hashtable_deinit(&vectors->points);
     buf_deinit(&vectors->pages);
     mem_free(vectors);

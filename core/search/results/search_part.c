@@ -80,13 +80,13 @@ int64_t search_part_timeout_ms(const struct search_part *part) {
 }
 
 /* What can grow while a row is read. */
-static size_t row_bytes(const struct search_part *part) {
+static size_t current_row_bytes(const struct search_part *part) {
     return part->scratch.bytes + part->list.cap + (part->rows != NULL ? search_rows_bytes(part->rows) : 0);
 }
 
 size_t search_part_bytes(const struct search_part *part) {
     return sizeof *part + part->input.arena.bytes + part->input.sources.cap + part->pending.cap +
-           search_match_bytes(part->match) + row_bytes(part);
+           search_match_bytes(part->match) + current_row_bytes(part);
 }
 
 struct search_match *search_part_match(struct search_part *part) {
@@ -220,7 +220,7 @@ static bool load_row(struct search_part *part, struct pending pending, struct bu
         if (!is_late(&part->sources[i]))
             continue;
         struct search_value value = read_column(part, &part->sources[i]);
-        if (!search_rows__check_bytes(part->rows, row_bytes(part) + value.len, why))
+        if (!search_rows__check_bytes(part->rows, current_row_bytes(part) + value.len, why))
             return false;
         if (part->list.len > UINT32_MAX)
             return search_fail(why, "SEARCH_LIMIT_OVER A document is too large to be returned");

@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-enum { VALUE_WORK = 30, NUMBER_WORK = 150, BYTES_PER_WORK = 2 };
+enum { REPLY_VALUE_WORK = 30, REPLY_NUMBER_WORK = 150, REPLY_BYTES_PER_WORK = 2 };
 
 static void write_label(struct resp_out *out, const char *label) {
     if (out->proto >= 3)
@@ -17,7 +17,7 @@ static void write_label(struct resp_out *out, const char *label) {
 
 static void write_value(struct search_value value, struct resp_out *out, struct budget *budget) {
     char scratch[NUM_DOUBLE_SHORT_MAX];
-    budget_charge(budget, value.kind == SEARCH_VALUE_NUMBER ? NUMBER_WORK : VALUE_WORK);
+    budget_charge(budget, value.kind == SEARCH_VALUE_NUMBER ? REPLY_NUMBER_WORK : REPLY_VALUE_WORK);
     switch (value.kind) {
     case SEARCH_VALUE_ABSENT:
     case SEARCH_VALUE_NULL: resp_null(out); break;
@@ -66,12 +66,12 @@ static void begin_row(const struct search_plan *plan, const struct search_row *r
     if (plan->flags & SEARCH_WITHSCORES) {
         write_label(out, "score");
         resp_double(out, optional_column(row, plan->score_column).number);
-        budget_charge(budget, NUMBER_WORK);
+        budget_charge(budget, REPLY_NUMBER_WORK);
     }
     if (plan->flags & SEARCH_WITHSORTKEYS) {
         write_label(out, "sortkey");
         write_sort_key(optional_column(row, plan->sort_column), out);
-        budget_charge(budget, NUMBER_WORK);
+        budget_charge(budget, REPLY_NUMBER_WORK);
     }
     if (plan->flags & SEARCH_NOCONTENT)
         return;
@@ -171,7 +171,7 @@ bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct
     while (rows->reply.rows_left != 0) {
         size_t len = out->buf->len;
         write_next(rows, out, budget);
-        if (!budget_spend(budget, 5 + (int64_t)((out->buf->len - len) / BYTES_PER_WORK)))
+        if (!budget_spend(budget, 5 + (int64_t)((out->buf->len - len) / REPLY_BYTES_PER_WORK)))
             return false;
     }
     end_reply(rows, out);

@@ -43,7 +43,7 @@ static void put_flags(struct arguments *args, const struct search_flag_word *row
             put(args, bytes_cstr(rows->word));
 }
 
-static void put_vector(struct arguments *args, const struct search_vector_options *vector) {
+static void put_vector_arguments(struct arguments *args, const struct search_vector_options *vector) {
     put_integer(args, search_field_algorithms[vector->is_hnsw], vector->is_hnsw ? 14 : 6);
     put_option(args, "TYPE", bytes_cstr(search_field_components[vector->component]));
     put_integer(args, "DIM", vector->dimension);
@@ -66,7 +66,7 @@ static void put_field(struct arguments *args, const struct search_field *field, 
     if (field->kind == SEARCH_TAG && (field->separator != '\0' || !is_json))
         put_option(args, "SEPARATOR", bytes_of(&field->separator, 1));
     if (field->kind == SEARCH_VECTOR)
-        put_vector(args, &field->vector);
+        put_vector_arguments(args, &field->vector);
     put_flags(args, search_field_flag_words, field->flags & ~last_flags);
     put_flags(args, search_field_flag_words, field->flags & last_flags);
 }

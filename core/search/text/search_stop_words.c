@@ -24,6 +24,7 @@ static const struct bytes default_words[] = {
     WORD("that"), WORD("the"), WORD("their"), WORD("then"), WORD("there"), WORD("these"), WORD("they"),
     WORD("this"), WORD("to"),  WORD("was"),   WORD("will"), WORD("with"),
 };
+#undef WORD
 
 static const struct search_stop_words default_set = {
     .words = default_words,
