@@ -45,7 +45,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
 }
 
 /* Call when a key gains or loses its TTL. A new key had none before, and a removed one has none afterwards. */
-static inline void count_expiring(struct keyspace *ks, bool had_ttl, bool has_ttl) {
+static inline void update_expiring_count(struct keyspace *ks, bool had_ttl, bool has_ttl) {
     if (had_ttl == has_ttl)
         return;
     ks->expiring += (size_t)has_ttl - (size_t)had_ttl;
@@ -170,7 +170,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     ks->count++;
     ks->totals->count++;
     ks->length_counts[entry_length_update_bin(e)]++;
-    count_expiring(ks, false, entry_has_expire(e));
+    update_expiring_count(ks, false, entry_has_expire(e));
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         add_object(ks, e, hash);
     keyspace__add_bytes(ks, e, entry_bytes(e));
@@ -210,7 +210,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         keyspace__before_change(ks, old);
         keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
         keyspace__move_length(ks, entry_length_known_bin(old), entry_length_update_bin(e));
-        count_expiring(ks, entry_has_expire(old), entry_has_expire(e));
+        update_expiring_count(ks, entry_has_expire(old), entry_has_expire(e));
         if (UNLIKELY(entry_payload(old) == ENTRY_OBJECT))
             remove_object(ks, old);
         if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
@@ -232,7 +232,7 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     ks->count--;
     ks->totals->count--;
     ks->length_counts[entry_length_known_bin(e)]--;
-    count_expiring(ks, entry_has_expire(e), false);
+    update_expiring_count(ks, entry_has_expire(e), false);
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         remove_object(ks, e);
     keyspace__add_bytes(ks, e, -entry_bytes(e));
@@ -306,7 +306,7 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     must(pos.found);
     segment_replace(&handle.segment, pos, now);
     prefetch_cache_invalidate(&ks->prefetched, edit->before);
-    count_expiring(ks, edit->expire_ms != ENTRY_NO_EXPIRE, expire_ms != ENTRY_NO_EXPIRE);
+    update_expiring_count(ks, edit->expire_ms != ENTRY_NO_EXPIRE, expire_ms != ENTRY_NO_EXPIRE);
     ks->subexpiring +=
         (size_t)(field_expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->field_expire_ms != ENTRY_NO_EXPIRE);
     keyspace__schedule_expiry(ks, &handle, entry_due_ms(now));

@@ -37,7 +37,7 @@ bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry 
     return entry_snapshot_bit(e) != ks->snapshot_bit;
 }
 
-static void prefetch_entry(uint64_t word) {
+static void prefetch_slot_entry(uint64_t word) {
     for (size_t line = 0; word != 0 && line < PREFETCH_LINES; line++)
         prefetch_line((const char *)bucket_word_entry(word) + line * CACHE_LINE_BYTES);
 }
@@ -47,7 +47,7 @@ static bool visit_slots(const struct keyspace *ks, const struct segment *s, uint
                         struct keyspace_snapshot_cursor *at, struct keyspace_snapshot_visitor visitor) {
     for (uint32_t i = from, ahead = from; i < to; i++) {
         for (; ahead < to && ahead <= i + PREFETCH_AHEAD; ahead++)
-            prefetch_entry(segment_slot_word(s, ahead));
+            prefetch_slot_entry(segment_slot_word(s, ahead));
         uint64_t word = segment_slot_word(s, i);
         if (word == 0 || !keyspace_snapshot_is_pending(ks, bucket_word_entry(word)))
             continue;

@@ -55,7 +55,7 @@ static bool save_listpack(struct rdb_saver *saver, struct rdb_writer *w) {
     return true;
 }
 
-static void begin_walk(struct rdb_saver *saver, struct rdb_writer *w) {
+static void begin_hash_walk(struct rdb_saver *saver, struct rdb_writer *w) {
     struct rdb_hash_cursor *at = &saver->at.hash;
     at->walk = hash_iter_begin(saver->entry);
     if (saver->type == RDB_HASH_METADATA) {
@@ -83,7 +83,7 @@ static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
         return save_listpack(saver, w);
     size_t before = w->out->len;
     if (!saver->is_begun)
-        begin_walk(saver, w);
+        begin_hash_walk(saver, w);
     bool is_table = hash_is_table(saver->entry);
     struct packed_reader reader = {
         .table = entry_object(saver->entry), .cow = saver->cow, .at = &saver->at.hash.table};
@@ -166,7 +166,7 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
 }
 
 /* Gives a listpack, converting a legacy encoding; NULL if corrupt. */
-static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
+static unsigned char *read_hash_block(struct rdb_reader *r, enum rdb_type type) {
     struct rdb_string block;
     unsigned char *lp = NULL;
     rdb_reader_string(r, &block);
@@ -219,12 +219,12 @@ static void put_expiring_rows(struct rdb_reader *r, struct hash_batch *batch, co
     }
 }
 
-static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e, const struct rdb_load *how,
-                       enum rdb_loaded *result_out) {
+static void load_hash_block(struct rdb_reader *r, enum rdb_type type, struct entry *e,
+                            const struct rdb_load *how, enum rdb_loaded *result_out) {
     bool has_ttls = type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_LISTPACK_EX_RC;
     if (type == RDB_HASH_LISTPACK_EX)
         (void)rdb_reader_time(r); /* the earliest expiry is recomputed */
-    unsigned char *lp = read_block(r, type);
+    unsigned char *lp = read_hash_block(r, type);
     size_t per_field = has_ttls ? 3 : 2;
     if (lp != NULL && listpack_count(lp) % per_field != 0)
         rdb_reader_fail(r);
@@ -254,13 +254,13 @@ static struct entry *hash_load(struct rdb_reader *r, enum rdb_type type, const s
         type == RDB_HASH_VALKEY)
         load_pairs(r, type, e, how, result_out);
     else
-        load_block(r, type, e, how, result_out);
+        load_hash_block(r, type, e, how, result_out);
     if (*result_out == RDB_LOADED && hash_count(e) == 0)
         *result_out = RDB_LOAD_EMPTY;
     return entry_set_expire(e, how->expire_ms);
 }
 
-static const struct rdb_form forms[] = {
+static const struct rdb_form hash_forms[] = {
     {RDB_HASH, RDB_VERSION_OLDEST, "(ss)", NULL},
     {RDB_HASH_ZIPMAP, RDB_VERSION_OLDEST, "s", "Zipmap"},
     {RDB_HASH_ZIPLIST, RDB_VERSION_OLDEST, "s", "Hash ziplist"},
@@ -274,7 +274,7 @@ static const struct rdb_form forms[] = {
 };
 
 const struct rdb_type_ops rdb_hash_ops = {
-    .forms = forms,
+    .forms = hash_forms,
     .type_of = hash_type_of,
     .save_step = hash_save_step,
     .load = hash_load,

@@ -116,7 +116,7 @@ static struct entry *list_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(list_entry(&list, how->key), how->expire_ms);
 }
 
-static const struct rdb_form forms[] = {
+static const struct rdb_form list_forms[] = {
     {RDB_LIST, RDB_VERSION_OLDEST, "(s)", NULL},
     {RDB_LIST_ZIPLIST, RDB_VERSION_OLDEST, "s", "List ziplist"},
     {RDB_LIST_QUICKLIST, 7, "(s)", "Quicklist"},
@@ -125,7 +125,7 @@ static const struct rdb_form forms[] = {
 };
 
 const struct rdb_type_ops rdb_list_ops = {
-    .forms = forms,
+    .forms = list_forms,
     .type_of = list_type_of,
     .save_step = list_save_step,
     .load = list_load,

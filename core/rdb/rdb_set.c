@@ -146,7 +146,7 @@ static struct entry *set_load(struct rdb_reader *r, enum rdb_type type, const st
     return entry_set_expire(e, how->expire_ms);
 }
 
-static const struct rdb_form forms[] = {
+static const struct rdb_form set_forms[] = {
     {RDB_SET, RDB_VERSION_OLDEST, "(s)", NULL},
     {RDB_SET_INTSET, RDB_VERSION_OLDEST, "s", "Intset"},
     {RDB_SET_LISTPACK, 11, "s", "Set listpack"},
@@ -154,7 +154,7 @@ static const struct rdb_form forms[] = {
 };
 
 const struct rdb_type_ops rdb_set_ops = {
-    .forms = forms,
+    .forms = set_forms,
     .type_of = set_type_of,
     .save_step = set_save_step,
     .load = set_load,

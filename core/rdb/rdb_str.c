@@ -44,13 +44,13 @@ static struct entry *str_load(struct rdb_reader *r, enum rdb_type type, const st
     return e;
 }
 
-static const struct rdb_form forms[] = {
+static const struct rdb_form string_forms[] = {
     {RDB_STRING, RDB_VERSION_OLDEST, "s", NULL},
     {0},
 };
 
 const struct rdb_type_ops rdb_str_ops = {
-    .forms = forms,
+    .forms = string_forms,
     .type_of = str_type_of,
     .save_step = str_save_step,
     .load = str_load,

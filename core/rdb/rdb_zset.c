@@ -22,7 +22,7 @@ static enum rdb_type zset_type_of(const struct entry *e, enum rdb_target target)
     return zset_of(e).encoding == ZSET_LISTPACK ? RDB_ZSET_LISTPACK : RDB_ZSET_2;
 }
 
-static void begin_walk(struct rdb_saver *saver, struct rdb_writer *w) {
+static void begin_zset_walk(struct rdb_saver *saver, struct rdb_writer *w) {
     const struct zset_index *index = entry_object(saver->entry);
     rdb_writer_length(w, zset_index_count(index));
     saver->at.zset = (struct rank_cursor){index->tree.last, 0};
@@ -37,7 +37,7 @@ static bool zset_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
     }
     size_t before = w->out->len;
     if (!saver->is_begun)
-        begin_walk(saver, w);
+        begin_zset_walk(saver, w);
     while (w->out->len - before < bytes_max) {
         const struct zset_member *member = rank_cursor_read_back(&saver->at.zset, saver->cow);
         if (member == NULL)
@@ -95,7 +95,7 @@ static double score_of(struct rdb_reader *r, const unsigned char *at) {
 }
 
 /* Gives a listpack, converting a ziplist; NULL if corrupt. */
-static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
+static unsigned char *read_zset_block(struct rdb_reader *r, enum rdb_type type) {
     struct rdb_string block;
     unsigned char *lp = NULL;
     rdb_reader_string(r, &block);
@@ -112,9 +112,9 @@ static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
     return lp;
 }
 
-static struct zset load_block(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
-                              enum rdb_loaded *result_out) {
-    unsigned char *lp = read_block(r, type);
+static struct zset load_zset_block(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
+                                   enum rdb_loaded *result_out) {
+    unsigned char *lp = read_zset_block(r, type);
     size_t count = rdb_reader_has_failed(r) ? 0 : listpack_count(lp) / 2;
     struct zset zset = zset_new(&how->rules->zset, count, 0);
     const unsigned char *at = count == 0 ? NULL : listpack_first(lp);
@@ -133,7 +133,7 @@ static struct entry *zset_load(struct rdb_reader *r, enum rdb_type type, const s
                                enum rdb_loaded *result_out) {
     bool is_block = type == RDB_ZSET_ZIPLIST || type == RDB_ZSET_LISTPACK;
     struct zset zset =
-        is_block ? load_block(r, type, how, result_out) : load_elements(r, type, how, result_out);
+        is_block ? load_zset_block(r, type, how, result_out) : load_elements(r, type, how, result_out);
     if (rdb_reader_has_failed(r) || zset_count(&zset) == 0) {
         if (*result_out == RDB_LOADED)
             *result_out = RDB_LOAD_EMPTY;
@@ -143,7 +143,7 @@ static struct entry *zset_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(zset_entry(how->key, &zset), how->expire_ms);
 }
 
-static const struct rdb_form forms[] = {
+static const struct rdb_form zset_forms[] = {
     {RDB_ZSET, RDB_VERSION_OLDEST, "(sd)", NULL},
     {RDB_ZSET_2, 8, "(s8)", NULL},
     {RDB_ZSET_ZIPLIST, RDB_VERSION_OLDEST, "s", "Zset ziplist"},
@@ -152,7 +152,7 @@ static const struct rdb_form forms[] = {
 };
 
 const struct rdb_type_ops rdb_zset_ops = {
-    .forms = forms,
+    .forms = zset_forms,
     .type_of = zset_type_of,
     .save_step = zset_save_step,
     .load = zset_load,

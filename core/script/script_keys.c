@@ -24,7 +24,7 @@ struct known_name {
     enum script_value_kind kind;
 };
 
-static const struct known_name globals[] = {
+static const struct known_name known_globals[] = {
     {"KEYS", SCRIPT_VALUE_KEYS},     {"redis", SCRIPT_VALUE_REDIS},  {"server", SCRIPT_VALUE_REDIS},
     {"unpack", SCRIPT_VALUE_UNPACK}, {"ipairs", SCRIPT_VALUE_PAIRS}, {"pairs", SCRIPT_VALUE_PAIRS},
 };
@@ -139,10 +139,10 @@ static bool call_is_declared(struct script_keys *proof, const struct script_valu
 /* ---- expressions ---- */
 
 struct script_value script_keys_global(struct script_keys *proof, struct bytes name) {
-    for (size_t i = 0; i < COUNT_OF(globals); i++) {
-        if (bytes_equal(name, bytes_cstr(globals[i].name))) {
-            proof->doubts += globals[i].kind >= SCRIPT_VALUE_KEYS; /* I1 */
-            return value_of(globals[i].kind);
+    for (size_t i = 0; i < COUNT_OF(known_globals); i++) {
+        if (bytes_equal(name, bytes_cstr(known_globals[i].name))) {
+            proof->doubts += known_globals[i].kind >= SCRIPT_VALUE_KEYS; /* I1 */
+            return value_of(known_globals[i].kind);
         }
     }
     proof->doubts += !is_one_of(name, harmless_globals, COUNT_OF(harmless_globals));

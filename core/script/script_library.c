@@ -87,7 +87,7 @@ bool script_library_name(struct bytes text, struct resp_parser *parser, struct b
 enum { ARG_NAME = 1, ARG_CALLBACK, ARG_DESCRIPTION, ARG_COUNT = ARG_DESCRIPTION };
 
 /* Reads the list of flags on top of the stack. */
-static bool read_flags(lua_State *L, uint32_t *flags) {
+static bool read_function_flags(lua_State *L, uint32_t *flags) {
     for (int i = 1;; i++) {
         lua_rawgeti(L, -1, i);
         bool is_end = lua_isnil(L, -1);
@@ -129,7 +129,7 @@ static const char *read_named(lua_State *L, struct bytes key, uint32_t *flags) {
         return "unknown argument given to redis.register_function";
     if (!lua_istable(L, -1))
         return "flags argument to redis.register_function must be a table representing function flags";
-    return read_flags(L, flags) ? NULL : "unknown flag given";
+    return read_function_flags(L, flags) ? NULL : "unknown flag given";
 }
 
 static const char *read_table(lua_State *L, uint32_t *flags) {

@@ -37,7 +37,7 @@ static struct blob *blob_of(struct hash_names *names) {
 }
 
 /* Includes its bucket. */
-static size_t list_bytes(struct hash_names *names) {
+static size_t name_list_bytes(struct hash_names *names) {
     return mem_usable(blob_of(names)) + sizeof(void *);
 }
 
@@ -69,7 +69,7 @@ void hash_names_release(struct hash_names *names) {
 }
 
 /* Returns NULL when out of memory. A list cannot be moved, so it would pin a slab of the shard's heap. */
-static struct hash_names *list_new(struct bytes text, size_t count, uint64_t hash) {
+static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_t hash) {
     struct heap *heap = mem_use_heap(NULL);
     struct blob *blob =
         blob_try_new(sizeof(struct hash_names) + (count + 1) * sizeof(uint16_t) + count + text.len);
@@ -93,7 +93,7 @@ static struct hash_names *list_new(struct bytes text, size_t count, uint64_t has
 /* ---- the pool ---- */
 
 /* Drops the pool's reference. */
-static void list_leave_pool(struct hash_names *names) {
+static void name_list_leave_pool(struct hash_names *names) {
     blob_set_stored(blob_of(names), false);
     hash_names_release(names);
 }
@@ -109,7 +109,7 @@ void hash_names_pool_free(struct hash_names_pool *pool) {
     if (pool == NULL)
         return;
     while (!link_is_empty(&pool->lists))
-        list_leave_pool(CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link));
+        name_list_leave_pool(CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link));
     hashtable_deinit(&pool->table);
     mem_free(pool);
 }
@@ -126,8 +126,8 @@ void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
             continue;
         }
         hashtable_remove(&pool->table, &names->node); /* I2 */
-        pool->bytes -= list_bytes(names);
-        list_leave_pool(names);
+        pool->bytes -= name_list_bytes(names);
+        name_list_leave_pool(names);
     }
 }
 
@@ -174,13 +174,13 @@ static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes te
     /* The list, its tags and offsets, and the allocator's rounding take less than this. */
     if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_POOL_BYTES_MAX)
         return NULL;
-    struct hash_names *names = list_new(text, count, hash);
+    struct hash_names *names = name_list_new(text, count, hash);
     if (names == NULL)
         return NULL;
     blob_set_stored(blob_of(names), true);
     hashtable_add(&pool->table, &names->node);
     link_push_back(&pool->lists, &names->link);
-    pool->bytes += list_bytes(names); /* I1 */
+    pool->bytes += name_list_bytes(names); /* I1 */
     return names;
 }
 

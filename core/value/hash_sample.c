@@ -14,7 +14,7 @@ enum {
     SAMPLE_SPARSE_RATIO = 3, /* use rejection sampling above this ratio of fields to samples */
 };
 
-static void visit_packed(const struct packed_table *t, struct packed_at at, struct hash_visitor visitor) {
+static void visit_packed_at(const struct packed_table *t, struct packed_at at, struct hash_visitor visitor) {
     struct packed_item packed = packed_table_get(t, at);
     struct hash_item item;
     hash__item_of(&packed, &item);
@@ -58,7 +58,7 @@ void hash_sample(const struct entry *e, size_t count, struct rng *rng, struct ha
     }
     const struct packed_table *t = entry_object(e);
     for (size_t i = 0; i < count; i++)
-        visit_packed(t, packed_table_random(t, rng), visitor);
+        visit_packed_at(t, packed_table_random(t, rng), visitor);
 }
 
 /* Adds a position to an open-addressing set; returns false if it was present. The set has 2^bits slots, is at most half
@@ -84,7 +84,7 @@ static void sample_sparse(const struct packed_table *t, size_t count, struct rng
         struct packed_at at = packed_table_random(t, rng);
         if (!add_if_new(set, bits, at))
             continue;
-        visit_packed(t, at, visitor);
+        visit_packed_at(t, at, visitor);
         count--;
     }
     mem_free(set);

@@ -210,38 +210,38 @@ void list_check(const struct list *l) {
 
 /* ---- value_ops ---- */
 
-static void ops_free(void *object, uint8_t encoding) {
+static void list_op_free(void *object, uint8_t encoding) {
     if (encoding == LIST_LISTPACK)
         listpack_free(object);
     else
         qlist_free(object);
 }
 
-static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
+static bool list_op_free_step(void *object, uint8_t encoding, struct budget *budget) {
     if (encoding == LIST_QUICKLIST)
         return qlist_free_step(object, budget);
     listpack_free(object);
     return true;
 }
 
-static size_t ops_bytes(const void *object, uint8_t encoding) {
+static size_t list_op_bytes(const void *object, uint8_t encoding) {
     return encoding == LIST_LISTPACK ? mem_usable(object) : qlist_bytes(object);
 }
 
-static size_t ops_free_effort(const void *object, uint8_t encoding) {
+static size_t list_op_free_effort(const void *object, uint8_t encoding) {
     return encoding == LIST_LISTPACK ? 1 : 1 + qlist_nodes(object);
 }
 
-static void *ops_dup(const void *object, uint8_t encoding) {
+static void *list_op_dup(const void *object, uint8_t encoding) {
     return encoding == LIST_LISTPACK ? (void *)listpack_dup(object) : (void *)qlist_dup(object);
 }
 
-static const char *ops_encoding_name(const void *object, uint8_t encoding) {
+static const char *list_op_encoding_name(const void *object, uint8_t encoding) {
     (void)object;
     return encoding == LIST_LISTPACK ? "listpack" : "quicklist";
 }
 
-static void ops_digest(const void *object, uint8_t encoding, struct digest *digest) {
+static void list_op_digest(const void *object, uint8_t encoding, struct digest *digest) {
     struct qlist_iter it;
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes value;
@@ -254,7 +254,7 @@ static void ops_digest(const void *object, uint8_t encoding, struct digest *dige
     qlist_iter_deinit(&it);
 }
 
-static void ops_check(const void *object, uint8_t encoding) {
+static void list_op_check(const void *object, uint8_t encoding) {
     union {
         const void *in;
         void *out;
@@ -263,27 +263,27 @@ static void ops_check(const void *object, uint8_t encoding) {
     list_check(&l);
 }
 
-static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
-                       struct mem_defrag *defrag) {
+static bool list_op_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
+                           struct mem_defrag *defrag) {
     if (encoding != LIST_LISTPACK && !qlist_defrag(*object, cursor->at, defrag))
         return false;
     *object = mem_defrag(defrag, *object);
     return true;
 }
 
-static struct cow **ops_cow(void *object, uint8_t encoding) {
+static struct cow **list_op_cow(void *object, uint8_t encoding) {
     return encoding == LIST_QUICKLIST ? qlist_cow(object) : NULL;
 }
 
 const struct value_ops list_value_ops = {
-    .free = ops_free,
-    .free_step = ops_free_step,
-    .bytes = ops_bytes,
-    .free_effort = ops_free_effort,
-    .defrag = ops_defrag,
-    .dup = ops_dup,
-    .cow = ops_cow,
-    .encoding_name = ops_encoding_name,
-    .digest = ops_digest,
-    .check = ops_check,
+    .free = list_op_free,
+    .free_step = list_op_free_step,
+    .bytes = list_op_bytes,
+    .free_effort = list_op_free_effort,
+    .defrag = list_op_defrag,
+    .dup = list_op_dup,
+    .cow = list_op_cow,
+    .encoding_name = list_op_encoding_name,
+    .digest = list_op_digest,
+    .check = list_op_check,
 };

@@ -207,7 +207,8 @@ static bool convert(struct set *set, enum set_encoding encoding, const struct se
 }
 
 /* True if `count` members, of at most `bytes_max` bytes each and `bytes` in total, fit a listpack. */
-static bool fits_listpack(size_t count, size_t bytes_max, size_t bytes, const struct set_rules *rules) {
+static bool members_fit_listpack(size_t count, size_t bytes_max, size_t bytes,
+                                 const struct set_rules *rules) {
     static const unsigned char empty[LISTPACK_EMPTY_BYTES] = {LISTPACK_EMPTY_BYTES, 0, 0, 0, 0, 0, 0xff};
     return count <= rules->listpack_max && bytes_max <= rules->listpack_value_max &&
            listpack_fits(empty, bytes, count);
@@ -238,7 +239,7 @@ static enum set_added add_to_intset(struct set *set, const struct set_member *me
     }
     size_t longest = longest_number(set->object);
     size_t bytes_max = longest > member->text.len ? longest : member->text.len;
-    bool is_small = fits_listpack(count + 1, bytes_max, longest * count + member->text.len, rules);
+    bool is_small = members_fit_listpack(count + 1, bytes_max, longest * count + member->text.len, rules);
     if (!convert(set, is_small ? SET_LISTPACK : SET_TABLE, rules))
         return SET_NO_MEMORY;
     return add_unchecked(set, member);

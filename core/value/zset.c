@@ -64,7 +64,7 @@ struct zset zset_new(const struct zset_limits *limits, size_t count, size_t name
     return (struct zset){zset_index_new(limits->seed), ZSET_INDEX};
 }
 
-static void ops_free(void *object, uint8_t encoding) {
+static void zset_op_free(void *object, uint8_t encoding) {
     if (encoding == ZSET_LISTPACK)
         listpack_free(object);
     else
@@ -72,7 +72,7 @@ static void ops_free(void *object, uint8_t encoding) {
 }
 
 void zset_free(struct zset *z) {
-    ops_free(z->object, (uint8_t)z->encoding);
+    zset_op_free(z->object, (uint8_t)z->encoding);
     z->object = NULL;
 }
 
@@ -138,12 +138,12 @@ void zset_compact(struct zset *z, const struct zset_limits *limits) {
 
 /* ---- reading ---- */
 
-static size_t ops_count(const void *object, uint8_t encoding) {
+static size_t zset_op_count(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? listpack_count(object) / 2 : zset_index_count(object);
 }
 
 size_t zset_count(const struct zset *z) {
-    return ops_count(z->object, (uint8_t)z->encoding);
+    return zset_op_count(z->object, (uint8_t)z->encoding);
 }
 
 struct zset_pos zset_lookup_with(const struct zset *z, struct bytes name, struct listpack_finder *finder) {
@@ -553,22 +553,23 @@ void zset_check(const struct zset *z) {
 
 /* ---- value_ops ---- */
 
-static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
+static bool zset_op_free_step(void *object, uint8_t encoding, struct budget *budget) {
     if (encoding == ZSET_INDEX)
         return zset_index_free_step(object, budget);
     listpack_free(object);
     return true;
 }
 
-static size_t ops_bytes(const void *object, uint8_t encoding) {
+static size_t zset_op_bytes(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? mem_usable(object) : zset_index_bytes(object);
 }
 
-static size_t ops_free_effort(const void *object, uint8_t encoding) {
+static size_t zset_op_free_effort(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? 1 : zset_index_count(object);
 }
 
-static void ops_prefetch(const void *object, uint8_t encoding, struct value_search *search, unsigned stage) {
+static void zset_op_prefetch(const void *object, uint8_t encoding, struct value_search *search,
+                             unsigned stage) {
     if (encoding == ZSET_LISTPACK) {
         if (stage == 0)
             prefetch_line(object);
@@ -580,11 +581,11 @@ static void ops_prefetch(const void *object, uint8_t encoding, struct value_sear
     zset_dict_prefetch(&zi->index, search->hash, stage);
 }
 
-static void *ops_dup(const void *object, uint8_t encoding) {
+static void *zset_op_dup(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? (void *)listpack_dup(object) : (void *)zset_index_dup(object);
 }
 
-static const char *ops_encoding_name(const void *object, uint8_t encoding) {
+static const char *zset_op_encoding_name(const void *object, uint8_t encoding) {
     (void)object;
     return encoding == ZSET_LISTPACK ? "listpack" : "skiplist";
 }
@@ -598,7 +599,7 @@ static struct zset as_zset(const void *object, uint8_t encoding) {
     return (struct zset){view.object, (enum zset_encoding)encoding};
 }
 
-static void ops_digest(const void *object, uint8_t encoding, struct digest *digest) {
+static void zset_op_digest(const void *object, uint8_t encoding, struct digest *digest) {
     struct zset z = as_zset(object, encoding);
     struct zset_iter w;
     zset_iter_begin(&w, &z, 0, false);
@@ -611,33 +612,33 @@ static void ops_digest(const void *object, uint8_t encoding, struct digest *dige
     }
 }
 
-static void ops_check(const void *object, uint8_t encoding) {
+static void zset_op_check(const void *object, uint8_t encoding) {
     struct zset z = as_zset(object, encoding);
     zset_check(&z);
 }
 
-static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
-                       struct mem_defrag *defrag) {
+static bool zset_op_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
+                           struct mem_defrag *defrag) {
     if (encoding != ZSET_LISTPACK && !zset_index_defrag(*object, cursor->at, defrag))
         return false;
     *object = mem_defrag(defrag, *object);
     return true;
 }
 
-static struct cow **ops_cow(void *object, uint8_t encoding) {
+static struct cow **zset_op_cow(void *object, uint8_t encoding) {
     return encoding == ZSET_INDEX ? &((struct zset_index *)object)->tree.cow : NULL;
 }
 
 const struct value_ops zset_value_ops = {
-    .free = ops_free,
-    .free_step = ops_free_step,
-    .bytes = ops_bytes,
-    .free_effort = ops_free_effort,
-    .prefetch = ops_prefetch,
-    .defrag = ops_defrag,
-    .dup = ops_dup,
-    .cow = ops_cow,
-    .encoding_name = ops_encoding_name,
-    .digest = ops_digest,
-    .check = ops_check,
+    .free = zset_op_free,
+    .free_step = zset_op_free_step,
+    .bytes = zset_op_bytes,
+    .free_effort = zset_op_free_effort,
+    .prefetch = zset_op_prefetch,
+    .defrag = zset_op_defrag,
+    .dup = zset_op_dup,
+    .cow = zset_op_cow,
+    .encoding_name = zset_op_encoding_name,
+    .digest = zset_op_digest,
+    .check = zset_op_check,
 };

@@ -235,7 +235,7 @@ static size_t reply_doc_flags(struct exec *x, const struct command_docs *docs) {
 }
 
 /* Writes a command's map entries, except "subcommands", and returns their number. */
-static size_t reply_metadata(struct exec *x, const struct command *c) {
+static size_t reply_doc_fields(struct exec *x, const struct command *c) {
     const struct command_docs *docs = command_docs_get(c);
     reply_pair(x, "summary", bytes_cstr(c->summary));
     reply_pair(x, "since", bytes_cstr(c->since));
@@ -256,14 +256,14 @@ static size_t reply_metadata(struct exec *x, const struct command *c) {
 static void reply_one(struct exec *x, const struct command *c) {
     resp_bulk_cstr(x->out, c->fullname);
     size_t mark = resp_defer(x->out);
-    size_t pairs = reply_metadata(x, c);
+    size_t pairs = reply_doc_fields(x, c);
     resp_defer_map(x->out, mark, pairs);
 }
 
 void cmd_docs_reply(struct exec *x, const struct command *c) {
     resp_bulk_cstr(x->out, c->fullname);
     size_t mark = resp_defer(x->out);
-    size_t pairs = reply_metadata(x, c);
+    size_t pairs = reply_doc_fields(x, c);
     size_t subs_mark = 0;
     size_t subs = 0;
     const struct command *sub = NULL;

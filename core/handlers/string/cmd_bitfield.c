@@ -51,7 +51,7 @@ static bool read_overflow(struct exec *x, int i, enum overflow *overflow_out) {
 
 /* Parses the operation at argv[*i], including preceding OVERFLOW options, and advances *i past it. Sets *is_end_out
  * if no operation is left. Returns false after replying with an error. */
-static bool read_op(struct exec *x, int *i, struct field_op *op, bool *is_end_out) {
+static bool read_field_op(struct exec *x, int *i, struct field_op *op, bool *is_end_out) {
     *is_end_out = false;
     while (*i + 1 < x->argc && bytes_is_word(x->argv[*i], "overflow")) {
         if (!read_overflow(x, *i + 1, &op->overflow))
@@ -127,7 +127,7 @@ static uint64_t run_all(struct exec *x, struct entry *e, char *bits, bool grew) 
     struct field_op op = {.overflow = OVERFLOW_WRAP};
     bool is_end;
     uint64_t changes = 0;
-    for (int i = 2; read_op(x, &i, &op, &is_end) && !is_end;) {
+    for (int i = 2; read_field_op(x, &i, &op, &is_end) && !is_end;) {
         if (op.verb == FIELD_GET) {
             resp_int(x->out, field_value(&op, bitops_get(bytes_of(bits, len), op.offset, op.width)));
         } else if (run_write(x, &op, e, bits, grew)) {
@@ -149,7 +149,7 @@ static void read_fields(struct exec *x, size_t count) {
     resp_array(x->out, count);
     struct field_op op = {.overflow = OVERFLOW_WRAP};
     bool is_end;
-    for (int i = 2; read_op(x, &i, &op, &is_end) && !is_end;)
+    for (int i = 2; read_field_op(x, &i, &op, &is_end) && !is_end;)
         resp_int(x->out, field_value(&op, bitops_get(s, op.offset, op.width)));
 }
 
@@ -160,7 +160,7 @@ static void bitfield(struct exec *x, bool is_ro) {
     bool has_write = false;
     bool is_end = false;
     for (int i = 2; !is_end;) {
-        if (!read_op(x, &i, &op, &is_end))
+        if (!read_field_op(x, &i, &op, &is_end))
             return;
         if (is_end)
             break;

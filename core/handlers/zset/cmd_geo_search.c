@@ -179,7 +179,7 @@ static int read_shape(struct exec *x, int i, struct geo_query *q) {
 }
 
 /* Returns false after replying with an error. */
-static bool read_options(struct exec *x, struct geo_query *q) {
+static bool read_search_options(struct exec *x, struct geo_query *q) {
     for (int i = q->variant->options_at; i < x->argc;) {
         struct bytes arg = x->argv[i];
         bool has_value = i + 1 < x->argc;
@@ -238,7 +238,7 @@ static bool read_query(struct exec *x, struct geo_query *q) {
             return false;
         break;
     }
-    return read_options(x, q) && check_options(x, q);
+    return read_search_options(x, q) && check_options(x, q);
 }
 
 /* ---- searching ---- */
@@ -340,7 +340,7 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
         *effect_dirty_counter(&target) += count > 0 ? count - 1 : 0;
 }
 
-static void run(struct exec *x, const struct geo_variant *variant) {
+static void run_geo_search(struct exec *x, const struct geo_variant *variant) {
     struct key_view kv;
     struct zset z;
     struct geo_query q = {.variant = variant, .metres = 1};
@@ -374,32 +374,34 @@ static void run(struct exec *x, const struct geo_variant *variant) {
  * [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
  * BYPOLYGON count longitude latitude ... replaces both FROM... and BY... */
 void cmd_geosearch(struct exec *x) {
-    run(x, &(struct geo_variant){.kind = GEO_SEARCH, .key_at = 1, .options_at = 2});
+    run_geo_search(x, &(struct geo_variant){.kind = GEO_SEARCH, .key_at = 1, .options_at = 2});
 }
 
 /* GEOSEARCHSTORE destination source ... [STOREDIST] */
 void cmd_geosearchstore(struct exec *x) {
-    run(x, &(struct geo_variant){.kind = GEO_SEARCH, .key_at = 2, .options_at = 3, .is_store = true});
+    run_geo_search(x,
+                   &(struct geo_variant){.kind = GEO_SEARCH, .key_at = 2, .options_at = 3, .is_store = true});
 }
 
 /* GEORADIUS key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]
  * [STORE key | STOREDIST key] */
 void cmd_georadius(struct exec *x) {
-    run(x, &(struct geo_variant){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6, .may_store = true});
+    run_geo_search(
+        x, &(struct geo_variant){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6, .may_store = true});
 }
 
 /* GEORADIUS_RO: like GEORADIUS, without STORE and STOREDIST */
 void cmd_georadius_ro(struct exec *x) {
-    run(x, &(struct geo_variant){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6});
+    run_geo_search(x, &(struct geo_variant){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6});
 }
 
 /* GEORADIUSBYMEMBER key member radius unit [options of GEORADIUS] */
 void cmd_georadiusbymember(struct exec *x) {
-    run(x,
-        &(struct geo_variant){.kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5, .may_store = true});
+    run_geo_search(x, &(struct geo_variant){
+                          .kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5, .may_store = true});
 }
 
 /* GEORADIUSBYMEMBER_RO */
 void cmd_georadiusbymember_ro(struct exec *x) {
-    run(x, &(struct geo_variant){.kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5});
+    run_geo_search(x, &(struct geo_variant){.kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5});
 }

@@ -183,7 +183,8 @@ static bool read_aggregate(struct bytes arg, enum zaggregate *aggregate_out) {
 }
 
 /* Parses the options after the keys. Returns false after replying with an error. */
-static bool read_options(struct exec *x, const struct zalgebra_variant *variant, int at, struct zalgebra *a) {
+static bool read_algebra_options(struct exec *x, const struct zalgebra_variant *variant, int at,
+                                 struct zalgebra *a) {
     bool allows_weights = variant->op != ZALGEBRA_DIFF && !variant->is_card;
     while (at < x->argc) {
         int left = x->argc - at - 1;
@@ -214,7 +215,8 @@ static bool read_options(struct exec *x, const struct zalgebra_variant *variant,
 
 /* Parses the arguments and opens the inputs. Returns false after replying with an error. The caller frees a->inputs
  * in either case. */
-static bool read_arguments(struct exec *x, const struct zalgebra_variant *variant, struct zalgebra *a) {
+static bool read_algebra_arguments(struct exec *x, const struct zalgebra_variant *variant,
+                                   struct zalgebra *a) {
     int64_t numkeys;
     *a = (struct zalgebra){.x = x, .op = variant->op, .is_stored = variant->store_event != NULL};
     if (!cmd_arg_int(x, variant->numkeys_at, &numkeys))
@@ -234,7 +236,7 @@ static bool read_arguments(struct exec *x, const struct zalgebra_variant *varian
             return false;
         a->inputs[i].position = i;
     }
-    return read_options(x, variant, variant->numkeys_at + 1 + (int)numkeys, a);
+    return read_algebra_options(x, variant, variant->numkeys_at + 1 + (int)numkeys, a);
 }
 
 /* ---- results ---- */
@@ -373,11 +375,11 @@ static void reply_result(struct exec *x, struct zset *z, bool has_scores) {
     zset_free(z);
 }
 
-static void run(struct exec *x, const struct zalgebra_variant *variant) {
+static void run_algebra(struct exec *x, const struct zalgebra_variant *variant) {
     struct zalgebra a;
     struct zresult result;
     uint64_t count;
-    if (read_arguments(x, variant, &a)) {
+    if (read_algebra_arguments(x, variant, &a)) {
         if (a.op != ZALGEBRA_DIFF)
             qsort(a.inputs, a.input_count, sizeof(*a.inputs), compare_counts);
         if (variant->is_card) {
@@ -400,35 +402,35 @@ static void run(struct exec *x, const struct zalgebra_variant *variant) {
 
 /* ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] */
 void cmd_zunion(struct exec *x) {
-    run(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 1, NULL, false});
+    run_algebra(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 1, NULL, false});
 }
 
 /* ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] */
 void cmd_zinter(struct exec *x) {
-    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, false});
+    run_algebra(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, false});
 }
 
 /* ZDIFF numkeys key ... [WITHSCORES] */
 void cmd_zdiff(struct exec *x) {
-    run(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 1, NULL, false});
+    run_algebra(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 1, NULL, false});
 }
 
 /* ZINTERCARD numkeys key ... [LIMIT limit] */
 void cmd_zintercard(struct exec *x) {
-    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, true});
+    run_algebra(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, true});
 }
 
 /* ZUNIONSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] */
 void cmd_zunionstore(struct exec *x) {
-    run(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 2, "zunionstore", false});
+    run_algebra(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 2, "zunionstore", false});
 }
 
 /* ZINTERSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] */
 void cmd_zinterstore(struct exec *x) {
-    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 2, "zinterstore", false});
+    run_algebra(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 2, "zinterstore", false});
 }
 
 /* ZDIFFSTORE destination numkeys key ... */
 void cmd_zdiffstore(struct exec *x) {
-    run(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 2, "zdiffstore", false});
+    run_algebra(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 2, "zdiffstore", false});
 }

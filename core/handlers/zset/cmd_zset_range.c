@@ -26,7 +26,7 @@ struct zrange_variant {
 };
 
 /* Parses the options after the range. Returns false after replying with an error. */
-static bool read_options(struct exec *x, const struct zrange_variant *variant, struct zrange *r) {
+static bool read_range_options(struct exec *x, const struct zrange_variant *variant, struct zrange *r) {
     enum zrange_kind kind = variant->kind;
     r->is_reverse = variant->is_reverse;
     r->has_scores = false;
@@ -63,8 +63,8 @@ static bool read_options(struct exec *x, const struct zrange_variant *variant, s
     return false;
 }
 
-static bool read_arguments(struct exec *x, const struct zrange_variant *variant, struct zrange *r) {
-    if (!read_options(x, variant, r))
+static bool read_range_arguments(struct exec *x, const struct zrange_variant *variant, struct zrange *r) {
+    if (!read_range_options(x, variant, r))
         return false;
     int low = variant->key_at + 1;
     int high = variant->key_at + 2;
@@ -96,7 +96,7 @@ static void reply_range(struct exec *x, const struct zrange_variant *variant) {
     struct key_view kv;
     struct zset z;
     struct zrange r;
-    if (!read_arguments(x, variant, &r))
+    if (!read_range_arguments(x, variant, &r))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[variant->key_at], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
@@ -161,7 +161,7 @@ void cmd_zrangestore(struct exec *x) {
     struct zset z;
     struct zrange r;
     struct zset_limits limits = cmd_zset_limits(x);
-    if (!read_arguments(x, &(struct zrange_variant){ZRANGE_ANY, false, 2, true}, &r))
+    if (!read_range_arguments(x, &(struct zrange_variant){ZRANGE_ANY, false, 2, true}, &r))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[2], &source, &z);
     if (found == CMD_ZSET_WRONGTYPE)
