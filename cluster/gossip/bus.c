@@ -13,7 +13,7 @@
 
 #include "core/config/config.h"
 
-#define SIGNATURE "RCmb"
+#define BUS_SIGNATURE "RCmb"
 
 enum { VERSION = 1, ENTRY_BYTES = 104, EXTENSION_HEADER_BYTES = 8, WITNESS_BIT = 0x80 };
 
@@ -102,7 +102,7 @@ static void read_slots(struct reader *r, struct slot_set *slots) {
 
 const char *bus_check_prefix(const char *prefix, size_t *packet_bytes_out) {
     struct reader r = {.rest = bytes_of(prefix, BUS_PREFIX_BYTES)};
-    expect(&r, bytes_equal(read_bytes(&r, 4), BYTES_LIT(SIGNATURE)), "wrong signature");
+    expect(&r, bytes_equal(read_bytes(&r, 4), BYTES_LIT(BUS_SIGNATURE)), "wrong signature");
     size_t len = *packet_bytes_out = read_int(&r, 4);
     expect(&r, read_u16(&r) == VERSION, "unsupported version");
     read_u16(&r);
@@ -248,7 +248,7 @@ void bus_encode_extension(struct buf *out, struct bus_extension extension) {
 }
 
 static void put_header(struct buf *out, const struct bus_packet *p) {
-    put_text(out, BYTES_LIT(SIGNATURE), 8);
+    put_text(out, BYTES_LIT(BUS_SIGNATURE), 8);
     put_int(out, VERSION, 2);
     put_int(out, p->address.port, 2);
     put_int(out, p->type, 2);
@@ -289,5 +289,5 @@ void bus_encode(struct buf *out, const struct bus_packet *p) {
         buf_put_bytes(out, p->channel);
         buf_put_bytes(out, p->message);
     }
-    store_int(out->ptr + start + strlen(SIGNATURE), out->len - start, 4);
+    store_int(out->ptr + start + strlen(BUS_SIGNATURE), out->len - start, 4);
 }

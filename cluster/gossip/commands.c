@@ -349,3 +349,6 @@ void gossip_debug(struct gossip *g, const struct gossip_request *r) {
                       "value is not an integer or out of range"))
         resp_ok(r->out);
 }
+
+#undef SHOWN
+#undef REFUSES

@@ -4,13 +4,13 @@
 #include "cluster/replication/repl_record.h"
 #include "core/base/shard_set.h"
 
-struct source {
+struct cut_source {
     struct repl_cursor cursor;
     bool is_at_group;  /* the record begins a multicast with writers; false: the sequence has ended */
     size_t kept_bytes; /* before that record */
 };
 
-static void advance(struct source *source, struct bytes all) {
+static void advance_to_group(struct cut_source *source, struct bytes all) {
     const struct repl_position *position = &source->cursor.record.position;
     uint64_t passed = position->number;
     bool has_passed = source->is_at_group;
@@ -21,25 +21,25 @@ static void advance(struct source *source, struct bytes all) {
 }
 
 /* The earliest multicast that any sequence is at; NULL if all have ended. */
-static const struct repl_position *find_earliest(const struct source *sources, unsigned count) {
+static const struct repl_position *find_earliest(const struct cut_source *sources, unsigned count) {
     const struct repl_position *earliest = NULL;
-    for (const struct source *s = sources; s < sources + count; s++)
+    for (const struct cut_source *s = sources; s < sources + count; s++)
         if (s->is_at_group && (earliest == NULL || s->cursor.record.position.number < earliest->number))
             earliest = &s->cursor.record.position;
     return earliest;
 }
 
-static bool is_at(const struct source *source, const struct repl_position *group) {
+static bool is_at(const struct cut_source *source, const struct repl_position *group) {
     return source->is_at_group && source->cursor.record.position.number == group->number;
 }
 
 void repl_cut(struct bytes *records, unsigned count) {
-    struct source sources[SHARDS_MAX];
+    struct cut_source sources[SHARDS_MAX];
     const struct repl_position *earliest;
     must(count <= SHARDS_MAX);
     for (unsigned i = 0; i < count; i++) {
-        sources[i] = (struct source){.cursor.rest = records[i]};
-        advance(&sources[i], records[i]);
+        sources[i] = (struct cut_source){.cursor.rest = records[i]};
+        advance_to_group(&sources[i], records[i]);
     }
     while ((earliest = find_earliest(sources, count)) != NULL) {
         struct repl_position group = *earliest;
@@ -48,7 +48,7 @@ void repl_cut(struct bytes *records, unsigned count) {
             present += is_at(&sources[i], &group);
         for (unsigned i = 0; i < count; i++) {
             if (is_at(&sources[i], &group) && present == group.writers)
-                advance(&sources[i], records[i]);
+                advance_to_group(&sources[i], records[i]);
             else if (is_at(&sources[i], &group))
                 sources[i].is_at_group = false;
         }

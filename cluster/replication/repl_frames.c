@@ -3,7 +3,7 @@
 
 #include "core/base/digest/crc64.h"
 
-enum { KEEP_BYTES = 256 << 10, TRUSTED_BYTES = 64 << 20 };
+enum { RECORDS_KEEP_BYTES = 256 << 10, TRUSTED_BYTES = 64 << 20 };
 
 uint64_t repl_frames_id(struct bytes token, unsigned index) {
     return crc64_feed(0, token.ptr, token.len) + index;
@@ -89,7 +89,7 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
 }
 
 /* Growing step by step would copy a large payload several times. The announced length is trusted only so far. */
-static size_t read_payload(struct repl_frame_reader *reader, struct bytes data) {
+static size_t read_frame_payload(struct repl_frame_reader *reader, struct bytes data) {
     if (!reader->is_block && data.len > reader->records.cap - reader->records.len)
         (void)buf_room(&reader->records,
                        reader->missing_bytes < TRUSTED_BYTES ? reader->missing_bytes : TRUSTED_BYTES);
@@ -121,7 +121,7 @@ void repl_frames_feed(struct repl_frame_reader *reader, struct bytes data) {
         reader->taken = 0;
     }
     while (data.len != 0 && reader->error == NULL) {
-        size_t used = reader->has_line ? read_payload(reader, data) : read_line(reader, data);
+        size_t used = reader->has_line ? read_frame_payload(reader, data) : read_line(reader, data);
         data = bytes_of(data.ptr + used, data.len - used);
         if (reader->has_line && reader->missing_bytes == 0 && reader->error == NULL)
             end_frame(reader);
@@ -142,7 +142,8 @@ struct buf repl_frames_take(struct repl_frame_reader *reader, size_t bytes) {
     must(bytes <= reader->verified - reader->taken);
     if (reader->taken == 0 && bytes > reader->records.cap / 2) {
         struct buf rest = {0};
-        buf_reserve(&rest, reader->records.cap < KEEP_BYTES ? reader->records.cap : KEEP_BYTES);
+        buf_reserve(&rest,
+                    reader->records.cap < RECORDS_KEEP_BYTES ? reader->records.cap : RECORDS_KEEP_BYTES);
         buf_put_bytes(&rest, view(reader, bytes, reader->records.len));
         part = reader->records;
         part.len = bytes;
@@ -154,7 +155,7 @@ struct buf repl_frames_take(struct repl_frame_reader *reader, size_t bytes) {
     buf_put_bytes(&part, view(reader, reader->taken, reader->taken + bytes));
     reader->taken += bytes;
     if (reader->taken == reader->records.len) {
-        buf_clear(&reader->records, KEEP_BYTES);
+        buf_clear(&reader->records, RECORDS_KEEP_BYTES);
         reader->taken = reader->verified = 0;
     }
     return part;

@@ -72,7 +72,7 @@ static void heap_replace_top(struct merge *m, struct source *source) {
 
 /* ---- output ---- */
 
-static void put(struct merge *m, struct bytes data) {
+static void put_to_sink(struct merge *m, struct bytes data) {
     m->sink.put(m->sink.ctx, data);
     m->extent.bytes += (int64_t)data.len;
 }
@@ -86,20 +86,20 @@ static struct bytes format_select(char text[SELECT_BYTES_MAX + 1], int db) {
 static void put_select(struct merge *m, int db) {
     char text[SELECT_BYTES_MAX + 1];
     if (UNLIKELY(m->extent.db_after != db))
-        put(m, format_select(text, db));
+        put_to_sink(m, format_select(text, db));
     m->extent.db_after = db;
 }
 
 static void put_command(struct merge *m, const struct repl_record *record) {
     put_select(m, record->db);
-    put(m, record->command);
+    put_to_sink(m, record->command);
 }
 
 static void end_request(struct merge *m) {
     if (m->command_count == 1)
         put_command(m, &m->first);
     else if (m->command_count != 0)
-        put(m, BYTES_LIT(EXEC_TEXT));
+        put_to_sink(m, BYTES_LIT(EXEC_TEXT));
     m->command_count = 0;
 }
 
@@ -115,7 +115,7 @@ static void emit(struct merge *m, const struct source *source) {
         if (m->command_count == 1) {
             /* Inside MULTI, SELECT would abort the transaction on a replica that has it disabled. */
             put_select(m, m->first.db);
-            put(m, BYTES_LIT(MULTI_TEXT));
+            put_to_sink(m, BYTES_LIT(MULTI_TEXT));
             put_command(m, &m->first);
         }
         put_command(m, record);
@@ -202,3 +202,6 @@ static void put_in_buf(void *buf, struct bytes data) {
 struct repl_sink repl_sink_of_buf(struct buf *buf) {
     return (struct repl_sink){put_in_buf, buf};
 }
+
+#undef MULTI_TEXT
+#undef EXEC_TEXT

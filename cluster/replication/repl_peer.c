@@ -112,7 +112,7 @@ bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct byt
 static const struct {
     unsigned rdb_version;
     const char *limitation;
-} levels[REPL_LEVEL_COUNT] = {
+} level_facts[REPL_LEVEL_COUNT] = {
     [REPL_LEVEL_REDIS_7] = {RDB_VERSION_COMMON, "this replica cannot receive hash field TTLs, Redis 8 stream "
                                                 "features, arrays or newer relayed commands; "
                                                 "if it is Redis 7.4 or later, set repl-unidentified-version"},
@@ -138,9 +138,9 @@ static const struct {
 };
 
 unsigned repl_peer_rdb_version(enum repl_level level) {
-    return levels[level].rdb_version;
+    return level_facts[level].rdb_version;
 }
 
 const char *repl_peer_limitation(enum repl_level level) {
-    return levels[level].limitation;
+    return level_facts[level].limitation;
 }

@@ -15,7 +15,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { KEEP_BYTES = 1 << 20, NAME_BYTES_MAX = 40, REPLY_BYTES_MAX = 200 };
+enum { INPUT_KEEP_BYTES = 1 << 20, NAME_BYTES_MAX = 40, REPLY_BYTES_MAX = 200 };
 
 struct pending_command {
     size_t bytes;
@@ -46,7 +46,7 @@ void repl_stream_feed(struct repl_stream *s, struct bytes data) {
         s->routed -= s->applied;
         s->applied = 0;
         if (s->input.len == 0)
-            buf_clear(&s->input, KEEP_BYTES);
+            buf_clear(&s->input, INPUT_KEEP_BYTES);
     }
     buf_put_bytes(&s->input, data);
     s->is_starved = false;

@@ -164,3 +164,5 @@ void sentinel_command_debug(struct sentinel *s, const struct sentinel_request *r
         sentinel_setting_put(sentinel_setting_find(SETTINGS_TIMING, r->argv[i], 0), s, r->argv[i + 1]);
     resp_ok(r->out);
 }
+
+#undef TEXT

@@ -118,7 +118,7 @@ static void put_replica(struct map *map, const struct sentinel_report *report) {
     put_int(map, "replica-announced", report->is_announced);
 }
 
-static void put_peer(struct map *map, const struct sentinel_node *peer) {
+static void put_peer_fields(struct map *map, const struct sentinel_node *peer) {
     put_age(map, "last-hello-message", peer->hello_at);
     put_text(map, "voted-leader", peer->vote.leader[0] ? peer->vote.leader : "?");
     put_int(map, "voted-leader-epoch", peer->vote.epoch);
@@ -131,7 +131,7 @@ void sentinel_describe_node(const struct sentinel_node *node, struct resp_out *o
     switch (node->role) {
     case SENTINEL_PRIMARY: put_primary(&map, node->group); break;
     case SENTINEL_REPLICA: put_replica(&map, &node->report); break;
-    case SENTINEL_PEER: put_peer(&map, node); break;
+    case SENTINEL_PEER: put_peer_fields(&map, node); break;
     }
     resp_defer_map(out, mark, map.count);
 }

@@ -19,7 +19,7 @@ void sentinel_put_node_name(const struct sentinel_node *node, struct buf *text) 
         buf_printf(text, "%s", node->role == SENTINEL_PEER ? node->id : node->group->name);
 }
 
-static void put_node(const struct sentinel_node *node, struct buf *text) {
+static void put_name_and_address(const struct sentinel_node *node, struct buf *text) {
     sentinel_put_node_name(node, text);
     buf_printf(text, " %s %d", sentinel_address_host(node->group->sentinel, &node->address),
                node->address.port);
@@ -50,10 +50,10 @@ void sentinel_event_detail(const struct sentinel_node *node, enum loglevel level
     struct buf text = {0};
     va_list args;
     buf_printf(&text, "%s ", sentinel_role_name(node->role));
-    put_node(node, &text);
+    put_name_and_address(node, &text);
     if (node->role != SENTINEL_PRIMARY) {
         BUF_PUT_LIT(&text, " @ ");
-        put_node(node->group->primary, &text);
+        put_name_and_address(node->group->primary, &text);
     }
     va_start(args, format);
     buf_vprintf(&text, format, args);

@@ -39,8 +39,8 @@ void sentinel_hello_send(struct sentinel_node *node) {
 }
 
 /* Keeps ids and addresses unique among the peers, so that no sentinel is counted twice. NULL: it cannot be added. */
-static struct sentinel_node *put_peer(struct sentinel_group *group, const struct sentinel_address *address,
-                                      const char *id) {
+static struct sentinel_node *find_or_add_peer(struct sentinel_group *group,
+                                              const struct sentinel_address *address, const char *id) {
     struct sentinel_node *known = sentinel_group_find_peer(group, id);
     bool is_new = !known;
     if (!address->ip[0] || (known && sentinel_address_equal(&known->address, address)))
@@ -95,7 +95,7 @@ void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
         !sentinel_address_parse(s, fields[PEER_HOST], fields[PEER_PORT], &sender) ||
         !sentinel_address_parse(s, fields[PRIMARY_HOST], fields[PRIMARY_PORT], &primary))
         return;
-    struct sentinel_node *peer = put_peer(group, &sender, id);
+    struct sentinel_node *peer = find_or_add_peer(group, &sender, id);
     if (!peer)
         return;
     peer->hello_at = s->now;

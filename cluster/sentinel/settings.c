@@ -173,3 +173,9 @@ bool sentinel_rename_put(struct sentinel_group *group, struct bytes from, struct
         (struct config_rename){sentinel_copy_text(from), sentinel_copy_text(to)};
     return true;
 }
+
+#undef GROUP
+#undef GLOBAL
+#undef NUMBER
+#undef DURATION
+#undef WORD

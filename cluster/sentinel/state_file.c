@@ -192,8 +192,8 @@ static void put_settings(struct config_lines *out, const struct sentinel *s,
     }
 }
 
-static void put_node(struct config_lines *out, const char *name, const struct sentinel_node *node,
-                     struct bytes last) {
+static void put_node_line(struct config_lines *out, const char *name, const struct sentinel_node *node,
+                          struct bytes last) {
     const struct sentinel_address *address = &node->address;
     bool keeps_hostname = node->group->sentinel->resolve_hostnames || !address->ip[0];
     char port[NUM_INT_TEXT_MAX];
@@ -206,7 +206,7 @@ static void put_node(struct config_lines *out, const char *name, const struct se
 static void put_group(struct config_lines *out, const struct sentinel_group *group) {
     const struct sentinel_node *primary = sentinel_group_current_primary(group), *node;
     char quorum[NUM_INT_TEXT_MAX];
-    put_node(out, "monitor", primary, bytes_of(quorum, num_from_int(quorum, group->quorum)));
+    put_node_line(out, "monitor", primary, bytes_of(quorum, num_from_int(quorum, group->quorum)));
     put_settings(out, group->sentinel, group);
     for (size_t i = 0; i < group->rename_count; i++) {
         struct bytes words[] = {BYTES_LIT("rename-command"), bytes_cstr(group->name),
@@ -217,9 +217,9 @@ static void put_group(struct config_lines *out, const struct sentinel_group *gro
     put_epoch(out, "leader-epoch", group, group->vote.epoch);
     for (size_t i = 0; (node = sentinel_group_node(group, i)); i++) {
         if (node->role == SENTINEL_PEER)
-            put_node(out, "known-sentinel", node, bytes_cstr(node->id));
+            put_node_line(out, "known-sentinel", node, bytes_cstr(node->id));
         else if (node != primary)
-            put_node(out, "known-replica", node, BYTES_NONE);
+            put_node_line(out, "known-replica", node, BYTES_NONE);
     }
 }
 

@@ -28,8 +28,8 @@
 enum { FIX_WHY_MAX = 1024 };
 
 /* Suffixes for the backups of the original files. */
-#define DAMAGED ".damaged"
-#define WHOLE   ".whole"
+#define DAMAGED_SUFFIX ".damaged"
+#define WHOLE_SUFFIX   ".whole"
 
 /* ---- files ---- */
 
@@ -78,7 +78,7 @@ static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
 static bool is_confirmed(FILE *answers) {
     if (!answers)
         return true;
-    printf("This drops everything from the damage on, and keeps the originals as NAME" DAMAGED ".\n"
+    printf("This drops everything from the damage on, and keeps the originals as NAME" DAMAGED_SUFFIX ".\n"
            "Continue? [y/N]: ");
     fflush(stdout);
     int answer = getc(answers);
@@ -117,7 +117,7 @@ static bool fix_redis_files(char *const *paths, size_t count, FILE *answers) {
         printf("%s: no valid data to recover\n", path);
         return false;
     }
-    return is_confirmed(answers) && keep_prefix(path, check.valid, DAMAGED);
+    return is_confirmed(answers) && keep_prefix(path, check.valid, DAMAGED_SUFFIX);
 }
 
 /* `paths` are in load order. As in Redis, only the last file can be truncated. */
@@ -131,7 +131,7 @@ static bool cut_redis_files(char *const *paths, size_t count, uint64_t until_s) 
         if (check.timestamp_s <= until_s)
             continue;
         if (i + 1 == count && check.valid > 0)
-            return keep_prefix(paths[i], check.valid, WHOLE);
+            return keep_prefix(paths[i], check.valid, WHOLE_SUFFIX);
         puts("The last file of the AOF begins after that time.");
         return false;
     }
@@ -280,7 +280,7 @@ static bool fix_segments(struct fix *fix, FILE *answers) {
         if (ok && (is_damaged || !fix_generation(fix)->segments[0].is_closed))
             ok = fix_cut(fix, &is_damaged);
         if (ok && is_damaged)
-            ok = is_confirmed(answers) && fix_keep_tails(fix) && fix_write(fix, DAMAGED);
+            ok = is_confirmed(answers) && fix_keep_tails(fix) && fix_write(fix, DAMAGED_SUFFIX);
         fix_close(fix);
     }
     return ok;
@@ -334,7 +334,7 @@ static bool end_at(struct fix *fix, uint64_t epoch) {
         return false;
     for (unsigned k = 0; k < count; k++)
         fix->tails[k].end = segment_scan_find_marker(&fix->scans[k], common)->end;
-    return fix_write(fix, WHOLE);
+    return fix_write(fix, WHOLE_SUFFIX);
 }
 
 static bool cut_segments(struct fix *fix, uint64_t until_ms) {

@@ -108,13 +108,13 @@ void commit_poll(struct shard *shard, unsigned from) {
         pending_replies_commit(shard, from, &progress, false);
 }
 
-static void update(struct shard *shard, struct shard_set *notify);
+static void update_commit_state(struct shard *shard, struct shard_set *notify);
 
 static void on_notice(struct shard *shard, struct message *message) {
     struct commit_notice *notice = CONTAINER_OF(message, struct commit_notice, message);
     pending_replies_commit(shard, notice->from, &notice->progress, is_aof_lost(shard));
     mem_free(notice);
-    update(shard, &(struct shard_set){{0}});
+    update_commit_state(shard, &(struct shard_set){{0}});
 }
 
 static void send_notices(struct shard *shard, const struct shard_set *targets,
@@ -146,7 +146,7 @@ static void advance(struct shard *shard, unsigned level, uint64_t limit, struct 
     }
 }
 
-static void update(struct shard *shard, struct shard_set *notify) {
+static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     struct commit *commit = shard->commit;
     const uint64_t *limits = commit->limits;
     uint64_t stored =
@@ -181,7 +181,7 @@ void commit_set_limit(struct shard *shard, enum commit_condition condition, uint
         return;
     bool is_switched = lsn == UINT64_MAX || *limit == UINT64_MAX;
     *limit = lsn;
-    update(shard, &(struct shard_set){{0}});
+    update_commit_state(shard, &(struct shard_set){{0}});
     if (is_switched)
         switch_lsns(shard);
 }
@@ -224,7 +224,7 @@ void commit_begin_group(struct shard *shard, struct commit_member *member) {
 void commit_end_group(struct shard *shard) {
     struct shard_set notify = {{0}};
     commit_queue_end(&shard->commit->groups, &notify);
-    update(shard, &notify); /* a busy script in the batch may have stored the parts already */
+    update_commit_state(shard, &notify); /* a busy script in the batch may have stored the parts already */
 }
 
 /* ---- what a reply waits for ---- */

@@ -60,8 +60,8 @@ static void publish_awaited(struct disk_stall *stall, int64_t age_ns) {
         stall->awaited_since_ms = since_ms;
 }
 
-static void update(struct server *server, struct disk_stall *stall, enum gate_reason reason, const char *name,
-                   int64_t pending_ns) {
+static void update_stall(struct server *server, struct disk_stall *stall, enum gate_reason reason,
+                         const char *name, int64_t pending_ns) {
     int64_t timeout_ms = stall->timeout_ms;
     int64_t previous_ms = stall->pending_ms;
     int64_t pending_ms = pending_ns / NS_PER_MS;
@@ -131,8 +131,8 @@ void disk_stall_monitor(struct server *server, void (*on_sample)(void *ctx), voi
         int64_t rewrite_ns = aof->owns_snapshot_io ? snapshot_ns : 0;
         publish_awaited(aof, awaited_ns(server, aof_ns, rewrite_ns));
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */
-        update(server, aof, GATE_AOF_STALL, "AOF", longer(aof_ns, rewrite_ns));
-        update(server, rdb, GATE_SNAPSHOT_STALL, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
+        update_stall(server, aof, GATE_AOF_STALL, "AOF", longer(aof_ns, rewrite_ns));
+        update_stall(server, rdb, GATE_SNAPSHOT_STALL, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
         on_sample(ctx);
         pthread_mutex_lock(&server->start_mutex);
     }

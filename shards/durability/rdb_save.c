@@ -21,15 +21,11 @@ void rdb_save_init(struct rdb_save *save, int64_t now_s) {
     atomic_init(&save->last_save_s, now_s);
 }
 
-static int64_t wall_s(const struct shard *shard) {
-    return shard->engine.now_ms / MS_PER_S;
-}
-
 /* ---- status ---- */
 
 int64_t rdb_save_current_s(const struct server *server) {
     const struct rdb_save_run *run = server->save->run;
-    return run == NULL ? -1 : wall_s(server->shards[0]) - run->begun_s;
+    return run == NULL ? -1 : server->shards[0]->engine.now_ms / MS_PER_S - run->begun_s;
 }
 
 uint64_t rdb_save_keys(const struct server *server) {
@@ -58,7 +54,7 @@ static void record_success(struct shard *shard, const struct rdb_save_run *run) 
     gate_open(shard->server, GATE_SNAPSHOT_ERROR);
     save->last_peak_bytes = atomic_load(&run->snapshot.peak_bytes);
     save->saved_dirty = run->dirty;
-    atomic_store(&save->last_save_s, wall_s(shard));
+    atomic_store(&save->last_save_s, shard->engine.now_ms / MS_PER_S);
     save->counted_from_ns = io_fresh_ns(shard->io);
     if (!run->has_left_file)
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "DB saved on disk");
@@ -69,7 +65,7 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     struct rdb_save *save = server->save;
     save->run = NULL;
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* see rdb_save_interrupt */
-    save->last_duration_s = wall_s(shard) - run->begun_s;
+    save->last_duration_s = shard->engine.now_ms / MS_PER_S - run->begun_s;
     if (run->fault == ERR_CANCELED)
         return false;
     if (run->fault == ERR_OK) {

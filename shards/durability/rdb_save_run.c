@@ -18,10 +18,6 @@
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
-static int64_t wall_s(const struct shard *shard) {
-    return shard->engine.now_ms / MS_PER_S;
-}
-
 /* ---- background I/O ---- */
 
 static void run_open(struct background_io *bg_io) {
@@ -38,7 +34,7 @@ static bool must_leave_file(const struct rdb_save_run *run) {
            atomic_load(&run->snapshot.keys) == 0 && snapshot_path_is_foreign(&run->names);
 }
 
-static void run_close(struct background_io *bg_io) {
+static void close_and_rename(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
     run->has_left_file = must_leave_file(run);
     if (run->has_left_file) {
@@ -90,7 +86,7 @@ static void run_reply_to_flushall(struct shard *shard, struct rdb_save_run *run)
         rdb_save_reply_to_flushall(shard, &run->flushall_waiters);
 }
 
-static void run_complete(struct shard *shard, struct rdb_save_run *run) {
+static void complete_save(struct shard *shard, struct rdb_save_run *run) {
     bool ok = run->fault == ERR_OK;
     bool must_stop = rdb_save_on_done(shard, run);
     if (run->request.kind == RDB_SAVE_FINAL && must_stop) {
@@ -111,8 +107,8 @@ static void run_complete(struct shard *shard, struct rdb_save_run *run) {
     rdb_save_start_pending(shard);
 }
 
-static void run_closed(struct shard *shard, struct background_io *bg_io) {
-    run_complete(shard, CONTAINER_OF(bg_io, struct rdb_save_run, bg_io));
+static void on_file_closed(struct shard *shard, struct background_io *bg_io) {
+    complete_save(shard, CONTAINER_OF(bg_io, struct rdb_save_run, bg_io));
 }
 
 /* ---- the snapshot ---- */
@@ -122,8 +118,8 @@ static void run_on_end(struct shard *shard, struct snapshot *snapshot) {
     run->fault = (enum err)atomic_load(&snapshot->fault);
     run->dirty = snapshot->dirty;
     run->is_closing = true;
-    run->bg_io.work = run_close;
-    run->bg_io.done = run_closed;
+    run->bg_io.work = close_and_rename;
+    run->bg_io.done = on_file_closed;
     background_io_submit(shard, &run->bg_io);
 }
 
@@ -143,7 +139,7 @@ static void run_continue(struct shard *shard, struct rdb_save_run *run) {
     if (run->request.kind == RDB_SAVE_BACKGROUND)
         run_reply(shard, run, NULL, "Background saving started");
     if (!is_open)
-        run_complete(shard, run);
+        complete_save(shard, run);
 }
 
 static void on_fence_ack(struct shard *shard, struct message *message) {
@@ -181,7 +177,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     run->request = *request;
     link_init_head(&run->flushall_waiters);
     link_move_all(&run->flushall_waiters, &server->save->flushall_waiters);
-    run->begun_s = wall_s(shard);
+    run->begun_s = shard->engine.now_ms / MS_PER_S;
     run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     run->snapshot.server = server;
     run->fault = server->save->hold == RDB_SAVE_HOLD_EMPTIED ? ERR_CANCELED : ERR_OK;
