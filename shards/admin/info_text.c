@@ -130,6 +130,7 @@ static const char *info_aof_status(const struct info *i) {
 #define STAT_HUMAN(section, field, source, help)                      INFO_READER(uint64_t, field, source)
 #define STAT_PERCENT(section, field, source, help)                    INFO_READER(double, field, source)
 #include "shards/admin/stats.def"
+#undef INFO_READER
 
 enum info_kind { INFO_IS_TEXT, INFO_IS_INT, INFO_IS_REAL, INFO_IS_HUMAN, INFO_IS_PERCENT, INFO_IS_LINES };
 

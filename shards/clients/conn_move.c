@@ -151,7 +151,7 @@ static void start_arrivals(struct shard *shard) {
 
 /* ---- the source ---- */
 
-static bool is_idle(const struct conn *conn) {
+static bool has_no_pending_work(const struct conn *conn) {
     bool is_answered = (conn->in_flight == 0 && conn_is_drained(conn)) || INJECTED(MOVE_IN_FLIGHT);
     return is_answered && !conn->is_reading && !io_stream_is_borrowing(&conn->stream) &&
            !link_is_linked(&conn->output_link) && !link_is_linked(&conn->paused_link);
@@ -165,7 +165,7 @@ void conn_move_before_dispatch(struct shard *shard) {
         return;
     struct conn *conn = shard_find_conn(shard, move->conn_id);
     move->is_forced &= conn != NULL && can_move(conn);
-    if (conn == NULL || conn->is_blocked || !can_move(conn) || !is_idle(conn))
+    if (conn == NULL || conn->is_blocked || !can_move(conn) || !has_no_pending_work(conn))
         return;
     move->is_holding = conn->is_blocked = true;
     io_stream_pause(shard->io, &conn->stream);
@@ -203,7 +203,7 @@ void conn_move_after_dispatch(struct shard *shard) {
     bool is_full = atomic_fetch_add(&server->loads->conns[move->to], 1) >= conns_max(server);
     bool is_detached = false;
     bool is_cancelled = (!move->is_forced && (is_full || busy_is_any(server))) || conn == NULL ||
-                        !conn->is_blocked || !can_move(conn) || !is_idle(conn) ||
+                        !conn->is_blocked || !can_move(conn) || !has_no_pending_work(conn) ||
                         atomic_load(&server->is_stopping) || !scatter_gather_try_exclude(server);
     if (!is_cancelled) {
         is_detached = conn_detach(conn);

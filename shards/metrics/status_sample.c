@@ -45,8 +45,8 @@ static void show_top(struct command_change *changes, unsigned count, bool is_by_
     }
 }
 
-static void put_commands(const struct metrics_report *before, const struct metrics_report *now,
-                         double seconds, struct buf *json) {
+static void put_command_rates(const struct metrics_report *before, const struct metrics_report *now,
+                              double seconds, struct buf *json) {
     struct command_change *changes = mem_alloc(COMMAND_COUNT * sizeof *changes);
     struct histogram *all = histogram_new(STATS_PRECISION);
     unsigned count = 0;
@@ -118,6 +118,6 @@ void status_sample_put(const struct metrics_report *before, const struct metrics
         else
             buf_printf(json, ",\"%s\":%.0f", figures[f].name, b);
     }
-    put_commands(before, now, seconds, json);
+    put_command_rates(before, now, seconds, json);
     put_codes(before, now, seconds, json);
 }

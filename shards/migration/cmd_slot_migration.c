@@ -32,7 +32,7 @@ static unsigned read_slots(struct exec *x, int first, struct slot_task *task) {
 
 /* ---- CLUSTER MIGRATION ---- */
 
-static void start_import(struct exec *x, struct slot_tasks *tasks) {
+static void run_migration_import(struct exec *x, struct slot_tasks *tasks) {
     struct slot_task task = {.is_import = true};
     unsigned owner = read_slots(x, 3, &task);
     if (owner == CLUSTER_VIEW_MYSELF)
@@ -71,7 +71,7 @@ static void run_migration(struct exec *x, struct slot_tasks *tasks) {
     bool is_cancel = bytes_is_word(x->argv[2], "cancel");
     int argc = bytes_is_word(x->argv[3], "all") ? 4 : bytes_is_word(x->argv[3], "id") ? 5 : 0;
     if (bytes_is_word(x->argv[2], "import"))
-        start_import(x, tasks);
+        run_migration_import(x, tasks);
     else if (argc == 0 || !(is_cancel || bytes_is_word(x->argv[2], "status")))
         resp_errorf(x->out, "ERR unknown argument");
     else if (x->argc != argc)

@@ -27,7 +27,7 @@ static bool is_key_paused(const struct shard *shard, struct bytes key) {
     return false;
 }
 
-static void apply(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+static void apply_pause(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
     const struct key_pause *pause = input;
     struct migration *local = shard->migration;
     size_t count;
@@ -47,14 +47,15 @@ static void apply(struct shard *shard, const void *input, ATTR_UNUSED void *resu
     shard_observe_changes(shard, &local->is_observing, local->pauses.len != 0);
 }
 
-static void on_applied(struct shard *shard, struct scatter_gather *gather, ATTR_UNUSED struct resp_out *out) {
+static void on_pause_applied(struct shard *shard, struct scatter_gather *gather,
+                             ATTR_UNUSED struct resp_out *out) {
     struct key_pause *pause = scatter_gather_input(gather);
     pause->is_changing = false;
     migration__wake(shard);
 }
 
 void key_pause_set(struct shard *shard, struct key_pause *pause, bool is_on) {
-    static const struct scatter_gather_ops ops = {.collect = apply, .finish = on_applied};
+    static const struct scatter_gather_ops ops = {.collect = apply_pause, .finish = on_pause_applied};
     must(!pause->is_changing);
     pause->is_on = is_on;
     pause->is_changing = true;

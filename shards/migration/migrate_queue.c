@@ -21,7 +21,7 @@ struct migrate_socket {
 
 /* ---- connections ---- */
 
-static void on_data(void *ctx, struct bytes data) {
+static void on_target_data(void *ctx, struct bytes data) {
     struct migrate_socket *socket = ctx;
     socket->has_new_input = true;
     if (socket->job != NULL)
@@ -30,7 +30,7 @@ static void on_data(void *ctx, struct bytes data) {
         socket->is_broken = true;
 }
 
-static void on_end(void *ctx) {
+static void on_target_end(void *ctx) {
     struct migrate_socket *socket = ctx;
     socket->is_broken = true;
 }
@@ -98,7 +98,7 @@ static void release_socket(struct shard *shard, struct migrate_job *job) {
 
 /* ---- the pause ---- */
 
-static bool has_key(const struct key_pause *pause, struct bytes key, uint64_t hash) {
+static bool job_has_key(const struct key_pause *pause, struct bytes key, uint64_t hash) {
     return key_transfer_find(&CONTAINER_OF(pause, const struct migrate_job, pause)->transfer, key, hash) !=
            NULL;
 }
@@ -121,8 +121,8 @@ static bool shares_key_with_older(const struct migrate_queue *queue, const struc
     const struct key_transfer *t = &job->transfer;
     for (struct link *node = job->first->link.prev; node != &queue->jobs; node = node->prev)
         for (size_t i = 0; i < t->key_count; i++)
-            if (has_key(&CONTAINER_OF(node, struct migrate_job, link)->pause, t->keys[i].name,
-                        t->keys[i].node.hash))
+            if (job_has_key(&CONTAINER_OF(node, struct migrate_job, link)->pause, t->keys[i].name,
+                            t->keys[i].node.hash))
                 return true;
     return false;
 }
@@ -147,7 +147,7 @@ static bool is_timed_out(const struct shard *shard, const struct migrate_job *jo
            atomic_load(&shard->server->is_stopping);
 }
 
-static void send_output(struct shard *shard, struct migrate_job *job, struct buf *out) {
+static void send_to_target(struct shard *shard, struct migrate_job *job, struct buf *out) {
     if (out->len != 0) {
         outbound_write(job->socket->outbound, buf_bytes(out));
         job->progress_ms = migration__now_ms(shard);
@@ -180,7 +180,7 @@ static enum migrate_step connect_job(struct shard *shard, struct migrate_job *jo
     struct buf out = {0};
     socket->job = job;
     key_transfer_begin(t, !socket->is_reused || socket->db != t->options.db, &out);
-    send_output(shard, job, &out);
+    send_to_target(shard, job, &out);
     return MIGRATE_SENDING;
 }
 
@@ -198,7 +198,7 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
     socket->has_new_input = false;
     if (!outbound_has_queued(socket->outbound))
         key_transfer_poll(t, shard->engine.now_ms, &out);
-    send_output(shard, job, &out);
+    send_to_target(shard, job, &out);
     if (!key_transfer_is_done(t) && (socket->is_broken || is_timed_out(shard, job)))
         key_transfer_fail(t, outbound_was_connected(socket->outbound));
     if (!key_transfer_is_done(t))
@@ -261,7 +261,7 @@ static void run_job(struct shard *shard, struct migrate_job *job) {
 
 void migrate_queue__add(struct shard *shard, struct message *message) {
     for (struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message); job; job = job->next) {
-        job->pause = (struct key_pause){.has_key = has_key, .on_changed = on_changed};
+        job->pause = (struct key_pause){.has_key = job_has_key, .on_changed = on_changed};
         link_push_back(&shard->migration->queue->jobs, &job->link);
     }
     migration__wake(shard);
@@ -290,7 +290,7 @@ void migrate_queue__run(struct shard *shard) {
 }
 
 struct migrate_queue *migrate_queue__new(struct shard *shard) {
-    static const struct outbound_ops ops = {on_data, on_end};
+    static const struct outbound_ops ops = {on_target_data, on_target_end};
     struct migrate_queue *queue = mem_zalloc(sizeof *queue);
     link_init_head(&queue->jobs);
     link_init_head(&queue->idle);

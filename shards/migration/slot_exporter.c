@@ -111,7 +111,7 @@ static bool close_channel(struct shard *shard, struct export_channel *channel) {
 
 /* ---- the destination's requests ---- */
 
-static bool has_key(const struct key_pause *pause, struct bytes key, ATTR_UNUSED uint64_t hash) {
+static bool export_has_key(const struct key_pause *pause, struct bytes key, ATTR_UNUSED uint64_t hash) {
     return slot_set_has(&CONTAINER_OF(pause, const struct slot_exporter, pause)->task->slots,
                         keyhash_slot(key));
 }
@@ -126,7 +126,7 @@ struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct re
                                        .main = channel_of(request),
                                        .is_to_basalt = request->to.conn->is_peer_basalt,
                                        .acked_bytes = -1,
-                                       .pause.has_key = has_key,
+                                       .pause.has_key = export_has_key,
                                        .has_new_ack = true};
     repl_stream_init(&exporter->stream);
     return exporter;
@@ -281,7 +281,7 @@ static const char *find_fault(const struct shard *shard, const struct slot_expor
     return exporter->tap == NULL ? NULL : repl_tap_find_fault(shard, exporter->tap);
 }
 
-static bool try_end(struct shard *shard, struct slot_exporter *exporter) {
+static bool try_end_export(struct shard *shard, struct slot_exporter *exporter) {
     bool is_closed = close_channel(shard, &exporter->main);
     is_closed &= close_channel(shard, &exporter->snapshot);
     if (exporter->pause.is_on && !exporter->pause.is_changing) {
@@ -314,5 +314,5 @@ bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter) {
         send_stream(shard, exporter);
     if (task->state >= SLOT_TASK_STREAM_EOF && exporter->tap != NULL && repl_tap_close(shard, exporter->tap))
         exporter->tap = NULL;
-    return slot_task_has_ended(task) && try_end(shard, exporter);
+    return slot_task_has_ended(task) && try_end_export(shard, exporter);
 }

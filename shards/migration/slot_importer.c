@@ -52,13 +52,13 @@ struct slot_importer {
 
 /* ---- sockets ---- */
 
-static void on_data(void *ctx, struct bytes data) {
+static void on_source_data(void *ctx, struct bytes data) {
     struct import_socket *socket = ctx;
     repl_stream_feed(&socket->channel->input, data);
     socket->import->has_progress = true;
 }
 
-static void on_end(void *ctx) {
+static void on_source_end(void *ctx) {
     struct import_socket *socket = ctx;
     socket->channel->is_closed = true;
 }
@@ -192,7 +192,7 @@ static bool collect_replies(struct slot_importer *importer) {
 
 struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *task,
                                          const struct cluster_view_node *source) {
-    static const struct outbound_ops ops = {on_data, on_end};
+    static const struct outbound_ops ops = {on_source_data, on_source_end};
     struct slot_importer *importer = mem_zalloc(sizeof *importer);
     char secret[SLOT_IMPORT_SECRET_CHARS + 1];
     shard->server->hooks->get_cluster_secret(shard->server, secret);
@@ -224,7 +224,7 @@ static void claim(struct shard *shard, struct slot_importer *importer) {
         slot_task_fail(task, "this node has become a replica");
 }
 
-static bool try_end(struct shard *shard, struct slot_importer *importer, bool is_idle) {
+static bool try_end_import(struct shard *shard, struct slot_importer *importer, bool is_idle) {
     for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++) {
         if (importer->sockets[i].outbound != NULL)
             outbound_close(importer->sockets[i].outbound);
@@ -258,7 +258,7 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
     if (importer->is_prepared)
         slot_import_poll(import, shard->engine.config, migration__now_ms(shard));
     if (slot_task_has_ended(import->task))
-        return try_end(shard, importer, is_idle);
+        return try_end_import(shard, importer, is_idle);
     importer->set.source_ip = shard->server->config->bind_source_addr;
     run_socket(importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
     run_socket(importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);

@@ -32,7 +32,7 @@ static bool trim_step(struct shard *shard, struct task *task, struct budget *bud
     return false;
 }
 
-static void apply(struct shard *shard, const void *input, void *result) {
+static void apply_trim(struct shard *shard, const void *input, void *result) {
     struct update update = *(const struct update *)input;
     struct task *task = &shard->migration->trim;
     SLOT_SET_EACH(slot, &update.trimmed) {
@@ -63,7 +63,8 @@ void migration_note_view(struct shard *shard) {
 
 /* ---- shard 0 ---- */
 
-static void on_applied(struct shard *shard, struct scatter_gather *gather, ATTR_UNUSED struct resp_out *out) {
+static void on_trim_applied(struct shard *shard, struct scatter_gather *gather,
+                            ATTR_UNUSED struct resp_out *out) {
     struct slot_tasks *tasks = shard->migration->tasks;
     bool is_trimming = false;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
@@ -76,8 +77,10 @@ static void on_applied(struct shard *shard, struct scatter_gather *gather, ATTR_
 
 void slot_trim__update(struct shard *shard, const struct slot_set *importing,
                        const struct slot_set *trimmed) {
-    static const struct scatter_gather_ops ops = {
-        .result_bytes = sizeof(bool), .collect = apply, .finish = on_applied, .free_input = mem_free};
+    static const struct scatter_gather_ops ops = {.result_bytes = sizeof(bool),
+                                                  .collect = apply_trim,
+                                                  .finish = on_trim_applied,
+                                                  .free_input = mem_free};
     struct slot_tasks *tasks = shard->migration->tasks;
     if (atomic_load(&shard->server->is_stopping))
         return;

@@ -335,7 +335,7 @@ static bool counts(const struct server *server, const struct repl_session *sessi
     return true;
 }
 
-static int count_replicas(const struct server *server, int64_t offset) {
+static int count_acking_replicas(const struct server *server, int64_t offset) {
     int count = 0;
     REPL_EACH_SESSION(session, server->primary) {
         count += session->replica.ack.applied >= offset && counts(server, session);
@@ -349,7 +349,7 @@ static void advance_acked(struct shard *shard) {
     struct buf *ends = &server->primary->goals->ends[GOAL_ACKED];
     int needed = config->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
     uint64_t round = 0;
-    while (ends->len != 0 && count_replicas(server, (int64_t)marks_of(ends)->end) >= needed)
+    while (ends->len != 0 && count_acking_replicas(server, (int64_t)marks_of(ends)->end) >= needed)
         round = take_marks(ends, UINT64_MAX, marks_of(ends)->end).round;
     if (round != 0)
         publish(shard, GOAL_ACKED, round);
@@ -399,5 +399,5 @@ void repl_commit__run(struct shard *shard) {
         set_acking_replicas(server, 0);
     else if (!repl_witness__is_regrouping(shard) ||
              atomic_load(&server->acking_replicas) < shard->engine.config->min_replicas_to_ack)
-        set_acking_replicas(server, count_replicas(server, INT64_MIN));
+        set_acking_replicas(server, count_acking_replicas(server, INT64_MIN));
 }

@@ -17,7 +17,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { KEEP_BYTES = 256 << 10, LARGE_BYTES = 128 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
+enum { FEED_KEEP_BYTES = 256 << 10, LARGE_BYTES = 128 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
 
 /* ---- connecting ---- */
 
@@ -192,7 +192,7 @@ static bool is_sent(const struct repl_feed *feed) {
 }
 
 /* I3. Shard 0 is woken when writes must begin or cease to wait. */
-static void report(struct shard *shard, struct repl_feed *feed, size_t sent) {
+static void report_feed_progress(struct shard *shard, struct repl_feed *feed, size_t sent) {
     size_t unsent = feed->phase == FEED_RECORDS ? feed->out.len - feed->sent_bytes : feed->held.len;
     size_t change = unsent - feed->reported_bytes; /* may wrap */
     if (feed->reported_bytes != 0 && sent != 0)
@@ -213,7 +213,7 @@ void repl_feed__send_some(struct shard *shard, struct repl_feed *feed) {
     if (io_sender_send(feed->sender, rest, &sent) != ERR_OK) {
         repl_feed__fail(shard, feed, "the connection of one of its shard streams was lost");
     } else if (sent == rest.len) {
-        buf_clear(&feed->out, KEEP_BYTES > 2 * rest.len ? KEEP_BYTES : 2 * rest.len);
+        buf_clear(&feed->out, FEED_KEEP_BYTES > 2 * rest.len ? FEED_KEEP_BYTES : 2 * rest.len);
         feed->sent_bytes = 0;
     } else if ((feed->sent_bytes += sent) > feed->out.len / 2) { /* more often would take quadratic time */
         buf_consume(&feed->out, feed->sent_bytes);
@@ -221,7 +221,7 @@ void repl_feed__send_some(struct shard *shard, struct repl_feed *feed) {
     }
     if (feed->phase != FEED_RECORDS && (sent != 0 || rest.len == 0))
         feed->stalled_ms = 0;
-    report(shard, feed, sent);
+    report_feed_progress(shard, feed, sent);
 }
 
 /* Large records go to the socket without a copy, as far as it takes them. A failure shows in the next send. */
@@ -261,7 +261,7 @@ bool repl_feed__send(struct shard *shard) {
     return is_all_sent;
 }
 
-static void on_closed(struct shard *shard, struct message *message) {
+static void on_feed_closed(struct shard *shard, struct message *message) {
     struct repl_feeds *set = CONTAINER_OF(message, struct repl_feed, message)->set;
     if (--set->open_count != 0)
         return;
@@ -287,7 +287,7 @@ void repl_feed__run(struct shard *shard) {
         if (LIKELY(!feed->is_closed) || feed->has_loan)
             continue;
         link_remove(&feed->link);
-        feed->message.run = on_closed;
+        feed->message.run = on_feed_closed;
         shard_send(shard, 0, &feed->message);
     }
     if (UNLIKELY(!link_is_empty(&shard->replication->blocks)))

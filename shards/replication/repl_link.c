@@ -108,7 +108,7 @@ static void send_progress(const struct repl_link *link, struct progress progress
     shard_send(link->conn->host->ctx, 0, &copy->message);
 }
 
-static void report(struct repl_link *link) {
+static void report_link_progress(struct repl_link *link) {
     const struct conn *conn = link->conn;
     struct progress progress = {
         .has_input = link->has_new_ack || conn->net_in_bytes != link->reported_input_bytes,
@@ -133,7 +133,7 @@ void repl_link__run(struct shard *shard) {
         if (link->must_close)
             conn_close(link->conn, CONN_CLOSED_BY_KILL);
         else
-            report(link);
+            report_link_progress(link);
     }
 }
 

@@ -109,7 +109,7 @@ static void lend(struct repl_session *session) {
     session->feeds->borrower_count = session->feeds->count;
 }
 
-static void on_returned(struct shard *shard, struct message *message) {
+static void on_loan_returned(struct shard *shard, struct message *message) {
     struct repl_feeds *set = CONTAINER_OF(message, struct repl_feed, loan)->set;
     if (--set->borrower_count == 0)
         repl_sync__note_returned(shard, set->lender);
@@ -119,7 +119,7 @@ static void on_returned(struct shard *shard, struct message *message) {
 static void return_loan(struct shard *shard, struct repl_feed *feed) {
     buf_deinit(&feed->piece);
     feed->has_loan = false;
-    feed->loan.run = on_returned;
+    feed->loan.run = on_loan_returned;
     shard_send(shard, 0, &feed->loan);
 }
 

@@ -25,7 +25,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 
-enum { READ_BYTES = 1 << 20, STREAM_BYTES = 256 << 10, RETRY_MS = 5000 };
+enum { READ_BYTES = 1 << 20, STREAM_BYTES = 256 << 10, SYNC_RETRY_MS = 5000 };
 
 struct repl_sync {
     struct snapshot_pipe pipe; /* a file uses only its `snapshot` */
@@ -47,7 +47,7 @@ struct repl_sync {
 
 /* ---- on the background thread ---- */
 
-static void open_file(struct background_io *io) {
+static void open_sync_file(struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     char path[sizeof "temp-sync-.rdb" + RUN_ID_CHARS];
     int fd;
@@ -87,14 +87,14 @@ static void finish_file(struct background_io *io) {
     rdb_index_read((struct rdb_source){read_source, sync}, frame->bytes, sync->db_count, &sync->blocks.index);
 }
 
-static void read_file(struct background_io *io) {
+static void read_sync_file(struct background_io *io) {
     struct repl_session *session = CONTAINER_OF(io, struct repl_session, read);
     const struct repl_sync *sync = session->sync;
     session->read_result = io_fs_read(sync->fs, sync->pipe.snapshot.fd, session->read_data.ptr, READ_BYTES,
                                       session->file_offset, &session->read_data.len);
 }
 
-static void close_file(struct background_io *io) {
+static void close_sync_file(struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     if (sync->pipe.snapshot.fd >= 0)
         (void)io_fs_close(sync->fs, sync->pipe.snapshot.fd);
@@ -102,7 +102,7 @@ static void close_file(struct background_io *io) {
 
 /* ---- releasing ---- */
 
-static void on_closed(struct shard *shard, struct background_io *io) {
+static void on_sync_file_closed(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     snapshot_frame_deinit(&sync->pipe.snapshot.frame);
     buf_deinit(&sync->rest);
@@ -118,7 +118,7 @@ static void close_if_unused(struct shard *shard, struct repl_sync *sync) {
         snapshot_fail(&sync->pipe.snapshot, ERR_CANCELED);
         return;
     }
-    sync->io = (struct background_io){.work = close_file, .done = on_closed};
+    sync->io = (struct background_io){.work = close_sync_file, .done = on_sync_file_closed};
     background_io_submit(shard, &sync->io);
 }
 
@@ -165,7 +165,7 @@ void repl_sync__note_returned(struct shard *shard, struct repl_session *session)
     repl_wake(shard);
 }
 
-static void on_read(struct shard *shard, struct background_io *io) {
+static void on_sync_file_read(struct shard *shard, struct background_io *io) {
     struct repl_session *session = CONTAINER_OF(io, struct repl_session, read);
     session->is_reading = false;
     if (session->is_dropped) {
@@ -193,7 +193,7 @@ void repl_sync__read(struct shard *shard, struct repl_session *session) {
         return;
     session->is_reading = true;
     buf_reserve(&session->read_data, READ_BYTES);
-    session->read = (struct background_io){.work = read_file, .done = on_read};
+    session->read = (struct background_io){.work = read_sync_file, .done = on_sync_file_read};
     background_io_submit(shard, &session->read);
 }
 
@@ -241,7 +241,7 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
     }
     repl_replica_refuse(replica, reason, &session->out);
     leave_sync(shard, session);
-    shard->server->primary->sync_after_ms[sync->level] = repl_now_ms(shard) + RETRY_MS;
+    shard->server->primary->sync_after_ms[sync->level] = repl_now_ms(shard) + SYNC_RETRY_MS;
 }
 
 /* A stock replica that rejects the file's version asks again at once, so without a delay snapshots would never stop. */
@@ -256,7 +256,7 @@ void repl_sync__note_closed(struct shard *shard, const struct repl_session *sess
                "repl-unidentified-version.",
                repl_peer_rdb_version(replica->peer.level));
     repl_version_note_rejected(&shard->server->primary->versions);
-    shard->server->primary->sync_after_ms[replica->peer.level] = repl_now_ms(shard) + RETRY_MS;
+    shard->server->primary->sync_after_ms[replica->peer.level] = repl_now_ms(shard) + SYNC_RETRY_MS;
 }
 
 /* A backup must work when the disk is full. */
@@ -537,7 +537,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
         begin_streaming(shard, sync);
         return;
     }
-    sync->io = (struct background_io){.work = open_file, .done = on_opened};
+    sync->io = (struct background_io){.work = open_sync_file, .done = on_opened};
     background_io_submit(shard, &sync->io);
 }
 

@@ -33,11 +33,11 @@ static void on_snapshot_begin(struct shard *shard, struct snapshot *snapshot) {
     tap->on_begin(shard, tap->ctx);
 }
 
-static void on_merged(struct shard *shard) {
+static void on_tap_round_merged(struct shard *shard) {
     shard->server->primary->tap_offset = shard->server->primary->backlog.end;
 }
 
-static void on_snapshot_end(struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
+static void on_tap_snapshot_end(struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
     shard->server->save->sync_snapshot = NULL;
     rdb_save_start_pending(shard);
     repl_wake(shard);
@@ -63,7 +63,7 @@ struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots
         .is_uncompressed = true,
         .on_snapshot_point = on_snapshot_point,
         .on_begin = on_snapshot_begin,
-        .on_end = on_snapshot_end,
+        .on_end = on_tap_snapshot_end,
     };
     return tap;
 }
@@ -97,7 +97,7 @@ const char *repl_tap_find_fault(const struct shard *shard, const struct repl_tap
 bool repl_tap_read_snapshot(struct shard *shard, struct repl_tap *tap, struct buf *out) {
     if (!tap->is_started && repl_sync__can_start(shard->server)) {
         tap->is_started = true;
-        tap->round = repl_round__new(shard, on_merged);
+        tap->round = repl_round__new(shard, on_tap_round_merged);
         shard->server->save->sync_snapshot = &tap->pipe.snapshot;
         snapshot_pipe_begin(shard, &tap->pipe, RDB_VERSION_COMMON);
     }

@@ -106,12 +106,12 @@ static struct witness_follower follower_of(const struct repl_session *session) {
 
 /* ---- the file ---- */
 
-static void put_position(const char *id, bool is_replica, struct buf *text) {
+static void format_position(const char *id, bool is_replica, struct buf *text) {
     buf_printf(text, "%s %s\n", id, is_replica ? "replica" : "primary");
 }
 
 /* Takes `position`. Returns 0 or an errno value. */
-static int write_file(const char *path, const struct witness_record *record, struct buf *position) {
+static int write_witness_file(const char *path, const struct witness_record *record, struct buf *position) {
     struct buf text = {0};
     witness_record_put(record, &text);
     buf_put_char(&text, '\n');
@@ -123,8 +123,8 @@ static int write_file(const char *path, const struct witness_record *record, str
 }
 
 static int write_promise(const char *path, const struct witness_record *record) { /* I1 */
-    return write_file(path, &(struct witness_record){.id = record->id, .promised = record->promised},
-                      &(struct buf){0});
+    return write_witness_file(path, &(struct witness_record){.id = record->id, .promised = record->promised},
+                              &(struct buf){0});
 }
 
 static void save_work(struct background_io *op) {
@@ -161,7 +161,7 @@ static bool is_restored(const struct server *server, const struct witness_record
     const struct repl_primary *primary = server->primary;
     bool is_replica = atomic_load(&server->is_replica);
     struct buf ours = {0};
-    put_position(is_replica ? server->repl_id : primary->previous_id, is_replica, &ours);
+    format_position(is_replica ? server->repl_id : primary->previous_id, is_replica, &ours);
     bool is_same = primary->is_active && bytes_equal(buf_bytes(&ours), position) &&
                    saved->offset == (is_replica ? primary->backlog.end : primary->previous_id_end - 1);
     buf_deinit(&ours);
@@ -188,7 +188,7 @@ static struct witness_record load_file(struct server *server, const char *path, 
 }
 
 /* Returns the state machine with the current facts. It starts once the data is loaded and the setting is on. */
-static struct witness *update(struct shard *shard) {
+static struct witness *update_witness(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_witness *host = server->primary->witness;
     struct witness_facts facts = gather_facts(shard);
@@ -211,15 +211,15 @@ void repl_witness__stop(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_witness *host = server->primary->witness;
     SHARD_WAIT_UNTIL(shard, !host->is_saving);
-    struct witness *w = update(shard);
+    struct witness *w = update_witness(shard);
     struct witness_record record = witness_export(w);
     struct buf position = {0};
     if (witness_publish(w).term == 0)
         return;
     if (record.offset > server->primary->final_offset)
         record.offset = server->primary->final_offset;
-    put_position(server->repl_id, atomic_load(&server->is_replica), &position);
-    int error = write_file(host->path, &record, &position);
+    format_position(server->repl_id, atomic_load(&server->is_replica), &position);
+    int error = write_witness_file(host->path, &record, &position);
     if (error != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. The next start counts as after a crash.", host->path,
@@ -296,7 +296,7 @@ void repl_witness__run(struct shard *shard) {
     struct repl_witness *host = server->primary->witness;
     if (LIKELY(!host->is_started && shard->engine.config->min_replicas_to_ack == 0))
         return;
-    struct witness *w = update(shard);
+    struct witness *w = update_witness(shard);
     REPL_EACH_SESSION(session, server->primary) {
         struct witness_follower follower = follower_of(session);
         if (session->replica.is_tool)
@@ -352,12 +352,12 @@ static const char *check_answer(void *ctx, struct bytes reply) {
     struct witness_record answer = {0};
     if (reply.len > prefix && reply.ptr[0] == '+')
         (void)witness_record_parse(bytes_of(reply.ptr + prefix, reply.len - prefix), &answer);
-    return witness_accept(update(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
+    return witness_accept(update_witness(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
 }
 
 void repl_witness__call(struct shard *shard, struct repl_handshake_options *options) {
     struct buf *text = &shard->server->primary->witness->call;
-    struct witness_record record = witness_call(update(shard));
+    struct witness_record record = witness_call(update_witness(shard));
     if (record.id == 0)
         return;
     text->len = 0;
@@ -370,21 +370,21 @@ void repl_witness__call(struct shard *shard, struct repl_handshake_options *opti
 
 int64_t repl_witness__ack_offset(struct shard *shard) {
     const struct repl_primary *primary = shard->server->primary;
-    primary->witness->owes_ack = primary->witness->is_started && !witness_may_ack(update(shard));
+    primary->witness->owes_ack = primary->witness->is_started && !witness_may_ack(update_witness(shard));
     return primary->witness->owes_ack ? -1 : primary->backlog.end;
 }
 
 /* ---- electors ---- */
 
 struct witness_record repl_witness_record(struct shard *shard) {
-    return witness_publish(update(shard));
+    return witness_publish(update_witness(shard));
 }
 
 void repl_witness_obey(struct shard *shard, const struct witness_orders *orders) {
     struct repl_witness *host = shard->server->primary->witness;
     if (memcmp(orders, &host->orders, sizeof *orders) == 0)
         return;
-    struct witness *w = update(shard);
+    struct witness *w = update_witness(shard);
     if (host->is_started)
         witness_obey(w, &host->orders, orders);
     host->orders = *orders;
@@ -446,7 +446,7 @@ static void run_lead(struct shard *shard, struct witness *w, const struct order 
 
 static void collect_order(struct shard *shard, const void *input, void *result) {
     const struct order *order = input;
-    order->kind->run(shard, update(shard), order, result);
+    order->kind->run(shard, update_witness(shard), order, result);
     repl_wake(shard);
 }
 

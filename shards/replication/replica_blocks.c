@@ -99,7 +99,7 @@ bool replica_blocks__is_full(const struct replica_block_queue *queue) {
 }
 
 /* Whoever writes across a multiple of the interval flushes the file, so the hosts share that work too. */
-static void submit(struct replica_block_queue *queue, struct io_file_op *op) {
+static void submit_block_op(struct replica_block_queue *queue, struct io_file_op *op) {
     bool is_flush_due =
         op->offset / REPLICA_FILE_SYNC_BYTES != (op->offset + op->data.len) / REPLICA_FILE_SYNC_BYTES;
     op->kind = is_flush_due && queue->blocks->is_durable ? IO_FILE_WRITE_FSYNC : IO_FILE_WRITE;
@@ -123,7 +123,7 @@ bool replica_blocks__write(struct replica_block_queue *queue) {
         }
         struct block *block = CONTAINER_OF(link_pop_front(&queue->waiting), struct block, link);
         if (queue->blocks->fd >= 0)
-            submit(queue, &block->op);
+            submit_block_op(queue, &block->op);
         else
             keep(queue, block);
     }

@@ -151,13 +151,13 @@ static void demote(struct shard *shard) {
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
-static void on_drained(struct shard *shard, ATTR_UNUSED struct drain *drain) {
+static void on_role_drained(struct shard *shard, ATTR_UNUSED struct drain *drain) {
     demote(shard);
 }
 
 static void on_writes_held(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
                            ATTR_UNUSED struct resp_out *out) {
-    shard->server->replica->drain.on_done = on_drained;
+    shard->server->replica->drain.on_done = on_role_drained;
     drain_start(shard, &shard->server->replica->drain);
 }
 

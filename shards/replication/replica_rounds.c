@@ -28,7 +28,13 @@
  * the commands. A single round is never divided. */
 enum { APPLY_SLICES = 4, SHARD_BYTES_MAX = 256 << 10, ROUNDS_MAX = 256 };
 
-enum step { STEP_NEW, STEP_CHECK, STEP_ROUTE, STEP_APPLY, STEP_DONE };
+enum rounds_step {
+    ROUNDS_STEP_NEW,
+    ROUNDS_STEP_CHECK,
+    ROUNDS_STEP_ROUTE,
+    ROUNDS_STEP_APPLY,
+    ROUNDS_STEP_DONE
+};
 
 struct round {
     struct repl_extent extent;
@@ -63,7 +69,7 @@ struct replica_task {
 
 struct replica_rounds {
     struct message message;
-    enum step step;
+    enum rounds_step step;
     bool is_started, has_returned; /* shard 0 only */
     const struct conn *like;       /* its ID and address are constant */
     int64_t offset, bytes;
@@ -83,8 +89,6 @@ struct replica_rounds {
 
 #define ITEMS(type, array)      ((type *)(void *)(array).ptr)
 #define ITEM_COUNT(type, array) ((unsigned)((array).len / sizeof(type)))
-#define EACH_SHARD(index, set)                                                                               \
-    for (unsigned index = shard_set_next(set, 0); index < SHARDS_MAX; index = shard_set_next(set, index + 1))
 
 static struct part *part_of(const struct replica_task *task, size_t at) {
     return &ITEMS(struct part, task->rounds->parts)[ITEMS(unsigned, task->parts)[at]];
@@ -196,7 +200,7 @@ static void on_apply(struct shard *shard, struct message *message) {
     struct replica_task *task = CONTAINER_OF(message, struct replica_task, message);
     const struct replica_rounds *rounds = task->rounds;
     struct buf list = {0};
-    EACH_SHARD(host, &rounds->hosts) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         if (shard_set_has(&rounds->tasks[host].destinations, shard->index))
             add_batches(&list, &rounds->tasks[host], shard->index);
     }
@@ -219,13 +223,13 @@ static void on_apply(struct shard *shard, struct message *message) {
 
 /* Returns true if the task has ended its step. */
 static bool run_task(struct shard *shard, struct replica_task *task, bool may_route) {
-    enum step step = task->rounds->step;
-    if (step == STEP_ROUTE && may_route)
+    enum rounds_step step = task->rounds->step;
+    if (step == ROUNDS_STEP_ROUTE && may_route)
         route_parts(shard, task);
-    else if (step == STEP_ROUTE)
+    else if (step == ROUNDS_STEP_ROUTE)
         repl_wake(shard);
-    bool has_ended = step == STEP_CHECK ? check_parts(shard, task)
-                     : step == STEP_ROUTE
+    bool has_ended = step == ROUNDS_STEP_CHECK ? check_parts(shard, task)
+                     : step == ROUNDS_STEP_ROUTE
                          ? may_route
                          : replica_route__finish(shard, task->rounds->offset, &task->outcome);
     if (has_ended)
@@ -235,10 +239,10 @@ static bool run_task(struct shard *shard, struct replica_task *task, bool may_ro
 
 /* ---- the coordinator ---- */
 
-static void begin_step(struct shard *shard, struct replica_rounds *rounds, enum step step) {
+static void begin_step(struct shard *shard, struct replica_rounds *rounds, enum rounds_step step) {
     rounds->step = step;
     rounds->pending = shard_set_count(&rounds->hosts);
-    EACH_SHARD(host, &rounds->hosts) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         rounds->tasks[host].message.run = on_task;
         if (host == shard->index)
             shard->replication->task = &rounds->tasks[host];
@@ -254,7 +258,7 @@ static void prepare_txn(struct shard *shard, struct replica_rounds *rounds) {
         return;
     struct commit_group *group = commit_group_new(&rounds->destinations);
     unsigned rank = 0;
-    EACH_SHARD(to, &rounds->destinations) {
+    SHARD_SET_FOR_EACH (to, &rounds->destinations) {
         rounds->tasks[to].commit_member = commit_group_member(group, rank++);
     }
 }
@@ -263,14 +267,14 @@ static void prepare_txn(struct shard *shard, struct replica_rounds *rounds) {
 static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
     struct message *messages[SHARDS_MAX];
     struct shard_set all = rounds->hosts;
-    rounds->step = STEP_APPLY;
+    rounds->step = ROUNDS_STEP_APPLY;
     rounds->pending = shard_set_count(&rounds->hosts);
-    EACH_SHARD(host, &rounds->hosts) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         shard_set_add_all(&rounds->destinations, &rounds->tasks[host].destinations);
     }
     shard_set_add_all(&all, &rounds->destinations);
     prepare_txn(shard, rounds);
-    EACH_SHARD(to, &all) {
+    SHARD_SET_FOR_EACH (to, &all) {
         rounds->tasks[to].rounds = rounds;
         messages[to] = &rounds->tasks[to].message;
         messages[to]->run = on_apply;
@@ -301,7 +305,7 @@ static bool check_round(const struct replica_rounds *rounds, struct round *round
 }
 
 static void combine_checks(struct replica_rounds *rounds, int db_count) {
-    EACH_SHARD(host, &rounds->hosts) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         rounds->check = rounds->tasks[host].check > rounds->check ? rounds->tasks[host].check : rounds->check;
     }
     for (unsigned i = 0; i < ITEM_COUNT(struct round, rounds->rounds); i++)
@@ -327,19 +331,20 @@ static void on_returned(struct shard *shard, struct message *message) {
 }
 
 static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
-    if (rounds->step == STEP_CHECK)
+    if (rounds->step == ROUNDS_STEP_CHECK)
         combine_checks(rounds, shard->engine.db_count);
-    if (rounds->step == STEP_NEW || (rounds->step == STEP_CHECK && rounds->check <= REPLICA_CHECK_SERIAL)) {
+    if (rounds->step == ROUNDS_STEP_NEW ||
+        (rounds->step == ROUNDS_STEP_CHECK && rounds->check <= REPLICA_CHECK_SERIAL)) {
         begin_step(shard, rounds, rounds->step + 1);
         return;
     }
-    if (rounds->step == STEP_ROUTE && rounds->check == REPLICA_CHECK_PARALLEL) {
+    if (rounds->step == ROUNDS_STEP_ROUTE && rounds->check == REPLICA_CHECK_PARALLEL) {
         begin_applying(shard, rounds);
         return;
     }
-    if (rounds->step == STEP_ROUTE)
+    if (rounds->step == ROUNDS_STEP_ROUTE)
         merge_rounds(rounds);
-    rounds->step = STEP_DONE;
+    rounds->step = ROUNDS_STEP_DONE;
     shard->replication->coordinated = NULL;
     rounds->message.run = on_returned;
     if (shard->index == 0)
@@ -449,7 +454,7 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
     struct replica *replica = shard->server->replica;
     struct repl_primary *primary = shard->server->primary;
     struct replica_outcome all = {0};
-    EACH_SHARD(host, &rounds->hosts) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         const struct replica_outcome *outcome = &rounds->tasks[host].outcome;
         primary->counters.apply_errors += outcome->skipped;
         all.needs_basalt |= outcome->needs_basalt;
@@ -469,7 +474,7 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
 }
 
 static void free_rounds(struct replica_rounds *rounds) {
-    EACH_SHARD(host, &rounds->hosts) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         buf_deinit(&rounds->tasks[host].parts);
         buf_deinit(&rounds->tasks[host].batches);
     }
@@ -484,7 +489,7 @@ static void free_rounds(struct replica_rounds *rounds) {
 /* Sizes the next rounds by the time that these have taken. */
 static void note_duration(struct shard *shard, const struct replica_rounds *rounds) {
     uint64_t ticks = 0;
-    EACH_SHARD(host, &rounds->hosts) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         ticks = rounds->tasks[host].busy_ticks > ticks ? rounds->tasks[host].busy_ticks : ticks;
     }
     shard->server->replica->rounds_bytes_max =

@@ -24,7 +24,7 @@
 enum { KEEP_BYTES = 256 << 10, KEEP_REPLIES = 16384 };
 
 /* What precedes a command in the pipeline, and follows it. */
-struct step {
+struct route_step {
     struct repl_order order;
     int db;
     bool begins_slice;
@@ -38,8 +38,8 @@ struct pass {
     struct replica_place place;
     struct buf *batches;
     struct replica_outcome *outcome;
-    struct step steps[CONN_WINDOW]; /* of the commands in the window */
-    int queued_db;                  /* inside a transaction */
+    struct route_step steps[CONN_WINDOW]; /* of the commands in the window */
+    int queued_db;                        /* inside a transaction */
 };
 
 void replica_route__deinit(struct replica_router *router) {
@@ -115,7 +115,7 @@ static void select_db(struct pass *pass, int db) {
     pass->queued_db = db;
 }
 
-static void route_step(struct pass *pass, const struct step *step, struct conn_request *request) {
+static void route_step(struct pass *pass, const struct route_step *step, struct conn_request *request) {
     const struct engine *engine = &pass->shard->engine;
     if (UNLIKELY(step->begins_slice)) {
         end_slice(pass);
@@ -157,7 +157,7 @@ static void route_window(struct pass *pass) {
 }
 
 /* The parser owns the arguments of a long command, so that ends the window. */
-static void add_command(struct pass *pass, struct bytes command, struct step step) {
+static void add_command(struct pass *pass, struct bytes command, struct route_step step) {
     struct conn_window *window = &pass->router->conn_host.window;
     struct bytes *args = &window->args[window->arg_count];
     struct conn_request *request = &window->requests[window->count];
@@ -242,13 +242,14 @@ void replica_route__run(struct shard *shard, const struct conn *like, struct byt
         bool is_published = record.kind == REPL_RECORD_MESSAGE ||
                             (is_joined_to_next && !is_joined_to_last && has_message(reader)); /* I2 */
         is_published &= !INJECTED(NO_MESSAGE_SLICE);
-        add_command(&pass, record.command,
-                    (struct step){.order = repl_record_order(&record),
-                                  .db = record.db,
-                                  .begins_slice = !is_joined_to_last && (is_after_fence || is_published),
-                                  .begins_transaction = is_joined_to_next && !is_joined_to_last,
-                                  .ends_transaction = is_joined_to_last && !is_joined_to_next,
-                                  .needs_newer_level = record.level != REPL_LEVEL_REDIS_7});
+        add_command(
+            &pass, record.command,
+            (struct route_step){.order = repl_record_order(&record),
+                                .db = record.db,
+                                .begins_slice = !is_joined_to_last && (is_after_fence || is_published),
+                                .begins_transaction = is_joined_to_next && !is_joined_to_last,
+                                .ends_transaction = is_joined_to_last && !is_joined_to_next,
+                                .needs_newer_level = record.level != REPL_LEVEL_REDIS_7});
         is_joined_to_last = is_joined_to_next;
     }
     route_window(&pass);

@@ -88,7 +88,7 @@ static void update_pause(struct replica_stream *stream) {
     outbound_set_paused(stream->socket, is_full || replica_blocks__is_full(&stream->snapshot));
 }
 
-static void on_data(void *ctx, struct bytes data) {
+static void on_stream_data(void *ctx, struct bytes data) {
     struct replica_stream *stream = ctx;
     read_replies(stream, &data);
     if (stream->has_ended)
@@ -102,7 +102,7 @@ static void on_data(void *ctx, struct bytes data) {
         outbound_limit_receive(stream->socket, 2 * REPL_BLOCK_BYTES_MAX);
 }
 
-static void on_end(void *ctx) {
+static void on_stream_end(void *ctx) {
     struct replica_stream *stream = ctx;
     replica_streams__fail(stream, stream->replies_left != 0 ? "cannot connect" : "connection lost");
 }
@@ -203,7 +203,7 @@ struct replica_stream *replica_streams__get(struct replica_streams *set, unsigne
 struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
                                               const struct repl_handshake_options *options,
                                               const struct outbound_set *like, const char *ip, int port) {
-    static const struct outbound_ops ops = {.on_data = on_data, .on_end = on_end};
+    static const struct outbound_ops ops = {.on_data = on_stream_data, .on_end = on_stream_end};
     struct replica_streams *set =
         mem_zalloc_aligned(sizeof *set + handshake->stream_count * sizeof set->streams[0], CACHE_LINE_BYTES);
     snprintf(set->ip, sizeof set->ip, "%s", ip);

@@ -128,7 +128,7 @@ static struct function_library *library_make(const struct function_store *store,
 
 /* ---- changes, under the mutex ---- */
 
-static struct function_library *store_get(const struct function_store *store, struct bytes name) {
+static struct function_library *find_library(const struct function_store *store, struct bytes name) {
     const struct function_index_entry *entry = function_index_find(&store->index, name, true);
     return entry ? entry->owner : NULL;
 }
@@ -148,7 +148,7 @@ static void store_unindex(struct function_store *store, const struct function_li
 /* Adds the library's names to the index. Of its own names that differ only in case, the first wins. Returns false on
  * a conflict with another library, leaving the names added so far. */
 static bool store_index(struct function_store *store, struct function_library *library, struct buf *error) {
-    if (store_get(store, library->name)) {
+    if (find_library(store, library->name)) {
         buf_printf(error, "Library '%.*s' already exists", (int)library->name.len, library->name.ptr);
         return false;
     }
@@ -205,7 +205,7 @@ static bool store_unindex_replaced(struct function_store *store, const struct fu
                                    enum function_restore how, struct function_list *removed,
                                    struct buf *error) {
     for (unsigned i = 0; i < added->count; i++) {
-        struct function_library *old = store_get(store, added->items[i]->name);
+        struct function_library *old = find_library(store, added->items[i]->name);
         if (old && how != FUNCTION_RESTORE_REPLACE &&
             !(how == FUNCTION_RESTORE_REPEAT && bytes_equal(old->text, added->items[i]->text))) {
             buf_printf(error, "Library %.*s already exists", (int)old->name.len, old->name.ptr);
@@ -288,7 +288,7 @@ static bool store_may_load(struct function_store *store, struct bytes text, stru
     resp_parser_init(&line);
     bool may = script_library_name(text, &line, &name, &skip, error);
     pthread_mutex_lock(&store->mutex);
-    if (may && store_get(store, name)) {
+    if (may && find_library(store, name)) {
         buf_printf(error, "Library '%.*s' already exists", (int)name.len, name.ptr);
         may = false;
     }
@@ -316,7 +316,7 @@ bool function_store_load(struct function_store *store, struct bytes text, struct
 bool function_store_delete(struct function_store *store, struct bytes name) {
     struct function_list removed = {0};
     pthread_mutex_lock(&store->mutex);
-    struct function_library *library = store_get(store, name);
+    struct function_library *library = find_library(store, name);
     if (library) {
         store_unindex(store, library);
         list_add(&removed, library);

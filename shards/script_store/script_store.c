@@ -20,7 +20,7 @@ void script_store_deinit(struct script_store *store) {
     pthread_mutex_destroy(&store->mutex);
 }
 
-static struct script_text *store_get(struct script_store *store, const char *sha) {
+static struct script_text *find_script(struct script_store *store, const char *sha) {
     for (struct hashtable_node *n = hashtable_find(&store->by_sha, script_store_sha_hash(sha)); n;
          n = hashtable_find_next(n)) {
         struct script_text *text = CONTAINER_OF(n, struct script_text, node);
@@ -34,7 +34,7 @@ static struct script_text *store_get(struct script_store *store, const char *sha
 
 struct script_text *script_store_find(struct script_store *store, const char *sha) {
     pthread_mutex_lock(&store->mutex);
-    struct script_text *text = store_get(store, sha);
+    struct script_text *text = find_script(store, sha);
     pthread_mutex_unlock(&store->mutex);
     return text;
 }
@@ -107,7 +107,7 @@ static struct script_text *store_insert(struct script_store *store, const struct
 struct script_text *script_store_add(struct script_store *store, const struct script_text *script,
                                      bool is_loaded) {
     pthread_mutex_lock(&store->mutex);
-    struct script_text *known = store_get(store, script->sha);
+    struct script_text *known = find_script(store, script->sha);
     if (!known) {
         if (!is_loaded && store->eval_count == SCRIPT_STORE_EVALS_MAX)
             store_evict(store);
