@@ -8,7 +8,7 @@
 
 enum {
     MATCH_STEPS = 4,
-    STEP_BYTES = 16, /* scanning them counts as one step */
+    SCANNED_BYTES_PER_STEP = 16, /* scanning them counts as one step */
 };
 
 #define NO_NAME UINT32_MAX
@@ -175,7 +175,7 @@ static const struct json_value *length_of(struct run *run, const struct json_val
     if (json_value_is_container(v))
         return number_of(json_value_count(v), room);
     struct bytes text = json_value_string(v);
-    (void)spend(run, text.len / STEP_BYTES);
+    (void)spend(run, text.len / SCANNED_BYTES_PER_STEP);
     for (size_t i = 0; i < text.len; i++)
         characters += (text.ptr[i] & 0xc0) != 0x80;
     return number_of(characters, room);
@@ -199,8 +199,9 @@ static const struct json_value *value_of(struct run *run, const struct json_part
 static bool has_match(struct run *run, const struct json_part *part, struct bytes text,
                       struct bytes pattern) {
     struct json_pattern *cached = (void *)(run->path->patterns.ptr + part->offset);
-    if (!spend(run, pattern.len > JSON_PATH_PATTERN_BYTES_MAX ? UINT64_MAX
-                                                              : (text.len + pattern.len) / STEP_BYTES))
+    if (!spend(run, pattern.len > JSON_PATH_PATTERN_BYTES_MAX
+                        ? UINT64_MAX
+                        : (text.len + pattern.len) / SCANNED_BYTES_PER_STEP))
         return false;
     if (!cached->is_set || !bytes_equal(buf_bytes(&cached->text), pattern)) {
         regex_free(cached->regex);
@@ -218,7 +219,7 @@ static bool is_less(struct run *run, const struct json_value *a, const struct js
     if (a->tag == JSON_TAG_FALSE && b->tag == JSON_TAG_TRUE)
         return run->matches->is_like_redis;
     return json_value_kind(a) == JSON_STRING && json_value_kind(b) == JSON_STRING &&
-           spend(run, json_value_string(a).len / STEP_BYTES) &&
+           spend(run, json_value_string(a).len / SCANNED_BYTES_PER_STEP) &&
            bytes_compare(json_value_string(a), json_value_string(b)) < 0;
 }
 

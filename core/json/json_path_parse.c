@@ -14,7 +14,7 @@ enum { FILTER_NESTING = 8, PARTS_RESERVED = 8 };
 
 enum dialect { ONLY_RFC = 1, ONLY_REDIS = 2 };
 
-struct parser {
+struct path_parser {
     struct json_path *path;
     const char *at;
     const char *end;
@@ -26,7 +26,7 @@ struct parser {
 
 #define PART(p, number) json_path__part((p)->path, (number))
 
-static void fail(struct parser *p, const char *error) {
+static void fail(struct path_parser *p, const char *error) {
     if (p->error == NULL) {
         p->error = error;
         p->error_at = p->at;
@@ -34,7 +34,7 @@ static void fail(struct parser *p, const char *error) {
     p->at = p->end;
 }
 
-static inline void note(struct parser *p, enum dialect dialect, bool is_used) {
+static inline void note(struct path_parser *p, enum dialect dialect, bool is_used) {
     if (LIKELY(!is_used))
         return;
     p->dialects |= dialect;
@@ -42,15 +42,15 @@ static inline void note(struct parser *p, enum dialect dialect, bool is_used) {
         fail(p, "an extension of Redis is mixed with syntax that only RFC 9535 has");
 }
 
-static unsigned char peek(const struct parser *p) {
+static unsigned char peek(const struct path_parser *p) {
     return p->at < p->end ? (unsigned char)*p->at : 0;
 }
 
-static bool is_next(const struct parser *p, const char *set) {
+static bool is_next(const struct path_parser *p, const char *set) {
     return peek(p) != 0 && strchr(set, *p->at) != NULL;
 }
 
-static inline bool take(struct parser *p, const char *word) {
+static inline bool take(struct path_parser *p, const char *word) {
     size_t len = strlen(word);
     bool is_there = (size_t)(p->end - p->at) >= len && memcmp(p->at, word, len) == 0;
     p->at += is_there ? len : 0;
@@ -61,7 +61,7 @@ static bool is_blank(char c) {
     return c <= ' ' && (c == ' ' || c == '\t' || c == '\n' || c == '\r');
 }
 
-static inline void skip_blanks(struct parser *p) {
+static inline void skip_blanks(struct path_parser *p) {
     while (p->at < p->end && is_blank(*p->at)) {
         p->path->is_plain = false;
         note(p, ONLY_RFC, *p->at++ != ' ');
@@ -69,14 +69,14 @@ static inline void skip_blanks(struct parser *p) {
 }
 
 /* Also passes the blanks before the word, and those after it if it is there. */
-static bool take_spaced(struct parser *p, const char *word) {
+static bool take_spaced(struct path_parser *p, const char *word) {
     skip_blanks(p);
     bool is_there = take(p, word);
     skip_blanks(p);
     return is_there;
 }
 
-static uint32_t add(struct parser *p, struct json_part part) {
+static uint32_t add(struct path_parser *p, struct json_part part) {
     size_t number = p->path->parts.len / sizeof part;
     if (number >= JSON_PATH_PARTS_MAX)
         fail(p, "too many parts");
@@ -84,17 +84,17 @@ static uint32_t add(struct parser *p, struct json_part part) {
     return (uint32_t)number;
 }
 
-static uint32_t add_parent(struct parser *p, enum json_part_kind kind, uint32_t first) {
+static uint32_t add_parent(struct path_parser *p, enum json_part_kind kind, uint32_t first) {
     return add(p, (struct json_part){.kind = kind, .first = first});
 }
 
 /* Makes `child` the next child after *last, which is 0 at first. */
-static void append(struct parser *p, uint32_t parent, uint32_t *last, uint32_t child) {
+static void append(struct path_parser *p, uint32_t parent, uint32_t *last, uint32_t child) {
     *(*last != 0 ? &PART(p, *last)->next : &PART(p, parent)->first) = child;
     *last = child;
 }
 
-static void nest(struct parser *p, unsigned levels) {
+static void nest(struct path_parser *p, unsigned levels) {
     p->nesting += levels;
     if (p->nesting > JSON_PATH_NESTING_MAX)
         fail(p, "nested too deeply");
@@ -109,7 +109,7 @@ static void put_utf8(struct buf *out, uint32_t code) {
         buf_put_char(out, (char)(0x80 | (code >> 6 * more & 0x3f)));
 }
 
-static void read_escape(struct parser *p, char quote, struct buf *out) {
+static void read_escape(struct path_parser *p, char quote, struct buf *out) {
     const char letters[] = {'\\', '/', 'b', 'f', 'n', 'r', 't', quote, '\0'};
     const char bytes[] = {'\\', '/', '\b', '\f', '\n', '\r', '\t', quote};
     uint32_t code;
@@ -126,7 +126,7 @@ static void read_escape(struct parser *p, char quote, struct buf *out) {
     note(p, ONLY_RFC, !is_simple);
 }
 
-static struct bytes read_string(struct parser *p) {
+static struct bytes read_string(struct path_parser *p) {
     struct buf *out = &p->path->strings;
     size_t start = out->len;
     char quote = *p->at++;
@@ -149,7 +149,7 @@ static bool is_digit(unsigned c) {
     return c - '0' <= 9;
 }
 
-static uint32_t parse_shorthand(struct parser *p) {
+static uint32_t parse_shorthand(struct path_parser *p) {
     struct buf *out = &p->path->strings;
     const char *start = p->at;
     if (take(p, "*"))
@@ -175,7 +175,7 @@ static uint32_t parse_shorthand(struct parser *p) {
 }
 
 /* Returns JSON_PART_NO_BOUND if there is none. Redis takes any size, so larger ones are clamped. */
-static int64_t read_index(struct parser *p) {
+static int64_t read_index(struct path_parser *p) {
     int64_t index = 0;
     bool is_negative = take(p, "-");
     if (is_negative && !is_digit(peek(p)))
@@ -197,7 +197,7 @@ static bool add_literal(void *ctx, const struct json_token *token) {
     return true;
 }
 
-static uint32_t parse_literal(struct parser *p) {
+static uint32_t parse_literal(struct path_parser *p) {
     struct buf *literals = &p->path->literals;
     uint32_t literal = add(p, (struct json_part){.kind = PART_LITERAL, .offset = literals->len});
     if (is_next(p, "\"'")) {
@@ -217,15 +217,15 @@ static uint32_t parse_literal(struct parser *p) {
 
 /* ---- filters ---- */
 
-static void parse_segments(struct parser *p, uint32_t query);
-static uint32_t parse_operand(struct parser *p);
-static uint32_t parse_list(struct parser *p, enum json_part_kind kind);
+static void parse_segments(struct path_parser *p, uint32_t query);
+static uint32_t parse_operand(struct path_parser *p);
+static uint32_t parse_list(struct path_parser *p, enum json_part_kind kind);
 
 static bool is_value(const struct json_part *part) {
     return part->kind == PART_QUERY ? part->is_singular : part->kind < PART_OR;
 }
 
-static uint32_t with_pattern(struct parser *p, uint32_t number) {
+static uint32_t with_pattern(struct path_parser *p, uint32_t number) {
     struct buf *patterns = &p->path->patterns;
     if (PART(p, number)->kind != PART_MATCH && PART(p, number)->kind != PART_SEARCH)
         return number;
@@ -237,7 +237,7 @@ static uint32_t with_pattern(struct parser *p, uint32_t number) {
 }
 
 /* `parameters` has a letter for each: v for a value, q for a query. */
-static uint32_t parse_call(struct parser *p, enum json_part_kind kind, const char *parameters) {
+static uint32_t parse_call(struct path_parser *p, enum json_part_kind kind, const char *parameters) {
     uint32_t call = add_parent(p, kind, 0);
     note(p, ONLY_RFC, true);
     nest(p, 1);
@@ -253,7 +253,7 @@ static uint32_t parse_call(struct parser *p, enum json_part_kind kind, const cha
     return with_pattern(p, call);
 }
 
-static uint32_t parse_operand(struct parser *p) {
+static uint32_t parse_operand(struct path_parser *p) {
     static const struct {
         const char *opening;
         enum json_part_kind kind;
@@ -273,7 +273,7 @@ static uint32_t parse_operand(struct parser *p) {
     return parse_literal(p);
 }
 
-static uint32_t parse_comparison(struct parser *p, bool is_negated) {
+static uint32_t parse_comparison(struct path_parser *p, bool is_negated) {
     static const struct {
         const char *word;
         enum json_part_kind kind;
@@ -300,7 +300,7 @@ static uint32_t parse_comparison(struct parser *p, bool is_negated) {
     return left;
 }
 
-static uint32_t parse_basic(struct parser *p) {
+static uint32_t parse_basic(struct path_parser *p) {
     bool is_negated = take_spaced(p, "!");
     uint32_t test;
     note(p, ONLY_RFC, is_negated);
@@ -317,7 +317,7 @@ static uint32_t parse_basic(struct parser *p) {
 }
 
 /* `kind` is PART_OR or PART_AND. */
-static uint32_t parse_list(struct parser *p, enum json_part_kind kind) {
+static uint32_t parse_list(struct path_parser *p, enum json_part_kind kind) {
     uint32_t first = 0;
     uint32_t last = 0;
     do {
@@ -330,7 +330,7 @@ static uint32_t parse_list(struct parser *p, enum json_part_kind kind) {
 
 /* ---- segments ---- */
 
-static uint32_t parse_selector(struct parser *p) {
+static uint32_t parse_selector(struct path_parser *p) {
     if (is_next(p, "\"'"))
         return add(p, (struct json_part){.kind = PART_NAME, .name = read_string(p)});
     if (take(p, "*"))
@@ -360,7 +360,7 @@ static uint32_t parse_selector(struct parser *p) {
 }
 
 /* `has_dot`: one precedes it. */
-static uint32_t parse_segment(struct parser *p, bool has_dot) {
+static uint32_t parse_segment(struct path_parser *p, bool has_dot) {
     uint32_t segment = add_parent(p, has_dot && take(p, ".") ? PART_DESCENDANTS : PART_CHILDREN, 0);
     uint32_t last = 0;
     while (take(p, " ")) {
@@ -386,7 +386,7 @@ static uint32_t parse_segment(struct parser *p, bool has_dot) {
     return segment;
 }
 
-static void parse_segments(struct parser *p, uint32_t query) {
+static void parse_segments(struct path_parser *p, uint32_t query) {
     uint32_t last = 0;
     bool is_singular = true;
     for (skip_blanks(p); peek(p) == '.' || peek(p) == '['; skip_blanks(p)) {
@@ -422,7 +422,7 @@ bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) 
         buf_put_bytes(&whole, text);
         text = buf_bytes(&whole);
     }
-    struct parser p = {.path = path, .at = text.ptr + 1, .end = text.ptr + text.len};
+    struct path_parser p = {.path = path, .at = text.ptr + 1, .end = text.ptr + text.len};
     buf_reserve(&path->strings, text.len);
     buf_reserve(&path->parts, PARTS_RESERVED * sizeof(struct json_part));
     if (json_string_valid_len(text) != text.len)
@@ -479,3 +479,5 @@ void json_path_put_place(struct buf *out, const struct json_place *place) {
         BUF_PUT_LIT(out, "\"]");
     }
 }
+
+#undef PART

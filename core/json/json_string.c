@@ -116,3 +116,5 @@ size_t json_string_read_unicode(struct bytes text, uint32_t *code_out) {
     *code_out = 0x10000 + ((first & 0x3ff) << 10 | (second & 0x3ff));
     return first < 0xdc00 && second >> 10 == 0xdc00 >> 10 ? 12 : 0;
 }
+
+#undef EVERY_BYTE

@@ -8,8 +8,8 @@
 #include <math.h>
 
 enum {
-    DECIMAL_DIGITS_MAX = 15, /* so many always survive the round trip through a double */
-    STEP_BYTES = 32,         /* comparing them counts as one step */
+    DECIMAL_DIGITS_MAX = 15,      /* so many always survive the round trip through a double */
+    COMPARED_BYTES_PER_STEP = 32, /* comparing them counts as one step */
 };
 
 _Static_assert(sizeof(struct json_value) == 1, "pointers to values count bytes");
@@ -242,10 +242,13 @@ bool json_value_equal(const struct json_value *a, const struct json_value *b, bo
     if (kind != json_value_kind(b))
         return false;
     if (kind == JSON_STRING) {
-        *steps += json_value_string(a).len / STEP_BYTES;
+        *steps += json_value_string(a).len / COMPARED_BYTES_PER_STEP;
         return bytes_equal(json_value_string(a), json_value_string(b));
     }
     if (kind < JSON_ARRAY)
         return a->tag == b->tag;
     return json_value_count(a) == json_value_count(b) && have_equal_items(a, b, is_strict, steps);
 }
+
+#undef ROW
+#undef PAYLOAD_AS

@@ -38,7 +38,7 @@ static char *put_decimal(char *to, int64_t payload) {
     return put_fixed(to, bytes_of(digits, num_from_int(digits, n < 0 ? -n : n)), (int)(payload & 15));
 }
 
-static char *put_double(char *to, double number) {
+static char *format_double(char *to, double number) {
     char text[NUM_INT_TEXT_MAX];
     if (signbit(number))
         *to++ = '-';
@@ -104,7 +104,7 @@ static char *put_packed(char *to, const struct json_value *v) {
                                                : num_from_int(to, json_value_int(v)));
     case JSON_DOUBLE:
         return v->tag < JSON_TAG_FLOAT ? put_decimal(to, json_value_int(v))
-                                       : put_double(to, json_value_double(v));
+                                       : format_double(to, json_value_double(v));
     case JSON_STRING: return put_string(to, v);
     case JSON_ARRAY:
     case JSON_OBJECT: break;

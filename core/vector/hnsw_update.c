@@ -44,7 +44,7 @@ static struct list_name *names_of(const struct buf *names) {
     return (struct list_name *)(void *)names->ptr;
 }
 
-static size_t count_of(const struct buf *names) {
+static size_t name_count(const struct buf *names) {
     return names->len / sizeof(struct list_name);
 }
 
@@ -62,7 +62,7 @@ static uint32_t room(const struct hnsw_links *links) {
     return (uint32_t)links->capacity - links->count;
 }
 
-static float measure(struct hnsw_update *update, uint32_t a, uint32_t b) {
+static float distance_between(struct hnsw_update *update, uint32_t a, uint32_t b) {
     budget_charge(update->budget, hnsw_distance_work(update->graph));
     return hnsw_distance(update->graph, hnsw_get(update->graph, a)->vector, b);
 }
@@ -118,7 +118,7 @@ static float *measure_links(struct hnsw_update *update, uint32_t id) {
     for (uint32_t i = 0; i < links->count; i++)
         prefetch_lines(hnsw_get(update->graph, links->ids[i])->vector, 2 * CACHE_LINE_BYTES);
     for (uint32_t i = 0; i < links->count; i++)
-        distances[i] = measure(update, id, links->ids[i]);
+        distances[i] = distance_between(update, id, links->ids[i]);
     return distances;
 }
 
@@ -191,7 +191,7 @@ static void displace(struct hnsw_update *update, struct hnsw_result full, float 
     add_link(edit_list(update, update->id), full.id, full.distance);
     drop_link(edit_list(update, victim), full.id);
     if (is_split)
-        join(update, update->id, victim, measure(update, update->id, victim));
+        join(update, update->id, victim, distance_between(update, update->id, victim));
     refresh(update, victim);
 }
 
@@ -199,7 +199,7 @@ static void displace(struct hnsw_update *update, struct hnsw_result full, float 
 static bool is_covered(struct hnsw_update *update, struct hnsw_result candidate) {
     const struct hnsw_links *own = list(update, update->id);
     for (uint32_t i = 1; i <= own->count; i++) /* the farthest last */
-        if (measure(update, candidate.id, own->ids[i < own->count ? i : 0]) < candidate.distance)
+        if (distance_between(update, candidate.id, own->ids[i < own->count ? i : 0]) < candidate.distance)
             return true;
     return false;
 }
@@ -255,7 +255,7 @@ static void join_chain(struct hnsw_update *update, struct hnsw_result twin) {
 
 /* Returns true if the search has found a twin, whose chain the current node is now part of. */
 static bool try_join_twin(struct hnsw_update *update) {
-    float distance = measure(update, update->id, update->id);
+    float distance = distance_between(update, update->id, update->id);
     for (size_t i = 0; i < hnsw_search_count(&update->search); i++) {
         struct hnsw_result candidate = hnsw_search_get(&update->search, i);
         if (candidate.distance > distance)
@@ -287,7 +287,7 @@ static bool select_next(struct hnsw_update *update) {
 
 static void begin_search(struct hnsw_update *update) {
     update->unlinked.len -= sizeof(struct list_name);
-    struct list_name name = names_of(&update->unlinked)[count_of(&update->unlinked)];
+    struct list_name name = names_of(&update->unlinked)[name_count(&update->unlinked)];
     const struct hnsw_slot *slot = hnsw_get(update->graph, name.id);
     update->has_chosen &= update->id == name.id;
     update->id = name.id;
@@ -325,14 +325,14 @@ static void pair_orphan(struct hnsw_update *update, struct list_name orphan) {
     refresh(update, orphan.id);
     const struct hnsw_links *own = list(update, orphan.id);
     struct hnsw_result best = {orphan.id, INFINITY};
-    budget_charge(update->budget, 8 * (int64_t)count_of(&update->orphans));
+    budget_charge(update->budget, 8 * (int64_t)name_count(&update->orphans));
     toggle_marks(update, own);
-    for (size_t i = 0; room(own) > 0 && i < count_of(&update->orphans); i++) {
+    for (size_t i = 0; room(own) > 0 && i < name_count(&update->orphans); i++) {
         struct list_name other = names_of(&update->orphans)[i];
         if (other.level != orphan.level || other.id == orphan.id ||
             hnsw__is_marked(&update->marks, other.id) || room(list(update, other.id)) == 0)
             continue;
-        float distance = measure(update, orphan.id, other.id);
+        float distance = distance_between(update, orphan.id, other.id);
         best = distance < best.distance ? (struct hnsw_result){other.id, distance} : best;
     }
     toggle_marks(update, own);
@@ -346,7 +346,7 @@ static void pair_orphan(struct hnsw_update *update, struct list_name orphan) {
 static void replace_entry(struct hnsw_update *update, uint32_t id) {
     struct hnsw *graph = update->graph;
     graph->entry = id == 0 && graph->count > 1;
-    for (size_t i = 0; i < count_of(&update->orphans); i++) {
+    for (size_t i = 0; i < name_count(&update->orphans); i++) {
         uint32_t other = names_of(&update->orphans)[i].id;
         if (hnsw_get(graph, other)->node->level >= hnsw_get(graph, graph->entry)->node->level)
             graph->entry = other;
@@ -394,7 +394,7 @@ void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t
     begin(update, graph, REPAIR_BREADTH > graph->degree ? REPAIR_BREADTH : graph->degree);
     unlink_node(update, id);
     hnsw_remove(graph, id);
-    for (size_t i = 0; i < count_of(&update->orphans); i++)
+    for (size_t i = 0; i < name_count(&update->orphans); i++)
         if (names_of(&update->orphans)[i].id == graph->count)
             names_of(&update->orphans)[i].id = id;
 }
@@ -407,7 +407,7 @@ static bool advance(struct hnsw_update *update) {
     } else if (update->phase == HNSW_SELECTING) {
         if (!select_next(update))
             end_selection(update);
-    } else if (update->orphans_done < count_of(&update->orphans)) {
+    } else if (update->orphans_done < name_count(&update->orphans)) {
         pair_orphan(update, names_of(&update->orphans)[update->orphans_done++]);
     } else if (update->unlinked.len != 0) {
         begin_search(update);

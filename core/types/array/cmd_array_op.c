@@ -88,7 +88,7 @@ static void reply_bitwise(struct exec *x, struct sparse_array_iter *it, enum ope
         resp_null(x->out);
 }
 
-static void reply_count(struct exec *x, struct sparse_array_iter *it, enum operation op) {
+static void reply_match_count(struct exec *x, struct sparse_array_iter *it, enum operation op) {
     char scratch[ARRAY_CELL_TEXT_MAX];
     uint64_t cells[ARRAY_LEAF_COUNT_MAX];
     int64_t total = 0;
@@ -104,10 +104,10 @@ void cmd_arop(struct exec *x) {
         const char *name;
         void (*reply)(struct exec *x, struct sparse_array_iter *it, enum operation op);
     } operations[] = {
-        [OP_SUM] = {"sum", reply_arithmetic}, [OP_MIN] = {"min", reply_arithmetic},
-        [OP_MAX] = {"max", reply_arithmetic}, [OP_AND] = {"and", reply_bitwise},
-        [OP_OR] = {"or", reply_bitwise},      [OP_XOR] = {"xor", reply_bitwise},
-        [OP_MATCH] = {"match", reply_count},  [OP_USED] = {"used", reply_count},
+        [OP_SUM] = {"sum", reply_arithmetic},      [OP_MIN] = {"min", reply_arithmetic},
+        [OP_MAX] = {"max", reply_arithmetic},      [OP_AND] = {"and", reply_bitwise},
+        [OP_OR] = {"or", reply_bitwise},           [OP_XOR] = {"xor", reply_bitwise},
+        [OP_MATCH] = {"match", reply_match_count}, [OP_USED] = {"used", reply_match_count},
     };
     uint64_t from, to;
     if (!cmd_array_arg_index(x, 2, &from) || !cmd_array_arg_index(x, 3, &to))

@@ -51,7 +51,7 @@ void cmd_bf_scandump(struct exec *x) {
     }
 }
 
-static bool load_filter(struct cmd_sketch *c, const char *text) {
+static bool load_filter_header(struct cmd_sketch *c, const char *text) {
     struct filter_header header;
     memcpy(&header, text, sizeof header);
     struct bloom_filter f = {.bits.len = header.bytes,
@@ -80,7 +80,7 @@ static bool load_header(struct cmd_sketch *c, struct bytes text) {
         return false;
     const struct bloom *b = c->object = bloom_new(chain.options, chain.expansion);
     for (size_t at = sizeof chain; at < text.len; at += sizeof(struct filter_header))
-        if (!load_filter(c, text.ptr + at))
+        if (!load_filter_header(c, text.ptr + at))
             return false;
     return b->items == chain.items;
 }

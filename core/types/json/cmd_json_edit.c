@@ -148,7 +148,7 @@ static void edit_matches(struct edit *e) {
 }
 
 /* Also frees the values. `is_ok` is false if an argument has been refused. */
-static void run(struct exec *x, struct edit *e, bool is_ok) {
+static void run_edit(struct exec *x, struct edit *e, bool is_ok) {
     if (is_ok && json_change_open(&e->change, x, x->argv[1], e->path_at) && json_change_find(&e->change)) {
         size_t count = e->change.call.matches.count;
         e->results = mem_zalloc((count + 1) * sizeof *e->results);
@@ -196,7 +196,7 @@ void cmd_json_arrappend(struct exec *x) {
     if (x->argc == 3)
         cmd_reply_arity(x);
     else
-        run(x, &e, read_values(x, &e, 3, x->argc - 1));
+        run_edit(x, &e, read_values(x, &e, 3, x->argc - 1));
 }
 
 static bool check_insert(struct edit *e) {
@@ -216,7 +216,7 @@ static bool apply_insert(struct edit *e, const struct json_place *place, const s
 void cmd_json_arrinsert(struct exec *x) {
     struct edit e = array_edit("json.arrinsert", apply_insert);
     e.check = check_insert;
-    run(x, &e, json_arg_int(x, 3, &e.index) && read_values(x, &e, 4, x->argc - 1));
+    run_edit(x, &e, json_arg_int(x, 3, &e.index) && read_values(x, &e, 4, x->argc - 1));
 }
 
 /* The nearest index in an array that is not empty. */
@@ -259,7 +259,7 @@ void cmd_json_arrpop(struct exec *x) {
         (void)num_parse_int(x->argv[e.path_at + 1], &e.index);
     if (has_format)
         e.effect_operand = bytes_of(index, num_from_int(index, e.index));
-    run(x, &e, is_ok);
+    run_edit(x, &e, is_ok);
 }
 
 static bool apply_trim(struct edit *e, const struct json_place *place, const struct json_value *v) {
@@ -279,7 +279,7 @@ static bool apply_trim(struct edit *e, const struct json_place *place, const str
 /* JSON.ARRTRIM key path start stop */
 void cmd_json_arrtrim(struct exec *x) {
     struct edit e = array_edit("json.arrtrim", apply_trim);
-    run(x, &e, json_arg_int(x, 3, &e.index) && json_arg_int(x, 4, &e.stop));
+    run_edit(x, &e, json_arg_int(x, 3, &e.index) && json_arg_int(x, 4, &e.stop));
 }
 
 /* ---- strings and booleans ---- */
@@ -300,15 +300,15 @@ static bool apply_suffix(struct edit *e, const struct json_place *place, const s
 
 /* JSON.STRAPPEND key [path] string */
 void cmd_json_strappend(struct exec *x) {
-    run(x,
-        &(struct edit){.event = "json.strappend",
-                       .kinds = JSON_KIND(STRING),
-                       .no_match = REPLY_ERR_JSON_NO_STRING,
-                       .path_at = x->argc > 3 ? 2 : 0,
-                       .check = check_suffix,
-                       .apply = apply_suffix,
-                       .as = JSON_AS_EXPAND},
-        true);
+    run_edit(x,
+             &(struct edit){.event = "json.strappend",
+                            .kinds = JSON_KIND(STRING),
+                            .no_match = REPLY_ERR_JSON_NO_STRING,
+                            .path_at = x->argc > 3 ? 2 : 0,
+                            .check = check_suffix,
+                            .apply = apply_suffix,
+                            .as = JSON_AS_EXPAND},
+             true);
 }
 
 static bool apply_toggle(struct edit *e, const struct json_place *place, const struct json_value *v) {
@@ -327,15 +327,15 @@ static void reply_toggle(struct edit *e, const struct json_value *result) {
 
 /* JSON.TOGGLE key path */
 void cmd_json_toggle(struct exec *x) {
-    run(x,
-        &(struct edit){.event = "json.toggle",
-                       .kinds = JSON_KIND(BOOLEAN),
-                       .no_match = REPLY_ERR_JSON_NO_BOOLEAN,
-                       .path_at = 2,
-                       .widening_max = sizeof "false" - sizeof "true",
-                       .apply = apply_toggle,
-                       .reply = reply_toggle},
-        true);
+    run_edit(x,
+             &(struct edit){.event = "json.toggle",
+                            .kinds = JSON_KIND(BOOLEAN),
+                            .no_match = REPLY_ERR_JSON_NO_BOOLEAN,
+                            .path_at = 2,
+                            .widening_max = sizeof "false" - sizeof "true",
+                            .apply = apply_toggle,
+                            .reply = reply_toggle},
+             true);
 }
 
 /* ---- numbers ---- */
@@ -403,17 +403,17 @@ static bool apply_number(struct edit *e, const struct json_place *place,
 }
 
 static void run_arithmetic(struct exec *x, enum arithmetic arithmetic, const char *event) {
-    run(x,
-        &(struct edit){.event = event,
-                       .kinds = JSON_KIND(INTEGER) | JSON_KIND(DOUBLE),
-                       .no_match = REPLY_ERR_JSON_NO_NUMBER,
-                       .path_at = 2,
-                       .widening_max = sizeof "-1.7976931348623157e-308" - sizeof "0",
-                       .check = compute_all,
-                       .apply = apply_number,
-                       .as = x->out->proto >= 3 ? JSON_AS_EXPAND : JSON_AS_TEXT,
-                       .arithmetic = arithmetic},
-        true);
+    run_edit(x,
+             &(struct edit){.event = event,
+                            .kinds = JSON_KIND(INTEGER) | JSON_KIND(DOUBLE),
+                            .no_match = REPLY_ERR_JSON_NO_NUMBER,
+                            .path_at = 2,
+                            .widening_max = sizeof "-1.7976931348623157e-308" - sizeof "0",
+                            .check = compute_all,
+                            .apply = apply_number,
+                            .as = x->out->proto >= 3 ? JSON_AS_EXPAND : JSON_AS_TEXT,
+                            .arithmetic = arithmetic},
+             true);
 }
 
 /* JSON.NUMINCRBY key path number */

@@ -51,7 +51,7 @@ static void read_key(const struct reading *how, struct json_call *call, struct b
     }
 }
 
-static void run(struct exec *x, const struct reading *how) {
+static void run_reading(struct exec *x, const struct reading *how) {
     struct json_call call;
     if (json_call_open(&call, x, x->argv[1], false))
         read_key(how, &call, json_arg_path(x, 2));
@@ -66,32 +66,32 @@ static void reply_length(ATTR_UNUSED const struct reading *how, struct json_call
 
 /* JSON.STRLEN key [path] */
 void cmd_json_strlen(struct exec *x) {
-    run(x, &(struct reading){.reply = reply_length,
-                             .kinds = JSON_KIND(STRING),
-                             .no_key = REPLY_ERR_JSON_NO_KEY,
-                             .legacy_no_key = JSON_REPLY_NIL,
-                             .no_match = REPLY_ERR_JSON_NO_PATH,
-                             .wrong_kind = REPLY_ERR_JSON_WANTS_STRING});
+    run_reading(x, &(struct reading){.reply = reply_length,
+                                     .kinds = JSON_KIND(STRING),
+                                     .no_key = REPLY_ERR_JSON_NO_KEY,
+                                     .legacy_no_key = JSON_REPLY_NIL,
+                                     .no_match = REPLY_ERR_JSON_NO_PATH,
+                                     .wrong_kind = REPLY_ERR_JSON_WANTS_STRING});
 }
 
 /* JSON.ARRLEN key [path] */
 void cmd_json_arrlen(struct exec *x) {
-    run(x, &(struct reading){.reply = reply_length,
-                             .kinds = JSON_KIND(ARRAY),
-                             .no_key = REPLY_ERR_JSON_NO_KEY,
-                             .legacy_no_key = JSON_REPLY_NIL,
-                             .no_match = REPLY_ERR_JSON_NO_PATH,
-                             .wrong_kind = REPLY_ERR_JSON_NO_ARRAY});
+    run_reading(x, &(struct reading){.reply = reply_length,
+                                     .kinds = JSON_KIND(ARRAY),
+                                     .no_key = REPLY_ERR_JSON_NO_KEY,
+                                     .legacy_no_key = JSON_REPLY_NIL,
+                                     .no_match = REPLY_ERR_JSON_NO_PATH,
+                                     .wrong_kind = REPLY_ERR_JSON_NO_ARRAY});
 }
 
 /* JSON.OBJLEN key [path] */
 void cmd_json_objlen(struct exec *x) {
-    run(x, &(struct reading){.reply = reply_length,
-                             .kinds = JSON_KIND(OBJECT),
-                             .no_key = REPLY_ERR_JSON_NO_OBJECT,
-                             .legacy_no_key = JSON_REPLY_NIL,
-                             .no_match = JSON_REPLY_NIL,
-                             .wrong_kind = REPLY_ERR_JSON_WANTS_OBJECT});
+    run_reading(x, &(struct reading){.reply = reply_length,
+                                     .kinds = JSON_KIND(OBJECT),
+                                     .no_key = REPLY_ERR_JSON_NO_OBJECT,
+                                     .legacy_no_key = JSON_REPLY_NIL,
+                                     .no_match = JSON_REPLY_NIL,
+                                     .wrong_kind = REPLY_ERR_JSON_WANTS_OBJECT});
 }
 
 static void reply_names(ATTR_UNUSED const struct reading *how, struct json_call *call,
@@ -106,12 +106,12 @@ static void reply_names(ATTR_UNUSED const struct reading *how, struct json_call 
 
 /* JSON.OBJKEYS key [path] */
 void cmd_json_objkeys(struct exec *x) {
-    run(x, &(struct reading){.reply = reply_names,
-                             .kinds = JSON_KIND(OBJECT),
-                             .no_key = REPLY_ERR_JSON_NO_KEY,
-                             .legacy_no_key = JSON_REPLY_NIL,
-                             .no_match = JSON_REPLY_NIL,
-                             .wrong_kind = REPLY_ERR_JSON_NO_OBJECT});
+    run_reading(x, &(struct reading){.reply = reply_names,
+                                     .kinds = JSON_KIND(OBJECT),
+                                     .no_key = REPLY_ERR_JSON_NO_KEY,
+                                     .legacy_no_key = JSON_REPLY_NIL,
+                                     .no_match = JSON_REPLY_NIL,
+                                     .wrong_kind = REPLY_ERR_JSON_NO_OBJECT});
 }
 
 static void reply_nested(ATTR_UNUSED const struct reading *how, struct json_call *call,
@@ -121,11 +121,11 @@ static void reply_nested(ATTR_UNUSED const struct reading *how, struct json_call
 
 /* JSON.RESP key [path] */
 void cmd_json_resp(struct exec *x) {
-    run(x, &(struct reading){.reply = reply_nested,
-                             .kinds = JSON_KINDS_ALL,
-                             .no_key = JSON_REPLY_NIL,
-                             .legacy_no_key = JSON_REPLY_NIL,
-                             .no_match = REPLY_ERR_JSON_NO_PATH});
+    run_reading(x, &(struct reading){.reply = reply_nested,
+                                     .kinds = JSON_KINDS_ALL,
+                                     .no_key = JSON_REPLY_NIL,
+                                     .legacy_no_key = JSON_REPLY_NIL,
+                                     .no_match = REPLY_ERR_JSON_NO_PATH});
 }
 
 static void reply_type(ATTR_UNUSED const struct reading *how, struct json_call *call,
@@ -138,11 +138,11 @@ static void reply_type(ATTR_UNUSED const struct reading *how, struct json_call *
 void cmd_json_type(struct exec *x) {
     size_t mark = resp_defer(x->out);
     uint64_t errors = x->out->errors;
-    run(x, &(struct reading){.reply = reply_type,
-                             .kinds = JSON_KINDS_ALL,
-                             .no_key = JSON_REPLY_NIL,
-                             .legacy_no_key = JSON_REPLY_NIL,
-                             .no_match = JSON_REPLY_NIL});
+    run_reading(x, &(struct reading){.reply = reply_type,
+                                     .kinds = JSON_KINDS_ALL,
+                                     .no_key = JSON_REPLY_NIL,
+                                     .legacy_no_key = JSON_REPLY_NIL,
+                                     .no_match = JSON_REPLY_NIL});
     if (x->out->proto >= 3 && x->out->errors == errors)
         resp_defer_array(x->out, mark, 1);
 }
@@ -179,7 +179,7 @@ void cmd_json_arrindex(struct exec *x) {
         return;
     if (json_arg_value(x, 3, NULL, &wanted)) {
         how.wanted = json_build_value(&wanted);
-        run(x, &how);
+        run_reading(x, &how);
     }
     json_build_deinit(&wanted);
 }

@@ -9,6 +9,12 @@
 #include "core/types/stream/stream_idmp.h"
 #include "core/types/stream/stream_iter.h"
 
+/* Replies with the error `text` and returns false. */
+static inline bool cmd_stream_fail(struct exec *x, const char *text) {
+    resp_error(x->out, bytes_cstr(text));
+    return false;
+}
+
 /* ---- IDs ---- */
 
 /* A growable array of IDs with inline storage for short ones. Must not be copied. */

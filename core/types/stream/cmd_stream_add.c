@@ -29,17 +29,13 @@ struct add_args {
 
 /* ---- argument parsing ---- */
 
-static bool fail(struct exec *x, const char *text) {
-    resp_error(x->out, bytes_cstr(text));
-    return false;
-}
-
 /* Parses MAXLEN or MINID at argv[*i] and leaves *i at its last argument. */
 static bool read_trim(struct exec *x, int *i, struct add_args *args) {
     struct stream_trim *trim = &args->trim;
     bool is_maxlen = bytes_is_word(x->argv[*i], "maxlen");
     if (trim->by != STREAM_TRIM_NONE)
-        return fail(x, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
+        return cmd_stream_fail(
+            x, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
     trim->by = is_maxlen ? STREAM_TRIM_MAXLEN : STREAM_TRIM_MINID;
     ++*i;
     if (*i + 1 < x->argc && x->argv[*i].len == 1 &&
@@ -53,17 +49,17 @@ static bool read_trim(struct exec *x, int *i, struct add_args *args) {
     if (!cmd_arg_int(x, *i, &length))
         return false;
     if (length < 0)
-        return fail(x, "ERR The MAXLEN argument must be >= 0.");
+        return cmd_stream_fail(x, "ERR The MAXLEN argument must be >= 0.");
     trim->max_length = (uint64_t)length;
     return true;
 }
 
-static bool read_limit(struct exec *x, int i, struct add_args *args) {
+static bool read_trim_limit(struct exec *x, int i, struct add_args *args) {
     int64_t limit;
     if (!cmd_arg_int(x, i, &limit))
         return false;
     if (limit < 0)
-        return fail(x, "ERR The LIMIT argument must be >= 0.");
+        return cmd_stream_fail(x, "ERR The LIMIT argument must be >= 0.");
     args->trim.limit = (uint64_t)limit;
     args->is_limit_given = true;
     return true;
@@ -73,7 +69,7 @@ static bool read_limit(struct exec *x, int i, struct add_args *args) {
 static bool read_idmp(struct exec *x, int *i, struct add_args *args) {
     bool is_auto = bytes_is_word(x->argv[*i], "idmpauto");
     if (args->producer_at != 0)
-        return fail(x, "ERR syntax error, IDMP/IDMPAUTO specified multiple times");
+        return cmd_stream_fail(x, "ERR syntax error, IDMP/IDMPAUTO specified multiple times");
     args->producer_at = ++*i;
     args->iid_at = is_auto ? 0 : ++*i;
     if (x->argv[args->producer_at].len == 0) {
@@ -81,14 +77,16 @@ static bool read_idmp(struct exec *x, int *i, struct add_args *args) {
                     is_auto ? "IDMPAUTO" : "IDMP");
         return false;
     }
-    return x->argv[*i].len != 0 || fail(x, "ERR syntax error, IDMP requires a non-empty idempotent ID");
+    return x->argv[*i].len != 0 ||
+           cmd_stream_fail(x, "ERR syntax error, IDMP requires a non-empty idempotent ID");
 }
 
 /* Validates LIMIT or sets its default, after all options are parsed. */
 static bool resolve_limit(struct exec *x, struct add_args *args) {
     struct stream_trim *trim = &args->trim;
     if (trim->limit != 0 && trim->by == STREAM_TRIM_NONE)
-        return fail(x, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
+        return cmd_stream_fail(
+            x, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
     if (exec_is_replay(x)) { /* propagated trims are exact */
         trim->limit = 0;
         trim->is_exhaustive = x->is_own_effect && trim->by == STREAM_TRIM_MAXLEN;
@@ -96,7 +94,7 @@ static bool resolve_limit(struct exec *x, struct add_args *args) {
     }
     if (args->is_limit_given)
         return trim->is_approx ||
-               fail(x, "ERR syntax error, LIMIT cannot be used without the special ~ option");
+               cmd_stream_fail(x, "ERR syntax error, LIMIT cannot be used without the special ~ option");
     if (trim->is_approx) {
         int64_t entries = x->engine->config->stream_node_max_entries;
         bool is_small = entries > 0 && entries <= LIMIT_MAX / LIMIT_NODES;
@@ -105,7 +103,7 @@ static bool resolve_limit(struct exec *x, struct add_args *args) {
     return true;
 }
 
-static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
+static bool read_add_args(struct exec *x, bool is_add, struct add_args *args) {
     int i = 2;
     *args = (struct add_args){.has_seq = true};
     for (; i < x->argc; i++) {
@@ -117,7 +115,7 @@ static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
             if (!read_trim(x, &i, args))
                 return false;
         } else if (has_more && bytes_is_word(arg, "limit")) {
-            if (!read_limit(x, ++i, args))
+            if (!read_trim_limit(x, ++i, args))
                 return false;
         } else if (!args->has_refs && cmd_stream_is_refs(x, i, &args->trim.refs)) {
             args->has_refs = true;
@@ -141,9 +139,9 @@ static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
     }
     args->id_at = i;
     if (args->producer_at != 0 && args->has_id && !exec_is_replay(x)) /* valid in a Redis AOF */
-        return fail(x, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
+        return cmd_stream_fail(x, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
     if (!is_add && args->trim.by == STREAM_TRIM_NONE && args->trim.limit == 0)
-        return fail(x, "ERR syntax error, XTRIM must be called with a trimming strategy");
+        return cmd_stream_fail(x, "ERR syntax error, XTRIM must be called with a trimming strategy");
     return resolve_limit(x, args);
 }
 
@@ -173,7 +171,7 @@ static bool append(struct exec *x, struct stream *s, struct stream_id id, int fi
                                         (uint64_t)config->stream_node_max_entries};
     switch (stream_append(s, id, x->argv + first, (size_t)(x->argc - first) / 2, limits)) {
     case STREAM_APPENDED: return true;
-    case STREAM_APPEND_TOO_BIG: return fail(x, "ERR Elements are too large to be stored");
+    case STREAM_APPEND_TOO_BIG: return cmd_stream_fail(x, "ERR Elements are too large to be stored");
     case STREAM_APPEND_NO_MEMORY: cmd_reply_no_memory(x); return false;
     }
     return false;
@@ -319,7 +317,7 @@ void cmd_xadd(struct exec *x) {
     struct add_args args;
     struct key_view kv;
     struct stream_id id;
-    if (!read_args(x, true, &args))
+    if (!read_add_args(x, true, &args))
         return;
     int pairs = x->argc - args.id_at - 1;
     if (pairs < 2 || pairs % 2 != 0) {
@@ -354,7 +352,7 @@ void cmd_xadd(struct exec *x) {
 void cmd_xtrim(struct exec *x) {
     struct add_args args;
     struct key_view kv;
-    if (!read_args(x, false, &args))
+    if (!read_add_args(x, false, &args))
         return;
     if (!key_open_write(x, x->argv[1], &kv)) {
         resp_int(x->out, 0);
@@ -479,12 +477,12 @@ static bool read_setid(struct exec *x, struct setid_args *args) {
             if (!cmd_arg_int(x, i + 1, &args->added))
                 return false;
             if (args->added < 0)
-                return fail(x, "ERR entries_added must be positive");
+                return cmd_stream_fail(x, "ERR entries_added must be positive");
         } else if (has_value && bytes_is_word(x->argv[i], "maxdeletedid")) {
             if (!cmd_stream_arg_id(x, i + 1, 0, &args->max_deleted))
                 return false;
             if (stream_id_compare(args->id, args->max_deleted) < 0)
-                return fail(
+                return cmd_stream_fail(
                     x, "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id");
         } else {
             resp_err(x->out, REPLY_ERR_SYNTAX);
@@ -496,13 +494,16 @@ static bool read_setid(struct exec *x, struct setid_args *args) {
 
 static bool check_setid(struct exec *x, const struct stream *s, const struct setid_args *args) {
     if (stream_id_compare(args->id, s->max_deleted_id) < 0)
-        return fail(x, "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
+        return cmd_stream_fail(x,
+                               "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
     if (s->length == 0)
         return true;
     if (stream_id_compare(args->id, stream_last_entry_id(s)) < 0)
-        return fail(x, "ERR The ID specified in XSETID is smaller than the target stream top item");
+        return cmd_stream_fail(x,
+                               "ERR The ID specified in XSETID is smaller than the target stream top item");
     if (args->added != -1 && s->length > (uint64_t)args->added)
-        return fail(x, "ERR The entries_added specified in XSETID is smaller than the target stream length");
+        return cmd_stream_fail(
+            x, "ERR The entries_added specified in XSETID is smaller than the target stream length");
     return true;
 }
 

@@ -94,7 +94,7 @@ static void clamp_delivery_time(struct exec *x, struct claim *c) {
 }
 
 /* Parses the options in argv[i..]. *last_out receives LASTID. */
-static bool read_claim(struct exec *x, int i, struct claim *c, struct stream_id *last_out) {
+static bool read_claim_options(struct exec *x, int i, struct claim *c, struct stream_id *last_out) {
     for (; i < x->argc; i++) {
         struct bytes arg = x->argv[i];
         bool has_more = i + 1 < x->argc;
@@ -162,7 +162,7 @@ void cmd_xclaim(struct exec *x) {
     int i = 5;
     for (; i < x->argc && stream_id_parse(x->argv[i], 0, &id); i++)
         cmd_stream_ids_put(&ids, id);
-    if (read_claim(x, i, &c, &last))
+    if (read_claim_options(x, i, &c, &last))
         claim_ids(&c, &ids, last);
     cmd_stream_ids_deinit(&ids);
 }

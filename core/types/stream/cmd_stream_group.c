@@ -35,7 +35,7 @@ static bool read_options(struct exec *x, bool is_create, struct group_args *args
 }
 
 /* Opens the stream argv[2] for writing. A missing key is an error unless allow_missing is set. */
-static bool open_stream(struct exec *x, bool allow_missing, struct key_view *kv) {
+static bool open_stream_to_write(struct exec *x, bool allow_missing, struct key_view *kv) {
     bool exists = key_open_write(x, x->argv[2], kv);
     if (!key_check_type(kv, VALUE_STREAM))
         return false;
@@ -52,7 +52,7 @@ static bool open_stream(struct exec *x, bool allow_missing, struct key_view *kv)
 
 /* Opens argv[2] and returns its group argv[3]. Returns NULL after replying with an error. */
 static struct stream_group *open_group(struct exec *x, struct key_view *kv) {
-    if (!open_stream(x, false, kv))
+    if (!open_stream_to_write(x, false, kv))
         return NULL;
     struct stream_group *g = stream_find_group(cmd_stream(kv), x->argv[3]);
     if (g == NULL)
@@ -103,7 +103,7 @@ void cmd_xgroup_create(struct exec *x) {
     struct group_args args;
     struct key_view kv;
     struct stream_id id;
-    if (!read_options(x, true, &args) || !open_stream(x, args.is_mkstream, &kv))
+    if (!read_options(x, true, &args) || !open_stream_to_write(x, args.is_mkstream, &kv))
         return;
     if (x->argc > 8) {
         cmd_stream_reply_subcommand(x);
@@ -154,7 +154,7 @@ void cmd_xgroup_setid(struct exec *x) {
 /* XGROUP DESTROY key group */
 void cmd_xgroup_destroy(struct exec *x) {
     struct key_view kv;
-    if (!open_stream(x, false, &kv))
+    if (!open_stream_to_write(x, false, &kv))
         return;
     struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[3]);
     if (g != NULL) {

@@ -9,11 +9,6 @@
 #include <endian.h>
 #include <xxhash.h>
 
-static bool fail(struct exec *x, const char *text) {
-    resp_error(x->out, bytes_cstr(text));
-    return false;
-}
-
 /* ---- XADD ---- */
 
 static XXH128_hash_t hash_pair(struct bytes field, struct bytes value) {
@@ -94,7 +89,7 @@ static bool read_config(struct exec *x, struct idmp_config *args) {
         if (!ok)
             return false;
     }
-    return x->argc > 2 || fail(x, "ERR At least one parameter must be specified");
+    return x->argc > 2 || cmd_stream_fail(x, "ERR At least one parameter must be specified");
 }
 
 /* XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count] */

@@ -41,7 +41,7 @@ static void put_lag(struct exec *x, const struct stream *s, const struct stream_
 }
 
 /* Opens the stream argv[2] for reading. Returns false after replying with an error. */
-static bool open_stream(struct exec *x, struct key_view *kv) {
+static bool open_stream_to_read(struct exec *x, struct key_view *kv) {
     if (!key_open_read(x, x->argv[2], kv)) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return false;
@@ -53,8 +53,8 @@ static bool open_stream(struct exec *x, struct key_view *kv) {
 
 /* Writes up to `max` entries (0: all) of the consumer's PEL, or the group's if `c` is NULL. Items of both start with
  * the ID. */
-static void put_pending(struct exec *x, const struct stream_group *g, const struct stream_consumer *c,
-                        uint64_t max) {
+static void reply_pending_list(struct exec *x, const struct stream_group *g, const struct stream_consumer *c,
+                               uint64_t max) {
     struct ordset_iter iter;
     const struct ordset *list = c == NULL ? &g->pel : &c->pel;
     uint64_t count = max == 0 || max > list->count ? list->count : max;
@@ -79,7 +79,7 @@ static void put_full_consumer(struct exec *x, const struct stream_group *g, cons
     put_int(x, "seen-time", c->seen_ms);
     put_int(x, "active-time", c->active_ms);
     put_int(x, "pel-count", (int64_t)c->pel.count);
-    put_pending(x, g, c, max);
+    reply_pending_list(x, g, c, max);
 }
 
 static void put_full_group(struct exec *x, const struct stream *s, const struct stream_group *g,
@@ -92,7 +92,7 @@ static void put_full_group(struct exec *x, const struct stream *s, const struct 
     put_lag(x, s, g);
     put_int(x, "pel-count", (int64_t)g->pel.count);
     put_int(x, "nacked-count", (int64_t)g->released_count);
-    put_pending(x, g, NULL, max);
+    reply_pending_list(x, g, NULL, max);
     resp_bulk_cstr(x->out, "consumers");
     resp_array(x->out, g->consumers.count);
     for (void *item = ordset_seek_first(&g->consumers, &iter); item != NULL; item = ordset_next(&iter))
@@ -156,7 +156,7 @@ void cmd_xinfo_stream(struct exec *x) {
     struct key_view kv;
     bool is_full;
     uint64_t max;
-    if (!open_stream(x, &kv) || !read_full(x, &is_full, &max))
+    if (!open_stream_to_read(x, &kv) || !read_full(x, &is_full, &max))
         return;
     const struct stream *s = cmd_stream(&kv);
     const struct stream_idmp unused = {.duration_s = STREAM_IDMP_DURATION_S,
@@ -185,7 +185,7 @@ void cmd_xinfo_stream(struct exec *x) {
 void cmd_xinfo_groups(struct exec *x) {
     struct key_view kv;
     struct ordset_iter iter;
-    if (!open_stream(x, &kv))
+    if (!open_stream_to_read(x, &kv))
         return;
     const struct stream *s = cmd_stream(&kv);
     resp_array(x->out, s->groups.count);
@@ -206,7 +206,7 @@ void cmd_xinfo_consumers(struct exec *x) {
     struct key_view kv;
     struct ordset_iter iter;
     int64_t now_ms = exec_now_ms(x);
-    if (!open_stream(x, &kv))
+    if (!open_stream_to_read(x, &kv))
         return;
     const struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[3]);
     if (g == NULL) {

@@ -79,11 +79,6 @@ struct read_from {
     bool is_dollar;
 };
 
-static bool fail(struct exec *x, const char *text) {
-    resp_error(x->out, bytes_cstr(text));
-    return false;
-}
-
 static bool read_timeout(struct exec *x, int i, struct read_args *args) {
     args->has_block = cmd_arg_timeout_ms(x, i, &args->timeout_ms);
     return args->has_block;
@@ -98,7 +93,7 @@ static bool read_count(struct exec *x, int i, uint64_t *count) {
 }
 
 /* MAXCOUNT and MAXSIZE. */
-static bool read_limit(struct exec *x, int i, const char *keyword, uint64_t *limit) {
+static bool read_reply_limit(struct exec *x, int i, const char *keyword, uint64_t *limit) {
     int64_t value;
     if (!cmd_arg_int(x, i, &value))
         return false;
@@ -110,11 +105,11 @@ static bool read_limit(struct exec *x, int i, const char *keyword, uint64_t *lim
     return true;
 }
 
-static bool read_claim(struct exec *x, int i, struct read_args *args) {
+static bool read_min_idle(struct exec *x, int i, struct read_args *args) {
     args->has_claim = true;
     if (!num_parse_int(x->argv[i], &args->min_idle_ms))
-        return fail(x, "ERR min-idle-time is not an integer or out of range");
-    return args->min_idle_ms >= 0 || fail(x, "ERR min-idle-time must be a positive integer");
+        return cmd_stream_fail(x, "ERR min-idle-time is not an integer or out of range");
+    return args->min_idle_ms >= 0 || cmd_stream_fail(x, "ERR min-idle-time must be a positive integer");
 }
 
 /* Handles the STREAMS keyword at argv[i]. */
@@ -138,7 +133,7 @@ static bool require_xreadgroup(struct exec *x, const struct read_args *args, con
     return false;
 }
 
-static bool read_args(struct exec *x, struct read_args *args) {
+static bool read_xread_args(struct exec *x, struct read_args *args) {
     for (int i = 1; i < x->argc && args->first_key == 0; i++) {
         struct bytes arg = x->argv[i];
         int more = x->argc - i - 1;
@@ -150,9 +145,9 @@ static bool read_args(struct exec *x, struct read_args *args) {
         } else if (more > 0 && bytes_is_word(arg, "count")) {
             ok = read_count(x, ++i, &args->count);
         } else if (more > 0 && bytes_is_word(arg, "maxcount")) {
-            ok = read_limit(x, ++i, "MAXCOUNT", &args->total_count_max);
+            ok = read_reply_limit(x, ++i, "MAXCOUNT", &args->total_count_max);
         } else if (more > 0 && bytes_is_word(arg, "maxsize")) {
-            ok = read_limit(x, ++i, "MAXSIZE", &args->total_bytes_max);
+            ok = read_reply_limit(x, ++i, "MAXSIZE", &args->total_bytes_max);
         } else if (more > 1 && bytes_is_word(arg, "group")) {
             ok = require_xreadgroup(x, args, "GROUP");
             args->has_group = true;
@@ -162,7 +157,7 @@ static bool read_args(struct exec *x, struct read_args *args) {
             ok = require_xreadgroup(x, args, "NOACK");
             args->is_noack = true;
         } else if (more > 0 && bytes_is_word(arg, "claim")) {
-            ok = require_xreadgroup(x, args, "CLAIM") && read_claim(x, ++i, args);
+            ok = require_xreadgroup(x, args, "CLAIM") && read_min_idle(x, ++i, args);
         } else {
             resp_err(x->out, REPLY_ERR_SYNTAX);
             ok = false;
@@ -175,14 +170,14 @@ static bool read_args(struct exec *x, struct read_args *args) {
         return false;
     }
     if (args->is_group && !args->has_group)
-        return fail(x, "ERR Missing GROUP option for XREADGROUP");
+        return cmd_stream_fail(x, "ERR Missing GROUP option for XREADGROUP");
     return args->total_count_max == 0 || args->total_count_max >= args->count ||
-           fail(x, "ERR MAXCOUNT must be greater than or equal to COUNT");
+           cmd_stream_fail(x, "ERR MAXCOUNT must be greater than or equal to COUNT");
 }
 
 /* Parses the ID at argv[i] for stream `s`, which is NULL if the key is missing. */
-static bool read_id(struct exec *x, const struct read_args *args, int i, const struct stream *s,
-                    struct read_from *from) {
+static bool read_start_id(struct exec *x, const struct read_args *args, int i, const struct stream *s,
+                          struct read_from *from) {
     struct bytes text = x->argv[i];
     char arg = text.len == 1 ? text.ptr[0] : '\0';
     *from = (struct read_from){.after = STREAM_ID_MIN};
@@ -196,8 +191,9 @@ static bool read_id(struct exec *x, const struct read_args *args, int i, const s
         return false;
     }
     if (arg == '>' && !args->is_group)
-        return fail(x, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
-                       "<consumer> option.");
+        return cmd_stream_fail(
+            x, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
+               "<consumer> option.");
     from->is_new = arg == '>';
     from->is_dollar = arg == '$';
     if (arg == '>')
@@ -229,7 +225,7 @@ static bool read_stream(struct exec *x, const struct read_args *args, int i, str
         cmd_stream_reply_no_group(x, key, x->argv[args->group_at], " in XREADGROUP with GROUP option");
         return false;
     }
-    return read_id(x, args, args->first_key + args->streams + i, s, from);
+    return read_start_id(x, args, args->first_key + args->streams + i, s, from);
 }
 
 /* ---- serving ---- */
@@ -535,7 +531,7 @@ static void read_streams_of(struct exec *x, bool is_group) {
     struct read_args args = {.is_group = is_group};
     struct read_from inline_items[FROMS_INLINE];
     struct read_reply reply = {.room_bytes = is_group ? cmd_memory_room_with_overdraft(x) : 0};
-    if (!read_args(x, &args))
+    if (!read_xread_args(x, &args))
         return;
     struct read_from *froms =
         args.streams <= FROMS_INLINE ? inline_items : mem_alloc((size_t)args.streams * sizeof(*froms));

@@ -26,6 +26,13 @@ enum {
 static const struct ordset_type node_type = {sizeof(struct stream_node), sizeof(struct stream_id), NULL,
                                              NULL};
 
+static int name_compare(const void *wanted, const void *key) {
+    const struct bytes *const *named = key;
+    return bytes_compare(*(const struct bytes *)wanted, **named);
+}
+
+const struct ordset_type stream_named_type = {sizeof(void *), sizeof(void *), name_compare, NULL};
+
 struct stream *stream_new(void) {
     struct stream *s = mem_zalloc(sizeof(*s));
     s->bytes = mem_usable(s); /* I4 */

@@ -41,6 +41,10 @@ struct stream {
 /* entries_added and the entries_read of a group stop here, because commands and RDB files take no larger number. */
 #define STREAM_COUNTER_MAX INT64_MAX
 
+/* The type of an ordset whose items point to structs that start with a `struct bytes` name, ordered by that name.
+ * Groups, consumers, producers and idempotent IDs are indexed like this. */
+extern const struct ordset_type stream_named_type;
+
 /* Creates an empty stream. */
 struct stream *stream_new(void);
 

@@ -14,12 +14,6 @@
 
 #include "core/base/mem.h"
 
-static int name_compare(const void *wanted, const void *key) {
-    const struct bytes *const *named = key;
-    return bytes_compare(*(const struct bytes *)wanted, **named);
-}
-
-static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), name_compare, NULL};
 static const struct ordset_type pending_type = {sizeof(struct stream_pending), sizeof(struct stream_id), NULL,
                                                 NULL};
 static const struct ordset_type id_type = {sizeof(struct stream_id), sizeof(struct stream_id), NULL, NULL};
@@ -32,7 +26,7 @@ _Static_assert(offsetof(struct stream_consumer, name) == 0, "the name is the ord
 /* ---- groups ---- */
 
 void stream_groups_init(struct stream *s) {
-    ordset_init(&s->groups, &named_type, &s->bytes);
+    ordset_init(&s->groups, &stream_named_type, &s->bytes);
     ordset_use_cow(&s->groups, &s->cow);
 }
 
@@ -68,7 +62,7 @@ struct stream_group *stream_add_group(struct stream *s, struct bytes name, struc
     g->last_id = last_id;
     g->entries_read = entries_read;
     ordset_init(&g->pel, &pending_type, &s->bytes);
-    ordset_init(&g->consumers, &named_type, &s->bytes);
+    ordset_init(&g->consumers, &stream_named_type, &s->bytes);
     ordset_init(&g->by_time, &delivery_type, &s->bytes);
     g->cow = &s->cow;
     ordset_use_cow(&g->pel, g->cow);

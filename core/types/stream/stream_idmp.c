@@ -15,13 +15,6 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 
-static int name_compare(const void *wanted, const void *key) {
-    const struct bytes *const *named = key;
-    return bytes_compare(*(const struct bytes *)wanted, **named);
-}
-
-static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), name_compare, NULL};
-
 _Static_assert(offsetof(struct stream_producer, name) == 0, "the name is the ordset key");
 _Static_assert(offsetof(struct stream_iid, name) == 0, "the name is the ordset key");
 
@@ -54,7 +47,7 @@ static struct stream_idmp *get_idmp(struct stream *s) {
         s->idmp = counted_alloc(s, sizeof(*s->idmp));
         s->idmp->duration_s = STREAM_IDMP_DURATION_S;
         s->idmp->max_size = STREAM_IDMP_MAX_SIZE;
-        ordset_init(&s->idmp->producers, &named_type, &s->bytes);
+        ordset_init(&s->idmp->producers, &stream_named_type, &s->bytes);
         ordset_use_cow(&s->idmp->producers, &s->cow);
     }
     cow_preserve(&s->cow, s->idmp);
@@ -73,7 +66,7 @@ static struct stream_producer *add_producer(struct stream *s, struct bytes name)
     if (name.len > 0)
         memcpy(p->name_text, name.ptr, name.len);
     p->name = bytes_of(p->name_text, name.len);
-    ordset_init(&p->iids, &named_type, &s->bytes);
+    ordset_init(&p->iids, &stream_named_type, &s->bytes);
     ordset_use_cow(&p->iids, &s->cow);
     link_init_head(&p->oldest);
     ordset_add(&s->idmp->producers, &p->name, &p);

@@ -15,7 +15,7 @@
 
 #include <math.h>
 
-enum { COMPARE_WORK = 40, ITEM_WORK = 200, VALUE_WORK = 80, REDUCE_WORK = 40, BYTES_PER_WORK = 4 };
+enum { COMPARE_WORK = 40, ITEM_WORK = 200, VALUE_WORK = 80, REDUCE_WORK = 40, REPLY_BYTES_PER_WORK = 4 };
 
 enum {
     BLOB_BYTES = 256 << 10,   /* so much text moves into a blob */
@@ -167,12 +167,12 @@ static void move_to_blob(struct cmd_ts_report *r, size_t bytes_min) {
     r->plain_at = out->buf->len;
     if (out->buf->refs->bytes >= resp_bytes_left(out)) /* the writers count only the text */
         resp_drop(out, 1);
-    budget_charge(r->budget, (int64_t)bytes / BYTES_PER_WORK);
+    budget_charge(r->budget, (int64_t)bytes / REPLY_BYTES_PER_WORK);
 }
 
 static void put_bulk(struct cmd_ts_report *r, struct bytes text) {
     resp_bulk(r->out, text);
-    budget_charge(r->budget, VALUE_WORK + (int64_t)text.len / BYTES_PER_WORK);
+    budget_charge(r->budget, VALUE_WORK + (int64_t)text.len / REPLY_BYTES_PER_WORK);
 }
 
 static void put_labels(const struct cmd_ts_report *r, const struct ts_labels *labels) {
@@ -217,7 +217,7 @@ static void begin_rows(struct cmd_ts_report *r) {
     r->row_count = 0;
 }
 
-static void put_row(struct cmd_ts_report *r, int64_t time, const double *values, unsigned count) {
+static void reply_row(struct cmd_ts_report *r, int64_t time, const double *values, unsigned count) {
     cmd_ts_reply_row(r->out, time, values, count);
     r->row_count++;
     budget_charge(r->budget, (int64_t)count * VALUE_WORK);
@@ -264,7 +264,7 @@ static enum ts_step read_row(struct cmd_ts_report *r, size_t match, struct ts_ro
 static enum phase put_series_row(struct cmd_ts_report *r) {
     struct ts_row row;
     switch (read_row(r, r->begin, &row)) {
-    case TS_STEP_ITEM: put_row(r, row.time, row.values, ts_range_width(&r->request->query)); break;
+    case TS_STEP_ITEM: reply_row(r, row.time, row.values, ts_range_width(&r->request->query)); break;
     case TS_STEP_PAUSED: break;
     case TS_STEP_END: return end_rows(r);
     case TS_STEP_REFUSED: return PHASE_FAILED;
@@ -356,7 +356,7 @@ static enum phase reduce_members(struct cmd_ts_report *r) {
     }
     bool is_missing = r->request->reducer == TS_SUM && !r->state.has_samples;
     double value = is_missing ? NAN : ts_aggregate_result(&r->state);
-    put_row(r, r->time, &value, 1);
+    reply_row(r, r->time, &value, 1);
     return PHASE_TIME;
 }
 

@@ -10,7 +10,7 @@
 
 #include <math.h>
 
-enum { CHUNK_WORK = 100, BYTES_PER_WORK = 4, ROW_WORK = 10 };
+enum { CHUNK_WORK = 100, CHUNK_BYTES_PER_WORK = 4, ROW_WORK = 10 };
 
 /* Evaluates the query on the copies. Only the first ts_range_bytes of `range` exist. */
 struct reader {
@@ -202,7 +202,7 @@ bool ts_excerpt_copy(struct ts_excerpt *excerpt, const struct ts_query *query, c
         buf_put(&excerpt->chunks, &copy, sizeof copy);
         excerpt->chunk_bytes += bytes;
         step_bytes += bytes;
-        budget_charge(budget, CHUNK_WORK + (int64_t)bytes / BYTES_PER_WORK);
+        budget_charge(budget, CHUNK_WORK + (int64_t)bytes / CHUNK_BYTES_PER_WORK);
         if (is_last_needed(&w, chunk, query->is_reverse) || has_enough_rows(excerpt, &w, chunk))
             break;
     }

@@ -15,7 +15,7 @@
 #include "core/exec/key_links.h"
 #include "core/types/timeseries/ts_rule.h"
 
-enum { MATCH_WORK = 300, SKIP_WORK = 10, LABEL_WORK = 10, BYTES_PER_WORK = 4 };
+enum { MATCH_WORK = 300, SKIP_WORK = 10, LABEL_COMPARE_WORK = 10, LABEL_BYTES_PER_WORK = 4 };
 
 enum round { ROUND_FIND, ROUND_SOURCES, ROUND_DESTINATIONS };
 
@@ -71,7 +71,7 @@ static void *alloc_with_strings(const struct step *s, size_t size, struct bytes 
     *a = bytes_of(block + size, a->len);
     *b = bytes_of(second, b->len);
     s->part->bytes += mem_usable(block);
-    budget_charge(s->budget, MATCH_WORK + (int64_t)(a->len + b->len) / BYTES_PER_WORK);
+    budget_charge(s->budget, MATCH_WORK + (int64_t)(a->len + b->len) / LABEL_BYTES_PER_WORK);
     return block;
 }
 
@@ -187,7 +187,7 @@ static bool begin_match(const struct step *s, const struct entry *e, const struc
     size_t label_bytes = match->labels != NULL ? mem_usable(match->labels) : 0;
     size_t compared = ts_labels_count(series->labels) * (1 + s->request->selected_count);
     s->part->bytes += label_bytes;
-    budget_charge(s->budget, (int64_t)(label_bytes / BYTES_PER_WORK + compared * LABEL_WORK));
+    budget_charge(s->budget, (int64_t)(label_bytes / LABEL_BYTES_PER_WORK + compared * LABEL_COMPARE_WORK));
     if (s->request->kind == TS_LOOKUP_RANGES) {
         match->excerpt = ts_excerpt_new();
         s->part->unfinished = match;

@@ -11,7 +11,7 @@ struct bytes ts_policy_split(struct bytes *rest, char separator) {
     return piece;
 }
 
-static bool parse_time(struct bytes text, int64_t *ms_out) {
+static bool parse_duration(struct bytes text, int64_t *ms_out) {
     static const struct {
         char letter;
         int64_t ms;
@@ -24,20 +24,20 @@ static bool parse_time(struct bytes text, int64_t *ms_out) {
     return bytes_equal(text, BYTES_LIT("0"));
 }
 
-static bool parse_rule(struct bytes text, struct ts_policy_rule *rule) {
+static bool parse_policy_rule(struct bytes text, struct ts_policy_rule *rule) {
     *rule = (struct ts_policy_rule){.aggregator = ts_aggregate_find(ts_policy_split(&text, ':'))};
     return rule->aggregator != TS_AGGREGATOR_NONE &&
-           parse_time(ts_policy_split(&text, ':'), &rule->buckets.duration) && rule->buckets.duration != 0 &&
-           parse_time(ts_policy_split(&text, ':'), &rule->retention_ms) &&
-           (text.ptr == NULL || parse_time(text, &rule->buckets.align));
+           parse_duration(ts_policy_split(&text, ':'), &rule->buckets.duration) &&
+           rule->buckets.duration != 0 && parse_duration(ts_policy_split(&text, ':'), &rule->retention_ms) &&
+           (text.ptr == NULL || parse_duration(text, &rule->buckets.align));
 }
 
 bool ts_policy_parse(struct bytes text, struct ts_policy *policy) {
     policy->count = 0;
     while (text.ptr != NULL) {
         struct bytes rule = ts_policy_split(&text, ';');
-        if (rule.len != 0 &&
-            (policy->count == TS_POLICY_RULES_MAX || !parse_rule(rule, &policy->rules[policy->count++])))
+        if (rule.len != 0 && (policy->count == TS_POLICY_RULES_MAX ||
+                              !parse_policy_rule(rule, &policy->rules[policy->count++])))
             return false;
     }
     return true;

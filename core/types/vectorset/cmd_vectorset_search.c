@@ -2,7 +2,7 @@
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"
 
-enum { COUNT_DEFAULT = 10, BREADTH_DEFAULT = 100, EXPANSIONS_PER_RESULT = 100, RESULT_WORK = 200 };
+enum { COUNT_DEFAULT = 10, SEARCH_BREADTH_DEFAULT = 100, EXPANSIONS_PER_RESULT = 100, RESULT_WORK = 200 };
 enum { SHARD_INDEX_BITS = 10 }; /* of a version: a set can move to another shard */
 
 struct search_args {
@@ -136,7 +136,7 @@ static bool parse_epsilon(struct exec *x, struct bytes text, struct search_args 
 }
 
 /* Parses the option at argv[*at], and moves to its last argument. */
-static bool parse_option(struct exec *x, int *at, struct search_task *t) {
+static bool parse_search_option(struct exec *x, int *at, struct search_task *t) {
     struct search_args *args = &t->args;
     const struct {
         const char *word;
@@ -201,11 +201,11 @@ void cmd_vsim(struct exec *x) {
         set->version = ++x->engine->version_count << SHARD_INDEX_BITS | x->engine->shard_index;
     t->set = set;
     t->version = set->version;
-    t->args = (struct search_args){.count = COUNT_DEFAULT, .breadth = BREADTH_DEFAULT, .epsilon = 1};
+    t->args = (struct search_args){.count = COUNT_DEFAULT, .breadth = SEARCH_BREADTH_DEFAULT, .epsilon = 1};
     int at;
     bool is_valid = parse_query(x, t, &at);
     for (; is_valid && at < x->argc; at++)
-        is_valid = parse_option(x, &at, t);
+        is_valid = parse_search_option(x, &at, t);
     if (!is_valid) {
         search_free(&t->task);
         return;

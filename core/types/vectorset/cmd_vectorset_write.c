@@ -9,7 +9,7 @@
 #include "core/handlers/cmd_memory.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 
-enum { DEGREE_DEFAULT = 16, BREADTH_DEFAULT = 200 };
+enum { DEGREE_DEFAULT = 16, BUILD_BREADTH_DEFAULT = 200 };
 
 struct update_task {
     struct exec_task task;
@@ -56,7 +56,7 @@ static const char *const kind_words[VECTOR_KIND_COUNT] = {
 };
 
 /* Parses the option at argv[*at], and moves to its last argument. */
-static bool parse_option(struct exec *x, int *at, struct add_args *args) {
+static bool parse_add_option(struct exec *x, int *at, struct add_args *args) {
     struct bytes word = x->argv[*at];
     bool has_value = *at + 1 < x->argc;
     for (enum vector_kind kind = 0; kind < VECTOR_KIND_COUNT; kind++) {
@@ -87,7 +87,7 @@ static bool parse_options(struct exec *x, struct add_args *args) {
         return false;
     }
     for (int at = args->input.end + 1; at < x->argc; at++)
-        if (!parse_option(x, &at, args))
+        if (!parse_add_option(x, &at, args))
             return false;
     return true;
 }
@@ -187,7 +187,7 @@ static void add(struct exec *x, const struct add_args *args) {
 /* VADD key [REDUCE dim] (FP32 blob | VALUES count value...) element [CAS] [NOQUANT | BIN | Q8] [EF breadth]
  *      [SETATTR attribute] [M degree] */
 void cmd_vadd(struct exec *x) {
-    struct add_args args = {.kind = VECTOR_INT8, .degree = DEGREE_DEFAULT, .breadth = BREADTH_DEFAULT};
+    struct add_args args = {.kind = VECTOR_INT8, .degree = DEGREE_DEFAULT, .breadth = BUILD_BREADTH_DEFAULT};
     if (cmd_vectorset_parse_input(x, true, &args.input) && parse_options(x, &args))
         add(x, &args);
     mem_free(args.input.components);
@@ -196,8 +196,8 @@ void cmd_vadd(struct exec *x) {
 /* ---- VREM and VSETATTR ---- */
 
 /* Returns the element that argv[2] names. Otherwise replies with an error or false. */
-static struct vectorset_element *open_element(struct exec *x, struct key_view *kv_out,
-                                              struct vectorset **set_out) {
+static struct vectorset_element *open_element_to_write(struct exec *x, struct key_view *kv_out,
+                                                       struct vectorset **set_out) {
     (void)key_open_write(x, x->argv[1], kv_out);
     bool is_valid = cmd_vectorset_get(kv_out, set_out);
     struct vectorset_element *element = *set_out != NULL ? vectorset_find(*set_out, x->argv[2]) : NULL;
@@ -212,7 +212,7 @@ static struct vectorset_element *open_element(struct exec *x, struct key_view *k
 void cmd_vrem(struct exec *x) {
     struct key_view kv;
     struct vectorset *set;
-    struct vectorset_element *element = open_element(x, &kv, &set);
+    struct vectorset_element *element = open_element_to_write(x, &kv, &set);
     if (element == NULL)
         return;
     if (set->graph.count == 1) {
@@ -234,7 +234,7 @@ void cmd_vsetattr(struct exec *x) {
     struct key_view kv;
     struct vectorset *set;
     struct flat *attribute;
-    struct vectorset_element *element = open_element(x, &kv, &set);
+    struct vectorset_element *element = open_element_to_write(x, &kv, &set);
     if (element == NULL)
         return;
     size_t old_bytes = element->attribute != NULL ? element->attribute->len : 0;

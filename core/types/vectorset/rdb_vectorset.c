@@ -85,8 +85,8 @@ static void put_node(struct rdb_writer *w, const struct hnsw *graph, struct hnsw
     rdb_module_put_uint(w, bits_of(slot.vector->range) << 32 | bits_of(slot.vector->norm));
 }
 
-static void put_element(struct rdb_writer *w, const struct vectorset *set, const struct cow *cow,
-                        uint32_t id) {
+static void save_element(struct rdb_writer *w, const struct vectorset *set, const struct cow *cow,
+                         uint32_t id) {
     struct hnsw_slot slot = hnsw_read(&set->graph, cow, id);
     const struct vectorset_element *element = cow_read(cow, slot.node->item);
     rdb_module_put_string(w, vectorset_name(element));
@@ -110,7 +110,7 @@ static bool vectorset_save_step(struct rdb_saver *saver, struct rdb_writer *w, s
     }
     size_t begin = w->out->len;
     do
-        put_element(w, set, saver->cow, cursor->id++);
+        save_element(w, set, saver->cow, cursor->id++);
     while (cursor->id < set->graph.count && w->out->len - begin < bytes_max);
     return cursor->id == set->graph.count;
 }

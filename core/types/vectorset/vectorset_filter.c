@@ -488,3 +488,6 @@ enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, stru
     budget_charge(budget, filter->work);
     return verdict;
 }
+
+#undef ARRAY
+#undef LENGTH
